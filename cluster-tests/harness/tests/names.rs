@@ -134,7 +134,7 @@ async fn what_is_known_is_used_while_nobody_answers_and_changes_are_followed() {
     server.be_silent(false);
     wait(&cluster, "elsewhere", |trunk| resolves_to(trunk, elsewhere)).await;
     server.srv("_sip._udp.carrier.test", &[]);
-    let why = "carrier.test: there is no SRV _sip._udp.carrier.test, no A/AAAA carrier.test";
+    let why = "carrier.test: no DNS records found (queried SRV _sip._udp.carrier.test, A/AAAA carrier.test)";
     wait(&cluster, "nowhere", |trunk| trunk["lookup_error"] == why).await;
     cluster.pass().unwrap();
 }

@@ -284,7 +284,7 @@ fn located(
     names: &dyn Names,
 ) -> Option<SocketAddr> {
     let location = names.location(&asked(route_set, remote_target, flow.transport)?)?;
-    let mut places = location.places();
+    let mut places = location.addresses();
     let place = places.find(|place| {
         let same_family = place.address.is_ipv4() == flow.local.is_ipv4();
         place.transport == flow.transport && same_family
@@ -307,7 +307,7 @@ pub(crate) fn asked(
         None => Uri::parse(remote_target).ok()?,
     };
     let asked = LocateRequest::of(&uri)?;
-    let is_name = asked.ip().is_none() && asked.is_askable();
+    let is_name = asked.ip().is_none() && asked.is_resolvable();
     // The leg keeps its transport: what is open is used on.
     is_name.then_some(LocateRequest { transport: Some(transport), secure: false, ..asked })
 }

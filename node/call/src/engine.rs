@@ -533,11 +533,11 @@ impl CallEngine {
             self.dropped(DropReason::Unanswerable);
             return;
         };
-        let top = error.answerable.as_ref().and_then(|known| known.vias.first());
+        let top = error.response_fields.as_ref().and_then(|known| known.vias.first());
         let via = top.and_then(|top| Via::parse(top).ok());
         let to = via.map_or(flow, |via| messages::via_flow(&via, flow));
         let method =
-            error.answerable.as_ref().map_or("OTHER", |known| messages::label(&known.method));
+            error.response_fields.as_ref().map_or("OTHER", |known| messages::label(&known.method));
         self.event(Event::Refused { reason: Refusal::Malformed, method, flow });
         let status = error.kind.status();
         self.ctx(Millis::default()).respond(to, method, status, bytes);

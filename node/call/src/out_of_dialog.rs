@@ -243,7 +243,7 @@ impl CallEngine {
             // The call that it started is over and forgotten: it must not start another.
             Ok(
                 CheckedRequest::Replayed
-                | CheckedRequest::Proved(_, NonceUse::Again | NonceUse::Replayed | NonceUse::Stale),
+                | CheckedRequest::Proved(_, NonceUse::Retransmission | NonceUse::Replayed | NonceUse::Stale),
             ) => Authentication::Replayed,
         };
         self.ask(now, &question, request, why);
@@ -285,7 +285,7 @@ impl CallEngine {
                 Some(
                     CredentialVerdict::Replayed
                     | CredentialVerdict::Proved(
-                        NonceUse::Again | NonceUse::Replayed | NonceUse::Stale,
+                        NonceUse::Retransmission | NonceUse::Replayed | NonceUse::Stale,
                     ),
                 ),
                 _,

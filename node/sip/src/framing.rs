@@ -223,7 +223,7 @@ mod tests {
 
     const OPTIONS: &str = "OPTIONS sip:a@h SIP/2.0\r\nContent-Length: 0\r\n\r\n";
     const MESSAGE: &str = "MESSAGE sip:a@h SIP/2.0\r\nl : 5\r\nX: y\r\n\r\nhello";
-    const ANSWER: &str = "SIP/2.0 200 OK\nContent-Length: 2\n\nok";
+    const RESPONSE: &str = "SIP/2.0 200 OK\nContent-Length: 2\n\nok";
 
     fn frames(chunks: &[&[u8]]) -> Result<Vec<StreamFrame>, FramingError> {
         let mut framer = Framer::default();
@@ -243,13 +243,13 @@ mod tests {
 
     #[test]
     fn keepalives_between_messages_are_reported_and_stray_line_endings_are_skipped() {
-        let stream = format!("\r\n\r\n{OPTIONS}\r\n{MESSAGE}\r\n\r\n\r\n{ANSWER}");
+        let stream = format!("\r\n\r\n{OPTIONS}\r\n{MESSAGE}\r\n\r\n\r\n{RESPONSE}");
         let expected = [
             StreamFrame::Ping,
             message(OPTIONS),
             message(MESSAGE),
             StreamFrame::Ping,
-            message(ANSWER),
+            message(RESPONSE),
         ];
         assert_eq!(frames(&[stream.as_bytes()]).unwrap(), expected);
     }
@@ -291,7 +291,7 @@ mod tests {
             picks in proptest::collection::vec(0..4_usize, 1..8),
             cuts in proptest::collection::vec(1..40_usize, 1..60),
         ) {
-            let parts = [OPTIONS, MESSAGE, ANSWER, "\r\n\r\n"];
+            let parts = [OPTIONS, MESSAGE, RESPONSE, "\r\n\r\n"];
             let stream: String = picks.iter().map(|pick| parts[*pick]).collect();
             let whole = frames(&[stream.as_bytes()]).unwrap();
             let mut rest = stream.as_bytes();

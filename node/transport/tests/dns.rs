@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_model::Transport;
-use holdline_sip::locate::{CacheOptions, LocateMeans, LocateRequest};
+use holdline_sip::locate::{CacheOptions, LocateCapabilities, LocateRequest};
 use holdline_transport::dns::{DnsOptions, Locator, LocatorOptions, NameServers};
 use name_server::NameServer;
 use tokio_util::sync::CancellationToken;
@@ -27,18 +27,18 @@ fn locator(server: &NameServer, cache: CacheOptions) -> Locator {
         attempts: 0,
     };
     let transports = vec![Transport::Udp, Transport::Tcp, Transport::Tls];
-    let means = LocateMeans { transports, v4: true, v6: true };
+    let capabilities = LocateCapabilities { transports, v4: true, v6: true };
     let options = (
         Arc::new(NameServers::new(&options).unwrap()),
         LocatorOptions { cache, timeout: Duration::from_secs(1), ..LocatorOptions::default() },
     );
-    Locator::new(options.0, means, options.1, TaskTracker::new(), CancellationToken::new())
+    Locator::new(options.0, capabilities, options.1, TaskTracker::new(), CancellationToken::new())
 }
 
 async fn find(locator: &Locator, host: &str) -> Result<Vec<String>, String> {
-    let asked = LocateRequest::name(host, None).unwrap();
-    let found = locator.find(&asked, Duration::ZERO).await.map_err(|error| error.to_string())?;
-    Ok(found.places().map(|p| format!("{} {}", p.transport.param(), p.address)).collect())
+    let request = LocateRequest::name(host, None).unwrap();
+    let found = locator.find(&request, Duration::ZERO).await.map_err(|error| error.to_string())?;
+    Ok(found.addresses().map(|p| format!("{} {}", p.transport.param(), p.address)).collect())
 }
 
 #[tokio::test]
@@ -51,10 +51,10 @@ async fn a_domain_is_resolved_through_naptr_srv_and_address_records_and_cached()
     let locator = locator(&server, CacheOptions::default());
     let expected = ["tcp 192.0.2.1:5061", "tcp [2001:db8::1]:5061", "tcp 192.0.2.2:5062"];
     assert_eq!(find(&locator, "Example.test").await.unwrap(), expected);
-    let mut asked = server.asked();
-    asked.sort();
+    let mut queries = server.asked();
+    queries.sort();
     assert_eq!(
-        asked,
+        queries,
         [
             "A a.test",
             "A b.test",
@@ -65,11 +65,11 @@ async fn a_domain_is_resolved_through_naptr_srv_and_address_records_and_cached()
         ]
     );
     assert_eq!(find(&locator, "example.test").await.unwrap(), expected);
-    assert_eq!(server.asked().len(), asked.len(), "the second lookup sends no query");
-    let asked = LocateRequest::name("example.test", None).unwrap();
-    assert_eq!(locator.last(&asked).unwrap().unwrap().places().count(), 3);
-    assert!(locator.is_fresh(&asked, Duration::from_secs(250)));
-    assert!(!locator.is_fresh(&asked, Duration::from_secs(301)));
+    assert_eq!(server.asked().len(), queries.len(), "the second lookup sends no query");
+    let request = LocateRequest::name("example.test", None).unwrap();
+    assert_eq!(locator.last(&request).unwrap().unwrap().addresses().count(), 3);
+    assert!(locator.is_fresh(&request, Duration::from_secs(250)));
+    assert!(!locator.is_fresh(&request, Duration::from_secs(301)));
 }
 
 #[tokio::test]
@@ -79,8 +79,8 @@ async fn a_missing_domain_is_cached_and_the_error_lists_the_queried_records() {
     let why = find(&locator, "no.test").await.unwrap_err();
     assert_eq!(
         why,
-        "no.test: there is no NAPTR no.test, no SRV _sip._udp.no.test, no SRV _sip._tcp.no.test, \
-         no SRV _sips._tcp.no.test, no A/AAAA no.test"
+        "no.test: no DNS records found (queried NAPTR no.test, SRV _sip._udp.no.test, \
+         SRV _sip._tcp.no.test, SRV _sips._tcp.no.test, A/AAAA no.test)"
     );
     let count = server.asked().len();
     assert_eq!(find(&locator, "no.test").await.unwrap_err(), why);
@@ -113,11 +113,11 @@ async fn expired_records_are_served_for_a_limited_time_while_dns_is_down() {
     let began = tokio::time::Instant::now();
     find(&locator, "h.test:5060").await.unwrap();
     server.be_silent(true);
-    let asked = LocateRequest::name("h.test:5060", None).unwrap();
+    let request = LocateRequest::name("h.test:5060", None).unwrap();
     let mut stale = 0;
     let why = loop {
         assert!(began.elapsed() < Duration::from_secs(20), "the expired record is served indefinitely");
-        if locator.is_fresh(&asked, Duration::ZERO) {
+        if locator.is_fresh(&request, Duration::ZERO) {
             tokio::time::sleep(Duration::from_millis(10)).await;
             continue;
         }
@@ -131,7 +131,7 @@ async fn expired_records_are_served_for_a_limited_time_while_dns_is_down() {
     };
     assert!(stale > 0, "the expired record was never served");
     assert!(began.elapsed() >= Duration::from_millis(1_600));
-    assert!(why.starts_with("h.test:5060: A/AAAA h.test cannot be asked: "), "{why}");
+    assert!(why.starts_with("h.test:5060: cannot resolve A/AAAA h.test: "), "{why}");
     // Once the server responds again, the name resolves to its new address.
     server.host("h.test", &["192.0.2.2".parse().unwrap()]);
     server.be_silent(false);

@@ -11,7 +11,7 @@
 //! whoever sends it. Its new number is committed before, and moves those of all that follow ([`LocalRequest`]).
 
 use holdline_model::{LocalRequest, CallChange, Dialog, Side, Target, limits};
-use holdline_sip::digest::{Challenge, DigestAnswer};
+use holdline_sip::digest::{Challenge, ClientCredentials};
 use holdline_sip::message::{HeaderName, Message, Method};
 
 use super::call_event::CallEvent;
@@ -236,7 +236,7 @@ impl Call {
         let ha1 = credentials.ha1(&challenge.realm);
         // The same whoever owns the call.
         let cnonce = format!("{}{:x}", self.record.call, asked.nc);
-        let answer = DigestAnswer {
+        let answer = ClientCredentials {
             username: &credentials.username,
             ha1: &ha1,
             method: asked.method,

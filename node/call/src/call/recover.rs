@@ -81,7 +81,7 @@ impl Call {
         if let Some(invite) = self.set_up.invite.as_deref() {
             let (now, timers) = (ctx.now, ctx.options.timers);
             let response = messages::provisional(&self.record, invite, *attempt, &message);
-            let server = InviteServer::recover_with_last(
+            let server = InviteServer::recover_proceeding(
                 now,
                 timers,
                 self.caller_is_reliable(),

@@ -105,7 +105,7 @@ impl Call {
             (Some(answered), _) => {
                 // Whoever does not hear a BYE stays in the call, and whoever is not asked seems to be gone.
                 if let Some(client) = self.client_of(answered, suffix) {
-                    client.handle(ctx.now, NonInviteClientInput::SendAgain);
+                    client.handle(ctx.now, NonInviteClientInput::Retransmit);
                 }
                 return;
             }

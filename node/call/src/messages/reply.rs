@@ -183,6 +183,6 @@ pub(crate) fn options(request: &Message, flow: Flow) -> Bytes {
 
 /// The answer to a request that could not be read, where there may be one.
 pub(crate) fn malformed(error: &ParseError, flow: Flow) -> Option<Bytes> {
-    let answer = Builder::answer(error)?;
+    let answer = Builder::error_response(error)?;
     Some(answer.with_source(flow.peer).to_tag(&CallIdentifier::stateless_tag()).finish())
 }

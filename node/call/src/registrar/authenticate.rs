@@ -85,9 +85,9 @@ pub(crate) fn print_of(request: &ReceivedRequest) -> u128 {
 }
 
 impl Registrar {
-    /// See [`NonceKey::was_heard_at`].
+    /// See [`NonceKey::verifies_source`].
     pub(crate) fn was_heard_at(&self, now: Millis, address: IpAddr, message: &Message) -> bool {
-        self.key.was_heard_at(now, address, message)
+        self.key.verifies_source(now, address, message)
     }
 
     /// The header fields of a challenge.
@@ -95,11 +95,11 @@ impl Registrar {
         &self,
         now: Millis,
         question: &ChallengeScope<'_>,
-        (salt, given_to): (u64, IpAddr),
+        (salt, issued_to): (u64, IpAddr),
         stale: bool,
     ) -> [(HeaderName, String); 2] {
         let ChallengeScope { realm, slot, epoch, .. } = *question;
-        let nonce = self.key.sign(&Nonce { issued: now, slot, epoch, salt, given_to }, realm);
+        let nonce = self.key.sign(&Nonce { issued: now, slot, epoch, salt, issued_to }, realm);
         challenges(realm, &nonce, stale).map(|value| (question.challenge(), value))
     }
 
@@ -119,7 +119,7 @@ impl Registrar {
             Ok(aor) => self.directory.user(&aor)?,
             Err(_) => None,
         };
-        let nobody = self.key.nobody(&credentials.username, question.realm);
+        let nobody = self.key.dummy_ha1(&credentials.username, question.realm);
         let ha1: &Ha1 = user.as_ref().map_or(&nobody, |user| &user.ha1);
         let judged = self.judge(now, question, request, print, (&credentials, ha1));
         Ok(match (judged, user.map(Box::new)) {
@@ -146,7 +146,7 @@ impl Registrar {
     ) -> Option<CredentialVerdict> {
         let credentials = credentials_for(&request.message, question)?;
         let found = secret(&credentials.username);
-        let nobody = self.key.nobody(&credentials.username, question.realm);
+        let nobody = self.key.dummy_ha1(&credentials.username, question.realm);
         let ha1 = found.as_ref().unwrap_or(&nobody);
         Some(self.judge(now, question, request, print, (&credentials, ha1)))
     }
@@ -165,22 +165,22 @@ impl Registrar {
         let nonce = self.key.read(&credentials.nonce, question.realm);
         // Whoever makes nonces up would guess for nothing, or at another's expense.
         let Some(nonce) = nonce else { return CredentialVerdict::Foreign };
-        if !credentials.prove(ha1, message.method().as_str(), uri) {
-            let is_over = self.replays.is_over(now, nonce.issued);
+        if !credentials.verify(ha1, message.method().as_str(), uri) {
+            let is_over = self.replays.is_expired(now, nonce.issued);
             return if is_over {
                 CredentialVerdict::Foreign
             } else {
-                CredentialVerdict::Wrong(nonce.given_to)
+                CredentialVerdict::Wrong(nonce.issued_to)
             };
         }
         let is_of_another = (nonce.slot, nonce.epoch) != (question.slot, question.epoch);
-        if is_of_another || !nonce.was_given_to(request.flow.peer.ip()) {
+        if is_of_another || !nonce.was_issued_to(request.flow.peer.ip()) {
             return CredentialVerdict::Stale;
         }
-        match self.replays.note(now, &nonce, credentials.nc, print) {
+        match self.replays.record(now, &nonce, credentials.nc, print) {
             NonceUse::Stale => CredentialVerdict::Stale,
             NonceUse::Replayed => CredentialVerdict::Replayed,
-            accepted @ (NonceUse::First | NonceUse::Again) => CredentialVerdict::Proved(accepted),
+            accepted @ (NonceUse::First | NonceUse::Retransmission) => CredentialVerdict::Proved(accepted),
         }
     }
 }

@@ -105,7 +105,7 @@ impl CallEngine {
             }
             CheckedRequest::Proved(
                 user,
-                NonceUse::Again | NonceUse::Replayed | NonceUse::Stale,
+                NonceUse::Retransmission | NonceUse::Replayed | NonceUse::Stale,
             ) => {
                 let proof = ProvedRegister { aor, tenant: user.tenant, print, slot, epoch };
                 self.proved_again(now, proof, request);

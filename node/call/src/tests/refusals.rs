@@ -151,7 +151,7 @@ fn a_trunks_answer_that_cannot_be_read_is_told_with_the_field_that_is_wrong() {
     let answer = String::from_utf8(response(&invite, 200, SDP).to_vec()).unwrap();
     let error = Message::parse(answer.replace("To: ", "To: \"").into()).unwrap_err();
     world.input(Input::Malformed { flow: Flow::udp(switch(), target(0)), error });
-    let why = "To: a double quote has no partner".to_owned();
+    let why = "To: unbalanced double quote".to_owned();
     assert!(world.events.contains(&Event::Unreadable { trunk: "carrier-a".into(), why }));
 }
 

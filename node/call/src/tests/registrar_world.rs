@@ -11,7 +11,7 @@ use holdline_model::{
     LocationRecord, Millis, NodeId, NodeUp, PutUser, Register, RegisterBounds, Reply, SlotId,
     SlotMove, TransferReason, TransferSlots, UserRecord,
 };
-use holdline_sip::digest::{Challenge, DigestAnswer, NonceKey, ha1};
+use holdline_sip::digest::{Challenge, ClientCredentials, NonceKey, ha1};
 use holdline_sip::message::{HeaderName, Message};
 use parking_lot::Mutex;
 
@@ -330,7 +330,7 @@ impl Device {
         if let Some(challenge) = &self.challenge {
             self.nc += 1;
             let ha1 = ha1(self.user, &challenge.realm, self.password);
-            let answer = DigestAnswer {
+            let answer = ClientCredentials {
                 username: self.user,
                 ha1: &ha1,
                 method,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdline_model::{Ha1, Transport};
-use holdline_sip::digest::{Challenge, Credentials, DigestAnswer, ha1};
+use holdline_sip::digest::{Challenge, Credentials, ClientCredentials, ha1};
 use holdline_sip::message::{HeaderName, Message};
 
 use super::driver::*;
@@ -48,7 +48,7 @@ fn proves(request: &Message, name: HeaderName, ha1: &Ha1) -> Credentials {
     let value = request.header(name).unwrap_or_else(|| panic!("no credentials"));
     let credentials = Credentials::parse(value).unwrap();
     let uri = request.request_uri().unwrap();
-    assert!(credentials.prove(ha1, request.method().as_str(), uri), "they prove who we are");
+    assert!(credentials.verify(ha1, request.method().as_str(), uri), "they prove who we are");
     credentials
 }
 
@@ -364,7 +364,7 @@ fn answered(id: &str, challenge: &Message, password: &str, nc: u32) -> String {
     let uri = invite.split(' ').nth(1).unwrap();
     let ha1 = ha1("pbx", &challenge.realm, password);
     let answer =
-        DigestAnswer { username: "pbx", ha1: &ha1, method: "INVITE", uri, nc, cnonce: "c" };
+        ClientCredentials { username: "pbx", ha1: &ha1, method: "INVITE", uri, nc, cnonce: "c" };
     let field = format!("\r\nProxy-Authorization: {}\r\n", answer.to(&challenge));
     invite.replacen("\r\n", &field, 1)
 }

@@ -35,7 +35,7 @@ pub(super) fn is_within(bytes: &Bytes, key: Option<&IdentifierKey>) -> bool {
 pub(super) fn was_heard_at(bytes: &Bytes, now: Millis, address: IpAddr, key: &NonceKey) -> bool {
     bytes.windows(CREDENTIALS.len()).any(|window| window.eq_ignore_ascii_case(CREDENTIALS))
         && Message::parse(bytes.clone())
-            .is_ok_and(|message| key.was_heard_at(now, address, &message))
+            .is_ok_and(|message| key.verifies_source(now, address, &message))
 }
 
 /// The Request-URI of an INVITE and of what belongs to its transaction.

@@ -105,7 +105,7 @@ impl DatagramScreen<'_> {
         }
         let Ok(call) = Message::parse(bytes.clone()) else { return false };
         let [screen, _, _] = &protection.help;
-        let is_there = || is_proved || protection.nonces.was_heard_at(*now, source, &call);
+        let is_there = || is_proved || protection.nonces.verifies_source(*now, source, &call);
         let passes = protection.is_registered(call.from().uri, source)
             && if is_there() { screen } else { &protection.asked }.take(*now_ns, source);
         if passes {

@@ -125,10 +125,10 @@ fn bye() -> Bytes {
 }
 
 /// A request with credentials that answer a challenge which was given to an address.
-fn answering(request: &Bytes, now: Millis, given_to: &str) -> Bytes {
-    let given_to = given_to.parse().unwrap();
+fn answering(request: &Bytes, now: Millis, issued_to: &str) -> Bytes {
+    let issued_to = issued_to.parse().unwrap();
     let (slot, epoch) = (SlotId(0), holdline_model::Epoch(1));
-    let nonce = holdline_sip::digest::Nonce { issued: now, slot, epoch, salt: 1, given_to };
+    let nonce = holdline_sip::digest::Nonce { issued: now, slot, epoch, salt: 1, issued_to };
     let nonce = key().sign(&nonce, "example.com");
     let credentials = format!(
         "\r\nProxy-Authorization: Digest username=\"a\", realm=\"example.com\", nonce=\"{nonce}\", \
@@ -202,7 +202,7 @@ async fn a_flood_in_anothers_name_is_dropped_and_the_other_goes_on() {
     let passed = (0..5_000).filter(|_| passes(&kept.protection, victim, &invite())).count();
     assert!((5..=10).contains(&passed), "{passed}");
     let now = kept.protection.clock.now();
-    let answering = |given_to: &str| self::answering(&invite(), now, given_to);
+    let answering = |issued_to: &str| self::answering(&invite(), now, issued_to);
     assert!(!passes(&kept.protection, victim, &answering("203.0.113.66")), "heard elsewhere");
     assert!((0..5).all(|_| passes(&kept.protection, victim, &answering(victim))));
     assert!(!kept.banned_by_now(victim).await);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use holdline_model::{Listener, Name};
 use holdline_routing::Names;
-use holdline_sip::locate::{LocateError, LocateMeans, LocateRequest, Location};
+use holdline_sip::locate::{LocateError, LocateCapabilities, LocateRequest, Location};
 use holdline_transport::dns::Locator;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -28,11 +28,11 @@ impl Names for KnownNames {
 }
 
 /// What can be reached from these listeners; UDP before TCP before TLS where it is left to us.
-pub(crate) fn means(listeners: &[Listener]) -> LocateMeans {
+pub(crate) fn means(listeners: &[Listener]) -> LocateCapabilities {
     let mut transports: Vec<_> = listeners.iter().map(|listener| listener.transport).collect();
     transports.sort_unstable();
     transports.dedup();
-    LocateMeans {
+    LocateCapabilities {
         transports,
         v4: listeners.iter().any(|listener| listener.addr.is_ipv4()),
         v6: listeners.iter().any(|listener| listener.addr.is_ipv6()),
@@ -64,7 +64,7 @@ pub(crate) async fn follow(
             found = join_all(asking) => found,
         };
         for (name, asked, outcome) in found {
-            let addresses = outcome.as_ref().map_or(0, |location| location.places().count());
+            let addresses = outcome.as_ref().map_or(0, |location| location.addresses().count());
             holdline_metrics::trunk_resolved_addresses(name.to_string()).set(u32::try_from(addresses).unwrap_or(u32::MAX));
             if told.get(name) == Some(&outcome) {
                 continue;

@@ -154,7 +154,7 @@ impl TrunkKeeper {
         let named = self.config.borrow().named().into_iter();
         let places = named.filter_map(|(trunk, asked)| {
             let location = self.locator.last(&asked)?.ok()?;
-            Some((trunk, location.places().collect()))
+            Some((trunk, location.addresses().collect()))
         });
         let places = places.collect();
         self.feed(TrunkInput::Resolved(places));

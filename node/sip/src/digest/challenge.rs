@@ -39,11 +39,11 @@ impl Challenge {
     /// Like [`Challenge::best`], but considers only algorithms for which `is_allowed` returns true.
     pub fn best_of<'a>(
         values: impl Iterator<Item = &'a [u8]>,
-        knows: impl Fn(Algorithm) -> bool,
+        is_allowed: impl Fn(Algorithm) -> bool,
     ) -> Option<Self> {
         let known: Vec<Self> = values.filter_map(Self::parse).collect();
         let of = |wanted| known.iter().find(|challenge| challenge.algorithm == wanted);
-        Algorithm::PREFERRED.into_iter().filter(|known| knows(*known)).find_map(of).cloned()
+        Algorithm::PREFERRED.into_iter().filter(|known| is_allowed(*known)).find_map(of).cloned()
     }
 
     /// Returns the server's nonce.

@@ -73,7 +73,7 @@ impl Credentials {
     /// Returns whether the digest response is correct for this method and for this or an equivalent
     /// URI (RFC 7616 section 3.4.6). The response is compared in constant time.
     #[must_use]
-    pub fn prove(&self, ha1: &Ha1, method: &str, request_uri: &str) -> bool {
+    pub fn verify(&self, ha1: &Ha1, method: &str, request_uri: &str) -> bool {
         let expected = self.expected(&self.algorithm.of(ha1), method);
         let same_uri = Choice::from(u8::from(self.is_for(method, request_uri)));
         // Some devices send upper-case hex. The expected length depends only on the algorithm.
@@ -84,11 +84,11 @@ impl Credentials {
     /// Returns whether the `uri` parameter matches the Request-URI. For REGISTER the user part is
     /// ignored, because some devices include their own.
     fn is_for(&self, method: &str, request_uri: &str) -> bool {
-        let (Ok(theirs), Ok(asked)) = (Uri::parse(&self.uri), Uri::parse(request_uri)) else {
+        let (Ok(theirs), Ok(target)) = (Uri::parse(&self.uri), Uri::parse(request_uri)) else {
             return self.uri == request_uri;
         };
-        let theirs = if method == "REGISTER" { Uri { user: asked.user, ..theirs } } else { theirs };
-        self.uri == request_uri || theirs.names_the_same(&asked)
+        let theirs = if method == "REGISTER" { Uri { user: target.user, ..theirs } } else { theirs };
+        self.uri == request_uri || theirs.is_equivalent(&target)
     }
 
     fn expected(&self, ha1: &str, method: &str) -> String {
@@ -116,7 +116,7 @@ impl fmt::Debug for Credentials {
 
 /// The inputs for computing our credentials for a trunk's challenge.
 #[derive(Clone, Copy, Debug)]
-pub struct DigestAnswer<'a> {
+pub struct ClientCredentials<'a> {
     pub username: &'a str,
     /// The password hashes.
     pub ha1: &'a Ha1,
@@ -130,7 +130,7 @@ pub struct DigestAnswer<'a> {
     pub cnonce: &'a str,
 }
 
-impl DigestAnswer<'_> {
+impl ClientCredentials<'_> {
     /// Returns the value of the Authorization or Proxy-Authorization header field for `challenge`.
     #[must_use]
     pub fn to(&self, challenge: &Challenge) -> String {

@@ -38,17 +38,17 @@ pub struct Nonce {
     /// Distinguishes nonces issued in the same millisecond.
     pub salt: u64,
     /// The address that the nonce was sent to.
-    pub given_to: IpAddr,
+    pub issued_to: IpAddr,
 }
 
-const OPEN: usize = 8 + 2 + 8 + 8;
+const PLAINTEXT: usize = 8 + 2 + 8 + 8;
 const ADDRESS: usize = 16;
-const FACTS: usize = OPEN + ADDRESS;
+const PAYLOAD: usize = PLAINTEXT + ADDRESS;
 const SIGNATURE: usize = 16;
 
 /// How long a nonce verifies a source address. Registering devices reuse expired nonces, but rarely
 /// much older ones, and addresses are reassigned even more rarely.
-const HEARD_FOR_MS: u64 = 86_400_000;
+const SOURCE_VERIFIED_FOR_MS: u64 = 86_400_000;
 
 impl NonceKey {
     #[must_use]
@@ -59,9 +59,9 @@ impl NonceKey {
     /// Encodes and signs a nonce for `realm`.
     #[must_use]
     pub fn sign(&self, nonce: &Nonce, realm: &str) -> String {
-        let facts = self.masked(nonce.facts());
-        let mut text = hex::encode(facts);
-        text.push_str(&hex::encode(&self.mac(&facts, realm).finalize().into_bytes()[..SIGNATURE]));
+        let payload = self.masked(nonce.payload());
+        let mut text = hex::encode(payload);
+        text.push_str(&hex::encode(&self.mac(&payload, realm).finalize().into_bytes()[..SIGNATURE]));
         text
     }
 
@@ -74,30 +74,30 @@ impl NonceKey {
             return None;
         }
         let bytes = hex::decode(text).ok()?;
-        let (facts, rest) = bytes.split_first_chunk::<FACTS>()?;
+        let (payload, rest) = bytes.split_first_chunk::<PAYLOAD>()?;
         let signature: &[u8; SIGNATURE] = rest.try_into().ok()?;
-        self.mac(facts, realm).verify_truncated_left(signature).ok()?;
-        Some(Nonce::from_facts(&self.masked(*facts)))
+        self.mac(payload, realm).verify_truncated_left(signature).ok()?;
+        Some(Nonce::from_payload(&self.masked(*payload)))
     }
 
     /// Encrypts or decrypts the address, so that a peer behind a proxy cannot read it.
-    fn masked(&self, mut facts: [u8; FACTS]) -> [u8; FACTS] {
-        let (open, address) = facts.split_at_mut(OPEN);
+    fn masked(&self, mut payload: [u8; PAYLOAD]) -> [u8; PAYLOAD] {
+        let (open, address) = payload.split_at_mut(PLAINTEXT);
         let mask = self.hmac().chain_update(b"address").chain_update(open).finalize().into_bytes();
         address.iter_mut().zip(mask).for_each(|(byte, mask)| *byte ^= mask);
-        facts
+        payload
     }
 
     /// Returns whether the credentials in `message` contain a nonce that was recently sent to
     /// `address`, which shows that the source address is not spoofed. The password is not checked.
     #[must_use]
-    pub fn was_heard_at(&self, now: Millis, address: IpAddr, message: &Message) -> bool {
+    pub fn verifies_source(&self, now: Millis, address: IpAddr, message: &Message) -> bool {
         let names = [HeaderName::ProxyAuthorization, HeaderName::Authorization];
         let mut values = names.into_iter().flat_map(|name| message.header_values(name));
         values.any(|value| {
             let Ok(credentials) = Credentials::parse(value) else { return false };
             self.read(&credentials.nonce, &credentials.realm).is_some_and(|nonce| {
-                now.since(nonce.issued) < HEARD_FOR_MS && nonce.was_given_to(address)
+                now.since(nonce.issued) < SOURCE_VERIFIED_FOR_MS && nonce.was_issued_to(address)
             })
         })
     }
@@ -105,7 +105,7 @@ impl NonceKey {
     /// Returns a dummy HA1 for an unknown user. Like a real one, it is always the same for a given
     /// name.
     #[must_use]
-    pub fn nobody(&self, user: &str, realm: &str) -> Ha1 {
+    pub fn dummy_ha1(&self, user: &str, realm: &str) -> Ha1 {
         let mac = |label: &[u8]| {
             let mac = self.hmac().chain_update(label).chain_update(realm).chain_update([0]);
             <[u8; 32]>::from(mac.chain_update(user).finalize().into_bytes())
@@ -115,8 +115,8 @@ impl NonceKey {
         Ha1 { md5, sha256: mac(b"nobody sha256") }
     }
 
-    fn mac(&self, facts: &[u8; FACTS], realm: &str) -> Hmac<Sha256> {
-        self.hmac().chain_update(b"nonce").chain_update(facts).chain_update(realm)
+    fn mac(&self, payload: &[u8; PAYLOAD], realm: &str) -> Hmac<Sha256> {
+        self.hmac().chain_update(b"nonce").chain_update(payload).chain_update(realm)
     }
 
     fn hmac(&self) -> Hmac<Sha256> {
@@ -127,38 +127,38 @@ impl NonceKey {
 impl Nonce {
     /// Returns whether the nonce was sent to `address`. IPv6 addresses are compared by /64.
     #[must_use]
-    pub fn was_given_to(&self, address: IpAddr) -> bool {
-        Cidr::around(self.given_to, 64) == Cidr::around(address, 64)
+    pub fn was_issued_to(&self, address: IpAddr) -> bool {
+        Cidr::around(self.issued_to, 64) == Cidr::around(address, 64)
     }
 
-    fn facts(&self) -> [u8; FACTS] {
-        let mut facts = [0; FACTS];
-        facts[..8].copy_from_slice(&self.issued.0.to_be_bytes());
-        facts[8..10].copy_from_slice(&self.slot.0.to_be_bytes());
-        facts[10..18].copy_from_slice(&self.epoch.0.to_be_bytes());
-        facts[18..OPEN].copy_from_slice(&self.salt.to_be_bytes());
-        let address = match self.given_to {
+    fn payload(&self) -> [u8; PAYLOAD] {
+        let mut payload = [0; PAYLOAD];
+        payload[..8].copy_from_slice(&self.issued.0.to_be_bytes());
+        payload[8..10].copy_from_slice(&self.slot.0.to_be_bytes());
+        payload[10..18].copy_from_slice(&self.epoch.0.to_be_bytes());
+        payload[18..PLAINTEXT].copy_from_slice(&self.salt.to_be_bytes());
+        let address = match self.issued_to {
             IpAddr::V4(address) => address.to_ipv6_mapped(),
             IpAddr::V6(address) => address,
         };
-        facts[OPEN..].copy_from_slice(&address.octets());
-        facts
+        payload[PLAINTEXT..].copy_from_slice(&address.octets());
+        payload
     }
 
-    fn from_facts(facts: &[u8; FACTS]) -> Self {
+    fn from_payload(payload: &[u8; PAYLOAD]) -> Self {
         let number = |at: usize| {
             let mut bytes = [0; 8];
-            bytes.copy_from_slice(&facts[at..at + 8]);
+            bytes.copy_from_slice(&payload[at..at + 8]);
             u64::from_be_bytes(bytes)
         };
         let mut address = [0; ADDRESS];
-        address.copy_from_slice(&facts[OPEN..]);
+        address.copy_from_slice(&payload[PLAINTEXT..]);
         Self {
             issued: Millis(number(0)),
-            slot: SlotId(u16::from_be_bytes([facts[8], facts[9]])),
+            slot: SlotId(u16::from_be_bytes([payload[8], payload[9]])),
             epoch: Epoch(number(10)),
             salt: number(18),
-            given_to: Ipv6Addr::from(address).to_canonical(),
+            issued_to: Ipv6Addr::from(address).to_canonical(),
         }
     }
 }

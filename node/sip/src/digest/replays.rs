@@ -19,7 +19,7 @@ pub enum NonceUse {
     /// The nonce count has not been used before.
     First,
     /// A retransmission of the request that was accepted with this count.
-    Again,
+    Retransmission,
     /// A different request with a used count, or a count that is below the window.
     Replayed,
     /// The nonce has expired or was evicted.
@@ -71,26 +71,26 @@ impl NonceReplays {
     }
 
     /// Checks and records one use of a nonce. `request` is a fingerprint of the request.
-    pub fn note(&mut self, now: Millis, nonce: &Nonce, nc: u32, request: u128) -> NonceUse {
+    pub fn record(&mut self, now: Millis, nonce: &Nonce, nc: u32, request: u128) -> NonceUse {
         let key = (nonce.issued, nonce.salt, nonce.epoch.0, nonce.slot.0);
-        let is_over = self.is_over(now, nonce.issued);
+        let is_expired = self.is_expired(now, nonce.issued);
         if let Some(window) = self.windows.get_mut(&key) {
             // A request that was accepted before the nonce expired may be retransmitted afterwards.
             return match window.last.contains(&(nc, request)) {
-                true => NonceUse::Again,
-                false if is_over => NonceUse::Stale,
-                false => window.note(nc, request),
+                true => NonceUse::Retransmission,
+                false if is_expired => NonceUse::Stale,
+                false => window.record(nc, request),
             };
         }
-        if is_over || self.is_below_floor(nonce) {
+        if is_expired || self.is_below_floor(nonce) {
             return NonceUse::Stale;
         }
-        self.make_room(now);
+        self.evict(now);
         if self.is_below_floor(nonce) {
             return NonceUse::Stale;
         }
         self.ages.insert(key);
-        self.windows.entry(key).or_default().note(nc, request)
+        self.windows.entry(key).or_default().record(nc, request)
     }
 
     /// Returns the number of nonces in the table.
@@ -106,7 +106,7 @@ impl NonceReplays {
 
     /// Returns whether a nonce issued at `issued` has expired or is implausibly far in the future.
     #[must_use]
-    pub const fn is_over(&self, now: Millis, issued: Millis) -> bool {
+    pub const fn is_expired(&self, now: Millis, issued: Millis) -> bool {
         now.since(issued) >= self.life_ms || issued.since(now) >= self.life_ms
     }
 
@@ -114,7 +114,7 @@ impl NonceReplays {
         self.floor.is_some_and(|at| nonce.issued <= at)
     }
 
-    fn make_room(&mut self, now: Millis) {
+    fn evict(&mut self, now: Millis) {
         // Keep entries for a second lifetime, to recognize retransmissions of the last request.
         let keep_ms = self.life_ms.saturating_mul(2);
         while let Some(oldest) = self.ages.first().copied() {
@@ -132,7 +132,7 @@ impl NonceReplays {
 }
 
 impl NonceWindow {
-    fn note(&mut self, nc: u32, request: u128) -> NonceUse {
+    fn record(&mut self, nc: u32, request: u128) -> NonceUse {
         if nc > self.highest {
             let step = nc - self.highest;
             self.used = if step >= WIDTH { 0 } else { self.used << step };

@@ -29,17 +29,17 @@ fn verifies_the_examples_of_rfc_7616() {
     for (algorithm, response) in [("MD5", MD5), ("SHA-256", SHA256)] {
         let value = rfc7616(algorithm, response);
         let credentials = Credentials::parse(value.as_bytes()).expect("well-formed");
-        assert!(credentials.prove(&ha1, "GET", "/dir/index.html"), "{algorithm}");
-        assert!(!credentials.prove(&ha1, "POST", "/dir/index.html"), "another method");
-        assert!(!credentials.prove(&ha1, "GET", "/dir/other.html"), "another URI");
+        assert!(credentials.verify(&ha1, "GET", "/dir/index.html"), "{algorithm}");
+        assert!(!credentials.verify(&ha1, "POST", "/dir/index.html"), "another method");
+        assert!(!credentials.verify(&ha1, "GET", "/dir/other.html"), "another URI");
         let other = super::ha1("Mufasa", "http-auth@example.org", "Circle of life");
-        assert!(!credentials.prove(&other, "GET", "/dir/index.html"), "another password");
+        assert!(!credentials.verify(&other, "GET", "/dir/index.html"), "another password");
     }
     let without = rfc7616("MD5", MD5).replace("algorithm=MD5, ", "");
     let credentials = Credentials::parse(without.as_bytes()).expect("the algorithm defaults to MD5");
-    assert!(credentials.prove(&ha1, "GET", "/dir/index.html"));
+    assert!(credentials.verify(&ha1, "GET", "/dir/index.html"));
     let upper = rfc7616("MD5", &MD5.to_uppercase());
-    assert!(Credentials::parse(upper.as_bytes()).expect("well-formed").prove(
+    assert!(Credentials::parse(upper.as_bytes()).expect("well-formed").verify(
         &ha1,
         "GET",
         "/dir/index.html"
@@ -56,7 +56,7 @@ fn computes_the_examples_of_rfc_7616() {
              opaque=\"FQhe/qaU925kfnzjCev0ciny7QMkPqMAFRtzCUYo5tdS\""
         )
     };
-    let answer = DigestAnswer {
+    let credentials = ClientCredentials {
         username: "Mufasa",
         ha1: &ha1,
         method: "GET",
@@ -67,12 +67,12 @@ fn computes_the_examples_of_rfc_7616() {
     let (md5, sha256) = (challenge("MD5"), challenge("SHA-256"));
     let best = Challenge::best([md5.as_bytes(), sha256.as_bytes()].into_iter()).expect("known");
     assert_eq!(best.algorithm, Algorithm::Sha256, "regardless of their order");
-    assert!(answer.to(&best).contains(SHA256));
+    assert!(credentials.to(&best).contains(SHA256));
     let only = Challenge::best([md5.as_bytes()].into_iter()).expect("known");
-    let value = answer.to(&only);
+    let value = credentials.to(&only);
     assert!(value.contains(MD5) && value.contains("opaque=\"FQhe/"));
     let read = Credentials::parse(value.as_bytes()).expect("our own credentials parse");
-    assert!(read.prove(&ha1, "GET", "/dir/index.html"));
+    assert!(read.verify(&ha1, "GET", "/dir/index.html"));
 }
 
 #[test]
@@ -124,8 +124,8 @@ fn rejects_malformed_credentials_and_options_that_were_not_offered() {
 }
 
 fn nonce(issued: u64, salt: u64) -> Nonce {
-    let given_to = [192, 0, 2, 7].into();
-    Nonce { issued: Millis(issued), slot: SlotId(7), epoch: Epoch(3), salt, given_to }
+    let issued_to = [192, 0, 2, 7].into();
+    Nonce { issued: Millis(issued), slot: SlotId(7), epoch: Epoch(3), salt, issued_to }
 }
 
 #[test]
@@ -151,9 +151,9 @@ fn any_node_can_verify_a_nonce_and_it_cannot_be_forged() {
 fn a_nonce_contains_the_encrypted_peer_address() {
     let key = NonceKey::new([1; 32]);
     for address in ["192.0.2.7", "2001:db8::7"] {
-        let given_to: IpAddr = address.parse().expect("an address");
-        let text = key.sign(&Nonce { given_to, ..nonce(1, 9) }, "example.com");
-        assert_eq!(key.read(&text, "example.com").map(|nonce| nonce.given_to), Some(given_to));
+        let issued_to: IpAddr = address.parse().expect("an address");
+        let text = key.sign(&Nonce { issued_to, ..nonce(1, 9) }, "example.com");
+        assert_eq!(key.read(&text, "example.com").map(|nonce| nonce.issued_to), Some(issued_to));
         assert!(!text.contains("c0000207") && !text.contains("20010db8"), "{text}");
         let value = |nonce: &str| {
             format!(
@@ -165,19 +165,19 @@ fn a_nonce_contains_the_encrypted_peer_address() {
         };
         let message = |nonce: &str| Message::parse(value(nonce).into()).expect("well-formed");
         let other = [192, 0, 2, 8].into();
-        assert!(key.was_heard_at(Millis(2), given_to, &message(&text)));
-        assert!(!key.was_heard_at(Millis(2), other, &message(&text)));
-        assert!(!key.was_heard_at(Millis(1 << 40), given_to, &message(&text)), "the nonce is too old");
-        assert!(!key.was_heard_at(Millis(2), given_to, &message(&text.replace('0', "1"))));
+        assert!(key.verifies_source(Millis(2), issued_to, &message(&text)));
+        assert!(!key.verifies_source(Millis(2), other, &message(&text)));
+        assert!(!key.verifies_source(Millis(1 << 40), issued_to, &message(&text)), "the nonce is too old");
+        assert!(!key.verifies_source(Millis(2), issued_to, &message(&text.replace('0', "1"))));
     }
 }
 
 #[test]
 fn the_dummy_ha1_depends_on_the_user_and_the_key() {
     let key = NonceKey::new([1; 32]);
-    assert_eq!(key.nobody("a", "r"), key.nobody("a", "r"));
-    assert_ne!(key.nobody("a", "r"), key.nobody("b", "r"));
-    assert_ne!(key.nobody("a", "r"), NonceKey::new([2; 32]).nobody("a", "r"));
+    assert_eq!(key.dummy_ha1("a", "r"), key.dummy_ha1("a", "r"));
+    assert_ne!(key.dummy_ha1("a", "r"), key.dummy_ha1("b", "r"));
+    assert_ne!(key.dummy_ha1("a", "r"), NonceKey::new([2; 32]).dummy_ha1("a", "r"));
 }
 
 const LIFE_MS: u64 = 1_000;
@@ -190,39 +190,39 @@ fn replays(limit: usize) -> NonceReplays {
 fn a_count_is_accepted_once_and_its_retransmission_is_recognized() {
     let mut replays = replays(8);
     let (n, at) = (nonce(0, 1), Millis(10));
-    assert_eq!(replays.note(at, &n, 1, 100), NonceUse::First);
-    assert_eq!(replays.note(at, &n, 1, 100), NonceUse::Again);
-    assert_eq!(replays.note(at, &n, 1, 101), NonceUse::Replayed);
-    assert_eq!(replays.note(at, &n, 3, 102), NonceUse::First);
-    assert_eq!(replays.note(at, &n, 2, 103), NonceUse::First, "out of order");
-    assert_eq!(replays.note(at, &n, 2, 104), NonceUse::Replayed);
-    assert_eq!(replays.note(at, &n, 200, 105), NonceUse::First);
-    assert_eq!(replays.note(at, &n, 136, 106), NonceUse::Replayed, "below the window");
-    assert_eq!(replays.note(at, &n, 137, 107), NonceUse::First);
+    assert_eq!(replays.record(at, &n, 1, 100), NonceUse::First);
+    assert_eq!(replays.record(at, &n, 1, 100), NonceUse::Retransmission);
+    assert_eq!(replays.record(at, &n, 1, 101), NonceUse::Replayed);
+    assert_eq!(replays.record(at, &n, 3, 102), NonceUse::First);
+    assert_eq!(replays.record(at, &n, 2, 103), NonceUse::First, "out of order");
+    assert_eq!(replays.record(at, &n, 2, 104), NonceUse::Replayed);
+    assert_eq!(replays.record(at, &n, 200, 105), NonceUse::First);
+    assert_eq!(replays.record(at, &n, 136, 106), NonceUse::Replayed, "below the window");
+    assert_eq!(replays.record(at, &n, 137, 107), NonceUse::First);
 }
 
 #[test]
 fn extending_the_lifetime_does_not_revive_an_expired_nonce() {
     let (mut replays, later) = (replays(8), Millis(3 * LIFE_MS));
-    assert_eq!(replays.note(Millis(1), &nonce(0, 1), 1, 100), NonceUse::First);
-    assert_eq!(replays.note(later, &nonce(later.0, 2), 1, 101), NonceUse::First);
+    assert_eq!(replays.record(Millis(1), &nonce(0, 1), 1, 100), NonceUse::First);
+    assert_eq!(replays.record(later, &nonce(later.0, 2), 1, 101), NonceUse::First);
     replays.set_bounds(later, 9 * LIFE_MS, NonZeroUsize::MAX);
-    assert_eq!(replays.note(later, &nonce(0, 1), 1, 102), NonceUse::Stale);
+    assert_eq!(replays.record(later, &nonce(0, 1), 1, 102), NonceUse::Stale);
 }
 
 #[test]
 fn a_nonce_expires_after_its_lifetime() {
     let mut replays = replays(8);
     let n = nonce(0, 1);
-    assert_eq!(replays.note(Millis(LIFE_MS - 1), &n, 1, 100), NonceUse::First);
-    assert_eq!(replays.note(Millis(LIFE_MS), &n, 2, 101), NonceUse::Stale);
+    assert_eq!(replays.record(Millis(LIFE_MS - 1), &n, 1, 100), NonceUse::First);
+    assert_eq!(replays.record(Millis(LIFE_MS), &n, 2, 101), NonceUse::Stale);
     assert_eq!(
-        replays.note(Millis(LIFE_MS), &n, 1, 100),
-        NonceUse::Again,
+        replays.record(Millis(LIFE_MS), &n, 1, 100),
+        NonceUse::Retransmission,
         "a retransmission of a request that was accepted before expiry"
     );
     assert_eq!(
-        replays.note(Millis(0), &nonce(LIFE_MS, 2), 1, 102),
+        replays.record(Millis(0), &nonce(LIFE_MS, 2), 1, 102),
         NonceUse::Stale,
         "issued in the future"
     );
@@ -233,16 +233,16 @@ fn a_full_table_evicts_the_oldest_nonce_and_treats_it_as_stale() {
     let mut replays = replays(2);
     let at = Millis(10);
     for issued in 1..=3 {
-        assert_eq!(replays.note(at, &nonce(issued, issued), 1, 1), NonceUse::First);
+        assert_eq!(replays.record(at, &nonce(issued, issued), 1, 1), NonceUse::First);
     }
     assert_eq!(replays.len(), 2);
-    assert_eq!(replays.note(at, &nonce(1, 1), 1, 1), NonceUse::Stale);
+    assert_eq!(replays.record(at, &nonce(1, 1), 1, 1), NonceUse::Stale);
     assert_eq!(
-        replays.note(at, &nonce(1, 99), 1, 1),
+        replays.record(at, &nonce(1, 99), 1, 1),
         NonceUse::Stale,
         "as old as the evicted nonce"
     );
-    assert_eq!(replays.note(at, &nonce(2, 2), 1, 2), NonceUse::Replayed);
+    assert_eq!(replays.record(at, &nonce(2, 2), 1, 2), NonceUse::Replayed);
 }
 
 proptest! {
@@ -257,7 +257,7 @@ proptest! {
         for (salt, nc, request, later) in uses {
             now += later;
             let n = nonce(salt * 100, salt);
-            if replays.note(Millis(now), &n, nc, request) == NonceUse::First {
+            if replays.record(Millis(now), &n, nc, request) == NonceUse::First {
                 prop_assert!(accepted.insert((salt, nc)), "{salt} {nc} twice");
             }
             prop_assert!(replays.len() <= 3);
@@ -274,35 +274,35 @@ proptest! {
 }
 
 /// Returns whether credentials computed for `digest_uri` verify for a request to `request_uri`.
-fn is_taken(method: &str, named: &str, asked: &str) -> bool {
+fn is_accepted(method: &str, digest_uri: &str, request_uri: &str) -> bool {
     let challenge =
         Challenge::best(std::iter::once(&b"Digest realm=\"r\", nonce=\"n\", qop=\"auth\""[..]));
     let ha1 = ha1("u", "r", "p");
-    let answer = DigestAnswer { username: "u", ha1: &ha1, method, uri: named, nc: 1, cnonce: "c" };
-    let value = answer.to(&challenge.expect("a challenge"));
-    Credentials::parse(value.as_bytes()).expect("well-formed").prove(&ha1, method, asked)
+    let credentials = ClientCredentials { username: "u", ha1: &ha1, method, uri: digest_uri, nc: 1, cnonce: "c" };
+    let value = credentials.to(&challenge.expect("a challenge"));
+    Credentials::parse(value.as_bytes()).expect("well-formed").verify(&ha1, method, request_uri)
 }
 
 #[test]
 fn equivalent_digest_uris_match_and_different_ones_do_not() {
-    for (named, asked) in [
+    for (digest_uri, request_uri) in [
         ("sip:ph.example", "sip:ph.example:5060"),
         ("sip:ph.example", "sip:ph.example;transport=udp"),
         ("sip:PH.example:5060", "sip:ph.example"),
         ("sips:+49%2030@ph.example", "sip:%2B49%2030@ph.example:5061;user=phone"),
         ("tel:+49", "tel:+49"),
     ] {
-        assert!(is_taken("INVITE", named, asked) && is_taken("INVITE", asked, named), "{named}");
+        assert!(is_accepted("INVITE", digest_uri, request_uri) && is_accepted("INVITE", request_uri, digest_uri), "{digest_uri}");
     }
-    for (named, asked) in [
+    for (digest_uri, request_uri) in [
         ("sip:ph.example:5070", "sip:ph.example:5060"),
         ("sip:ph.example", "sip:other.example"),
         ("sip:1@ph.example", "sip:2@ph.example"),
         ("sip:ph.example", "sip:2@ph.example"),
         ("tel:+49", "tel:+1900"),
     ] {
-        assert!(!is_taken("INVITE", named, asked) && !is_taken("INVITE", asked, named), "{named}");
+        assert!(!is_accepted("INVITE", digest_uri, request_uri) && !is_accepted("INVITE", request_uri, digest_uri), "{digest_uri}");
     }
-    assert!(is_taken("REGISTER", "sip:1001@ph.example", "sip:ph.example"));
-    assert!(!is_taken("REGISTER", "sip:1001@other.example", "sip:ph.example"));
+    assert!(is_accepted("REGISTER", "sip:1001@ph.example", "sip:ph.example"));
+    assert!(!is_accepted("REGISTER", "sip:1001@other.example", "sip:ph.example"));
 }

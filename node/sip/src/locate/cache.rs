@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use holdline_model::Millis;
 
-use super::{DnsAnswer, DnsKnowledge, DnsQuestion, KnownAnswer};
+use super::{DnsAnswer, DnsView, DnsQuery, CacheLookup};
 
 /// TTL bounds and capacity of a [`DnsCache`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub enum DnsReply {
         ttl: Duration,
     },
     /// The name or the record type does not exist.
-    Nothing {
+    NoRecords {
         /// The negative TTL, if the zone specifies one.
         ttl: Option<Duration>,
     },
@@ -71,7 +71,7 @@ pub enum DnsReply {
 #[derive(Debug)]
 pub struct DnsCache {
     options: CacheOptions,
-    entries: BTreeMap<DnsQuestion, CacheEntry>,
+    entries: BTreeMap<DnsQuery, CacheEntry>,
 }
 
 #[derive(Debug)]
@@ -93,24 +93,24 @@ impl DnsCache {
     }
 
     /// Records the outcome of a query.
-    pub fn insert(&mut self, now: Millis, question: DnsQuestion, reply: DnsReply) {
+    pub fn insert(&mut self, now: Millis, query: DnsQuery, reply: DnsReply) {
         let CacheOptions { min_ttl, max_ttl, min_negative_ttl, max_negative_ttl, .. } =
             self.options.clone();
         let held = match reply {
             DnsReply::Answer { answer, ttl } => (Some(answer), ttl.clamp(min_ttl, max_ttl)),
-            DnsReply::Nothing { ttl } => {
+            DnsReply::NoRecords { ttl } => {
                 let ttl = ttl.unwrap_or(min_negative_ttl);
                 (None, ttl.clamp(min_negative_ttl, max_negative_ttl))
             }
             DnsReply::Failed { reason } => {
                 let retry_at = now + self.options.retry;
-                let entry = self.entry(now, question);
+                let entry = self.entry(now, query);
                 entry.failed = Some((reason, retry_at));
                 return;
             }
         };
         let (fresh_until, stale) = (now + held.1, self.options.stale);
-        *self.entry(now, question) = CacheEntry {
+        *self.entry(now, query) = CacheEntry {
             held: Some(held.0),
             fresh_until,
             stale_until: fresh_until + stale,
@@ -119,14 +119,14 @@ impl DnsCache {
         };
     }
 
-    fn entry(&mut self, now: Millis, question: DnsQuestion) -> &mut CacheEntry {
-        if !self.entries.contains_key(&question) && self.entries.len() >= self.options.capacity {
+    fn entry(&mut self, now: Millis, query: DnsQuery) -> &mut CacheEntry {
+        if !self.entries.contains_key(&query) && self.entries.len() >= self.options.capacity {
             let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.used_at.get());
-            if let Some(oldest) = oldest.map(|(question, _)| question.clone()) {
+            if let Some(oldest) = oldest.map(|(query, _)| query.clone()) {
                 self.entries.remove(&oldest);
             }
         }
-        self.entries.entry(question).or_insert_with(|| CacheEntry {
+        self.entries.entry(query).or_insert_with(|| CacheEntry {
             held: None,
             fresh_until: Millis::default(),
             stale_until: Millis::default(),
@@ -138,14 +138,14 @@ impl DnsCache {
     /// Returns a view of the cache at `now`. Records that expire within `ahead` count as expired,
     /// so that they are refreshed in time.
     #[must_use]
-    pub const fn at(&self, now: Millis, ahead: Duration) -> impl DnsKnowledge + use<'_> {
+    pub const fn at(&self, now: Millis, ahead: Duration) -> impl DnsView + use<'_> {
         CacheView { cache: self, now, ahead }
     }
 
     /// Returns the time until which `query` need not be sent again, or `None` if it is not cached.
     #[must_use]
-    pub fn fresh_until(&self, question: &DnsQuestion) -> Option<Millis> {
-        let entry = self.entries.get(question)?;
+    pub fn fresh_until(&self, query: &DnsQuery) -> Option<Millis> {
+        let entry = self.entries.get(query)?;
         let failed = entry.failed.as_ref().map(|(_, retry_at)| *retry_at);
         Some(failed.unwrap_or(entry.fresh_until))
     }
@@ -168,20 +168,20 @@ struct CacheView<'a> {
     ahead: Duration,
 }
 
-impl DnsKnowledge for CacheView<'_> {
-    fn known(&self, question: &DnsQuestion) -> KnownAnswer {
-        let Some(entry) = self.cache.entries.get(question) else { return KnownAnswer::Unknown };
+impl DnsView for CacheView<'_> {
+    fn lookup(&self, query: &DnsQuery) -> CacheLookup {
+        let Some(entry) = self.cache.entries.get(query) else { return CacheLookup::Unknown };
         entry.used_at.set(self.now);
         let held = |held: &Option<DnsAnswer>| match held {
-            Some(answer) => KnownAnswer::Answer(answer.clone()),
-            None => KnownAnswer::Nothing,
+            Some(answer) => CacheLookup::Answer(answer.clone()),
+            None => CacheLookup::NoRecords,
         };
         let is_failed = entry.failed.as_ref().filter(|(_, retry_at)| self.now < *retry_at);
         match (&entry.held, is_failed) {
-            (Some(known), None) if self.now + self.ahead < entry.fresh_until => held(known),
-            (Some(known), Some(_)) if self.now < entry.stale_until => held(known),
-            (_, Some((reason, _))) => KnownAnswer::Failed(reason.clone()),
-            (_, None) => KnownAnswer::Unknown,
+            (Some(cached), None) if self.now + self.ahead < entry.fresh_until => held(cached),
+            (Some(cached), Some(_)) if self.now < entry.stale_until => held(cached),
+            (_, Some((reason, _))) => CacheLookup::Failed(reason.clone()),
+            (_, None) => CacheLookup::Unknown,
         }
     }
 }

@@ -46,23 +46,23 @@ impl Location {
     /// server's addresses are rotated to a random starting point. `rng(n)` must return a uniform
     /// number from 0 to `n` inclusive.
     pub fn draw(&self, limit: usize, rng: &mut impl FnMut(u32) -> u32) -> Vec<ServerAddress> {
-        let mut places = Vec::new();
+        let mut addresses = Vec::new();
         for group in &self.groups {
             let mut left: Vec<&LocatedServer> = group.iter().collect();
             // RFC 2782: servers with weight 0 come first, so they are selected only when the random
             // number is 0.
             left.sort_by_key(|server| server.weight > 0);
-            while !left.is_empty() && places.len() < limit {
-                let chosen = left.remove(chosen(&left, rng));
-                places.extend(chosen.places(rng));
+            while !left.is_empty() && addresses.len() < limit {
+                let server = left.remove(select(&left, rng));
+                addresses.extend(server.rotated(rng));
             }
         }
-        places.truncate(limit);
-        places
+        addresses.truncate(limit);
+        addresses
     }
 
     /// Returns all addresses in their stored order.
-    pub fn places(&self) -> impl Iterator<Item = ServerAddress> + '_ {
+    pub fn addresses(&self) -> impl Iterator<Item = ServerAddress> + '_ {
         self.groups.iter().flatten().flat_map(LocatedServer::all)
     }
 
@@ -76,7 +76,7 @@ impl Location {
 
 /// Returns the index of the first server whose running sum of weights reaches a random number (RFC
 /// 2782).
-fn chosen(left: &[&LocatedServer], rng: &mut impl FnMut(u32) -> u32) -> usize {
+fn select(left: &[&LocatedServer], rng: &mut impl FnMut(u32) -> u32) -> usize {
     let total: u32 = left.iter().map(|server| u32::from(server.weight)).sum();
     let roll = rng(total);
     let mut sum = 0;
@@ -95,13 +95,13 @@ impl LocatedServer {
             .map(move |ip| ServerAddress { transport, address: SocketAddr::new(*ip, port) })
     }
 
-    fn places(&self, rng: &mut impl FnMut(u32) -> u32) -> Vec<ServerAddress> {
-        let mut places: Vec<ServerAddress> = self.all().collect();
-        let last = u32::try_from(places.len().saturating_sub(1)).unwrap_or(0);
+    fn rotated(&self, rng: &mut impl FnMut(u32) -> u32) -> Vec<ServerAddress> {
+        let mut addresses: Vec<ServerAddress> = self.all().collect();
+        let last = u32::try_from(addresses.len().saturating_sub(1)).unwrap_or(0);
         if last > 0 {
-            let first = usize::try_from(rng(last)).unwrap_or(0).min(places.len());
-            places.rotate_left(first);
+            let first = usize::try_from(rng(last)).unwrap_or(0).min(addresses.len());
+            addresses.rotate_left(first);
         }
-        places
+        addresses
     }
 }

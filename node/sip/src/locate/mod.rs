@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `request` | what is looked for: host, port, transport, security |
 //! | `record` | questions and the answers to them |
-//! | `walk` | the way from one to the other |
+//! | `resolve` | the way from one to the other |
 //! | `location` | what is found; the order by priority and weight |
 //! | `cache` | what is known, for how long, and what is served when no server answers |
 
@@ -17,7 +17,7 @@ mod request;
 mod cache;
 mod location;
 mod record;
-mod walk;
+mod resolve;
 
 #[cfg(test)]
 mod tests;
@@ -25,5 +25,5 @@ mod tests;
 pub use request::{InvalidHost, LocateRequest};
 pub use cache::{CacheOptions, DnsCache, DnsReply};
 pub use location::{LocatedServer, Location, ServerAddress};
-pub use record::{DnsAnswer, DnsKnowledge, DnsQuestion, DnsRecordKind, KnownAnswer, Naptr, Srv};
-pub use walk::{LocateError, LocateMeans, LocateStep, locate};
+pub use record::{DnsAnswer, DnsView, DnsQuery, DnsRecordKind, CacheLookup, Naptr, Srv};
+pub use resolve::{LocateError, LocateCapabilities, LocateStep, locate};

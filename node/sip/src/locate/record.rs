@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 /// A DNS query.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct DnsQuestion {
+pub struct DnsQuery {
     pub kind: DnsRecordKind,
     /// The name, in lower case and without a trailing dot.
     pub name: String,
@@ -61,11 +61,11 @@ pub struct Srv {
 
 /// The result of looking up a query in the cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KnownAnswer {
+pub enum CacheLookup {
     /// The records are cached.
     Answer(DnsAnswer),
     /// The name or the record type does not exist.
-    Nothing,
+    NoRecords,
     /// The query failed recently, for the given reason.
     Failed(String),
     /// The query must be sent.
@@ -73,12 +73,12 @@ pub enum KnownAnswer {
 }
 
 /// A source of cached DNS responses.
-pub trait DnsKnowledge {
+pub trait DnsView {
     /// Looks up a query without sending it.
-    fn known(&self, question: &DnsQuestion) -> KnownAnswer;
+    fn lookup(&self, query: &DnsQuery) -> CacheLookup;
 }
 
-impl DnsQuestion {
+impl DnsQuery {
     /// Creates a query, normalizing `name`.
     #[must_use]
     pub fn new(kind: DnsRecordKind, name: &str) -> Self {
@@ -86,7 +86,7 @@ impl DnsQuestion {
     }
 }
 
-impl fmt::Display for DnsQuestion {
+impl fmt::Display for DnsQuery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.kind.as_str(), self.name)
     }

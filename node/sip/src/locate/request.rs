@@ -1,4 +1,4 @@
-//! What is looked for.
+//! The input to server location.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -7,32 +7,31 @@ use holdline_model::Transport;
 
 use crate::message::Uri;
 
-/// What is looked for: a host, and what its URI says of the way to it.
+/// A host to resolve, with the port and transport constraints from its URI.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LocateRequest {
-    /// A name in lower case, or an address without brackets.
+    /// A lower-case host name, or an IP address without brackets.
     pub host: String,
-    /// The port, if one is named. Then there are no SRV records (RFC 3263 section 4.2).
+    /// The explicit port. If set, SRV records are not queried (RFC 3263 section 4.2).
     pub port: Option<u16>,
-    /// The transport, if one is named.
+    /// The explicit transport.
     pub transport: Option<Transport>,
-    /// Only what is secure will do (`sips:`).
+    /// Whether a secure transport is required (`sips:`).
     pub secure: bool,
 }
 
-/// The text is no host that could be looked up.
+/// The text is not a valid host name with an optional port.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("\"{found}\" is no name of a host, optionally with a port")]
+#[error("\"{found}\" is not a valid host name with an optional port")]
 pub struct InvalidHost {
-    /// The text.
     pub found: String,
 }
 
 impl LocateRequest {
-    /// A name with or without a port, such as `sip.example.com:5070`.
+    /// Parses a host name with an optional port, such as `sip.example.com:5070`.
     ///
     /// # Errors
-    /// [`InvalidHost`], also for an address.
+    /// Returns [`InvalidHost`] for anything else, including an IP address.
     pub fn name(text: &str, transport: Option<Transport>) -> Result<Self, InvalidHost> {
         let invalid = || InvalidHost { found: text.to_owned() };
         let (host, port) = match text.rsplit_once(':') {
@@ -42,11 +41,11 @@ impl LocateRequest {
         if !is_name(host) || port == Some(0) {
             return Err(invalid());
         }
-        Ok(Self { host: lower(host), port, transport, secure: false })
+        Ok(Self { host: normalize(host), port, transport, secure: false })
     }
 
-    /// What a SIP URI leads to: its `maddr` if it has one, else its host (section 4). `None` for
-    /// other URIs, and for a transport that we do not have.
+    /// Returns the target of a SIP URI: its `maddr` parameter if present, otherwise its host
+    /// (section 4). Returns `None` for other schemes, invalid hosts and unsupported transports.
     #[must_use]
     pub fn of(uri: &Uri<'_>) -> Option<Self> {
         if !uri.is_sip() {
@@ -67,19 +66,19 @@ impl LocateRequest {
                 (named, _) => Some(named),
             },
         };
-        Some(Self { host: lower(bare), port: uri.port, transport, secure })
+        Some(Self { host: normalize(bare), port: uri.port, transport, secure })
     }
 
-    /// The host as an address, if it is one.
+    /// Returns the host as an IP address, if it is one.
     #[must_use]
     pub fn ip(&self) -> Option<IpAddr> {
         self.host.parse().ok()
     }
 
-    /// Whether the name can be asked for at all: `invalid` never can (RFC 6761), and clients behind
-    /// WebSockets name themselves so (RFC 7118 section 5).
+    /// Returns false for names under `.invalid`, which never resolve (RFC 6761). WebSocket clients
+    /// use such names (RFC 7118 section 5).
     #[must_use]
-    pub fn is_askable(&self) -> bool {
+    pub fn is_resolvable(&self) -> bool {
         self.host != "invalid" && !self.host.ends_with(".invalid")
     }
 }
@@ -98,12 +97,13 @@ impl fmt::Display for LocateRequest {
     }
 }
 
-/// Names are compared without regard to case, and a dot at the end changes nothing.
-fn lower(host: &str) -> String {
+/// Normalizes a host name to lower case without a trailing dot.
+fn normalize(host: &str) -> String {
     host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase()
 }
 
-/// RFC 1035 section 2.3.1, and underscores; an address in digits is none.
+/// Returns whether `host` is a name by RFC 1035 section 2.3.1, with underscores allowed. An IPv4
+/// address is not.
 fn is_name(host: &str) -> bool {
     let host = host.strip_suffix('.').unwrap_or(host);
     let is_label = |label: &str| {
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_uri_says_host_port_transport_and_security() {
+    fn takes_host_port_transport_and_security_from_a_uri() {
         let request = of("sip:a@Example.COM.;transport=TCP").unwrap();
         assert_eq!((request.to_string(), request.port), ("example.com".to_owned(), None));
         assert_eq!((request.transport, request.secure), (Some(Transport::Tcp), false));
@@ -146,6 +146,6 @@ mod tests {
         for text in ["", "192.0.2.1", "a..b", "-a.b", "a b", "a:0", "a:x", "[::1]", "a:70000"] {
             assert_eq!(LocateRequest::name(text, None).unwrap_err().found, text);
         }
-        assert!(!LocateRequest::name("df7jal23ls0d.invalid", None).unwrap().is_askable());
+        assert!(!LocateRequest::name("df7jal23ls0d.invalid", None).unwrap().is_resolvable());
     }
 }

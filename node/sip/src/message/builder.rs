@@ -12,7 +12,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::Message;
-use super::answerable::Answerable;
+use super::response_fields::ResponseFields;
 use super::header_name::HeaderName;
 use super::lexer::is_control;
 use super::method::Method;
@@ -80,9 +80,9 @@ impl Builder {
     /// Starts the response to a malformed request, with the error as its reason phrase (RFC 3261
     /// section 21.4.1). Returns `None` if no response may or can be sent.
     #[must_use]
-    pub fn answer(error: &super::ParseError) -> Option<Self> {
-        let Answerable { status, vias, from, to, call_id, cseq, method: _ } =
-            error.answerable.as_deref()?;
+    pub fn error_response(error: &super::ParseError) -> Option<Self> {
+        let ResponseFields { status, vias, from, to, call_id, cseq, method: _ } =
+            error.response_fields.as_deref()?;
         Some(Self::response(*status, &error.explanation).copying(
             vias.iter().map(Vec::as_slice),
             from.as_deref(),

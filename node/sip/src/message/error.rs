@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use super::answerable::Answerable;
+use super::response_fields::ResponseFields;
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident = $text:literal, $status:literal;)*) => {
@@ -118,17 +118,17 @@ pub struct ParseError {
     pub explanation: Cow<'static, str>,
     /// The fields needed for an error response. `None` for responses, ACKs, non-SIP data and
     /// requests without a valid top Via.
-    pub answerable: Option<Box<Answerable>>,
+    pub response_fields: Option<Box<ResponseFields>>,
 }
 
 /// A parse error to which the fields for a response have not been added yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ParseFault {
+pub(super) struct ParseFailure {
     pub(super) kind: ParseErrorKind,
     pub(super) explanation: Cow<'static, str>,
 }
 
-impl ParseFault {
+impl ParseFailure {
     pub(super) fn new(kind: ParseErrorKind, explanation: impl Into<Cow<'static, str>>) -> Self {
         Self { kind, explanation: explanation.into() }
     }
@@ -138,11 +138,11 @@ impl ParseFault {
             self.kind,
             ParseErrorKind::Empty | ParseErrorKind::KeepAlive | ParseErrorKind::NotSip
         );
-        let answerable = (!never)
-            .then(|| Answerable::extract(datagram, self.kind.status()))
+        let response_fields = (!never)
+            .then(|| ResponseFields::extract(datagram, self.kind.status()))
             .flatten()
             .map(Box::new);
-        ParseError { kind: self.kind, explanation: self.explanation, answerable }
+        ParseError { kind: self.kind, explanation: self.explanation, response_fields }
     }
 }
 

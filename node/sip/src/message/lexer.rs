@@ -8,7 +8,7 @@
 
 use memchr::{memchr, memchr2};
 
-use super::error::{ParseErrorKind as Kind, ParseFault};
+use super::error::{ParseErrorKind as Kind, ParseFailure};
 use super::header_name::HeaderName;
 use super::limits::{MAX_HEADER_BYTES, MAX_HEADERS, MAX_START_LINE_BYTES};
 use super::span::Span;
@@ -39,32 +39,32 @@ pub(super) struct LexedMessage {
 }
 
 /// Splits a datagram that begins with its start line.
-pub(super) fn lex(text: &[u8]) -> Result<LexedMessage, ParseFault> {
+pub(super) fn lex(text: &[u8]) -> Result<LexedMessage, ParseFailure> {
     let mut lines = HeadLines { text, at: 0, crlf: None };
-    let start_line = lines.next_line().map_err(|fault| first_line_fault(text, fault))?;
+    let start_line = lines.next_line().map_err(|failure| first_line_error(text, failure))?;
     if start_line.end() > MAX_START_LINE_BYTES {
-        return Err(ParseFault::new(Kind::StartLineTooLong, "Start line too long"));
+        return Err(ParseFailure::new(Kind::StartLineTooLong, "Start line too long"));
     }
     let mut fields: Vec<HeaderField> = Vec::with_capacity(USUAL_HEADERS);
     let mut folds: Vec<Span> = Vec::new();
-    let is_answer = is_answer(start_line.bytes(text));
-    let mut is_left_out = false;
+    let is_response = is_response(start_line.bytes(text));
+    let mut is_skipped = false;
     loop {
         let line = lines.next_line()?;
         let bytes = line.bytes(text);
         let Some(first) = bytes.first() else { break };
         if is_space(*first) {
-            if !is_left_out {
+            if !is_skipped {
                 folds.push(continue_field(&mut fields, line, bytes)?);
             }
             continue;
         }
         if fields.len() == MAX_HEADERS {
-            return Err(ParseFault::new(Kind::TooManyHeaders, "Too many header fields"));
+            return Err(ParseFailure::new(Kind::TooManyHeaders, "Too many header fields"));
         }
         let field = read_field(line, bytes);
-        is_left_out = is_answer && field.is_err();
-        if !is_left_out {
+        is_skipped = is_response && field.is_err();
+        if !is_skipped {
             fields.push(field?);
         }
     }
@@ -73,7 +73,7 @@ pub(super) fn lex(text: &[u8]) -> Result<LexedMessage, ParseFault> {
     let head = unfolded.as_deref().unwrap_or(text);
     for field in &mut fields {
         if field.value.end() - field.raw_name.start() > MAX_HEADER_BYTES {
-            return Err(ParseFault::new(Kind::HeaderTooLong, "Header field too long"));
+            return Err(ParseFailure::new(Kind::HeaderTooLong, "Header field too long"));
         }
         field.value = Span::of(head, trim(field.value.bytes(head)));
     }
@@ -82,21 +82,21 @@ pub(super) fn lex(text: &[u8]) -> Result<LexedMessage, ParseFault> {
 
 /// Returns whether this is a status line. Malformed header lines in a response are skipped: they
 /// are not needed, and dropping the response would leave the call ringing indefinitely.
-fn is_answer(start_line: &[u8]) -> bool {
+fn is_response(start_line: &[u8]) -> bool {
     start_line.get(..4).is_some_and(|start| start.eq_ignore_ascii_case(b"SIP/"))
 }
 
 /// Reclassifies an error in the first line as `NotSip` if no SIP version is found.
-fn first_line_fault(text: &[u8], fault: ParseFault) -> ParseFault {
+fn first_line_error(text: &[u8], failure: ParseFailure) -> ParseFailure {
     let start = text.get(..MAX_START_LINE_BYTES.min(text.len())).unwrap_or_default();
     if start.windows(4).any(|part| part == b"SIP/") {
-        return fault;
+        return failure;
     }
-    ParseFault::new(Kind::NotSip, "Not a SIP message")
+    ParseFailure::new(Kind::NotSip, "Not a SIP message")
 }
 
-fn read_field(line: Span, bytes: &[u8]) -> Result<HeaderField, ParseFault> {
-    let no_name = || ParseFault::new(Kind::BadHeaderName, "Header line without a name and a colon");
+fn read_field(line: Span, bytes: &[u8]) -> Result<HeaderField, ParseFailure> {
+    let no_name = || ParseFailure::new(Kind::BadHeaderName, "Header line without a name and a colon");
     let colon = memchr(b':', bytes).ok_or_else(no_name)?;
     // HCOLON allows whitespace before the colon.
     let name = trim(bytes.get(..colon).unwrap_or_default());
@@ -116,13 +116,13 @@ fn continue_field(
     fields: &mut [HeaderField],
     line: Span,
     bytes: &[u8],
-) -> Result<Span, ParseFault> {
+) -> Result<Span, ParseFailure> {
     let Some(field) = fields.last_mut() else {
-        return Err(ParseFault::new(Kind::BadFold, "White space before the first header field"));
+        return Err(ParseFailure::new(Kind::BadFold, "White space before the first header field"));
     };
     if bytes.iter().all(|byte| is_space(*byte)) {
         // Some elements treat such a line as the end of the header section.
-        return Err(ParseFault::new(Kind::BadFold, "Line contains only white space"));
+        return Err(ParseFailure::new(Kind::BadFold, "Line contains only white space"));
     }
     let fold = Span::new(field.value.end(), line.start());
     field.value = Span::new(field.value.start(), line.end());
@@ -150,19 +150,19 @@ struct HeadLines<'a> {
 
 impl HeadLines<'_> {
     /// Returns the next line without its line ending.
-    fn next_line(&mut self) -> Result<Span, ParseFault> {
+    fn next_line(&mut self) -> Result<Span, ParseFailure> {
         let rest = self.text.get(self.at..).unwrap_or_default();
-        let no_end = || ParseFault::new(Kind::NoEndOfHead, "No empty line after the header fields");
+        let no_end = || ParseFailure::new(Kind::NoEndOfHead, "No empty line after the header fields");
         let len = memchr2(b'\r', b'\n', rest).ok_or_else(no_end)?;
         let crlf = rest.get(len) == Some(&b'\r');
         if crlf && rest.get(len + 1) != Some(&b'\n') {
-            return Err(ParseFault::new(Kind::BareCr, "Carriage return without line feed"));
+            return Err(ParseFailure::new(Kind::BareCr, "Carriage return without line feed"));
         }
         if *self.crlf.get_or_insert(crlf) != crlf {
-            return Err(ParseFault::new(Kind::MixedLineEnds, "Mixed CRLF and LF line endings"));
+            return Err(ParseFailure::new(Kind::MixedLineEnds, "Mixed CRLF and LF line endings"));
         }
         if has_control(rest.get(..len).unwrap_or_default()) {
-            return Err(ParseFault::new(Kind::ControlCharacter, "Control character"));
+            return Err(ParseFailure::new(Kind::ControlCharacter, "Control character"));
         }
         let line = Span::new(self.at, self.at + len);
         self.at += len + if crlf { 2 } else { 1 };
@@ -197,7 +197,7 @@ mod tests {
         lexed.fields.iter().map(|field| (of(field.raw_name), of(field.value))).collect()
     }
 
-    fn fault(text: &str) -> Kind {
+    fn failure(text: &str) -> Kind {
         lex(text.as_bytes()).unwrap_err().kind
     }
 
@@ -241,18 +241,18 @@ mod tests {
             ("S SIP/2.0", Kind::NoEndOfHead),
             ("noise", Kind::NotSip),
         ] {
-            assert_eq!(fault(text), kind, "{text:?}");
+            assert_eq!(failure(text), kind, "{text:?}");
         }
     }
 
     #[test]
     fn enforces_size_limits() {
         let long = "x".repeat(MAX_START_LINE_BYTES + 1);
-        assert_eq!(fault(&format!("{long}\r\n\r\n")), Kind::StartLineTooLong);
+        assert_eq!(failure(&format!("{long}\r\n\r\n")), Kind::StartLineTooLong);
         let long = "x".repeat(MAX_HEADER_BYTES / 2);
-        assert_eq!(fault(&format!("S\r\nA: {long}\r\n {long}\r\n\r\n")), Kind::HeaderTooLong);
+        assert_eq!(failure(&format!("S\r\nA: {long}\r\n {long}\r\n\r\n")), Kind::HeaderTooLong);
         let most = "A:\r\n".repeat(MAX_HEADERS);
         assert_eq!(fields(&format!("S\r\n{most}\r\n")).len(), MAX_HEADERS);
-        assert_eq!(fault(&format!("S\r\n{most}A:\r\n\r\n")), Kind::TooManyHeaders);
+        assert_eq!(failure(&format!("S\r\n{most}A:\r\n\r\n")), Kind::TooManyHeaders);
     }
 }

@@ -47,7 +47,7 @@
 )]
 
 mod address;
-mod answerable;
+mod response_fields;
 mod builder;
 mod cseq;
 mod error;
@@ -72,7 +72,7 @@ mod view;
 use bytes::Bytes;
 
 pub use address::{Address, AddressError};
-pub use answerable::Answerable;
+pub use response_fields::ResponseFields;
 pub use builder::Builder;
 pub use cseq::{CSeq, RAck};
 pub use error::{ParseError, ParseErrorKind};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::address::{Address, AddressError};
 use super::cseq::parse_cseq;
-use super::error::{ParseError, ParseErrorKind as Kind, ParseFault};
+use super::error::{ParseError, ParseErrorKind as Kind, ParseFailure};
 use super::header_name::HeaderName;
 use super::identity::Identity;
 use super::lexer::{HeaderField, LexedMessage, lex};
@@ -23,17 +23,17 @@ use super::{IdentitySpans, Message, ViaSpans};
 const _: () = assert!(HeaderName::KNOWN.len() < 128);
 
 pub(super) fn parse(datagram: &Bytes) -> Result<Message, ParseError> {
-    parse_message(datagram).map_err(|fault| fault.into_error(datagram))
+    parse_message(datagram).map_err(|failure| failure.into_error(datagram))
 }
 
-fn parse_message(datagram: &Bytes) -> Result<Message, ParseFault> {
+fn parse_message(datagram: &Bytes) -> Result<Message, ParseFailure> {
     let start_of_message = skip_line_ends(datagram)?;
     let text = datagram.get(start_of_message..).unwrap_or_default();
     let LexedMessage { start_line, mut fields, body_start, unfolded } = lex(text)?;
     let head = unfolded.as_deref().unwrap_or(text);
     let start = StartLine::parse(head, start_line)?;
     if matches!(start, StartLine::Response { .. }) {
-        leave_out_needless(head, &mut fields);
+        remove_inessential(head, &mut fields);
     }
     let found = SingleHeaders::collect(&fields)?;
 
@@ -68,7 +68,7 @@ fn parse_message(datagram: &Bytes) -> Result<Message, ParseFault> {
 /// Contact (requests then go to the original Request-URI), a malformed Route, Max-Forwards, and
 /// duplicates of Expires, RSeq and RAck. Headers that identify the transaction or determine the
 /// length must still be valid.
-fn leave_out_needless(head: &[u8], fields: &mut Vec<HeaderField>) {
+fn remove_inessential(head: &[u8], fields: &mut Vec<HeaderField>) {
     let mut seen = 0u128;
     fields.retain(|field| {
         let value = field.value.bytes(head);
@@ -87,16 +87,16 @@ fn leave_out_needless(head: &[u8], fields: &mut Vec<HeaderField>) {
 }
 
 /// Returns the offset of the start line. Preceding line endings are ignored (RFC 3261 section 7.5).
-fn skip_line_ends(datagram: &[u8]) -> Result<usize, ParseFault> {
+fn skip_line_ends(datagram: &[u8]) -> Result<usize, ParseFailure> {
     if datagram.is_empty() {
-        return Err(ParseFault::new(Kind::Empty, "Empty datagram"));
+        return Err(ParseFailure::new(Kind::Empty, "Empty datagram"));
     }
     let is_line_end = |byte: &u8| matches!(byte, b'\r' | b'\n');
     let Some(start) = datagram.iter().position(|byte| !is_line_end(byte)) else {
-        return Err(ParseFault::new(Kind::KeepAlive, "Keepalive"));
+        return Err(ParseFailure::new(Kind::KeepAlive, "Keepalive"));
     };
     if datagram.len() - start > MAX_MESSAGE_BYTES {
-        return Err(ParseFault::new(Kind::TooLarge, "Message Too Large"));
+        return Err(ParseFailure::new(Kind::TooLarge, "Message Too Large"));
     }
     Ok(start)
 }
@@ -113,7 +113,7 @@ struct SingleHeaders {
 }
 
 impl SingleHeaders {
-    fn collect(fields: &[HeaderField]) -> Result<Self, ParseFault> {
+    fn collect(fields: &[HeaderField]) -> Result<Self, ParseFailure> {
         let mut found = Self::default();
         let mut seen = 0u128;
         for field in fields {
@@ -121,7 +121,7 @@ impl SingleHeaders {
             if seen & bit != 0 && field.name.is_single() {
                 // Reject even identical duplicates, because other elements may handle them
                 // differently.
-                return Err(ParseFault::new(
+                return Err(ParseFailure::new(
                     Kind::RepeatedHeader,
                     format!("Repeated {} header", field.name),
                 ));
@@ -143,14 +143,14 @@ impl SingleHeaders {
     }
 }
 
-fn missing(name: &str) -> ParseFault {
-    ParseFault::new(Kind::MissingHeader, format!("Missing {name} header"))
+fn missing(name: &str) -> ParseFailure {
+    ParseFailure::new(Kind::MissingHeader, format!("Missing {name} header"))
 }
 
 /// Validates every Via and returns the spans of the topmost.
-fn read_vias(head: &[u8], fields: &[HeaderField]) -> Result<ViaSpans, ParseFault> {
+fn read_vias(head: &[u8], fields: &[HeaderField]) -> Result<ViaSpans, ParseFailure> {
     let bad =
-        |cause: &dyn std::fmt::Display| ParseFault::new(Kind::BadVia, format!("Via: {cause}"));
+        |cause: &dyn std::fmt::Display| ParseFailure::new(Kind::BadVia, format!("Via: {cause}"));
     let mut top = None;
     let mut count = 0;
     for field in fields.iter().filter(|field| field.name == HeaderName::Via) {
@@ -165,7 +165,7 @@ fn read_vias(head: &[u8], fields: &[HeaderField]) -> Result<ViaSpans, ParseFault
 }
 
 /// Validates every Contact, Route and Record-Route, and returns the URI of the first Contact.
-fn read_address_lists(head: &[u8], fields: &[HeaderField]) -> Result<Option<Span>, ParseFault> {
+fn read_address_lists(head: &[u8], fields: &[HeaderField]) -> Result<Option<Span>, ParseFailure> {
     let mut first_contact = None;
     let mut count = 0;
     for field in fields.iter().filter(|field| field.name.is_address_list()) {
@@ -176,7 +176,7 @@ fn read_address_lists(head: &[u8], fields: &[HeaderField]) -> Result<Option<Span
             continue;
         }
         let kind = if is_contact { Kind::BadContact } else { Kind::BadRoute };
-        let bad = |error: AddressError| ParseFault::new(kind, format!("{}: {error}", field.name));
+        let bad = |error: AddressError| ParseFailure::new(kind, format!("{}: {error}", field.name));
         for value in ListItems::new(value) {
             let value = value.map_err(|error: SyntaxError| bad(error.into()))?;
             let address = Address::parse(value).map_err(bad)?;
@@ -191,10 +191,10 @@ fn read_address_lists(head: &[u8], fields: &[HeaderField]) -> Result<Option<Span
     Ok(first_contact)
 }
 
-fn count_value(count: &mut usize, name: &str) -> Result<(), ParseFault> {
+fn count_value(count: &mut usize, name: &str) -> Result<(), ParseFailure> {
     *count += 1;
     if *count > MAX_LIST_VALUES {
-        return Err(ParseFault::new(Kind::TooManyValues, format!("Too many {name} values")));
+        return Err(ParseFailure::new(Kind::TooManyValues, format!("Too many {name} values")));
     }
     Ok(())
 }
@@ -204,19 +204,19 @@ fn read_identity(
     value: Option<Span>,
     kind: Kind,
     name: &str,
-) -> Result<IdentitySpans, ParseFault> {
+) -> Result<IdentitySpans, ParseFailure> {
     let value = value.ok_or_else(|| missing(name))?;
     let identity = Identity::parse(value.bytes(head))
-        .map_err(|error| ParseFault::new(kind, format!("{name}: {error}")))?;
+        .map_err(|error| ParseFailure::new(kind, format!("{name}: {error}")))?;
     Ok(IdentitySpans::of(head, &identity))
 }
 
-fn read_call_id(head: &[u8], value: Option<Span>) -> Result<Span, ParseFault> {
+fn read_call_id(head: &[u8], value: Option<Span>) -> Result<Span, ParseFailure> {
     let span = value.ok_or_else(|| missing("Call-ID"))?;
     let value = span.bytes(head);
     // Allow any visible character except the comma, which some elements treat as a list separator.
     if value.is_empty() || !value.iter().all(|byte| byte.is_ascii_graphic() && *byte != b',') {
-        return Err(ParseFault::new(
+        return Err(ParseFailure::new(
             Kind::BadCallId,
             "Call-ID: empty or contains an invalid character",
         ));
@@ -228,35 +228,35 @@ fn read_cseq(
     head: &[u8],
     value: Option<Span>,
     start: &StartLine,
-) -> Result<(u32, Method), ParseFault> {
+) -> Result<(u32, Method), ParseFailure> {
     let value = value.ok_or_else(|| missing("CSeq"))?;
     let (cseq, method) = parse_cseq(value.bytes(head)).ok_or_else(|| {
-        ParseFault::new(Kind::BadCSeq, "CSeq: expected a 32-bit number and a method")
+        ParseFailure::new(Kind::BadCSeq, "CSeq: expected a 32-bit number and a method")
     })?;
     match start {
         StartLine::Request { method: of_request, .. } if *of_request != method => {
-            Err(ParseFault::new(Kind::MethodMismatch, "CSeq: method does not match the request"))
+            Err(ParseFailure::new(Kind::MethodMismatch, "CSeq: method does not match the request"))
         }
         StartLine::Request { .. } | StartLine::Response { .. } => Ok((cseq, method)),
     }
 }
 
-fn read_max_forwards(head: &[u8], value: Option<Span>) -> Result<Option<u32>, ParseFault> {
+fn read_max_forwards(head: &[u8], value: Option<Span>) -> Result<Option<u32>, ParseFailure> {
     let Some(value) = value else { return Ok(None) };
     match number(value.bytes(head)) {
         Some(hops) if hops <= MAX_MAX_FORWARDS => Ok(Some(hops)),
-        _ => Err(ParseFault::new(Kind::BadMaxForwards, "Max-Forwards: not a number from 0 to 255")),
+        _ => Err(ParseFailure::new(Kind::BadMaxForwards, "Max-Forwards: not a number from 0 to 255")),
     }
 }
 
 /// Returns the length of the body. Over UDP, extra bytes are ignored and missing bytes are an error
 /// (RFC 3261 section 18.3).
-fn read_body_len(head: &[u8], value: Option<Span>, available: usize) -> Result<usize, ParseFault> {
+fn read_body_len(head: &[u8], value: Option<Span>, available: usize) -> Result<usize, ParseFailure> {
     let Some(value) = value else { return Ok(available) };
     let len = number(value.bytes(head))
-        .ok_or_else(|| ParseFault::new(Kind::BadContentLength, "Content-Length: not a number"))?;
+        .ok_or_else(|| ParseFailure::new(Kind::BadContentLength, "Content-Length: not a number"))?;
     match usize::try_from(len) {
         Ok(len) if len <= available => Ok(len),
-        _ => Err(ParseFault::new(Kind::BodyTruncated, "Content-Length: larger than the datagram")),
+        _ => Err(ParseFailure::new(Kind::BodyTruncated, "Content-Length: larger than the datagram")),
     }
 }

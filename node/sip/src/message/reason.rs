@@ -23,7 +23,7 @@ pub fn reason_phrase(status: u16) -> &'static str {
 }
 
 /// Phrases that cannot be derived from rsip's names.
-const SPELLED: &[(u16, &str)] = &[
+const OVERRIDES: &[(u16, &str)] = &[
     (200, "OK"),
     (202, "Accepted"),
     (414, "Request-URI Too Long"),
@@ -41,7 +41,7 @@ fn all_phrases() -> BTreeMap<u16, String> {
         !matches!(status, rsip::StatusCode::Other(..))
     });
     let named = known.map(|status| (status.code(), words(&format!("{status:?}"))));
-    named.chain(SPELLED.iter().map(|(status, phrase)| (*status, (*phrase).to_owned()))).collect()
+    named.chain(OVERRIDES.iter().map(|(status, phrase)| (*status, (*phrase).to_owned()))).collect()
 }
 
 /// Splits `BusyHere` into `Busy Here`. Consecutive capitals stay together.

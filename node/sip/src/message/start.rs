@@ -2,7 +2,7 @@
 //!
 //! Strict, as RFC 4475 section 3.1.2 allows: exactly one space between the parts, none elsewhere.
 
-use super::error::{ParseErrorKind as Kind, ParseFault};
+use super::error::{ParseErrorKind as Kind, ParseFailure};
 use super::method::Method;
 use super::reason::reason_phrase;
 use super::span::Span;
@@ -36,7 +36,7 @@ pub(super) enum StartLine {
 
 impl StartLine {
     /// Parses the start line at the span `line` of `head`.
-    pub(super) fn parse(head: &[u8], line: Span) -> Result<Self, ParseFault> {
+    pub(super) fn parse(head: &[u8], line: Span) -> Result<Self, ParseFailure> {
         let line = line.bytes(head);
         match line.get(..4) {
             Some(start) if start.eq_ignore_ascii_case(b"SIP/") => Self::parse_status(head, line),
@@ -44,30 +44,30 @@ impl StartLine {
         }
     }
 
-    fn parse_request(head: &[u8], line: &[u8]) -> Result<Self, ParseFault> {
+    fn parse_request(head: &[u8], line: &[u8]) -> Result<Self, ParseFailure> {
         let mut words = line.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
         let version = words.next_back().unwrap_or_default();
         if !version.get(..4).is_some_and(|start| start.eq_ignore_ascii_case(b"SIP/")) {
-            return Err(ParseFault::new(Kind::NotSip, "Not a SIP message"));
+            return Err(ParseFailure::new(Kind::NotSip, "Not a SIP message"));
         }
         if !version.eq_ignore_ascii_case(b"SIP/2.0") {
-            return Err(ParseFault::new(Kind::BadVersion, "Version Not Supported"));
+            return Err(ParseFailure::new(Kind::BadVersion, "Version Not Supported"));
         }
         let (method, rest) = split_when(line, |byte| byte == b' ');
         let (uri, rest) = split_when(rest.get(1..).unwrap_or_default(), |byte| byte == b' ');
         // The version is the last word, so anything else here is an extra space or an extra word.
         if rest.get(1..) != Some(version) {
-            return Err(ParseFault::new(Kind::BadStartLine, "Bad white space in the request line"));
+            return Err(ParseFailure::new(Kind::BadStartLine, "Bad white space in the request line"));
         }
         let method = Method::from_bytes(method)
-            .ok_or_else(|| ParseFault::new(Kind::BadStartLine, "The method is not a token"))?;
+            .ok_or_else(|| ParseFailure::new(Kind::BadStartLine, "The method is not a token"))?;
         Self::check_uri(uri)?;
         Ok(Self::Request { method, uri: Span::of(head, uri) })
     }
 
-    fn check_uri(uri: &[u8]) -> Result<(), ParseFault> {
+    fn check_uri(uri: &[u8]) -> Result<(), ParseFailure> {
         let bad =
-            |cause: String| ParseFault::new(Kind::BadRequestUri, format!("Request-URI: {cause}"));
+            |cause: String| ParseFailure::new(Kind::BadRequestUri, format!("Request-URI: {cause}"));
         let uri = std::str::from_utf8(uri).map_err(|_| bad("not UTF-8".to_owned()))?;
         let uri = Uri::parse(uri).map_err(|error| bad(error.to_string()))?;
         if uri.headers.is_some() {
@@ -77,17 +77,17 @@ impl StartLine {
         Ok(())
     }
 
-    fn parse_status(head: &[u8], line: &[u8]) -> Result<Self, ParseFault> {
+    fn parse_status(head: &[u8], line: &[u8]) -> Result<Self, ParseFailure> {
         let (version, rest) = split_when(line, |byte| byte == b' ');
         if !version.eq_ignore_ascii_case(b"SIP/2.0") {
-            return Err(ParseFault::new(Kind::BadVersion, "Version Not Supported"));
+            return Err(ParseFailure::new(Kind::BadVersion, "Version Not Supported"));
         }
         let (status, reason) = split_when(rest.get(1..).unwrap_or_default(), |byte| byte == b' ');
         let status = number(status)
             .filter(|_| status.len() == 3)
             .and_then(|status| u16::try_from(status).ok())
             .filter(|status| (100..700).contains(status))
-            .ok_or_else(|| ParseFault::new(Kind::BadStatus, "Status out of range"))?;
+            .ok_or_else(|| ParseFailure::new(Kind::BadStatus, "Status out of range"))?;
         Ok(Self::Response { status, reason: Span::of(head, reason.get(1..).unwrap_or_default()) })
     }
 
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     fn parse(line: &[u8]) -> Result<StartLine, Kind> {
-        StartLine::parse(line, Span::new(0, line.len())).map_err(|fault| fault.kind)
+        StartLine::parse(line, Span::new(0, line.len())).map_err(|failure| failure.kind)
     }
 
     #[test]

@@ -70,7 +70,7 @@ impl<'a> Uri<'a> {
     /// ignored, and so is the port unless both URIs have one. This is looser than RFC 3261 section
     /// 19.1.4.
     #[must_use]
-    pub fn names_the_same(&self, other: &Self) -> bool {
+    pub fn is_equivalent(&self, other: &Self) -> bool {
         let user = |uri: &Self| percent_decode_str(uri.user.unwrap_or_default()).collect::<Vec<_>>();
         let same_port = self.port.zip(other.port).is_none_or(|(one, other)| one == other);
         self.is_sip()

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use holdline_model::Millis;
 
 use super::pending::{EventKind, PendingOutput};
-use super::resend::Resend;
+use super::retransmit::RetransmitTimer;
 use super::{ResponseClass, TimerConfig};
 
 /// The transaction for an outgoing INVITE.
@@ -25,7 +25,7 @@ pub struct InviteClient {
     /// The INVITE in Calling, the ACK in Completed once the TU supplies it, and otherwise empty.
     message: Bytes,
     /// Timer A. After recovery it also schedules the first ACK.
-    resend: Resend,
+    retransmit: RetransmitTimer,
     /// Timer B, D or M, or the timeout for a final response after a CANCEL.
     deadline: Option<Millis>,
 }
@@ -93,7 +93,7 @@ impl InviteClient {
         let mut client = Self::in_state(InviteClientState::Calling, timers, reliable, invite);
         client.pending.send();
         if !reliable {
-            client.resend = Resend::after_sending(now, timers.t1_ms());
+            client.retransmit = RetransmitTimer::after_sending(now, timers.t1_ms());
         }
         client.deadline = Some(timers.timeout(now));
         client
@@ -108,12 +108,12 @@ impl InviteClient {
         timers: TimerConfig,
         reliable: bool,
         invite: Bytes,
-        resend_at: Millis,
+        retransmit_at: Millis,
     ) -> Self {
         let mut client = Self::in_state(InviteClientState::Calling, timers, reliable, invite);
-        let first = resend_at.max(now);
-        client.resend =
-            if reliable { Resend::once(first) } else { Resend::sending_at(first, timers.t1_ms()) };
+        let first = retransmit_at.max(now);
+        client.retransmit =
+            if reliable { RetransmitTimer::once(first) } else { RetransmitTimer::sending_at(first, timers.t1_ms()) };
         client.deadline = Some(timers.timeout(first));
         client.in_calling(now, InviteClientInput::Timer);
         client
@@ -135,10 +135,10 @@ impl InviteClient {
         timers: TimerConfig,
         reliable: bool,
         ack: Bytes,
-        resend_at: Millis,
+        retransmit_at: Millis,
     ) -> Self {
         let mut client = Self::in_state(InviteClientState::Completed, timers, reliable, ack);
-        client.resend = Resend::once(resend_at.max(now));
+        client.retransmit = RetransmitTimer::once(retransmit_at.max(now));
         client.deadline = Some(timers.timer_d(now));
         client.in_completed(now, InviteClientInput::Timer);
         client
@@ -176,7 +176,7 @@ impl InviteClient {
     /// Returns when [`InviteClientInput::Timer`] is next due.
     #[must_use]
     pub fn next_timer(&self) -> Option<Millis> {
-        self.resend.at().into_iter().chain(self.deadline).min()
+        self.retransmit.at().into_iter().chain(self.deadline).min()
     }
 
     #[must_use]
@@ -191,11 +191,11 @@ impl InviteClient {
                 self.terminate();
             }
             InviteClientInput::Timer => {
-                if self.resend.fire(now, u32::MAX) {
+                if self.retransmit.fire(now, u32::MAX) {
                     self.pending.send();
                 }
             }
-            InviteClientInput::Response(class) => self.on_first_answers(now, class),
+            InviteClientInput::Response(class) => self.on_response(now, class),
             InviteClientInput::TransportError => {
                 self.pending.event(InviteClientEvent::TransportError);
                 self.terminate();
@@ -215,7 +215,7 @@ impl InviteClient {
                     self.terminate();
                 }
             }
-            InviteClientInput::Response(class) => self.on_first_answers(now, class),
+            InviteClientInput::Response(class) => self.on_response(now, class),
             InviteClientInput::CancelSent => self.deadline = Some(self.timers.timeout(now)),
             // 17.1.1.3: there is no failure response to acknowledge yet.
             InviteClientInput::Ack(_) => {}
@@ -228,7 +228,7 @@ impl InviteClient {
         match input {
             InviteClientInput::Timer if self.is_past_deadline(now) => self.terminate(),
             InviteClientInput::Timer => {
-                if self.resend.fire(now, 0) {
+                if self.retransmit.fire(now, 0) {
                     self.send_ack();
                 }
             }
@@ -236,7 +236,7 @@ impl InviteClient {
                 // Commit before you speak: there is no ACK to send until the TU has committed the
                 // failure.
                 if !self.message.is_empty() {
-                    self.resend = Resend::OFF;
+                    self.retransmit = RetransmitTimer::OFF;
                     self.send_ack();
                 }
             }
@@ -280,7 +280,7 @@ impl InviteClient {
     }
 
     /// Handles a response in Calling or Proceeding.
-    fn on_first_answers(&mut self, now: Millis, class: ResponseClass) {
+    fn on_response(&mut self, now: Millis, class: ResponseClass) {
         match class {
             ResponseClass::Provisional => {
                 self.pending.event(InviteClientEvent::Provisional);
@@ -310,7 +310,7 @@ impl InviteClient {
     fn enter(&mut self, state: InviteClientState, deadline: Option<Millis>) {
         self.state = state;
         self.message = Bytes::new();
-        self.resend = Resend::OFF;
+        self.retransmit = RetransmitTimer::OFF;
         self.deadline = deadline;
     }
 
@@ -322,7 +322,7 @@ impl InviteClient {
     /// Terminates the transaction, but keeps the message for a send that has not been polled yet.
     fn finish(&mut self) {
         self.state = InviteClientState::Terminated;
-        self.resend = Resend::OFF;
+        self.retransmit = RetransmitTimer::OFF;
         self.deadline = None;
         self.pending.event(InviteClientEvent::Terminated);
     }
@@ -343,7 +343,7 @@ impl InviteClient {
             pending: PendingOutput::new(),
             timers,
             message,
-            resend: Resend::OFF,
+            retransmit: RetransmitTimer::OFF,
             deadline: None,
         }
     }

@@ -12,7 +12,7 @@ use holdline_model::Millis;
 
 use super::TimerConfig;
 use super::pending::{EventKind, PendingOutput};
-use super::resend::Resend;
+use super::retransmit::RetransmitTimer;
 
 /// The transaction for an incoming INVITE.
 #[derive(Clone, Debug)]
@@ -27,7 +27,7 @@ pub struct InviteServer {
     message: Bytes,
     /// Timer G, or the UA core's 2xx timer. After recovery it also schedules the first
     /// transmission.
-    resend: Resend,
+    retransmit: RetransmitTimer,
     /// Timer H, I or L.
     deadline: Option<Millis>,
 }
@@ -107,16 +107,16 @@ impl InviteServer {
     /// `retransmit_at`, or immediately if that has passed, and again for each retransmission of the
     /// INVITE.
     #[must_use]
-    pub fn recover_with_last(
+    pub fn recover_proceeding(
         now: Millis,
         timers: TimerConfig,
         reliable: bool,
         provisional: Bytes,
-        resend_at: Millis,
+        retransmit_at: Millis,
     ) -> Self {
         let mut server =
             Self::in_state(InviteServerState::Proceeding, timers, reliable, provisional);
-        server.resend = Resend::once(resend_at.max(now));
+        server.retransmit = RetransmitTimer::once(retransmit_at.max(now));
         server.in_proceeding(now, InviteServerInput::Timer);
         server
     }
@@ -129,12 +129,12 @@ impl InviteServer {
         timers: TimerConfig,
         reliable: bool,
         failure: Bytes,
-        resend_at: Millis,
+        retransmit_at: Millis,
     ) -> Self {
         let mut server = Self::in_state(InviteServerState::Completed, timers, reliable, failure);
-        let first = resend_at.max(now);
-        server.resend =
-            if reliable { Resend::once(first) } else { Resend::sending_at(first, timers.t1_ms()) };
+        let first = retransmit_at.max(now);
+        server.retransmit =
+            if reliable { RetransmitTimer::once(first) } else { RetransmitTimer::sending_at(first, timers.t1_ms()) };
         server.deadline = Some(timers.timeout(first));
         server.in_completed(now, InviteServerInput::Timer);
         server
@@ -153,12 +153,12 @@ impl InviteServer {
         reliable: bool,
         success: Bytes,
         answered_at: Millis,
-        resend_at: Millis,
+        retransmit_at: Millis,
     ) -> Self {
         let mut server = Self::in_state(InviteServerState::Accepted, timers, reliable, success);
-        let first = resend_at.max(now);
+        let first = retransmit_at.max(now);
         server.awaits_ack = true;
-        server.resend = Resend::sending_at(first, timers.t1_ms());
+        server.retransmit = RetransmitTimer::sending_at(first, timers.t1_ms());
         let at_least = first.plus_ms(u64::from(timers.t2_ms()));
         server.deadline = Some(timers.timeout(answered_at).max(at_least));
         server.in_accepted(now, InviteServerInput::Timer);
@@ -188,7 +188,7 @@ impl InviteServer {
     /// Returns when [`InviteServerInput::Timer`] is next due.
     #[must_use]
     pub fn next_timer(&self) -> Option<Millis> {
-        self.resend.at().into_iter().chain(self.deadline).min()
+        self.retransmit.at().into_iter().chain(self.deadline).min()
     }
 
     #[must_use]
@@ -205,7 +205,7 @@ impl InviteServer {
     fn in_proceeding(&mut self, now: Millis, input: InviteServerInput) {
         match input {
             InviteServerInput::Timer => {
-                if self.resend.fire(now, 0) {
+                if self.retransmit.fire(now, 0) {
                     self.pending.send();
                 }
             }
@@ -213,12 +213,12 @@ impl InviteServer {
                 // Commit before you speak: until the admission is committed, send nothing, so that
                 // the peer keeps retransmitting.
                 if !self.message.is_empty() {
-                    self.resend = Resend::OFF;
+                    self.retransmit = RetransmitTimer::OFF;
                     self.pending.send();
                 }
             }
             InviteServerInput::Provisional(response) => {
-                self.resend = Resend::OFF;
+                self.retransmit = RetransmitTimer::OFF;
                 self.message = response;
                 self.pending.send();
             }
@@ -227,10 +227,10 @@ impl InviteServer {
                 self.awaits_ack = until_ack;
                 self.message = response;
                 self.pending.send();
-                self.resend = if until_ack {
-                    Resend::after_sending(now, self.timers.t1_ms())
+                self.retransmit = if until_ack {
+                    RetransmitTimer::after_sending(now, self.timers.t1_ms())
                 } else {
-                    Resend::OFF
+                    RetransmitTimer::OFF
                 };
                 self.deadline = Some(self.timers.timeout(now));
             }
@@ -238,10 +238,10 @@ impl InviteServer {
                 self.state = InviteServerState::Completed;
                 self.message = response;
                 self.pending.send();
-                self.resend = if self.reliable {
-                    Resend::OFF
+                self.retransmit = if self.reliable {
+                    RetransmitTimer::OFF
                 } else {
-                    Resend::after_sending(now, self.timers.t1_ms())
+                    RetransmitTimer::after_sending(now, self.timers.t1_ms())
                 };
                 self.deadline = Some(self.timers.timeout(now));
             }
@@ -261,7 +261,7 @@ impl InviteServer {
                 self.terminate();
             }
             InviteServerInput::Timer => {
-                if self.resend.fire(now, self.timers.t2_ms()) {
+                if self.retransmit.fire(now, self.timers.t2_ms()) {
                     self.pending.send();
                 }
             }
@@ -270,7 +270,7 @@ impl InviteServer {
             InviteServerInput::Ack => {
                 self.state = InviteServerState::Confirmed;
                 self.message = Bytes::new();
-                self.resend = Resend::OFF;
+                self.retransmit = RetransmitTimer::OFF;
                 self.deadline = Some(self.timers.linger(now));
             }
             // RFC 6026 section 7.1: report the error to the TU. Timers G and H keep running.
@@ -311,13 +311,13 @@ impl InviteServer {
                 self.terminate();
             }
             InviteServerInput::Timer => {
-                if self.resend.fire(now, self.timers.t2_ms()) {
+                if self.retransmit.fire(now, self.timers.t2_ms()) {
                     self.pending.send();
                 }
             }
             InviteServerInput::Ack => {
                 self.awaits_ack = false;
-                self.resend = Resend::OFF;
+                self.retransmit = RetransmitTimer::OFF;
                 self.message = Bytes::new();
                 self.pending.event(InviteServerEvent::Ack);
             }
@@ -343,7 +343,7 @@ impl InviteServer {
         self.state = InviteServerState::Terminated;
         self.awaits_ack = false;
         self.message = Bytes::new();
-        self.resend = Resend::OFF;
+        self.retransmit = RetransmitTimer::OFF;
         self.deadline = None;
         self.pending.event(InviteServerEvent::Terminated);
     }
@@ -365,7 +365,7 @@ impl InviteServer {
             pending: PendingOutput::new(),
             timers,
             message,
-            resend: Resend::OFF,
+            retransmit: RetransmitTimer::OFF,
             deadline: None,
         }
     }

@@ -33,7 +33,7 @@ mod invite_server;
 mod non_invite_client;
 mod non_invite_server;
 mod pending;
-mod resend;
+mod retransmit;
 mod response_class;
 mod timers;
 

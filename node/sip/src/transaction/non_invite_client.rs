@@ -8,7 +8,7 @@ use bytes::Bytes;
 use holdline_model::Millis;
 
 use super::pending::{EventKind, PendingOutput};
-use super::resend::Resend;
+use super::retransmit::RetransmitTimer;
 use super::{ResponseClass, TimerConfig};
 
 /// The transaction for an outgoing request other than INVITE and ACK.
@@ -21,7 +21,7 @@ pub struct NonInviteClient {
     /// The request. Empty once it will not be sent again.
     message: Bytes,
     /// Timer E. After recovery it also schedules the first transmission.
-    resend: Resend,
+    retransmit: RetransmitTimer,
     /// Timer F or K.
     deadline: Option<Millis>,
 }
@@ -49,7 +49,7 @@ pub enum NonInviteClientInput {
     TransportError,
     /// The request could not be sent, but must still be delivered. Retransmit it as over UDP until
     /// timer F fires.
-    SendAgain,
+    Retransmit,
 }
 
 /// An output of a [`NonInviteClient`].
@@ -83,7 +83,7 @@ impl NonInviteClient {
         let mut client = Self::trying(now, timers, reliable, request);
         client.pending.send();
         if !reliable {
-            client.resend = Resend::after_sending(now, timers.t1_ms());
+            client.retransmit = RetransmitTimer::after_sending(now, timers.t1_ms());
         }
         client
     }
@@ -97,13 +97,13 @@ impl NonInviteClient {
         timers: TimerConfig,
         reliable: bool,
         request: Bytes,
-        resend_at: Millis,
+        retransmit_at: Millis,
     ) -> Self {
-        let first = resend_at.max(now);
+        let first = retransmit_at.max(now);
         let mut client = Self::trying(first, timers, reliable, request);
-        client.resend =
-            if reliable { Resend::once(first) } else { Resend::sending_at(first, timers.t1_ms()) };
-        client.unanswered(now, NonInviteClientInput::Timer);
+        client.retransmit =
+            if reliable { RetransmitTimer::once(first) } else { RetransmitTimer::sending_at(first, timers.t1_ms()) };
+        client.before_final(now, NonInviteClientInput::Timer);
         client
     }
 
@@ -111,7 +111,7 @@ impl NonInviteClient {
     pub fn handle(&mut self, now: Millis, input: NonInviteClientInput) {
         match self.state {
             NonInviteClientState::Trying | NonInviteClientState::Proceeding => {
-                self.unanswered(now, input);
+                self.before_final(now, input);
             }
             NonInviteClientState::Completed => self.in_completed(now, input),
             // 17.1.2.2: a terminated transaction is destroyed and matches no further messages.
@@ -130,7 +130,7 @@ impl NonInviteClient {
     /// Returns when [`NonInviteClientInput::Timer`] is next due.
     #[must_use]
     pub fn next_timer(&self) -> Option<Millis> {
-        self.resend.at().into_iter().chain(self.deadline).min()
+        self.retransmit.at().into_iter().chain(self.deadline).min()
     }
 
     #[must_use]
@@ -139,18 +139,18 @@ impl NonInviteClient {
     }
 
     /// Handles an input in Trying or Proceeding, which differ only in the interval of timer E.
-    fn unanswered(&mut self, now: Millis, input: NonInviteClientInput) {
+    fn before_final(&mut self, now: Millis, input: NonInviteClientInput) {
         match input {
             NonInviteClientInput::Timer if self.is_past_deadline(now) => {
                 self.pending.event(NonInviteClientEvent::Timeout);
                 self.terminate();
             }
             NonInviteClientInput::Timer => {
-                if self.resend.fire(now, self.timers.t2_ms()) {
+                if self.retransmit.fire(now, self.timers.t2_ms()) {
                     self.pending.send();
                     if self.state == NonInviteClientState::Proceeding && !self.reliable {
                         // 17.1.2.2: once timer E fires in Proceeding, it is reset to T2.
-                        self.resend = Resend::after_sending(now, self.timers.t2_ms());
+                        self.retransmit = RetransmitTimer::after_sending(now, self.timers.t2_ms());
                     }
                 }
             }
@@ -161,7 +161,7 @@ impl NonInviteClient {
             NonInviteClientInput::Response(ResponseClass::Success | ResponseClass::Failure) => {
                 self.pending.event(NonInviteClientEvent::Final);
                 self.message = Bytes::new();
-                self.resend = Resend::OFF;
+                self.retransmit = RetransmitTimer::OFF;
                 if self.reliable {
                     self.terminate();
                 } else {
@@ -173,9 +173,9 @@ impl NonInviteClient {
                 self.pending.event(NonInviteClientEvent::TransportError);
                 self.terminate();
             }
-            NonInviteClientInput::SendAgain => {
-                if self.resend.at().is_none() {
-                    self.resend = Resend::after_sending(now, self.timers.t1_ms());
+            NonInviteClientInput::Retransmit => {
+                if self.retransmit.at().is_none() {
+                    self.retransmit = RetransmitTimer::after_sending(now, self.timers.t1_ms());
                 }
             }
         }
@@ -193,14 +193,14 @@ impl NonInviteClient {
                 ResponseClass::Provisional | ResponseClass::Success | ResponseClass::Failure,
             ) => {}
             // 17.1.2.2: nothing is sent in this state.
-            NonInviteClientInput::TransportError | NonInviteClientInput::SendAgain => {}
+            NonInviteClientInput::TransportError | NonInviteClientInput::Retransmit => {}
         }
     }
 
     fn terminate(&mut self) {
         self.state = NonInviteClientState::Terminated;
         self.message = Bytes::new();
-        self.resend = Resend::OFF;
+        self.retransmit = RetransmitTimer::OFF;
         self.deadline = None;
         self.pending.event(NonInviteClientEvent::Terminated);
     }
@@ -216,7 +216,7 @@ impl NonInviteClient {
             pending: PendingOutput::new(),
             timers,
             message,
-            resend: Resend::OFF,
+            retransmit: RetransmitTimer::OFF,
             deadline: Some(timers.timeout(first)),
         }
     }

@@ -104,7 +104,7 @@ impl NonInviteServer {
     pub fn handle(&mut self, now: Millis, input: NonInviteServerInput) {
         match self.state {
             NonInviteServerState::Trying | NonInviteServerState::Proceeding => {
-                self.unanswered(now, input);
+                self.before_final(now, input);
             }
             NonInviteServerState::Completed => self.in_completed(now, input),
             // 17.2.2: a terminated transaction is destroyed and matches no further messages.
@@ -133,7 +133,7 @@ impl NonInviteServer {
 
     /// Handles an input in Trying or Proceeding, which differ only in whether a retransmission gets
     /// a response.
-    fn unanswered(&mut self, now: Millis, input: NonInviteServerInput) {
+    fn before_final(&mut self, now: Millis, input: NonInviteServerInput) {
         match input {
             NonInviteServerInput::Request => {
                 // 17.2.2: retransmissions are discarded in Trying, where the message is empty.

@@ -37,7 +37,7 @@ pub enum TimerConfigError {
     },
     /// T2, the maximum retransmission interval, is less than T1, the initial one.
     #[error("T2 ({t2_ms} ms) is shorter than T1 ({t1_ms} ms)")]
-    CapBelowFirst {
+    T2BelowT1 {
         t1_ms: u32,
         t2_ms: u32,
     },
@@ -66,7 +66,7 @@ impl TimerConfig {
             return Err(TimerConfigError::OutOfRange { name: "T4", value_ms: t4_ms });
         }
         if t2_ms < t1_ms {
-            return Err(TimerConfigError::CapBelowFirst { t1_ms, t2_ms });
+            return Err(TimerConfigError::T2BelowT1 { t1_ms, t2_ms });
         }
         Ok(Self { t1_ms, t2_ms, t4_ms })
     }
@@ -137,7 +137,7 @@ mod tests {
             (60_001, 4_000, 5_000, TimerConfigError::OutOfRange { name: "T1", value_ms: 60_001 }),
             (500, 0, 5_000, TimerConfigError::OutOfRange { name: "T2", value_ms: 0 }),
             (500, 4_000, 0, TimerConfigError::OutOfRange { name: "T4", value_ms: 0 }),
-            (500, 499, 5_000, TimerConfigError::CapBelowFirst { t1_ms: 500, t2_ms: 499 }),
+            (500, 499, 5_000, TimerConfigError::T2BelowT1 { t1_ms: 500, t2_ms: 499 }),
         ] {
             assert_eq!(TimerConfig::new(t1_ms, t2_ms, t4_ms), Err(error));
         }

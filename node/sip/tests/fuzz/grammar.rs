@@ -7,7 +7,7 @@ use super::rng::FuzzRng;
 
 /// A generated message and its expected field values.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Made {
+pub(crate) struct Generated {
     pub(crate) text: String,
     /// Whether the message is in plain form: long names, one value per line, no folding, CRLF.
     pub(crate) is_plain: bool,
@@ -30,7 +30,7 @@ pub(crate) struct Made {
 }
 
 /// Writes header fields with randomly varied formatting.
-struct Dress<'a> {
+struct HeaderWriter<'a> {
     rng: &'a mut FuzzRng,
     is_plain: bool,
     /// The line ending, which is the same throughout a message.
@@ -38,7 +38,7 @@ struct Dress<'a> {
     lines: Vec<String>,
 }
 
-impl Dress<'_> {
+impl HeaderWriter<'_> {
     fn header(&mut self, name: &str, compact: Option<&str>, value: &str) {
         if self.is_plain {
             self.lines.push(format!("{name}: {value}"));
@@ -98,79 +98,79 @@ pub(crate) const METHODS: [&str; 14] = [
 ];
 
 /// Generates a valid message.
-pub(crate) fn message(rng: &mut FuzzRng) -> Made {
+pub(crate) fn message(rng: &mut FuzzRng) -> Generated {
     let is_plain = rng.once_in(3);
     let status = rng.once_in(3).then(|| u16::try_from(100 + rng.below(600)).unwrap());
     let method = match rng.below(8) {
         0 if !is_plain => rng.text(TOKEN, 1, 12),
         _ => METHODS[rng.below(METHODS.len())].to_owned(),
     };
-    let mut made = Made { is_plain, method, status, ..Made::default() };
+    let mut generated = Generated { is_plain, method, status, ..Generated::default() };
     // RFC 3261 section 19.1.1: no header fields in a Request-URI.
-    made.uri = without_headers(&uri(rng, is_plain)).to_owned();
-    made.call_id = format!("{}@{}", rng.text(TOKEN, 1, 20), host(rng, true));
-    made.cseq = u32::try_from(rng.draw() % (1 << 31)).unwrap();
-    made.branch = format!("z9hG4bK{}", rng.text(TOKEN, 1, 20));
-    (made.from_uri, made.from_tag) = (uri(rng, is_plain), rng.text(TOKEN, 1, 16));
-    made.to_uri = uri(rng, is_plain);
-    made.to_tag = rng.once_in(2).then(|| rng.text(TOKEN, 1, 16));
-    made.contact = rng.once_in(2).then(|| uri(rng, is_plain));
-    made.max_forwards = u32::try_from(rng.below(256)).unwrap();
-    made.body = if rng.once_in(2) { String::new() } else { body(rng) };
-    write(rng, &mut made);
-    made
+    generated.uri = without_headers(&uri(rng, is_plain)).to_owned();
+    generated.call_id = format!("{}@{}", rng.text(TOKEN, 1, 20), host(rng, true));
+    generated.cseq = u32::try_from(rng.draw() % (1 << 31)).unwrap();
+    generated.branch = format!("z9hG4bK{}", rng.text(TOKEN, 1, 20));
+    (generated.from_uri, generated.from_tag) = (uri(rng, is_plain), rng.text(TOKEN, 1, 16));
+    generated.to_uri = uri(rng, is_plain);
+    generated.to_tag = rng.once_in(2).then(|| rng.text(TOKEN, 1, 16));
+    generated.contact = rng.once_in(2).then(|| uri(rng, is_plain));
+    generated.max_forwards = u32::try_from(rng.below(256)).unwrap();
+    generated.body = if rng.once_in(2) { String::new() } else { body(rng) };
+    write(rng, &mut generated);
+    generated
 }
 
-fn write(rng: &mut FuzzRng, made: &mut Made) {
-    let end = if made.is_plain || !rng.once_in(6) { "\r\n" } else { "\n" };
-    let from = name_addr(rng, &made.from_uri, Some(&made.from_tag), made.is_plain);
-    let to = name_addr(rng, &made.to_uri, made.to_tag.as_deref(), made.is_plain);
-    let contact = made.contact.as_deref().map(|uri| name_addr(rng, uri, None, made.is_plain));
-    let mut vias = vec![via(rng, &made.branch, made.is_plain)];
+fn write(rng: &mut FuzzRng, generated: &mut Generated) {
+    let end = if generated.is_plain || !rng.once_in(6) { "\r\n" } else { "\n" };
+    let from = name_addr(rng, &generated.from_uri, Some(&generated.from_tag), generated.is_plain);
+    let to = name_addr(rng, &generated.to_uri, generated.to_tag.as_deref(), generated.is_plain);
+    let contact = generated.contact.as_deref().map(|uri| name_addr(rng, uri, None, generated.is_plain));
+    let mut vias = vec![via(rng, &generated.branch, generated.is_plain)];
     for _ in 0..rng.below(4) {
         let branch = format!("z9hG4bK{}", rng.text(TOKEN, 1, 9));
-        vias.push(via(rng, &branch, made.is_plain));
+        vias.push(via(rng, &branch, generated.is_plain));
     }
     let routes: Vec<String> =
         (0..rng.below(4)).map(|_| format!("<{};lr>", sip(rng, true))).collect();
-    (made.vias, made.routes) = (vias.len(), routes.len());
-    let mut dress = Dress { rng, is_plain: made.is_plain, end, lines: Vec::new() };
-    dress.list("Via", Some("v"), &vias);
-    dress.header("From", Some("f"), &from);
-    dress.header("To", Some("t"), &to);
-    dress.header("Call-ID", Some("i"), &made.call_id);
-    dress.header("CSeq", None, &format!("{} {}", made.cseq, made.method));
-    dress.header("Max-Forwards", None, &made.max_forwards.to_string());
-    dress.list("Route", None, &routes);
+    (generated.vias, generated.routes) = (vias.len(), routes.len());
+    let mut writer = HeaderWriter { rng, is_plain: generated.is_plain, end, lines: Vec::new() };
+    writer.list("Via", Some("v"), &vias);
+    writer.header("From", Some("f"), &from);
+    writer.header("To", Some("t"), &to);
+    writer.header("Call-ID", Some("i"), &generated.call_id);
+    writer.header("CSeq", None, &format!("{} {}", generated.cseq, generated.method));
+    writer.header("Max-Forwards", None, &generated.max_forwards.to_string());
+    writer.list("Route", None, &routes);
     if let Some(contact) = contact {
-        dress.header("Contact", Some("m"), &contact);
+        writer.header("Contact", Some("m"), &contact);
     }
-    if !dress.is_plain && dress.rng.once_in(3) {
-        let value = dress.rng.text("abc ;,=<>\"\\%", 0, 30);
+    if !writer.is_plain && writer.rng.once_in(3) {
+        let value = writer.rng.text("abc ;,=<>\"\\%", 0, 30);
         // Never empty, because a continuation line with only whitespace is ambiguous and is
         // rejected.
-        dress.header("X-Anything", None, &format!("x{}", value.trim()));
+        writer.header("X-Anything", None, &format!("x{}", value.trim()));
     }
-    if !made.body.is_empty() {
-        dress.header("Content-Type", Some("c"), "application/sdp");
+    if !generated.body.is_empty() {
+        writer.header("Content-Type", Some("c"), "application/sdp");
     }
     // Content-Length is optional over UDP, where the body extends to the end of the datagram.
-    if dress.is_plain || !dress.rng.once_in(4) {
-        dress.header("Content-Length", Some("l"), &made.body.len().to_string());
+    if writer.is_plain || !writer.rng.once_in(4) {
+        writer.header("Content-Length", Some("l"), &generated.body.len().to_string());
     }
-    let lines = dress.lines;
-    let start = match made.status {
+    let lines = writer.lines;
+    let start = match generated.status {
         Some(status) => {
             format!("SIP/2.0 {status} {}", rng.pick(&["OK", "Some Reason", "\u{e9}t\u{e9}", ""]))
         }
-        None => format!("{} {} SIP/2.0", made.method, made.uri),
+        None => format!("{} {} SIP/2.0", generated.method, generated.uri),
     };
     let mut text = start;
     for line in lines {
         let _infallible = write!(text, "{end}{line}");
     }
-    let _infallible = write!(text, "{end}{end}{}", made.body);
-    made.text = text;
+    let _infallible = write!(text, "{end}{end}{}", generated.body);
+    generated.text = text;
 }
 
 fn via(rng: &mut FuzzRng, branch: &str, is_plain: bool) -> String {

@@ -15,7 +15,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use rng::{Case, FuzzRng, seeds};
-use grammar::Made;
+use grammar::Generated;
 use holdline_sip::message::{Address, Builder, HeaderName, Message, Start, Uri, Via};
 use rsip::message::HeadersExt as _;
 use rsip::prelude::{ToTypedHeader as _, UntypedHeader as _};
@@ -25,7 +25,7 @@ fn corpus() -> Vec<Vec<u8>> {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests");
     let mut paths: Vec<_> = ["torture", "fuzz/corpus"]
         .iter()
-        .flat_map(|folder| std::fs::read_dir(tests.join(folder)).unwrap())
+        .flat_map(|dir| std::fs::read_dir(tests.join(dir)).unwrap())
         .map(|entry| entry.unwrap().path())
         .collect();
     paths.sort();
@@ -35,41 +35,41 @@ fn corpus() -> Vec<Vec<u8>> {
 #[test]
 fn generated_messages_parse_to_the_expected_values() {
     for seed in seeds(60_000) {
-        let made = grammar::message(&mut FuzzRng::new(seed));
-        let _case = Case { seed, bytes: made.text.as_bytes() };
-        let message = Message::parse(Bytes::copy_from_slice(made.text.as_bytes()));
+        let generated = grammar::message(&mut FuzzRng::new(seed));
+        let _case = Case { seed, bytes: generated.text.as_bytes() };
+        let message = Message::parse(Bytes::copy_from_slice(generated.text.as_bytes()));
         let message = message.unwrap_or_else(|error| panic!("rejected: {error}"));
-        assert_says(&message, &made);
-        assert_survives(&message);
-        if made.is_plain {
-            assert_second_opinion(&message, &made.text);
+        assert_fields(&message, &generated);
+        assert_round_trip(&message);
+        if generated.is_plain {
+            assert_matches_rsip(&message, &generated.text);
         }
     }
 }
 
-fn assert_says(message: &Message, made: &Made) {
+fn assert_fields(message: &Message, generated: &Generated) {
     match message.start() {
         Start::Request { method, uri } => {
-            assert_eq!((method.as_str(), uri), (made.method.as_str(), made.uri.as_str()));
+            assert_eq!((method.as_str(), uri), (generated.method.as_str(), generated.uri.as_str()));
         }
-        Start::Response { status, .. } => assert_eq!(Some(status), made.status),
+        Start::Response { status, .. } => assert_eq!(Some(status), generated.status),
     }
-    assert_eq!(message.vias().len(), made.vias);
-    assert_eq!(message.top_via().branch, Some(made.branch.as_str()));
-    assert_eq!(message.call_id(), made.call_id);
-    assert_eq!(message.cseq().number, made.cseq);
-    assert_eq!(message.cseq().method.as_str(), made.method);
-    assert_eq!((message.from().uri, message.from().tag), (&*made.from_uri, Some(&*made.from_tag)));
-    assert_eq!((message.to().uri, message.to().tag), (&*made.to_uri, made.to_tag.as_deref()));
-    assert_eq!(message.contact_uri(), made.contact.as_deref());
-    assert_eq!(message.routes().len(), made.routes);
+    assert_eq!(message.vias().len(), generated.vias);
+    assert_eq!(message.top_via().branch, Some(generated.branch.as_str()));
+    assert_eq!(message.call_id(), generated.call_id);
+    assert_eq!(message.cseq().number, generated.cseq);
+    assert_eq!(message.cseq().method.as_str(), generated.method);
+    assert_eq!((message.from().uri, message.from().tag), (&*generated.from_uri, Some(&*generated.from_tag)));
+    assert_eq!((message.to().uri, message.to().tag), (&*generated.to_uri, generated.to_tag.as_deref()));
+    assert_eq!(message.contact_uri(), generated.contact.as_deref());
+    assert_eq!(message.routes().len(), generated.routes);
     // Max-Forwards is ignored in responses.
-    assert_eq!(message.max_forwards(), message.is_request().then_some(made.max_forwards));
-    assert_eq!(message.body(), made.body.as_bytes());
+    assert_eq!(message.max_forwards(), message.is_request().then_some(generated.max_forwards));
+    assert_eq!(message.body(), generated.body.as_bytes());
 }
 
 /// Compares the result with rsip's for a message in plain form.
-fn assert_second_opinion(message: &Message, text: &str) {
+fn assert_matches_rsip(message: &Message, text: &str) {
     let Ok(other) = rsip::SipMessage::try_from(text) else { return };
     assert_eq!(message.call_id(), other.call_id_header().unwrap().value());
     assert_eq!(message.from().raw, other.from_header().unwrap().value().as_bytes());
@@ -85,7 +85,7 @@ fn assert_second_opinion(message: &Message, text: &str) {
 }
 
 /// Asserts that a message round-trips, both as bytes and when rebuilt from its accessors.
-fn assert_survives(message: &Message) {
+fn assert_round_trip(message: &Message) {
     let again = Message::parse(message.bytes().clone()).unwrap();
     assert_eq!(again, *message, "parsing again gives the same message");
     let mut builder = match message.start() {
@@ -114,7 +114,7 @@ fn assert_survives(message: &Message) {
 fn mutated_messages_never_cause_a_panic() {
     let corpus = corpus();
     for bytes in &corpus {
-        poke(0, bytes);
+        exercise(0, bytes);
     }
     for seed in seeds(60_000) {
         let mut rng = FuzzRng::new(seed);
@@ -124,11 +124,11 @@ fn mutated_messages_never_cause_a_panic() {
             corpus[rng.below(corpus.len())].clone()
         };
         mutation::mutate(&mut rng, &mut bytes, &corpus);
-        poke(seed, &bytes);
+        exercise(seed, &bytes);
     }
 }
 
-fn poke(seed: u64, bytes: &[u8]) {
+fn exercise(seed: u64, bytes: &[u8]) {
     let _case = Case { seed, bytes };
     let source = "[2001:db8::1]:5060".parse().unwrap();
     match Message::parse(Bytes::copy_from_slice(bytes)) {
@@ -141,17 +141,17 @@ fn poke(seed: u64, bytes: &[u8]) {
             }
             let _views =
                 (message.record_routes(), message.expires(), message.rseq(), message.rack());
-            assert_survives(&message);
-            let answer = Builder::response_to(&message, 200, "").with_source(source).to_tag("x");
-            let answer = Message::parse(answer.finish()).unwrap();
-            assert_eq!(answer.call_id(), message.call_id());
-            assert_eq!(answer.top_via().branch, message.top_via().branch);
+            assert_round_trip(&message);
+            let response = Builder::response_to(&message, 200, "").with_source(source).to_tag("x");
+            let response = Message::parse(response.finish()).unwrap();
+            assert_eq!(response.call_id(), message.call_id());
+            assert_eq!(response.top_via().branch, message.top_via().branch);
         }
         Err(error) => {
             assert!(!error.to_string().is_empty());
-            if let Some(answer) = Builder::answer(&error) {
-                let answer = answer.with_source(source).to_tag("x").finish();
-                let ends = answer.windows(4).filter(|part| part == b"\r\n\r\n").count();
+            if let Some(response) = Builder::error_response(&error) {
+                let response = response.with_source(source).to_tag("x").finish();
+                let ends = response.windows(4).filter(|part| part == b"\r\n\r\n").count();
                 assert_eq!(ends, 1, "the response is exactly one message");
             }
         }

@@ -12,7 +12,7 @@ use hickory_resolver::config::{
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::{DnsError as HickoryError, NetError};
 use hickory_resolver::proto::rr::{Name, RData, Record, RecordType};
-use holdline_sip::locate::{DnsAnswer, DnsQuestion, DnsRecordKind, DnsReply, Naptr, Srv};
+use holdline_sip::locate::{DnsAnswer, DnsQuery, DnsRecordKind, DnsReply, Naptr, Srv};
 
 use super::Resolver;
 
@@ -125,14 +125,14 @@ impl NameServers {
 
 #[async_trait]
 impl Resolver for NameServers {
-    async fn query(&self, question: &DnsQuestion) -> DnsReply {
+    async fn query(&self, query: &DnsQuery) -> DnsReply {
         // The trailing dot makes the name fully qualified, which disables the system's search
         // domains.
-        let name = match Name::from_ascii(format!("{}.", question.name)) {
+        let name = match Name::from_ascii(format!("{}.", query.name)) {
             Ok(name) => name,
             Err(error) => return DnsReply::Failed { reason: error.to_string() },
         };
-        let result = match question.kind {
+        let result = match query.kind {
             DnsRecordKind::Host => self.hosts(name).await,
             DnsRecordKind::Naptr => self.naptrs(name).await,
             DnsRecordKind::Srv => self.srvs(name).await,
@@ -140,7 +140,7 @@ impl Resolver for NameServers {
         result.unwrap_or_else(|error| match error {
             NetError::Dns(HickoryError::NoRecordsFound(none)) => {
                 let ttl = none.negative_ttl.map(|seconds| Duration::from_secs(seconds.into()));
-                DnsReply::Nothing { ttl }
+                DnsReply::NoRecords { ttl }
             }
             error => DnsReply::Failed { reason: error.to_string() },
         })
@@ -149,7 +149,7 @@ impl Resolver for NameServers {
 
 fn reply(records: &[Record], answer: DnsAnswer, is_empty: bool) -> DnsReply {
     if is_empty {
-        return DnsReply::Nothing { ttl: None };
+        return DnsReply::NoRecords { ttl: None };
     }
     let ttl = records.iter().map(|record| record.ttl).min().unwrap_or(0);
     DnsReply::Answer { answer, ttl: Duration::from_secs(ttl.into()) }

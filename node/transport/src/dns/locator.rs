@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use holdline_model::Millis;
 use holdline_sip::locate::{
-    CacheOptions, DnsCache, DnsKnowledge, DnsQuestion, DnsReply, KnownAnswer, LocateError,
-    LocateMeans, LocateRequest, LocateStep, Location, locate,
+    CacheOptions, DnsCache, DnsView, DnsQuery, DnsReply, CacheLookup, LocateError,
+    LocateCapabilities, LocateRequest, LocateStep, Location, locate,
 };
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
@@ -55,7 +55,7 @@ pub struct Locator {
 
 struct LocatorShared {
     resolver: Option<Arc<dyn Resolver>>,
-    means: LocateMeans,
+    capabilities: LocateCapabilities,
     options: LocatorOptions,
     /// Never held across an await.
     state: Mutex<LocatorState>,
@@ -69,7 +69,7 @@ struct LocatorState {
     cache: DnsCache,
     found: BTreeMap<LocateRequest, FoundServers>,
     /// Pending queries. Each channel closes when its query completes.
-    pending: HashMap<DnsQuestion, watch::Receiver<()>>,
+    pending: HashMap<DnsQuery, watch::Receiver<()>>,
 }
 
 #[derive(Clone)]
@@ -85,24 +85,24 @@ impl Locator {
     #[must_use]
     pub fn new(
         resolver: Arc<dyn Resolver>,
-        means: LocateMeans,
+        capabilities: LocateCapabilities,
         options: LocatorOptions,
         tasks: TaskTracker,
         stop: CancellationToken,
     ) -> Self {
-        Self::build(Some(resolver), means, options, tasks, stop)
+        Self::build(Some(resolver), capabilities, options, tasks, stop)
     }
 
     /// Creates a locator without a DNS client. It resolves only IP address literals.
     #[must_use]
-    pub fn without_dns(means: LocateMeans) -> Self {
+    pub fn without_dns(capabilities: LocateCapabilities) -> Self {
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
-        Self::build(None, means, LocatorOptions::default(), tasks, stop)
+        Self::build(None, capabilities, LocatorOptions::default(), tasks, stop)
     }
 
     fn build(
         resolver: Option<Arc<dyn Resolver>>,
-        means: LocateMeans,
+        capabilities: LocateCapabilities,
         options: LocatorOptions,
         tasks: TaskTracker,
         stop: CancellationToken,
@@ -114,7 +114,7 @@ impl Locator {
         Self {
             inner: Arc::new(LocatorShared {
                 resolver,
-                means,
+                capabilities,
                 options,
                 state,
                 semaphore,
@@ -154,17 +154,17 @@ impl Locator {
         ahead: Duration,
     ) -> Result<Arc<Location>, LocateError> {
         for _ in 0..MAX_ROUNDS {
-            let questions = match self.inner.walk(request, ahead) {
+            let queries = match self.inner.resolve(request, ahead) {
                 Ok(outcome) => return outcome,
-                Err(questions) => questions,
+                Err(queries) => queries,
             };
-            let first = questions.first().map(ToString::to_string).unwrap_or_default();
+            let first = queries.first().map(ToString::to_string).unwrap_or_default();
             let pending: Option<Vec<_>> =
-                questions.into_iter().map(|question| self.query(question)).collect();
+                queries.into_iter().map(|query| self.query(query)).collect();
             let Some(pending) = pending else {
                 let (request, reason) =
                     (request.to_string(), "too many DNS queries are pending".into());
-                return Err(LocateError::Failed { request, question: first, reason });
+                return Err(LocateError::Failed { request, query: first, reason });
             };
             join_all(pending.into_iter().map(|mut end| async move {
                 // `changed` fails once the query task drops the sender, which signals completion.
@@ -172,37 +172,37 @@ impl Locator {
             }))
             .await;
         }
-        let (request, question) = (request.to_string(), "the DNS records".to_owned());
+        let (request, query) = (request.to_string(), "the DNS records".to_owned());
         let reason = "they expire before resolution completes".to_owned();
-        Err(LocateError::Failed { request, question, reason })
+        Err(LocateError::Failed { request, query, reason })
     }
 
     /// Starts a query, or joins an identical pending one. Returns `None` if too many are pending.
-    fn query(&self, question: DnsQuestion) -> Option<watch::Receiver<()>> {
+    fn query(&self, query: DnsQuery) -> Option<watch::Receiver<()>> {
         let mut state = self.inner.state.lock();
-        if let Some(end) = state.pending.get(&question) {
+        if let Some(end) = state.pending.get(&query) {
             return Some(end.clone());
         }
         if state.pending.len() >= self.inner.options.waiting {
-            holdline_metrics::dns_queries_total(question.kind.as_str(), "rejected").increment(1);
+            holdline_metrics::dns_queries_total(query.kind.as_str(), "rejected").increment(1);
             return None;
         }
         let (done, end) = watch::channel(());
-        state.pending.insert(question.clone(), end.clone());
+        state.pending.insert(query.clone(), end.clone());
         drop(state);
         let inner = Arc::clone(&self.inner);
         self.inner.tasks.spawn(async move {
-            let reply = inner.reply(&question).await;
+            let reply = inner.reply(&query).await;
             let outcome = match &reply {
                 DnsReply::Answer { .. } => "ok",
-                DnsReply::Nothing { .. } => "no_records",
+                DnsReply::NoRecords { .. } => "no_records",
                 DnsReply::Failed { .. } => "failed",
             };
-            holdline_metrics::dns_queries_total(question.kind.as_str(), outcome).increment(1);
+            holdline_metrics::dns_queries_total(query.kind.as_str(), outcome).increment(1);
             let now = inner.now();
             let mut state = inner.state.lock();
-            state.pending.remove(&question);
-            state.cache.insert(now, question, reply);
+            state.pending.remove(&query);
+            state.cache.insert(now, query, reply);
             holdline_metrics::dns_cache_entries().set(u32::try_from(state.cache.len()).unwrap_or(u32::MAX));
             drop(state);
             drop(done);
@@ -216,14 +216,14 @@ impl LocatorShared {
         Millis::from(self.created_at.elapsed())
     }
 
-    async fn reply(&self, question: &DnsQuestion) -> DnsReply {
+    async fn reply(&self, query: &DnsQuery) -> DnsReply {
         let Some(resolver) = &self.resolver else {
             return DnsReply::Failed { reason: "no name server is configured".to_owned() };
         };
         let pending = async {
             // The semaphore is never closed, so `acquire` cannot fail.
             let _permit = self.semaphore.acquire().await;
-            resolver.query(question).await
+            resolver.query(query).await
         };
         tokio::select! {
             () = self.stop.cancelled() => DnsReply::Failed { reason: "the node is shutting down".to_owned() },
@@ -235,24 +235,24 @@ impl LocatorShared {
 
     /// Resolves a host from the cache. Returns the missing queries as `Err` if the cache is not
     /// sufficient.
-    fn walk(
+    fn resolve(
         &self,
         request: &LocateRequest,
         ahead: Duration,
-    ) -> Result<Result<Arc<Location>, LocateError>, Vec<DnsQuestion>> {
+    ) -> Result<Result<Arc<Location>, LocateError>, Vec<DnsQuery>> {
         let now = self.now();
         let mut state = self.state.lock();
-        let (outcome, questions) = {
-            let known = RecordedLookups {
-                known: state.cache.at(now, ahead),
-                questions: RefCell::default(),
+        let (outcome, queries) = {
+            let cached = RecordedLookups {
+                cached: state.cache.at(now, ahead),
+                queries: RefCell::default(),
             };
-            match locate(request, &self.means, &known) {
-                LocateStep::Ask(questions) => return Err(questions),
-                LocateStep::Done(outcome) => (outcome.map(Arc::new), known.questions.into_inner()),
+            match locate(request, &self.capabilities, &cached) {
+                LocateStep::Query(queries) => return Err(queries),
+                LocateStep::Done(outcome) => (outcome.map(Arc::new), cached.queries.into_inner()),
             }
         };
-        let until = questions.iter().filter_map(|question| state.cache.fresh_until(question));
+        let until = queries.iter().filter_map(|query| state.cache.fresh_until(query));
         let until = until.min().unwrap_or(Millis(u64::MAX));
         let found = FoundServers { outcome: outcome.clone(), until, used_at: now };
         state.insert(request, found, self.options.capacity);
@@ -274,21 +274,21 @@ impl LocatorState {
 
 /// Records which DNS queries a result depends on, so that its expiry can be computed.
 struct RecordedLookups<K> {
-    known: K,
-    questions: RefCell<Vec<DnsQuestion>>,
+    cached: K,
+    queries: RefCell<Vec<DnsQuery>>,
 }
 
-impl<K: DnsKnowledge> DnsKnowledge for RecordedLookups<K> {
-    fn known(&self, question: &DnsQuestion) -> KnownAnswer {
-        self.questions.borrow_mut().push(question.clone());
-        self.known.known(question)
+impl<K: DnsView> DnsView for RecordedLookups<K> {
+    fn lookup(&self, query: &DnsQuery) -> CacheLookup {
+        self.queries.borrow_mut().push(query.clone());
+        self.cached.lookup(query)
     }
 }
 
 impl fmt::Debug for Locator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let known = self.inner.state.lock().found.len();
-        f.debug_struct("Locator").field("known", &known).finish_non_exhaustive()
+        let cached = self.inner.state.lock().found.len();
+        f.debug_struct("Locator").field("known", &cached).finish_non_exhaustive()
     }
 }
 

@@ -14,7 +14,7 @@ mod locator;
 use std::fmt::Debug;
 
 use async_trait::async_trait;
-use holdline_sip::locate::{DnsQuestion, DnsReply};
+use holdline_sip::locate::{DnsQuery, DnsReply};
 
 pub use hickory::{DnsError, DnsOptions, NameServers};
 pub use locator::{Locator, LocatorOptions};
@@ -23,5 +23,5 @@ pub use locator::{Locator, LocatorOptions};
 #[async_trait]
 pub trait Resolver: Debug + Send + Sync {
     /// Sends one query. It needs no timeout of its own, because the [`Locator`] applies one.
-    async fn query(&self, question: &DnsQuestion) -> DnsReply;
+    async fn query(&self, query: &DnsQuery) -> DnsReply;
 }

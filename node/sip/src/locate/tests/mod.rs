@@ -1,32 +1,32 @@
 //! Tests of RFC 3263 and RFC 2782 against an in-memory zone.
 
-mod cached;
+mod cache;
 mod order;
-mod walked;
+mod resolve;
 
 use std::collections::BTreeMap;
 
 use holdline_model::Transport;
 
 use super::{
-    DnsAnswer, DnsKnowledge, DnsQuestion, DnsRecordKind, KnownAnswer, LocateMeans, LocateRequest,
+    DnsAnswer, DnsView, DnsQuery, DnsRecordKind, CacheLookup, LocateCapabilities, LocateRequest,
     LocateStep, Naptr, Srv, locate,
 };
 
 /// An in-memory zone. Any record that is not listed does not exist.
 #[derive(Default)]
 struct Zone {
-    records: BTreeMap<DnsQuestion, KnownAnswer>,
+    records: BTreeMap<DnsQuery, CacheLookup>,
     /// The queries sent so far. Only their responses count as cached.
-    queried: Vec<DnsQuestion>,
+    queried: Vec<DnsQuery>,
 }
 
-impl DnsKnowledge for Zone {
-    fn known(&self, question: &DnsQuestion) -> KnownAnswer {
-        if !self.queried.contains(question) {
-            return KnownAnswer::Unknown;
+impl DnsView for Zone {
+    fn lookup(&self, query: &DnsQuery) -> CacheLookup {
+        if !self.queried.contains(query) {
+            return CacheLookup::Unknown;
         }
-        self.records.get(question).cloned().unwrap_or(KnownAnswer::Nothing)
+        self.records.get(query).cloned().unwrap_or(CacheLookup::NoRecords)
     }
 }
 
@@ -41,7 +41,7 @@ impl Zone {
         });
         let answer = DnsAnswer::Naptr(records.collect());
         self.records
-            .insert(DnsQuestion::new(DnsRecordKind::Naptr, name), KnownAnswer::Answer(answer));
+            .insert(DnsQuery::new(DnsRecordKind::Naptr, name), CacheLookup::Answer(answer));
         self
     }
 
@@ -54,7 +54,7 @@ impl Zone {
         });
         let answer = DnsAnswer::Srv(records.collect());
         self.records
-            .insert(DnsQuestion::new(DnsRecordKind::Srv, name), KnownAnswer::Answer(answer));
+            .insert(DnsQuery::new(DnsRecordKind::Srv, name), CacheLookup::Answer(answer));
         self
     }
 
@@ -62,33 +62,33 @@ impl Zone {
         let addresses = addresses.iter().map(|ip| ip.parse().unwrap());
         let answer = DnsAnswer::Host(addresses.collect());
         self.records
-            .insert(DnsQuestion::new(DnsRecordKind::Host, name), KnownAnswer::Answer(answer));
+            .insert(DnsQuery::new(DnsRecordKind::Host, name), CacheLookup::Answer(answer));
         self
     }
 
     fn failing(mut self, kind: DnsRecordKind, name: &str) -> Self {
-        let failed = KnownAnswer::Failed("timed out".to_owned());
-        self.records.insert(DnsQuestion::new(kind, name), failed);
+        let failed = CacheLookup::Failed("timed out".to_owned());
+        self.records.insert(DnsQuery::new(kind, name), failed);
         self
     }
 
     /// Resolves `request` to completion. Returns the addresses in their stored order, or the error
     /// message.
-    fn walk(&mut self, request: &LocateRequest, means: &LocateMeans) -> Result<Vec<String>, String> {
+    fn resolve(&mut self, request: &LocateRequest, capabilities: &LocateCapabilities) -> Result<Vec<String>, String> {
         for _ in 0..8 {
-            match locate(request, means, self) {
-                LocateStep::Ask(questions) => {
-                    assert!(!questions.is_empty());
-                    for question in questions {
-                        assert!(!self.queried.contains(&question), "{query} is queried twice");
-                        self.queried.push(question);
+            match locate(request, capabilities, self) {
+                LocateStep::Query(queries) => {
+                    assert!(!queries.is_empty());
+                    for query in queries {
+                        assert!(!self.queried.contains(&query), "{query} is queried twice");
+                        self.queried.push(query);
                     }
                 }
                 LocateStep::Done(Ok(location)) => {
-                    let place = |place: super::ServerAddress| {
-                        format!("{} {}", place.transport.param(), place.address)
+                    let target = |target: super::ServerAddress| {
+                        format!("{} {}", target.transport.param(), target.address)
                     };
-                    return Ok(location.places().map(place).collect());
+                    return Ok(location.addresses().map(target).collect());
                 }
                 LocateStep::Done(Err(error)) => return Err(error.to_string()),
             }
@@ -98,15 +98,15 @@ impl Zone {
 
     fn find(&mut self, uri: &str) -> Result<Vec<String>, String> {
         let uri = crate::message::Uri::parse(uri).unwrap();
-        self.walk(&LocateRequest::of(&uri).unwrap(), &all())
+        self.resolve(&LocateRequest::of(&uri).unwrap(), &all())
     }
 
-    fn questions(&self) -> Vec<String> {
+    fn queries(&self) -> Vec<String> {
         self.queried.iter().map(ToString::to_string).collect()
     }
 }
 
-fn all() -> LocateMeans {
+fn all() -> LocateCapabilities {
     let transports = vec![Transport::Udp, Transport::Tcp, Transport::Tls];
-    LocateMeans { transports, v4: true, v6: true }
+    LocateCapabilities { transports, v4: true, v6: true }
 }

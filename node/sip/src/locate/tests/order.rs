@@ -23,9 +23,9 @@ fn rng(seed: u64) -> impl FnMut(u32) -> u32 {
 }
 
 fn lasts(location: &Location, rng: &mut impl FnMut(u32) -> u32) -> Vec<u8> {
-    let places = location.draw(16, rng).into_iter();
-    places
-        .map(|place| place.address.to_string().split([':', '.']).nth(3).unwrap().parse().unwrap())
+    let addresses = location.draw(16, rng).into_iter();
+    addresses
+        .map(|target| target.address.to_string().split([':', '.']).nth(3).unwrap().parse().unwrap())
         .collect()
 }
 

@@ -2,7 +2,7 @@
 
 use super::super::{Builder, HeaderName, Method};
 use super::samples::{SIPP_INVITE, TRUNK_INVITE};
-use super::taken;
+use super::parsed;
 
 fn text(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).unwrap()
@@ -27,7 +27,7 @@ fn writes_a_request() {
 
 #[test]
 fn writes_a_response_to_a_request() {
-    let invite = taken(TRUNK_INVITE);
+    let invite = parsed(TRUNK_INVITE);
     let bytes = Builder::response_to(&invite, 180, "")
         .with_source("[2001:db8::3]:40000".parse().unwrap())
         .to_tag("hl1")
@@ -64,7 +64,7 @@ fn a_formatted_value_cannot_inject_a_header() {
 
 #[test]
 fn source_and_tag_may_come_in_any_order() {
-    let invite = taken(TRUNK_INVITE);
+    let invite = parsed(TRUNK_INVITE);
     let source = "[2001:db8::3]:40000".parse().unwrap();
     let one = Builder::response_to(&invite, 180, "").with_source(source).to_tag("hl1");
     let other = Builder::response_to(&invite, 180, "").to_tag("hl1").with_source(source);
@@ -90,10 +90,10 @@ fn with_source_sets_received_and_rport() {
         (";branch=z", "[::ffff:127.0.0.1]:9", ";branch=z"),
     ] {
         let invite = SIPP_INVITE.replace(";branch=z9hG4bK-4711-1-0", params);
-        let bytes = Builder::response_to(&taken(invite), 100, "")
+        let bytes = Builder::response_to(&parsed(invite), 100, "")
             .with_source(source.parse().unwrap())
             .finish();
-        let response = taken(bytes);
+        let response = parsed(bytes);
         assert_eq!(response.top_via().raw, format!("SIP/2.0/UDP 127.0.0.1:5061{expected}"));
     }
 }
@@ -101,16 +101,16 @@ fn with_source_sets_received_and_rport() {
 #[test]
 fn a_name_in_sent_by_gets_received() {
     let invite = SIPP_INVITE.replace("UDP 127.0.0.1:5061", "UDP gw.example.com");
-    let response = Builder::response_to(&taken(invite), 100, "")
+    let response = Builder::response_to(&parsed(invite), 100, "")
         .with_source("127.0.0.1:5061".parse().unwrap())
         .finish();
-    assert_eq!(taken(response).top_via().received, Some("127.0.0.1"));
+    assert_eq!(parsed(response).top_via().received, Some("127.0.0.1"));
 }
 
 #[test]
 fn a_to_with_a_tag_keeps_it() {
-    let bye = taken(super::samples::SIPP_BYE);
-    let response = taken(Builder::response_to(&bye, 481, "").to_tag("other").finish());
+    let bye = parsed(super::samples::SIPP_BYE);
+    let response = parsed(Builder::response_to(&bye, 481, "").to_tag("other").finish());
     assert_eq!(response.to().tag, Some("hl003f0123456789abcdefa"));
 }
 

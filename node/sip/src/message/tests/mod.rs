@@ -1,10 +1,10 @@
 //! Tests of whole messages.
 
-mod answers;
+mod error_responses;
 mod builder;
 mod properties;
 mod samples;
-mod second_opinion;
+mod differential;
 mod smuggling;
 mod speed;
 mod torture;
@@ -15,14 +15,14 @@ use bytes::Bytes;
 use super::{Message, ParseErrorKind};
 
 /// Parses a message that must be valid.
-fn taken(text: impl AsRef<[u8]>) -> Message {
+fn parsed(text: impl AsRef<[u8]>) -> Message {
     let text = text.as_ref();
     Message::parse(Bytes::copy_from_slice(text))
         .unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(text)))
 }
 
 /// Parses a message that must be rejected, and returns the kind of error.
-fn refused(text: impl AsRef<[u8]>) -> ParseErrorKind {
+fn rejected(text: impl AsRef<[u8]>) -> ParseErrorKind {
     let text = text.as_ref();
     match Message::parse(Bytes::copy_from_slice(text)) {
         Ok(_) => panic!("accepted: {}", String::from_utf8_lossy(text)),

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::super::{Builder, HeaderName, Message, Start, Uri};
 use super::samples::{SIPP_BYE, SIPP_INVITE, SIPP_OK, TRUNK_INVITE};
-use super::taken;
+use super::parsed;
 
 const SAMPLES: &[&str] = &[SIPP_INVITE, SIPP_OK, SIPP_BYE, TRUNK_INVITE];
 
@@ -47,7 +47,7 @@ const PIECES: &[&[u8]] = &[
 ];
 
 /// Calls every accessor, and checks the guarantees that the parser gives.
-fn ask_everything(message: &Message) {
+fn call_all_accessors(message: &Message) {
     if let Start::Request { uri, .. } = message.start() {
         assert!(Uri::parse(uri).is_ok());
     }
@@ -79,14 +79,14 @@ fn ask_everything(message: &Message) {
 }
 
 /// Parses a datagram, calls every accessor and builds a response.
-fn poke(datagram: &[u8]) {
+fn exercise(datagram: &[u8]) {
     let source = "192.0.2.1:5060".parse().unwrap();
     match Message::parse(Bytes::copy_from_slice(datagram)) {
         Ok(message) => {
-            ask_everything(&message);
-            assert_eq!(taken(message.bytes()), message, "parsing again gives the same message");
+            call_all_accessors(&message);
+            assert_eq!(parsed(message.bytes()), message, "parsing again gives the same message");
             let response = Builder::response_to(&message, 200, "").with_source(source).to_tag("x");
-            let response = taken(response.finish());
+            let response = parsed(response.finish());
             assert_eq!(response.call_id(), message.call_id());
             assert_eq!(response.cseq(), message.cseq());
             assert_eq!(response.vias().len(), message.vias().len());
@@ -95,9 +95,9 @@ fn poke(datagram: &[u8]) {
         }
         Err(error) => {
             assert!(!error.to_string().is_empty());
-            if let Some(answer) = Builder::answer(&error) {
-                let answer = answer.with_source(source).to_tag("x").finish();
-                let heads = answer.windows(4).filter(|part| part == b"\r\n\r\n").count();
+            if let Some(response) = Builder::error_response(&error) {
+                let response = response.with_source(source).to_tag("x").finish();
+                let heads = response.windows(4).filter(|part| part == b"\r\n\r\n").count();
                 assert_eq!(heads, 1, "the response is exactly one message");
             }
         }
@@ -116,7 +116,7 @@ fn rebuild(message: &Message) -> Message {
     for header in message.headers() {
         builder = builder.header_named(header.raw_name, header.value);
     }
-    taken(builder.body(message.body()))
+    parsed(builder.body(message.body()))
 }
 
 fn assert_same_views(left: &Message, right: &Message) {
@@ -169,12 +169,12 @@ proptest! {
 
     #[test]
     fn arbitrary_bytes_do_not_panic(datagram in prop::collection::vec(any::<u8>(), 0..2000)) {
-        poke(&datagram);
+        exercise(&datagram);
     }
 
     #[test]
     fn random_syntax_fragments_do_not_panic(pieces in prop::collection::vec(prop::sample::select(PIECES), 0..60)) {
-        poke(&[&b"INVITE sip:a SIP/2.0\r\nv: SIP/2.0/UDP a"[..], &pieces.concat()].concat());
+        exercise(&[&b"INVITE sip:a SIP/2.0\r\nv: SIP/2.0/UDP a"[..], &pieces.concat()].concat());
     }
 
     #[test]
@@ -184,7 +184,7 @@ proptest! {
     ) {
         let mut datagram = sample.as_bytes().to_vec();
         apply(&mut datagram, &changes);
-        poke(&datagram);
+        exercise(&datagram);
     }
 
     #[test]
@@ -217,7 +217,7 @@ proptest! {
             .header(HeaderName::CSeq, format!("{number} UPDATE"))
             .header_named("X-Any", &value)
             .body(&body);
-        let message = taken(bytes);
+        let message = parsed(bytes);
         prop_assert_eq!(message.request_uri(), Some(uri.as_str()));
         prop_assert_eq!(message.from().uri, uri.as_str());
         prop_assert_eq!(message.from().tag, Some(tag.as_str()));

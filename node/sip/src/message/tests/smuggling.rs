@@ -2,7 +2,7 @@
 //! parsed exactly as the grammar specifies.
 
 use super::super::{HeaderName, ParseErrorKind as Kind};
-use super::{refused, taken};
+use super::{rejected, parsed};
 
 /// Returns a valid OPTIONS request with `extra` inserted before the last header field, and with
 /// `body`.
@@ -31,42 +31,42 @@ fn rejects_duplicates_of_single_valued_headers() {
         "RSeq: 1\r\nRSeq: 2\r\n",
         "RAck: 1 1 INVITE\r\nRAck: 1 1 INVITE\r\n",
     ] {
-        assert_eq!(refused(with(extra, "body")), Kind::RepeatedHeader, "{extra}");
+        assert_eq!(rejected(with(extra, "body")), Kind::RepeatedHeader, "{extra}");
     }
 }
 
 #[test]
 fn content_length_determines_the_body() {
-    assert_eq!(taken(with("Content-Length: 2\r\n", "body")).body(), b"bo");
-    assert_eq!(taken(with("Content-Length : 0\r\n", "body")).body(), b"");
-    assert_eq!(taken(with("L:\r\n 4\r\n", "body")).body(), b"body");
-    assert_eq!(taken(with("", "body")).body(), b"body");
-    assert_eq!(taken(with("", "a\0b\r\n")).body(), b"a\0b\r\n");
-    assert_eq!(refused(with("Content-Length: 5\r\n", "body")), Kind::BodyTruncated);
+    assert_eq!(parsed(with("Content-Length: 2\r\n", "body")).body(), b"bo");
+    assert_eq!(parsed(with("Content-Length : 0\r\n", "body")).body(), b"");
+    assert_eq!(parsed(with("L:\r\n 4\r\n", "body")).body(), b"body");
+    assert_eq!(parsed(with("", "body")).body(), b"body");
+    assert_eq!(parsed(with("", "a\0b\r\n")).body(), b"a\0b\r\n");
+    assert_eq!(rejected(with("Content-Length: 5\r\n", "body")), Kind::BodyTruncated);
     for value in ["4, 4", "4 4", "1\r\n 0", "-4", "+4", "0x4", "4;a", "", "4294967296", "\u{664}"] {
         let extra = format!("Content-Length: {value}\r\n");
-        assert_eq!(refused(with(&extra, "body")), Kind::BadContentLength, "{value}");
+        assert_eq!(rejected(with(&extra, "body")), Kind::BadContentLength, "{value}");
     }
 }
 
 #[test]
 fn line_endings_must_be_consistent() {
-    let sound = with("Content-Length: 4\r\n", "body");
-    let lf_head = sound.replace("\r\n", "\n");
-    assert_eq!(taken(&lf_head).body(), b"body");
-    assert_eq!(taken(&lf_head).call_id(), "c1");
+    let valid = with("Content-Length: 4\r\n", "body");
+    let lf_head = valid.replace("\r\n", "\n");
+    assert_eq!(parsed(&lf_head).body(), b"body");
+    assert_eq!(parsed(&lf_head).call_id(), "c1");
     // An element that recognizes only CRLF would treat the second line as part of the first value.
-    assert_eq!(refused(with("Subject: x\nContent-Length: 0\r\n", "body")), Kind::MixedLineEnds);
-    assert_eq!(refused(with("Subject: x\rContent-Length: 0\r\n", "body")), Kind::BareCr);
-    assert_eq!(refused(with("Subject: x\r\r\n", "body")), Kind::BareCr);
-    assert_eq!(refused(with("\n", "body")), Kind::MixedLineEnds);
-    assert_eq!(refused(with(" \r\n", "body")), Kind::BadFold);
-    assert_eq!(refused(with("\t\r\nContent-Length: 0\r\n", "body")), Kind::BadFold);
+    assert_eq!(rejected(with("Subject: x\nContent-Length: 0\r\n", "body")), Kind::MixedLineEnds);
+    assert_eq!(rejected(with("Subject: x\rContent-Length: 0\r\n", "body")), Kind::BareCr);
+    assert_eq!(rejected(with("Subject: x\r\r\n", "body")), Kind::BareCr);
+    assert_eq!(rejected(with("\n", "body")), Kind::MixedLineEnds);
+    assert_eq!(rejected(with(" \r\n", "body")), Kind::BadFold);
+    assert_eq!(rejected(with("\t\r\nContent-Length: 0\r\n", "body")), Kind::BadFold);
 }
 
 #[test]
 fn a_fold_does_not_hide_a_header() {
-    let message = taken(with("Subject: x\r\n Content-Length: 0\r\n", "body"));
+    let message = parsed(with("Subject: x\r\n Content-Length: 0\r\n", "body"));
     assert_eq!(message.header(HeaderName::Subject), Some(&b"x   Content-Length: 0"[..]));
     assert_eq!((message.content_length(), message.body()), (None, &b"body"[..]));
 }
@@ -76,7 +76,7 @@ fn header_names_must_be_tokens() {
     for extra in
         ["Content Length: 4\r\n", ": 4\r\n", "Content-Length\r\n", "\"l: 4\r\n", "X\u{e9}: 4\r\n"]
     {
-        assert_eq!(refused(with(extra, "body")), Kind::BadHeaderName, "{extra:?}");
+        assert_eq!(rejected(with(extra, "body")), Kind::BadHeaderName, "{extra:?}");
     }
 }
 
@@ -89,7 +89,7 @@ fn rejects_ambiguous_vias() {
         "Via:\r\n",
         "v: SIP/2.0/UDP a, SIP/3.0/UDP b\r\n",
     ] {
-        assert_eq!(refused(with(extra, "")), Kind::BadVia, "{extra}");
+        assert_eq!(rejected(with(extra, "")), Kind::BadVia, "{extra}");
     }
 }
 
@@ -101,57 +101,57 @@ fn rejects_malformed_list_elements() {
         "Record-Route: \"<sip:a;lr>\r\n",
         "Record-Route: \"J\u{f6}rg\" <sip:a;lr>, <sip:b;lr> <sip:c;lr>\r\n",
     ] {
-        assert_eq!(refused(with(extra, "")), Kind::BadRoute, "{extra}");
+        assert_eq!(rejected(with(extra, "")), Kind::BadRoute, "{extra}");
     }
     let latin_1 = with("Route: \"\u{1}\" <sip:a;lr>\r\n", "").into_bytes();
     let latin_1: Vec<u8> = latin_1.iter().map(|b| if *b == 1 { 0xf6 } else { *b }).collect();
-    assert_eq!(refused(latin_1), Kind::BadRoute);
-    assert_eq!(refused(with("Contact: <sip:a>, sip:b?x=y\r\n", "")), Kind::BadContact);
+    assert_eq!(rejected(latin_1), Kind::BadRoute);
+    assert_eq!(rejected(with("Contact: <sip:a>, sip:b?x=y\r\n", "")), Kind::BadContact);
 }
 
 #[test]
 fn rejects_a_message_without_a_mandatory_header() {
-    let sound = with("", "");
+    let valid = with("", "");
     for name in ["Via", "From", "To", "Call-ID", "CSeq"] {
-        let text = sound.replace(&format!("\r\n{name}: "), "\r\nX: ");
-        assert_eq!(refused(text), Kind::MissingHeader, "{name}");
+        let text = valid.replace(&format!("\r\n{name}: "), "\r\nX: ");
+        assert_eq!(rejected(text), Kind::MissingHeader, "{name}");
     }
 }
 
 #[test]
 fn rejects_invalid_cseq_max_forwards_and_call_id_values() {
-    let sound = with("", "");
+    let valid = with("", "");
     for cseq in ["4294967296 OPTIONS", "-1 OPTIONS", "1", "OPTIONS", "1 OPTIONS x", ""] {
-        let text = sound.replace("CSeq: 1 OPTIONS", &format!("CSeq: {cseq}"));
-        assert_eq!(refused(text), Kind::BadCSeq, "{cseq}");
+        let text = valid.replace("CSeq: 1 OPTIONS", &format!("CSeq: {cseq}"));
+        assert_eq!(rejected(text), Kind::BadCSeq, "{cseq}");
     }
-    assert_eq!(refused(sound.replace("CSeq: 1 OPTIONS", "CSeq: 1 INVITE")), Kind::MethodMismatch);
-    assert_eq!(refused(sound.replace("CSeq: 1 OPTIONS", "CSeq: 1 options")), Kind::MethodMismatch);
+    assert_eq!(rejected(valid.replace("CSeq: 1 OPTIONS", "CSeq: 1 INVITE")), Kind::MethodMismatch);
+    assert_eq!(rejected(valid.replace("CSeq: 1 OPTIONS", "CSeq: 1 options")), Kind::MethodMismatch);
     for hops in ["256", "-1", "", "4294967296", "7 0"] {
         assert_eq!(
-            refused(with(&format!("Max-Forwards: {hops}\r\n"), "")),
+            rejected(with(&format!("Max-Forwards: {hops}\r\n"), "")),
             Kind::BadMaxForwards,
             "{hops}"
         );
     }
     for call_id in ["", "a b", "a,b", "a\u{e9}"] {
-        let text = sound.replace("Call-ID: c1", &format!("Call-ID: {call_id}"));
-        assert_eq!(refused(text), Kind::BadCallId, "{call_id}");
+        let text = valid.replace("Call-ID: c1", &format!("Call-ID: {call_id}"));
+        assert_eq!(rejected(text), Kind::BadCallId, "{call_id}");
     }
 }
 
 #[test]
 fn distinguishes_empty_keepalive_and_non_sip_datagrams() {
-    assert_eq!(refused(""), Kind::Empty);
+    assert_eq!(rejected(""), Kind::Empty);
     for keepalive in ["\r\n\r\n", "\r\n", "\n", "\r\n\r\n\r\n\r\n"] {
-        assert_eq!(refused(keepalive), Kind::KeepAlive);
+        assert_eq!(rejected(keepalive), Kind::KeepAlive);
     }
     for noise in ["\0\0\0\0", "jaK", "x\r\n\r\n", "GET / HTTP/1.1\r\n\r\n", " ", "\u{fffd}"] {
-        assert_eq!(refused(noise), Kind::NotSip, "{noise:?}");
+        assert_eq!(rejected(noise), Kind::NotSip, "{noise:?}");
     }
-    assert_eq!(refused("noise ".repeat(11_000)), Kind::TooLarge);
-    assert_eq!(refused("noise ".repeat(10_000)), Kind::NotSip);
-    assert_eq!(taken(format!("\r\n\n\r\n{}", with("", "x"))).body(), b"x");
+    assert_eq!(rejected("noise ".repeat(11_000)), Kind::TooLarge);
+    assert_eq!(rejected("noise ".repeat(10_000)), Kind::NotSip);
+    assert_eq!(parsed(format!("\r\n\n\r\n{}", with("", "x"))).body(), b"x");
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn lists_are_bounded() {
     use super::super::limits::MAX_LIST_VALUES;
     let vias = |count: usize| ["SIP/2.0/UDP a"].repeat(count).join(",");
     let most = format!("v: {}\r\n", vias(MAX_LIST_VALUES - 1));
-    assert_eq!(taken(with(&most, "")).vias().len(), MAX_LIST_VALUES);
+    assert_eq!(parsed(with(&most, "")).vias().len(), MAX_LIST_VALUES);
     let more = format!("v: {}\r\n", vias(MAX_LIST_VALUES));
-    assert_eq!(refused(with(&more, "")), Kind::TooManyValues);
+    assert_eq!(rejected(with(&more, "")), Kind::TooManyValues);
 }

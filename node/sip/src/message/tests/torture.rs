@@ -16,105 +16,105 @@ use super::super::{Builder, HeaderName, Message, Method};
 /// The expected result of parsing a message.
 enum Verdict {
     /// The message parses and satisfies this predicate.
-    Taken(fn(&Message) -> bool),
+    Accepted(fn(&Message) -> bool),
     /// The message is rejected, with a response of this status if one can be sent.
-    Refused(Kind, Option<u16>),
+    Rejected(Kind, Option<u16>),
 }
 
-use Verdict::{Refused, Taken};
+use Verdict::{Rejected, Accepted};
 
 /// The file name, the RFC section and the expected result.
 const TABLE: &[(&str, &str, Verdict)] = &[
-    ("wsinv", "3.1.1.1", Taken(is_wsinv)),
-    ("intmeth", "3.1.1.2", Taken(is_intmeth)),
+    ("wsinv", "3.1.1.1", Accepted(is_wsinv)),
+    ("intmeth", "3.1.1.2", Accepted(is_intmeth)),
     (
         "esc01",
         "3.1.1.3",
-        Taken(|m| m.request_uri() == Some("sip:sips%3Auser%40example.com@example.net")),
+        Accepted(|m| m.request_uri() == Some("sip:sips%3Auser%40example.com@example.net")),
     ),
-    ("escnull", "3.1.1.4", Taken(|m| m.contact_uri() == Some("sip:%00@host5.example.com"))),
+    ("escnull", "3.1.1.4", Accepted(|m| m.contact_uri() == Some("sip:%00@host5.example.com"))),
     // The method is not unescaped: it is not REGISTER.
-    ("esc02", "3.1.1.5", Taken(|m| *m.method() == Method::Other("RE%47IST%45R".into()))),
-    ("lwsdisp", "3.1.1.6", Taken(|m| m.from().uri == "sip:caller@example.com")),
-    ("longreq", "3.1.1.7", Taken(|m| m.vias().len() == 34 && m.body().len() == 150)),
+    ("esc02", "3.1.1.5", Accepted(|m| *m.method() == Method::Other("RE%47IST%45R".into()))),
+    ("lwsdisp", "3.1.1.6", Accepted(|m| m.from().uri == "sip:caller@example.com")),
+    ("longreq", "3.1.1.7", Accepted(|m| m.vias().len() == 34 && m.body().len() == 150)),
     // The second request in the datagram is ignored: Content-Length ends the first.
-    ("dblreq", "3.1.1.8", Taken(|m| *m.method() == Method::Register && m.body().is_empty())),
+    ("dblreq", "3.1.1.8", Accepted(|m| *m.method() == Method::Register && m.body().is_empty())),
     (
         "semiuri",
         "3.1.1.9",
-        Taken(|m| m.header(HeaderName::Accept).is_some_and(|v| v.ends_with(b"message/sipfrag"))),
+        Accepted(|m| m.header(HeaderName::Accept).is_some_and(|v| v.ends_with(b"message/sipfrag"))),
     ),
-    ("transports", "3.1.1.10", Taken(|m| m.vias().len() == 5 && m.top_via().transport == "UDP")),
-    ("mpart01", "3.1.1.11", Taken(|m| m.body().len() == 553 && !m.has_sdp())),
-    ("unreason", "3.1.1.12", Taken(|m| m.status() == Some(200))),
-    ("noreason", "3.1.1.13", Taken(|m| m.status() == Some(100))),
+    ("transports", "3.1.1.10", Accepted(|m| m.vias().len() == 5 && m.top_via().transport == "UDP")),
+    ("mpart01", "3.1.1.11", Accepted(|m| m.body().len() == 553 && !m.has_sdp())),
+    ("unreason", "3.1.1.12", Accepted(|m| m.status() == Some(200))),
+    ("noreason", "3.1.1.13", Accepted(|m| m.status() == Some(100))),
     // The Via is malformed, so a response cannot be routed.
-    ("badinv01", "3.1.2.1", Refused(Kind::BadVia, None)),
-    ("clerr", "3.1.2.2", Refused(Kind::BodyTruncated, Some(400))),
-    ("ncl", "3.1.2.3", Refused(Kind::BadContentLength, Some(400))),
-    ("scalar02", "3.1.2.4", Refused(Kind::BadCSeq, Some(400))),
+    ("badinv01", "3.1.2.1", Rejected(Kind::BadVia, None)),
+    ("clerr", "3.1.2.2", Rejected(Kind::BodyTruncated, Some(400))),
+    ("ncl", "3.1.2.3", Rejected(Kind::BadContentLength, Some(400))),
+    ("scalar02", "3.1.2.4", Rejected(Kind::BadCSeq, Some(400))),
     // A malformed response is dropped silently.
-    ("scalarlg", "3.1.2.5", Refused(Kind::BadCSeq, None)),
-    ("quotbal", "3.1.2.6", Refused(Kind::BadTo, Some(400))),
-    ("ltgtruri", "3.1.2.7", Refused(Kind::BadRequestUri, Some(400))),
-    ("lwsruri", "3.1.2.8", Refused(Kind::BadStartLine, Some(400))),
-    ("lwsstart", "3.1.2.9", Refused(Kind::BadStartLine, Some(400))),
-    ("trws", "3.1.2.10", Refused(Kind::BadStartLine, Some(400))),
-    ("escruri", "3.1.2.11", Refused(Kind::BadRequestUri, Some(400))),
+    ("scalarlg", "3.1.2.5", Rejected(Kind::BadCSeq, None)),
+    ("quotbal", "3.1.2.6", Rejected(Kind::BadTo, Some(400))),
+    ("ltgtruri", "3.1.2.7", Rejected(Kind::BadRequestUri, Some(400))),
+    ("lwsruri", "3.1.2.8", Rejected(Kind::BadStartLine, Some(400))),
+    ("lwsstart", "3.1.2.9", Rejected(Kind::BadStartLine, Some(400))),
+    ("trws", "3.1.2.10", Rejected(Kind::BadStartLine, Some(400))),
+    ("escruri", "3.1.2.11", Rejected(Kind::BadRequestUri, Some(400))),
     // The switch does not interpret Date and relays it unchanged.
     (
         "baddate",
         "3.1.2.12",
-        Taken(|m| m.header(HeaderName::Date) == Some(b"Fri, 01 Jan 2010 16:00:00 EST")),
+        Accepted(|m| m.header(HeaderName::Date) == Some(b"Fri, 01 Jan 2010 16:00:00 EST")),
     ),
-    ("regbadct", "3.1.2.13", Refused(Kind::BadContact, Some(400))),
-    ("badaspec", "3.1.2.14", Refused(Kind::BadTo, Some(400))),
+    ("regbadct", "3.1.2.13", Rejected(Kind::BadContact, Some(400))),
+    ("badaspec", "3.1.2.14", Rejected(Kind::BadTo, Some(400))),
     // The file in the RFC's archive lacks the final empty line, which is detected before the bad
     // display names.
-    ("baddn", "3.1.2.15", Refused(Kind::NoEndOfHead, Some(400))),
-    ("badvers", "3.1.2.16", Refused(Kind::BadVersion, Some(505))),
-    ("mismatch01", "3.1.2.17", Refused(Kind::MethodMismatch, Some(400))),
-    ("mismatch02", "3.1.2.18", Refused(Kind::MethodMismatch, Some(400))),
-    ("bigcode", "3.1.2.19", Refused(Kind::BadStatus, None)),
+    ("baddn", "3.1.2.15", Rejected(Kind::NoEndOfHead, Some(400))),
+    ("badvers", "3.1.2.16", Rejected(Kind::BadVersion, Some(505))),
+    ("mismatch01", "3.1.2.17", Rejected(Kind::MethodMismatch, Some(400))),
+    ("mismatch02", "3.1.2.18", Rejected(Kind::MethodMismatch, Some(400))),
+    ("bigcode", "3.1.2.19", Rejected(Kind::BadStatus, None)),
     // The branch is only the magic cookie, so transactions are matched by the rules of RFC 2543.
-    ("badbranch", "3.2.1", Taken(|m| !m.top_via().has_rfc3261_branch())),
-    ("insuf", "3.3.1", Refused(Kind::MissingHeader, Some(400))),
+    ("badbranch", "3.2.1", Accepted(|m| !m.top_via().has_rfc3261_branch())),
+    ("insuf", "3.3.1", Rejected(Kind::MissingHeader, Some(400))),
     (
         "unkscm",
         "3.3.2",
-        Taken(|m| m.request_uri() == Some("nobodyKnowsThisScheme:totallyopaquecontent")),
+        Accepted(|m| m.request_uri() == Some("nobodyKnowsThisScheme:totallyopaquecontent")),
     ),
-    ("novelsc", "3.3.3", Taken(|m| m.request_uri() == Some("soap.beep://192.0.2.103:3002"))),
+    ("novelsc", "3.3.3", Accepted(|m| m.request_uri() == Some("soap.beep://192.0.2.103:3002"))),
     (
         "unksm2",
         "3.3.4",
-        Taken(|m| m.to().uri == "isbn:2983792873" && m.from().uri == "http://www.example.com"),
+        Accepted(|m| m.to().uri == "isbn:2983792873" && m.from().uri == "http://www.example.com"),
     ),
     (
         "bext01",
         "3.3.5",
-        Taken(|m| m.require() == ["nothingSupportsThis", "nothingSupportsThisEither"]),
+        Accepted(|m| m.require() == ["nothingSupportsThis", "nothingSupportsThisEither"]),
     ),
-    ("invut", "3.3.6", Taken(|m| m.content_type() == Some("application/unknownformat"))),
-    ("regaut01", "3.3.7", Taken(|m| m.header(HeaderName::Authorization).is_some())),
-    ("multi01", "3.3.8", Refused(Kind::RepeatedHeader, Some(400))),
-    ("mcl01", "3.3.9", Refused(Kind::RepeatedHeader, Some(400))),
+    ("invut", "3.3.6", Accepted(|m| m.content_type() == Some("application/unknownformat"))),
+    ("regaut01", "3.3.7", Accepted(|m| m.header(HeaderName::Authorization).is_some())),
+    ("multi01", "3.3.8", Rejected(Kind::RepeatedHeader, Some(400))),
+    ("mcl01", "3.3.9", Rejected(Kind::RepeatedHeader, Some(400))),
     // The message is well formed. Whether the response is meant for this node is decided later.
-    ("bcast", "3.3.10", Taken(|m| m.vias().len() == 2)),
-    ("zeromf", "3.3.11", Taken(|m| m.max_forwards() == Some(0))),
-    ("cparam01", "3.3.12", Taken(|m| m.contact_uri() == Some("sip:+19725552222@gw1.example.net"))),
+    ("bcast", "3.3.10", Accepted(|m| m.vias().len() == 2)),
+    ("zeromf", "3.3.11", Accepted(|m| m.max_forwards() == Some(0))),
+    ("cparam01", "3.3.12", Accepted(|m| m.contact_uri() == Some("sip:+19725552222@gw1.example.net"))),
     (
         "cparam02",
         "3.3.13",
-        Taken(|m| m.contact_uri() == Some("sip:+19725552222@gw1.example.net;unknownparam")),
+        Accepted(|m| m.contact_uri() == Some("sip:+19725552222@gw1.example.net;unknownparam")),
     ),
     (
         "regescrt",
         "3.3.14",
-        Taken(|m| m.contact_uri() == Some("sip:user@example.com?Route=%3Csip:sip.example.com%3E")),
+        Accepted(|m| m.contact_uri() == Some("sip:user@example.com?Route=%3Csip:sip.example.com%3E")),
     ),
-    ("sdp01", "3.3.15", Taken(Message::has_sdp)),
-    ("inv2543", "3.4.1", Taken(|m| m.from().tag.is_none() && m.top_via().branch.is_none())),
+    ("sdp01", "3.3.15", Accepted(Message::has_sdp)),
+    ("inv2543", "3.4.1", Accepted(|m| m.from().tag.is_none() && m.top_via().branch.is_none())),
 ];
 
 fn is_wsinv(message: &Message) -> bool {
@@ -147,41 +147,41 @@ fn is_intmeth(message: &Message) -> bool {
         && message.max_forwards() == Some(255)
 }
 
-fn folder() -> std::path::PathBuf {
+fn dir() -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/torture")
 }
 
 #[test]
 fn each_torture_message_has_the_expected_result() {
     for (name, section, verdict) in TABLE {
-        let datagram = std::fs::read(folder().join(format!("{name}.dat"))).unwrap();
+        let datagram = std::fs::read(dir().join(format!("{name}.dat"))).unwrap();
         let parsed = Message::parse(Bytes::from(datagram.clone()));
         match (verdict, parsed) {
-            (Taken(holds), Ok(message)) => {
+            (Accepted(holds), Ok(message)) => {
                 assert!(holds(&message), "{name} ({section}) was parsed incorrectly: {message:?}");
                 assert!(datagram.starts_with(message.bytes()), "{name}: bytes were changed");
             }
-            (Refused(kind, status), Err(error)) => {
+            (Rejected(kind, status), Err(error)) => {
                 assert_eq!(error.kind, *kind, "{name} ({section}): {error}");
                 assert_eq!(
-                    error.answerable.as_ref().map(|a| a.status),
+                    error.response_fields.as_ref().map(|a| a.status),
                     *status,
                     "{name} ({section})"
                 );
                 if let Some(status) = status {
-                    let answer = Builder::answer(&error).unwrap().to_tag("x").finish();
-                    assert!(answer.starts_with(format!("SIP/2.0 {status} ").as_bytes()), "{name}");
+                    let response = Builder::error_response(&error).unwrap().to_tag("x").finish();
+                    assert!(response.starts_with(format!("SIP/2.0 {status} ").as_bytes()), "{name}");
                 }
             }
-            (Taken(_), Err(error)) => panic!("{name} ({section}) was rejected: {error}"),
-            (Refused(..), Ok(_)) => panic!("{name} ({section}) was accepted"),
+            (Accepted(_), Err(error)) => panic!("{name} ({section}) was rejected: {error}"),
+            (Rejected(..), Ok(_)) => panic!("{name} ({section}) was accepted"),
         }
     }
 }
 
 #[test]
 fn the_table_has_every_torture_message() {
-    let files: BTreeSet<String> = std::fs::read_dir(folder())
+    let files: BTreeSet<String> = std::fs::read_dir(dir())
         .unwrap()
         .filter_map(|entry| {
             Some(entry.unwrap().file_name().to_str()?.strip_suffix(".dat")?.to_owned())
@@ -194,7 +194,7 @@ fn the_table_has_every_torture_message() {
 
 #[test]
 fn rejects_unquoted_commas_in_display_names() {
-    let mut datagram = std::fs::read(folder().join("baddn.dat")).unwrap();
+    let mut datagram = std::fs::read(dir().join("baddn.dat")).unwrap();
     datagram.extend_from_slice(b"\r\n");
     assert_eq!(Message::parse(datagram.into()).unwrap_err().kind, Kind::BadFrom);
 }

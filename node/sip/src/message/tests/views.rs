@@ -2,11 +2,11 @@
 
 use super::super::{HeaderName, Method, RAck, Rport, Start, Uri};
 use super::samples::{SIPP_BYE, SIPP_INVITE, SIPP_OK, TRUNK_INVITE};
-use super::taken;
+use super::parsed;
 
 #[test]
 fn parses_a_sipp_invite() {
-    let message = taken(SIPP_INVITE);
+    let message = parsed(SIPP_INVITE);
     let start = Start::Request { method: &Method::Invite, uri: "sip:service@127.0.0.11:5060" };
     assert_eq!(message.start(), start);
     let via = message.top_via();
@@ -30,19 +30,19 @@ fn parses_a_sipp_invite() {
 
 #[test]
 fn parses_a_sipp_response_and_bye() {
-    let ok = taken(SIPP_OK);
+    let ok = parsed(SIPP_OK);
     assert_eq!(ok.start(), Start::Response { status: 200, reason: "OK" });
     assert_eq!((ok.status(), ok.request_uri()), (Some(200), None));
     assert_eq!(ok.method(), &Method::Invite);
     assert_eq!(ok.contact_uri(), Some("sip:127.0.0.1:5070;transport=UDP"));
-    let bye = taken(SIPP_BYE);
+    let bye = parsed(SIPP_BYE);
     assert_eq!((bye.method(), bye.status(), bye.has_sdp()), (&Method::Bye, None, false));
     assert_eq!(bye.to().tag, Some("hl003f0123456789abcdefa"));
 }
 
 #[test]
 fn parses_a_message_with_compact_names_lists_and_folding() {
-    let message = taken(TRUNK_INVITE);
+    let message = parsed(TRUNK_INVITE);
     let uri = Uri::parse(message.request_uri().unwrap()).unwrap();
     assert_eq!(
         (uri.user, uri.host, uri.param("user")),
@@ -81,7 +81,7 @@ fn parses_a_message_with_compact_names_lists_and_folding() {
 fn headers_are_preserved_as_received() {
     let text = "OPTIONS sip:a@b SIP/2.0\r\nX-One :  a  b \r\nv: SIP/2.0/UDP a\r\nf: <sip:a@a>;tag=1\r\n\
                 T: <sip:b@b>\r\ni: c\r\nx-one:second\r\nCSEQ: 1 OPTIONS\r\nX-Fold: a\r\n\tb\r\nX-Empty:\r\n\r\n";
-    let message = taken(text);
+    let message = parsed(text);
     let headers: Vec<_> = message
         .headers()
         .map(|header| (header.name, header.raw_name, std::str::from_utf8(header.value).unwrap()))
@@ -110,7 +110,7 @@ fn non_utf_8_bytes_are_preserved_in_uninterpreted_fields() {
     let text = "INVITE sip:a@b SIP/2.0\r\nVia: SIP/2.0/UDP a\r\nFrom: \"J\u{1}rg\" <sip:a@a>;tag=1\r\n\
                 To: <sip:b@b>\r\nCall-ID: c\r\nCSeq: 1 INVITE\r\nContact: \"\u{1}\" <sip:a@h>\r\nSubject: \u{1}\r\n\r\n\u{1}\0";
     let text: Vec<u8> = text.bytes().map(|byte| if byte == 1 { 0xf6 } else { byte }).collect();
-    let message = taken(text);
+    let message = parsed(text);
     assert_eq!(message.from().raw, b"\"J\xf6rg\" <sip:a@a>;tag=1");
     assert_eq!(message.from().text(), "\"Jörg\" <sip:a@a>;tag=1");
     assert_eq!(message.contact_uri(), Some("sip:a@h"));
@@ -122,16 +122,16 @@ fn non_utf_8_bytes_are_preserved_in_uninterpreted_fields() {
 fn parses_rack_rseq_and_expires() {
     let base = "PRACK sip:a@b SIP/2.0\r\nVia: SIP/2.0/UDP a\r\nFrom: <sip:a@a>;tag=1\r\nTo: <sip:b@b>;tag=2\r\n\
                 Call-ID: c\r\nCSeq: 2 PRACK\r\n";
-    let prack = taken(format!("{base}RAck: 17 1 INVITE\r\nExpires: 60\r\n\r\n"));
+    let prack = parsed(format!("{base}RAck: 17 1 INVITE\r\nExpires: 60\r\n\r\n"));
     assert_eq!(prack.rack(), Some(RAck { rseq: 17, cseq: 1, method: Method::Invite }));
     assert_eq!((prack.expires(), prack.rseq()), (Some(60), None));
-    let odd = taken(format!("{base}RAck: x\r\nRSeq: 9\r\nExpires: 99999999999\r\n\r\n"));
+    let odd = parsed(format!("{base}RAck: x\r\nRSeq: 9\r\nExpires: 99999999999\r\n\r\n"));
     assert_eq!((odd.rack(), odd.expires(), odd.rseq()), (None, None, Some(9)));
 }
 
 #[test]
 fn a_wildcard_contact_has_no_uri() {
-    let message = taken(
+    let message = parsed(
         "REGISTER sip:b SIP/2.0\r\nVia: SIP/2.0/UDP a\r\nFrom: <sip:a@a>;tag=1\r\nTo: <sip:a@a>\r\n\
          Call-ID: c\r\nCSeq: 2 REGISTER\r\nContact: *\r\n\r\n",
     );
@@ -141,6 +141,6 @@ fn a_wildcard_contact_has_no_uri() {
 
 #[test]
 fn debug_output_contains_no_personal_data() {
-    let shown = format!("{:?}", taken(SIPP_INVITE));
+    let shown = format!("{:?}", parsed(SIPP_INVITE));
     assert!(shown.contains("1-4711@127.0.0.1") && !shown.contains("sipp"), "{shown}");
 }

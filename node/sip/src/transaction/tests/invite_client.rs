@@ -139,10 +139,10 @@ fn a_cancelled_invite_times_out_after_64_t1() {
 
 #[test]
 fn a_cancelled_invite_may_still_succeed_or_fail() {
-    for (answer, told) in [(Failure, Event::Failure), (Success, Event::Success)] {
+    for (response, reported) in [(Failure, Event::Failure), (Success, Event::Success)] {
         let mut client = in_state(State::Proceeding);
         assert_eq!(at(&mut client, 5_000, Input::CancelSent), []);
-        assert_eq!(at(&mut client, 5_100, Input::Response(answer)), [event(told)]);
+        assert_eq!(at(&mut client, 5_100, Input::Response(response)), [event(reported)]);
         assert_eq!(run(&mut client, 100_000), [(37_100, event(Event::Terminated))]);
     }
 }

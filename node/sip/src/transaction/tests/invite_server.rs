@@ -42,7 +42,7 @@ fn in_state(state: State, reliable: bool) -> InviteServer {
 }
 
 /// The firing times of timer G and of the UA core's 2xx timer.
-const RESENDS_MS: [u64; 10] =
+const RETRANSMISSIONS_MS: [u64; 10] =
     [500, 1_500, 3_500, 7_500, 11_500, 15_500, 19_500, 23_500, 27_500, 31_500];
 
 #[test]
@@ -69,7 +69,7 @@ fn a_retransmitted_invite_gets_the_last_provisional_response() {
 #[test]
 fn timer_g_doubles_to_t2_and_timer_h_fires_after_32_seconds() {
     let mut server = in_state(State::Completed, UDP);
-    let mut expected: Vec<_> = RESENDS_MS.map(|ms| (ms, send("486"))).to_vec();
+    let mut expected: Vec<_> = RETRANSMISSIONS_MS.map(|ms| (ms, send("486"))).to_vec();
     expected.push((32_000, event(Event::AckMissing)));
     expected.push((32_000, event(Event::Terminated)));
     assert_eq!(run(&mut server, 100_000), expected);
@@ -123,7 +123,7 @@ fn retransmits_200_until_ack() {
 #[test]
 fn reports_a_missing_ack_after_32_seconds() {
     let mut server = in_state(State::Accepted, UDP);
-    let mut expected: Vec<_> = RESENDS_MS.map(|ms| (ms, send("200"))).to_vec();
+    let mut expected: Vec<_> = RETRANSMISSIONS_MS.map(|ms| (ms, send("200"))).to_vec();
     expected.push((32_000, event(Event::AckMissing)));
     expected.push((32_000, event(Event::Terminated)));
     assert_eq!(run(&mut server, 100_000), expected);
@@ -164,22 +164,22 @@ fn a_transport_error_is_reported_and_does_not_change_the_state() {
 
 #[test]
 fn ignores_inputs_that_do_not_apply_to_the_state() {
-    let answers = || vec![Input::Provisional(msg("180")), Input::Failure(msg("503")), Input::Timer];
+    let responses = || vec![Input::Provisional(msg("180")), Input::Failure(msg("503")), Input::Timer];
     let with = |mut inputs: Vec<Input>, more: Vec<Input>| {
         inputs.extend(more);
         inputs
     };
     for (state, inputs) in [
         (State::Proceeding, vec![Input::Ack, Input::Invite, Input::Timer]),
-        (State::Completed, with(answers(), vec![success(true)])),
+        (State::Completed, with(responses(), vec![success(true)])),
         (
             State::Confirmed,
-            with(answers(), vec![success(true), Input::Invite, Input::Ack, Input::TransportError]),
+            with(responses(), vec![success(true), Input::Invite, Input::Ack, Input::TransportError]),
         ),
-        (State::Accepted, with(answers(), vec![Input::Invite])),
+        (State::Accepted, with(responses(), vec![Input::Invite])),
         (
             State::Terminated,
-            with(answers(), vec![success(true), Input::Invite, Input::Ack, Input::TransportError]),
+            with(responses(), vec![success(true), Input::Invite, Input::Ack, Input::TransportError]),
         ),
     ] {
         for input in inputs {
@@ -193,16 +193,16 @@ fn ignores_inputs_that_do_not_apply_to_the_state() {
 
 #[test]
 fn recovered_proceeding_sends_the_provisional_response_once_and_for_each_retransmission() {
-    let mut server = InviteServer::recover_with_last(T0, rfc(), UDP, msg("183"), T0);
+    let mut server = InviteServer::recover_proceeding(T0, rfc(), UDP, msg("183"), T0);
     assert_eq!(drain(&mut server), [send("183")]);
     assert_eq!(server.next_timer(), None);
     assert_eq!(at(&mut server, 300, Input::Invite), [send("183")]);
 
-    let mut server = InviteServer::recover_with_last(T0, rfc(), UDP, msg("183"), t(40));
+    let mut server = InviteServer::recover_proceeding(T0, rfc(), UDP, msg("183"), t(40));
     assert_eq!(drain(&mut server), []);
     assert_eq!(run(&mut server, 100_000), [(40, send("183"))]);
 
-    let mut server = InviteServer::recover_with_last(T0, rfc(), UDP, msg("183"), t(40));
+    let mut server = InviteServer::recover_proceeding(T0, rfc(), UDP, msg("183"), t(40));
     assert_eq!(at(&mut server, 30, Input::Invite), [send("183")]);
     assert_eq!(run(&mut server, 100_000), []);
 }
@@ -212,7 +212,7 @@ fn recovered_completed_retransmits_the_failure_until_ack() {
     let mut server = InviteServer::recover_completed(T0, rfc(), UDP, msg("486"), t(40));
     assert_eq!(drain(&mut server), []);
     let mut expected = vec![(40, send("486"))];
-    expected.extend(RESENDS_MS.map(|ms| (ms + 40, send("486"))));
+    expected.extend(RETRANSMISSIONS_MS.map(|ms| (ms + 40, send("486"))));
     expected.push((32_040, event(Event::AckMissing)));
     expected.push((32_040, event(Event::Terminated)));
     assert_eq!(run(&mut server.clone(), 100_000), expected);
@@ -233,7 +233,7 @@ fn recovered_accepted_retransmits_200_until_ack() {
     let mut server = InviteServer::recover_accepted(T0, rfc(), UDP, msg("200"), T0, t(40));
     assert_eq!(drain(&mut server), []);
     let mut expected = vec![(40, send("200"))];
-    expected.extend(RESENDS_MS.map(|ms| (ms + 40, send("200"))));
+    expected.extend(RETRANSMISSIONS_MS.map(|ms| (ms + 40, send("200"))));
     expected.push((32_000, event(Event::AckMissing)));
     expected.push((32_000, event(Event::Terminated)));
     assert_eq!(run(&mut server.clone(), 100_000), expected);
@@ -248,9 +248,9 @@ fn a_takeover_does_not_extend_the_ack_timeout() {
     let late = T0.plus_ms(25_000);
     let mut server = InviteServer::recover_accepted(late, rfc(), UDP, msg("200"), T0, late);
     assert_eq!(drain(&mut server), [send("200")]);
-    let resends = [25_500, 26_500, 28_500].map(|ms| (ms, send("200")));
+    let retransmissions = [25_500, 26_500, 28_500].map(|ms| (ms, send("200")));
     let end = [(32_000, event(Event::AckMissing)), (32_000, event(Event::Terminated))];
-    assert_eq!(run(&mut server, 100_000), [&resends[..], &end[..]].concat());
+    assert_eq!(run(&mut server, 100_000), [&retransmissions[..], &end[..]].concat());
 }
 
 #[test]
@@ -258,9 +258,9 @@ fn a_takeover_after_the_ack_timeout_still_retransmits_the_200_for_t2() {
     let late = T0.plus_ms(50_000);
     let mut server = InviteServer::recover_accepted(late, rfc(), UDP, msg("200"), T0, late);
     assert_eq!(drain(&mut server), [send("200")]);
-    let resends = [50_500, 51_500, 53_500].map(|ms| (ms, send("200")));
+    let retransmissions = [50_500, 51_500, 53_500].map(|ms| (ms, send("200")));
     let end = [(54_000, event(Event::AckMissing)), (54_000, event(Event::Terminated))];
-    assert_eq!(run(&mut server, 100_000), [&resends[..], &end[..]].concat());
+    assert_eq!(run(&mut server, 100_000), [&retransmissions[..], &end[..]].concat());
 }
 
 #[test]

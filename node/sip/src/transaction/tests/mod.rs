@@ -20,7 +20,7 @@ trait TransactionMachine: Clone + Debug {
     const TIMER: Self::Input;
     const TERMINATED: Self::Output;
 
-    fn give(&mut self, now: Millis, input: Self::Input);
+    fn feed(&mut self, now: Millis, input: Self::Input);
     fn take(&mut self) -> Option<Self::Output>;
     fn timer(&self) -> Option<Millis>;
 }
@@ -33,7 +33,7 @@ macro_rules! machine {
             const TIMER: $input = $input::Timer;
             const TERMINATED: $output = $output::Event($event::Terminated);
 
-            fn give(&mut self, now: Millis, input: $input) {
+            fn feed(&mut self, now: Millis, input: $input) {
                 self.handle(now, input);
             }
 
@@ -78,7 +78,7 @@ fn drain<M: TransactionMachine>(machine: &mut M) -> Vec<M::Output> {
 
 /// Handles an input at time `ms` and returns all outputs.
 fn at<M: TransactionMachine>(machine: &mut M, ms: u64, input: M::Input) -> Vec<M::Output> {
-    machine.give(t(ms), input);
+    machine.feed(t(ms), input);
     drain(machine)
 }
 
@@ -86,7 +86,7 @@ fn at<M: TransactionMachine>(machine: &mut M, ms: u64, input: M::Input) -> Vec<M
 fn run<M: TransactionMachine>(machine: &mut M, until_ms: u64) -> Vec<(u64, M::Output)> {
     let mut seen = Vec::new();
     while let Some(due) = machine.timer().filter(|due| *due <= t(until_ms)) {
-        machine.give(due, M::TIMER);
+        machine.feed(due, M::TIMER);
         let ms = due.since(T0);
         seen.extend(drain(machine).into_iter().map(|output| (ms, output)));
         assert!(

@@ -29,8 +29,8 @@ fn timeout(ms: u64) -> [(u64, Output); 2] {
 #[test]
 fn timer_e_doubles_to_t2_and_timer_f_fires_after_32_seconds() {
     let mut client = trying(UDP);
-    let resends = [500, 1_500, 3_500, 7_500, 11_500, 15_500, 19_500, 23_500, 27_500, 31_500];
-    let mut expected: Vec<_> = resends.map(|ms| (ms, send())).to_vec();
+    let retransmissions = [500, 1_500, 3_500, 7_500, 11_500, 15_500, 19_500, 23_500, 27_500, 31_500];
+    let mut expected: Vec<_> = retransmissions.map(|ms| (ms, send())).to_vec();
     expected.extend(timeout(32_000));
     assert_eq!(run(&mut client, 100_000), expected);
     assert_eq!(client.state(), State::Terminated);
@@ -46,8 +46,8 @@ fn after_a_provisional_response_the_request_is_retransmitted_every_t2() {
     let mut client = trying(UDP);
     assert_eq!(at(&mut client, 100, Input::Response(Provisional)), [event(Event::Provisional)]);
     assert_eq!(client.state(), State::Proceeding);
-    let resends = [500, 4_500, 8_500, 12_500, 16_500, 20_500, 24_500, 28_500];
-    let mut expected: Vec<_> = resends.map(|ms| (ms, send())).to_vec();
+    let retransmissions = [500, 4_500, 8_500, 12_500, 16_500, 20_500, 24_500, 28_500];
+    let mut expected: Vec<_> = retransmissions.map(|ms| (ms, send())).to_vec();
     expected.extend(timeout(32_000));
     assert_eq!(run(&mut client, 100_000), expected);
 }

@@ -16,7 +16,7 @@ fn check<M: TransactionMachine>(mut machine: M, inputs: &[(u64, M::Input)], drai
     for (wait_ms, input) in inputs {
         ms += wait_ms;
         let is_timer = format!("{input:?}") == format!("{:?}", M::TIMER);
-        machine.give(t(ms), input.clone());
+        machine.feed(t(ms), input.clone());
         if is_timer {
             assert!(machine.timer().is_none_or(|due| due > t(ms)), "{machine:?}");
         }
@@ -39,10 +39,10 @@ fn check<M: TransactionMachine>(mut machine: M, inputs: &[(u64, M::Input)], drai
 
 /// Returns whether termination was reported, and asserts that it is the last output.
 fn ended_last<O: PartialEq + Debug>(outputs: &[O], terminated: O) -> bool {
-    let told = outputs.iter().filter(|output| **output == terminated).count();
-    assert!(told <= 1, "{outputs:?}");
-    assert!(told == 0 || outputs.last() == Some(&terminated), "{outputs:?}");
-    told == 1
+    let reported = outputs.iter().filter(|output| **output == terminated).count();
+    assert!(reported <= 1, "{outputs:?}");
+    assert!(reported == 0 || outputs.last() == Some(&terminated), "{outputs:?}");
+    reported == 1
 }
 
 /// Generates delays near the timer values, so that inputs arrive just before, at and after a timer.
@@ -127,7 +127,7 @@ fn invite_client(way: u8, timers: TimerConfig, reliable: bool, at: Millis) -> In
 fn invite_server(way: u8, timers: TimerConfig, reliable: bool, at: Millis) -> InviteServer {
     match way {
         0 => InviteServer::new(timers, reliable),
-        1 => InviteServer::recover_with_last(T0, timers, reliable, msg("183"), at),
+        1 => InviteServer::recover_proceeding(T0, timers, reliable, msg("183"), at),
         2 => InviteServer::recover_completed(T0, timers, reliable, msg("486"), at),
         _ => InviteServer::recover_accepted(T0, timers, reliable, msg("200"), T0, at),
     }
@@ -186,10 +186,10 @@ proptest! {
     fn an_invite_without_a_response_is_sent_seven_times(timers in timers()) {
         let mut client = InviteClient::new(T0, timers, UDP, msg("INVITE"));
         prop_assert_eq!(drain(&mut client).len(), 1);
-        let resent = run(&mut client, 64 * u64::from(timers.t1_ms()) - 1);
-        prop_assert_eq!(resent.len(), 6);
+        let retransmitted = run(&mut client, 64 * u64::from(timers.t1_ms()) - 1);
+        prop_assert_eq!(retransmitted.len(), 6);
         let t1_ms = u64::from(timers.t1_ms());
-        for (n, (ms, _)) in resent.iter().enumerate() {
+        for (n, (ms, _)) in retransmitted.iter().enumerate() {
             prop_assert_eq!(*ms, t1_ms * ((1 << (n + 1)) - 1));
         }
     }

@@ -5,13 +5,13 @@ use std::net::IpAddr;
 use holdline_model::Transport;
 
 use super::{
-    DnsAnswer, DnsKnowledge, DnsQuestion, DnsRecordKind, KnownAnswer, LocateRequest, LocatedServer,
+    DnsAnswer, DnsView, DnsQuery, DnsRecordKind, CacheLookup, LocateRequest, LocatedServer,
     Location, Naptr, Srv,
 };
 
 /// The transports and address families that this node can use.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LocateMeans {
+pub struct LocateCapabilities {
     /// The transports, in our order of preference.
     pub transports: Vec<Transport>,
     /// Whether the node has an IPv4 address.
@@ -24,7 +24,7 @@ pub struct LocateMeans {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LocateStep {
     /// These queries are needed, and may be sent concurrently. Never empty.
-    Ask(Vec<DnsQuestion>),
+    Query(Vec<DnsQuery>),
     /// Resolution has succeeded or failed.
     Done(Result<Location, LocateError>),
 }
@@ -34,13 +34,13 @@ pub enum LocateStep {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LocateError {
     /// The node does not support the required transport.
-    #[error("{request} is to be reached over {transport}, for which this node has no listener")]
+    #[error("{request} requires {transport}, but this node has no listener for it")]
     NoTransport {
         request: String,
         transport: Transport,
     },
     /// A `sips:` URI specifies an insecure transport.
-    #[error("{request} has to be reached securely, which {transport} is not")]
+    #[error("{request} requires a secure transport, but specifies {transport}")]
     NotSecure {
         request: String,
         transport: Transport,
@@ -48,69 +48,69 @@ pub enum LocateError {
     /// The SRV record's target is `.`, which means that the service is not offered.
     #[error("{query} indicates that the service is not offered (its target is \".\")")]
     NotOffered {
-        question: String,
+        query: String,
     },
     /// None of the queried records exists.
-    #[error("{request}: there is no {}", questions.join(", "))]
-    Nothing {
+    #[error("{request}: no DNS records found (queried {})", queries.join(", "))]
+    NoRecords {
         request: String,
         /// The queries that found no records, in order.
-        questions: Vec<String>,
+        queries: Vec<String>,
     },
     /// The host has no address in a family that the node can use.
-    #[error("{request}: {question} has only addresses of a kind that no listener of this node has")]
+    #[error("{request}: {query} has no address in an IP family that this node listens on")]
     NoFamily {
         request: String,
-        question: String,
+        query: String,
     },
     /// A query timed out or the server returned an error.
-    #[error("{request}: {question} cannot be asked: {reason}")]
+    #[error("{request}: cannot resolve {query}: {reason}")]
     Failed {
         request: String,
-        question: String,
+        query: String,
         reason: String,
     },
 }
 
 /// Resolves `request` as far as the cached responses allow.
-pub fn locate(request: &LocateRequest, means: &LocateMeans, known: &impl DnsKnowledge) -> LocateStep {
-    let mut walk =
-        LocateWalk { request, means, known, missing: Vec::new(), nothing: Vec::new(), failed: None };
-    let found = walk.find();
-    if !walk.missing.is_empty() {
-        return LocateStep::Ask(walk.missing);
+pub fn locate(request: &LocateRequest, capabilities: &LocateCapabilities, cached: &impl DnsView) -> LocateStep {
+    let mut resolution =
+        Resolution { request, capabilities, cached, missing: Vec::new(), not_found: Vec::new(), failed: None };
+    let found = resolution.find();
+    if !resolution.missing.is_empty() {
+        return LocateStep::Query(resolution.missing);
     }
     LocateStep::Done(match found {
-        Ok(groups) if groups.is_empty() => Err(walk.why_not()),
+        Ok(groups) if groups.is_empty() => Err(resolution.into_error()),
         Ok(groups) => Ok(Location { groups }),
         Err(error) => Err(error),
     })
 }
 
-struct LocateWalk<'a, K> {
+struct Resolution<'a, K> {
     request: &'a LocateRequest,
-    means: &'a LocateMeans,
-    known: &'a K,
-    missing: Vec<DnsQuestion>,
-    nothing: Vec<String>,
+    capabilities: &'a LocateCapabilities,
+    cached: &'a K,
+    missing: Vec<DnsQuery>,
+    not_found: Vec<String>,
     failed: Option<LocateError>,
 }
 
 type Groups = Vec<Vec<LocatedServer>>;
 
-impl<K: DnsKnowledge> LocateWalk<'_, K> {
+impl<K: DnsView> Resolution<'_, K> {
     fn find(&mut self) -> Result<Groups, LocateError> {
         if let Some(ip) = self.request.ip() {
-            let transport = self.by_rule()?;
+            let transport = self.default_transport()?;
             let port = self.request.port.unwrap_or(transport.default_port());
             return Ok(Location::at(transport, (ip.to_canonical(), port).into()).groups);
         }
         if let Some(port) = self.request.port {
-            let transport = self.by_rule()?;
+            let transport = self.default_transport()?;
             return self.single(transport, port);
         }
         if self.request.transport.is_some() {
-            let transport = self.by_rule()?;
+            let transport = self.default_transport()?;
             return match self.servers(transport, &srv_name(transport, &self.request.host))? {
                 Some(groups) => Ok(groups),
                 None => self.single(transport, transport.default_port()),
@@ -121,14 +121,14 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
 
     /// Returns the explicit transport, or by default UDP for `sip:` and TLS for `sips:` (section
     /// 4.1).
-    fn by_rule(&self) -> Result<Transport, LocateError> {
+    fn default_transport(&self) -> Result<Transport, LocateError> {
         let request = || self.request.to_string();
         let default = if self.request.secure { Transport::Tls } else { Transport::Udp };
         let transport = self.request.transport.unwrap_or(default);
         if self.request.secure && !transport.is_secure() {
             return Err(LocateError::NotSecure { request: request(), transport });
         }
-        if self.means.transports.contains(&transport) {
+        if self.capabilities.transports.contains(&transport) {
             Ok(transport)
         } else {
             Err(LocateError::NoTransport { request: request(), transport })
@@ -138,8 +138,8 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
     /// Selects transports by the domain's NAPTR records, falling back to SRV and then to address
     /// records (section 4.1).
     fn by_naptr(&mut self) -> Result<Groups, LocateError> {
-        let question = DnsQuestion::new(DnsRecordKind::Naptr, &self.request.host);
-        let offered = match self.answer(&question)? {
+        let query = DnsQuery::new(DnsRecordKind::Naptr, &self.request.host);
+        let offered = match self.answer(&query)? {
             Some(DnsAnswer::Naptr(records)) => self.usable(records),
             Some(DnsAnswer::Srv(_) | DnsAnswer::Host(_)) | None => Vec::new(),
         };
@@ -155,7 +155,7 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
             Some(groups) => Ok(groups),
             None if !self.missing.is_empty() => Ok(Groups::new()),
             None => {
-                let transport = self.by_rule()?;
+                let transport = self.default_transport()?;
                 self.single(transport, transport.default_port())
             }
         }
@@ -191,7 +191,7 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
         for record in records {
             let Some(transport) = service(&record) else { continue };
             let allowed = !self.request.secure || transport.is_secure();
-            if !allowed || !self.means.transports.contains(&transport) {
+            if !allowed || !self.capabilities.transports.contains(&transport) {
                 continue;
             }
             if *order.get_or_insert(record.order) != record.order {
@@ -205,19 +205,19 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
     /// Returns the eligible outbound transports, in our order of preference.
     fn transports(&self) -> Vec<Transport> {
         let dialled = [Transport::Udp, Transport::Tcp, Transport::Tls];
-        let ours = self.means.transports.iter().copied();
+        let ours = self.capabilities.transports.iter().copied();
         ours.filter(|ours| dialled.contains(ours) && (!self.request.secure || ours.is_secure()))
             .collect()
     }
 
     /// Returns the servers of one SRV name grouped by priority, or `None` if there are no records.
     fn servers(&mut self, transport: Transport, name: &str) -> Result<Option<Groups>, LocateError> {
-        let question = DnsQuestion::new(DnsRecordKind::Srv, name);
-        let Some(DnsAnswer::Srv(mut records)) = self.answer(&question)? else { return Ok(None) };
+        let query = DnsQuery::new(DnsRecordKind::Srv, name);
+        let Some(DnsAnswer::Srv(mut records)) = self.answer(&query)? else { return Ok(None) };
         if let [Srv { target, .. }] = records.as_slice()
             && target.is_empty()
         {
-            return Err(LocateError::NotOffered { question: question.to_string() });
+            return Err(LocateError::NotOffered { query: query.to_string() });
         }
         records.sort_by(|a, b| {
             let key = |srv: &Srv| (srv.priority, srv.target.clone(), srv.port);
@@ -261,8 +261,8 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
         if let Ok(ip) = host.parse::<IpAddr>() {
             return Ok(vec![ip]);
         }
-        let question = DnsQuestion::new(DnsRecordKind::Host, host);
-        let all = match self.answer(&question) {
+        let query = DnsQuery::new(DnsRecordKind::Host, host);
+        let all = match self.answer(&query) {
             Ok(Some(DnsAnswer::Host(all))) => all,
             Ok(Some(DnsAnswer::Naptr(_) | DnsAnswer::Srv(_)) | None) => return Ok(Vec::new()),
             Err(error) if host == self.request.host => return Err(error),
@@ -272,42 +272,42 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
             }
         };
         let mut usable: Vec<IpAddr> = all.iter().map(IpAddr::to_canonical).collect();
-        usable.retain(|ip| if ip.is_ipv4() { self.means.v4 } else { self.means.v6 });
+        usable.retain(|ip| if ip.is_ipv4() { self.capabilities.v4 } else { self.capabilities.v6 });
         usable.sort_unstable();
         usable.dedup();
         usable.truncate(MAX_ADDRESSES);
         if usable.is_empty() && !all.is_empty() {
-            let (request, question) = (self.request.to_string(), question.to_string());
-            self.failed.get_or_insert(LocateError::NoFamily { request, question });
+            let (request, query) = (self.request.to_string(), query.to_string());
+            self.failed.get_or_insert(LocateError::NoFamily { request, query });
         }
         Ok(usable)
     }
 
     /// Returns the cached records for `query`, or `None` if there are none or the query must still
     /// be sent.
-    fn answer(&mut self, question: &DnsQuestion) -> Result<Option<DnsAnswer>, LocateError> {
-        match self.known.known(question) {
-            KnownAnswer::Answer(answer) => Ok(Some(answer)),
-            KnownAnswer::Nothing => {
-                self.nothing.push(question.to_string());
+    fn answer(&mut self, query: &DnsQuery) -> Result<Option<DnsAnswer>, LocateError> {
+        match self.cached.lookup(query) {
+            CacheLookup::Answer(answer) => Ok(Some(answer)),
+            CacheLookup::NoRecords => {
+                self.not_found.push(query.to_string());
                 Ok(None)
             }
-            KnownAnswer::Failed(reason) => {
-                let (request, question) = (self.request.to_string(), question.to_string());
-                Err(LocateError::Failed { request, question, reason })
+            CacheLookup::Failed(reason) => {
+                let (request, query) = (self.request.to_string(), query.to_string());
+                Err(LocateError::Failed { request, query, reason })
             }
-            KnownAnswer::Unknown => {
-                if !self.missing.contains(question) {
-                    self.missing.push(question.clone());
+            CacheLookup::Unknown => {
+                if !self.missing.contains(query) {
+                    self.missing.push(query.clone());
                 }
                 Ok(None)
             }
         }
     }
 
-    fn why_not(self) -> LocateError {
-        let (request, questions) = (self.request.to_string(), self.nothing);
-        self.failed.unwrap_or(LocateError::Nothing { request, questions })
+    fn into_error(self) -> LocateError {
+        let (request, queries) = (self.request.to_string(), self.not_found);
+        self.failed.unwrap_or(LocateError::NoRecords { request, queries })
     }
 }
 

@@ -13,7 +13,7 @@ use super::via::Via;
 /// The fields of a malformed request that its error response copies. See
 /// [`super::Builder::error_response`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answerable {
+pub struct ResponseFields {
     /// The method. Never ACK.
     pub method: Method,
     /// The status code of the response.
@@ -30,7 +30,7 @@ pub struct Answerable {
     pub cseq: Option<Vec<u8>>,
 }
 
-impl Answerable {
+impl ResponseFields {
     /// Extracts the fields. Returns `None` for a response, an ACK or a request without a valid top
     /// Via.
     pub(super) fn extract(datagram: &[u8], status: u16) -> Option<Self> {
@@ -74,8 +74,8 @@ impl Answerable {
         #[expect(clippy::wildcard_enum_match_arm, reason = "no other header is copied")]
         let slot = match HeaderName::from_bytes(trim(name)) {
             HeaderName::Via => {
-                let room = MAX_LIST_VALUES.saturating_sub(self.vias.len());
-                self.vias.extend(ListItems::new(value).flatten().take(room).map(<[u8]>::to_vec));
+                let capacity = MAX_LIST_VALUES.saturating_sub(self.vias.len());
+                self.vias.extend(ListItems::new(value).flatten().take(capacity).map(<[u8]>::to_vec));
                 return;
             }
             HeaderName::From => &mut self.from,
@@ -109,7 +109,7 @@ mod tests {
     fn extracts_all_vias_and_the_first_of_each_other_header() {
         let datagram = b"\r\nINVITE  x SIP/2.0 \r\nv: SIP/2.0/UDP a;branch=1 ,\r\n SIP/2.0/UDP b\r\n\
             From: f1\r\nFrom: f2\r\nt : t1\r\ni: c\r\nCSeq:\r\n 1 INVITE\r\nVia: SIP/2.0/UDP c\r\n\r\nTo: x\r\n";
-        let found = Answerable::extract(datagram, 400).unwrap();
+        let found = ResponseFields::extract(datagram, 400).unwrap();
         assert_eq!(found.method, Method::Invite);
         let vias: Vec<_> = found.vias.iter().map(|via| String::from_utf8_lossy(via)).collect();
         assert_eq!(vias, ["SIP/2.0/UDP a;branch=1", "SIP/2.0/UDP b", "SIP/2.0/UDP c"]);
@@ -130,7 +130,7 @@ mod tests {
             "INVITE sip:a@b SIP/2.0\r\nVia: SIP/2.0/UDP 192.0.2.15;;,;,,\r\n\r\n",
             "INVITE sip:a@b HTTP/1.1\r\nVia: SIP/2.0/UDP a\r\n\r\n",
         ] {
-            assert_eq!(Answerable::extract(datagram.as_bytes(), 400), None, "{datagram}");
+            assert_eq!(ResponseFields::extract(datagram.as_bytes(), 400), None, "{datagram}");
         }
     }
 }

@@ -5,7 +5,7 @@ use rsip::prelude::{HasHeaders, ToTypedHeader, UntypedHeader};
 
 use super::super::{Message, Method, Start, reason_phrase};
 use super::samples::{SIPP_BYE, SIPP_INVITE, SIPP_OK};
-use super::taken;
+use super::parsed;
 
 /// Messages in the plain form that rsip supports: long names, one value per line, no folding.
 const PLAIN: &[&str] = &[
@@ -37,14 +37,14 @@ const PLAIN: &[&str] = &[
     ),
 ];
 
-fn opinion(text: &str) -> rsip::SipMessage {
+fn parse_with_rsip(text: &str) -> rsip::SipMessage {
     rsip::SipMessage::try_from(text).unwrap()
 }
 
 #[test]
 fn start_lines_are_the_same() {
     for text in PLAIN {
-        match (taken(text).start(), opinion(text)) {
+        match (parsed(text).start(), parse_with_rsip(text)) {
             (Start::Request { method, uri }, rsip::SipMessage::Request(other)) => {
                 assert_eq!(method.as_str(), other.method.to_string());
                 assert_eq!(uri, other.uri.to_string());
@@ -60,7 +60,7 @@ fn start_lines_are_the_same() {
 #[test]
 fn values_are_the_same() {
     for text in PLAIN {
-        let (ours, other) = (taken(text), opinion(text));
+        let (ours, other) = (parsed(text), parse_with_rsip(text));
         assert_eq!(ours.call_id(), other.call_id_header().unwrap().value());
         assert_eq!(ours.from().raw, other.from_header().unwrap().value().as_bytes());
         assert_eq!(ours.to().raw, other.to_header().unwrap().value().as_bytes());
@@ -73,7 +73,7 @@ fn values_are_the_same() {
 #[test]
 fn typed_views_are_the_same() {
     for text in PLAIN {
-        let (ours, other) = (taken(text), opinion(text));
+        let (ours, other) = (parsed(text), parse_with_rsip(text));
         assert_views(&ours, &other);
     }
 }
@@ -130,25 +130,25 @@ fn reason_phrases_cover_rsip() {
 /// Documents why the crate has its own parser: rsip cannot handle these valid messages.
 #[test]
 fn parses_valid_messages_that_rsip_cannot() {
-    let sound = SIPP_BYE;
+    let valid = SIPP_BYE;
     for (what, text) in [
         (
             "compact names",
-            sound
+            valid
                 .replace("Call-ID", "i")
                 .replace("Via", "v")
                 .replace("From", "f")
                 .replace("To:", "t:"),
         ),
-        ("a folded line", sound.replace("CSeq: ", "CSeq:\r\n ")),
-        ("a space before the colon", sound.replace("CSeq:", "CSeq :")),
-        ("IPv6", sound.replace("127.0.0.11", "[2001:db8::1]")),
-        ("tel", sound.replace("sip:service@127.0.0.11:5060 S", "tel:+1 S")),
-        ("a method", sound.replace("BYE", "FROB")),
-        ("LF", sound.replace("\r\n", "\n")),
-        ("leading line ends", format!("\r\n\r\n{sound}")),
+        ("a folded line", valid.replace("CSeq: ", "CSeq:\r\n ")),
+        ("a space before the colon", valid.replace("CSeq:", "CSeq :")),
+        ("IPv6", valid.replace("127.0.0.11", "[2001:db8::1]")),
+        ("tel", valid.replace("sip:service@127.0.0.11:5060 S", "tel:+1 S")),
+        ("a method", valid.replace("BYE", "FROB")),
+        ("LF", valid.replace("\r\n", "\n")),
+        ("leading line ends", format!("\r\n\r\n{valid}")),
     ] {
-        let ours = taken(&text);
+        let ours = parsed(&text);
         assert_eq!((ours.call_id(), ours.cseq().number), ("1-4711@127.0.0.1", 2), "{what}");
         assert!(!rsip_reads(&text), "{what}");
     }

@@ -4,13 +4,13 @@ use holdline_model::Millis;
 
 /// A repeating timer whose interval doubles, up to a maximum that is supplied at each firing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Resend {
+pub(super) struct RetransmitTimer {
     at: Option<Millis>,
     /// The interval after the next firing, or 0 if that firing is the last.
     wait_ms: u32,
 }
 
-impl Resend {
+impl RetransmitTimer {
     /// A timer that never fires.
     pub(super) const OFF: Self = Self { at: None, wait_ms: 0 };
 
@@ -39,11 +39,11 @@ impl Resend {
     /// Returns whether the timer is due and, if so, schedules the next firing. The interval is
     /// measured from `now` instead of the due time, so that a node that was paused does not send a
     /// burst.
-    pub(super) fn fire(&mut self, now: Millis, cap_ms: u32) -> bool {
+    pub(super) fn fire(&mut self, now: Millis, max_ms: u32) -> bool {
         if self.at.is_none_or(|at| at > now) {
             return false;
         }
-        let wait_ms = self.wait_ms.min(cap_ms);
+        let wait_ms = self.wait_ms.min(max_ms);
         self.at = (wait_ms > 0).then(|| now.plus_ms(u64::from(wait_ms)));
         self.wait_ms = wait_ms.saturating_mul(2);
         true

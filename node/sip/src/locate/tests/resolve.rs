@@ -25,15 +25,15 @@ fn example() -> Zone {
 #[test]
 fn without_tls_the_next_preferred_naptr_transport_is_used() {
     let mut zone = example();
-    let means =
-        LocateMeans { transports: vec![Transport::Udp, Transport::Tcp], v4: true, v6: true };
+    let capabilities =
+        LocateCapabilities { transports: vec![Transport::Udp, Transport::Tcp], v4: true, v6: true };
     let request = LocateRequest::name("example.com", None).unwrap();
     assert_eq!(
-        zone.walk(&request, &means).unwrap(),
+        zone.resolve(&request, &capabilities).unwrap(),
         ["tcp 192.0.2.1:5060", "tcp 192.0.2.2:5060", "tcp [2001:db8::2]:5060"]
     );
     assert_eq!(
-        zone.questions(),
+        zone.queries(),
         [
             "NAPTR example.com",
             "SRV _sip._tcp.example.com",
@@ -74,7 +74,7 @@ fn an_ip_address_needs_no_query() {
 fn an_explicit_port_skips_naptr_and_srv() {
     let mut zone = example().host("example.com", &["192.0.2.7"]);
     assert_eq!(zone.find("sip:example.com:5070").unwrap(), ["udp 192.0.2.7:5070"]);
-    assert_eq!(zone.questions(), ["A/AAAA example.com"]);
+    assert_eq!(zone.queries(), ["A/AAAA example.com"]);
     let mut zone = example().host("example.com", &["192.0.2.7"]);
     assert_eq!(zone.find("sips:example.com:5071").unwrap(), ["tls 192.0.2.7:5071"]);
 }
@@ -84,7 +84,7 @@ fn an_explicit_transport_skips_naptr() {
     let mut zone = example();
     let found = zone.find("sip:example.com;transport=tcp").unwrap();
     assert_eq!(found.first().unwrap(), "tcp 192.0.2.1:5060");
-    assert_eq!(zone.questions().first().unwrap(), "SRV _sip._tcp.example.com");
+    assert_eq!(zone.queries().first().unwrap(), "SRV _sip._tcp.example.com");
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn without_naptr_srv_is_queried_for_every_supported_transport() {
         .host("h.e.com", &["192.0.2.1"]);
     assert_eq!(zone.find("sip:e.com").unwrap(), ["tcp 192.0.2.1:5060"]);
     assert_eq!(
-        zone.questions(),
+        zone.queries(),
         [
             "NAPTR e.com",
             "SRV _sip._udp.e.com",
@@ -163,16 +163,16 @@ fn errors_name_the_records() {
 
 #[test]
 fn an_unusable_address_family_or_transport_is_an_error() {
-    let means = LocateMeans { transports: vec![Transport::Udp], v4: true, v6: false };
+    let capabilities = LocateCapabilities { transports: vec![Transport::Udp], v4: true, v6: false };
     let mut zone = Zone::default().host("e.com", &["2001:db8::1"]);
     let request = LocateRequest::name("e.com:5060", None).unwrap();
-    let why = zone.walk(&request, &means).unwrap_err();
+    let why = zone.resolve(&request, &capabilities).unwrap_err();
     assert!(why.contains("A/AAAA e.com has no address in an IP family"), "{why}");
     let request = LocateRequest::name("e.com", Some(Transport::Tls)).unwrap();
-    let why = zone.walk(&request, &means).unwrap_err();
+    let why = zone.resolve(&request, &capabilities).unwrap_err();
     assert!(why.contains("requires TLS, but this node has no listener for it"), "{why}");
     let uri = crate::message::Uri::parse("sips:e.com;transport=udp").unwrap();
-    let why = zone.walk(&LocateRequest::of(&uri).unwrap(), &all()).unwrap_err();
+    let why = zone.resolve(&LocateRequest::of(&uri).unwrap(), &all()).unwrap_err();
     assert!(why.contains("requires a secure transport, but specifies UDP"), "{why}");
 }
 

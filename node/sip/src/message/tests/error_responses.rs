@@ -9,8 +9,8 @@ fn error(text: &str) -> ParseError {
     Message::parse(Bytes::copy_from_slice(text.as_bytes())).unwrap_err()
 }
 
-fn answer(text: &str) -> Option<String> {
-    let builder = Builder::answer(&error(text))?;
+fn respond(text: &str) -> Option<String> {
+    let builder = Builder::error_response(&error(text))?;
     let bytes = builder.with_source("198.51.100.1:7".parse().unwrap()).to_tag("hl0s").finish();
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
@@ -19,7 +19,7 @@ fn answer(text: &str) -> Option<String> {
 fn the_reason_phrase_describes_the_error() {
     let text = SIPP_INVITE.replace("Call-ID: 1-4711@127.0.0.1\r\n", "");
     assert_eq!(
-        answer(&text).unwrap(),
+        respond(&text).unwrap(),
         "SIP/2.0 400 Missing Call-ID header\r\n\
          Via: SIP/2.0/UDP 127.0.0.1:5061;branch=z9hG4bK-4711-1-0;received=198.51.100.1\r\n\
          From: sipp <sip:sipp@127.0.0.1:5061>;tag=4711SIPpTag001\r\n\
@@ -86,32 +86,32 @@ fn the_status_code_depends_on_the_error() {
             "SIP/2.0 400 CSeq: method does not match the request\r\n",
         ),
     ] {
-        let answer = answer(&text).unwrap();
-        assert!(answer.starts_with(start), "{answer}");
-        assert!(answer.contains("\r\nCall-ID: 1-4711@127.0.0.1\r\n"), "{answer}");
+        let response = respond(&text).unwrap();
+        assert!(response.starts_with(start), "{response}");
+        assert!(response.contains("\r\nCall-ID: 1-4711@127.0.0.1\r\n"), "{response}");
     }
 }
 
 #[test]
 fn a_malformed_to_gets_no_tag() {
-    let answer = answer(&SIPP_INVITE.replace("To: service", "To: \"service")).unwrap();
-    assert!(answer.contains("\r\nTo: \"service <sip:service@127.0.0.11:5060>\r\n"), "{answer}");
+    let response = respond(&SIPP_INVITE.replace("To: service", "To: \"service")).unwrap();
+    assert!(response.contains("\r\nTo: \"service <sip:service@127.0.0.11:5060>\r\n"), "{response}");
 }
 
 #[test]
 fn acks_responses_and_non_sip_data_get_no_response() {
     let no_cseq = |text: &str| text.replace("CSeq: ", "X: ");
-    assert!(answer(&no_cseq(SIPP_INVITE)).is_some());
-    assert_eq!(answer(&no_cseq(&SIPP_INVITE.replace("INVITE", "ACK"))), None);
-    assert_eq!(answer(&no_cseq(SIPP_OK)), None);
-    assert_eq!(answer("\r\n\r\n"), None);
-    assert_eq!(answer(""), None);
-    assert_eq!(answer(&"INVITE ".repeat(9000)), None);
+    assert!(respond(&no_cseq(SIPP_INVITE)).is_some());
+    assert_eq!(respond(&no_cseq(&SIPP_INVITE.replace("INVITE", "ACK"))), None);
+    assert_eq!(respond(&no_cseq(SIPP_OK)), None);
+    assert_eq!(respond("\r\n\r\n"), None);
+    assert_eq!(respond(""), None);
+    assert_eq!(respond(&"INVITE ".repeat(9000)), None);
 }
 
 #[test]
 fn an_error_response_never_copies_a_line_ending() {
     let text = SIPP_INVITE.replace("CSeq: 1 INVITE", "CSeq: 1 INVITE\rX: y\r\n folded");
-    let answer = answer(&text).unwrap();
-    assert!(answer.contains("\r\nCSeq: 1 INVITE X: y folded\r\n"), "{answer}");
+    let response = respond(&text).unwrap();
+    assert!(response.contains("\r\nCSeq: 1 INVITE X: y folded\r\n"), "{response}");
 }
