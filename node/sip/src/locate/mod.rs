@@ -1,17 +1,17 @@
-//! Where a SIP URI leads: transport, address and port by DNS (RFC 3263, with RFC 2782 for SRV and
-//! RFC 3403 for NAPTR). PURE.
+//! Locates SIP servers: resolves a URI to transports, addresses and ports (RFC 3263, with RFC 2782
+//! for SRV and RFC 3403 for NAPTR).
 //!
-//! Nothing here asks a name server. [`locate`] looks at what is known and says what has to be asked
-//! next; whoever asks puts the answers into a [`DnsCache`] and calls it again. What it finds is a
-//! [`Location`], from which [`Location::draw`] makes the order of trying for one call.
+//! This module performs no I/O. [`locate`] reads cached records and returns the queries that are
+//! still needed. The caller sends them, inserts the responses into a [`DnsCache`] and calls it
+//! again. The result is a [`Location`], and [`Location::draw`] orders its addresses for one call.
 //!
-//! | file | what |
+//! | Module | Contents |
 //! |---|---|
-//! | `request` | what is looked for: host, port, transport, security |
-//! | `record` | questions and the answers to them |
-//! | `resolve` | the way from one to the other |
-//! | `location` | what is found; the order by priority and weight |
-//! | `cache` | what is known, for how long, and what is served when no server answers |
+//! | `request` | the host, port and transport to resolve |
+//! | `record` | DNS queries and records |
+//! | `resolve` | the RFC 3263 algorithm |
+//! | `location` | the result, and ordering by priority and weight |
+//! | `cache` | caching, including serving expired records while DNS is down |
 
 mod request;
 mod cache;

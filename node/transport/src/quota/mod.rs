@@ -239,7 +239,7 @@ impl Drop for ConnectionPermit {
 
 impl fmt::Debug for ConnectionPermit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConnectionPlace").field("is_trusted", &self.is_trusted()).finish_non_exhaustive()
+        f.debug_struct("ConnectionPermit").field("is_trusted", &self.is_trusted()).finish_non_exhaustive()
     }
 }
 

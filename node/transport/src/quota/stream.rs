@@ -119,6 +119,6 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for QuotaStream<S> {
 
 impl<S> fmt::Debug for QuotaStream<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PlacedStream").field("permit", &self.permit).finish_non_exhaustive()
+        f.debug_struct("QuotaStream").field("permit", &self.permit).finish_non_exhaustive()
     }
 }
