@@ -65,7 +65,7 @@ fn run_configured(mut config: Config, runner: &dyn NodeRunner) -> Result<(), Run
     for warning in &config.warnings {
         tracing::warn!(event = "config.warning", "{warning}");
     }
-    open_files::make_room(&mut config)?;
+    open_files::raise_limit(&mut config)?;
     let runtime = Builder::new_multi_thread()
         .worker_threads(config.node.threads.get())
         .enable_all()

@@ -82,10 +82,10 @@ impl ActiveConfig {
     }
 
     /// The trunks that have names.
-    pub(crate) fn named(&self) -> BTreeMap<Name, LocateRequest> {
+    pub(crate) fn host_names(&self) -> BTreeMap<Name, LocateRequest> {
         let trunks = self.shared.trunks.iter();
         let named = trunks.filter_map(|trunk| match trunk.next().0 {
-            TrunkAddress::Name(asked) => Some((trunk.name.clone(), asked.clone())),
+            TrunkAddress::Name(query) => Some((trunk.name.clone(), query.clone())),
             TrunkAddress::Socket(_) => None,
         });
         named.collect()
@@ -121,7 +121,7 @@ impl ActiveConfig {
 }
 
 /// Waits until this node acts by a version or a later one; whether it does in time.
-pub(crate) async fn in_force(
+pub(crate) async fn wait_for_version(
     active: &watch::Receiver<Arc<ActiveConfig>>,
     version: u64,
     within: Duration,
@@ -141,7 +141,7 @@ fn read(config: &Config, text: &str) -> Result<SharedConfig, PlanError> {
 pub(crate) async fn run(follower: ConfigFollower, stop: CancellationToken) {
     // The newest version that was looked at, readable or not.
     let mut seen = follower.active.borrow().version;
-    follower.tell(&follower.active.borrow());
+    follower.export_metrics(&follower.active.borrow());
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -160,7 +160,7 @@ pub(crate) async fn run(follower: ConfigFollower, stop: CancellationToken) {
         let config = Arc::clone(&follower.config);
         let read = move || ActiveConfig::new(&config, Some(&newest), rates);
         match holdline_raft::offload(&follower.tasks, read).await {
-            Ok(Ok(config)) => follower.put_in_force(config, &stop),
+            Ok(Ok(config)) => follower.activate(config, &stop),
             Ok(Err(cause)) => {
                 let kept = follower.active.borrow().version;
                 error!(
@@ -176,12 +176,12 @@ pub(crate) async fn run(follower: ConfigFollower, stop: CancellationToken) {
 
 impl ConfigFollower {
     /// What protects the node from strangers first: a new trunk is none.
-    fn put_in_force(&self, config: ActiveConfig, stop: &CancellationToken) {
+    fn activate(&self, config: ActiveConfig, stop: &CancellationToken) {
         config.protect(&self.protection, &self.ports);
         let trunks = &config.shared.trunks;
         let tls = self.config.sip.tls.as_ref();
-        let (peers, faults) = trunk_certificates(trunks, tls, &self.tasks, stop);
-        for cause in faults {
+        let (peers, errors) = trunk_certificates(trunks, tls, &self.tasks, stop);
+        for cause in errors {
             error!(
                 event = "trunk.certificate_missing", %cause,
                 "cannot load the client certificate configured for a trunk"
@@ -193,12 +193,12 @@ impl ConfigFollower {
             version = config.version,
             "configuration version activated"
         );
-        self.tell(&config);
+        self.export_metrics(&config);
         config.rates.release(config.version, &config.shared.decks);
         self.active.send_replace(Arc::new(config));
     }
 
-    fn tell(&self, active: &ActiveConfig) {
+    fn export_metrics(&self, active: &ActiveConfig) {
         let version = u32::try_from(active.version).unwrap_or(u32::MAX);
         holdline_metrics::config_version().set(f64::from(version));
         let sum = |of: fn(&RateTable) -> usize| {

@@ -27,7 +27,7 @@ use tracing::warn;
 #[derive(Clone, Debug)]
 pub struct Clock {
     started: Instant,
-    shown: Arc<Mutex<ShownTime>>,
+    time: Arc<Mutex<OffsetClock>>,
     is_set: Arc<AtomicBool>,
 }
 
@@ -35,14 +35,14 @@ impl Clock {
     /// Starts the clock at the wall clock's time.
     #[must_use]
     pub fn start() -> Self {
-        let shown = Arc::new(Mutex::new(ShownTime::new(wall_ms(), counted_ms())));
-        Self { started: monotonic(), shown, is_set: Arc::default() }
+        let time = Arc::new(Mutex::new(OffsetClock::new(wall_ms(), boot_ms())));
+        Self { started: monotonic(), time, is_set: Arc::default() }
     }
 
     /// The time for stamps and deadlines.
     #[must_use]
     pub fn now(&self) -> Millis {
-        Millis(self.shown.lock().read(counted_ms()))
+        Millis(self.time.lock().read(boot_ms()))
     }
 
     /// Whether it shows the cluster's time. Before, nothing is to be stamped with it.
@@ -52,14 +52,14 @@ impl Clock {
     }
 
     /// How far the host's clock is ahead of it.
-    pub(crate) fn machine_ahead_ms(&self) -> i64 {
+    pub(crate) fn host_ahead_ms(&self) -> i64 {
         wall_ms().wrapping_sub(self.now().0).cast_signed()
     }
 
     /// Waits until it shows the cluster's time. Cancel-safe.
     pub async fn wait_until_set(&self) {
         while !self.is_set() {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -67,7 +67,7 @@ impl Clock {
     /// when all nodes started. Machines whose clocks are wrong would remove everything.
     #[must_use]
     pub fn for_removal(&self) -> Millis {
-        let stepped_ms = self.shown.lock().stepped_ms;
+        let stepped_ms = self.time.lock().stepped_ms;
         Millis(self.now().0.saturating_sub(stepped_ms))
     }
 
@@ -93,17 +93,17 @@ impl Clock {
 
     /// Notes the time in the data folder now and then, until `stop` is cancelled: the next start knows by it how long
     /// nobody was there.
-    pub(crate) async fn keep(self, folder: &Path, tasks: TaskTracker, stop: CancellationToken) {
-        let kept = kept(folder);
+    pub(crate) async fn persist(self, directory: &Path, tasks: TaskTracker, stop: CancellationToken) {
+        let time_file = time_file(directory);
         let mut pause = Duration::ZERO;
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = async { tokio::time::sleep(pause).await; self.wait_until_set().await } => {}
             }
-            pause = KEEP_EVERY;
-            let (kept, now) = (kept.clone(), self.for_removal());
-            if let Ok(Err(error)) = offload(&tasks, move || kept.write(now.0)).await {
+            pause = PERSIST_INTERVAL;
+            let (time_file, now) = (time_file.clone(), self.for_removal());
+            if let Ok(Err(error)) = offload(&tasks, move || time_file.write(now.0)).await {
                 warn!(event = "clock.write_failed", %error, "cannot store the current time in the data directory");
             }
         }
@@ -112,14 +112,14 @@ impl Clock {
 
 /// The clock as Raft follows and sets it, with the time that was kept last.
 #[derive(Clone, Debug)]
-pub(crate) struct SetByCluster {
+pub(crate) struct ClusterClock {
     clock: Clock,
     last: Millis,
 }
 
-impl SetByCluster {
-    pub(crate) fn new(clock: Clock, folder: &Path) -> Self {
-        let last = kept(folder).read().unwrap_or_else(|error| {
+impl ClusterClock {
+    pub(crate) fn new(clock: Clock, directory: &Path) -> Self {
+        let last = time_file(directory).read().unwrap_or_else(|error| {
             warn!(event = "clock.read_failed", %error, "cannot read the time at which this node last ran");
             None
         });
@@ -127,7 +127,7 @@ impl SetByCluster {
     }
 }
 
-impl Timekeeper for SetByCluster {
+impl Timekeeper for ClusterClock {
     fn now(&self) -> Millis {
         self.clock.now()
     }
@@ -141,22 +141,22 @@ impl Timekeeper for SetByCluster {
     }
 
     fn set(&self, now: Millis, stepped_ms: u64) {
-        self.clock.shown.lock().set(now.0, stepped_ms, counted_ms());
+        self.clock.time.lock().set(now.0, stepped_ms, boot_ms());
         self.clock.is_set.store(true, Ordering::Release);
     }
 
     fn steer(&self, by_ms: i64) {
-        self.clock.shown.lock().ahead_ms += by_ms;
+        self.clock.time.lock().ahead_ms += by_ms;
     }
 }
 
-fn kept(folder: &Path) -> NumberFile {
-    NumberFile::new(folder, "TIME")
+fn time_file(directory: &Path) -> NumberFile {
+    NumberFile::new(directory, "TIME")
 }
 
 /// The pure part: what is added to what the machine has counted.
 #[derive(Clone, Copy, Debug)]
-struct ShownTime {
+struct OffsetClock {
     ahead_ms: i64,
     /// The last reading: never fall below it.
     last_ms: u64,
@@ -164,20 +164,20 @@ struct ShownTime {
     stepped_ms: u64,
 }
 
-impl ShownTime {
-    const fn new(now_ms: u64, counted_ms: u64) -> Self {
-        let mut shown = Self { ahead_ms: 0, last_ms: 0, stepped_ms: 0 };
-        shown.set(now_ms, 0, counted_ms);
-        shown
+impl OffsetClock {
+    const fn new(now_ms: u64, boot_ms: u64) -> Self {
+        let mut time = Self { ahead_ms: 0, last_ms: 0, stepped_ms: 0 };
+        time.set(now_ms, 0, boot_ms);
+        time
     }
 
-    const fn set(&mut self, now_ms: u64, stepped_ms: u64, counted_ms: u64) {
-        self.ahead_ms = now_ms.wrapping_sub(counted_ms).cast_signed();
+    const fn set(&mut self, now_ms: u64, stepped_ms: u64, boot_ms: u64) {
+        self.ahead_ms = now_ms.wrapping_sub(boot_ms).cast_signed();
         (self.last_ms, self.stepped_ms) = (now_ms, stepped_ms);
     }
 
-    fn read(&mut self, counted_ms: u64) -> u64 {
-        self.last_ms = self.last_ms.max(counted_ms.saturating_add_signed(self.ahead_ms));
+    fn read(&mut self, boot_ms: u64) -> u64 {
+        self.last_ms = self.last_ms.max(boot_ms.saturating_add_signed(self.ahead_ms));
         self.last_ms
     }
 }
@@ -195,16 +195,16 @@ fn wall_ms() -> u64 {
 }
 
 /// Milliseconds by the clock that never jumps and counts on while the machine is suspended.
-fn counted_ms() -> u64 {
+fn boot_ms() -> u64 {
     let counted = clock_gettime(ClockId::CLOCK_BOOTTIME).map_or(Duration::ZERO, Duration::from);
     Millis::from(counted).0
 }
 
 /// How often it is looked whether the clock was set.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How often the time is kept in the data folder.
-const KEEP_EVERY: Duration = Duration::from_secs(30);
+const PERSIST_INTERVAL: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
@@ -212,31 +212,31 @@ mod tests {
 
     #[test]
     fn goes_on_by_what_is_counted_and_is_set_by_the_cluster_back_too() {
-        let mut shown = ShownTime::new(1_000_000, 500);
-        assert_eq!(shown.read(1_500), 1_001_000);
-        shown.set(400_000, 0, 1_500);
-        assert_eq!(shown.read(1_600), 400_100);
+        let mut time = OffsetClock::new(1_000_000, 500);
+        assert_eq!(time.read(1_500), 1_001_000);
+        time.set(400_000, 0, 1_500);
+        assert_eq!(time.read(1_600), 400_100);
     }
 
     #[test]
     fn never_goes_back_when_it_is_corrected() {
-        let mut shown = ShownTime::new(1_000_000, 0);
-        assert_eq!(shown.read(1_000), 1_001_000);
-        shown.ahead_ms -= 5;
-        assert_eq!(shown.read(1_002), 1_001_000, "it stands for a moment");
-        assert_eq!(shown.read(1_010), 1_001_005);
+        let mut time = OffsetClock::new(1_000_000, 0);
+        assert_eq!(time.read(1_000), 1_001_000);
+        time.ahead_ms -= 5;
+        assert_eq!(time.read(1_002), 1_001_000, "it stands for a moment");
+        assert_eq!(time.read(1_010), 1_001_005);
     }
 
     #[test]
     fn what_is_removed_for_good_waits_for_as_long_as_time_leapt() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let clock = Clock::start();
         assert!(clock.now() <= clock.now() && !clock.is_set());
-        let keeper = SetByCluster::new(clock.clone(), folder.path());
-        assert_eq!(keeper.last(), Millis(0));
-        assert!(keeper.machine().0.abs_diff(clock.now().0) < 1_000);
+        let cluster_clock = ClusterClock::new(clock.clone(), directory.path());
+        assert_eq!(cluster_clock.last(), Millis(0));
+        assert!(cluster_clock.machine().0.abs_diff(clock.now().0) < 1_000);
         let now = clock.now();
-        keeper.set(now, 7_000_000);
+        cluster_clock.set(now, 7_000_000);
         assert!(clock.is_set());
         assert!(clock.for_removal().since(Millis(now.0 - 7_000_000)) < 1_000);
     }

@@ -24,13 +24,13 @@ pub struct TooFewFiles {
 ///
 /// # Errors
 /// [`TooFewFiles`], if even the hard limit is too low.
-pub fn make_room(config: &mut Config) -> Result<(), TooFewFiles> {
+pub fn raise_limit(config: &mut Config) -> Result<(), TooFewFiles> {
     let limits = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limits.maximum, maximum: limits.maximum };
     // Where it fails the soft limit stays, and is what counts.
     let _without = setrlimit(Resource::Nofile, raised);
     // A store without a limit of its own has a file for each table, which are few.
-    let store = usize::try_from(config.storage.rocksdb.max_open_files).unwrap_or(UNLIMITED_STORE);
+    let store = usize::try_from(config.storage.rocksdb.max_open_files).unwrap_or(DEFAULT_STORE_FILES);
     let room = for_connections(getrlimit(Resource::Nofile).current, store)?;
     let connections = &mut config.sip.connections;
     if connections.max_connections > room {
@@ -48,17 +48,17 @@ pub fn make_room(config: &mut Config) -> Result<(), TooFewFiles> {
 
 fn for_connections(limit: Option<u64>, store: usize) -> Result<usize, TooFewFiles> {
     let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
-    let own = store + QUOTA.total + AdminLimits::default().connections + OTHERS;
-    let least = own + FEWEST_CONNECTIONS;
+    let own = store + QUOTA.total + AdminLimits::default().connections + OTHER_FILES;
+    let least = own + MIN_CONNECTIONS;
     if limit < least { Err(TooFewFiles { limit, least }) } else { Ok(limit - own) }
 }
 
-const UNLIMITED_STORE: usize = 4_096;
+const DEFAULT_STORE_FILES: usize = 4_096;
 
 /// Log, snapshots, sockets, connections to other nodes and to name servers.
-const OTHERS: usize = 256;
+const OTHER_FILES: usize = 256;
 
-const FEWEST_CONNECTIONS: usize = 256;
+const MIN_CONNECTIONS: usize = 256;
 
 #[cfg(test)]
 mod tests {
@@ -68,7 +68,7 @@ mod tests {
     fn the_stores_files_are_kept_whatever_the_limit() {
         let room = |limit| for_connections(limit, 512);
         assert_eq!(room(Some(65_536)).unwrap(), 64_000);
-        assert_eq!(room(Some(1_792)).unwrap(), FEWEST_CONNECTIONS);
+        assert_eq!(room(Some(1_792)).unwrap(), MIN_CONNECTIONS);
         assert!(room(None).unwrap() > 1_000_000);
         let error = room(Some(1_024)).unwrap_err().to_string();
         assert!(error.starts_with("the open file limit is 1024, but this node needs 1792:"));

@@ -28,7 +28,7 @@ pub enum RatesError {
     Missing(RatesId),
     /// They are not what their id says, or of a newer format.
     #[error("cannot read rate table {0}: {1}")]
-    Damaged(RatesId, CorruptRates),
+    Corrupt(RatesId, CorruptRates),
     /// The disk.
     #[error(transparent)]
     State(#[from] StateError),
@@ -66,7 +66,7 @@ impl RateCache {
     /// Lets go of what was preloaded and is in force now, or has not come.
     pub(crate) fn release(&self, version: u64, decks: &[DeckConfig]) {
         self.upcoming.lock().retain(|id, (pinned_for, _)| {
-            version < *pinned_for + OVERTAKEN && decks.iter().all(|deck| deck.rates != Some(*id))
+            version < *pinned_for + MAX_PIN_AGE_VERSIONS && decks.iter().all(|deck| deck.rates != Some(*id))
         });
     }
 
@@ -82,7 +82,7 @@ impl RateCache {
         }
         let table =
             if rates_id(&bytes) == id { RateTable::decode(&bytes) } else { Err(CorruptRates) };
-        Ok(self.share(id, Arc::new(table.map_err(|cause| RatesError::Damaged(id, cause))?)))
+        Ok(self.share(id, Arc::new(table.map_err(|cause| RatesError::Corrupt(id, cause))?)))
     }
 }
 
@@ -105,4 +105,4 @@ pub(crate) fn stored_rates(state: &StateReader) -> Result<Vec<StoredRates>, Stat
 }
 
 /// Versions by other administrators that may come between a pin and its switch.
-const OVERTAKEN: u64 = 8;
+const MAX_PIN_AGE_VERSIONS: u64 = 8;

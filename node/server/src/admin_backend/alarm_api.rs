@@ -24,7 +24,7 @@ impl AlarmApi for NodeApi {
     }
 
     fn quick_status(&self) -> ClusterStatus {
-        self.facts_without_calls()
+        self.status_without_calls()
     }
 
     fn alarm_report(&self) -> Option<NodeReport> {

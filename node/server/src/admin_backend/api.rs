@@ -64,16 +64,16 @@ pub(crate) struct NodeApi {
     pub(crate) progress: watch::Receiver<OwnershipProgress>,
     pub(crate) stopping: watch::Receiver<bool>,
     /// Why moves of slots are refused again and again, if this node leads.
-    pub(crate) refused: watch::Receiver<Option<String>>,
+    pub(crate) rejected_moves: watch::Receiver<Option<String>>,
     pub(crate) view: watch::Receiver<ClusterView>,
     pub(crate) protection: Arc<Protection>,
-    pub(crate) heard: watch::Receiver<Arc<NodeTexts>>,
+    pub(crate) gossiped: watch::Receiver<Arc<NodeTexts>>,
     pub(crate) changes: MemberChanges,
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
     /// What this node's file says.
-    pub(crate) of_node: Arc<Config>,
+    pub(crate) node_config: Arc<Config>,
     pub(crate) stats: Arc<StatsService>,
-    pub(crate) fit: RaftTiming,
+    pub(crate) timing: RaftTiming,
     pub(crate) trunk_view: watch::Receiver<Arc<TrunksView>>,
     pub(crate) locator: Locator,
     pub(crate) table: SharedTable,
@@ -119,13 +119,13 @@ impl ClusterApi for NodeApi {
 
     async fn cluster(&self) -> Result<ClusterStatus, ClusterApiError> {
         let counts = self.read(|state| state.count_calls()).await?;
-        let (mut facts, slots) = (self.facts_without_calls(), self.state.slots());
-        for member in &mut facts.members {
+        let (mut status, slots) = (self.status_without_calls(), self.state.slots());
+        for member in &mut status.members {
             let owned = slots.iter().filter(|slot| slot.owner == member.node);
             let up: u64 = owned.filter_map(|slot| Some(counts.get(&slot.slot)?.up())).sum();
             member.calls = usize::try_from(up).unwrap_or(usize::MAX);
         }
-        Ok(facts)
+        Ok(status)
     }
 
     async fn calls(&self, query: &CallQuery) -> Result<Page<CallRecord, CallId>, ClusterApiError> {
@@ -133,10 +133,10 @@ impl ClusterApi for NodeApi {
         self.read(move |state| {
             let mut items = Vec::new();
             let mut after = query.after;
-            let mut looked_at = 0;
+            let mut scanned = 0;
             loop {
                 let page = state.calls(after, CHUNK)?;
-                looked_at += page.calls.len();
+                scanned += page.calls.len();
                 for call in page.calls {
                     after = Some(call.call);
                     if query.matches(&call) {
@@ -146,7 +146,7 @@ impl ClusterApi for NodeApi {
                         return Ok::<_, StateError>(Page { items, next: after });
                     }
                 }
-                if page.next.is_none() || looked_at >= SCAN_LIMIT {
+                if page.next.is_none() || scanned >= SCAN_LIMIT {
                     return Ok(Page { items, next: page.next });
                 }
             }
@@ -237,7 +237,7 @@ impl ClusterApi for NodeApi {
     }
 
     async fn limits(&self) -> Result<LimitStatus, ClusterApiError> {
-        self.limit_facts().await
+        self.limit_status().await
     }
 
     async fn reset_limits(&self, class: Option<Name>) -> Result<u64, ClusterApiError> {
@@ -254,15 +254,15 @@ impl ClusterApi for NodeApi {
     ) -> Result<ChangedMembership, ClusterApiError> {
         let (raft, changes) = (self.raft.clone(), self.changes.clone());
         // What was begun goes on if the one who asked has gone.
-        let gone = CancellationToken::new();
-        let _told = gone.clone().drop_guard();
-        let number = changes.asked(self.clock.now(), &change);
-        let made = self.tasks.spawn(async move {
-            let outcome = raft.change_members(change, &gone).await;
-            changes.answered(number, &outcome);
+        let client_gone = CancellationToken::new();
+        let _cancel_on_drop = client_gone.clone().drop_guard();
+        let number = changes.begin(self.clock.now(), &change);
+        let task = self.tasks.spawn(async move {
+            let outcome = raft.change_members(change, &client_gone).await;
+            changes.finish(number, &outcome);
             outcome
         });
-        match made.await {
+        match task.await {
             Ok(outcome) => Ok(outcome?),
             Err(_) => Err(ClusterApiError::Stopping),
         }
@@ -272,7 +272,7 @@ impl ClusterApi for NodeApi {
         let view = Arc::clone(&self.trunk_view.borrow());
         let disabled = self.state.disabled_trunks();
         let config = Arc::clone(&self.config.borrow());
-        let facts = config.shared.trunks.iter().map(|trunk| TrunkStatus {
+        let status = config.shared.trunks.iter().map(|trunk| TrunkStatus {
             name: trunk.name.clone(),
             tenant: trunk.tenant.clone(),
             address: trunk.next().0.to_string(),
@@ -281,14 +281,14 @@ impl ClusterApi for NodeApi {
             health: view.trunks.get(&trunk.name).cloned(),
             disabled_since: disabled.since(&trunk.name),
         });
-        Ok(facts.collect())
+        Ok(status.collect())
     }
 
     fn listeners(&self) -> Vec<ListenerStatus> {
         let table = self.table.load();
         let open = self.ports.streams().map(Streams::connections);
         let statuses = |(preferred_owner, listeners): (NodeId, &[Listener])| {
-            let facts = listeners.iter().map(|listener| {
+            let status = listeners.iter().map(|listener| {
                 let Listener { transport, addr, .. } = *listener;
                 let is_open_here = self.ports.is_open(transport, addr);
                 let count = Transport::ALL.iter().position(|each| *each == transport);
@@ -301,7 +301,7 @@ impl ClusterApi for NodeApi {
                     connections: count.filter(|_| is_open_here && transport.is_reliable()),
                 }
             });
-            facts.collect::<Vec<_>>()
+            status.collect::<Vec<_>>()
         };
         table.listeners().flat_map(statuses).collect()
     }
@@ -309,18 +309,18 @@ impl ClusterApi for NodeApi {
     fn certificates(&self) -> Vec<NodeCertificate> {
         let of_file = |(path, tls): (PathBuf, Tls)| {
             let (path, trunk) = (path, tls.trunk().map(str::to_owned));
-            let facts = tls.certificates().into_iter();
-            let all = facts.map(move |facts| NodeCertificate {
+            let certificates = tls.certificates().into_iter();
+            let all = certificates.map(move |contents| NodeCertificate {
                 path: path.clone(),
                 trunk: trunk.clone(),
-                contents: facts,
+                contents,
             });
             all.collect::<Vec<_>>()
         };
         self.certificate
             .clone()
             .into_iter()
-            .chain(self.tls_peers.shown())
+            .chain(self.tls_peers.presented())
             .flat_map(of_file)
             .collect()
     }
@@ -333,7 +333,7 @@ impl ClusterApi for NodeApi {
 
 impl NodeApi {
     /// The whole cluster from memory: no calls are counted.
-    pub(crate) fn facts_without_calls(&self) -> ClusterStatus {
+    pub(crate) fn status_without_calls(&self) -> ClusterStatus {
         let (status, slots) = (self.raft.status(), self.state.slots());
         let (presence, now) = (self.presence(), self.clock.now());
         let ours = self.state.node(self.me);
@@ -373,22 +373,22 @@ impl NodeApi {
             configured: self.state.config().is_some(),
             slots: slots.len(),
             members,
-            rejected_moves: self.refused.borrow().clone(),
+            rejected_moves: self.rejected_moves.borrow().clone(),
             roster: self.state.cluster().map(|record| record.roster).unwrap_or_default(),
             round_trips: round_trips::matrix(
                 self.me,
                 &self.raft.round_trips(),
-                &self.heard.borrow(),
+                &self.gossiped.borrow(),
             ),
-            times: self.fit.facts(),
+            times: self.timing.status(),
             changes: self.changes.all(),
         }
     }
 
     /// Where a trunk's name leads, or why nowhere; `None` if it has none.
     fn resolves_to(&self, trunk: &TrunkConfig) -> Option<Result<Arc<Location>, String>> {
-        let TrunkAddress::Name(asked) = trunk.next().0 else { return None };
-        Some(match self.locator.last(asked) {
+        let TrunkAddress::Name(query) = trunk.next().0 else { return None };
+        Some(match self.locator.last(query) {
             Some(found) => found.map_err(|error| error.to_string()),
             None => Err("not resolved yet".to_owned()),
         })
@@ -419,7 +419,7 @@ impl NodeApi {
         Presence {
             me: self.me,
             contacts: self.raft.contacts(),
-            answered: self.raft.last_response(),
+            last_response: self.raft.last_response(),
             view: self.view.borrow().clone(),
             now: self.clock.monotonic(),
         }
@@ -435,11 +435,11 @@ impl NodeApi {
         let live = self.view.borrow().live.clone();
         let presence = self.presence();
         move |node| {
-            let told = live.get(&node).is_some_and(|member| member.status.load.safe);
+            let reported = live.get(&node).is_some_and(|member| member.status.load.safe);
             let caught_up = match (node == me, leads) {
                 (true, _) => own,
                 (false, true) => lag.get(&node).is_some_and(|lag| *lag <= leader::CAUGHT_UP),
-                (false, false) => told,
+                (false, false) => reported,
             };
             voters.contains(&node) && presence.is_alive(node) && caught_up
         }

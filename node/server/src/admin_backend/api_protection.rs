@@ -12,7 +12,7 @@ use holdline_model::limit::{LimitRequest, Operation};
 use tokio::sync::oneshot;
 
 use super::api::NodeApi;
-use crate::protect::ban_sync::BanNews;
+use crate::protect::ban_sync::BanEvent;
 
 #[async_trait]
 impl ProtectionApi for NodeApi {
@@ -29,7 +29,7 @@ impl ProtectionApi for NodeApi {
             sources,
             max_sources,
             bans: self.protection.bans.load().active(now).count(),
-            leases: self.protection.allowances.facts(),
+            leases: self.protection.allowances.status(),
         }
     }
 
@@ -51,7 +51,7 @@ impl ProtectionApi for NodeApi {
         if here {
             return self.protection.tops.local(dimension, now_ns, limit);
         }
-        self.protection.tops.merged(dimension, now_ns, limit, &self.heard.borrow())
+        self.protection.tops.merged(dimension, now_ns, limit, &self.gossiped.borrow())
     }
 
     fn bans(&self) -> Vec<Ban> {
@@ -62,13 +62,13 @@ impl ProtectionApi for NodeApi {
         let BanRequest { block, for_ms, scope } = request;
         let until = self.clock.now().plus_ms(for_ms);
         let (reply, outcome) = oneshot::channel();
-        self.protection.tell(BanNews::Add { block, until, scope, reply });
+        self.protection.submit(BanEvent::Add { block, until, scope, reply });
         Ok(outcome.await.map_err(|_| ClusterApiError::Overloaded)??)
     }
 
     async fn lift_ban(&self, block: Cidr) -> Result<(), ClusterApiError> {
         let (reply, outcome) = oneshot::channel();
-        self.protection.tell(BanNews::Remove { block, reply });
+        self.protection.submit(BanEvent::Remove { block, reply });
         Ok(outcome.await.map_err(|_| ClusterApiError::Overloaded)??)
     }
 }

@@ -16,7 +16,7 @@ use super::api::NodeApi;
 #[async_trait]
 impl BackupApi for NodeApi {
     async fn back_up(&self) -> Result<BackupStream, ClusterApiError> {
-        let facts = BackupFacts {
+        let metadata = BackupFacts {
             cluster: self.cluster.to_string(),
             applied_index: self.raft.applied_index().unwrap_or(0),
             at: self.clock.now(),
@@ -30,7 +30,7 @@ impl BackupApi for NodeApi {
             let ended = send.clone();
             let work = move || {
                 let mut out = Chunks { send, buffer: Vec::new() };
-                state.back_up(facts, &mut out)
+                state.back_up(metadata, &mut out)
             };
             let outcome = holdline_raft::offload(&tasks, work).await;
             let error = match outcome {
@@ -70,7 +70,7 @@ impl Write for Chunks {
             return Ok(());
         }
         let mut chunk = Ok(Bytes::from(std::mem::take(&mut self.buffer)));
-        for _ in 0..LOOKS {
+        for _ in 0..MAX_ATTEMPTS {
             match self.send.try_send(chunk) {
                 Ok(()) => return Ok(()),
                 Err(TrySendError::Closed(_)) => return Err(io::ErrorKind::BrokenPipe.into()),
@@ -95,4 +95,4 @@ const QUEUE: usize = 4;
 
 /// How long, and how often, it is waited for a slow client: a minute in all.
 const PAUSE: Duration = Duration::from_millis(5);
-const LOOKS: u32 = 12_000;
+const MAX_ATTEMPTS: u32 = 12_000;

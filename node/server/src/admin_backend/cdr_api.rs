@@ -48,15 +48,15 @@ impl CdrApi for NodeApi {
         let count =
             low_priority(&self.tasks, move || reader.oldest_cdrs(before, last, usize::MAX, forced)).await;
         let found = count.map_err(|_| ClusterApiError::Stopping)?;
-        Ok(found.map_err(|error| told(error.into()))?.records.into())
+        Ok(found.map_err(|error| to_api_error(error.into()))?.records.into())
     }
 
     async fn purge_cdrs(&self, before: Millis, forced: bool) -> Result<u64, ClusterApiError> {
         let at = self.clock.now();
         let mut purged = 0;
         loop {
-            let lot = cdrs::purge(&self.raft, &self.state, &self.tasks, before, forced, at).await;
-            match lot.map_err(told)?.records {
+            let batch = cdrs::purge(&self.raft, &self.state, &self.tasks, before, forced, at).await;
+            match batch.map_err(to_api_error)?.records {
                 0 => return Ok(purged),
                 records => purged += records as u64,
             }
@@ -64,7 +64,7 @@ impl CdrApi for NodeApi {
     }
 }
 
-fn told(error: PurgeError) -> ClusterApiError {
+fn to_api_error(error: PurgeError) -> ClusterApiError {
     match error {
         PurgeError::State(error) => ClusterApiError::Unreadable(Box::new(error)),
         PurgeError::Stopping | PurgeError::Propose(ProposeError::Submit(SubmitError::Stopped)) => {

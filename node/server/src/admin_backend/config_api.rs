@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::api::NodeApi;
-use crate::active_config::{ActiveConfig, in_force};
+use crate::active_config::{ActiveConfig, wait_for_version};
 
 #[async_trait]
 impl ConfigApi for NodeApi {
@@ -29,7 +29,7 @@ impl ConfigApi for NodeApi {
     async fn config(&self) -> Result<ConfigRevision, ClusterApiError> {
         let history = self.config_history();
         // What else is shown beside it, a trunk's state for one, is not older.
-        in_force(&self.config, history.current(), IN_FORCE_WITHIN).await;
+        wait_for_version(&self.config, history.current(), ACTIVATION_TIMEOUT).await;
         self.read(move |_| ConfigRevision::of(&history, history.current())).await
     }
 
@@ -51,7 +51,7 @@ impl ConfigApi for NodeApi {
         &self,
         mut change: ConfigChange,
     ) -> Result<ConfigOutcome, ClusterApiError> {
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let history = self.config_history();
             // A change of one thing is made again on top of somebody else's; a whole text would undo that.
             if !change.to.is_partial() {
@@ -72,7 +72,7 @@ impl ConfigApi for NodeApi {
 
 impl NodeApi {
     fn config_history(&self) -> ConfigHistory {
-        ConfigHistory::read(&self.of_node, &self.state)
+        ConfigHistory::read(&self.node_config, &self.state)
     }
 
     /// `None`: somebody else was faster, and this node knows of it now.
@@ -111,8 +111,8 @@ impl NodeApi {
             Err(ClusterApiError::Rejected(Rejection::ConfigVersion { .. })) => {
                 // It may have been proposed twice, and have met itself.
                 self.linearize().await.map_err(|_| ClusterApiError::Undecided)?;
-                let is_there = self.state.configs().iter().any(|kept| **kept == ours);
-                Ok(self.raft.applied_index().filter(|_| is_there))
+                let is_committed = self.state.configs().iter().any(|kept| **kept == ours);
+                Ok(self.raft.applied_index().filter(|_| is_committed))
             }
             decided => decided.map(Some),
         }
@@ -120,37 +120,37 @@ impl NodeApi {
 
     /// Waits until all members act by a version; those that do not say so in time.
     async fn nodes_behind(&self, config_version: u64) -> Vec<NodeId> {
-        let question = Bytes::from(
-            serde_json::to_vec(&InForceQuestion { config_version }).unwrap_or_default(),
+        let query = Bytes::from(
+            serde_json::to_vec(&ActivationQuery { config_version }).unwrap_or_default(),
         );
         let members: Vec<NodeId> = self.raft.status().members.keys().copied().collect();
-        let asked = members.into_iter().map(|node| {
-            let ask = self.forwarder.query(node, question.clone());
+        let checks = members.into_iter().map(|node| {
+            let response = self.forwarder.query(node, query.clone());
             async move {
-                let has_it = match node == self.me {
-                    true => in_force(&self.config, config_version, IN_FORCE_WITHIN).await,
-                    false => matches!(tokio::time::timeout(IN_FORCE_WITHIN, ask).await, Ok(Ok(_))),
+                let is_active = match node == self.me {
+                    true => wait_for_version(&self.config, config_version, ACTIVATION_TIMEOUT).await,
+                    false => matches!(tokio::time::timeout(ACTIVATION_TIMEOUT, response).await, Ok(Ok(_))),
                 };
-                (!has_it).then_some(node)
+                (!is_active).then_some(node)
             }
         });
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(checks).await.into_iter().flatten().collect()
     }
 }
 
 /// What a node asks the others before it says that a version is in force.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct InForceQuestion {
+pub(super) struct ActivationQuery {
     config_version: u64,
 }
 
-impl InForceQuestion {
-    pub(super) async fn answer(
+impl ActivationQuery {
+    pub(super) async fn handle(
         self,
         active: &watch::Receiver<Arc<ActiveConfig>>,
     ) -> Result<Bytes, QueryRejection> {
-        match in_force(active, self.config_version, IN_FORCE_WITHIN).await {
+        match wait_for_version(active, self.config_version, ACTIVATION_TIMEOUT).await {
             true => Ok(Bytes::new()),
             false => Err(QueryRejection { reason: "this node has not activated that configuration version yet".to_owned() }),
         }
@@ -158,8 +158,8 @@ impl InForceQuestion {
 }
 
 /// How often a change is made again because others were faster.
-const TRIES: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 
 
 /// How long a change waits to be in force at a node.
-const IN_FORCE_WITHIN: Duration = Duration::from_secs(2);
+const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(2);

@@ -12,7 +12,7 @@ use super::api::NodeApi;
 impl ConsistencyApi for NodeApi {
     async fn linearize(&self) -> Result<(), ClusterApiError> {
         self.raft
-            .linearize(WAIT)
+            .linearize(TIMEOUT)
             .await
             .map_err(|error| ClusterApiError::NotCurrent(Box::new(error)))
     }
@@ -24,4 +24,4 @@ impl ConsistencyApi for NodeApi {
 }
 
 /// Longer than an election, shorter than a client's patience.
-const WAIT: Duration = Duration::from_millis(2_000);
+const TIMEOUT: Duration = Duration::from_millis(2_000);

@@ -22,11 +22,11 @@ impl DeckApi for NodeApi {
         let (mut active, newest) = (self.config.clone(), self.newest_version());
         let active = active.wait_for(|active| active.version >= newest).await;
         let active = active.map_err(|_| ClusterApiError::Stopping)?;
-        let facts = |config: &DeckConfig| {
+        let to_active_deck = |config: &DeckConfig| {
             let table = active.tables.get(&config.name).cloned().unwrap_or_default();
             ActiveDeck { config: config.clone(), table }
         };
-        let decks = active.shared.decks.iter().map(facts).collect();
+        let decks = active.shared.decks.iter().map(to_active_deck).collect();
         Ok(ActiveDecks { version: active.version, now: self.clock.now(), decks })
     }
 
@@ -114,7 +114,7 @@ impl NodeApi {
 impl From<RatesError> for ClusterApiError {
     fn from(error: RatesError) -> Self {
         match error {
-            RatesError::Missing(id) | RatesError::Damaged(id, _) => {
+            RatesError::Missing(id) | RatesError::Corrupt(id, _) => {
                 Self::Rejected(Rejection::UnknownRates(id))
             }
             RatesError::State(error) => error.into(),

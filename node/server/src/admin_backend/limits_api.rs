@@ -6,7 +6,7 @@ use holdline_model::{Command, Name, ResetLimits};
 use super::api::NodeApi;
 
 impl NodeApi {
-    pub(crate) async fn limit_facts(&self) -> Result<LimitStatus, ClusterApiError> {
+    pub(crate) async fn limit_status(&self) -> Result<LimitStatus, ClusterApiError> {
         self.read(|state| {
             state.limits(|table| LimitStatus {
                 settings: table.settings().clone(),

@@ -14,22 +14,22 @@ pub(crate) struct MemberChanges(Arc<Mutex<VecDeque<(u64, MemberChangeStatus)>>>)
 
 impl MemberChanges {
     /// Notes that a change was asked for; its number.
-    pub(crate) fn asked(&self, at: Millis, change: &MemberChange) -> u64 {
-        let mut known = self.0.lock();
-        let number = known.back().map_or(1, |(last, _)| last + 1);
-        if known.len() >= REMEMBERED {
-            known.pop_front();
+    pub(crate) fn begin(&self, at: Millis, change: &MemberChange) -> u64 {
+        let mut changes = self.0.lock();
+        let number = changes.back().map_or(1, |(last, _)| last + 1);
+        if changes.len() >= MAX_ENTRIES {
+            changes.pop_front();
         }
-        let facts = MemberChangeStatus { at, change: change.to_string(), outcome: "in progress".to_owned() };
-        known.push_back((number, facts));
+        let status = MemberChangeStatus { at, change: change.to_string(), outcome: "in progress".to_owned() };
+        changes.push_back((number, status));
         number
     }
 
     /// Notes how it went.
-    pub(crate) fn answered(&self, number: u64, outcome: &Result<ChangedMembership, ChangeError>) {
-        let mut known = self.0.lock();
-        if let Some((_, facts)) = known.iter_mut().find(|(other, _)| *other == number) {
-            facts.outcome = match outcome {
+    pub(crate) fn finish(&self, number: u64, outcome: &Result<ChangedMembership, ChangeError>) {
+        let mut changes = self.0.lock();
+        if let Some((_, status)) = changes.iter_mut().find(|(other, _)| *other == number) {
+            status.outcome = match outcome {
                 Ok(_) => "done".to_owned(),
                 Err(ChangeError::Undecided) => ChangeError::Undecided.to_string(),
                 Err(error) => format!("failed: {error}"),
@@ -38,8 +38,8 @@ impl MemberChanges {
     }
 
     pub(crate) fn all(&self) -> Vec<MemberChangeStatus> {
-        self.0.lock().iter().map(|(_, facts)| facts.clone()).collect()
+        self.0.lock().iter().map(|(_, status)| status.clone()).collect()
     }
 }
 
-const REMEMBERED: usize = 16;
+const MAX_ENTRIES: usize = 16;

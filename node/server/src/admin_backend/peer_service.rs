@@ -13,9 +13,9 @@ use holdline_storage::StateReader;
 use tokio::sync::{mpsc, watch};
 use tokio_util::task::TaskTracker;
 
-use super::config_api::InForceQuestion;
+use super::config_api::ActivationQuery;
 use crate::active_config::ActiveConfig;
-use crate::bootstrap::key_exchange::KeyExchange;
+use crate::bootstrap::key_rotation::KeyRotation;
 use crate::clock::Clock;
 use crate::diagnostics::Diagnostics;
 use crate::switch::shard::ToShard;
@@ -36,7 +36,7 @@ pub(crate) struct PeerService {
     pub(crate) tasks: TaskTracker,
     /// What else other nodes ask for.
     pub(crate) traces: Arc<Traces>,
-    pub(crate) keys: KeyExchange,
+    pub(crate) keys: KeyRotation,
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
 }
 
@@ -70,19 +70,19 @@ impl PeerRequests for PeerService {
         }
     }
 
-    async fn handle_query(&self, from: Option<CertifiedNode>, question: Bytes) -> Result<Bytes, QueryRejection> {
-        if question == crate::alarms::REPORT_QUESTION {
+    async fn handle_query(&self, from: Option<CertifiedNode>, query: Bytes) -> Result<Bytes, QueryRejection> {
+        if query == crate::alarms::REPORT_QUERY {
             return Ok(serde_json::to_vec(&*self.alarm_report.borrow()).unwrap_or_default().into());
         }
-        if let Ok(question) = serde_json::from_slice(&question) {
-            return self.traces.answer(question).await;
+        if let Ok(query) = serde_json::from_slice(&query) {
+            return self.traces.handle(query).await;
         }
-        if let Ok(question) = serde_json::from_slice(&question) {
-            return Ok(self.diagnostics.answer(self.me, question).await);
+        if let Ok(query) = serde_json::from_slice(&query) {
+            return Ok(self.diagnostics.handle(self.me, query).await);
         }
-        if let Ok(question) = serde_json::from_slice::<InForceQuestion>(&question) {
-            return question.answer(&self.config).await;
+        if let Ok(query) = serde_json::from_slice::<ActivationQuery>(&query) {
+            return query.handle(&self.config).await;
         }
-        self.keys.answer(from, &question).await
+        self.keys.handle(from, &query).await
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct Presence {
     /// By leases, if this node leads.
     pub(super) contacts: Contacts,
     /// When each node answered last over TCP.
-    pub(super) answered: BTreeMap<NodeId, Instant>,
+    pub(super) last_response: BTreeMap<NodeId, Instant>,
     pub(super) view: ClusterView,
     pub(super) now: Instant,
 }
@@ -29,7 +29,7 @@ impl Presence {
             return true;
         }
         if self.contacts.leader_since.is_none() {
-            return self.answers(node, ASKED_WITHIN) || self.view.live.contains_key(&node);
+            return self.responded_within(node, RESPONSE_WINDOW) || self.view.live.contains_key(&node);
         }
         let contact = self.contacts.nodes.get(&node);
         contact.is_some_and(|contact| contact.verdict == Liveness::Alive)
@@ -49,21 +49,21 @@ impl Presence {
             return None;
         }
         let node = record.node;
-        match (self.view.live.contains_key(&node), self.answers(node, SETTLED)) {
-            (false, true) if self.answers(node, ASKED_WITHIN) => Some(LostMessages::Gossip),
+        match (self.view.live.contains_key(&node), self.responded_within(node, SETTLED)) {
+            (false, true) if self.responded_within(node, RESPONSE_WINDOW) => Some(LostMessages::Gossip),
             (true, false) => Some(LostMessages::Rpc),
             (_, _) => None,
         }
     }
 
-    fn answers(&self, node: NodeId, within: Duration) -> bool {
-        let answered = self.answered.get(&node);
-        answered.is_some_and(|at| self.now.saturating_duration_since(*at) < within)
+    fn responded_within(&self, node: NodeId, within: Duration) -> bool {
+        let last_response = self.last_response.get(&node);
+        last_response.is_some_and(|at| self.now.saturating_duration_since(*at) < within)
     }
 }
 
 /// Each node is asked every two seconds, and waited for one.
-const ASKED_WITHIN: Duration = Duration::from_secs(4);
+const RESPONSE_WINDOW: Duration = Duration::from_secs(4);
 
 /// Gossip needs some seconds to find out that somebody has come or gone.
 const SETTLED: Duration = Duration::from_millis(SETTLED_MS);
@@ -100,7 +100,7 @@ mod tests {
 
     fn member() -> GossipMember {
         let record = record(OTHER);
-        let facts = GossipStatus {
+        let status = GossipStatus {
             incarnation: record.incarnation,
             pop: record.pop,
             sip: record.sip,
@@ -111,18 +111,18 @@ mod tests {
             load: NodeLoad::default(),
             trunks: BTreeMap::new(),
         };
-        GossipMember { gossip: record.gossip, status: facts }
+        GossipMember { gossip: record.gossip, status }
     }
 
     #[test]
     fn what_does_not_arrive_is_told_from_a_node_that_is_down() {
         let begin = crate::clock::Clock::start().monotonic();
         let now = begin + Duration::from_secs(100);
-        let found = |answered_ago: u64, gossips: bool, up_for_ms: u64| {
+        let found = |responded_ago: u64, gossips: bool, up_for_ms: u64| {
             let live = gossips.then(|| (OTHER, member())).into_iter().collect();
-            let answered = BTreeMap::from([(OTHER, now - Duration::from_secs(answered_ago))]);
+            let last_response = BTreeMap::from([(OTHER, now - Duration::from_secs(responded_ago))]);
             let view = ClusterView { live, ..ClusterView::default() };
-            let presence = Presence { me: ME, contacts: Contacts::default(), answered, view, now };
+            let presence = Presence { me: ME, contacts: Contacts::default(), last_response, view, now };
             let (ours, theirs) = (record(ME), record(OTHER));
             let lost = presence.lost(Some(&ours), Some(&theirs), Millis(up_for_ms));
             (presence.is_alive(OTHER), lost)

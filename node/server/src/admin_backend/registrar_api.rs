@@ -72,11 +72,11 @@ impl NodeApi {
 
     /// Waits a moment until this node has applied an entry, so that whoever wrote it here reads it here.
     pub(crate) async fn apply_up_to(&self, index: u64) {
-        for _ in 0..APPLY_LOOKS {
+        for _ in 0..APPLY_POLLS {
             if self.raft.applied_index().is_some_and(|applied| applied >= index) {
                 return;
             }
-            tokio::time::sleep(APPLY_PAUSE).await;
+            tokio::time::sleep(APPLY_POLL_INTERVAL).await;
         }
     }
 
@@ -98,5 +98,5 @@ impl NodeApi {
 }
 
 /// How often, and how long apart, it is looked whether a write is applied.
-const APPLY_LOOKS: u32 = 100;
-const APPLY_PAUSE: Duration = Duration::from_millis(10);
+const APPLY_POLLS: u32 = 100;
+const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(10);

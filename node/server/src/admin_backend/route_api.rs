@@ -39,7 +39,7 @@ impl RouteApi for NodeApi {
             )
             .with_emergency(self.protection.clone())
             .with_names(Arc::new(KnownNames(self.locator.clone())));
-        let listeners_by_node = self.table.load().listeners().map(|(_, of_node)| of_node.to_vec()).collect();
+        let listeners_by_node = self.table.load().listeners().map(|(_, listeners)| listeners.to_vec()).collect();
         engine.set_listeners(Arc::new(Listeners::new(listeners_by_node)));
         let now = self.clock.now();
         self.read(move |state| {
@@ -56,13 +56,13 @@ impl RouteApi for NodeApi {
 impl NodeApi {
     /// Adds to a trial's outcome how many calls would have gone elsewhere. A plan is of use without that, too.
     pub(super) async fn count_rerouted(&self, planned: Routing, outcome: &mut ConfigOutcome) {
-        let in_force = Arc::clone(&self.config.borrow().routing);
+        let active = Arc::clone(&self.config.borrow().routing);
         let (now, protection) = (self.clock.now(), Arc::clone(&self.protection));
-        let ways = move |cdr: &Cdr| {
-            [&*in_force, &planned]
+        let destinations = move |cdr: &Cdr| {
+            [&*active, &planned]
                 .map(|it| it.destination(cdr, USERS, &|uri| protection.is_emergency(uri)))
         };
-        match self.read(move |state| rerouted(state, now, ways)).await {
+        match self.read(move |state| rerouted(state, now, destinations)).await {
             Ok(found) => outcome.rerouted = Some(found),
             Err(error) => outcome
                 .warnings
@@ -75,21 +75,21 @@ impl NodeApi {
 fn rerouted(
     state: &StateReader,
     now: Millis,
-    ways: impl Fn(&Cdr) -> [Destination; 2],
+    destinations: impl Fn(&Cdr) -> [Destination; 2],
 ) -> Result<ReroutedView, CdrReadError> {
     let (mut found, mut moves) = (ReroutedView::default(), BTreeMap::<_, u64>::new());
-    let ago = |parts: u64| Some(Millis(now.0.saturating_sub(parts * PART_MS)));
-    for part in 0..PARTS {
+    let ago = |parts: u64| Some(Millis(now.0.saturating_sub(parts * INTERVAL_MS)));
+    for part in 0..INTERVALS {
         // Another node's clock may be a little ahead.
         let (ended_from, ended_before) = (ago(part + 1), ago(part).filter(|_| part > 0));
         let page = state.cdrs(&CdrQuery {
             ended_from,
             ended_before,
-            limit: CALLS_OF_PART,
+            limit: CALLS_PER_INTERVAL,
             ..CdrQuery::default()
         })?;
         found.sampled |= page.next.is_some();
-        for [from, to] in page.cdrs.iter().map(&ways) {
+        for [from, to] in page.cdrs.iter().map(&destinations) {
             found.calls += 1;
             if from != to {
                 found.changed += 1;
@@ -108,7 +108,7 @@ fn rerouted(
     Ok(found)
 }
 
-const PARTS: u64 = 12;
-const PART_MS: u64 = 3_600_000 / PARTS;
-const CALLS_OF_PART: usize = 4_000;
+const INTERVALS: u64 = 12;
+const INTERVAL_MS: u64 = 3_600_000 / INTERVALS;
+const CALLS_PER_INTERVAL: usize = 4_000;
 const MAX_MOVES: usize = 20;

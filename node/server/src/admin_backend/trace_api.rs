@@ -11,23 +11,23 @@ use super::api::NodeApi;
 
 #[async_trait]
 impl TraceApi for NodeApi {
-    async fn traces(&self, question: &TraceRequest, silent: &[NodeId]) -> GatheredTraces {
-        let encoded = &Bytes::from(serde_json::to_vec(question).unwrap_or_default());
+    async fn traces(&self, request: &TraceRequest, silent: &[NodeId]) -> GatheredTraces {
+        let encoded = &Bytes::from(serde_json::to_vec(request).unwrap_or_default());
         let members = self.raft.status().members;
         let owners = members.iter().filter(|(_, member)| member.role != NodeRole::Witness);
         let nodes: Vec<NodeId> = owners.map(|(node, _)| *node).collect();
-        let asked = nodes.iter().map(|&node| async move {
+        let queries = nodes.iter().map(|&node| async move {
             if silent.contains(&node) {
                 None
             } else if node == self.me {
-                self.peer_service.traces.read(question.clone()).await.ok()
+                self.peer_service.traces.read(request.clone()).await.ok()
             } else {
                 NodeTraces::decode(&self.forwarder.query(node, encoded.clone()).await.ok()?)
             }
         });
         let mut gathered = GatheredTraces::default();
-        for (answer, node) in join_all(asked).await.into_iter().zip(&nodes) {
-            match answer {
+        for (response, node) in join_all(queries).await.into_iter().zip(&nodes) {
+            match response {
                 Some(traces) => gathered.nodes.extend([(*node, traces)]),
                 None => gathered.silent.push(*node),
             }

@@ -57,4 +57,4 @@ async fn still_leads(api: &NodeApi, term: u64) -> bool {
 }
 
 /// The leader's request for a node's report. The response is the report in JSON, or `null`.
-pub(crate) const REPORT_QUESTION: &[u8] = br#"{"alarm_report":{}}"#;
+pub(crate) const REPORT_QUERY: &[u8] = br#"{"alarm_report":{}}"#;

@@ -41,14 +41,14 @@ async fn report(api: &NodeApi, vitals: &NodeVitals) -> Option<NodeReport> {
     let table = api.alarms().await.ok()?;
     export_metrics(&table);
     let trunks = api.trunks().await.ok()?;
-    Some(NodeReport::new((&api.facts_without_calls(), &api.local()), vitals, &trunks, &table))
+    Some(NodeReport::new((&api.status_without_calls(), &api.local()), vitals, &trunks, &table))
 }
 
 fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) -> NodeVitals {
     let of_sip = api.certificates().into_iter().map(|it| (it.path, it.contents));
     let others = certificates
         .iter()
-        .flat_map(|(path, tls)| tls.certificates().into_iter().map(move |facts| (path.clone(), facts)));
+        .flat_map(|(path, tls)| tls.certificates().into_iter().map(move |contents| (path.clone(), contents)));
     let all = of_sip.chain(others);
     let active_version = api.config.borrow().version;
     NodeVitals {
@@ -58,7 +58,7 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
             .collect(),
         is_disk_filling: api.fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Warn),
         snapshot_missing_bytes: api.raft.snapshot_missing_bytes(),
-        clock_ahead_ms: api.clock.machine_ahead_ms(),
+        clock_ahead_ms: api.clock.host_ahead_ms(),
         dropped_per_s,
         anomalies: api
             .anomalies()

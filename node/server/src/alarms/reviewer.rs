@@ -13,7 +13,7 @@ use holdline_model::NodeId;
 use tracing::{info, warn};
 
 use super::notifier::Notifier;
-use super::{AlarmSender, REPORT_QUESTION, leading_term, period, still_leads};
+use super::{AlarmSender, REPORT_QUERY, leading_term, period, still_leads};
 use crate::admin_backend::api::NodeApi;
 
 pub(super) async fn run(api: Arc<NodeApi>, sender: Arc<dyn AlarmSender>) {
@@ -56,11 +56,11 @@ async fn lead(api: &Arc<NodeApi>, sender: &Arc<dyn AlarmSender>, term: u64) {
 }
 
 async fn observe(api: &NodeApi, table: &AlarmTable) -> Observation {
-    let facts = api.facts_without_calls();
-    let alive = facts.members.iter().filter(|member| member.alive).map(|member| member.node);
+    let status = api.status_without_calls();
+    let alive = status.members.iter().filter(|member| member.alive).map(|member| member.node);
     let requests: Vec<_> = alive.map(|node| report_of(api, node)).collect();
     let reports: BTreeMap<_, _> = join_all(requests).await.into_iter().flatten().collect();
-    let mut observation = Observation::of_cluster(&facts, &reports, table);
+    let mut observation = Observation::of_cluster(&status, &reports, table);
     // `no_quorum` could be committed only once it is no longer true. While it holds, all other
     // conditions are unknown.
     if observation.found.iter().any(|it| it.key.kind == AlarmKind::NoQuorum.as_str()) {
@@ -73,7 +73,7 @@ async fn report_of(api: &NodeApi, node: NodeId) -> Option<(NodeId, NodeReport)> 
     if node == api.me {
         return Some((node, api.alarm_report()?));
     }
-    let request = api.forwarder.query(node, Bytes::from_static(REPORT_QUESTION));
+    let request = api.forwarder.query(node, Bytes::from_static(REPORT_QUERY));
     let response = tokio::time::timeout(REPORT_WITHIN, request).await.ok()?.ok()?;
     Some((node, serde_json::from_slice(&response).ok()?))
 }

@@ -84,20 +84,20 @@ impl AuditTrail {
     pub(crate) async fn committed(&self) -> Result<(), ClusterApiError> {
         let mut progress = self.progress.subscribe();
         let wanted = progress.borrow().spooled;
-        let waited = timeout(COMMIT_WITHIN, progress.wait_for(|it| it.committed >= wanted)).await;
+        let waited = timeout(COMMIT_TIMEOUT, progress.wait_for(|it| it.committed >= wanted)).await;
         waited.map(drop).map_err(|_| ClusterApiError::NoQuorum)
     }
 
     fn push(&self, spool: &mut AuditSpool, event: AuditEvent) -> Result<(), ClusterApiError> {
         // Strangers leave room for readers, those for changes, and intents for results.
-        let room = match (event.kind, event.status) {
+        let capacity = match (event.kind, event.status) {
             (AuditKind::Rejection, _) => SPOOL_EVENTS / 4,
             (AuditKind::Read, _) => SPOOL_EVENTS / 4 * 3,
             (AuditKind::Change, None) => SPOOL_EVENTS / 8 * 7,
             (AuditKind::Change, Some(_)) => SPOOL_EVENTS,
         };
         let dropped = holdline_metrics::audit_events_dropped_total(event.kind.as_str());
-        if spool.waiting().len() >= room {
+        if spool.waiting().len() >= capacity {
             dropped.increment(1);
             return Err(ClusterApiError::Overloaded);
         }
@@ -123,7 +123,7 @@ impl AuditTrail {
             holdline_metrics::audit_events_pending().set((spooled - committed) as f64);
             match self.commit_next().await {
                 Ok(true) => {}
-                Ok(false) => drop(timeout(LOOK_EVERY, self.pushed.notified()).await),
+                Ok(false) => drop(timeout(POLL_INTERVAL, self.pushed.notified()).await),
                 Err(error) => {
                     tracing::debug!(%error, "cannot commit audit events yet; they remain spooled");
                     sleep(RETRY_AFTER).await;
@@ -185,6 +185,6 @@ impl AuditTrail {
 const SPOOL_EVENTS: usize = 16_384;
 
 /// Longer than an election, shorter than a client's patience.
-const COMMIT_WITHIN: Duration = Duration::from_secs(2);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -12,7 +12,7 @@ pub(super) struct AuditRepeats {
     /// The last repetition of each, with their count.
     written: BTreeMap<String, Option<AuditEvent>>,
     /// By token, strangers as one: how many refusals were written, and the last of those beyond.
-    refusals: BTreeMap<String, (usize, Option<AuditEvent>)>,
+    rejections: BTreeMap<String, (usize, Option<AuditEvent>)>,
 }
 
 impl AuditRepeats {
@@ -31,17 +31,17 @@ impl AuditRepeats {
             return Ok(());
         }
         if event.kind == AuditKind::Rejection {
-            let (written, beyond) = self.refusals.entry(event.actor.clone()).or_default();
-            if *written == REFUSALS {
+            let (written, overflow) = self.rejections.entry(event.actor.clone()).or_default();
+            if *written == MAX_REJECTIONS {
                 event.details =
                     vec!["too many rejected requests to list; this is the most recent one".to_owned()];
-                count(beyond, event);
+                count(overflow, event);
                 return Ok(());
             }
             *written += 1;
         }
         write(event)?;
-        if self.written.len() < REMEMBERED {
+        if self.written.len() < MAX_TRACKED {
             self.written.insert(key, None);
         }
         Ok(())
@@ -49,8 +49,8 @@ impl AuditRepeats {
 
     /// Ends the window: what was only counted.
     pub(super) fn close(&mut self) -> impl Iterator<Item = AuditEvent> + use<> {
-        let Self { written, refusals } = std::mem::take(self);
-        written.into_values().chain(refusals.into_values().map(|(_, beyond)| beyond)).flatten()
+        let Self { written, rejections } = std::mem::take(self);
+        written.into_values().chain(rejections.into_values().map(|(_, overflow)| overflow)).flatten()
     }
 }
 
@@ -61,27 +61,27 @@ fn count(sum: &mut Option<AuditEvent>, event: AuditEvent) {
 /// The pages of one list are one read.
 fn key(event: &AuditEvent) -> String {
     let parts = event.action.split(['?', '&']);
-    let asked: Vec<_> =
+    let requests: Vec<_> =
         parts.filter(|it| !it.starts_with("cursor=") && !it.starts_with("after=")).collect();
-    format!("{:?}", (&event.actor, &event.source, asked, event.status, &event.details))
+    format!("{:?}", (&event.actor, &event.source, requests, event.status, &event.details))
 }
 
 pub(super) const WINDOW: Duration = Duration::from_secs(60);
 
 /// Different refusals that are written in a window, for each token and for all strangers together.
-const REFUSALS: usize = 20;
+const MAX_REJECTIONS: usize = 20;
 
 /// Events whose repetitions are known as such; those of others are written each.
-const REMEMBERED: usize = 4096;
+const MAX_TRACKED: usize = 4096;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     /// The counts of what is written at once, and at the window's end.
-    fn counts(kind: AuditKind, asked: &[(&str, String)]) -> (usize, Vec<u64>) {
+    fn counts(kind: AuditKind, requests: &[(&str, String)]) -> (usize, Vec<u64>) {
         let (mut repeats, mut written) = (AuditRepeats::default(), 0);
-        for (actor, action) in asked.iter().cloned() {
+        for (actor, action) in requests.iter().cloned() {
             let event = AuditEvent { kind, actor: actor.into(), action, ..AuditEvent::default() };
             let write = |_| {
                 written += 1;
@@ -94,17 +94,17 @@ mod tests {
 
     #[test]
     fn pages_are_one_read_other_questions_are_not_and_changes_never() {
-        let asked =
+        let requests =
             ["/a", "/a?cursor=1", "/a?cursor=2", "/a?caller=1"].map(|it| ("ann", it.into()));
-        assert_eq!(counts(AuditKind::Read, &asked), (2, vec![2]));
-        assert_eq!(counts(AuditKind::Change, &asked), (4, vec![]));
+        assert_eq!(counts(AuditKind::Read, &requests), (2, vec![2]));
+        assert_eq!(counts(AuditKind::Change, &requests), (4, vec![]));
     }
 
     #[test]
     fn a_flood_of_strangers_is_counted_and_hides_no_token_s_refusal() {
-        let mut asked: Vec<_> = (0..10_000).map(|n| ("", format!("/{n}"))).collect();
-        asked.push(("ann", "/a".into()));
-        assert_eq!(counts(AuditKind::Rejection, &asked), (21, vec![9_980]));
+        let mut requests: Vec<_> = (0..10_000).map(|n| ("", format!("/{n}"))).collect();
+        requests.push(("ann", "/a".into()));
+        assert_eq!(counts(AuditKind::Rejection, &requests), (21, vec![9_980]));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use holdline_transport::Tls;
 use tokio_util::sync::CancellationToken;
 
 use super::NodeError;
-use super::tls::CERTIFICATES_EVERY;
+use super::tls::CERTIFICATE_POLL_INTERVAL;
 use crate::node_runner::NodeContext;
 use crate::trust::{ClusterKeyring, admin_identity};
 
@@ -22,9 +22,9 @@ pub(super) async fn start(
     keyring: &ClusterKeyring,
     halt: &CancellationToken,
 ) -> Result<Option<(PathBuf, Tls)>, NodeError> {
-    let (admin, folder) = (&context.config.admin, &context.config.node.data_dir);
-    let token = token::publish(folder, admin.token.as_ref())
-        .map_err(|cause| NodeError::Note { path: folder.join(token::TOKEN_FILE), cause })?;
+    let (admin, directory) = (&context.config.admin, &context.config.node.data_dir);
+    let token = token::publish(directory, admin.token.as_ref())
+        .map_err(|cause| NodeError::Write { path: directory.join(token::TOKEN_FILE), cause })?;
     let tls = Tls::for_port("admin");
     let certificate = admin.tls.as_ref().map(|files| (files.certificate.clone(), tls.clone()));
     match &admin.tls {
@@ -32,7 +32,7 @@ pub(super) async fn start(
             tls.load(files).map_err(NodeError::AdminTls)?;
             context.tasks.spawn(tls.clone().watch(
                 files.clone(),
-                CERTIFICATES_EVERY,
+                CERTIFICATE_POLL_INTERVAL,
                 halt.clone(),
             ));
         }
@@ -64,9 +64,9 @@ fn follow_key(config: &Config, keyring: &ClusterKeyring, tls: Tls) {
     names.extend(addresses.iter().filter(|ip| !ip.is_unspecified()).map(ToString::to_string));
     names.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
     let path = config.node.data_dir.join(token::CA_FILE);
-    keyring.tell(move |ring| {
+    keyring.subscribe(move |ring| {
         let renew = || -> Result<(), Box<dyn Error>> {
-            let (identity, authority) = admin_identity(ring.spoken(), names.clone())?;
+            let (identity, authority) = admin_identity(ring.active(), names.clone())?;
             tls.set(identity)?;
             if !std::fs::read_to_string(&path).is_ok_and(|written| written == authority) {
                 files::replace(&path, &authority, 0o600)?;

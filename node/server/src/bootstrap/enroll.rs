@@ -52,7 +52,7 @@ pub(super) async fn enroll<M: Machine>(
             config.node.id = node_of(&files.certificate).unwrap_or_default();
         }
         if config.cluster.name.is_empty() {
-            return Err(NodeError::NameNeeded);
+            return Err(NodeError::ClusterNameRequired);
         }
     }
     let links = PeerLinks::new(machine, &config)?;
@@ -69,10 +69,10 @@ pub(super) async fn enroll<M: Machine>(
         pop: config.node.pop.clone(),
         role: config.node.role,
     };
-    let book = links.book();
+    let revocations = links.revocations();
     let joined = tokio::select! {
         joined = holdline_raft::join(&callers, &seeds, &joining, || clock.now()) => joined?,
-        by = book.told() => return Err(NodeError::Revoked { node: config.node.id, by }),
+        by = revocations.revoked() => return Err(NodeError::Revoked { node: config.node.id, by }),
     };
     config.node.id = joined.node;
     config.cluster.name = joined.cluster;

@@ -26,7 +26,7 @@ pub enum NodeError {
          into a new directory with `holdline snapshot restore`",
         path.display()
     )]
-    Damaged {
+    Corrupt {
         /// The data folder.
         path: std::path::PathBuf,
         /// What is damaged.
@@ -38,7 +38,7 @@ pub enum NodeError {
          will fetch the state from the other nodes",
         path.display()
     )]
-    SetBack {
+    RolledBack {
         /// The data folder.
         path: std::path::PathBuf,
         /// What is wrong with it.
@@ -46,20 +46,20 @@ pub enum NodeError {
     },
     /// The cluster has gone on in a newer format than it was to have.
     #[error(
-        "the store in {} has format {has}, and cluster.max_format is {at_most}: the cluster has been raised and cannot go back; remove max_format, or restore a backup of before with the program of before",
+        "the store in {} has format {found}, and cluster.max_format is {max_format}: the cluster has been raised and cannot go back; remove max_format, or restore a backup of before with the program of before",
         path.display()
     )]
     Format {
         /// The data folder.
         path: std::path::PathBuf,
         /// What it has.
-        has: Format,
+        found: Format,
         /// What was configured.
-        at_most: Format,
+        max_format: Format,
     },
     /// Something could not be noted in the data folder.
     #[error("cannot write {}: {cause}", path.display())]
-    Note {
+    Write {
         /// The folder, or the file in it.
         path: std::path::PathBuf,
         /// What the system said.
@@ -122,7 +122,7 @@ pub enum NodeError {
          issue one with `holdline ca issue {node}`",
         path.display()
     )]
-    NotOurs {
+    WrongCertificate {
         /// The certificate's file.
         path: std::path::PathBuf,
         /// This node.
@@ -158,7 +158,7 @@ pub enum NodeError {
     Random(#[from] getrandom::Error),
     /// With certificates, a node that joins has to know which cluster it joins.
     #[error("cluster.name is required to join with cluster.tls: set it to the name of the cluster")]
-    NameNeeded,
+    ClusterNameRequired,
     /// A seed's name is unknown.
     #[error(
         "cluster.join: cannot resolve \"{name}\": {source}; correct the name, or use an IP address"
@@ -174,7 +174,7 @@ pub enum NodeError {
     Join(#[from] JoinError),
     /// The cluster has no place for this node, or none any more.
     #[error("{0}")]
-    TurnedAway(String),
+    Rejected(String),
     /// Another node has refused this one's certificate as revoked.
     #[error(
         "node {by} reports that node {node} was removed from the cluster and its certificate \

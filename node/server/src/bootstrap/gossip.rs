@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::NodeError;
-use super::key_exchange::KeyExchange;
+use super::key_rotation::KeyRotation;
 use super::keys::gossip_key;
 use crate::stats::StatsService;
 use crate::node_runner::NodeContext;
@@ -33,19 +33,19 @@ pub(super) async fn start(
     network: GossipNetwork,
     context: &NodeContext,
     announcement: &NodeUp,
-    keys: &KeyExchange,
+    keys: &KeyRotation,
     load: LoadSources,
     halt: &CancellationToken,
 ) -> Result<Arc<Gossip>, NodeError> {
     let config = &context.config;
     let (cluster, node) = (config.cluster.id(), config.node.id);
-    let seals = GossipKeyring::new(cluster, &[]);
-    let following = seals.clone();
-    keys.keyring.tell(move |ring| following.set(&secrets(ring)));
+    let keyring = GossipKeyring::new(cluster, &[]);
+    let subscriber = keyring.clone();
+    keys.keyring.subscribe(move |ring| subscriber.set(&secrets(ring)));
     // A later run has a larger generation, even if the clock was set back a little meanwhile: the
     // other nodes take the larger incarnation of consensus for the truth, not this one.
     let generation = context.clock.now().0;
-    let mut options = GossipOptions::new(cluster, node, generation, seals, config.cluster.gossip);
+    let mut options = GossipOptions::new(cluster, node, generation, keyring, config.cluster.gossip);
     options.network = network;
     // The configuration may name nodes of long ago: those that the state knows are asked, too.
     let known = keys.raft.state().nodes().into_iter();
@@ -54,7 +54,7 @@ pub(super) async fn start(
     seeds.sort_unstable();
     seeds.dedup();
     options.seeds = seeds.iter().map(ToString::to_string).collect();
-    let facts = GossipStatus {
+    let status = GossipStatus {
         incarnation: announcement.incarnation,
         pop: announcement.pop.clone(),
         sip: announcement.sip.clone(),
@@ -65,21 +65,21 @@ pub(super) async fn start(
         load: NodeLoad::default(),
         trunks: BTreeMap::new(),
     };
-    let gossip = Gossip::start(options, facts, &context.tasks, halt.clone()).await;
+    let gossip = Gossip::start(options, status, &context.tasks, halt.clone()).await;
     let gossip = Arc::new(gossip.map_err(failed)?);
-    let told = tell_load(Arc::clone(&gossip), keys.raft.clone(), load, halt.clone());
-    context.tasks.spawn(told);
+    let publisher = publish_load(Arc::clone(&gossip), keys.raft.clone(), load, halt.clone());
+    context.tasks.spawn(publisher);
     Ok(gossip)
 }
 
 /// The secrets of gossip, that of the key which is spoken first.
 fn secrets(ring: &ClusterKeys) -> Vec<GossipKey> {
-    let others = ring.taken().filter(|key| *key != ring.spoken());
-    let all = std::iter::once(ring.spoken()).chain(others).map(gossip_key);
+    let others = ring.accepted().filter(|key| *key != ring.active());
+    let all = std::iter::once(ring.active()).chain(others).map(gossip_key);
     all.filter_map(|key| key.parse().ok()).collect()
 }
 
-async fn tell_load(
+async fn publish_load(
     gossip: Arc<Gossip>,
     raft: RaftHandle,
     LoadSources { calls, fill, stats }: LoadSources,
@@ -95,7 +95,7 @@ async fn tell_load(
         gossip.set_load(NodeLoad { calls, cpu_percent: None, safe, full, settled });
         tokio::select! {
             () = halt.cancelled() => return,
-            () = tokio::time::sleep(EVERY) => {}
+            () = tokio::time::sleep(LOAD_INTERVAL) => {}
         }
     }
 }
@@ -105,4 +105,4 @@ fn failed(error: impl std::fmt::Display) -> NodeError {
 }
 
 /// How often the load is told.
-const EVERY: Duration = Duration::from_secs(1);
+const LOAD_INTERVAL: Duration = Duration::from_secs(1);

@@ -40,7 +40,7 @@ impl PeerLinks {
         let Some(files) = &config.cluster.tls else {
             let trust = NodeTls::new(None, Tls::for_port("cluster"));
             let (renewed, node) = (trust.clone(), config.node.id);
-            keyring.tell(move |ring| {
+            keyring.subscribe(move |ring| {
                 if let Err(error) = renewed.renew(ring, cluster, node) {
                     error!(
                         event = "key.certificate_failed", %error,
@@ -55,7 +55,7 @@ impl PeerLinks {
         let named = named(&files.certificate);
         let ours = name::CertificateName { cluster, node: config.node.id };
         if named != Some(ours) {
-            return Err(NodeError::NotOurs {
+            return Err(NodeError::WrongCertificate {
                 path: files.certificate.clone(),
                 node: config.node.id,
                 cluster: config.cluster.name.clone(),
@@ -71,8 +71,8 @@ impl PeerLinks {
     }
 
     /// What ends connections.
-    pub(super) fn book(&self) -> Revocations {
-        self.trust.as_ref().map(|(trust, _)| trust.book.clone()).unwrap_or_default()
+    pub(super) fn revocations(&self) -> Revocations {
+        self.trust.as_ref().map(|(trust, _)| trust.revocations.clone()).unwrap_or_default()
     }
 }
 
@@ -99,15 +99,15 @@ pub(super) fn serve<M: Machine>(
         rpc::serve(incoming, routes, tasks, halt.clone());
         return;
     };
-    tasks.spawn(trust.book.clone().follow(state, context.clock.clone(), halt.clone()));
+    tasks.spawn(trust.revocations.clone().follow(state, context.clock.clone(), halt.clone()));
     if let Some(files) = files {
-        tasks.spawn(trust.tls.clone().watch(files, CERTIFICATES_EVERY, halt.clone()));
+        tasks.spawn(trust.tls.clone().watch(files, CERTIFICATE_POLL_INTERVAL, halt.clone()));
     }
-    let look = ConnectionInspector { peer_of: M::peer_of, permit_of: M::permit_of };
-    let incoming = secure(incoming, trust, look);
+    let inspector = ConnectionInspector { peer_of: M::peer_of, permit_of: M::permit_of };
+    let incoming = secure(incoming, trust, inspector);
     rpc::serve(Box::pin(incoming), routes, tasks, halt.clone());
 }
 
 /// How often it is looked whether certificates changed.
-const CERTIFICATES_EVERY: Duration = Duration::from_secs(2);
+const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 

@@ -18,7 +18,7 @@ pub(super) fn locator<M: Machine>(
 ) -> Result<Locator, NodeError> {
     let means = names::means(&context.config.sip.listeners);
     let DnsConfig { servers, locator } = &context.config.dns;
-    let has_names = !active.named().is_empty();
+    let has_names = !active.host_names().is_empty();
     let resolver = match machine.resolver(servers) {
         Ok(resolver) => resolver,
         Err(error) if has_names => return Err(error),

@@ -80,7 +80,7 @@ pub trait Machine: Debug + Send + Sync + 'static {
     }
 
     /// How far away the farthest of these nodes is, on a machine that can find out before it runs.
-    async fn distance(&self, _to: &[SocketAddr]) -> Option<Duration> {
+    async fn round_trip(&self, _to: &[SocketAddr]) -> Option<Duration> {
         None
     }
 
@@ -135,31 +135,31 @@ pub trait Machine: Debug + Send + Sync + 'static {
 pub type OpenedEngine = (Arc<dyn Engine>, Option<Arc<Keyring>>);
 
 /// Opens the database of a node in its data folder, or makes it; sealed if keys are configured.
-pub fn open_engine(folder: &Path, config: &Config) -> Result<OpenedEngine, NodeError> {
-    let db = folder.join("db");
+pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, NodeError> {
+    let db = directory.join("db");
     let mut random = [0; 72];
     getrandom::fill(&mut random)?;
-    let keys = Keyring::open(folder, &config.storage.keys, !db.exists(), random)?;
+    let keys = Keyring::open(directory, &config.storage.keys, !db.exists(), random)?;
     let rocks = RocksEngine::open(&db, &config.storage.rocksdb).map_err(DataDirError::from)?;
-    let rocks = rocks.telling(store::teller(folder));
+    let rocks = rocks.telling(store::damage_handler(directory));
     let Some(keys) = keys.map(Arc::new) else { return Ok((Arc::new(rocks), None)) };
-    let sealed = SealedEngine::new(Arc::new(rocks), Arc::clone(&keys));
-    let sealed = Arc::new(sealed.telling(store::teller(folder)));
+    let encrypted = SealedEngine::new(Arc::new(rocks), Arc::clone(&keys));
+    let encrypted = Arc::new(encrypted.telling(store::damage_handler(directory)));
     if keys.len() > 1 {
-        SnapshotStore::seal_anew(&folder.join("snapshots"), &keys)?;
-        seal_anew(&sealed);
+        SnapshotStore::seal_anew(&directory.join("snapshots"), &keys)?;
+        spawn_reencryption(&encrypted);
     }
-    Ok((sealed, Some(keys)))
+    Ok((encrypted, Some(keys)))
 }
 
 /// Seals anew what older keys have sealed, beside everything else, until it is done or the node ends.
-fn seal_anew(engine: &Arc<SealedEngine>) {
+fn spawn_reencryption(engine: &Arc<SealedEngine>) {
     let engine = Arc::downgrade(engine);
     let work = move || {
         let mut at = ResealProgress::default();
         while !at.done {
             let Some(engine) = engine.upgrade() else { return };
-            if let Err(error) = engine.seal_anew(&mut at, ANEW_LOT) {
+            if let Err(error) = engine.seal_anew(&mut at, REENCRYPT_BATCH) {
                 tracing::error!(
                     event = "storage.reencryption_failed", %error,
                     "cannot start re-encrypting data that uses older keys"
@@ -167,7 +167,7 @@ fn seal_anew(engine: &Arc<SealedEngine>) {
                 return;
             }
             drop(engine);
-            pause(ANEW_PAUSE);
+            pause(REENCRYPT_PAUSE);
         }
         tracing::info!(
             event = "storage.reencrypted",
@@ -175,7 +175,7 @@ fn seal_anew(engine: &Arc<SealedEngine>) {
             "no data is encrypted with older keys any more; they can be removed from the configuration"
         );
     };
-    if let Err(error) = std::thread::Builder::new().name("seal-anew".to_owned()).spawn(work) {
+    if let Err(error) = std::thread::Builder::new().name("reencrypt".to_owned()).spawn(work) {
         tracing::error!(
             event = "storage.reencryption_failed", %error,
             "re-encryption of data that uses older keys failed"
@@ -189,8 +189,8 @@ fn pause(time: Duration) {
 }
 
 /// Values looked at between two pauses: writes wait for about a millisecond.
-const ANEW_LOT: usize = 256;
-const ANEW_PAUSE: Duration = Duration::from_millis(5);
+const REENCRYPT_BATCH: usize = 256;
+const REENCRYPT_PAUSE: Duration = Duration::from_millis(5);
 
 /// The real machine: RocksDB, TCP, UDP.
 #[derive(Clone, Copy, Debug, Default)]
@@ -226,8 +226,8 @@ impl Machine for RealMachine {
         Some(connection.permit())
     }
 
-    async fn distance(&self, to: &[SocketAddr]) -> Option<Duration> {
-        raft_timing::by_connecting(to).await
+    async fn round_trip(&self, to: &[SocketAddr]) -> Option<Duration> {
+        raft_timing::probe_round_trip(to).await
     }
 
     fn alarm_sender(&self) -> Arc<dyn AlarmSender> {

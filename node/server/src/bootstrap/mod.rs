@@ -31,7 +31,7 @@ mod enroll;
 mod error;
 mod gossip;
 mod initial_config;
-pub(crate) mod key_exchange;
+pub(crate) mod key_rotation;
 mod keys;
 mod links;
 mod locator;

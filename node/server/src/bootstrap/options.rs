@@ -16,13 +16,13 @@ use holdline_transport::virtual_ip::{
 use super::NodeError;
 use super::keys::rpc_token;
 use super::start::JoinState;
-use crate::clock::SetByCluster;
+use crate::clock::ClusterClock;
 use crate::node_runner::NodeContext;
 use crate::switch::ownership;
 
 pub(super) fn raft_options(
     context: &NodeContext,
-    place: &JoinState,
+    join_state: &JoinState,
     data_dir: &DataDir,
     connect: holdline_rpc::Connect,
 ) -> Result<holdline_raft::RaftOptions, NodeError> {
@@ -40,10 +40,10 @@ pub(super) fn raft_options(
         group: GROUP,
         members,
         member: member(&config.this_member()),
-        seeds: place.seeds.clone(),
-        is_new: place.is_new,
+        seeds: join_state.seeds.clone(),
+        is_new: join_state.is_new,
         quarantined: data_dir.was_set_aside(),
-        wall: WallClock::new(SetByCluster::new(context.clock.clone(), data_dir.path())),
+        wall: WallClock::new(ClusterClock::new(context.clock.clone(), data_dir.path())),
         secret: rpc_token(&config.cluster.key)
             .parse::<ClusterSecret>()
             .map_err(|e| NodeError::Failed(e.to_string()))?,

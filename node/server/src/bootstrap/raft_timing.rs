@@ -25,14 +25,14 @@ use super::machine::Machine;
 #[derive(Clone, Debug)]
 pub(crate) struct RaftTiming {
     /// What the times that are in force fit.
-    pub(crate) in_force: Duration,
+    pub(crate) max_round_trip: Duration,
     /// `None` if the configuration says how far away the others are.
-    adapts: Option<MeasuredTiming>,
+    auto_tune: Option<MeasuredTiming>,
 }
 
 #[derive(Clone, Debug)]
 struct MeasuredTiming {
-    kept: NumberFile,
+    file: NumberFile,
     /// What the configured times fit, without having been adapted.
     configured: Duration,
     /// What is kept, in milliseconds; 0: what is configured will do. `None`: nothing yet.
@@ -49,26 +49,26 @@ impl RaftTiming {
         let raft = &mut config.cluster.raft;
         let configured = raft.longest_round_trip();
         if !config.cluster.auto_tune {
-            return Ok(Self { in_force: configured, adapts: None });
+            return Ok(Self { max_round_trip: configured, auto_tune: None });
         }
-        let folder = &config.node.data_dir;
-        let kept = NumberFile::new(folder, "ROUND_TRIP");
-        let error = |cause| NodeError::Note { path: folder.clone(), cause };
-        let known = kept.read().map_err(error)?;
+        let directory = &config.node.data_dir;
+        let file = NumberFile::new(directory, "ROUND_TRIP");
+        let error = |cause| NodeError::Write { path: directory.clone(), cause };
+        let known = file.read().map_err(error)?;
         let ms = match known {
-            Some(ms) => ms.min(LONGEST_MS),
+            Some(ms) => ms.min(MAX_ROUND_TRIP_MS),
             None => {
                 let me = config.node.id;
                 let others = config.cluster.members.iter().filter(|member| member.id != me);
                 let others: Vec<_> =
                     others.map(|member| member.rpc).chain(seeds.iter().copied()).collect();
-                let measured = machine.distance(&others).await.unwrap_or_default();
+                let measured = machine.round_trip(&others).await.unwrap_or_default();
                 needed(measured, configured)
             }
         };
         *raft = raft.scaled_to(Duration::from_millis(ms));
-        let in_force = raft.longest_round_trip();
-        if in_force > configured {
+        let max_round_trip = raft.longest_round_trip();
+        if max_round_trip > configured {
             let RaftTuning { election_min, election_max, lease, .. } = raft;
             info!(
                 event = "timing.auto_tuned",
@@ -79,29 +79,29 @@ impl RaftTiming {
                 "election and lease timeouts tuned to the round-trip time to the farthest voter"
             );
         }
-        Ok(Self { in_force, adapts: Some(MeasuredTiming { kept, configured, ms: known }) })
+        Ok(Self { max_round_trip, auto_tune: Some(MeasuredTiming { file, configured, ms: known }) })
     }
 
     /// What the times in force fit, and whether the next start takes times that fit what is measured.
-    pub(crate) const fn facts(&self) -> TimerTuning {
-        TimerTuning { fit: self.in_force, adapt: self.adapts.is_some() }
+    pub(crate) const fn status(&self) -> TimerTuning {
+        TimerTuning { fit: self.max_round_trip, adapt: self.auto_tune.is_some() }
     }
 
     /// Keeps what was measured for the next start, if times that fit it differ from those that were
     /// to be taken. `of_all`: no voter was left out. Blocks on the disk then.
-    pub(crate) fn keep(&mut self, farthest: Duration, of_all: bool) {
-        let Some(adapts) = &mut self.adapts else { return };
-        let needed = needed(farthest, adapts.configured);
+    pub(crate) fn record(&mut self, farthest: Duration, is_complete: bool) {
+        let Some(auto_tune) = &mut self.auto_tune else { return };
+        let needed = needed(farthest, auto_tune.configured);
         // Shorter times are taken only if they are much shorter: distances vary.
-        let differs = match adapts.ms {
-            Some(ms) => needed > ms || of_all && needed < ms && needed * 2 <= ms,
-            None => of_all || needed > 0,
+        let differs = match auto_tune.ms {
+            Some(ms) => needed > ms || is_complete && needed < ms && needed * 2 <= ms,
+            None => is_complete || needed > 0,
         };
         if !differs {
             return;
         }
-        match adapts.kept.write(needed) {
-            Ok(()) => adapts.ms = Some(needed),
+        match auto_tune.file.write(needed) {
+            Ok(()) => auto_tune.ms = Some(needed),
             Err(error) => {
                 warn!(
                     event = "timing.write_failed", %error,
@@ -119,23 +119,23 @@ fn needed(farthest: Duration, configured: Duration) -> u64 {
     }
     let ms = Millis::from(farthest).0;
     // The same on nodes that measure a little more or less.
-    (ms / STEP_MS + 1).saturating_mul(STEP_MS).min(LONGEST_MS)
+    (ms / STEP_MS + 1).saturating_mul(STEP_MS).min(MAX_ROUND_TRIP_MS)
 }
 
 /// How far the farthest of some nodes is: the time in which a connection is made or refused. `None` if
 /// none of them says anything.
-pub(crate) async fn by_connecting(to: &[SocketAddr]) -> Option<Duration> {
+pub(crate) async fn probe_round_trip(to: &[SocketAddr]) -> Option<Duration> {
     let all = join_all(to.iter().map(|address| async move {
         let mut best = None;
-        for _ in 0..TRIES {
-            let asked = Instant::now();
+        for _ in 0..ATTEMPTS {
+            let started = Instant::now();
             // A refusal has come from there, too.
-            match timeout(WITHIN, TcpStream::connect(address)).await {
+            match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {}
                 Ok(Err(_)) | Err(_) => break,
             }
-            let took = asked.elapsed();
+            let took = started.elapsed();
             best = Some(best.map_or(took, |best: Duration| best.min(took)));
         }
         best
@@ -143,11 +143,11 @@ pub(crate) async fn by_connecting(to: &[SocketAddr]) -> Option<Duration> {
     all.await.into_iter().flatten().max()
 }
 
-const TRIES: usize = 4;
-const WITHIN: Duration = Duration::from_secs(1);
+const ATTEMPTS: usize = 4;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const STEP_MS: u64 = 5;
 /// Beyond this, proposals would have to wait longer than they may.
-const LONGEST_MS: u64 = 500;
+const MAX_ROUND_TRIP_MS: u64 = 500;
 
 #[cfg(test)]
 mod tests {
@@ -162,19 +162,19 @@ mod tests {
         assert_eq!(needed(26 * MS, 25 * MS), 30);
         assert_eq!(needed(60 * MS, 25 * MS), 65);
         assert_eq!(needed(Duration::from_secs(9), 25 * MS), 500);
-        let longest = RaftTuning::default().scaled_to(Duration::from_millis(LONGEST_MS));
+        let longest = RaftTuning::default().scaled_to(Duration::from_millis(MAX_ROUND_TRIP_MS));
         assert_eq!(longest.validate(), Ok(()));
     }
 
     #[test]
     fn what_is_kept_grows_at_once_and_shrinks_when_it_is_far_too_long() {
-        let folder = tempfile::tempdir().unwrap();
-        let kept = NumberFile::new(folder.path(), "ROUND_TRIP");
-        let adapts = MeasuredTiming { kept: kept.clone(), configured: 25 * MS, ms: Some(0) };
-        let mut fit = RaftTiming { in_force: 25 * MS, adapts: Some(adapts) };
+        let directory = tempfile::tempdir().unwrap();
+        let file = NumberFile::new(directory.path(), "ROUND_TRIP");
+        let auto_tune = MeasuredTiming { file: file.clone(), configured: 25 * MS, ms: Some(0) };
+        let mut timing = RaftTiming { max_round_trip: 25 * MS, auto_tune: Some(auto_tune) };
         let mut after = |farthest| {
-            fit.keep(farthest, true);
-            kept.read().unwrap()
+            timing.record(farthest, true);
+            file.read().unwrap()
         };
         assert_eq!(after(20 * MS), None);
         assert_eq!(after(61 * MS), Some(65));
@@ -186,13 +186,13 @@ mod tests {
 
     #[test]
     fn that_all_are_near_is_kept_too_but_not_while_a_voter_is_away() {
-        let folder = tempfile::tempdir().unwrap();
-        let kept = NumberFile::new(folder.path(), "ROUND_TRIP");
-        let adapts = MeasuredTiming { kept: kept.clone(), configured: 25 * MS, ms: None };
-        let mut fit = RaftTiming { in_force: 25 * MS, adapts: Some(adapts) };
-        let mut after = |farthest, of_all| {
-            fit.keep(farthest, of_all);
-            kept.read().unwrap()
+        let directory = tempfile::tempdir().unwrap();
+        let file = NumberFile::new(directory.path(), "ROUND_TRIP");
+        let auto_tune = MeasuredTiming { file: file.clone(), configured: 25 * MS, ms: None };
+        let mut timing = RaftTiming { max_round_trip: 25 * MS, auto_tune: Some(auto_tune) };
+        let mut after = |farthest, is_complete| {
+            timing.record(farthest, is_complete);
+            file.read().unwrap()
         };
         assert_eq!(after(1 * MS, false), None);
         assert_eq!(after(1 * MS, true), Some(0), "the next start need not measure");
@@ -206,12 +206,12 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let open = listener.local_addr().unwrap();
         let closed = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let refuses = closed.local_addr().unwrap();
+        let closed_port = closed.local_addr().unwrap();
         drop(closed);
-        for to in [open, refuses] {
-            let took = by_connecting(&[to]).await.unwrap();
-            assert!(took < WITHIN, "{took:?}");
+        for to in [open, closed_port] {
+            let took = probe_round_trip(&[to]).await.unwrap();
+            assert!(took < CONNECT_TIMEOUT, "{took:?}");
         }
-        assert_eq!(by_connecting(&[]).await, None);
+        assert_eq!(probe_round_trip(&[]).await, None);
     }
 }

@@ -22,44 +22,44 @@ pub(crate) struct RttReporter {
     pub(crate) me: NodeId,
     pub(crate) raft: RaftHandle,
     pub(crate) broadcast: GossipBroadcast,
-    pub(crate) fit: RaftTiming,
+    pub(crate) timing: RaftTiming,
     pub(crate) tasks: TaskTracker,
 }
 
 /// Tells until `stop` is cancelled; keeps for the next start how far the farthest voters are from each
 /// other, and warns once if this node's times do not fit that.
-pub(crate) async fn tell(mut teller: RttReporter, stop: CancellationToken) {
-    let heard = teller.broadcast.remote();
+pub(crate) async fn run(mut reporter: RttReporter, stop: CancellationToken) {
+    let gossiped = reporter.broadcast.remote();
     let mut warned = false;
     loop {
-        let measured = teller.raft.round_trips();
-        teller.broadcast.publish(TOPIC, text(&measured));
-        let voters = teller.raft.leadership().borrow().voters.clone();
-        let trips = matrix(teller.me, &measured, &heard.borrow());
+        let measured = reporter.raft.round_trips();
+        reporter.broadcast.publish(TOPIC, text(&measured));
+        let voters = reporter.raft.leadership().borrow().voters.clone();
+        let trips = matrix(reporter.me, &measured, &gossiped.borrow());
         if let Some(farthest) = farthest(&trips, |node| voters.contains(&node)) {
-            warned = warned || warn_of(&teller.fit, farthest);
+            warned = warned || warn_if_too_short(&reporter.timing, farthest);
             let time = Duration::from_micros(farthest.micros);
-            let mut fit = teller.fit.clone();
-            let mut others = voters.iter().filter(|node| **node != teller.me);
-            let of_all = others.all(|node| measured.contains_key(node));
-            let kept = offload(&teller.tasks, move || {
-                fit.keep(time, of_all);
-                fit
+            let mut timing = reporter.timing.clone();
+            let mut others = voters.iter().filter(|node| **node != reporter.me);
+            let is_complete = others.all(|node| measured.contains_key(node));
+            let recorded = offload(&reporter.tasks, move || {
+                timing.record(time, is_complete);
+                timing
             });
-            if let Ok(fit) = kept.await {
-                teller.fit = fit;
+            if let Ok(timing) = recorded.await {
+                reporter.timing = timing;
             }
         }
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(EVERY) => {}
+            () = tokio::time::sleep(REPORT_INTERVAL) => {}
         }
     }
 }
 
 /// Warns if this node's times do not fit voters that are so far apart; says whether it did.
-fn warn_of(fit: &RaftTiming, farthest: RoundTrip) -> bool {
-    let times = fit.facts();
+fn warn_if_too_short(timing: &RaftTiming, farthest: RoundTrip) -> bool {
+    let times = timing.status();
     let Some(apart_ms) = times.exceeded_by(farthest) else { return false };
     let RoundTrip { from, to, .. } = farthest;
     let (fit_ms, remedy) = (times.fit.as_millis(), times.remedy(apart_ms, "this node"));
@@ -75,16 +75,16 @@ fn warn_of(fit: &RaftTiming, farthest: RoundTrip) -> bool {
 pub(crate) fn matrix(
     me: NodeId,
     measured: &BTreeMap<NodeId, Duration>,
-    heard: &NodeTexts,
+    gossiped: &NodeTexts,
 ) -> Vec<RoundTrip> {
     let own =
         measured.iter().map(|(to, time)| RoundTrip { from: me, to: *to, micros: micros(*time) });
-    let told = heard.iter().flat_map(|(from, topics)| {
+    let reported = gossiped.iter().flat_map(|(from, topics)| {
         let text = topics.get(TOPIC).map(String::as_str).unwrap_or_default();
-        let pairs = text.split(' ').filter_map(pair).take(MAX_TOLD);
+        let pairs = text.split(' ').filter_map(pair).take(MAX_PEERS);
         pairs.map(|(to, micros)| RoundTrip { from: *from, to, micros })
     });
-    own.chain(told.filter(|it| it.from != me)).collect()
+    own.chain(reported.filter(|it| it.from != me)).collect()
 }
 
 fn text(measured: &BTreeMap<NodeId, Duration>) -> String {
@@ -114,9 +114,9 @@ fn micros(time: Duration) -> u64 {
 const TOPIC: &str = "rtt";
 
 /// What is believed of one node: more members than there may be.
-const MAX_TOLD: usize = 256;
+const MAX_PEERS: usize = 256;
 
-const EVERY: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {
@@ -126,17 +126,17 @@ mod tests {
     fn what_is_told_is_rounded_and_makes_the_matrix() {
         let micros = Duration::from_micros;
         let measured = BTreeMap::from([(NodeId(1), micros(12_345)), (NodeId(3), micros(99))]);
-        let said = text(&measured);
-        assert_eq!(said, "1:12000 3:99");
+        let encoded = text(&measured);
+        assert_eq!(encoded, "1:12000 3:99");
         let topics = |text: &str| BTreeMap::from([(TOPIC.to_owned(), text.to_owned())]);
-        let heard = NodeTexts::from([
-            (NodeId(2), topics(&said)),
+        let gossiped = NodeTexts::from([
+            (NodeId(2), topics(&encoded)),
             (NodeId(3), topics("1:nonsense 2:7 x")),
             (NodeId(4), BTreeMap::new()),
         ]);
         let own = BTreeMap::from([(NodeId(2), micros(12_400))]);
         let trip = |from, to, micros| RoundTrip { from: NodeId(from), to: NodeId(to), micros };
         let expected = [trip(1, 2, 12_400), trip(2, 1, 12_000), trip(2, 3, 99), trip(3, 2, 7)];
-        assert_eq!(matrix(NodeId(1), &own, &heard), expected);
+        assert_eq!(matrix(NodeId(1), &own, &gossiped), expected);
     }
 }

@@ -70,7 +70,7 @@ pub(super) fn serve<C>(
         let ended = tokio::select! {
             biased;
             ended = server => ended,
-            () = async { stop.cancelled().await; tokio::time::sleep(LAST_ANSWERS).await } => Ok(()),
+            () = async { stop.cancelled().await; tokio::time::sleep(SHUTDOWN_GRACE).await } => Ok(()),
         };
         if let Err(error) = ended {
             error!(event = "rpc.server_failed", %error, "the cluster RPC server stopped");
@@ -134,7 +134,7 @@ pub(crate) const QUOTA: QuotaOptions = QuotaOptions {
 };
 
 /// How long a node that stops still answers. The streams of other nodes never end by themselves.
-const LAST_ANSWERS: Duration = Duration::from_millis(500);
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
 /// A node that does not answer a ping for so long is cut off; it connects again.
 const KEEPALIVE: Duration = Duration::from_secs(1);

@@ -50,18 +50,18 @@ impl<M: Machine> NodeRunner for Node<M> {
             enrolled = enroll(&self.machine, context.config.clone(), &context.clock) => enrolled?,
         };
         let EnrolledNode { mut config, seeds, is_new } = enrolled;
-        let fit = RaftTiming::new(&self.machine, &mut config, &seeds).await?;
+        let timing = RaftTiming::new(&self.machine, &mut config, &seeds).await?;
         let context = NodeContext { config, ..context };
-        let place = JoinState { seeds, is_new, fit };
+        let join_state = JoinState { seeds, is_new, timing };
         let halt = CancellationToken::new();
         // Whatever ends this function ends what it started.
         let _halt = halt.clone().drop_guard();
-        let mut parts = RunningNode::start(&self.machine, &context, place, &halt).await?;
+        let mut parts = RunningNode::start(&self.machine, &context, join_state, &halt).await?;
         let outcome = tokio::select! {
             () = context.stop.cancelled() => Ok(()),
             stopped = parts.raft.fatal() => Err(NodeError::Stopped(stopped)),
-            why = parts.raft.evicted() => Err(dismissed(why, &context.config.node.data_dir)),
-            by = parts.book.told() => Err(NodeError::Revoked { node: parts.me, by }),
+            why = parts.raft.evicted() => Err(eviction_error(why, &context.config.node.data_dir)),
+            by = parts.revocations.revoked() => Err(NodeError::Revoked { node: parts.me, by }),
             Some(failed) = parts.failed.recv() => Err(NodeError::Failed(failed)),
         };
         if outcome.is_ok() {
@@ -74,14 +74,14 @@ impl<M: Machine> NodeRunner for Node<M> {
 }
 
 /// Why this node has to stop. A store that was set back is set aside at the next start, as a damaged one is.
-fn dismissed(why: Eviction, data_dir: &Path) -> NodeError {
+fn eviction_error(why: Eviction, data_dir: &Path) -> NodeError {
     let what = match why {
-        Eviction::Rejected(why) => return NodeError::TurnedAway(why),
+        Eviction::Rejected(why) => return NodeError::Rejected(why),
         Eviction::RolledBack(what) => what,
     };
     match note_damage(data_dir, &what) {
-        Ok(()) => NodeError::SetBack { path: data_dir.to_owned(), what },
-        Err(cause) => NodeError::Note { path: data_dir.to_owned(), cause },
+        Ok(()) => NodeError::RolledBack { path: data_dir.to_owned(), what },
+        Err(cause) => NodeError::Write { path: data_dir.to_owned(), cause },
     }
 }
 
@@ -94,7 +94,7 @@ impl RunningNode {
         if !others {
             return;
         }
-        if tokio::time::timeout(LEAVE_WITHIN, self.hand_away(self.me)).await.is_err() {
+        if tokio::time::timeout(DRAIN_TIMEOUT, self.drain_slots(self.me)).await.is_err() {
             warn!(
                 event = "node.drain_timed_out",
                 "drain timed out; the other nodes will take over the remaining slots"
@@ -103,14 +103,14 @@ impl RunningNode {
         let Egress { ports, unanswered, .. } = &self.egress;
         let answered = async {
             while !ports.streams().is_none_or(Streams::is_drained) || !unanswered.is_empty() {
-                tokio::time::sleep(unanswered::LOOK_EVERY).await;
+                tokio::time::sleep(unanswered::POLL_INTERVAL).await;
             }
         };
         // Nobody else says again what came over connections of this node.
-        let _late = tokio::time::timeout(ANSWER_WITHIN, answered).await;
+        let _late = tokio::time::timeout(RESPONSE_TIMEOUT, answered).await;
     }
 
-    async fn hand_away(&self, me: NodeId) {
+    async fn drain_slots(&self, me: NodeId) {
         if self.progress.borrow().slots == 0 {
             return;
         }
@@ -128,7 +128,7 @@ impl RunningNode {
 }
 
 /// How long a node that is told to stop waits until others have its slots: they may wait for calls in set-up.
-const LEAVE_WITHIN: Duration = Duration::from_secs(7);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// How long it then waits until its peers have closed their connections, and what came over them is answered.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);

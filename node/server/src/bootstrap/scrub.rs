@@ -56,7 +56,7 @@ fn pass(engine: &Weak<dyn Engine>, group: GroupId) -> Result<Option<u64>, Engine
         let mut from = Some(first.to_vec());
         while let Some(start) = from {
             let Some(engine) = engine.upgrade() else { return Ok(None) };
-            from = lot(engine.as_ref(), table, KeyRange { from: &start, to: &to }, &mut bytes)?;
+            from = read_batch(engine.as_ref(), table, KeyRange { from: &start, to: &to }, &mut bytes)?;
             drop(engine);
             pause(PAUSE);
         }
@@ -65,13 +65,13 @@ fn pass(engine: &Weak<dyn Engine>, group: GroupId) -> Result<Option<u64>, Engine
 }
 
 /// Reads one lot; where the next one begins.
-fn lot(
+fn read_batch(
     engine: &dyn Engine,
     table: Table,
     range: KeyRange<'_>,
     bytes: &mut u64,
 ) -> Result<Option<Vec<u8>>, EngineError> {
-    let (mut left, mut next) = (LOT_BYTES, None);
+    let (mut left, mut next) = (BATCH_BYTES, None);
     // A view does not push what is used out of the cache.
     engine.view().scan(table, range, ScanOrder::Forward, &mut |key, value| {
         let length = key.len() + value.len();
@@ -94,7 +94,7 @@ fn pause(time: Duration) {
 }
 
 /// Read between two pauses: five megabytes a second at most.
-const LOT_BYTES: usize = 256 << 10;
+const BATCH_BYTES: usize = 256 << 10;
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// How soon the thread notices that the node has ended.

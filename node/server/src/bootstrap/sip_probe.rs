@@ -19,7 +19,7 @@ pub(super) fn check(addresses: &[SocketAddr]) -> Result<(), NodeError> {
     for address in addresses {
         match UdpSocket::bind(address) {
             Ok(_free) => {}
-            Err(error) if error.kind() == ErrorKind::AddrInUse => shared(*address)?,
+            Err(error) if error.kind() == ErrorKind::AddrInUse => check_shared(*address)?,
             Err(source) => return Err(NodeError::Sip { address: *address, source }),
         }
     }
@@ -28,7 +28,7 @@ pub(super) fn check(addresses: &[SocketAddr]) -> Result<(), NodeError> {
 
 /// Whether the holder shares the address. A datagram that arrives in this instant is lost; its sender
 /// repeats it.
-fn shared(address: SocketAddr) -> Result<(), NodeError> {
+fn check_shared(address: SocketAddr) -> Result<(), NodeError> {
     let stop = CancellationToken::new();
     let (sockets, _datagrams) = Sockets::new(SocketOptions::default(), TaskTracker::new(), stop);
     match sockets.bind(address) {

@@ -22,7 +22,7 @@ use holdline_transport::{Ports, Tls};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::key_exchange::KeyExchange;
+use super::key_rotation::KeyRotation;
 use super::links::{self, PeerLinks};
 use super::locator::locator;
 use super::machine::Machine;
@@ -34,19 +34,19 @@ use super::{NodeError, gossip, keys, peers, round_trips};
 use crate::active_config::{self, ActiveConfig, ConfigFollower};
 use crate::admin_backend::peer_service::PeerService;
 use crate::clock::Clock;
-use crate::controller::cdrs::{self, CdrKeeper};
+use crate::controller::cdrs::{self, CdrMaintenance};
 use crate::controller::formats;
 use crate::controller::leader::{self, LeaderLoop};
-use crate::controller::refused_moves::RefusedMoves;
+use crate::controller::rejected_moves::RejectedMoves;
 use crate::diagnostics::Diagnostics;
 use crate::stats::StatsService;
 use crate::node_runner::NodeContext;
 use crate::protect::disk::{self, DiskFill};
 use crate::protect::pressure::Pressure;
-use crate::protect::{Protection, ban_sync, pace, token_leases};
+use crate::protect::{Protection, ban_sync, overload, token_leases};
 use crate::switch::SharedTable;
 use crate::switch::backpressure::BackpressureQueue;
-use crate::switch::deferred_sends::{self, DeferredSends, PutBy};
+use crate::switch::deferred_sends::{self, DeferredSends, DeferredReceiver};
 use crate::switch::directory::StateDirectory;
 use crate::switch::dispatcher::{self, Dispatcher, Sources};
 use crate::switch::egress::Egress;
@@ -54,10 +54,10 @@ use crate::switch::flows::FlowLookup;
 use crate::switch::lookups::PendingLookups;
 use crate::switch::names::{self, KnownNames};
 use crate::switch::ownership::{self, OwnershipProgress, SlotReconciler};
-use crate::switch::resting_sends::RestingSends;
+use crate::switch::parked_sends::ParkedSends;
 use crate::switch::shard::{self, ToShard};
-use crate::switch::tls_peers::{ShownCertificates, TlsPeers};
-use crate::switch::trunks::{self, TellTrunks, TrunkChannels};
+use crate::switch::tls_peers::{PeerCertificates, TlsPeers};
+use crate::switch::trunks::{self, TrunkSender, TrunkChannels};
 use crate::switch::unanswered::UnansweredRequests;
 use crate::traces::{Traces, tap::TraceTap};
 use crate::trust::Revocations;
@@ -67,7 +67,7 @@ use crate::trust::Revocations;
 pub(super) struct RunningNode {
     pub(super) me: NodeId,
     pub(super) raft: RaftHandle,
-    pub(super) book: Revocations,
+    pub(super) revocations: Revocations,
     pub(super) clock: Clock,
     pub(super) progress: watch::Receiver<OwnershipProgress>,
     pub(super) stopping: watch::Sender<bool>,
@@ -83,7 +83,7 @@ pub(super) struct JoinState {
     /// The cluster has let it in a moment ago.
     pub(super) is_new: bool,
     /// How far voters are to be apart for its times.
-    pub(super) fit: RaftTiming,
+    pub(super) timing: RaftTiming,
 }
 
 /// What the tasks share.
@@ -94,9 +94,9 @@ struct NodeShared<'a> {
     table: SharedTable,
     forwarder: Forwarder,
     ports: Ports,
-    again: DeferredSends,
+    deferred: DeferredSends,
     unanswered: UnansweredRequests,
-    resting: RestingSends,
+    parked: ParkedSends,
     shards: Vec<mpsc::Sender<ToShard>>,
     protection: Arc<Protection>,
     locator: Locator,
@@ -110,8 +110,8 @@ struct NodeShared<'a> {
     config_changed: Arc<Notify>,
     /// How full the disk is, if that is watched.
     fill: Option<watch::Receiver<DiskFill>>,
-    fit: RaftTiming,
-    keys: KeyExchange,
+    timing: RaftTiming,
+    keys: KeyRotation,
 }
 
 /// Where the shards count their calls.
@@ -125,7 +125,7 @@ struct ShardCounts {
 struct ApiViews {
     progress: watch::Receiver<OwnershipProgress>,
     stopping: watch::Receiver<bool>,
-    refused: watch::Receiver<Option<String>>,
+    rejected_moves: watch::Receiver<Option<String>>,
     view: watch::Receiver<ClusterView>,
     trunk_view: watch::Receiver<Arc<TrunksView>>,
     broadcast: GossipBroadcast,
@@ -136,7 +136,7 @@ impl RunningNode {
     pub(super) async fn start<M: Machine>(
         machine: &M,
         context: &NodeContext,
-        place: JoinState,
+        join_state: JoinState,
         halt: &CancellationToken,
     ) -> Result<Self, NodeError> {
         let config = &context.config;
@@ -144,11 +144,11 @@ impl RunningNode {
         machine.check_sip(config)?;
         let (data_dir, storage) = machine.open_storage(config, GROUP, &context.tasks)?;
         let links = PeerLinks::new(machine, config)?;
-        let raft = raft_options(context, &place, &data_dir, links.connect.clone())?;
+        let raft = raft_options(context, &join_state, &data_dir, links.connect.clone())?;
         let node = RaftNode::start(raft, storage, context.tasks.clone(), halt.clone()).await?;
         let options = forward_options(config, links.connect.clone(), node.handle.state())?;
         let forwarder = Forwarder::new(options.clone(), context.tasks.clone(), halt.clone());
-        let keys = KeyExchange::start(context, &links, &node.handle, &forwarder, halt);
+        let keys = KeyRotation::start(context, &links, &node.handle, &forwarder, halt);
         let (sockets, datagrams) = machine.sockets(context.tasks.clone(), halt.clone());
         let active = ActiveConfig::at_start(config, &node.handle.state())?;
         let tls = tls(config, &context.tasks, halt)?;
@@ -156,8 +156,8 @@ impl RunningNode {
         let (ports, streams) = ports(machine, context, sockets, tls.clone(), halt);
         let locator = locator(machine, context, halt, &active.borrow())?;
         let (shards, inputs) = shard_queues(config.sip.shards.get());
-        let (again, put_by) = DeferredSends::new();
-        let (protection, news) = protection(context, &active.borrow(), &ports)?;
+        let (deferred, deferred_rx) = DeferredSends::new();
+        let (protection, ban_events) = protection(context, &active.borrow(), &ports)?;
         let fill = guard_disk(machine.space(&data_dir), context, &protection, halt);
         let shared = NodeShared {
             context,
@@ -168,9 +168,9 @@ impl RunningNode {
             stats: StatsService::start(context, node.handle.state(), halt),
             forwarder,
             ports,
-            again,
+            deferred,
             unanswered: UnansweredRequests::default(),
-            resting: RestingSends::default(),
+            parked: ParkedSends::default(),
             shards,
             protection,
             locator,
@@ -180,7 +180,7 @@ impl RunningNode {
             active,
             config_changed: Arc::default(),
             fill,
-            fit: place.fit,
+            timing: join_state.timing,
             keys,
         };
         let (tasks, peer_service) = (context.tasks.clone(), shared.peer_service());
@@ -188,24 +188,24 @@ impl RunningNode {
             forward::service(&options, Arc::new(peer_service.clone()), tasks, halt.clone());
         let (routes, state) = (node.routes.add_service(service), shared.raft.state());
         links::serve::<M>(links.trust, incoming, routes, state, context, halt);
-        let (wires, announcement) = (TrunkChannels::new(), announcement(config)?);
-        let ShardCounts { calls, trunk_calls } = shared.start_shards(inputs, &wires)?;
-        let refused = shared.ports.sockets().undelivered();
-        let sources = Sources { sockets: datagrams, refused, streams, nodes: from_nodes };
-        shared.start_dispatcher(sources, wires.tell.clone(), put_by);
+        let (channels, announcement) = (TrunkChannels::new(), announcement(config)?);
+        let ShardCounts { calls, trunk_calls } = shared.start_shards(inputs, &channels)?;
+        let undelivered = shared.ports.sockets().undelivered();
+        let sources = Sources { sockets: datagrams, undelivered, streams, nodes: from_nodes };
+        shared.start_dispatcher(sources, channels.sender.clone(), deferred_rx);
         let gossip = shared.start_gossip(machine, &announcement, calls).await?;
         let (view, broadcast) = (gossip.view(), gossip.broadcast());
-        shared.start_protection(news, broadcast.clone(), announcement.incarnation);
-        let trunk_view = shared.start_trunks(wires, trunk_calls, gossip)?;
+        shared.start_protection(ban_events, broadcast.clone(), announcement.incarnation);
+        let trunk_view = shared.start_trunks(channels, trunk_calls, gossip)?;
         let ((fail, failed), (stop, stopping)) = (mpsc::channel(1), watch::channel(false));
         let data_dir = shared.start_formats(data_dir, fail.clone());
         let progress = shared.start_ownership(announcement, node.applied, fail.clone());
-        let refused = shared.start_duties(&view);
-        let seen = ApiViews { progress, stopping, refused, view, trunk_view, broadcast };
+        let rejected_moves = shared.start_controllers(&view);
+        let seen = ApiViews { progress, stopping, rejected_moves, view, trunk_view, broadcast };
         let (progress, egress) = (seen.progress.clone(), shared.egress());
         shared.start_api(machine, shared.api(peer_service, data_dir, seen)?, fail).await?;
-        let KeyExchange { me, raft, book, clock, .. } = shared.keys;
-        Ok(Self { me, raft, book, clock, progress, stopping: stop, failed, egress })
+        let KeyRotation { me, raft, revocations, clock, .. } = shared.keys;
+        Ok(Self { me, raft, revocations, clock, progress, stopping: stop, failed, egress })
     }
 }
 
@@ -249,9 +249,9 @@ impl NodeShared<'_> {
             table: self.table.clone(),
             tls_peers: Arc::clone(&self.tls_peers),
             flows: FlowLookup { state: self.raft.state(), clock: self.context.clock.clone() },
-            again: self.again.clone(),
+            deferred: self.deferred.clone(),
             unanswered: self.unanswered.clone(),
-            resting: self.resting.clone(),
+            parked: self.parked.clone(),
         }
     }
 
@@ -259,7 +259,7 @@ impl NodeShared<'_> {
     fn start_shards(
         &self,
         inputs: Vec<mpsc::Receiver<ToShard>>,
-        wires: &TrunkChannels,
+        channels: &TrunkChannels,
     ) -> Result<ShardCounts, NodeError> {
         let mut counts = ShardCounts::default();
         let room = Arc::new(CallRoom::new(self.config().sip.capacity));
@@ -282,7 +282,7 @@ impl NodeShared<'_> {
                     .with_emergency(emergency)
                     .with_room(Arc::clone(&room))
                     .with_allowance(allowance)
-                    .with_certificates(Arc::new(ShownCertificates(self.ports.clone())))
+                    .with_certificates(Arc::new(PeerCertificates(self.ports.clone())))
                     .with_names(Arc::new(KnownNames(self.locator.clone()))),
                 inputs,
                 raft: self.raft.clone(),
@@ -293,9 +293,9 @@ impl NodeShared<'_> {
                 watch: Pressure::shard(index),
                 calls: Arc::new(AtomicUsize::new(0)),
                 config: self.active.subscribe(),
-                trunks: wires.view.clone(),
+                trunks: channels.view.clone(),
                 trunk_calls: watch::Sender::default(),
-                tell_trunks: wires.tell.clone(),
+                to_trunks: channels.sender.clone(),
                 tap: TraceTap::new(&self.traces),
                 lookups: PendingLookups::new(self.locator.clone()),
             };
@@ -322,20 +322,20 @@ impl NodeShared<'_> {
     /// Starts the keeper of the trunks.
     fn start_trunks(
         &self,
-        wires: TrunkChannels,
+        channels: TrunkChannels,
         calls: Vec<watch::Receiver<BTreeMap<Name, u64>>>,
         gossip: Arc<Gossip>,
     ) -> Result<watch::Receiver<Arc<TrunksView>>, NodeError> {
         let config = self.config();
         let active = Arc::clone(&self.active.borrow());
         let options = active.shared.trunk_health.clone();
-        let keeper = trunks::TrunkKeeper {
+        let task = trunks::TrunkMonitor {
             me: config.node.id,
             pop: config.node.pop.clone(),
             trunks: Trunks::new(config.node.id, options, active.watched(), seed()?),
-            told: wires.told,
+            inbox: channels.inbox,
             calls,
-            publish: wires.publish,
+            publish: channels.publish,
             cluster: gossip.view(),
             gossip,
             state: self.raft.state(),
@@ -345,14 +345,14 @@ impl NodeShared<'_> {
             locator: self.locator.clone(),
             config: self.active.subscribe(),
         };
-        self.context.tasks.spawn(trunks::run(keeper, self.halt.clone()));
-        Ok(wires.view)
+        self.context.tasks.spawn(trunks::run(task, self.halt.clone()));
+        Ok(channels.view)
     }
 
-    fn start_dispatcher(&self, sources: Sources, tell_trunks: TellTrunks, put_by: PutBy) {
-        let looks =
-            deferred_sends::run(put_by, self.egress(), self.raft.clone(), self.halt.clone());
-        self.context.tasks.spawn(looks);
+    fn start_dispatcher(&self, sources: Sources, to_trunks: TrunkSender, deferred_rx: DeferredReceiver) {
+        let sender_task =
+            deferred_sends::run(deferred_rx, self.egress(), self.raft.clone(), self.halt.clone());
+        self.context.tasks.spawn(sender_task);
         let dispatcher = Dispatcher {
             me: self.config().node.id,
             table: self.table.clone(),
@@ -360,34 +360,34 @@ impl NodeShared<'_> {
             forwarder: self.forwarder.clone(),
             egress: self.egress(),
             protection: Arc::clone(&self.protection),
-            tell_trunks,
+            to_trunks,
             config: self.active.subscribe(),
-            held: BackpressureQueue::default(),
+            backlog: BackpressureQueue::default(),
         };
         self.context.tasks.spawn(dispatcher::run(dispatcher, sources, self.halt.clone()));
     }
 
     fn start_protection(
         &self,
-        news: mpsc::Receiver<ban_sync::BanNews>,
+        ban_events: mpsc::Receiver<ban_sync::BanEvent>,
         broadcast: GossipBroadcast,
         incarnation: Incarnation,
     ) {
         let (tasks, halt) = (&self.context.tasks, self.halt);
         let protection = || Arc::clone(&self.protection);
-        let teller = RttReporter {
+        let reporter = RttReporter {
             me: self.config().node.id,
             raft: self.raft.clone(),
             broadcast: broadcast.clone(),
-            fit: self.fit.clone(),
+            timing: self.timing.clone(),
             tasks: tasks.clone(),
         };
-        tasks.spawn(round_trips::tell(teller, halt.clone()));
-        tasks.spawn(ban_sync::run(protection(), news, broadcast, halt.clone()));
-        tasks.spawn(pace::run(protection(), self.ports.clone(), halt.clone()));
+        tasks.spawn(round_trips::run(reporter, halt.clone()));
+        tasks.spawn(ban_sync::run(protection(), ban_events, broadcast, halt.clone()));
+        tasks.spawn(overload::run(protection(), self.ports.clone(), halt.clone()));
         let (me, raft) = (self.config().node.id, self.raft.clone());
-        let keeper = token_leases::LeaseKeeper { me, incarnation, protection: protection(), raft };
-        tasks.spawn(token_leases::run(keeper, halt.clone()));
+        let task = token_leases::LeaseRenewer { me, incarnation, protection: protection(), raft };
+        tasks.spawn(token_leases::run(task, halt.clone()));
     }
 
     /// Puts new versions of the configuration in force.
@@ -419,7 +419,7 @@ impl NodeShared<'_> {
             &self.context.tasks,
             self.halt.clone(),
         );
-        let keeper = SlotReconciler {
+        let task = SlotReconciler {
             me: self.config().node.id,
             announcement,
             raft: self.raft.clone(),
@@ -437,7 +437,7 @@ impl NodeShared<'_> {
             progress: publish,
             failed,
         };
-        self.context.tasks.spawn(ownership::run(keeper, self.halt.clone()));
+        self.context.tasks.spawn(ownership::run(task, self.halt.clone()));
         progress
     }
 
@@ -455,10 +455,10 @@ impl NodeShared<'_> {
 
     fn start_formats(&self, data_dir: DataDir, failed: mpsc::Sender<String>) -> Arc<DataDir> {
         let data_dir = Arc::new(data_dir);
-        let (state, noting) = (self.raft.state(), Arc::clone(&data_dir));
+        let (state, shared_dir) = (self.raft.state(), Arc::clone(&data_dir));
         self.context.tasks.spawn(formats::follow(
             state,
-            noting,
+            shared_dir,
             Arc::clone(&self.protection),
             failed,
             self.halt.clone(),
@@ -467,22 +467,22 @@ impl NodeShared<'_> {
     }
 
     /// Starts what the node does by itself. Why moves of slots are refused while it leads.
-    fn start_duties(
+    fn start_controllers(
         &self,
         view: &watch::Receiver<ClusterView>,
     ) -> watch::Receiver<Option<String>> {
-        let (tell, refused) = watch::channel(None);
+        let (publish, rejected_moves) = watch::channel(None);
         self.follow_config();
         self.start_names();
-        self.start_leader(view.clone(), RefusedMoves::new(tell));
-        self.start_cdr_keeper();
+        self.start_leader(view.clone(), RejectedMoves::new(publish));
+        self.start_cdr_maintenance();
         self.start_peers(view.clone());
-        refused
+        rejected_moves
     }
 
-    fn start_leader(&self, view: watch::Receiver<ClusterView>, refused: RefusedMoves) {
+    fn start_leader(&self, view: watch::Receiver<ClusterView>, rejected_moves: RejectedMoves) {
         let cluster = &self.config().cluster;
-        let duties = LeaderLoop {
+        let leader_loop = LeaderLoop {
             me: self.config().node.id,
             cluster: cluster.id(),
             slots: cluster.slots,
@@ -497,20 +497,20 @@ impl NodeShared<'_> {
             clock: self.context.clock.clone(),
             tasks: self.context.tasks.clone(),
         };
-        self.context.tasks.spawn(leader::run(duties, refused, self.halt.clone()));
+        self.context.tasks.spawn(leader::run(leader_loop, rejected_moves, self.halt.clone()));
     }
 
-    fn start_cdr_keeper(&self) {
+    fn start_cdr_maintenance(&self) {
         let (clock, tasks) = (self.context.clock.clone(), self.context.tasks.clone());
-        let (folder, halt) = (self.config().node.data_dir.clone(), self.halt.clone());
-        self.context.tasks.spawn(async move { clock.keep(&folder, tasks, halt).await });
-        let keeper = CdrKeeper {
+        let (directory, halt) = (self.config().node.data_dir.clone(), self.halt.clone());
+        self.context.tasks.spawn(async move { clock.persist(&directory, tasks, halt).await });
+        let task = CdrMaintenance {
             raft: self.raft.clone(),
             state: self.raft.state(),
             clock: self.context.clock.clone(),
             tasks: self.context.tasks.clone(),
         };
-        self.context.tasks.spawn(cdrs::run(keeper, self.halt.clone()));
+        self.context.tasks.spawn(cdrs::run(task, self.halt.clone()));
     }
 }
 
@@ -536,14 +536,14 @@ fn protection(
     context: &NodeContext,
     active: &ActiveConfig,
     ports: &Ports,
-) -> Result<(Arc<Protection>, mpsc::Receiver<ban_sync::BanNews>), NodeError> {
+) -> Result<(Arc<Protection>, mpsc::Receiver<ban_sync::BanEvent>), NodeError> {
     let config = &context.config;
     let (me, shards) = (config.node.id, config.sip.shards.get());
     let secrets = (keys::nonce_key(&config.cluster.key), getrandom::u64()?);
     let (clock, options) = (context.clock.clone(), active.shared.protection.clone());
-    let (protection, news) = Protection::new(me, clock, options, shards, secrets);
+    let (protection, ban_events) = Protection::new(me, clock, options, shards, secrets);
     active.protect(&protection, ports);
-    Ok((protection, news))
+    Ok((protection, ban_events))
 }
 
 fn shard_queues(count: usize) -> (Vec<mpsc::Sender<ToShard>>, Vec<mpsc::Receiver<ToShard>>) {

@@ -26,9 +26,9 @@ use super::scrub;
 /// Opens the store in the data folder, or makes it.
 pub(super) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage), NodeError> {
     let data_dir = DataDir::open(&config.node.data_dir, &config.identity())?;
-    let (has, at_most) = (data_dir.format(), config.cluster.max_format);
-    if has > at_most {
-        return Err(NodeError::Format { path: data_dir.path().to_owned(), has, at_most });
+    let (found, max_format) = (data_dir.format(), config.cluster.max_format);
+    if found > max_format {
+        return Err(NodeError::Format { path: data_dir.path().to_owned(), found, max_format });
     }
     // Opening writes, and the disk may have filled meanwhile. Its guard takes the reserve again if there is room.
     let space = data_dir.space();
@@ -37,21 +37,21 @@ pub(super) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage)
         space.release_reserve().map_err(|cause| DataDirError::Io { path, cause })?;
     }
     if let Some(what) = data_dir.damage()? {
-        set_aside(&data_dir, config, &what)?;
+        quarantine(&data_dir, config, &what)?;
     }
     let logs = write_ahead_logs(&data_dir.db_path());
-    let opened = open_as_it_is(&data_dir, config, group).or_else(|failed| {
+    let opened = open_without_recovery(&data_dir, config, group).or_else(|failed| {
         let Some(what) = damage(&failed, &logs) else { return Err(failed) };
-        note(data_dir.path(), &what)?;
-        set_aside(&data_dir, config, &what)?;
-        open_as_it_is(&data_dir, config, group)
+        record_damage(data_dir.path(), &what)?;
+        quarantine(&data_dir, config, &what)?;
+        open_without_recovery(&data_dir, config, group)
     })?;
-    let aside = data_dir.was_set_aside();
-    holdline_metrics::storage_quarantined().set(if aside { 1.0 } else { 0.0 });
+    let is_quarantined = data_dir.was_set_aside();
+    holdline_metrics::storage_quarantined().set(if is_quarantined { 1.0 } else { 0.0 });
     Ok((data_dir, opened))
 }
 
-fn open_as_it_is(
+fn open_without_recovery(
     data_dir: &DataDir,
     config: &Config,
     group: GroupId,
@@ -89,10 +89,10 @@ fn write_ahead_logs(db: &Path) -> String {
 }
 
 /// Moves a damaged store aside, if another node has what was in it.
-fn set_aside(data_dir: &DataDir, config: &Config, what: &str) -> Result<(), NodeError> {
+fn quarantine(data_dir: &DataDir, config: &Config, what: &str) -> Result<(), NodeError> {
     let cluster = &config.cluster;
     if cluster.members.len() < 2 && cluster.join.is_empty() {
-        return Err(NodeError::Damaged { path: data_dir.path().to_owned(), what: what.to_owned() });
+        return Err(NodeError::Corrupt { path: data_dir.path().to_owned(), what: what.to_owned() });
     }
     let aside = data_dir.set_aside()?;
     error!(
@@ -107,15 +107,15 @@ fn set_aside(data_dir: &DataDir, config: &Config, what: &str) -> Result<(), Node
 }
 
 /// Notes damage that is found while the node runs.
-pub(super) fn teller(folder: &Path) -> OnDamage {
-    let folder = folder.to_owned();
+pub(super) fn damage_handler(directory: &Path) -> OnDamage {
+    let directory = directory.to_owned();
     Box::new(move |what| {
         error!(
             event = "storage.damaged",
             damage = what,
             "the store is corrupt; writes have stopped and this node will exit"
         );
-        if let Err(error) = note(&folder, what) {
+        if let Err(error) = record_damage(&directory, what) {
             warn!(
                 event = "storage.damage_marker_failed", %error,
                 "cannot record the corruption; it will be detected again after a restart"
@@ -124,6 +124,6 @@ pub(super) fn teller(folder: &Path) -> OnDamage {
     })
 }
 
-fn note(folder: &Path, what: &str) -> Result<(), NodeError> {
-    note_damage(folder, what).map_err(|cause| NodeError::Note { path: folder.to_owned(), cause })
+fn record_damage(directory: &Path, what: &str) -> Result<(), NodeError> {
+    note_damage(directory, what).map_err(|cause| NodeError::Write { path: directory.to_owned(), cause })
 }

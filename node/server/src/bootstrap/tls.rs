@@ -24,7 +24,7 @@ pub(super) fn tls(
     let tls = Tls::default();
     if let Some(files) = &config.sip.tls {
         tls.load(files)?;
-        tasks.spawn(tls.clone().watch(files.clone(), CERTIFICATES_EVERY, halt.clone()));
+        tasks.spawn(tls.clone().watch(files.clone(), CERTIFICATE_POLL_INTERVAL, halt.clone()));
     }
     Ok(tls)
 }
@@ -37,9 +37,9 @@ pub(super) fn tls_peers(
     halt: &CancellationToken,
 ) -> Result<Arc<TlsPeers>, NodeError> {
     let (trunks, ours) = (&active.shared.trunks, config.sip.tls.as_ref());
-    let (certificates, faults) = trunk_certificates(trunks, ours, tasks, halt);
-    if let Some(fault) = faults.into_iter().next() {
-        return Err(fault.into());
+    let (certificates, errors) = trunk_certificates(trunks, ours, tasks, halt);
+    if let Some(error) = errors.into_iter().next() {
+        return Err(error.into());
     }
     let peers = TlsPeers::default();
     peers.replace(certificates);
@@ -54,20 +54,20 @@ pub(crate) fn trunk_certificates(
     tasks: &TaskTracker,
     halt: &CancellationToken,
 ) -> (TrunkCertificates, Vec<TlsError>) {
-    let (mut all, mut faults) = (TrunkCertificates::default(), Vec::new());
+    let (mut all, mut errors) = (TrunkCertificates::default(), Vec::new());
     let followed = halt.child_token();
     for trunk in trunks {
         let host = match trunk.next().0 {
             TrunkAddress::Socket(address) => address.ip().to_canonical().to_string(),
-            TrunkAddress::Name(asked) => asked.host.clone(),
+            TrunkAddress::Name(query) => query.host.clone(),
         };
         let identity = trunk.tls.identity.as_ref().map(|files| {
             let ca = files.ca.clone().or_else(|| ours?.ca.clone());
             let files = TlsFiles { ca, ..files.clone() };
             let tls = Tls::for_trunk(trunk.name.as_str());
-            faults.extend(tls.load(&files).err());
-            all.shown.push((files.certificate.clone(), tls.clone()));
-            tasks.spawn(tls.clone().watch(files, CERTIFICATES_EVERY, followed.clone()));
+            errors.extend(tls.load(&files).err());
+            all.presented.push((files.certificate.clone(), tls.clone()));
+            tasks.spawn(tls.clone().watch(files, CERTIFICATE_POLL_INTERVAL, followed.clone()));
             tls
         });
         let is_name = host.parse::<std::net::IpAddr>().is_err();
@@ -77,11 +77,11 @@ pub(crate) fn trunk_certificates(
         }
     }
     all.followed = Some(followed.drop_guard());
-    (all, faults)
+    (all, errors)
 }
 
 /// How often it is looked whether certificates changed.
-pub(super) const CERTIFICATES_EVERY: Duration = Duration::from_secs(5);
+pub(super) const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The SIP sockets and connections, and what comes over these.
 pub(super) fn ports<M: Machine>(

@@ -18,7 +18,7 @@ use crate::clock::Clock;
 
 /// What the task needs.
 #[derive(Debug)]
-pub(crate) struct CdrKeeper {
+pub(crate) struct CdrMaintenance {
     pub(crate) raft: RaftHandle,
     pub(crate) state: StateReader,
     pub(crate) clock: Clock,
@@ -26,11 +26,11 @@ pub(crate) struct CdrKeeper {
 }
 
 /// Runs until `stop` is cancelled.
-pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
-    let (mut purged_at, mut compacted_at) = (keeper.clock.monotonic(), keeper.clock.monotonic());
-    let mut compacted = keeper.state.cdr_retention().floor;
+pub(crate) async fn run(maintenance: CdrMaintenance, stop: CancellationToken) {
+    let (mut purged_at, mut compacted_at) = (maintenance.clock.monotonic(), maintenance.clock.monotonic());
+    let mut compacted = maintenance.state.cdr_retention().floor;
     let (mut steps, mut is_backlog, mut peak_bytes) =
-        (0_u32, false, keeper.state.about_cdr_bytes());
+        (0_u32, false, maintenance.state.about_cdr_bytes());
     loop {
         if steps == 0 || is_backlog {
             stop.run_until_cancelled(tokio::time::sleep(INDEX_EVERY)).await;
@@ -38,45 +38,45 @@ pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
         if stop.is_cancelled() {
             return;
         }
-        is_backlog = steps >= BACKLOG_FROM && keeper.raft.has_free_space(BACKLOG_ROOM).await;
-        steps = if keeper.index(is_backlog).await { steps.saturating_add(1) } else { 0 };
-        let now = keeper.clock.monotonic();
+        is_backlog = steps >= BACKLOG_FROM && maintenance.raft.has_free_space(BACKLOG_FREE_BYTES).await;
+        steps = if maintenance.index(is_backlog).await { steps.saturating_add(1) } else { 0 };
+        let now = maintenance.clock.monotonic();
         if now.saturating_duration_since(purged_at) >= PURGE_EVERY {
             purged_at = now;
-            peak_bytes = peak_bytes.max(keeper.state.about_cdr_bytes());
-            if keeper.clock.is_set() && keeper.raft.leadership().borrow().is_me {
-                keeper.purge_old().await;
+            peak_bytes = peak_bytes.max(maintenance.state.about_cdr_bytes());
+            if maintenance.clock.is_set() && maintenance.raft.leadership().borrow().is_me {
+                maintenance.purge_old().await;
             }
         }
-        let floor = keeper.state.cdr_retention().floor;
+        let floor = maintenance.state.cdr_retention().floor;
         if floor > compacted
             && now.saturating_duration_since(compacted_at) >= COMPACT_EVERY
-            && keeper.raft.has_free_space(1).await
+            && maintenance.raft.has_free_space(1).await
         {
             compacted_at = now;
-            if let Some(bytes) = keeper.compact(peak_bytes).await {
+            if let Some(bytes) = maintenance.compact(peak_bytes).await {
                 (compacted, peak_bytes) = (floor, bytes);
             }
         }
     }
 }
 
-impl CdrKeeper {
+impl CdrMaintenance {
     /// Indexes a few records, or many of a backlog; whether there are more. Those that are lacking are fetched first.
     async fn index(&self, is_backlog: bool) -> bool {
         if !self.state.cdr_gaps().is_empty() || !self.raft.has_free_space(1).await {
             return false;
         }
-        let lot = if is_backlog {
+        let batch = if is_backlog {
             self.index_backlog().await
         } else {
             let state = self.state.clone();
-            throttled(&self.tasks, move || state.index_cdrs(INDEXED_AT_ONCE)).await.ok()
+            throttled(&self.tasks, move || state.index_cdrs(INDEX_BATCH)).await.ok()
         };
-        match lot {
-            Some(Ok(lot)) => {
-                holdline_metrics::cdrs_indexed_total().increment(lot.indexed as u64);
-                lot.more
+        match batch {
+            Some(Ok(batch)) => {
+                holdline_metrics::cdrs_indexed_total().increment(batch.indexed as u64);
+                batch.more
             }
             Some(Err(error)) => {
                 error!(event = "cdr.index_failed", %error, "cannot write the CDR index");
@@ -89,7 +89,7 @@ impl CdrKeeper {
     /// `None`: the node is stopping.
     async fn index_backlog(&self) -> Option<Result<IndexState, StateError>> {
         let (sorter, state) = (self.state.clone(), self.state.clone());
-        let sorted = low_priority(&self.tasks, move || sorter.sort_cdr_backlog(BACKLOG_LOT)).await.ok()?;
+        let sorted = low_priority(&self.tasks, move || sorter.sort_cdr_backlog(BACKLOG_BATCH)).await.ok()?;
         offload(&self.tasks, move || state.index_cdr_backlog(sorted?)).await.ok()
     }
 
@@ -105,7 +105,7 @@ impl CdrKeeper {
         let cutoff = Millis(self.clock.for_removal().0.saturating_sub(retention.keep_ms));
         loop {
             match purge(&self.raft, &self.state, &self.tasks, cutoff, false, now).await {
-                Ok(PurgedLot { records, .. }) if records < LOT => return,
+                Ok(PurgedBatch { records, .. }) if records < PURGE_BATCH => return,
                 Ok(_) => {}
                 Err(error) => {
                     warn!(event = "cdr.purge_failed", %error, "cannot purge expired CDRs; retrying");
@@ -120,8 +120,8 @@ impl CdrKeeper {
     async fn compact(&self, peak_bytes: u64) -> Option<u64> {
         self.compact_by(StateReader::compact_cdrs).await;
         let bytes = self.state.about_cdr_bytes();
-        match index_compaction_room(peak_bytes, bytes) {
-            Some(room) if self.raft.has_free_space(room).await => {
+        match index_compaction_space(peak_bytes, bytes) {
+            Some(space) if self.raft.has_free_space(space).await => {
                 self.compact_by(StateReader::compact_cdr_index).await;
                 Some(bytes)
             }
@@ -140,13 +140,13 @@ impl CdrKeeper {
 
 /// The room that writing the index anew takes, if that pays: when the records have shrunk by a tenth. Where they go as
 /// they come, RocksDB's own compactions drop their entries. PURE.
-fn index_compaction_room(peak_bytes: u64, bytes: u64) -> Option<u64> {
+fn index_compaction_space(peak_bytes: u64, bytes: u64) -> Option<u64> {
     (bytes < peak_bytes - peak_bytes / 10).then_some(bytes.min(LARGEST_COMPACTION_BYTES))
 }
 
 /// What a purge took.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PurgedLot {
+pub(crate) struct PurgedBatch {
     /// How many records.
     pub(crate) records: usize,
     /// The entry that took them, if any.
@@ -181,16 +181,16 @@ pub(crate) async fn purge(
     cutoff: Millis,
     forced: bool,
     at: Millis,
-) -> Result<PurgedLot, PurgeError> {
+) -> Result<PurgedBatch, PurgeError> {
     let retention = state.cdr_retention();
     let last = retention.slowest().map(|sink| sink.cursor).filter(|_| !forced);
     let reader = state.clone();
     // What no node has any more is given up by force only.
-    let look = move || reader.oldest_cdrs(cutoff, last, LOT, forced);
-    let found = offload(tasks, look).await.map_err(|_| PurgeError::Stopping)?;
+    let scan = move || reader.oldest_cdrs(cutoff, last, PURGE_BATCH, forced);
+    let found = offload(tasks, scan).await.map_err(|_| PurgeError::Stopping)?;
     let OldestCdrs { before, records } = found?;
     if records == 0 {
-        return Ok(PurgedLot { records: 0, index: None });
+        return Ok(PurgedBatch { records: 0, index: None });
     }
     let (floor, version) = (retention.floor, retention.version);
     let purge = PurgeCdrs { before, records, floor, version, forced, at };
@@ -199,16 +199,16 @@ pub(crate) async fn purge(
     holdline_metrics::cdrs_purged_total().increment(u64::from(records));
     info!(event = "cdr.purged", records, %before, forced, "expired CDRs purged");
     wait_for_floor(state, before).await;
-    Ok(PurgedLot { records: records as usize, index: Some(index) })
+    Ok(PurgedBatch { records: records as usize, index: Some(index) })
 }
 
 /// Until this node has applied a purge, the next lot would be decided by an old floor.
 async fn wait_for_floor(state: &StateReader, floor: CdrId) {
-    for _ in 0..FLOOR_LOOKS {
+    for _ in 0..FLOOR_POLLS {
         if state.cdr_retention().floor >= floor {
             return;
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(FLOOR_POLL_INTERVAL).await;
     }
 }
 
@@ -230,25 +230,25 @@ const COMPACT_EVERY: Duration = Duration::from_secs(3_600);
 const LARGEST_COMPACTION_BYTES: u64 = 4 << 30;
 
 /// Records that are indexed in one step.
-const INDEXED_AT_ONCE: usize = 64;
+const INDEX_BATCH: usize = 64;
 
 /// After so many steps without an end, what is left is a backlog.
 const BACKLOG_FROM: u32 = 256;
 
 /// Records of a backlog in one file, of some 10 MB.
-const BACKLOG_LOT: usize = 100_000;
+const BACKLOG_BATCH: usize = 100_000;
 
 /// For such files, a flush and a merge; with less, a backlog is indexed in small steps.
-const BACKLOG_ROOM: u64 = 1 << 30;
+const BACKLOG_FREE_BYTES: u64 = 1 << 30;
 
 /// Between two looks at the floor.
-const PAUSE: Duration = Duration::from_millis(10);
+const FLOOR_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How often it is looked whether a purge is applied here.
-const FLOOR_LOOKS: u32 = 100;
+const FLOOR_POLLS: u32 = 100;
 
 /// Records in a lot.
-const LOT: usize = {
+const PURGE_BATCH: usize = {
     assert!(4_096 <= limits::PURGE_LIMIT, "a batch must fit into one purge entry");
     4_096
 };
@@ -260,9 +260,9 @@ mod tests {
     #[test]
     fn the_index_is_written_anew_after_a_large_purge_and_not_every_hour() {
         const GIB: u64 = 1 << 30;
-        assert_eq!(index_compaction_room(100 * GIB, 100 * GIB), None);
-        assert_eq!(index_compaction_room(100 * GIB, 91 * GIB), None);
-        assert_eq!(index_compaction_room(100 * GIB, 89 * GIB), Some(4 * GIB));
-        assert_eq!(index_compaction_room(100 * GIB, GIB), Some(GIB));
+        assert_eq!(index_compaction_space(100 * GIB, 100 * GIB), None);
+        assert_eq!(index_compaction_space(100 * GIB, 91 * GIB), None);
+        assert_eq!(index_compaction_space(100 * GIB, 89 * GIB), Some(4 * GIB));
+        assert_eq!(index_compaction_space(100 * GIB, GIB), Some(GIB));
     }
 }

@@ -28,8 +28,8 @@ pub(crate) fn readers(
 ) -> BTreeMap<NodeId, Option<Format>> {
     let read = |node: &NodeId| {
         let run = state.node(*node)?.incarnation;
-        let said = &view.live.get(node)?.status;
-        (said.incarnation == run).then_some(said.reads)
+        let status = &view.live.get(node)?.status;
+        (status.incarnation == run).then_some(status.reads)
     };
     members.keys().map(|node| (*node, read(node))).collect()
 }
@@ -42,7 +42,7 @@ fn next(readers: &BTreeMap<NodeId, Option<Format>>, now: Format) -> Option<Forma
 
 impl LeaderLoop {
     /// Raises the format if all members read a newer one.
-    pub(crate) async fn raise_format(&self) {
+    pub(crate) async fn upgrade_format(&self) {
         let members = self.raft.status().members;
         let readers = readers(&members, &self.state, &self.view.borrow());
         let now = self.state.format();
@@ -66,7 +66,7 @@ pub(crate) async fn follow(
     failed: mpsc::Sender<String>,
     stop: CancellationToken,
 ) {
-    let mut is_late = false;
+    let mut has_warned = false;
     loop {
         let format = state.format();
         if let Some(key) = state.identifier_key() {
@@ -83,20 +83,20 @@ pub(crate) async fn follow(
                 "this node cannot go on in the cluster's format"
             );
             // Full if something else has failed before.
-            let _told = failed.try_send(why);
+            let _stopping = failed.try_send(why);
             return;
         }
-        is_late = !note(&data_dir, format, is_late);
+        has_warned = !record(&data_dir, format, has_warned);
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
 }
 
 /// Lets the data folder say it; if it cannot now (a full disk), the node goes on and tries again. Each value says its
 /// own format, so an older program that opens the folder meanwhile refuses what it does not know.
-fn note(data_dir: &DataDir, format: Format, is_late: bool) -> bool {
+fn record(data_dir: &DataDir, format: Format, has_warned: bool) -> bool {
     if format <= data_dir.format() {
         return true;
     }
@@ -109,7 +109,7 @@ fn note(data_dir: &DataDir, format: Format, is_late: bool) -> bool {
             true
         }
         Err(error) => {
-            if !is_late {
+            if !has_warned {
                 warn!(
                     event = "format.write_failed", %format, %error,
                     "the data folder does not say its new format yet; trying again"
@@ -121,7 +121,7 @@ fn note(data_dir: &DataDir, format: Format, is_late: bool) -> bool {
 }
 
 /// How often it is looked.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[cfg(test)]
 mod tests {
@@ -136,15 +136,15 @@ mod tests {
 
     #[test]
     fn a_format_that_cannot_be_noted_now_is_noted_later() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let identity = FolderIdentity { cluster: "c".to_owned(), node: NodeId(1) };
-        let data_dir = DataDir::open(folder.path(), &identity).unwrap();
-        let in_the_way = folder.path().join("IDENTITY.tmp");
+        let data_dir = DataDir::open(directory.path(), &identity).unwrap();
+        let in_the_way = directory.path().join("IDENTITY.tmp");
         std::fs::create_dir(&in_the_way).unwrap();
-        assert!(!note(&data_dir, Format::TEST, false));
+        assert!(!record(&data_dir, Format::TEST, false));
         assert_eq!(data_dir.format(), Format::OLDEST);
         std::fs::remove_dir(&in_the_way).unwrap();
-        assert!(note(&data_dir, Format::TEST, true));
+        assert!(record(&data_dir, Format::TEST, true));
         assert_eq!(data_dir.format(), Format::TEST);
     }
 

@@ -21,8 +21,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
-use super::held_moves::HeldMoves;
-use super::refused_moves::RefusedMoves;
+use super::deferred_moves::DeferredMoves;
+use super::rejected_moves::RejectedMoves;
 use crate::clock::Clock;
 
 /// What the duties need.
@@ -53,50 +53,50 @@ pub(crate) struct LeaderLoop {
 pub(crate) struct UpSince(BTreeMap<NodeId, (holdline_model::Incarnation, Instant)>);
 
 /// Runs the duties until `stop` is cancelled.
-pub(crate) async fn run(duties: LeaderLoop, mut refused: RefusedMoves, stop: CancellationToken) {
+pub(crate) async fn run(leader_loop: LeaderLoop, mut rejected_moves: RejectedMoves, stop: CancellationToken) {
     let mut up = UpSince::default();
-    let mut held = HeldMoves::default();
+    let mut deferred = DeferredMoves::default();
     let mut waits_for_vote = None;
-    let mut swept_at = duties.clock.monotonic();
+    let mut swept_at = leader_loop.clock.monotonic();
     let mut collected_at = swept_at;
-    let mut leadership = duties.raft.leadership();
+    let mut leadership = leader_loop.raft.leadership();
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(TURN) => {}
+            () = tokio::time::sleep(LOOP_INTERVAL) => {}
         }
         if !leadership.borrow_and_update().is_me {
             up.0.clear();
-            held = HeldMoves::default();
-            refused.follow(duties.clock.monotonic(), None);
+            deferred = DeferredMoves::default();
+            rejected_moves.follow(leader_loop.clock.monotonic(), None);
             tokio::select! {
                 () = stop.cancelled() => return,
                 changed = leadership.changed() => if changed.is_err() { return },
             }
             continue;
         }
-        if !duties.raft.knows_time() {
+        if !leader_loop.raft.knows_time() {
             // What is stamped, or removed, by a wrong clock is so on all nodes.
             continue;
         }
-        if duties.state.cluster().is_none() {
-            duties.form().await;
+        if leader_loop.state.cluster().is_none() {
+            leader_loop.form().await;
             continue;
         }
-        let refusal = duties.move_slots(&mut up, &mut held).await;
-        refused.follow(duties.clock.monotonic(), refusal.as_ref());
-        let now = duties.clock.monotonic();
+        let rejection = leader_loop.move_slots(&mut up, &mut deferred).await;
+        rejected_moves.follow(leader_loop.clock.monotonic(), rejection.as_ref());
+        let now = leader_loop.clock.monotonic();
         if now.saturating_duration_since(collected_at) >= COLLECT_EVERY {
             collected_at = now;
-            duties.collect_rates().await;
+            leader_loop.collect_rates().await;
         }
         if now.saturating_duration_since(swept_at) >= SWEEP_EVERY {
             swept_at = now;
-            duties.sweep().await;
-            duties.tick().await;
-            duties.look_after_members(&mut up, &mut waits_for_vote).await;
-            duties.raise_format().await;
-            duties.roll_back_unconfirmed_config().await;
+            leader_loop.sweep().await;
+            leader_loop.tick().await;
+            leader_loop.reconcile_members(&mut up, &mut waits_for_vote).await;
+            leader_loop.upgrade_format().await;
+            leader_loop.roll_back_unconfirmed_config().await;
         }
     }
 }
@@ -122,15 +122,15 @@ impl LeaderLoop {
     }
 
     /// Moves the slots that should move. Why one of the moves was refused, if one was.
-    async fn move_slots(&self, up: &mut UpSince, held: &mut HeldMoves) -> Option<Rejection> {
-        let mut refusal = None;
+    async fn move_slots(&self, up: &mut UpSince, deferred: &mut DeferredMoves) -> Option<Rejection> {
+        let mut rejection = None;
         let nodes = self.nodes(up);
         let slots = self.state.slots();
         let planned = plan(&slots, &nodes, &self.plan);
         let preferred_owners = slots.iter().map(|record| (record.slot, record.preferred_owner)).collect();
-        held.follow(&preferred_owners, &planned);
+        deferred.follow(&preferred_owners, &planned);
         for (reason, moves) in planned {
-            let moves = self.due(held, &preferred_owners, (reason, moves)).await;
+            let moves = self.due(deferred, &preferred_owners, (reason, moves)).await;
             if moves.is_empty() {
                 continue;
             }
@@ -146,10 +146,10 @@ impl LeaderLoop {
             // gets another lease before it knows which slots it has lost.
             let Some(_fences) = self.fence_owners(&slots, &moves, &nodes) else { continue };
             let transfer = TransferSlots { moves, reason, at: self.clock.now() };
-            refusal =
-                self.propose(Command::TransferSlots(transfer), "move slots").await.or(refusal);
+            rejection =
+                self.propose(Command::TransferSlots(transfer), "move slots").await.or(rejection);
         }
-        refusal
+        rejection
     }
 
     /// Fences the owners of the slots that are to move. `None` if a dead one was heard again
@@ -178,8 +178,8 @@ impl LeaderLoop {
         let now = self.clock.monotonic();
         let records: BTreeMap<NodeId, NodeRecord> =
             self.state.nodes().into_iter().map(|record| (record.node, record)).collect();
-        let said = self.view.borrow();
-        let is_full = |node| said.live.get(&node).is_some_and(|it| it.status.load.full);
+        let view = self.view.borrow();
+        let is_full = |node| view.live.get(&node).is_some_and(|it| it.status.load.full);
         let leader = std::iter::once((self.me, None));
         let others = contacts.nodes.iter().map(|(node, contact)| (*node, Some(contact)));
         let mut nodes = Vec::new();
@@ -187,7 +187,7 @@ impl LeaderLoop {
             let record = records.get(&node);
             let verdict = match contact {
                 None if self.raft.lease().is_declined() => Presence::Dead,
-                _ => judge(contact, record),
+                _ => presence_of(contact, record),
             };
             let lag = status.lag.get(&node).copied();
             nodes.push(NodeState {
@@ -272,7 +272,7 @@ fn may_own(status: &RaftStatus, node: NodeId) -> bool {
 }
 
 /// A node that never announced itself is no candidate, whatever its contact: it cannot own.
-fn judge(contact: Option<&NodeContact>, record: Option<&NodeRecord>) -> Presence {
+fn presence_of(contact: Option<&NodeContact>, record: Option<&NodeRecord>) -> Presence {
     let verdict = match contact.map(|contact| contact.verdict) {
         None | Some(Liveness::Alive) => Presence::Alive,
         Some(Liveness::Suspect) => Presence::Suspect,
@@ -290,7 +290,7 @@ pub(crate) const fn drain(node: NodeId, draining: bool, clock: holdline_model::M
 }
 
 /// How often the leader looks after its duties.
-const TURN: Duration = Duration::from_millis(20);
+const LOOP_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How often tombstones are swept, and time passes for the limits.
 const SWEEP_EVERY: Duration = Duration::from_millis(holdline_model::limits::LIMIT_TICK_MS);

@@ -10,23 +10,23 @@ use super::leader::{LeaderLoop, UpSince};
 
 impl LeaderLoop {
     /// Once a second, while this node leads.
-    pub(crate) async fn look_after_members(&self, up: &mut UpSince, waits: &mut Option<NodeId>) {
+    pub(crate) async fn reconcile_members(&self, up: &mut UpSince, waits: &mut Option<NodeId>) {
         let status = self.raft.status();
         let nodes = self.nodes(up);
-        if self.bury_the_gone(&status, &nodes).await {
+        if self.finish_removal(&status, &nodes).await {
             return;
         }
-        self.spread(&nodes).await;
+        self.rebalance(&nodes).await;
         if self.auto_promote {
             self.promote(&status, &nodes, waits);
         }
-        if let Some(node) = better(self.me, &nodes, &status, &self.leader_pops, &self.plan) {
-            self.hand_over(node);
+        if let Some(node) = better_leader(self.me, &nodes, &status, &self.leader_pops, &self.plan) {
+            self.transfer_leadership(node);
         }
     }
 
     /// Has another node lead that is a better place for it.
-    fn hand_over(&self, node: NodeId) {
+    fn transfer_leadership(&self, node: NodeId) {
         let raft = self.raft.clone();
         info!(
             event = "leader.transferring", %node,
@@ -41,7 +41,7 @@ impl LeaderLoop {
     }
 
     /// Slots find other homes, so that every member has its share.
-    async fn spread(&self, nodes: &[NodeState]) {
+    async fn rebalance(&self, nodes: &[NodeState]) {
         let slots = self.state.slots();
         // One thing at a time: while slots are on their way home, nothing is dealt out anew.
         let back = |preferred_owner| nodes.iter().any(|it| it.node == preferred_owner && it.verdict == Presence::Alive);
@@ -64,14 +64,14 @@ impl LeaderLoop {
     /// Gives a vote to a node that has joined and caught up. `waits`: who was last said to wait for one.
     fn promote(&self, status: &RaftStatus, nodes: &[NodeState], waits: &mut Option<NodeId>) {
         let Some(cluster) = self.state.cluster() else { return };
-        let may = |state: &&NodeState| {
+        let eligible = |state: &&NodeState| {
             !status.voters.contains(&state.node)
                 && status.members.contains_key(&state.node)
                 && state.verdict == Presence::Alive
                 && state.caught_up
                 && !cluster.roster.needs_manual_promotion(state.node)
         };
-        let learners: Vec<_> = nodes.iter().filter(may).map(|state| state.node).collect();
+        let learners: Vec<_> = nodes.iter().filter(eligible).map(|state| state.node).collect();
         let alive = nodes.iter().filter(|it| it.voter && it.verdict == Presence::Alive).count();
         let is_settled =
             |node| self.view.borrow().live.get(node).is_some_and(|it| it.status.load.settled);
@@ -105,7 +105,7 @@ impl LeaderLoop {
 
     /// A leader may have died between taking a node out of the membership and writing down that it is
     /// gone: the next one finishes that. Says whether there was something to do.
-    async fn bury_the_gone(&self, status: &RaftStatus, nodes: &[NodeState]) -> bool {
+    async fn finish_removal(&self, status: &RaftStatus, nodes: &[NodeState]) -> bool {
         let slots = self.state.slots();
         let is_gone = |node: &NodeId| {
             !status.members.contains_key(node) && !slots.iter().any(|slot| slot.owner == *node)
@@ -113,8 +113,8 @@ impl LeaderLoop {
         let known = self.state.nodes().into_iter().filter(|record| record.removed.is_none());
         let Some(node) = known.map(|record| record.node).find(is_gone) else { return false };
         let preferred_slots = |successor: NodeId| slots.iter().filter(|slot| slot.preferred_owner == successor).count();
-        let may = nodes.iter().filter(|state| state.may_own && state.verdict == Presence::Alive);
-        let successor = may.map(|state| state.node).min_by_key(|successor| (preferred_slots(*successor), *successor));
+        let eligible = nodes.iter().filter(|state| state.may_own && state.verdict == Presence::Alive);
+        let successor = eligible.map(|state| state.node).min_by_key(|successor| (preferred_slots(*successor), *successor));
         let remove = RemoveNode { node, successor, at: self.clock.now() };
         self.propose(Command::RemoveNode(remove), "finish the removal of a node").await;
         true
@@ -129,7 +129,7 @@ const fn vote_can_wait(voters: usize, alive: usize, learners: usize) -> bool {
 
 /// A healthy voter that is a better place to lead from than this node: no witness, and of a site that
 /// is preferred. PURE.
-fn better(
+fn better_leader(
     me: NodeId,
     nodes: &[NodeState],
     status: &RaftStatus,
@@ -142,7 +142,7 @@ fn better(
         Some((member.role == NodeRole::Witness, place))
     };
     let own = rank(me)?;
-    let fit = nodes.iter().filter(|state| {
+    let eligible = nodes.iter().filter(|state| {
         state.node != me
             && state.voter
             && state.verdict == Presence::Alive
@@ -150,7 +150,7 @@ fn better(
             && !state.draining
             && u128::from(state.up_for_ms) >= options.failback_delay.as_millis()
     });
-    let best = fit.filter_map(|state| Some((rank(state.node)?, state.node))).min()?;
+    let best = eligible.filter_map(|state| Some((rank(state.node)?, state.node))).min()?;
     (best.0 < own).then_some(best.1)
 }
 
@@ -208,7 +208,7 @@ mod tests {
     fn found(me: u64, pops: &str, preferred: &[&str]) -> Option<u64> {
         let (nodes, status) = cluster(pops);
         let preferred: Vec<Name> = preferred.iter().map(|pop| Name::from(*pop)).collect();
-        better(NodeId(me), &nodes, &status, &preferred, &OPTIONS).map(|node| node.0)
+        better_leader(NodeId(me), &nodes, &status, &preferred, &OPTIONS).map(|node| node.0)
     }
 
     #[test]
@@ -249,7 +249,7 @@ mod tests {
         ] {
             let (mut nodes, status) = cluster("aab");
             change(&mut nodes[2]);
-            assert_eq!(better(NodeId(1), &nodes, &status, &preferred, &OPTIONS), None);
+            assert_eq!(better_leader(NodeId(1), &nodes, &status, &preferred, &OPTIONS), None);
         }
     }
 }

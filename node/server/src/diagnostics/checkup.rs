@@ -25,17 +25,17 @@ use crate::admin_backend::api::NodeApi;
 
 /// Takes [`PROBE_TIMEOUT`] if a port is filtered.
 pub(super) async fn run(api: &NodeApi) -> Checkup {
-    let config = &api.of_node;
+    let config = &api.node_config;
     // A witness need not be in the network of calls.
     let takes_calls = !config.sip.addresses.is_empty();
     let listeners = if takes_calls { api.listeners() } else { Vec::new() };
     let (mut findings, ports) =
         join(FindingView::of_health(api), join_all(listeners.iter().map(port))).await;
-    findings.extend(clock(api.clock.machine_ahead_ms()));
+    findings.extend(clock(api.clock.host_ahead_ms()));
     findings.extend(ports.into_iter().flatten());
     if takes_calls {
         let addresses = listeners.iter().map(|it| it.listener.addr.ip()).collect();
-        findings.extend(floating(&config.sip.virtual_ip, &addresses, config.cluster.rpc.ip()));
+        findings.extend(virtual_ips(&config.sip.virtual_ip, &addresses, config.cluster.rpc.ip()));
         let trunks = api.trunks().await.unwrap_or_default();
         let routing = Arc::clone(&api.config.borrow().routing);
         let enabled = trunks.iter().filter(|it| it.disabled_since.is_none());
@@ -50,16 +50,16 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
 }
 
 fn clock(ahead_ms: i64) -> Option<FindingView> {
-    let (seconds, way) =
+    let (seconds, direction) =
         (ahead_ms.unsigned_abs() / 1_000, if ahead_ms < 0 { "behind" } else { "ahead of" });
-    let detail = format!("the host's clock is {seconds} s {way} the cluster's time");
+    let detail = format!("the host's clock is {seconds} s {direction} the cluster's time");
     let next_step = "run NTP on all hosts: timedatectl set-ntp true";
     (seconds > 0).then(|| FindingView::new("clock", detail, next_step))
 }
 
 /// Whether a listener answers from here. Over UDP a refusal is an answer, too.
-async fn port(facts: &ListenerStatus) -> Option<FindingView> {
-    let (Listener { transport, addr, .. }, holder) = (facts.listener, facts.owner?);
+async fn port(status: &ListenerStatus) -> Option<FindingView> {
+    let (Listener { transport, addr, .. }, holder) = (status.listener, status.owner?);
     let probe = async {
         match transport {
             Transport::Udp => UserAgent::new(socket_to(addr)?, "doctor")?.ping().await,
@@ -80,11 +80,11 @@ async fn port(facts: &ListenerStatus) -> Option<FindingView> {
 }
 
 /// Whether this host could take these addresses over. `own`: where other nodes reach it.
-fn floating(how: &VirtualIpConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> Vec<FindingView> {
+fn virtual_ips(how: &VirtualIpConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> Vec<FindingView> {
     let mut found = Vec::new();
-    let mut say = |detail, next_step| found.push(FindingView::new("virtual_ip", detail, next_step));
+    let mut report = |detail, next_step| found.push(FindingView::new("virtual_ip", detail, next_step));
     if addresses.len() > 1 && addresses.contains(&own) && !own.is_loopback() {
-        say(
+        report(
             format!(
                 "{own} is both a SIP address and the host's own address (cluster.rpc), so it cannot fail over"
             ),
@@ -94,7 +94,7 @@ fn floating(how: &VirtualIpConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) ->
     match how {
         VirtualIpConfig::Bind => {
             for ip in addresses.iter().filter(|ip| UdpSocket::bind((**ip, 0)).is_err()) {
-                say(
+                report(
                     format!("this node cannot bind {ip}, so it cannot take over that address's calls"),
                     "configure [sip.virtual_ip.netlink] or [sip.virtual_ip.command]",
                 );
@@ -102,14 +102,14 @@ fn floating(how: &VirtualIpConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) ->
         }
         VirtualIpConfig::Netlink { interface, .. } => {
             if nix::net::if_::if_nametoindex(interface.as_str()).is_err() {
-                say(
+                report(
                     format!("interface {interface}, configured for virtual IPs, does not exist"),
                     "set sip.virtual_ip.netlink.interface to an interface listed by `ip link`",
                 );
             }
             let needed = CapabilitySet::NET_ADMIN | CapabilitySet::NET_RAW;
             if capabilities(None).is_ok_and(|has| !has.effective.contains(needed)) {
-                say(
+                report(
                     "the process lacks the capabilities to add and announce virtual IPs".to_owned(),
                     "set AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW in the systemd unit",
                 );
@@ -118,7 +118,7 @@ fn floating(how: &VirtualIpConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) ->
         VirtualIpConfig::Command { program, .. } => {
             if let Err(error) = rustix::fs::access(Path::new(program), rustix::fs::Access::EXEC_OK)
             {
-                say(
+                report(
                     format!("cannot execute the virtual IP command {program}: {error}"),
                     "install it, and make it executable for the node's user",
                 );
@@ -129,8 +129,8 @@ fn floating(how: &VirtualIpConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) ->
 }
 
 /// Whether a trunk's name leads somewhere, and an INVITE gets there in one piece.
-fn trunk(facts: &TrunkStatus, transport: Transport) -> Option<FindingView> {
-    let TrunkView { name, address, resolves_to, lookup_error, .. } = facts.into();
+fn trunk(status: &TrunkStatus, transport: Transport) -> Option<FindingView> {
+    let TrunkView { name, address, resolves_to, lookup_error, .. } = status.into();
     if let Some(error) = lookup_error {
         let next_step =
             "check the trunk's address, and dns.servers or /etc/resolv.conf of the host";
@@ -142,11 +142,11 @@ fn trunk(facts: &TrunkStatus, transport: Transport) -> Option<FindingView> {
     }
     let addresses = resolves_to.into_iter().flat_map(|it| it.addresses).chain(address.parse().ok());
     let mtu = addresses.map(|to| path_mtu(to).ok()).max()?;
-    way_to(&name, mtu).filter(|_| mtu.is_none() || transport == Transport::Udp)
+    route_finding(&name, mtu).filter(|_| mtu.is_none() || transport == Transport::Udp)
 }
 
 /// `mtu`: of the best way to a trunk; `None` if there is no way.
-fn way_to(trunk: &str, mtu: Option<u32>) -> Option<FindingView> {
+fn route_finding(trunk: &str, mtu: Option<u32>) -> Option<FindingView> {
     match mtu {
         None => Some(FindingView::new(
             "ports",
@@ -203,16 +203,16 @@ mod tests {
 
     #[test]
     fn a_narrow_way_to_a_trunk_is_named() {
-        assert_eq!(way_to("a", path_mtu(([127, 0, 0, 1], 5060).into()).ok()), None);
-        assert_eq!(way_to("a", Some(1_280)).unwrap().check, "mtu");
-        assert_eq!(way_to("a", None).unwrap().check, "ports");
+        assert_eq!(route_finding("a", path_mtu(([127, 0, 0, 1], 5060).into()).ok()), None);
+        assert_eq!(route_finding("a", Some(1_280)).unwrap().check, "mtu");
+        assert_eq!(route_finding("a", None).unwrap().check, "ports");
     }
 
     #[test]
     fn each_way_of_floating_is_checked() {
         let (here, far): (IpAddr, IpAddr) = ([127, 0, 0, 1].into(), [203, 0, 113, 9].into());
-        let first = |how, own| floating(&how, &[here, far].into(), own).remove(0).detail;
-        assert_eq!(floating(&VirtualIpConfig::Bind, &[here].into(), here), []);
+        let first = |how, own| virtual_ips(&how, &[here, far].into(), own).remove(0).detail;
+        assert_eq!(virtual_ips(&VirtualIpConfig::Bind, &[here].into(), here), []);
         assert!(first(VirtualIpConfig::Bind, here).starts_with("this node cannot bind 203.0.113.9"));
         assert!(first(VirtualIpConfig::Bind, far).contains("cannot fail over"));
         let netlink = VirtualIpConfig::Netlink { interface: "none7".into(), prefix: None };
@@ -229,13 +229,13 @@ mod tests {
         let filtered = UdpSocket::bind("127.0.0.1:0").unwrap();
         let (addr, preferred_owner) = (filtered.local_addr().unwrap(), NodeId(2));
         let listener = Listener { transport: Transport::Udp, addr, advertised: None };
-        let facts = ListenerStatus {
+        let status = ListenerStatus {
             listener,
             preferred_owner,
             owner: Some(preferred_owner),
             is_open_here: false,
             connections: None,
         };
-        assert!(port(&facts).await.unwrap().detail.ends_with("node 2, does not respond: timed out"));
+        assert!(port(&status).await.unwrap().detail.ends_with("node 2, does not respond: timed out"));
     }
 }

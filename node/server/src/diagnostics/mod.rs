@@ -34,7 +34,7 @@ pub(crate) struct Diagnostics {
 
 /// What a node is asked, in JSON.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum DiagnosticQuestion {
+pub(crate) enum DiagnosticRequest {
     Checkup,
     SupportReport,
     TestCall { name: String, order: Option<TestCallOrder> },
@@ -58,9 +58,9 @@ impl Diagnostics {
     }
 
     /// A `Result` with [`DiagnosticsError`], in JSON.
-    pub(crate) async fn answer(&self, me: NodeId, question: DiagnosticQuestion) -> Bytes {
-        fn json<T: Serialize>(answer: &Result<T, DiagnosticsError>) -> Bytes {
-            serde_json::to_vec(answer).unwrap_or_default().into()
+    pub(crate) async fn handle(&self, me: NodeId, request: DiagnosticRequest) -> Bytes {
+        fn json<T: Serialize>(result: &Result<T, DiagnosticsError>) -> Bytes {
+            serde_json::to_vec(result).unwrap_or_default().into()
         }
         let node = self.node.get().and_then(|(api, metrics)| Some((api.upgrade()?, metrics)));
         let Some((api, metrics)) = node else {
@@ -68,10 +68,10 @@ impl Diagnostics {
                 "node {me} is starting or stopping"
             ))));
         };
-        match question {
-            DiagnosticQuestion::Checkup => json(&Ok(self.checkup(&api).await)),
-            DiagnosticQuestion::SupportReport => json(&Ok(report(metrics))),
-            DiagnosticQuestion::TestCall { name, order } => {
+        match request {
+            DiagnosticRequest::Checkup => json(&Ok(self.checkup(&api).await)),
+            DiagnosticRequest::SupportReport => json(&Ok(report(metrics))),
+            DiagnosticRequest::TestCall { name, order } => {
                 json(&self.test_calls.find_or_place(&api, &name, order))
             }
         }
@@ -81,11 +81,11 @@ impl Diagnostics {
 #[async_trait]
 impl DiagnosticsApi for NodeApi {
     async fn checkup(&self, node: NodeId) -> Result<Checkup, DiagnosticsError> {
-        ask(self, node, DiagnosticQuestion::Checkup).await
+        query(self, node, DiagnosticRequest::Checkup).await
     }
 
     async fn report(&self, node: NodeId) -> Result<NodeReportView, DiagnosticsError> {
-        ask(self, node, DiagnosticQuestion::SupportReport).await
+        query(self, node, DiagnosticRequest::SupportReport).await
     }
 
     async fn test_call(
@@ -94,25 +94,25 @@ impl DiagnosticsApi for NodeApi {
         name: String,
         order: Option<TestCallOrder>,
     ) -> Result<TestCallView, DiagnosticsError> {
-        ask(self, node, DiagnosticQuestion::TestCall { name, order }).await
+        query(self, node, DiagnosticRequest::TestCall { name, order }).await
     }
 }
 
-async fn ask<T: DeserializeOwned>(
+async fn query<T: DeserializeOwned>(
     api: &NodeApi,
     node: NodeId,
-    question: DiagnosticQuestion,
+    request: DiagnosticRequest,
 ) -> Result<T, DiagnosticsError> {
     let silent = DiagnosticsError::Silent;
-    let answer = if node == api.me {
-        api.peer_service.diagnostics.answer(node, question).await
+    let response = if node == api.me {
+        api.peer_service.diagnostics.handle(node, request).await
     } else if api.raft.status().members.contains_key(&node) {
-        let question = serde_json::to_vec(&question).unwrap_or_default();
-        api.forwarder.query(node, question.into()).await.map_err(|error| silent(error.to_string()))?
+        let request = serde_json::to_vec(&request).unwrap_or_default();
+        api.forwarder.query(node, request.into()).await.map_err(|error| silent(error.to_string()))?
     } else {
         return Err(DiagnosticsError::UnknownNode(node));
     };
-    serde_json::from_slice(&answer)
+    serde_json::from_slice(&response)
         .map_err(|error| silent(format!("invalid response from node {node}: {error}")))?
 }
 

@@ -61,18 +61,18 @@ impl TestCalls {
         info!(event = "selftest.started", trace_id, call_id, "test call started");
         let begun =
             TestCallView { call_id, detail: "in progress".to_owned(), ..TestCallView::default() };
-        let (tell, view) = watch::channel(begun.clone());
+        let (publish, view) = watch::channel(begun.clone());
         all.push_front(NamedTest { name: name.to_owned(), call, began: Instant::now(), view });
         all.truncate(MAX_KEPT);
         let node = Arc::clone(api);
         api.tasks.spawn(async move {
-            let view = judge(&node, agent).await;
+            let view = evaluate(&node, agent).await;
             let TestCallView { call, call_id, passed, status, trunk, .. } = &view;
             info!(
                 event = "selftest.ended",
                 trace_id, call, call_id, passed, status, trunk, "test call ended"
             );
-            tell.send_replace(view);
+            publish.send_replace(view);
         });
         Ok(begun)
     }
@@ -110,21 +110,21 @@ fn place(api: &NodeApi, call: TestCallBody) -> Result<UserAgent, DiagnosticsErro
     sent.map(|()| agent).map_err(|_| DiagnosticsError::Busy(api.me))
 }
 
-async fn judge(api: &NodeApi, mut agent: UserAgent) -> TestCallView {
+async fn evaluate(api: &NodeApi, mut agent: UserAgent) -> TestCallView {
     let began = Instant::now();
-    let followed = timeout(PATIENCE + GRACE, agent.follow(PATIENCE)).await;
-    let (heard, status) = (&agent.heard, agent.heard.status());
-    let cdr = timeout(GRACE, record(api, heard.tag())).await.ok().flatten();
+    let followed = timeout(ANSWER_TIMEOUT + GRACE, agent.follow(ANSWER_TIMEOUT)).await;
+    let (progress, status) = (&agent.progress, agent.progress.status());
+    let cdr = timeout(GRACE, record(api, progress.tag())).await.ok().flatten();
     let (passed, detail) = match (followed, status, &cdr) {
         (Ok(Err(error)), ..) => (false, format!("the node's SIP address is unavailable: {error}")),
         (_, None, _) => (false, "no final response: check that the cluster has a quorum".to_owned()),
         (Err(_), ..) => (false, "answered, but the BYE got no response".to_owned()),
         (_, Some(..300), None) => (false, "answered, but no CDR was written".to_owned()),
         (_, Some(..300), Some(_)) => (true, "answered, hung up, CDR written".to_owned()),
-        (_, Some(487), Some(_)) if heard.has_rung => {
+        (_, Some(487), Some(_)) if progress.has_rung => {
             (true, "rang, cancelled, CDR written".to_owned())
         }
-        (_, Some(487), _) => (false, format!("no ringing within {} s", PATIENCE.as_secs())),
+        (_, Some(487), _) => (false, format!("no ringing within {} s", ANSWER_TIMEOUT.as_secs())),
         (_, Some(486 | 600), Some(cdr)) if cdr.trunk_out.is_some() => {
             (true, "busy, CDR written".to_owned())
         }
@@ -138,7 +138,7 @@ async fn judge(api: &NodeApi, mut agent: UserAgent) -> TestCallView {
         detail,
         trunk: trunk.map(|trunk| trunk.to_string()),
         status,
-        pdd_ms: heard.first_at.and_then(|at| (at - began).as_millis().try_into().ok()),
+        pdd_ms: progress.first_at.and_then(|at| (at - began).as_millis().try_into().ok()),
         call,
         call_id: agent.call_id,
     }
@@ -157,7 +157,7 @@ async fn record(api: &NodeApi, tag: Option<&str>) -> Option<Cdr> {
 }
 
 /// How long an answer is waited for.
-const PATIENCE: Duration = Duration::from_secs(15);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long hanging up may take, and then the record.
 const GRACE: Duration = Duration::from_secs(5);
 /// Carriers charge for them.

@@ -22,7 +22,7 @@ pub(super) struct UserAgent {
     pub(super) from: String,
     /// The called number.
     pub(super) to: String,
-    pub(super) heard: CallProgress,
+    pub(super) progress: CallProgress,
 }
 
 /// What a caller has heard.
@@ -32,7 +32,7 @@ pub(super) struct CallProgress {
     pub(super) first_at: Option<Instant>,
     pub(super) has_rung: bool,
     /// The final answer to its INVITE.
-    pub(super) answer: Option<Message>,
+    pub(super) final_response: Option<Message>,
     /// It has answered as the callee, and heard no BYE.
     is_called: bool,
     /// Its BYE or OPTIONS was answered.
@@ -51,7 +51,7 @@ impl UserAgent {
             call_id: format!("{user}-{random:016x}"),
             from: user.to_owned(),
             to: "loopback".to_owned(),
-            heard: CallProgress::default(),
+            progress: CallProgress::default(),
         })
     }
 
@@ -67,22 +67,22 @@ impl UserAgent {
     /// Sends OPTIONS until anything answers.
     pub(super) async fn ping(mut self) -> io::Result<()> {
         let options = self.request(&Method::Options, 1, "options").finish();
-        self.until(Some(options), |heard| heard.is_done).await
+        self.until(Some(options), |progress| progress.is_done).await
     }
 
     /// Follows the INVITE, which the switch has got: hangs up at an answer, cancels after `patience`.
-    pub(super) async fn follow(&mut self, patience: Duration) -> io::Result<()> {
-        let is_final = |heard: &CallProgress| heard.answer.is_some();
-        match timeout(patience, self.until(None, is_final)).await {
+    pub(super) async fn follow(&mut self, answer_timeout: Duration) -> io::Result<()> {
+        let is_final = |progress: &CallProgress| progress.final_response.is_some();
+        match timeout(answer_timeout, self.until(None, is_final)).await {
             Ok(outcome) => outcome?,
             Err(_) => {
                 let cancel = self.request(&Method::Cancel, 1, "invite").finish();
                 self.until(Some(cancel), is_final).await?;
             }
         }
-        if self.heard.status().is_some_and(|status| status < 300) {
+        if self.progress.status().is_some_and(|status| status < 300) {
             let bye = self.request(&Method::Bye, 2, "bye").finish();
-            self.until(Some(bye), |heard| heard.is_done && !heard.is_called).await?;
+            self.until(Some(bye), |progress| progress.is_done && !progress.is_called).await?;
         }
         Ok(())
     }
@@ -91,10 +91,10 @@ impl UserAgent {
     async fn until(
         &mut self,
         request: Option<Bytes>,
-        is_so: fn(&CallProgress) -> bool,
+        is_reached: fn(&CallProgress) -> bool,
     ) -> io::Result<()> {
         let (mut buffer, mut due) = (vec![0; 1 << 16], Instant::now());
-        while !is_so(&self.heard) {
+        while !is_reached(&self.progress) {
             let reply = match timeout_at(due, self.socket.recv(&mut buffer)).await {
                 Ok(length) => {
                     let message = Message::parse(Bytes::copy_from_slice(&buffer[..length?]));
@@ -116,26 +116,26 @@ impl UserAgent {
         let ok = || Builder::response_to(&message, 200, "").to_tag("callee");
         match (message.cseq().method, message.status()) {
             (Method::Invite, None) => {
-                self.heard.is_called |= message.to().tag.is_none();
+                self.progress.is_called |= message.to().tag.is_none();
                 Some(self.with_session(ok()))
             }
             (Method::Ack, None) | (Method::Cancel, Some(_)) | (_, Some(100)) => None,
             (method, None) => {
-                self.heard.is_called &= *method != Method::Bye;
+                self.progress.is_called &= *method != Method::Bye;
                 Some(ok().finish())
             }
             (Method::Invite, Some(status)) => {
-                self.heard.first_at.get_or_insert_with(Instant::now);
-                self.heard.has_rung |= matches!(status, 180 | 183);
+                self.progress.first_at.get_or_insert_with(Instant::now);
+                self.progress.has_rung |= matches!(status, 180 | 183);
                 if status < 200 {
                     return None;
                 }
-                self.heard.answer = Some(message);
+                self.progress.final_response = Some(message);
                 let branch = if status < 300 { "ack" } else { "invite" };
                 Some(self.request(&Method::Ack, 1, branch).finish())
             }
             (_, Some(_)) => {
-                self.heard.is_done = true;
+                self.progress.is_done = true;
                 None
             }
         }
@@ -143,7 +143,7 @@ impl UserAgent {
 
     fn request(&self, method: &Method, cseq: u32, branch: &str) -> Builder {
         let Self { ours, switch, call_id, from, to, .. } = self;
-        let tag = self.heard.tag().map(|tag| format!(";tag={tag}")).unwrap_or_default();
+        let tag = self.progress.tag().map(|tag| format!(";tag={tag}")).unwrap_or_default();
         Builder::request(method, &format!("sip:{to}@{switch}"))
             .header(
                 HeaderName::Via,
@@ -171,12 +171,12 @@ impl UserAgent {
 
 impl CallProgress {
     pub(super) fn status(&self) -> Option<u16> {
-        self.answer.as_ref()?.status()
+        self.final_response.as_ref()?.status()
     }
 
     /// The switch's tag, which names the call.
     pub(super) fn tag(&self) -> Option<&str> {
-        self.answer.as_ref()?.to().tag
+        self.final_response.as_ref()?.to().tag
     }
 }
 

@@ -25,7 +25,7 @@ use crate::clock::Clock;
 #[derive(Debug)]
 pub(crate) struct Allowances {
     clock: Clock,
-    book: ArcSwap<LeasedLimits>,
+    limits: ArcSwap<LeasedLimits>,
     /// Those of all classes there were. At most [`MAX_CLASSES`].
     leased_tokens: Mutex<BTreeMap<Name, Arc<LeasedTokens>>>,
     /// Somebody wants tokens that are not here.
@@ -56,7 +56,7 @@ impl Allowances {
     pub(super) fn new(clock: Clock) -> Self {
         Self {
             clock,
-            book: ArcSwap::default(),
+            limits: ArcSwap::default(),
             leased_tokens: Mutex::default(),
             wanted: Notify::new(),
         }
@@ -71,11 +71,11 @@ impl Allowances {
         let mut leased_tokens = self.leased_tokens.lock();
         let classes: Vec<ClassTokens> = plan
             .leasable_classes()
-            .map(|lending| ClassTokens {
-                name: lending.name.clone(),
-                leased_tokens: Arc::clone(leased_tokens.entry(lending.name.clone()).or_default()),
-                least: lending.least,
-                status: lending.status,
+            .map(|leasable| ClassTokens {
+                name: leasable.name.clone(),
+                leased_tokens: Arc::clone(leased_tokens.entry(leasable.name.clone()).or_default()),
+                least: leasable.least,
+                status: leasable.status,
             })
             .collect();
         if leased_tokens.len() > MAX_CLASSES {
@@ -84,30 +84,30 @@ impl Allowances {
                 classes.iter().map(|one| (one.name.clone(), one.leased_tokens.clone())).collect();
         }
         drop(leased_tokens);
-        self.book.store(Arc::new(LeasedLimits { plan: Some(plan), classes }));
+        self.limits.store(Arc::new(LeasedLimits { plan: Some(plan), classes }));
     }
 
-    pub(super) fn book(&self) -> Arc<LeasedLimits> {
-        self.book.load_full()
+    pub(super) fn limits(&self) -> Arc<LeasedLimits> {
+        self.limits.load_full()
     }
 
     /// What is leased of each class of which anything ever was, or was wanted.
-    pub(crate) fn facts(&self) -> Vec<LeaseStatus> {
+    pub(crate) fn status(&self) -> Vec<LeaseStatus> {
         let now_ns = self.clock.elapsed_ns();
-        let book = self.book.load();
-        let facts = book.classes.iter().map(|class| LeaseStatus {
+        let limits = self.limits.load();
+        let lease = limits.classes.iter().map(|class| LeaseStatus {
             class: class.name.clone(),
             counts: class.leased_tokens.counts(),
             is_valid: class.leased_tokens.is_valid(now_ns),
         });
         let used = |counts: &LeasedTokenCounts| counts.granted.0 + counts.rejected.0 > 0;
-        facts.filter(|facts| used(&facts.counts)).collect()
+        lease.filter(|lease| used(&lease.counts)).collect()
     }
 
     /// Spends what a request costs, in one class of each tree.
     pub(crate) fn take(&self, request: &LimitRequest<'_>, again: bool) -> Allowed {
-        let book = self.book.load();
-        let Some(plan) = &book.plan else { return Allowed::Pass };
+        let limits = self.limits.load();
+        let Some(plan) = &limits.plan else { return Allowed::Pass };
         let cost = plan.cost(request.operation);
         if cost.0 == 0 {
             return Allowed::Pass;
@@ -115,7 +115,7 @@ impl Allowances {
         let now_ns = self.clock.elapsed_ns();
         let mut first: Option<&ClassTokens> = None;
         let mut more: Vec<&ClassTokens> = Vec::new();
-        for class in plan.classes_of(request).filter_map(|at| book.classes.get(at)) {
+        for class in plan.classes_of(request).filter_map(|at| limits.classes.get(at)) {
             let short = match again {
                 true => class.leased_tokens.take_again(now_ns, cost),
                 false => class.leased_tokens.take(now_ns, cost),
@@ -157,7 +157,7 @@ impl Allowance for Protection {
 }
 
 /// Counts a request that is refused because there are no leased tokens for it.
-pub(crate) fn refused(operation: holdline_model::limit::Operation, status: u16) {
+pub(crate) fn count_rejection(operation: holdline_model::limit::Operation, status: u16) {
     holdline_metrics::limit_requests_rejected_total(operation.as_str(), status.to_string()).increment(1);
 }
 

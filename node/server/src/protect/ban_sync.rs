@@ -19,7 +19,7 @@ use super::Protection;
 
 /// What the keeper is told.
 #[derive(Debug)]
-pub(crate) enum BanNews {
+pub(crate) enum BanEvent {
     /// A shield has had enough of a source.
     Offender {
         /// Which.
@@ -48,12 +48,12 @@ pub(crate) enum BanNews {
 /// Runs until `stop` is cancelled.
 pub(crate) async fn run(
     protection: Arc<Protection>,
-    mut news: mpsc::Receiver<BanNews>,
+    mut events: mpsc::Receiver<BanEvent>,
     broadcast: GossipBroadcast,
     stop: CancellationToken,
 ) {
     let mut bans = Bans::clone(&protection.bans.load());
-    let mut heard = broadcast.remote();
+    let mut gossiped = broadcast.remote();
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut count = 0_u64;
@@ -70,14 +70,14 @@ pub(crate) async fn run(
     loop {
         let changed = tokio::select! {
             () = stop.cancelled() => return,
-            Some(news) = news.recv() => follow_config(&mut bans) | take(&protection, &mut bans, news),
-            Ok(()) = heard.changed() => {
-                let said = Arc::clone(&heard.borrow_and_update());
-                follow_config(&mut bans) | merge(&protection, &mut bans, &said)
+            Some(event) = events.recv() => follow_config(&mut bans) | handle(&protection, &mut bans, event),
+            Ok(()) = gossiped.changed() => {
+                let texts = Arc::clone(&gossiped.borrow_and_update());
+                follow_config(&mut bans) | merge(&protection, &mut bans, &texts)
             }
             _ = ticks.tick() => {
                 if count.is_multiple_of(TOPS_EVERY) {
-                    tell_tops(&protection, &broadcast);
+                    publish_tops(&protection, &broadcast);
                 }
                 count += 1;
                 follow_config(&mut bans) | bans.expire(protection.clock.now())
@@ -89,12 +89,12 @@ pub(crate) async fn run(
     }
 }
 
-fn take(protection: &Protection, bans: &mut Bans, news: BanNews) -> bool {
+fn handle(protection: &Protection, bans: &mut Bans, event: BanEvent) -> bool {
     let now = protection.clock.now();
-    match news {
+    match event {
         // Its guesses may come in another's name, as many as he likes: one line in the log is enough.
-        BanNews::Offender { source, .. } if bans.find(now, source).is_some() => false,
-        BanNews::Offender { source, cause } => {
+        BanEvent::Offender { source, .. } if bans.find(now, source).is_some() => false,
+        BanEvent::Offender { source, cause } => {
             let block = Cidr::around(source, 64);
             let until = now + protection.config.load().ban_for;
             let ban = ban(protection, now, block, until, BanReason::RateLimit(cause), BanScope::New);
@@ -110,7 +110,7 @@ fn take(protection: &Protection, bans: &mut Bans, news: BanNews) -> bool {
                 }
             }
         }
-        BanNews::Add { block, until, scope, reply } => {
+        BanEvent::Add { block, until, scope, reply } => {
             let ban = ban(protection, now, block, until, BanReason::Operator, scope);
             let outcome = bans.add(now, ban).map(|()| ban);
             let done = outcome.is_ok();
@@ -119,16 +119,16 @@ fn take(protection: &Protection, bans: &mut Bans, news: BanNews) -> bool {
                 holdline_metrics::bans_created_total("operator").increment(1);
             }
             // Whoever asked may have gone; the ban stays.
-            let _told = reply.send(outcome);
+            let _or_gone = reply.send(outcome);
             done
         }
-        BanNews::Remove { block, reply } => {
+        BanEvent::Remove { block, reply } => {
             let outcome = bans.remove(now, protection.me, block);
             let done = outcome.is_ok();
             if done {
                 tracing::info!(target: LOG_TARGET, %block, event = "ban.lifted", "ban lifted");
             }
-            let _told = reply.send(outcome);
+            let _or_gone = reply.send(outcome);
             done
         }
     }
@@ -146,10 +146,10 @@ const fn ban(
 }
 
 /// Takes what others say; whether anything was new.
-pub(super) fn merge(protection: &Protection, bans: &mut Bans, heard: &NodeTexts) -> bool {
+pub(super) fn merge(protection: &Protection, bans: &mut Bans, gossiped: &NodeTexts) -> bool {
     let now = protection.clock.now();
     let mut changed = false;
-    let texts = heard.values().flat_map(|topics| {
+    let texts = gossiped.values().flat_map(|topics| {
         TOPICS.iter().filter_map(|topic| topics.get(*topic)).flat_map(|text| text.lines())
     });
     for line in texts {
@@ -205,9 +205,9 @@ pub(super) fn texts(bans: &Bans) -> Vec<String> {
     texts
 }
 
-fn tell_tops(protection: &Protection, broadcast: &GossipBroadcast) {
+fn publish_tops(protection: &Protection, broadcast: &GossipBroadcast) {
     let now_ns = protection.clock.elapsed_ns();
-    for (topic, text) in protection.tops.told(now_ns) {
+    for (topic, text) in protection.tops.to_gossip(now_ns) {
         broadcast.publish(topic, text);
     }
     for dimension in TopDimension::ALL {

@@ -50,29 +50,29 @@ impl DiskGuard {
         tasks: &TaskTracker,
         stop: CancellationToken,
     ) -> watch::Receiver<DiskFill> {
-        let (tell, fill) = watch::channel(DiskFill::default());
-        tasks.spawn(self.run(protection, tell, tasks.clone(), stop));
+        let (publish, fill) = watch::channel(DiskFill::default());
+        tasks.spawn(self.run(protection, publish, tasks.clone(), stop));
         fill
     }
 
     async fn run(
         self,
         protection: Arc<Protection>,
-        tell: watch::Sender<DiskFill>,
+        publish: watch::Sender<DiskFill>,
         tasks: TaskTracker,
         stop: CancellationToken,
     ) {
         let mut fill = DiskFill::Enough;
         loop {
             let this = self.clone();
-            match holdline_raft::offload(&tasks, move || this.look(fill)).await {
-                Ok(Ok((now, room))) => {
-                    show(now, room);
+            match holdline_raft::offload(&tasks, move || this.check(fill)).await {
+                Ok(Ok((now, usage))) => {
+                    export_metrics(now, usage);
                     if now != fill {
-                        say(now, room);
+                        log_change(now, usage);
                     }
                     protection.gate.close(now >= DiskFill::Protect);
-                    tell.send_if_modified(|told| std::mem::replace(told, now) != now);
+                    publish.send_if_modified(|published| std::mem::replace(published, now) != now);
                     fill = now;
                 }
                 Ok(Err(error)) => {
@@ -83,16 +83,16 @@ impl DiskGuard {
             }
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(EVERY) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }
     }
 
     /// Judges, and takes or gives back the reserve. Blocks on the disk.
-    fn look(&self, before: DiskFill) -> io::Result<(DiskFill, DiskRoom)> {
-        let room = self.space.room()?;
+    fn check(&self, before: DiskFill) -> io::Result<(DiskFill, DiskRoom)> {
+        let usage = self.space.room()?;
         let has = self.space.has_reserve();
-        let now = judge(before, room, has, &self.marks);
+        let now = classify(before, usage, has, &self.marks);
         if now == DiskFill::Last && has {
             self.space.release_reserve()?;
         } else if now < DiskFill::Protect && !has && self.marks.reserve_bytes > 0 {
@@ -104,18 +104,18 @@ impl DiskGuard {
                         "not enough free disk space for the reserve file"
                     );
                 }
-                return Ok((now.max(DiskFill::Warn), room));
+                return Ok((now.max(DiskFill::Warn), usage));
             }
         }
-        Ok((now, room))
+        Ok((now, usage))
     }
 }
 
 /// Judges; a level is left only when the fill is clearly below it. A reserve that is not taken
 /// counts as used, because it is going to be.
-fn judge(before: DiskFill, room: DiskRoom, has_reserve: bool, marks: &Watermarks) -> DiskFill {
+fn classify(before: DiskFill, usage: DiskRoom, has_reserve: bool, marks: &Watermarks) -> DiskFill {
     let owed = if has_reserve { 0 } else { marks.reserve_bytes };
-    let used = room.with(owed).used_percent();
+    let used = usage.with(owed).used_percent();
     let from = |level: DiskFill, percent: u64| {
         let back = if before >= level { HYSTERESIS } else { 0 };
         used.saturating_add(back) >= percent
@@ -123,9 +123,9 @@ fn judge(before: DiskFill, room: DiskRoom, has_reserve: bool, marks: &Watermarks
     let least = marks.reserve_bytes / 2;
     let is_last = match before {
         DiskFill::Last => {
-            room.free_bytes <= least.saturating_add(marks.reserve_bytes.saturating_mul(2))
+            usage.free_bytes <= least.saturating_add(marks.reserve_bytes.saturating_mul(2))
         }
-        DiskFill::Enough | DiskFill::Warn | DiskFill::Protect => room.free_bytes <= least,
+        DiskFill::Enough | DiskFill::Warn | DiskFill::Protect => usage.free_bytes <= least,
     };
     let protects = marks.reject_percent < 100;
     if protects && is_last {
@@ -139,15 +139,15 @@ fn judge(before: DiskFill, room: DiskRoom, has_reserve: bool, marks: &Watermarks
     }
 }
 
-fn show(now: DiskFill, room: DiskRoom) {
+fn export_metrics(now: DiskFill, usage: DiskRoom) {
     #[expect(clippy::cast_precision_loss, reason = "a gauge of percents")]
-    holdline_metrics::disk_used_ratio().set(room.used_percent() as f64 / 100.0);
+    holdline_metrics::disk_used_ratio().set(usage.used_percent() as f64 / 100.0);
     let protects = if now >= DiskFill::Protect { 1.0 } else { 0.0 };
     holdline_metrics::disk_protection_active().set(protects);
 }
 
-fn say(now: DiskFill, room: DiskRoom) {
-    let (used_percent, free_bytes) = (room.used_percent(), room.free_bytes);
+fn log_change(now: DiskFill, usage: DiskRoom) {
+    let (used_percent, free_bytes) = (usage.used_percent(), usage.free_bytes);
     match now {
         DiskFill::Enough => info!(
             event = "disk.recovered",
@@ -179,7 +179,7 @@ fn say(now: DiskFill, room: DiskRoom) {
 /// How far below a level the fill must be to leave it, in percent.
 const HYSTERESIS: u64 = 2;
 
-const EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {
@@ -188,9 +188,9 @@ mod tests {
     const MARKS: Watermarks =
         Watermarks { warn_percent: 80, reject_percent: 90, reserve_bytes: 1_000 };
 
-    fn judged(before: DiskFill, used_percent: u64) -> DiskFill {
+    fn classified(before: DiskFill, used_percent: u64) -> DiskFill {
         let used_bytes = used_percent * 1_000;
-        judge(before, DiskRoom { used_bytes, free_bytes: 100_000 - used_bytes }, true, &MARKS)
+        classify(before, DiskRoom { used_bytes, free_bytes: 100_000 - used_bytes }, true, &MARKS)
     }
 
     #[test]
@@ -205,54 +205,54 @@ mod tests {
             (DiskFill::Protect, 87, DiskFill::Warn),
             (DiskFill::Enough, 100, DiskFill::Last),
         ] {
-            assert_eq!(judged(before, used), expected, "{before:?} at {used} %");
+            assert_eq!(classified(before, used), expected, "{before:?} at {used} %");
         }
     }
 
     #[test]
     fn the_reserve_is_kept_released_until_there_is_room_for_twice_of_it() {
-        let room = |free_bytes| DiskRoom { used_bytes: 100_000 - free_bytes, free_bytes };
-        assert_eq!(judge(DiskFill::Protect, room(501), true, &MARKS), DiskFill::Protect);
-        assert_eq!(judge(DiskFill::Protect, room(500), true, &MARKS), DiskFill::Last);
-        assert_eq!(judge(DiskFill::Last, room(2_500), false, &MARKS), DiskFill::Last);
-        assert_eq!(judge(DiskFill::Last, room(2_501), false, &MARKS), DiskFill::Protect);
+        let usage = |free_bytes| DiskRoom { used_bytes: 100_000 - free_bytes, free_bytes };
+        assert_eq!(classify(DiskFill::Protect, usage(501), true, &MARKS), DiskFill::Protect);
+        assert_eq!(classify(DiskFill::Protect, usage(500), true, &MARKS), DiskFill::Last);
+        assert_eq!(classify(DiskFill::Last, usage(2_500), false, &MARKS), DiskFill::Last);
+        assert_eq!(classify(DiskFill::Last, usage(2_501), false, &MARKS), DiskFill::Protect);
     }
 
     #[test]
     fn a_reserve_that_is_to_be_taken_again_counts_as_used() {
         let marks = Watermarks { reserve_bytes: 5_000, ..MARKS };
-        let room = DiskRoom { used_bytes: 86_000, free_bytes: 14_000 };
+        let usage = DiskRoom { used_bytes: 86_000, free_bytes: 14_000 };
         assert_eq!(
-            judge(DiskFill::Protect, room, false, &marks),
+            classify(DiskFill::Protect, usage, false, &marks),
             DiskFill::Protect,
             "it would be 91 %"
         );
-        assert_eq!(judge(DiskFill::Protect, room, true, &marks), DiskFill::Warn);
+        assert_eq!(classify(DiskFill::Protect, usage, true, &marks), DiskFill::Warn);
     }
 
     #[test]
     fn a_hundred_percent_never_protects() {
         let marks = Watermarks { reject_percent: 100, ..MARKS };
         let full = DiskRoom { used_bytes: 100_000, free_bytes: 0 };
-        assert_eq!(judge(DiskFill::Enough, full, true, &marks), DiskFill::Warn);
+        assert_eq!(classify(DiskFill::Enough, full, true, &marks), DiskFill::Warn);
     }
 
     #[test]
     fn the_reserve_is_taken_when_there_is_room_and_given_back_when_there_is_none() {
-        let folder = tempfile::TempDir::new().unwrap();
+        let directory = tempfile::TempDir::new().unwrap();
         let identity = holdline_storage::FolderIdentity {
             cluster: "test".to_owned(),
             node: holdline_model::NodeId(1),
         };
-        let data = holdline_storage::DataDir::open(folder.path(), &identity).unwrap();
+        let data = holdline_storage::DataDir::open(directory.path(), &identity).unwrap();
         let space = data.space();
         let marks = Watermarks { warn_percent: 100, reject_percent: 99, reserve_bytes: 4096 };
         let guard = DiskGuard { space: space.clone(), marks };
-        let (fill, _) = guard.look(DiskFill::Enough).unwrap();
+        let (fill, _) = guard.check(DiskFill::Enough).unwrap();
         assert_eq!((fill, space.has_reserve()), (DiskFill::Enough, true));
         // As on a disk with hardly anything left.
         let marks = Watermarks { reserve_bytes: 1 << 60, ..marks };
-        let (fill, _) = DiskGuard { space: space.clone(), marks }.look(fill).unwrap();
+        let (fill, _) = DiskGuard { space: space.clone(), marks }.check(fill).unwrap();
         assert_eq!((fill, space.has_reserve()), (DiskFill::Last, false));
     }
 }

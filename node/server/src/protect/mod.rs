@@ -23,14 +23,14 @@ pub(crate) mod ban_sync;
 pub(crate) mod disk;
 #[cfg(test)]
 mod fail2ban;
-mod help;
+mod emergency;
 #[cfg(test)]
 mod numbers;
-pub(crate) mod pace;
+pub(crate) mod overload;
 mod peek;
 pub(crate) mod pressure;
 mod screen;
-mod shields;
+mod source_limiters;
 #[cfg(test)]
 mod tests;
 pub(crate) mod token_leases;
@@ -42,8 +42,8 @@ use std::sync::{Arc, OnceLock};
 
 use allowances::Allowances;
 use arc_swap::ArcSwap;
-use ban_sync::BanNews;
-use help::{EmergencyCeiling, RegisteredSources};
+use ban_sync::BanEvent;
+use emergency::{EmergencyLimiter, RegisteredSources};
 use holdline_config::ProtectionConfig;
 use holdline_guard::{
     AdmissionGate, Bans, CidrSet, EmergencyNumbers, GateClosed, HashSeed, MinDelays, Meter,
@@ -54,7 +54,7 @@ use holdline_sip::digest::NonceKey;
 use holdline_storage::{StateError, StateReader};
 use parking_lot::Mutex;
 use pressure::Pressure;
-use shields::Shields;
+use source_limiters::SourceLimiters;
 use tokio::sync::mpsc;
 use tops::TopTalkers;
 
@@ -68,7 +68,7 @@ pub(crate) struct Protection {
     pub(crate) config: ArcSwap<ProtectionConfig>,
     seed: u64,
     /// Locked once per batch of datagrams.
-    shields: Mutex<Option<Shields>>,
+    source_limiters: Mutex<Option<SourceLimiters>>,
     /// Tells who has heard a challenge.
     nonces: NonceKey,
     /// Sources that are neither limited by the shield nor banned.
@@ -76,11 +76,11 @@ pub(crate) struct Protection {
     pub(crate) bans: ArcSwap<Bans>,
     pub(crate) emergency: ArcSwap<EmergencyNumbers>,
     /// Emergency calls that bans and the shield let pass, overload control, the limits.
-    help: [EmergencyCeiling; 3],
+    emergency_bypass: [EmergencyLimiter; 3],
     /// Those that are refused otherwise, and were read to see whose they are.
-    looks: Mutex<Meter>,
+    inspections: Mutex<Meter>,
     /// Those of them that are a registered user's, but prove nothing, and so are answered with a challenge.
-    asked: EmergencyCeiling,
+    challenged: EmergencyLimiter,
     registered: OnceLock<Box<dyn RegisteredSources>>,
     /// Tells the tokens of calls from forged ones, once this node knows it.
     pub(crate) identifier_key: OnceLock<IdentifierKey>,
@@ -92,7 +92,7 @@ pub(crate) struct Protection {
     pub(crate) pressure: Pressure,
     /// What the gate does, and why.
     overload: Mutex<(OverloadState, MinDelays)>,
-    news: mpsc::Sender<BanNews>,
+    ban_events: mpsc::Sender<BanEvent>,
 }
 
 impl Protection {
@@ -104,21 +104,21 @@ impl Protection {
         config: ProtectionConfig,
         shards: usize,
         (nonces, seed): (NonceKey, u64),
-    ) -> (Arc<Self>, mpsc::Receiver<BanNews>) {
-        let (news, told) = mpsc::channel(NEWS_QUEUE);
+    ) -> (Arc<Self>, mpsc::Receiver<BanEvent>) {
+        let (ban_events, receiver) = mpsc::channel(BAN_EVENT_QUEUE);
         let allow: CidrSet = config.allow.iter().copied().collect();
-        let shields = |options| Shields::new(options, HashSeed::new(seed));
+        let source_limiters = |options| SourceLimiters::new(options, HashSeed::new(seed));
         let this = Self {
             me,
-            shields: Mutex::new(config.source_limit.map(shields)),
+            source_limiters: Mutex::new(config.source_limit.map(source_limiters)),
             nonces,
             bans: ArcSwap::from_pointee(Bans::new(allow.clone(), MAX_BANS)),
             allow: ArcSwap::from_pointee(allow),
             emergency: ArcSwap::default(),
-            looks: Mutex::default(),
-            asked: EmergencyCeiling::new(ASKED, HashSeed::new(!seed)),
-            help: [1, 2, 3]
-                .map(|n| EmergencyCeiling::new(config.emergencies, HashSeed::new(seed ^ n))),
+            inspections: Mutex::default(),
+            challenged: EmergencyLimiter::new(CHALLENGE_RATES, HashSeed::new(!seed)),
+            emergency_bypass: [1, 2, 3]
+                .map(|n| EmergencyLimiter::new(config.emergencies, HashSeed::new(seed ^ n))),
             registered: OnceLock::new(),
             identifier_key: OnceLock::new(),
             dropped: AtomicU64::new(0),
@@ -130,9 +130,9 @@ impl Protection {
             clock,
             config: ArcSwap::from_pointee(config),
             seed,
-            news,
+            ban_events,
         };
-        (Arc::new(this), told)
+        (Arc::new(this), receiver)
     }
 
     /// A new call asks to be let in; what its 503 is to say if it is not. `is_known`: whether its caller is a trunk, or
@@ -143,7 +143,7 @@ impl Protection {
         source: IpAddr,
         is_known: impl FnOnce() -> bool,
     ) -> Result<(), GateClosed> {
-        let [_, gate, _] = &self.help;
+        let [_, gate, _] = &self.emergency_bypass;
         let emergency = self.is_emergency(request_uri)
             && is_known()
             && gate.take(self.clock.elapsed_ns(), source);
@@ -174,12 +174,12 @@ impl Protection {
         self.gate.set_retry_after(config.retry_after_s, config.retry_after_s);
         let before = self.config.swap(Arc::new(config.clone()));
         if before.source_limit != config.source_limit {
-            let shields = config.source_limit.map(|it| Shields::new(it, HashSeed::new(self.seed)));
-            *self.shields.lock() = shields;
+            let source_limiters = config.source_limit.map(|it| SourceLimiters::new(it, HashSeed::new(self.seed)));
+            *self.source_limiters.lock() = source_limiters;
         }
         if before.emergencies != config.emergencies {
-            for (ceiling, n) in self.help.iter().zip(1..) {
-                ceiling.replace(EmergencyCeiling::new(
+            for (ceiling, n) in self.emergency_bypass.iter().zip(1..) {
+                ceiling.replace(EmergencyLimiter::new(
                     config.emergencies,
                     HashSeed::new(self.seed ^ n),
                 ));
@@ -199,8 +199,8 @@ impl Protection {
     }
 
     /// Whether one more emergency call may be read, to see whose it is.
-    fn may_look(&self, now_ns: u64) -> bool {
-        self.looks.lock().take(now_ns, LOOKS)
+    fn may_inspect(&self, now_ns: u64) -> bool {
+        self.inspections.lock().take(now_ns, INSPECTION_RATE)
     }
 
     /// Whoever heard a challenge at `source` has answered it with wrong credentials. For whoever checks
@@ -211,15 +211,15 @@ impl Protection {
             return;
         }
         let now_ns = self.clock.elapsed_ns();
-        let verdict = self.shields.lock().as_mut().map(|it| it.auth_failed(now_ns, source));
+        let verdict = self.source_limiters.lock().as_mut().map(|it| it.auth_failed(now_ns, source));
         if let Some(SourceVerdict::Ban(cause)) = verdict {
-            self.tell(BanNews::Offender { source, cause });
+            self.submit(BanEvent::Offender { source, cause });
         }
     }
 
     /// How many sources the shield remembers, and how many it could.
     pub(crate) fn sources(&self) -> (usize, usize) {
-        self.shields.lock().as_ref().map_or((0, 0), Shields::sources)
+        self.source_limiters.lock().as_ref().map_or((0, 0), SourceLimiters::sources)
     }
 
     /// What the gate does, and the delays by which that was decided.
@@ -232,8 +232,8 @@ impl Protection {
     }
 
     /// Tells the keeper; an offender that finds no room will offend again.
-    pub(crate) fn tell(&self, news: BanNews) {
-        if self.news.try_send(news).is_err() {
+    pub(crate) fn submit(&self, event: BanEvent) {
+        if self.ban_events.try_send(event).is_err() {
             holdline_metrics::bans_dropped_total("queue_full").increment(1);
         }
     }
@@ -243,13 +243,13 @@ impl Protection {
 pub(crate) const MAX_BANS: usize = 128;
 
 /// Emergency calls that are read although nothing else of their source is: some hundredths of a processor.
-const LOOKS: MeterRate = MeterRate::new(10_000, 2_000);
+const INSPECTION_RATE: MeterRate = MeterRate::new(10_000, 2_000);
 
 /// Challenges to one source, and to all: as many as others get, since they go to whoever is named as the sender.
-const ASKED: (MeterRate, MeterRate) = (MeterRate::new(200, 600), MeterRate::new(2_000, 4_000));
+const CHALLENGE_RATES: (MeterRate, MeterRate) = (MeterRate::new(200, 600), MeterRate::new(2_000, 4_000));
 
 /// What the keeper may have to look at.
-const NEWS_QUEUE: usize = 1024;
+const BAN_EVENT_QUEUE: usize = 1024;
 
 /// The engine asks when it chooses the trunks of a call.
 impl holdline_call::Emergency for Protection {
@@ -258,7 +258,7 @@ impl holdline_call::Emergency for Protection {
     }
 
     fn passes_limits(&self, source: IpAddr) -> bool {
-        let [_, _, limits] = &self.help;
+        let [_, _, limits] = &self.emergency_bypass;
         limits.take(self.clock.elapsed_ns(), source)
     }
 }

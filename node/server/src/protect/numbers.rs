@@ -15,18 +15,18 @@ use super::*;
 const GROUP: GroupId = GroupId(0);
 
 /// The state of a node.
-struct GaugedNode {
-    _folder: TempDir,
+struct TestNode {
+    _directory: TempDir,
     snapshots: SnapshotStore,
     state: StateStore,
 }
 
-impl GaugedNode {
+impl TestNode {
     fn new() -> Self {
-        let folder = TempDir::new().unwrap();
-        let snapshots = SnapshotStore::open(folder.path()).unwrap();
+        let directory = TempDir::new().unwrap();
+        let snapshots = SnapshotStore::open(directory.path()).unwrap();
         let state = StateStore::open(Arc::new(MemoryEngine::new()), GROUP, &snapshots).unwrap();
-        Self { _folder: folder, snapshots, state }
+        Self { _directory: directory, snapshots, state }
     }
 
     /// An operator's change of the limits, applied; what follows from it.
@@ -58,24 +58,24 @@ impl GaugedNode {
 
 /// A shield that lets one request of a source through, and a gate that is as good as shut.
 fn strict() -> Arc<Protection> {
-    let shield = SourceLimitOptions {
+    let limiter = SourceLimitOptions {
         transactions: Some(MeterRate::new(1, 1)),
         exempt: Some(MeterRate::new(1, 1_000)),
         ban_after: None,
         ..SourceLimitOptions::default()
     };
     let config = ProtectionConfig {
-        source_limit: Some(shield),
+        source_limit: Some(limiter),
         ban_for: Duration::from_secs(60),
         allow: Vec::new(),
         emergencies: (MeterRate::new(1_000_000, 1_000), MeterRate::new(1_000_000, 1_000)),
         overload: None,
         retry_after_s: 2,
     };
-    let (protection, _news) =
+    let (protection, _events) =
         Protection::new(NodeId(1), Clock::start(), config, 1, (NonceKey::new([7; 32]), 7));
     protection.gate.set(Some(1));
-    protection.registered.set(Box::new(Everybody)).unwrap();
+    protection.registered.set(Box::new(AllRegistered)).unwrap();
     let mut bans = Bans::clone(&protection.bans.load());
     let now = protection.clock.now();
     let ban = holdline_guard::Ban {
@@ -101,13 +101,13 @@ fn invite(number: &str) -> bytes::Bytes {
     .into()
 }
 
-fn heard(protection: &Protection, source: &str, number: &str) -> bool {
+fn passes_from(protection: &Protection, source: &str, number: &str) -> bool {
     let source = (source.parse::<IpAddr>().unwrap(), 5060).into();
     protection.screen().passes(Transport::Udp, source, &invite(number))
 }
 
 fn passes(protection: &Protection, number: &str) -> bool {
-    heard(protection, "198.51.100.7", number)
+    passes_from(protection, "198.51.100.7", number)
 }
 
 fn enter(protection: &Protection, number: &str) -> bool {
@@ -116,9 +116,9 @@ fn enter(protection: &Protection, number: &str) -> bool {
 
 /// Everybody is registered everywhere.
 #[derive(Debug)]
-struct Everybody;
+struct AllRegistered;
 
-impl help::RegisteredSources for Everybody {
+impl emergency::RegisteredSources for AllRegistered {
     fn is_at(&self, _now: Millis, _user: &holdline_model::Aor, _source: IpAddr) -> bool {
         true
     }
@@ -131,18 +131,18 @@ fn passing(protection: &Protection) -> Vec<&'static str> {
         for _ in 0..10 {
             let _used_up = (passes(protection, "0"), enter(protection, "0"));
         }
-        let shield = passes(protection, number);
-        let ban = heard(protection, "198.51.100.66", number);
+        let limiter = passes(protection, number);
+        let ban = passes_from(protection, "198.51.100.66", number);
         let gate = enter(protection, number);
-        assert_eq!((ban, gate), (shield, shield), "{number}");
-        shield
+        assert_eq!((ban, gate), (limiter, limiter), "{number}");
+        limiter
     };
     ["110", "112", "911", "9112", "+4969"].into_iter().filter(passes_all).collect()
 }
 
 #[test]
 fn the_emergency_numbers_of_the_limits_pass_shield_bans_and_overload_control() {
-    let (node, protection) = (GaugedNode::new(), strict());
+    let (node, protection) = (TestNode::new(), strict());
     let follow = || protection.follow_limits(&node.state.reader()).unwrap();
     follow();
     assert!(passing(&protection).is_empty(), "no limits are set");
@@ -159,7 +159,7 @@ fn the_emergency_numbers_of_the_limits_pass_shield_bans_and_overload_control() {
 
 #[test]
 fn emergency_numbers_are_those_of_the_snapshot_that_replaced_the_state() {
-    let (behind, ahead, protection) = (GaugedNode::new(), GaugedNode::new(), strict());
+    let (behind, ahead, protection) = (TestNode::new(), TestNode::new(), strict());
     behind.set(0, &["110"]);
     ahead.set(0, &["112"]);
     protection.follow_limits(&behind.state.reader()).unwrap();

@@ -20,14 +20,14 @@ pub(super) fn traffic(bytes: &[u8]) -> Traffic {
 
 /// Whether a datagram is an emergency call, by the number.
 pub(super) fn is_emergency(bytes: &[u8], emergency: &EmergencyNumbers) -> bool {
-    dialled(bytes).is_some_and(|uri| emergency.matches(uri))
+    request_uri(bytes).is_some_and(|uri| emergency.matches(uri))
 }
 
 /// Whether a datagram belongs to a call that is up. Asked only about what would be refused; parses only what has a
 /// mark of ours in it.
-pub(super) fn is_within(bytes: &Bytes, key: Option<&IdentifierKey>) -> bool {
-    has_mark(bytes)
-        && Message::parse(bytes.clone()).is_ok_and(|message| is_of_a_call(&message, key))
+pub(super) fn is_in_dialog(bytes: &Bytes, key: Option<&IdentifierKey>) -> bool {
+    has_marker(bytes)
+        && Message::parse(bytes.clone()).is_ok_and(|message| has_call_identifier(&message, key))
 }
 
 /// Whether whoever sent a datagram has heard a challenge at this address. Asked only about what would be
@@ -39,7 +39,7 @@ pub(super) fn was_heard_at(bytes: &Bytes, now: Millis, address: IpAddr, key: &No
 }
 
 /// The Request-URI of an INVITE and of what belongs to its transaction.
-fn dialled(bytes: &[u8]) -> Option<&str> {
+fn request_uri(bytes: &[u8]) -> Option<&str> {
     let rest = [b"INVITE ".as_slice(), b"CANCEL ", b"ACK "]
         .into_iter()
         .find_map(|method| bytes.strip_prefix(method))?;
@@ -48,19 +48,19 @@ fn dialled(bytes: &[u8]) -> Option<&str> {
 }
 
 /// A tag, branch or Call-ID of ours begins so.
-fn has_mark(bytes: &[u8]) -> bool {
-    bytes.windows(MARK.len()).any(|window| window == MARK)
+fn has_marker(bytes: &[u8]) -> bool {
+    bytes.windows(MARKER.len()).any(|window| window == MARKER)
 }
 
 /// Whether its token is one of a call's. Once there is a key, those without a seal are no proof any more.
-fn is_of_a_call(message: &Message, key: Option<&IdentifierKey>) -> bool {
+fn has_call_identifier(message: &Message, key: Option<&IdentifierKey>) -> bool {
     identifier_of(message).is_some_and(|token| {
         let is_signed = |key: &IdentifierKey| token.is_signed() && !key.is_forged(&token);
         token.kind != IdentifierKind::Stateless && key.is_none_or(is_signed)
     })
 }
 
-const MARK: &[u8] = b"hl";
+const MARKER: &[u8] = b"hl";
 const CREDENTIALS: &[u8] = b"authorization";
 const MAX_URI: usize = 512;
 
@@ -97,19 +97,19 @@ mod tests {
 
     #[test]
     fn what_belongs_to_a_call_is_exempt() {
-        let is_within = |bytes: &Bytes| is_within(bytes, None);
+        let is_in_dialog = |bytes: &Bytes| is_in_dialog(bytes, None);
         let tokens = CallIdentifiers { call: CALL, signing_key: IdentifierKey::new([7; 16]).for_call(CALL) };
         let ours = format!("<sip:b@c>;tag={}", tokens.caller_tag());
-        assert!(is_within(&request("BYE", "sip:a@b", &ours, "x")));
-        assert!(is_within(&request("ACK", "sip:a@b", &ours, "x")));
+        assert!(is_in_dialog(&request("BYE", "sip:a@b", &ours, "x")));
+        assert!(is_in_dialog(&request("ACK", "sip:a@b", &ours, "x")));
         let on_the_callees_leg = tokens.callee_call_id();
         let theirs = "<sip:b@c>;tag=theirs";
-        assert!(is_within(&request("BYE", "sip:a@b", theirs, &on_the_callees_leg)));
-        assert!(!is_within(&request("BYE", "sip:a@b", theirs, "x")));
-        let refused = format!("<sip:b@c>;tag={}", CallIdentifier::stateless_tag());
-        assert!(!is_within(&request("ACK", "sip:a@b", &refused, "x")));
-        assert!(!is_within(&request("INVITE", "sip:hl@b", "<sip:hl@c>", "hl")));
-        assert!(!is_within(&Bytes::from_static(b"hl hl hl")));
+        assert!(is_in_dialog(&request("BYE", "sip:a@b", theirs, &on_the_callees_leg)));
+        assert!(!is_in_dialog(&request("BYE", "sip:a@b", theirs, "x")));
+        let rejected = format!("<sip:b@c>;tag={}", CallIdentifier::stateless_tag());
+        assert!(!is_in_dialog(&request("ACK", "sip:a@b", &rejected, "x")));
+        assert!(!is_in_dialog(&request("INVITE", "sip:hl@b", "<sip:hl@c>", "hl")));
+        assert!(!is_in_dialog(&Bytes::from_static(b"hl hl hl")));
     }
 
     #[test]
@@ -118,12 +118,12 @@ mod tests {
         let passes = |signing_key| {
             let tokens = CallIdentifiers { call: CALL, signing_key };
             let ours = format!("<sip:b@c>;tag={}", tokens.caller_tag());
-            is_within(&request("BYE", "sip:a@b", &ours, "x"), Some(&key))
+            is_in_dialog(&request("BYE", "sip:a@b", &ours, "x"), Some(&key))
         };
         assert!(passes(key.for_call(CALL)));
         assert!(!passes(IdentifierKey::new([8; 16]).for_call(CALL)));
         let unsigned = format!("<sip:b@c>;tag=hl{CALL}a");
-        assert!(!is_within(&request("BYE", "sip:a@b", &unsigned, "x"), Some(&key)));
+        assert!(!is_in_dialog(&request("BYE", "sip:a@b", &unsigned, "x"), Some(&key)));
     }
 
     #[test]

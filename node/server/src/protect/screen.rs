@@ -12,8 +12,8 @@ use holdline_model::{Millis, Transport};
 use holdline_sip::message::Message;
 use parking_lot::MutexGuard;
 
-use super::ban_sync::BanNews;
-use super::shields::Shields;
+use super::ban_sync::BanEvent;
+use super::source_limiters::SourceLimiters;
 use super::tops::SourcesGuard;
 use super::{Protection, peek};
 
@@ -25,7 +25,7 @@ pub(crate) struct DatagramScreen<'a> {
     allow: Arc<CidrSet>,
     bans: Arc<Bans>,
     emergency: Arc<EmergencyNumbers>,
-    shields: MutexGuard<'a, Option<Shields>>,
+    source_limiters: MutexGuard<'a, Option<SourceLimiters>>,
     sources: SourcesGuard<'a>,
 }
 
@@ -39,7 +39,7 @@ impl Protection {
             allow: self.allow.load_full(),
             bans: self.bans.load_full(),
             emergency: self.emergency.load_full(),
-            shields: self.shields.lock(),
+            source_limiters: self.source_limiters.lock(),
             sources: self.tops.sources(),
         }
     }
@@ -59,38 +59,38 @@ impl DatagramScreen<'_> {
         let source = (source, transport.is_reliable());
         match ban {
             None => self.limited(source, bytes),
-            Some(BanScope::New) if self.is_within(bytes) => self.exempt(source),
-            Some(BanScope::New) if self.is_call_for_help(source, bytes) => true,
-            Some(_) => self.refused("banned"),
+            Some(BanScope::New) if self.is_in_dialog(bytes) => self.exempt(source),
+            Some(BanScope::New) if self.is_emergency_call(source, bytes) => true,
+            Some(_) => self.drop_message("banned"),
         }
     }
 
     fn limited(&mut self, source: ScreenedSource, bytes: &Bytes) -> bool {
-        let Some(cause) = self.refusal(source, peek::traffic(bytes)) else { return true };
-        if self.is_within(bytes) {
+        let Some(cause) = self.limit_cause(source, peek::traffic(bytes)) else { return true };
+        if self.is_in_dialog(bytes) {
             return self.exempt(source);
         }
-        if self.is_call_for_help(source, bytes) {
+        if self.is_emergency_call(source, bytes) {
             return true;
         }
-        let (address, is_proved) = source;
-        if is_proved || !peek::was_heard_at(bytes, self.now, address, &self.protection.nonces) {
-            return self.refused(cause.as_str());
+        let (address, is_verified) = source;
+        if is_verified || !peek::was_heard_at(bytes, self.now, address, &self.protection.nonces) {
+            return self.drop_message(cause.as_str());
         }
         // Somebody else may send in its name: it has room of its own.
-        match self.refusal((address, true), peek::traffic(bytes)) {
+        match self.limit_cause((address, true), peek::traffic(bytes)) {
             None => true,
-            Some(cause) => self.refused(cause.as_str()),
+            Some(cause) => self.drop_message(cause.as_str()),
         }
     }
 
     /// Why the shield refuses something, if it does.
-    fn refusal(&mut self, source: ScreenedSource, traffic: Traffic) -> Option<SourceLimitCause> {
-        match self.shields.as_mut()?.heard(self.now_ns, source, traffic) {
+    fn limit_cause(&mut self, source: ScreenedSource, traffic: Traffic) -> Option<SourceLimitCause> {
+        match self.source_limiters.as_mut()?.check(self.now_ns, source, traffic) {
             SourceVerdict::Pass => None,
             SourceVerdict::Drop(cause) => Some(cause),
             SourceVerdict::Ban(cause) => {
-                self.protection.tell(BanNews::Offender { source: source.0, cause });
+                self.protection.submit(BanEvent::Offender { source: source.0, cause });
                 Some(cause)
             }
         }
@@ -98,36 +98,36 @@ impl DatagramScreen<'_> {
 
     /// Whether it is an emergency call of a user who is registered there; a trunk's are let through before. One that
     /// proves nothing leads to a challenge alone, and takes nothing from those that answer theirs.
-    fn is_call_for_help(&self, (source, is_proved): ScreenedSource, bytes: &Bytes) -> bool {
+    fn is_emergency_call(&self, (source, is_verified): ScreenedSource, bytes: &Bytes) -> bool {
         let Self { protection, now_ns, now, .. } = self;
-        if !peek::is_emergency(bytes, &self.emergency) || !protection.may_look(*now_ns) {
+        if !peek::is_emergency(bytes, &self.emergency) || !protection.may_inspect(*now_ns) {
             return false;
         }
         let Ok(call) = Message::parse(bytes.clone()) else { return false };
-        let [screen, _, _] = &protection.help;
-        let is_there = || is_proved || protection.nonces.verifies_source(*now, source, &call);
+        let [screen, _, _] = &protection.emergency_bypass;
+        let is_at_source = || is_verified || protection.nonces.verifies_source(*now, source, &call);
         let passes = protection.is_registered(call.from().uri, source)
-            && if is_there() { screen } else { &protection.asked }.take(*now_ns, source);
+            && if is_at_source() { screen } else { &protection.challenged }.take(*now_ns, source);
         if passes {
             holdline_metrics::source_limit_exempted_total().increment(1);
         }
         passes
     }
 
-    fn refused(&self, reason: &'static str) -> bool {
+    fn drop_message(&self, reason: &'static str) -> bool {
         holdline_metrics::source_limit_dropped_total(reason).increment(1);
         self.protection.dropped.fetch_add(1, Ordering::Relaxed);
         false
     }
 
-    fn is_within(&self, bytes: &Bytes) -> bool {
-        peek::is_within(bytes, self.protection.identifier_key.get())
+    fn is_in_dialog(&self, bytes: &Bytes) -> bool {
+        peek::is_in_dialog(bytes, self.protection.identifier_key.get())
     }
 
     /// What is never limited has a ceiling of its own.
     fn exempt(&mut self, source: ScreenedSource) -> bool {
-        if self.refusal(source, Traffic::Exempt).is_some() {
-            return self.refused(SourceLimitCause::Exempt.as_str());
+        if self.limit_cause(source, Traffic::Exempt).is_some() {
+            return self.drop_message(SourceLimitCause::Exempt.as_str());
         }
         holdline_metrics::source_limit_exempted_total().increment(1);
         true

@@ -38,7 +38,7 @@ fn key() -> NonceKey {
     NonceKey::new([7; 32])
 }
 
-fn protection() -> (Arc<Protection>, mpsc::Receiver<BanNews>) {
+fn protection() -> (Arc<Protection>, mpsc::Receiver<BanEvent>) {
     Protection::new(NodeId(1), Clock::start(), config(), 1, (key(), 7))
 }
 
@@ -46,37 +46,37 @@ fn protection() -> (Arc<Protection>, mpsc::Receiver<BanNews>) {
 #[derive(Debug)]
 struct At(&'static str, &'static str);
 
-impl help::RegisteredSources for At {
+impl emergency::RegisteredSources for At {
     fn is_at(&self, _now: Millis, user: &Aor, source: IpAddr) -> bool {
         (user.as_str(), source.to_string().as_str()) == (self.0, self.1)
     }
 }
 
 /// A running keeper.
-struct Kept {
+struct BanTask {
     protection: Arc<Protection>,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
 
-fn keep() -> Kept {
-    let (protection, news) = protection();
+fn start() -> BanTask {
+    let (protection, events) = protection();
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
     tasks.spawn(ban_sync::run(
         Arc::clone(&protection),
-        news,
+        events,
         GossipBroadcast::alone(),
         stop.clone(),
     ));
-    Kept { protection, tasks, stop }
+    BanTask { protection, tasks, stop }
 }
 
-impl Kept {
+impl BanTask {
     async fn add(&self, block: &str, scope: BanScope) -> Result<(), BanError> {
         let (reply, outcome) = oneshot::channel();
         let until = self.protection.clock.now().plus_ms(60_000);
         let block = block.parse().unwrap();
-        self.protection.tell(BanNews::Add { block, until, scope, reply });
+        self.protection.submit(BanEvent::Add { block, until, scope, reply });
         outcome.await.unwrap().map(drop)
     }
 
@@ -125,7 +125,7 @@ fn bye() -> Bytes {
 }
 
 /// A request with credentials that answer a challenge which was given to an address.
-fn answering(request: &Bytes, now: Millis, issued_to: &str) -> Bytes {
+fn with_credentials(request: &Bytes, now: Millis, issued_to: &str) -> Bytes {
     let issued_to = issued_to.parse().unwrap();
     let (slot, epoch) = (SlotId(0), holdline_model::Epoch(1));
     let nonce = holdline_sip::digest::Nonce { issued: now, slot, epoch, salt: 1, issued_to };
@@ -149,135 +149,135 @@ fn passes_over(transport: Transport, protection: &Protection, peer: &str, bytes:
 
 #[tokio::test]
 async fn a_banned_source_is_heard_no_more_but_for_calls_that_are_up_and_emergencies() {
-    let kept = keep();
-    kept.protection.emergency.store(Arc::new(EmergencyNumbers::new(vec!["112".to_owned()])));
-    kept.add("198.51.100.0/24", BanScope::New).await.unwrap();
-    let passes = |bytes: &Bytes| self::passes(&kept.protection, "198.51.100.7", bytes);
+    let task = start();
+    task.protection.emergency.store(Arc::new(EmergencyNumbers::new(vec!["112".to_owned()])));
+    task.add("198.51.100.0/24", BanScope::New).await.unwrap();
+    let passes = |bytes: &Bytes| self::passes(&task.protection, "198.51.100.7", bytes);
     assert!(!passes(&invite()));
     assert!(!passes(&Bytes::from_static(b"junk")));
     assert!(passes(&bye()));
-    let help = request("INVITE", "sip:112@h", "<sip:112@h>");
-    assert!(!passes(&help), "nobody is registered there");
+    let emergency = request("INVITE", "sip:112@h", "<sip:112@h>");
+    assert!(!passes(&emergency), "nobody is registered there");
     let registered = Box::new(At("a@b", "198.51.100.7"));
-    kept.protection.registered.set(registered).unwrap();
-    let forged = String::from_utf8(help.to_vec()).unwrap().replace("sip:a@b", "sip:x@b");
+    task.protection.registered.set(registered).unwrap();
+    let forged = String::from_utf8(emergency.to_vec()).unwrap().replace("sip:a@b", "sip:x@b");
     assert!((0..20).all(|_| !passes(&forged.clone().into())), "of nobody who is registered there");
     // Whoever writes its name and address into datagrams hears nothing of the challenge that they lead to.
-    let asked = (0..2_000).filter(|_| passes(&help)).count();
-    assert!((600..1_000).contains(&asked), "{asked} times it is asked for its password");
-    let now = kept.protection.clock.now();
-    let proved = answering(&help, now, "198.51.100.7");
-    assert_eq!((0..10).filter(|_| passes(&proved)).count(), 3, "the ceiling of each source");
-    assert!(!self::passes(&kept.protection, "198.51.100.8", &help), "from elsewhere");
-    assert!(self::passes(&kept.protection, "203.0.113.1", &invite()), "another source");
-    kept.add("198.51.100.7", BanScope::All).await.unwrap();
+    let challenged = (0..2_000).filter(|_| passes(&emergency)).count();
+    assert!((600..1_000).contains(&challenged), "{challenged} times it is asked for its password");
+    let now = task.protection.clock.now();
+    let verified = with_credentials(&emergency, now, "198.51.100.7");
+    assert_eq!((0..10).filter(|_| passes(&verified)).count(), 3, "the ceiling of each source");
+    assert!(!self::passes(&task.protection, "198.51.100.8", &emergency), "from elsewhere");
+    assert!(self::passes(&task.protection, "203.0.113.1", &invite()), "another source");
+    task.add("198.51.100.7", BanScope::All).await.unwrap();
     assert!(!passes(&bye()), "an operator may cut a source off");
-    kept.end().await;
+    task.end().await;
 }
 
 #[tokio::test]
 async fn a_flood_is_dropped_and_banned_and_its_calls_go_on() {
-    let kept = keep();
+    let task = start();
     let over_tcp =
-        |_: &i32| passes_over(Transport::Tcp, &kept.protection, "198.51.100.7", &invite());
+        |_: &i32| passes_over(Transport::Tcp, &task.protection, "198.51.100.7", &invite());
     let passed = (0..100).filter(over_tcp).count();
     assert!((5..=7).contains(&passed), "{passed}");
-    assert!(kept.banned("198.51.100.7").await);
-    let passed = (0..40).filter(|_| passes(&kept.protection, "198.51.100.7", &bye())).count();
+    assert!(task.banned("198.51.100.7").await);
+    let passed = (0..40).filter(|_| passes(&task.protection, "198.51.100.7", &bye())).count();
     assert_eq!(passed, 40);
-    let list = kept.protection.tops.local(
+    let list = task.protection.tops.local(
         holdline_guard::TopDimension::Sources,
-        kept.protection.clock.elapsed_ns(),
+        task.protection.clock.elapsed_ns(),
         1,
     );
     assert_eq!((list.items[0].key.as_str(), list.items[0].count), ("198.51.100.7", 140));
-    kept.end().await;
+    task.end().await;
 }
 
 /// Whoever forges a source has nobody banned, and limits nobody who proves to be there.
 #[tokio::test]
 async fn a_flood_in_anothers_name_is_dropped_and_the_other_goes_on() {
-    let kept = keep();
+    let task = start();
     let victim = "198.51.100.7";
-    let passed = (0..5_000).filter(|_| passes(&kept.protection, victim, &invite())).count();
+    let passed = (0..5_000).filter(|_| passes(&task.protection, victim, &invite())).count();
     assert!((5..=10).contains(&passed), "{passed}");
-    let now = kept.protection.clock.now();
-    let answering = |issued_to: &str| self::answering(&invite(), now, issued_to);
-    assert!(!passes(&kept.protection, victim, &answering("203.0.113.66")), "heard elsewhere");
-    assert!((0..5).all(|_| passes(&kept.protection, victim, &answering(victim))));
-    assert!(!kept.banned_by_now(victim).await);
+    let now = task.protection.clock.now();
+    let with_credentials = |issued_to: &str| self::with_credentials(&invite(), now, issued_to);
+    assert!(!passes(&task.protection, victim, &with_credentials("203.0.113.66")), "heard elsewhere");
+    assert!((0..5).all(|_| passes(&task.protection, victim, &with_credentials(victim))));
+    assert!(!task.banned_by_now(victim).await);
     // Its own flood is another thing.
-    while passes(&kept.protection, victim, &answering(victim)) {}
+    while passes(&task.protection, victim, &with_credentials(victim)) {}
     for _ in 0..10 {
-        passes(&kept.protection, victim, &answering(victim));
+        passes(&task.protection, victim, &with_credentials(victim));
     }
-    assert!(kept.banned(victim).await);
-    kept.end().await;
+    assert!(task.banned(victim).await);
+    task.end().await;
 }
 
 /// A page in a browser next to a trunk is not the trunk.
 #[tokio::test]
 async fn a_web_socket_is_limited_wherever_it_comes_from() {
-    let kept = keep();
+    let task = start();
     let over = |transport| {
-        let passes = |_: &i32| passes_over(transport, &kept.protection, "192.0.2.7", &invite());
+        let passes = |_: &i32| passes_over(transport, &task.protection, "192.0.2.7", &invite());
         (0..100).filter(passes).count()
     };
     assert_eq!(over(Transport::Tcp), 100);
     assert!(over(Transport::Wss) < 10);
-    kept.end().await;
+    task.end().await;
 }
 
 #[tokio::test]
 async fn a_trunk_is_neither_limited_nor_banned() {
-    let kept = keep();
-    assert!((0..1_000).all(|_| passes(&kept.protection, "192.0.2.7", &invite())));
+    let task = start();
+    assert!((0..1_000).all(|_| passes(&task.protection, "192.0.2.7", &invite())));
     for _ in 0..100 {
-        kept.protection.auth_failed("192.0.2.7".parse().unwrap());
+        task.protection.auth_failed("192.0.2.7".parse().unwrap());
     }
-    let refused = kept.add("192.0.0.0/16", BanScope::All).await.unwrap_err();
+    let error = task.add("192.0.0.0/16", BanScope::All).await.unwrap_err();
     let allowed: Cidr = TRUNK.parse().unwrap();
-    assert_eq!(refused, BanError::Allowed { block: "192.0.0.0/16".parse().unwrap(), allowed });
-    assert_eq!(kept.protection.bans.load().all().count(), 0);
-    kept.end().await;
+    assert_eq!(error, BanError::Allowed { block: "192.0.0.0/16".parse().unwrap(), allowed });
+    assert_eq!(task.protection.bans.load().all().count(), 0);
+    task.end().await;
 }
 
 #[tokio::test]
 async fn guessing_passwords_leads_to_a_ban() {
-    let kept = keep();
+    let task = start();
     for _ in 0..5 {
-        kept.protection.auth_failed("198.51.100.9".parse().unwrap());
+        task.protection.auth_failed("198.51.100.9".parse().unwrap());
     }
-    assert!(kept.banned("198.51.100.9").await);
-    kept.end().await;
+    assert!(task.banned("198.51.100.9").await);
+    task.end().await;
 }
 
 #[tokio::test]
 async fn bans_are_told_heard_and_had_back_after_a_restart() {
-    let kept = keep();
+    let task = start();
     for n in 0..MAX_BANS {
-        kept.add(&format!("2001:db8:1:{n:x}::/64"), BanScope::New).await.unwrap();
+        task.add(&format!("2001:db8:1:{n:x}::/64"), BanScope::New).await.unwrap();
     }
-    let texts = ban_sync::texts(&kept.protection.bans.load());
+    let texts = ban_sync::texts(&task.protection.bans.load());
     let all: usize = texts.iter().map(|text| text.lines().count()).sum();
     assert_eq!(all, MAX_BANS, "gossip has room for all");
     let topics = (0..).map(|n| format!("bans/{n}")).zip(texts).collect();
-    let heard: NodeTexts = [(NodeId(2), topics)].into();
-    let (restarted, _news) = protection();
+    let gossiped: NodeTexts = [(NodeId(2), topics)].into();
+    let (restarted, _events) = protection();
     let mut bans = Bans::clone(&restarted.bans.load());
-    assert!(ban_sync::merge(&restarted, &mut bans, &heard));
-    let before: Vec<_> = kept.protection.bans.load().all().copied().collect();
+    assert!(ban_sync::merge(&restarted, &mut bans, &gossiped));
+    let before: Vec<_> = task.protection.bans.load().all().copied().collect();
     assert_eq!(bans.all().copied().collect::<Vec<_>>(), before, "the same until the same time");
-    assert!(!ban_sync::merge(&restarted, &mut bans, &heard), "told again, it is no news");
-    let heard: NodeTexts =
+    assert!(!ban_sync::merge(&restarted, &mut bans, &gossiped), "told again, it is no news");
+    let gossiped: NodeTexts =
         [(NodeId(2), [("bans/0".to_owned(), "nonsense".to_owned())].into())].into();
-    assert!(!ban_sync::merge(&restarted, &mut bans, &heard));
-    kept.end().await;
+    assert!(!ban_sync::merge(&restarted, &mut bans, &gossiped));
+    task.end().await;
 }
 
 #[test]
 fn new_calls_are_let_in_at_the_pace_of_the_gate_and_emergencies_up_to_their_ceilings() {
-    let (protection, _news) = protection();
+    let (protection, _events) = protection();
     let enters = |uri: &str, source: u8, is_known: bool| {
         let enter = |_: &u8| protection.enter(uri, [192, 0, 2, source].into(), || is_known).is_ok();
         (0..100).filter(enter).count()

@@ -23,7 +23,7 @@ use super::allowances::{ClassTokens, MAX_CLASSES};
 
 /// What the task works with.
 #[derive(Debug)]
-pub(crate) struct LeaseKeeper {
+pub(crate) struct LeaseRenewer {
     pub(crate) me: NodeId,
     pub(crate) incarnation: Incarnation,
     pub(crate) protection: Arc<Protection>,
@@ -43,7 +43,7 @@ struct LeasedClass {
 /// All classes of which tokens were ever wanted here.
 #[derive(Debug, Default)]
 struct LeasedClasses {
-    lines: BTreeMap<Name, LeasedClass>,
+    by_name: BTreeMap<Name, LeasedClass>,
     /// Which class a proposal was for.
     proposed: BTreeMap<u64, Name>,
     last_token: u64,
@@ -52,88 +52,88 @@ struct LeasedClasses {
 }
 
 /// Runs until `stop` is cancelled.
-pub(crate) async fn run(keeper: LeaseKeeper, stop: CancellationToken) {
+pub(crate) async fn run(renewer: LeaseRenewer, stop: CancellationToken) {
     let (to, mut decided) = mpsc::channel(MAX_IN_FLIGHT);
-    let mut lines = LeasedClasses::default();
-    let (mut counted_ns, mut looked_ns) = (0, 0);
+    let mut classes = LeasedClasses::default();
+    let (mut counted_ns, mut polled_ns) = (0, 0);
     loop {
         // While nothing was ever wanted here, there is nobody to ask.
-        let pause = if lines.lines.is_empty() { IDLE } else { LOOK_EVERY };
+        let pause = if classes.by_name.is_empty() { IDLE } else { POLL_INTERVAL };
         tokio::select! {
             biased;
             () = stop.cancelled() => return,
             Some(outcome) = decided.recv() => {
-                keeper.decided(&mut lines, outcome);
+                renewer.decided(&mut classes, outcome);
                 continue;
             }
-            () = keeper.protection.allowances.wanted.notified() => {}
+            () = renewer.protection.allowances.wanted.notified() => {}
             () = tokio::time::sleep(pause) => {}
         }
-        let since_ns = keeper.protection.clock.elapsed_ns().saturating_sub(looked_ns);
-        if since_ns < LOOK_AT_MOST_NS {
+        let since_ns = renewer.protection.clock.elapsed_ns().saturating_sub(polled_ns);
+        if since_ns < MIN_POLL_INTERVAL_NS {
             // Many may want tokens at the same time.
-            tokio::time::sleep(Duration::from_nanos(LOOK_AT_MOST_NS - since_ns)).await;
+            tokio::time::sleep(Duration::from_nanos(MIN_POLL_INTERVAL_NS - since_ns)).await;
         }
-        let now_ns = keeper.protection.clock.elapsed_ns();
-        looked_ns = now_ns;
-        keeper.look(&mut lines, &to);
+        let now_ns = renewer.protection.clock.elapsed_ns();
+        polled_ns = now_ns;
+        renewer.poll_leasers(&mut classes, &to);
         if now_ns.saturating_sub(counted_ns) >= COUNT_EVERY_NS {
             counted_ns = now_ns;
-            keeper.count();
+            renewer.count();
         }
     }
 }
 
-impl LeaseKeeper {
+impl LeaseRenewer {
     /// Asks every leaser, and proposes what it asks for.
-    fn look(&self, lines: &mut LeasedClasses, to: &mpsc::Sender<DecidedProposal>) {
-        let book = self.protection.allowances.book();
-        if lines.lines.len() > MAX_CLASSES {
-            let named = |name: &Name| book.classes.iter().any(|class| class.name == *name);
-            lines.lines.retain(|name, line| line.in_flight || named(name));
+    fn poll_leasers(&self, classes: &mut LeasedClasses, to: &mpsc::Sender<DecidedProposal>) {
+        let limits = self.protection.allowances.limits();
+        if classes.by_name.len() > MAX_CLASSES {
+            let named = |name: &Name| limits.classes.iter().any(|class| class.name == *name);
+            classes.by_name.retain(|name, state| state.in_flight || named(name));
         }
-        for class in &book.classes {
-            if lines.proposed.len() >= MAX_IN_FLIGHT {
+        for class in &limits.classes {
+            if classes.proposed.len() >= MAX_IN_FLIGHT {
                 return;
             }
             let now_ns = self.protection.clock.elapsed_ns();
-            let last_request = lines.last_request;
-            let Some(line) = lines.of(class, last_request) else { continue };
-            if line.in_flight {
+            let last_request = classes.last_request;
+            let Some(state) = classes.of(class, last_request) else { continue };
+            if state.in_flight {
                 continue;
             }
-            if let Some(ask) = line.leaser.next_request(now_ns, &line.leased_tokens) {
-                line.sent_ns.get_or_insert(now_ns);
-                lines.last_request = last_request.max(ask.request);
-                self.propose(lines, class, ask, to);
+            if let Some(request) = state.leaser.next_request(now_ns, &state.leased_tokens) {
+                state.sent_ns.get_or_insert(now_ns);
+                classes.last_request = last_request.max(request.request);
+                self.propose(classes, class, request, to);
             }
         }
     }
 
     fn propose(
         &self,
-        lines: &mut LeasedClasses,
+        classes: &mut LeasedClasses,
         class: &ClassTokens,
-        ask: TokenLeaseRequest,
+        request: TokenLeaseRequest,
         to: &mpsc::Sender<DecidedProposal>,
     ) {
         let command = Command::LeaseTokens(LeaseTokens {
             node: self.me,
             incarnation: self.incarnation,
             class: class.name.clone(),
-            request: ask.request,
-            spent: ask.spent,
-            returned: ask.returned,
-            want: ask.want,
+            request: request.request,
+            spent: request.spent,
+            returned: request.returned,
+            want: request.want,
             at: self.protection.clock.now(),
         });
-        lines.last_token += 1;
-        let reply_to = ReplyTo { token: lines.last_token, to: to.clone() };
+        classes.last_token += 1;
+        let reply_to = ReplyTo { token: classes.last_token, to: to.clone() };
         match self.raft.submit(&command, reply_to) {
             Ok(()) => {
-                lines.proposed.insert(lines.last_token, class.name.clone());
-                if let Some(line) = lines.lines.get_mut(&class.name) {
-                    line.in_flight = true;
+                classes.proposed.insert(classes.last_token, class.name.clone());
+                if let Some(state) = classes.by_name.get_mut(&class.name) {
+                    state.in_flight = true;
                 }
             }
             // It is asked for again.
@@ -145,21 +145,21 @@ impl LeaseKeeper {
 
     fn decided(
         &self,
-        lines: &mut LeasedClasses,
+        classes: &mut LeasedClasses,
         DecidedProposal { token, outcome }: DecidedProposal,
     ) {
-        let Some(name) = lines.proposed.remove(&token) else { return };
-        let Some(line) = lines.lines.get_mut(&name) else { return };
-        line.in_flight = false;
+        let Some(name) = classes.proposed.remove(&token) else { return };
+        let Some(state) = classes.by_name.get_mut(&name) else { return };
+        state.in_flight = false;
         match outcome {
             Ok(Reply::Leased(grant)) => {
                 let now_ns = self.protection.clock.elapsed_ns();
-                let sent_ns = line.sent_ns.take().unwrap_or(now_ns);
+                let sent_ns = state.sent_ns.take().unwrap_or(now_ns);
                 let TokenGrant { granted, valid_ms, retry_after_ms, .. } = grant;
                 let times = (sent_ns, now_ns);
-                line.leaser.replied(&line.leased_tokens, times, granted, valid_ms, retry_after_ms);
+                state.leaser.replied(&state.leased_tokens, times, granted, valid_ms, retry_after_ms);
             }
-            Ok(Reply::Rejected(Rejection::Limits(_))) => line.leaser.unknown(&line.leased_tokens),
+            Ok(Reply::Rejected(Rejection::Limits(_))) => state.leaser.unknown(&state.leased_tokens),
             // This run is not announced yet.
             Ok(Reply::Rejected(
                 Rejection::StaleIncarnation { .. } | Rejection::UnknownNode { .. },
@@ -178,8 +178,8 @@ impl LeaseKeeper {
 
     fn count(&self) {
         let mut all = LeasedTokenCounts::default();
-        for facts in self.protection.allowances.facts() {
-            let LeasedTokenCounts { granted, taken, returned, rejected, left } = facts.counts;
+        for lease in self.protection.allowances.status() {
+            let LeasedTokenCounts { granted, taken, returned, rejected, left } = lease.counts;
             all.granted.0 += granted.0;
             all.taken.0 += taken.0;
             all.returned.0 += returned.0;
@@ -197,8 +197,8 @@ impl LeaseKeeper {
 impl LeasedClasses {
     /// The line of a class; none while nobody has wanted anything of it.
     fn of(&mut self, class: &ClassTokens, last_request: u64) -> Option<&mut LeasedClass> {
-        let known = self.lines.get(&class.name);
-        if known.is_none_or(|line| !Arc::ptr_eq(&line.leased_tokens, &class.leased_tokens)) {
+        let known = self.by_name.get(&class.name);
+        if known.is_none_or(|state| !Arc::ptr_eq(&state.leased_tokens, &class.leased_tokens)) {
             if class.leased_tokens.counts().rejected.0 == 0 {
                 return None;
             }
@@ -206,20 +206,20 @@ impl LeasedClasses {
                 TokenLeaserOptions { least: class.least, ..TokenLeaserOptions::default() };
             let leaser = TokenLeaser::after(options, last_request);
             let leased_tokens = Arc::clone(&class.leased_tokens);
-            let line = LeasedClass { leaser, leased_tokens, sent_ns: None, in_flight: false };
-            self.lines.insert(class.name.clone(), line);
+            let state = LeasedClass { leaser, leased_tokens, sent_ns: None, in_flight: false };
+            self.by_name.insert(class.name.clone(), state);
         }
-        self.lines.get_mut(&class.name)
+        self.by_name.get_mut(&class.name)
     }
 }
 
 /// How often the leasers are asked, besides when tokens are wanted that are not here.
-const LOOK_EVERY: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 const IDLE: Duration = Duration::from_secs(1);
 
 /// How often at most.
-const LOOK_AT_MOST_NS: u64 = 2_000_000;
+const MIN_POLL_INTERVAL_NS: u64 = 2_000_000;
 
 /// How often the metrics follow.
 const COUNT_EVERY_NS: u64 = 1_000_000_000;

@@ -71,10 +71,10 @@ impl TopTalkers {
         dimension: TopDimension,
         now_ns: u64,
         limit: usize,
-        heard: &NodeTexts,
+        gossiped: &NodeTexts,
     ) -> TopList {
         let here = self.local(dimension, now_ns, usize::MAX);
-        let others = heard.values().filter_map(|topics| topics.get(dimension.topic()));
+        let others = gossiped.values().filter_map(|topics| topics.get(dimension.topic()));
         let lists: Vec<TopList> = std::iter::once(here)
             .chain(others.filter_map(|text| TopList::from_text(text)))
             .collect();
@@ -88,7 +88,7 @@ impl TopTalkers {
     }
 
     /// What other nodes are told, by topic.
-    pub(super) fn told(&self, now_ns: u64) -> impl Iterator<Item = (&'static str, String)> {
+    pub(super) fn to_gossip(&self, now_ns: u64) -> impl Iterator<Item = (&'static str, String)> {
         TopDimension::ALL.into_iter().map(move |dimension| {
             (dimension.topic(), self.local(dimension, now_ns, TopList::MAX_GOSSIPED).to_text())
         })
@@ -162,15 +162,15 @@ mod tests {
         for _ in 0..3 {
             other.call(SECOND, "acme", "sip:2@a", "sip:9@b");
         }
-        let topics = other.told(2 * SECOND).filter(|(_, text)| !text.is_empty());
+        let topics = other.to_gossip(2 * SECOND).filter(|(_, text)| !text.is_empty());
         let topics = topics.map(|(topic, text)| (topic.to_owned(), text)).collect();
-        let heard: NodeTexts = [(NodeId(2), topics)].into();
-        let list = one.merged(TopDimension::Callers, 2 * SECOND, 9, &heard);
+        let gossiped: NodeTexts = [(NodeId(2), topics)].into();
+        let list = one.merged(TopDimension::Callers, 2 * SECOND, 9, &gossiped);
         let pairs: Vec<_> =
             list.items.iter().map(|heavy| (heavy.key.as_str(), heavy.count)).collect();
         assert_eq!(pairs, [("2", 3), ("1", 1)]);
         assert_eq!((list.nodes, list.total), (2, 4));
-        assert_eq!(one.merged(TopDimension::Destinations, 2 * SECOND, 9, &heard).items[0].count, 4);
+        assert_eq!(one.merged(TopDimension::Destinations, 2 * SECOND, 9, &gossiped).items[0].count, 4);
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub(crate) struct BackpressureQueue(Mutex<VecDeque<(usize, Input)>>);
 impl BackpressureQueue {
     /// Gives an input to a shard, or keeps it until there is room; false if it is to be dropped.
     pub(crate) fn offer(&self, shards: &[Sender<ToShard>], shard: usize, input: Input) -> bool {
-        let may_wait = is_said_once(&input);
+        let may_wait = is_sent_once(&input);
         if may_wait && !self.is_empty() {
             // Not before those that came first.
             self.wait(shard, input);
@@ -40,7 +40,7 @@ impl BackpressureQueue {
     }
 
     /// Waits until the shard of what waits first has room; `None` if there is none. Cancel-safe.
-    pub(crate) async fn room<'a>(
+    pub(crate) async fn reserve<'a>(
         &self,
         shards: &'a [Sender<ToShard>],
     ) -> Option<(usize, Permit<'a, ToShard>)> {
@@ -50,12 +50,12 @@ impl BackpressureQueue {
     }
 
     /// Gives what waits first to its shard.
-    pub(crate) fn give(&self, shard: usize, permit: Permit<'_, ToShard>) {
-        let mut held = self.0.lock();
-        if held.front().is_some_and(|(of, _)| *of == shard)
-            && let Some((_, input)) = held.pop_front()
+    pub(crate) fn deliver(&self, shard: usize, permit: Permit<'_, ToShard>) {
+        let mut backlog = self.0.lock();
+        if backlog.front().is_some_and(|(of, _)| *of == shard)
+            && let Some((_, input)) = backlog.pop_front()
         {
-            drop(held);
+            drop(backlog);
             holdline_metrics::sip_queued_messages("shard").decrement(1.0);
             permit.send(ToShard::Engine(input));
         }
@@ -69,7 +69,7 @@ impl BackpressureQueue {
 }
 
 /// Whether its sender will not say it again: it came over a connection.
-const fn is_said_once(input: &Input) -> bool {
+const fn is_sent_once(input: &Input) -> bool {
     match input {
         Input::Sip { flow, .. } | Input::Malformed { flow, .. } => flow.transport.is_reliable(),
         Input::Unsent { .. } => true,
@@ -106,20 +106,20 @@ mod tests {
     #[tokio::test]
     async fn what_came_over_a_connection_waits_in_order_and_a_datagram_is_dropped() {
         let (queue, mut shard) = mpsc::channel(1);
-        let (shards, held) = ([queue], BackpressureQueue::default());
-        assert!(held.offer(&shards, 0, input(Transport::Udp, "1")));
-        assert!(!held.offer(&shards, 0, input(Transport::Udp, "dropped")));
-        assert!(held.offer(&shards, 0, input(Transport::Tcp, "2")));
-        assert!(held.offer(&shards, 0, input(Transport::Tls, "3")));
-        assert!(!held.is_empty());
+        let (shards, backlog) = ([queue], BackpressureQueue::default());
+        assert!(backlog.offer(&shards, 0, input(Transport::Udp, "1")));
+        assert!(!backlog.offer(&shards, 0, input(Transport::Udp, "dropped")));
+        assert!(backlog.offer(&shards, 0, input(Transport::Tcp, "2")));
+        assert!(backlog.offer(&shards, 0, input(Transport::Tls, "3")));
+        assert!(!backlog.is_empty());
         assert_eq!(call_id(shard.recv().await.unwrap()), "1");
         // There is room now, but not for what comes after those that wait.
-        assert!(held.offer(&shards, 0, input(Transport::Ws, "4")));
+        assert!(backlog.offer(&shards, 0, input(Transport::Ws, "4")));
         for expected in ["2", "3", "4"] {
-            let (of, permit) = held.room(&shards).await.unwrap();
-            held.give(of, permit);
+            let (of, permit) = backlog.reserve(&shards).await.unwrap();
+            backlog.deliver(of, permit);
             assert_eq!(call_id(shard.recv().await.unwrap()), expected);
         }
-        assert!(held.is_empty());
+        assert!(backlog.is_empty());
     }
 }

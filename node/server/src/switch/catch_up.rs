@@ -19,36 +19,36 @@ pub(crate) struct CatchUp {
     raft: RaftHandle,
     /// Asked for when the running question had been put already.
     next: Vec<u64>,
-    asking: Option<BoxFuture<'static, (Vec<u64>, bool)>>,
+    in_flight: Option<BoxFuture<'static, (Vec<u64>, bool)>>,
 }
 
 impl CatchUp {
     pub(crate) const fn new(raft: RaftHandle) -> Self {
-        Self { raft, next: Vec::new(), asking: None }
+        Self { raft, next: Vec::new(), in_flight: None }
     }
 
     /// Tells by [`CatchUp::ready`] when everything is applied that is committed by now.
-    pub(crate) fn ask(&mut self, ticket: u64) {
+    pub(crate) fn request(&mut self, ticket: u64) {
         self.next.push(ticket);
-        if self.asking.is_none() {
-            self.put();
+        if self.in_flight.is_none() {
+            self.start_barrier();
         }
     }
 
-    fn put(&mut self) {
+    fn start_barrier(&mut self) {
         let tickets = mem::take(&mut self.next);
         let raft = self.raft.clone();
-        let asking = async move { (tickets, caught_up(&raft, LONGEST).await) };
-        self.asking = Some(asking.boxed());
+        let in_flight = async move { (tickets, caught_up(&raft, TIMEOUT).await) };
+        self.in_flight = Some(in_flight.boxed());
     }
 
     /// What the engine is to be told; pends while there is nothing. Cancel-safe.
     pub(crate) async fn ready(&mut self) -> Vec<Input> {
-        let Some(asking) = &mut self.asking else { return pending().await };
-        let (tickets, is_current) = asking.await;
-        self.asking = None;
+        let Some(in_flight) = &mut self.in_flight else { return pending().await };
+        let (tickets, is_current) = in_flight.await;
+        self.in_flight = None;
         if !self.next.is_empty() {
-            self.put();
+            self.start_barrier();
         }
         tickets.into_iter().map(|ticket| Input::CaughtUp { ticket, is_current }).collect()
     }
@@ -63,4 +63,4 @@ pub(crate) async fn caught_up(raft: &RaftHandle, within: Duration) -> bool {
 }
 
 /// How long is waited: longer than an election inside a `PoP`, and much shorter than a caller waits.
-const LONGEST: Duration = Duration::from_secs(4);
+const TIMEOUT: Duration = Duration::from_secs(4);

@@ -21,7 +21,7 @@ use super::catch_up;
 use super::egress::Egress;
 
 /// What was put by.
-pub(crate) type PutBy = mpsc::Receiver<(Flow, Message)>;
+pub(crate) type DeferredReceiver = mpsc::Receiver<(Flow, Message)>;
 
 /// Where messages are put by. Clones share it.
 #[derive(Clone, Debug)]
@@ -31,24 +31,24 @@ pub(crate) struct DeferredSends {
 
 impl DeferredSends {
     /// With what is put by, for [`run`].
-    pub(crate) fn new() -> (Self, PutBy) {
+    pub(crate) fn new() -> (Self, DeferredReceiver) {
         let (to, waiting) = mpsc::channel(MAX_WAITING);
         (Self { to }, waiting)
     }
 
     /// Puts a message by; false if there is no room.
-    pub(crate) fn put(&self, flow: Flow, message: &Message) -> bool {
-        let is_put = self.to.try_send((flow, message.clone())).is_ok();
-        if is_put {
+    pub(crate) fn defer(&self, flow: Flow, message: &Message) -> bool {
+        let is_queued = self.to.try_send((flow, message.clone())).is_ok();
+        if is_queued {
             holdline_metrics::sip_queued_messages("device").increment(1.0);
         }
-        is_put
+        is_queued
     }
 }
 
 /// Sends what was put by, until `stop` is cancelled.
 pub(crate) async fn run(
-    mut waiting: PutBy,
+    mut waiting: DeferredReceiver,
     egress: Egress,
     raft: RaftHandle,
     stop: CancellationToken,
@@ -59,7 +59,7 @@ pub(crate) async fn run(
             let count = waiting.recv_many(&mut messages, MAX_WAITING).await;
             if count > 0 {
                 // If no majority answers it goes by what is known: nobody else would send it.
-                catch_up::caught_up(&raft, LONGEST).await;
+                catch_up::caught_up(&raft, MAX_DELAY).await;
             }
             count
         };
@@ -71,7 +71,7 @@ pub(crate) async fn run(
             return;
         }
         for (flow, message) in messages.drain(..) {
-            egress.send_again(flow, &message);
+            egress.send_deferred(flow, &message);
             holdline_metrics::sip_queued_messages("device").decrement(1.0);
         }
     }
@@ -81,4 +81,4 @@ pub(crate) async fn run(
 const MAX_WAITING: usize = 256;
 
 /// How long a message waits: longer than an election inside a `PoP`.
-const LONGEST: Duration = Duration::from_secs(2);
+const MAX_DELAY: Duration = Duration::from_secs(2);

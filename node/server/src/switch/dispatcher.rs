@@ -31,7 +31,7 @@ use super::backpressure::BackpressureQueue;
 use super::destination::{self, Destination};
 use super::egress::Egress;
 use super::shard::ToShard;
-use super::trunks::{TellTrunks, ToTrunks};
+use super::trunks::{TrunkSender, ToTrunks};
 use super::unanswered;
 use super::{SharedTable, shard_of};
 use crate::active_config::ActiveConfig;
@@ -47,11 +47,11 @@ pub(crate) struct Dispatcher {
     pub(crate) forwarder: Forwarder,
     pub(crate) egress: Egress,
     pub(crate) protection: Arc<Protection>,
-    pub(crate) tell_trunks: TellTrunks,
+    pub(crate) to_trunks: TrunkSender,
     /// Says whether trunks are known by the certificates of their connections.
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
     /// What waits for room in a shard's queue, in order.
-    pub(crate) held: BackpressureQueue,
+    pub(crate) backlog: BackpressureQueue,
 }
 
 /// Where datagrams come from.
@@ -59,7 +59,7 @@ pub(crate) struct Dispatcher {
 pub(crate) struct Sources {
     pub(crate) sockets: mpsc::Receiver<Vec<Datagram>>,
     /// The beginnings of datagrams that nobody received.
-    pub(crate) refused: mpsc::Receiver<Datagram>,
+    pub(crate) undelivered: mpsc::Receiver<Datagram>,
     /// `None` on a machine without connections.
     pub(crate) streams: Option<StreamEvents>,
     pub(crate) nodes: mpsc::Receiver<Vec<ReceivedDatagram>>,
@@ -68,8 +68,8 @@ pub(crate) struct Sources {
 /// Runs until `stop` is cancelled.
 pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: CancellationToken) {
     let mut watch = Pressure::dispatcher();
-    let mut look = tokio::time::interval(unanswered::LOOK_EVERY);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut redelivery = tokio::time::interval(unanswered::POLL_INTERVAL);
+    redelivery.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stopped = pin!(stop.cancelled());
     loop {
         if sources.sockets.is_empty() {
@@ -78,9 +78,9 @@ pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: Canc
         tokio::select! {
             biased;
             () = &mut stopped => return,
-            _ = look.tick() => dispatcher.say_again(),
+            _ = redelivery.tick() => dispatcher.redeliver(),
             Some(mut batch) = sources.sockets.recv() => {
-                dispatcher.screened(&mut batch, &mut watch, !sources.sockets.is_empty());
+                dispatcher.screen_batch(&mut batch, &mut watch, !sources.sockets.is_empty());
                 let table = dispatcher.table.load();
                 for Datagram { local, peer, bytes } in batch {
                     dispatcher.arrived(&table, Flow::udp(local, peer), bytes, 0);
@@ -90,15 +90,15 @@ pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: Canc
                     tokio::task::yield_now().await;
                 }
             }
-            room = dispatcher.held.room(&dispatcher.shards), if !dispatcher.held.is_empty() => {
-                let Some((shard, permit)) = room else { return };
-                dispatcher.held.give(shard, permit);
+            reserved = dispatcher.backlog.reserve(&dispatcher.shards), if !dispatcher.backlog.is_empty() => {
+                let Some((shard, permit)) = reserved else { return };
+                dispatcher.backlog.deliver(shard, permit);
             }
-            Some(batch) = sources.nodes.recv(), if dispatcher.held.is_empty() => {
+            Some(batch) = sources.nodes.recv(), if dispatcher.backlog.is_empty() => {
                 dispatcher.forwarded(batch);
             }
-            Some(refused) = sources.refused.recv() => dispatcher.refused(&refused),
-            Some(event) = next(&mut sources.streams), if dispatcher.held.is_empty() => {
+            Some(undelivered) = sources.undelivered.recv() => dispatcher.undelivered(&undelivered),
+            Some(event) = next(&mut sources.streams), if dispatcher.backlog.is_empty() => {
                 dispatcher.stream_event(event);
             }
             else => return,
@@ -122,7 +122,7 @@ async fn next(streams: &mut Option<StreamEvents>) -> Option<FromStream> {
 
 impl Dispatcher {
     /// Drops what the shield and the bans turn away. Datagrams from other nodes were looked at there.
-    fn screened(&self, batch: &mut Vec<Datagram>, watch: &mut QueueWatch, left: bool) {
+    fn screen_batch(&self, batch: &mut Vec<Datagram>, watch: &mut QueueWatch, left: bool) {
         let protection = &self.protection;
         watch.taken(&protection.pressure, protection.clock.monotonic(), left);
         let mut screen = protection.screen();
@@ -130,14 +130,14 @@ impl Dispatcher {
     }
 
     /// Since the node's start, whatever the cluster's time does.
-    fn counted(&self) -> Millis {
+    fn uptime(&self) -> Millis {
         Millis(self.protection.clock.elapsed_ms())
     }
 
     /// Says again what came over connections and was not answered, and what could not go over them.
-    fn say_again(&self) {
-        self.egress.send_rested(self.counted());
-        let due = self.egress.unanswered.due(self.counted());
+    fn redeliver(&self) {
+        self.egress.send_parked(self.uptime());
+        let due = self.egress.unanswered.due(self.uptime());
         if due.is_empty() {
             return;
         }
@@ -170,8 +170,8 @@ impl Dispatcher {
 
     /// Nobody listens where a datagram went. Only who has seen an INVITE of ours knows its branch, so that a forged
     /// error finds nothing.
-    fn refused(&self, refused: &Datagram) {
-        let Some(branch) = quoted_invite(&refused.bytes) else { return };
+    fn undelivered(&self, undelivered: &Datagram) {
+        let Some(branch) = quoted_invite(&undelivered.bytes) else { return };
         if let Some(shard) = self.shard_for(&self.table.load(), branch) {
             self.to_shard(shard, Input::Unreachable { branch: branch.to_owned() });
         }
@@ -223,7 +223,7 @@ impl Dispatcher {
                 return;
             }
             Destination::Probe(probe) => {
-                self.probe_answered(probe, flow, &message);
+                self.probe_response(probe, flow, &message);
                 return;
             }
             Destination::UnknownAddress => {
@@ -236,14 +236,14 @@ impl Dispatcher {
             }
         };
         if hops == 0 {
-            self.egress.unanswered.came(self.counted(), flow, &message);
+            self.egress.unanswered.track(self.uptime(), flow, &message);
         }
         match table.ownership(slot).map(|ownership| ownership.owner) {
             Some(owner) if owner == self.me => {
                 let shard = shard_of(slot, self.shards.len());
                 self.to_shard(shard, Input::Sip { flow, message, slot });
             }
-            Some(_) if hops == 0 && self.is_proved_here(&message, flow) => {
+            Some(_) if hops == 0 && self.is_authenticated_here(&message, flow) => {
                 // Its slot, and with it the address that it came to, has just moved: the connection is about
                 // to be closed, and whoever called says it again over the next one. The owner would take it
                 // for a stranger's.
@@ -258,7 +258,7 @@ impl Dispatcher {
     }
 
     /// Whether only this node can know who starts this call, by the certificate of its connection.
-    fn is_proved_here(&self, message: &Message, flow: Flow) -> bool {
+    fn is_authenticated_here(&self, message: &Message, flow: Flow) -> bool {
         flow.transport.is_secure()
             && *message.method() == Method::Invite
             && message.is_request()
@@ -268,18 +268,18 @@ impl Dispatcher {
     }
 
     /// The answer to a probe of ours; one of another node came too late, its address has moved here.
-    fn probe_answered(&self, probe: ProbeId, flow: Flow, message: &Message) {
+    fn probe_response(&self, probe: ProbeId, flow: Flow, message: &Message) {
         match message.status().filter(|_| probe.matches_response(message)) {
             Some(status) if probe.node == self.me => {
                 let (number, from) = (probe.number, flow.peer.ip());
-                self.tell_trunks.tell(ToTrunks::Answer { number, status, from });
+                self.to_trunks.send(ToTrunks::ProbeResponse { number, status, from });
             }
             Some(_) | None => dropped("stray_probe"),
         }
     }
 
     fn to_shard(&self, shard: usize, input: Input) {
-        if !self.held.offer(&self.shards, shard, input) {
+        if !self.backlog.offer(&self.shards, shard, input) {
             dropped("shard_queue_full");
         }
     }

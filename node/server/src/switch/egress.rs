@@ -12,7 +12,7 @@ use holdline_transport::{Datagram, Ports, SendOutcome, StreamOutcome, Streams};
 
 use super::deferred_sends::DeferredSends;
 use super::flows::{FlowLookup, KnownFlow};
-use super::resting_sends::{Listener, RestingSends};
+use super::parked_sends::{Listener, ParkedSends};
 use super::tls_peers::{TlsPeer, TlsPeers};
 use super::unanswered::UnansweredRequests;
 use super::{SharedTable, next_hop};
@@ -26,22 +26,22 @@ pub(crate) struct Egress {
     pub(crate) table: SharedTable,
     pub(crate) tls_peers: Arc<TlsPeers>,
     pub(crate) flows: FlowLookup,
-    pub(crate) again: DeferredSends,
+    pub(crate) deferred: DeferredSends,
     /// What came over this node's connections.
     pub(crate) unanswered: UnansweredRequests,
-    pub(crate) resting: RestingSends,
+    pub(crate) parked: ParkedSends,
 }
 
 impl Egress {
     /// Whether this node can send from every address that goes with its slots.
-    pub(crate) fn is_home(&self) -> bool {
+    pub(crate) fn holds_all_addresses(&self) -> bool {
         let addresses = self.table.load().addresses_of(self.me);
         addresses.into_iter().all(|address| self.ports.is_bound(address))
     }
 
     /// The same hop from an address of ours where its transport is open, if it is not open where the
     /// hop says: for what belongs to no call, and may leave from any.
-    pub(crate) fn leaving(&self, flow: Flow) -> Flow {
+    pub(crate) fn with_open_source(&self, flow: Flow) -> Flow {
         let is_open = |local: &SocketAddr| self.ports.is_open(flow.transport, *local);
         if is_open(&flow.local) {
             return flow;
@@ -58,7 +58,7 @@ impl Egress {
         // where it is found out.
         let is_here = self.ports.is_open(flow.transport, flow.local);
         if is_here && flow.transport.is_reliable() {
-            self.wake((flow.transport, flow.local));
+            self.flush((flow.transport, flow.local));
         }
         if !is_here || !self.send_from_here(flow, &bytes) {
             self.forward(flow, bytes, hops);
@@ -66,14 +66,14 @@ impl Egress {
     }
 
     /// Sends what has waited for addresses that are open again.
-    pub(crate) fn send_rested(&self, now: Millis) {
+    pub(crate) fn send_parked(&self, now: Millis) {
         let is_ours = |address| self.table.load().holder_of(address) == Some(self.me);
-        let listeners = self.resting.look(now, is_ours).into_iter();
-        listeners.filter(|(over, at)| self.ports.is_open(*over, *at)).for_each(|it| self.wake(it));
+        let listeners = self.parked.expire(now, is_ours).into_iter();
+        listeners.filter(|(over, at)| self.ports.is_open(*over, *at)).for_each(|it| self.flush(it));
     }
 
-    fn wake(&self, listener: Listener) {
-        self.resting.wake(listener, |flow, bytes| self.send_from_here(flow, bytes));
+    fn flush(&self, listener: Listener) {
+        self.parked.flush(listener, |flow, bytes| self.send_from_here(flow, bytes));
     }
 
     /// Sends datagrams of this node's own, in order, with as few system calls as can be. The same holds as
@@ -104,7 +104,7 @@ impl Egress {
     }
 
     /// Sends what was put by: this node has applied everything that was committed then.
-    pub(crate) fn send_again(&self, flow: Flow, message: &Message) {
+    pub(crate) fn send_deferred(&self, flow: Flow, message: &Message) {
         match self.ports.streams().filter(|_| self.ports.is_open(flow.transport, flow.local)) {
             Some(streams) => self.without_connection(streams, flow, message, true),
             None => self.forward(flow, message.bytes().clone(), 0),
@@ -127,7 +127,7 @@ impl Egress {
                 return;
             }
         }
-        if found != KnownFlow::NoDevice && !is_current && self.again.put(flow, message) {
+        if found != KnownFlow::NoDevice && !is_current && self.deferred.defer(flow, message) {
             return;
         }
         let next = next_hop::find(message, flow);
@@ -147,7 +147,7 @@ impl Egress {
             Some(holder) if holder != self.me => {
                 self.forwarder.egress(holder, flow, bytes, hops);
             }
-            Some(_) if flow.transport.is_reliable() && self.resting.put(flow, bytes) => {}
+            Some(_) if flow.transport.is_reliable() && self.parked.park(flow, bytes) => {}
             Some(_) | None => holdline_metrics::sip_no_source_address_total().increment(1),
         }
     }

@@ -27,7 +27,7 @@ pub(crate) enum KnownFlow {
     /// It can be reached over this connection.
     Flow(Flow),
     /// It is a user's, who has no other connection as far as is known.
-    Nowhere,
+    NotConnected,
     /// The request is for none.
     NoDevice,
 }
@@ -46,9 +46,9 @@ impl FlowLookup {
         // What cannot be read is not known: then it goes as without registrations.
         match self.state.location(&aor) {
             Ok(Some(known)) => pick(&known, self.clock.now(), contact, flow)
-                .map_or(KnownFlow::Nowhere, KnownFlow::Flow),
+                .map_or(KnownFlow::NotConnected, KnownFlow::Flow),
             Ok(None) if self.state.user(&aor).is_ok_and(|user| user.is_some()) => {
-                KnownFlow::Nowhere
+                KnownFlow::NotConnected
             }
             Ok(None) | Err(_) => KnownFlow::NoDevice,
         }

@@ -26,14 +26,14 @@ use tokio::time::timeout;
 pub(crate) struct PendingLookups {
     locator: Locator,
     waiting: VecDeque<(LocateRequest, Input)>,
-    asking: FuturesUnordered<BoxFuture<'static, LocateRequest>>,
+    in_flight: FuturesUnordered<BoxFuture<'static, LocateRequest>>,
     /// What the last request names, until it is known whether its sender is let in.
-    named: Option<LocateRequest>,
+    pending: Option<LocateRequest>,
 }
 
 impl PendingLookups {
     pub(crate) fn new(locator: Locator) -> Self {
-        Self { locator, waiting: VecDeque::new(), asking: FuturesUnordered::new(), named: None }
+        Self { locator, waiting: VecDeque::new(), in_flight: FuturesUnordered::new(), pending: None }
     }
 
     /// Gives the input back if it need not wait. `is_expected`: whether an answer is to a request of ours.
@@ -43,15 +43,15 @@ impl PendingLookups {
         is_expected: impl FnOnce(&Message) -> bool,
     ) -> Option<Input> {
         let Input::Sip { flow, message, .. } = &input else { return Some(input) };
-        let Some(asked) = next_hop_name(message, *flow) else { return Some(input) };
-        if self.locator.is_fresh(&asked, Duration::ZERO) {
+        let Some(query) = next_hop_name(message, *flow) else { return Some(input) };
+        if self.locator.is_fresh(&query, Duration::ZERO) {
             return Some(input);
         }
         if message.is_request() {
-            self.named = Some(asked);
+            self.pending = Some(query);
             return Some(input);
         }
-        if !is_expected(message) || !self.ask(&asked) {
+        if !is_expected(message) || !self.resolve(&query) {
             return Some(input);
         }
         if message.status().is_none_or(|status| status < 200) {
@@ -63,7 +63,7 @@ impl PendingLookups {
         };
         if !self.waiting.iter().any(repeats) {
             holdline_metrics::dns_waits_total("waited").increment(1);
-            self.waiting.push_back((asked, input));
+            self.waiting.push_back((query, input));
         }
         None
     }
@@ -74,30 +74,30 @@ impl PendingLookups {
     }
 
     /// The sender of the last request is let in.
-    pub(crate) fn let_in(&mut self) {
-        if let Some(asked) = self.named.take() {
-            self.ask(&asked);
+    pub(crate) fn sender_accepted(&mut self) {
+        if let Some(query) = self.pending.take() {
+            self.resolve(&query);
         }
     }
 
     /// The last request is dealt with.
     pub(crate) fn forget(&mut self) {
-        self.named = None;
+        self.pending = None;
     }
 
     /// Has a name server asked; false if too much is asked already.
-    fn ask(&mut self, asked: &LocateRequest) -> bool {
-        let is_asked = self.waiting.iter().any(|(known, _)| known == asked);
-        if self.waiting.len() >= MAX_WAITING || self.asking.len() >= MAX_WAITING {
+    fn resolve(&mut self, query: &LocateRequest) -> bool {
+        let is_in_flight = self.waiting.iter().any(|(known, _)| known == query);
+        if self.waiting.len() >= MAX_WAITING || self.in_flight.len() >= MAX_WAITING {
             holdline_metrics::dns_waits_total("queue_full").increment(1);
             return false;
         }
-        if !is_asked {
-            let (locator, asked) = (self.locator.clone(), asked.clone());
-            self.asking.push(Box::pin(async move {
+        if !is_in_flight {
+            let (locator, query) = (self.locator.clone(), query.clone());
+            self.in_flight.push(Box::pin(async move {
                 // What came of it is remembered there.
-                let _outcome = timeout(LONGEST, locator.find(&asked, Duration::ZERO)).await;
-                asked
+                let _outcome = timeout(MAX_DELAY, locator.find(&query, Duration::ZERO)).await;
+                query
             }));
         }
         true
@@ -105,9 +105,9 @@ impl PendingLookups {
 
     /// The inputs that need not wait any longer; pends while there are none. Cancel-safe.
     pub(crate) async fn ready(&mut self) -> Vec<Input> {
-        let Some(asked) = self.asking.next().await else { return pending().await };
+        let Some(query) = self.in_flight.next().await else { return pending().await };
         let (ready, waiting): (VecDeque<_>, _) =
-            self.waiting.drain(..).partition(|(known, _)| *known == asked);
+            self.waiting.drain(..).partition(|(known, _)| *known == query);
         self.waiting = waiting;
         ready.into_iter().map(|(_, input)| input).collect()
     }
@@ -117,4 +117,4 @@ impl PendingLookups {
 const MAX_WAITING: usize = 64;
 
 /// How long a 2xx waits at most: shorter than its sender would wait for the ACK by far.
-const LONGEST: Duration = Duration::from_secs(3);
+const MAX_DELAY: Duration = Duration::from_secs(3);

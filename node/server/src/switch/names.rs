@@ -22,8 +22,8 @@ use crate::active_config::ActiveConfig;
 pub(crate) struct KnownNames(pub(crate) Locator);
 
 impl Names for KnownNames {
-    fn location(&self, asked: &LocateRequest) -> Option<Arc<Location>> {
-        self.0.last(asked)?.ok()
+    fn location(&self, query: &LocateRequest) -> Option<Arc<Location>> {
+        self.0.last(query)?.ok()
     }
 }
 
@@ -45,9 +45,9 @@ pub(crate) async fn follow(
     mut config: watch::Receiver<Arc<ActiveConfig>>,
     stop: CancellationToken,
 ) {
-    let mut told: BTreeMap<Name, Result<Arc<Location>, LocateError>> = BTreeMap::new();
+    let mut logged: BTreeMap<Name, Result<Arc<Location>, LocateError>> = BTreeMap::new();
     loop {
-        let trunks = config.borrow_and_update().named();
+        let trunks = config.borrow_and_update().host_names();
         if trunks.is_empty() {
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -55,23 +55,23 @@ pub(crate) async fn follow(
             }
             continue;
         }
-        let due = trunks.iter().filter(|(_, asked)| !locator.is_fresh(asked, AHEAD));
+        let due = trunks.iter().filter(|(_, query)| !locator.is_fresh(query, AHEAD));
         let locator = &locator;
-        let asking =
-            due.map(|(name, asked)| async move { (name, asked, locator.find(asked, AHEAD).await) });
+        let lookups =
+            due.map(|(name, query)| async move { (name, query, locator.find(query, AHEAD).await) });
         let found = tokio::select! {
             () = stop.cancelled() => return,
-            found = join_all(asking) => found,
+            found = join_all(lookups) => found,
         };
-        for (name, asked, outcome) in found {
+        for (name, query, outcome) in found {
             let addresses = outcome.as_ref().map_or(0, |location| location.addresses().count());
             holdline_metrics::trunk_resolved_addresses(name.to_string()).set(u32::try_from(addresses).unwrap_or(u32::MAX));
-            if told.get(name) == Some(&outcome) {
+            if logged.get(name) == Some(&outcome) {
                 continue;
             }
             match &outcome {
                 Ok(_) => info!(
-                    event = "trunk.resolved", trunk = %name, %asked, addresses,
+                    event = "trunk.resolved", trunk = %name, %query, addresses,
                     "trunk host name resolved"
                 ),
                 Err(error) => warn!(
@@ -81,11 +81,11 @@ pub(crate) async fn follow(
                      `holdline trunk show {name}`"
                 ),
             }
-            told.insert(name.clone(), outcome);
+            logged.insert(name.clone(), outcome);
         }
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
 }
@@ -94,4 +94,4 @@ pub(crate) async fn follow(
 const AHEAD: Duration = Duration::from_millis(500);
 
 /// How often it is looked what is due.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);

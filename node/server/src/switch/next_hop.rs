@@ -100,14 +100,14 @@ mod tests {
 
     #[test]
     fn an_answer_goes_to_its_via_where_it_was_seen() {
-        let answer = |via: &str| {
+        let response = |via: &str| {
             found(&format!(
                 "SIP/2.0 200 OK\r\nVia: SIP/2.0/TCP {via}\r\nTo: <sip:b@h>;tag=2\r\nCSeq: 1 BYE"
             ))
         };
-        assert_eq!(answer("10.0.0.1:5070;branch=z9hG4bK1;received=192.0.2.7"), "192.0.2.7:5070");
-        assert_eq!(answer("192.0.2.9:6379;branch=z9hG4bK1"), "192.0.2.7:6379", "no other host");
-        assert_eq!(answer("a.example;branch=z9hG4bK1"), "192.0.2.7:5060");
+        assert_eq!(response("10.0.0.1:5070;branch=z9hG4bK1;received=192.0.2.7"), "192.0.2.7:5070");
+        assert_eq!(response("192.0.2.9:6379;branch=z9hG4bK1"), "192.0.2.7:6379", "no other host");
+        assert_eq!(response("a.example;branch=z9hG4bK1"), "192.0.2.7:5060");
     }
 
     #[test]

@@ -73,34 +73,34 @@ pub(crate) struct OwnershipProgress {
 }
 
 /// Runs until `stop` is cancelled.
-pub(crate) async fn run(mut keeper: SlotReconciler, stop: CancellationToken) {
+pub(crate) async fn run(mut reconciler: SlotReconciler, stop: CancellationToken) {
     let mut holdings = OwnedSlots::default();
     let mut listeners = Arc::default();
     let mut announced: Option<Instant> = None;
-    let mut looked = keeper.clock.monotonic();
+    let mut checked_at = reconciler.clock.monotonic();
     // Numbers of emergency first: they are not to wait for the calls of the slots.
-    let mut limits_read = keeper.follow_limits(true);
-    keeper.reconcile(&mut holdings, &mut listeners).await;
+    let mut limits_read = reconciler.follow_limits(true);
+    reconciler.reconcile(&mut holdings, &mut listeners).await;
     loop {
-        let pause = keeper.pause();
+        let pause = reconciler.pause();
         tokio::select! {
             biased;
             () = stop.cancelled() => break,
-            applied = keeper.applied.recv() => match applied {
+            applied = reconciler.applied.recv() => match applied {
                 Some(applied) => {
                     let mut concerns = AppliedConcerns::default();
                     concerns.add(&applied);
-                    while let Ok(applied) = keeper.applied.try_recv() {
+                    while let Ok(applied) = reconciler.applied.try_recv() {
                         concerns.add(&applied);
                     }
                     if concerns.limits {
-                        limits_read = keeper.follow_limits(limits_read);
+                        limits_read = reconciler.follow_limits(limits_read);
                     }
                     if concerns.config {
-                        keeper.config_changed.notify_one();
+                        reconciler.config_changed.notify_one();
                     }
                     if concerns.ownership {
-                        keeper.reconcile(&mut holdings, &mut listeners).await;
+                        reconciler.reconcile(&mut holdings, &mut listeners).await;
                     }
                 }
                 None => break,
@@ -108,13 +108,13 @@ pub(crate) async fn run(mut keeper: SlotReconciler, stop: CancellationToken) {
             () = tokio::time::sleep(pause) => {}
         }
         if !limits_read {
-            limits_read = keeper.follow_limits(false);
+            limits_read = reconciler.follow_limits(false);
         }
-        keeper.follow_interface(&mut looked);
-        keeper.follow_lease();
-        keeper.announce(&mut announced);
+        reconciler.follow_interface(&mut checked_at);
+        reconciler.follow_lease();
+        reconciler.announce(&mut announced);
     }
-    keeper.virtual_ips.hold(BTreeSet::new());
+    reconciler.virtual_ips.hold(BTreeSet::new());
 }
 
 impl SlotReconciler {
@@ -129,7 +129,7 @@ impl SlotReconciler {
     fn pause(&self) -> Duration {
         let now = self.clock.monotonic();
         let left = self.lease.valid_until().map(|end| end.saturating_duration_since(now));
-        left.unwrap_or_default().clamp(LEASE_POLL, CALM_POLL)
+        left.unwrap_or_default().clamp(LEASE_POLL, STEADY_POLL)
     }
 
     /// Tells the cluster that this process has started, until it knows.
@@ -158,17 +158,17 @@ impl SlotReconciler {
     }
 
     /// Leaves the slots to others while nobody can be reached at their addresses, though the nodes reach each other.
-    fn follow_interface(&self, looked: &mut Instant) {
+    fn follow_interface(&self, checked_at: &mut Instant) {
         let now = self.clock.monotonic();
-        if now.saturating_duration_since(*looked) < INTERFACE_POLL {
+        if now.saturating_duration_since(*checked_at) < INTERFACE_POLL {
             return;
         }
-        *looked = now;
-        let fault = self.virtual_ips.check().err();
-        if self.lease.decline(fault.is_some()) == fault.is_some() {
+        *checked_at = now;
+        let error = self.virtual_ips.check().err();
+        if self.lease.decline(error.is_some()) == error.is_some() {
             return;
         }
-        match fault {
+        match error {
             Some(error) => {
                 error!(event = "node.unhealthy", %error, "this node is unhealthy and gives up its slots")
             }
@@ -220,10 +220,10 @@ impl SlotReconciler {
     /// Has the shards act for slots, for each as soon as its calls are read.
     async fn gain(&self, gains: &[(SlotId, Epoch)]) {
         let seen = self.clock.monotonic();
-        for (place, shard) in self.shards.iter().enumerate() {
+        for (index, shard) in self.shards.iter().enumerate() {
             let slots = gains.iter().map(|(slot, _)| *slot);
             let slots: Vec<_> =
-                slots.filter(|slot| shard_of(*slot, self.shards.len()) == place).collect();
+                slots.filter(|slot| shard_of(*slot, self.shards.len()) == index).collect();
             if !slots.is_empty() {
                 // Closed only when the node is stopping.
                 let _closed = shard.send(ToShard::Expect(slots)).await;
@@ -237,7 +237,7 @@ impl SlotReconciler {
         let mut reads = stream::iter(reads).buffered(self.shards.len().max(1));
         while let Some(read) = reads.next().await {
             if let Some((slot, gain)) = read {
-                self.tell(slot, gain).await;
+                self.send_to_shard(slot, gain).await;
             }
         }
     }
@@ -264,7 +264,7 @@ impl SlotReconciler {
 
     async fn lose(&self, slot: SlotId) {
         info!(event = "slot.lost", %slot, "slot released");
-        self.tell(slot, ToShard::Engine(holdline_call::Input::Lost { slot })).await;
+        self.send_to_shard(slot, ToShard::Engine(holdline_call::Input::Lost { slot })).await;
     }
 
     /// Reads a slot's calls. A state that cannot be read is fatal to the node, because the calls
@@ -277,7 +277,7 @@ impl SlotReconciler {
             Ok(Err(error)) => {
                 error!(event = "slot.read_failed", %slot, %error, "cannot read the slot's calls");
                 // Full if it was told before; closed only when the node is stopping.
-                let _told = self.failed.try_send(format!(
+                let _stopping = self.failed.try_send(format!(
                     "cannot read the calls of slot {slot}: {error}; stopping so that another node takes over"
                 ));
                 None
@@ -286,7 +286,7 @@ impl SlotReconciler {
         }
     }
 
-    async fn tell(&self, slot: SlotId, what: ToShard) {
+    async fn send_to_shard(&self, slot: SlotId, what: ToShard) {
         if let Some(shard) = self.shards.get(shard_of(slot, self.shards.len())) {
             // Closed only when the node is stopping.
             let _closed = shard.send(what).await;
@@ -313,7 +313,7 @@ impl SlotReconciler {
     fn follow_lease(&self) -> BTreeSet<SocketAddr> {
         let may = self.progress.borrow().is_live && self.lease.is_valid(self.clock.monotonic());
         let wanted = if may { self.table.load().addresses_of(self.me) } else { BTreeSet::new() };
-        if may || !self.may_come_back() {
+        if may || !self.is_lease_recent() {
             self.virtual_ips.hold(wanted.clone());
         } else {
             self.virtual_ips.suspend();
@@ -335,7 +335,7 @@ impl SlotReconciler {
 
     /// Whether the lease has ended just now, as it does everywhere when the leader dies: nobody else can have the
     /// addresses for long, and peers behind translators could not be reached again without their connections.
-    fn may_come_back(&self) -> bool {
+    fn is_lease_recent(&self) -> bool {
         let ended = self.lease.valid_until();
         let gone = ended.map(|end| self.clock.monotonic().saturating_duration_since(end));
         gone.is_some_and(|gone| gone < CONNECTIONS_WAIT)
@@ -398,7 +398,7 @@ pub(crate) fn incarnation() -> Result<Incarnation, getrandom::Error> {
 const LEASE_POLL: Duration = Duration::from_millis(10);
 
 /// How often the wanted addresses are compared with those that are here, while there is a lease.
-const CALM_POLL: Duration = Duration::from_millis(100);
+const STEADY_POLL: Duration = Duration::from_millis(100);
 
 /// How long an announcement may take before it is made again.
 const ANNOUNCE_EVERY: Duration = Duration::from_millis(500);

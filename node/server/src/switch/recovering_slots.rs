@@ -44,7 +44,7 @@ impl RecoveringSlots {
             _ => return Some(input),
         };
         let Some(waiting) = self.waiting.get_mut(&slot) else { return Some(input) };
-        if self.held < MOST {
+        if self.held < MAX_QUEUED {
             self.held += 1;
             holdline_metrics::sip_takeover_queued_total().increment(1);
             waiting.push(input);
@@ -68,7 +68,7 @@ impl RecoveringSlots {
 }
 
 /// Messages that wait in one shard, at most: what 3,000 calls a second say within half a second. Each takes a few KiB.
-const MOST: usize = 8_192;
+const MAX_QUEUED: usize = 8_192;
 
 #[cfg(test)]
 mod tests {
@@ -120,10 +120,10 @@ mod tests {
     fn no_more_wait_than_there_is_room_for() {
         let mut expected = RecoveringSlots::default();
         expected.expect([SlotId(1)]);
-        for _ in 0..MOST + 5 {
+        for _ in 0..MAX_QUEUED + 5 {
             assert!(expected.pass(input(1, "a")).is_none());
         }
-        assert_eq!(expected.arrived(SlotId(1)).len(), MOST);
+        assert_eq!(expected.arrived(SlotId(1)).len(), MAX_QUEUED);
         assert_eq!(expected.held, 0);
     }
 }

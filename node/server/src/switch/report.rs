@@ -31,7 +31,7 @@ pub(crate) fn event(event: &Event) {
         | Event::Answered { .. }
         | Event::Ended { .. } => progress(event),
         Event::Throttled { class, operation, status } => {
-            allowances::refused(*operation, *status);
+            allowances::count_rejection(*operation, *status);
             debug!(%class, operation = operation.as_str(), status, "request rejected by a rate limit");
         }
         Event::Recovered { call, resent } => {
@@ -78,7 +78,7 @@ pub(crate) fn event(event: &Event) {
 }
 
 /// Logs who was refused.
-pub(crate) fn refused(trunk: Option<&Name>, from: IpAddr, method: &str, reason: &str) {
+pub(crate) fn rejected(trunk: Option<&Name>, from: IpAddr, method: &str, reason: &str) {
     match trunk {
         Some(trunk) => info!(
             event = "sip.request_rejected", %trunk, %from, method, reason,
@@ -149,7 +149,7 @@ pub(crate) fn trunk_event(event: &TrunkEvent) {
                 "trunk reachability changed"
             );
         }
-        TrunkEvent::StateChanged { trunk, state } => gated(trunk, state),
+        TrunkEvent::StateChanged { trunk, state } => state_changed(trunk, state),
         TrunkEvent::Failed { trunk, result } => {
             let reason = match result {
                 InviteOutcome::TimedOut => "timeout",
@@ -164,7 +164,7 @@ pub(crate) fn trunk_event(event: &TrunkEvent) {
     }
 }
 
-fn gated(trunk: &str, state: &TrunkState) {
+fn state_changed(trunk: &str, state: &TrunkState) {
     match state {
         TrunkState::Down { .. } => {
             holdline_metrics::trunk_outages_total(trunk.to_owned()).increment(1);

@@ -31,9 +31,9 @@ use super::catch_up::CatchUp;
 use super::egress::Egress;
 use super::lookups::PendingLookups;
 use super::recovering_slots::RecoveringSlots;
-use super::refusals::RefusalLog;
+use super::rejections::RejectionLog;
 use super::report;
-use super::trunks::{TellTrunks, ToTrunks};
+use super::trunks::{TrunkSender, ToTrunks};
 use crate::active_config::{self, ActiveConfig};
 use crate::clock::Clock;
 use crate::protect::Protection;
@@ -89,7 +89,7 @@ pub(crate) struct ShardParts {
     /// How many calls each trunk has here.
     pub(crate) trunk_calls: watch::Sender<BTreeMap<Name, u64>>,
     /// Where what calls find out about trunks goes.
-    pub(crate) tell_trunks: TellTrunks,
+    pub(crate) to_trunks: TrunkSender,
     /// Answers that wait for a name.
     pub(crate) lookups: PendingLookups,
     /// Is shown all that goes into the engine and comes out of it.
@@ -99,7 +99,7 @@ pub(crate) struct ShardParts {
 /// Runs a shard until `stop` is cancelled.
 pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
     let (to, decided) = mpsc::channel(DECIDED_QUEUE);
-    let tell_counts_at = parts.clock.monotonic();
+    let publish_counts_at = parts.clock.monotonic();
     let catch_up = CatchUp::new(parts.raft.clone());
     let is_configured = parts.config.borrow().version > 0;
     let shard = Shard {
@@ -114,13 +114,13 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
         suspended: false,
         valid_since: None,
         outbox: Vec::with_capacity(OUTBOX),
-        tell_counts_at,
+        publish_counts_at,
         catch_up,
         expected: RecoveringSlots::default(),
-        unheard: Vec::new(),
-        unheard_bytes: 0,
+        buffered: Vec::new(),
+        buffered_bytes: 0,
         waiting: [0; 9],
-        refusals: RefusalLog::default(),
+        rejections: RejectionLog::default(),
     };
     shard.run(stop).await;
 }
@@ -166,17 +166,17 @@ struct Shard {
     /// What is to be sent at the end of this turn, at the latest.
     outbox: Vec<Datagram>,
     /// When calls by trunk, and what waits, may be told again.
-    tell_counts_at: Instant,
+    publish_counts_at: Instant,
     /// Calls that are refused only by what is current.
     catch_up: CatchUp,
     /// What waits for a slot's calls.
     expected: RecoveringSlots,
     /// What nobody says twice, while the engine is suspended.
-    unheard: Vec<Input>,
-    unheard_bytes: usize,
+    buffered: Vec<Input>,
+    buffered_bytes: usize,
     /// What was told of what waits.
     waiting: [usize; 9],
-    refusals: RefusalLog,
+    rejections: RejectionLog,
 }
 
 impl Shard {
@@ -200,7 +200,7 @@ impl Shard {
                 _ = self.decided.recv_many(&mut decided, BATCH) => {}
                 count = self.parts.inputs.recv_many(&mut inputs, BATCH) => if count == 0 { return },
                 found = self.parts.lookups.ready() => ready = found,
-                told = self.catch_up.ready() => ready = told,
+                caught_up = self.catch_up.ready() => ready = caught_up,
                 () = &mut timer => {}
             }
             self.await_config().await;
@@ -214,7 +214,7 @@ impl Shard {
                 self.input(input);
             }
             for input in ready.drain(..) {
-                if let Some(input) = self.unless_unheard(input) {
+                if let Some(input) = self.buffer_if_suspended(input) {
                     self.engine(input);
                 }
             }
@@ -222,7 +222,7 @@ impl Shard {
             self.parts.tap.hand_over();
             self.parts.egress.send_all(&mut self.outbox);
             self.parts.calls.store(self.parts.engine.live_calls(), Ordering::Relaxed);
-            self.tell_counts();
+            self.publish_counts();
             if self.has_more() {
                 tokio::task::yield_now().await;
             }
@@ -250,7 +250,7 @@ impl Shard {
     async fn await_config(&mut self) {
         let applied = self.state.config().map_or(0, |newest| newest.version);
         if std::mem::replace(&mut self.awaited, applied) < applied {
-            active_config::in_force(&self.parts.config, applied, CONFIG_WAIT).await;
+            active_config::wait_for_version(&self.parts.config, applied, CONFIG_WAIT).await;
         }
     }
 
@@ -266,8 +266,8 @@ impl Shard {
             self.suspended = suspended;
             let now = self.parts.clock.now();
             self.feed(now, Input::Suspended(suspended));
-            self.unheard_bytes = 0;
-            for input in std::mem::take(&mut self.unheard) {
+            self.buffered_bytes = 0;
+            for input in std::mem::take(&mut self.buffered) {
                 self.input(ToShard::Engine(input));
             }
         }
@@ -291,20 +291,20 @@ impl Shard {
     }
 
     /// At most ten times a second: the counts change with every call.
-    fn tell_counts(&mut self) {
+    fn publish_counts(&mut self) {
         let now = self.parts.clock.monotonic();
-        if now < self.tell_counts_at {
+        if now < self.publish_counts_at {
             return;
         }
-        self.tell_counts_at = now + TELL_COUNTS_EVERY;
+        self.publish_counts_at = now + PUBLISH_COUNTS_INTERVAL;
         if let Some(calls) = self.parts.engine.take_trunk_calls() {
             self.parts.trunk_calls.send_replace(calls.clone());
         }
         let (takeover, name) = (self.expected.len(), self.parts.lookups.len());
-        let ours = [("takeover", takeover), ("dns", name), ("lease", self.unheard.len())];
+        let ours = [("takeover", takeover), ("dns", name), ("lease", self.buffered.len())];
         let waiting = self.parts.engine.waiting().into_iter().chain(ours);
-        for ((reason, count), told) in waiting.zip(&mut self.waiting) {
-            report::waiting(reason, std::mem::replace(told, count), count);
+        for ((reason, count), reported) in waiting.zip(&mut self.waiting) {
+            report::waiting(reason, std::mem::replace(reported, count), count);
         }
     }
 
@@ -312,7 +312,7 @@ impl Shard {
     /// come back a moment later: what is said before is lost, and an ACK is said only once.
     fn may_resume(&mut self, now: Instant) -> bool {
         let since = *self.valid_since.get_or_insert(now);
-        self.parts.egress.is_home() || now.saturating_duration_since(since) >= ADDRESS_WAIT
+        self.parts.egress.holds_all_addresses() || now.saturating_duration_since(since) >= ADDRESS_WAIT
     }
 
     fn outcome(&mut self, decided: DecidedProposal) {
@@ -337,9 +337,9 @@ impl Shard {
         match input {
             ToShard::Engine(input) => {
                 let Some(input) = self.expected.pass(input) else { return };
-                let Some(input) = self.unless_unheard(input) else { return };
+                let Some(input) = self.buffer_if_suspended(input) else { return };
                 let engine = &self.parts.engine;
-                let input = self.parts.lookups.pass(input, |answer| engine.expects(answer));
+                let input = self.parts.lookups.pass(input, |response| engine.expects(response));
                 if let Some(input) = input {
                     self.engine(input);
                     self.parts.lookups.forget();
@@ -367,26 +367,26 @@ impl Shard {
 
     /// Keeps for a suspended engine what nobody says twice: an answer over a connection (RFC 3261 section 17.2.1), the
     /// word that a message did not leave. Requests are said again by [`super::unanswered`].
-    fn unless_unheard(&mut self, input: Input) -> Option<Input> {
+    fn buffer_if_suspended(&mut self, input: Input) -> Option<Input> {
         let message = match &input {
             _ if !self.suspended => return Some(input),
             Input::Sip { flow, message, .. } if flow.transport.is_reliable() => message,
             Input::Unsent { message } => message,
             _ => return Some(input),
         };
-        let bytes = self.unheard_bytes + message.bytes().len();
+        let bytes = self.buffered_bytes + message.bytes().len();
         // Strangers have no branch of ours.
-        if bytes > UNHEARD_BYTES || !self.parts.engine.expects(message) {
+        if bytes > MAX_BUFFERED_BYTES || !self.parts.engine.expects(message) {
             return Some(input);
         }
-        self.unheard_bytes = bytes;
-        self.unheard.push(input);
+        self.buffered_bytes = bytes;
+        self.buffered.push(input);
         None
     }
 
     fn engine(&mut self, input: Input) {
         let now = self.parts.clock.now();
-        match self.shut(&input) {
+        match self.check_overload(&input) {
             None => self.feed(now, input),
             Some(retry_after) => {
                 self.parts.tap.input(now, &input);
@@ -410,7 +410,7 @@ impl Shard {
     }
 
     /// Counts a new call; if the node is overloaded, what Retry-After is to say.
-    fn shut(&self, input: &Input) -> Option<Duration> {
+    fn check_overload(&self, input: &Input) -> Option<Duration> {
         if self.suspended {
             return None;
         }
@@ -423,8 +423,8 @@ impl Shard {
         let is_known = || {
             self.parts.engine.trunk(*flow).is_some() || protection.is_registered(call.from, source)
         };
-        let shut = protection.enter(call.to, source, is_known).err()?;
-        Some(Duration::from_secs(shut.retry_after_s.into()))
+        let closed = protection.enter(call.to, source, is_known).err()?;
+        Some(Duration::from_secs(closed.retry_after_s.into()))
     }
 
     /// Inputs were taken, if any were: how long they have waited.
@@ -445,7 +445,7 @@ impl Shard {
                     self.send(flow, bytes);
                 }
                 Output::Propose(command) => {
-                    self.parts.lookups.let_in();
+                    self.parts.lookups.sender_accepted();
                     let admits = matches!(command.change, CallChange::Admit(_));
                     let (call, step) = (command.call, command.step);
                     let tapped = self.parts.tap.proposed(now, &command);
@@ -455,9 +455,9 @@ impl Shard {
                 Output::Register { ticket, command } => {
                     self.propose(now, &Command::Register(command), ProposedFor::Register(ticket));
                 }
-                Output::CatchUp { ticket } => self.catch_up.ask(ticket),
-                Output::Event(Event::Trunk(news)) => {
-                    self.parts.tell_trunks.tell(ToTrunks::News(news));
+                Output::CatchUp { ticket } => self.catch_up.request(ticket),
+                Output::Event(Event::Trunk(outcome)) => {
+                    self.parts.to_trunks.send(ToTrunks::Outcome(outcome));
                 }
                 Output::Event(event) => self.report(now, &event),
             }
@@ -470,14 +470,14 @@ impl Shard {
             Event::Authenticated { outcome: Authentication::Wrong { heard_at } } => {
                 self.parts.protection.auth_failed(*heard_at);
                 let (reason, from) = ("wrong_password", *heard_at);
-                if self.refusals.may_tell(now, from, reason) {
-                    report::refused(None, from, "REGISTER or INVITE", reason);
+                if self.rejections.may_log(now, from, reason) {
+                    report::rejected(None, from, "REGISTER or INVITE", reason);
                 }
             }
             Event::Refused { reason, method, flow } => {
                 let (reason, from) = (reason.as_str(), flow.peer.ip());
-                if self.refusals.may_tell(now, from, reason) {
-                    report::refused(self.parts.engine.trunk(*flow), from, method, reason);
+                if self.rejections.may_log(now, from, reason) {
+                    report::rejected(self.parts.engine.trunk(*flow), from, method, reason);
                 }
             }
             _ => {}
@@ -488,7 +488,7 @@ impl Shard {
 
     fn send(&mut self, flow: Flow, bytes: Bytes) {
         if !is_rejection(&bytes) {
-            self.parts.lookups.let_in();
+            self.parts.lookups.sender_accepted();
         }
         if flow.transport != Transport::Udp {
             self.parts.egress.send(flow, bytes, 0);
@@ -508,8 +508,8 @@ impl Shard {
             Ok(()) => {
                 self.proposed.insert(token, (proposed, self.parts.clock.monotonic()));
             }
-            Err(refused) => {
-                tracing::debug!(?proposed, error = %refused, "cannot submit a proposal");
+            Err(error) => {
+                tracing::debug!(?proposed, %error, "cannot submit a proposal");
                 self.parts.protection.pressure.unproposed();
                 self.parts.engine.handle(now, proposed.decided(Err(Undecided)));
             }
@@ -518,7 +518,7 @@ impl Shard {
 }
 
 /// Of messages that wait for the lease; a suspended engine drops and counts the others.
-const UNHEARD_BYTES: usize = 8 << 20;
+const MAX_BUFFERED_BYTES: usize = 8 << 20;
 
 /// Inputs and outcomes handled per wake-up.
 const BATCH: usize = 256;
@@ -530,7 +530,7 @@ const OUTBOX: usize = 64;
 const DECIDED_QUEUE: usize = 16_384;
 
 /// How often counts are told at most.
-const TELL_COUNTS_EVERY: Duration = Duration::from_millis(100);
+const PUBLISH_COUNTS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long addresses are waited for; then it is better to speak without some of them.
 const ADDRESS_WAIT: Duration = Duration::from_millis(500);

@@ -21,9 +21,9 @@ use super::next_hop;
 
 /// The certificates that peers have shown on the connections of this node.
 #[derive(Clone, Debug)]
-pub(crate) struct ShownCertificates(pub(crate) Ports);
+pub(crate) struct PeerCertificates(pub(crate) Ports);
 
-impl Certificates for ShownCertificates {
+impl Certificates for PeerCertificates {
     fn identities(&self, flow: Flow) -> Option<Arc<[String]>> {
         self.0.identities(&flow)
     }
@@ -38,7 +38,7 @@ pub(crate) struct TlsPeers(ArcSwap<TrunkCertificates>);
 pub(crate) struct TrunkCertificates {
     by_host: BTreeMap<String, TlsPeer>,
     /// What we show to single trunks, and where it was read.
-    pub(crate) shown: Vec<(PathBuf, Tls)>,
+    pub(crate) presented: Vec<(PathBuf, Tls)>,
     /// Ends with it what follows those files.
     pub(crate) followed: Option<DropGuard>,
 }
@@ -66,8 +66,8 @@ impl TlsPeers {
     }
 
     /// The certificates that we show to single trunks, and where they were read.
-    pub(crate) fn shown(&self) -> Vec<(PathBuf, Tls)> {
-        self.0.load().shown.clone()
+    pub(crate) fn presented(&self) -> Vec<(PathBuf, Tls)> {
+        self.0.load().presented.clone()
     }
 
     /// Whom to expect at the far end of a connection over which a message is to be sent to `ip`.

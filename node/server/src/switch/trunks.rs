@@ -31,9 +31,9 @@ use crate::clock::Clock;
 #[derive(Debug)]
 pub(crate) enum ToTrunks {
     /// A call found something out.
-    News(CallOutcome),
+    Outcome(CallOutcome),
     /// An answer to a probe came.
-    Answer {
+    ProbeResponse {
         /// Which probe.
         number: u64,
         /// Its status.
@@ -46,24 +46,24 @@ pub(crate) enum ToTrunks {
 /// Where the keeper is told something. Never waits: what does not fit is dropped and counted, since a
 /// later call tells it again.
 #[derive(Clone, Debug)]
-pub(crate) struct TellTrunks(mpsc::Sender<ToTrunks>);
+pub(crate) struct TrunkSender(mpsc::Sender<ToTrunks>);
 
 /// What goes between the keeper and the shards.
 #[derive(Debug)]
 pub(crate) struct TrunkChannels {
-    pub(crate) tell: TellTrunks,
-    pub(crate) told: mpsc::Receiver<ToTrunks>,
+    pub(crate) sender: TrunkSender,
+    pub(crate) inbox: mpsc::Receiver<ToTrunks>,
     pub(crate) view: watch::Receiver<Arc<TrunksView>>,
     pub(crate) publish: watch::Sender<Arc<TrunksView>>,
 }
 
 /// What the task works with.
 #[derive(Debug)]
-pub(crate) struct TrunkKeeper {
+pub(crate) struct TrunkMonitor {
     pub(crate) me: NodeId,
     pub(crate) pop: Name,
     pub(crate) trunks: Trunks,
-    pub(crate) told: mpsc::Receiver<ToTrunks>,
+    pub(crate) inbox: mpsc::Receiver<ToTrunks>,
     /// Of each shard, its calls by trunk.
     pub(crate) calls: Vec<watch::Receiver<BTreeMap<Name, u64>>>,
     pub(crate) publish: watch::Sender<Arc<TrunksView>>,
@@ -79,15 +79,15 @@ pub(crate) struct TrunkKeeper {
 
 impl TrunkChannels {
     pub(crate) fn new() -> Self {
-        let (tell, told) = mpsc::channel(QUEUE);
+        let (sender, inbox) = mpsc::channel(QUEUE);
         let (publish, view) = watch::channel(Arc::default());
-        Self { tell: TellTrunks(tell), told, view, publish }
+        Self { sender: TrunkSender(sender), inbox, view, publish }
     }
 }
 
-impl TellTrunks {
+impl TrunkSender {
     /// Tells; see [`TellTrunks`].
-    pub(crate) fn tell(&self, what: ToTrunks) {
+    pub(crate) fn send(&self, what: ToTrunks) {
         if self.0.try_send(what).is_err() {
             holdline_metrics::trunk_events_dropped_total().increment(1);
         }
@@ -95,48 +95,48 @@ impl TellTrunks {
 }
 
 /// Runs until `stop` is cancelled.
-pub(crate) async fn run(mut keeper: TrunkKeeper, stop: CancellationToken) {
+pub(crate) async fn run(mut monitor: TrunkMonitor, stop: CancellationToken) {
     // Its deadlines would not come if the clock were set back.
     tokio::select! {
-        () = keeper.clock.wait_until_set() => {}
+        () = monitor.clock.wait_until_set() => {}
         () = stop.cancelled() => return,
     }
     let mut batch = Vec::with_capacity(BATCH);
-    let mut look_at = keeper.clock.monotonic();
+    let mut poll_at = monitor.clock.monotonic();
     loop {
-        let pause = keeper.pause();
+        let pause = monitor.pause();
         tokio::select! {
             biased;
             () = stop.cancelled() => return,
-            count = keeper.told.recv_many(&mut batch, BATCH) => if count == 0 { return },
+            count = monitor.inbox.recv_many(&mut batch, BATCH) => if count == 0 { return },
             () = tokio::time::sleep(pause) => {}
         }
-        for told in batch.drain(..) {
-            keeper.feed(match told {
-                ToTrunks::News(news) => TrunkInput::Outcome(news),
-                ToTrunks::Answer { number, status, from } => {
+        for message in batch.drain(..) {
+            monitor.feed(match message {
+                ToTrunks::Outcome(outcome) => TrunkInput::Outcome(outcome),
+                ToTrunks::ProbeResponse { number, status, from } => {
                     TrunkInput::ProbeResponse { number, status, from }
                 }
             });
         }
-        let now = keeper.clock.monotonic();
-        if now >= look_at {
-            look_at = now + LOOK_EVERY;
-            keeper.look();
+        let now = monitor.clock.monotonic();
+        if now >= poll_at {
+            poll_at = now + POLL_INTERVAL;
+            monitor.poll_sources();
         }
-        keeper.feed(TrunkInput::Tick);
+        monitor.feed(TrunkInput::Tick);
     }
 }
 
-impl TrunkKeeper {
+impl TrunkMonitor {
     fn pause(&self) -> Duration {
         let now = self.clock.now();
         let due = self.trunks.next_timer().map(|at| Duration::from_millis(at.since(now)));
-        due.unwrap_or(LOOK_EVERY).clamp(Duration::from_millis(1), LOOK_EVERY)
+        due.unwrap_or(POLL_INTERVAL).clamp(Duration::from_millis(1), POLL_INTERVAL)
     }
 
     /// Looks at everything that changes without telling.
-    fn look(&mut self) {
+    fn poll_sources(&mut self) {
         if self.config.has_changed().unwrap_or(false) {
             let config = Arc::clone(&self.config.borrow_and_update());
             let options = config.shared.trunk_health.clone();
@@ -147,13 +147,13 @@ impl TrunkKeeper {
         let table = self.egress.table.load();
         let listeners_by_node = table.listeners().map(|(_, listeners)| listeners.to_vec()).collect();
         self.feed(TrunkInput::Listeners(Listeners::new(listeners_by_node)));
-        let says = self.cluster_says();
-        self.feed(TrunkInput::Cluster(says));
+        let reports = self.cluster_reports();
+        self.feed(TrunkInput::Cluster(reports));
         let disabled = self.state.disabled_trunks().trunks.into_iter();
         self.feed(TrunkInput::Disabled(disabled.map(|disabled| disabled.trunk).collect()));
-        let named = self.config.borrow().named().into_iter();
-        let places = named.filter_map(|(trunk, asked)| {
-            let location = self.locator.last(&asked)?.ok()?;
+        let named = self.config.borrow().host_names().into_iter();
+        let places = named.filter_map(|(trunk, query)| {
+            let location = self.locator.last(&query)?.ok()?;
             Some((trunk, location.addresses().collect()))
         });
         let places = places.collect();
@@ -176,7 +176,7 @@ impl TrunkKeeper {
         addresses.filter(|address| self.egress.ports.is_bound(*address)).collect()
     }
 
-    fn cluster_says(&self) -> ClusterReports {
+    fn cluster_reports(&self) -> ClusterReports {
         let table = self.egress.table.load();
         let owners: BTreeSet<NodeId> = table.iter().map(|(_, ownership)| ownership.owner).collect();
         let here = self.state.nodes().into_iter().filter(|record| record.pop == self.pop);
@@ -184,9 +184,9 @@ impl TrunkKeeper {
         let others = self.cluster.borrow();
         let others = others.live.iter().filter(|(node, _)| **node != self.me);
         let reports = others.map(|(node, member)| {
-            let said = member.status.trunks.iter();
+            let gossiped = member.status.trunks.iter();
             let reports =
-                said.filter_map(|(trunk, text)| Some((trunk.clone(), text.parse().ok()?)));
+                gossiped.filter_map(|(trunk, text)| Some((trunk.clone(), text.parse().ok()?)));
             (*node, reports.collect::<BTreeMap<Name, TrunkReport>>())
         });
         let reports = reports.collect();
@@ -198,7 +198,7 @@ impl TrunkKeeper {
         while let Some(output) = self.trunks.poll() {
             match output {
                 TrunkOutput::Send { flow, bytes } => {
-                    self.egress.send(self.egress.leaving(flow), bytes, 0);
+                    self.egress.send(self.egress.with_open_source(flow), bytes, 0);
                 }
                 TrunkOutput::View(view) => {
                     report::trunks(&view);
@@ -220,4 +220,4 @@ const QUEUE: usize = 8_192;
 const BATCH: usize = 256;
 
 /// How often the keeper looks at gossip, the replicated state, the lease and the shards' counts.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -42,7 +42,7 @@ struct UnansweredRequest {
 
 impl UnansweredRequests {
     /// Keeps a request that came over a connection, if there is an answer to be waited for.
-    pub(crate) fn came(&self, now: Millis, flow: Flow, message: &Message) {
+    pub(crate) fn track(&self, now: Millis, flow: Flow, message: &Message) {
         let is_answered = message.is_request() && *message.method() != Method::Ack;
         if !is_answered || !flow.transport.is_reliable() {
             return;
@@ -67,10 +67,10 @@ impl UnansweredRequests {
         if !bytes.starts_with(b"SIP/2.0 ") || self.is_empty() {
             return;
         }
-        let Ok(answer) = Message::parse(bytes.clone()) else { return };
-        let is_final = answer.status().is_some_and(|status| status >= 200);
-        if is_final || *answer.method() == Method::Invite {
-            let key = self.key(&answer);
+        let Ok(response) = Message::parse(bytes.clone()) else { return };
+        let is_final = response.status().is_some_and(|status| status >= 200);
+        if is_final || *response.method() == Method::Invite {
+            let key = self.key(&response);
             let mut requests = self.requests.lock();
             if let Some(request) = requests.by_transaction.remove(&key) {
                 requests.bytes -= request.bytes;
@@ -116,7 +116,7 @@ impl UnansweredRequests {
 }
 
 /// How often it is looked what is due.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(100);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Requests that are kept at the same time, and their bytes.
 const MAX_REQUESTS: usize = 16_384;
@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn a_request_is_said_again_for_as_long_as_its_sender_would() {
         let (requests, now) = (UnansweredRequests::default(), Millis(7));
-        requests.came(now, flow(Transport::Tcp), &message("BYE sip:h SIP/2.0", "BYE"));
+        requests.track(now, flow(Transport::Tcp), &message("BYE sip:h SIP/2.0", "BYE"));
         assert_eq!(repeats(&requests, now), 10, "timer E fires ten times within 32 s");
         assert!(requests.is_empty());
         assert_eq!(requests.requests.lock().bytes, 0);
@@ -160,12 +160,12 @@ mod tests {
     #[test]
     fn an_answer_ends_it_and_what_has_none_or_is_repeated_anyhow_is_not_kept() {
         let (requests, now) = (UnansweredRequests::default(), Millis(7));
-        requests.came(now, flow(Transport::Udp), &message("BYE sip:h SIP/2.0", "BYE"));
-        requests.came(now, flow(Transport::Tcp), &message("ACK sip:h SIP/2.0", "ACK"));
+        requests.track(now, flow(Transport::Udp), &message("BYE sip:h SIP/2.0", "BYE"));
+        requests.track(now, flow(Transport::Tcp), &message("ACK sip:h SIP/2.0", "ACK"));
         assert!(requests.is_empty());
         for (method, provisional_ends_it) in [("INVITE", true), ("BYE", false)] {
             let start = format!("{method} sip:h SIP/2.0");
-            requests.came(now, flow(Transport::Tls), &message(&start, method));
+            requests.track(now, flow(Transport::Tls), &message(&start, method));
             requests.answered(message("SIP/2.0 200 OK", "OPTIONS").bytes());
             assert!(!requests.is_empty(), "another one's answer");
             requests.answered(message("SIP/2.0 100 Trying", method).bytes());

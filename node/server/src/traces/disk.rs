@@ -23,7 +23,7 @@ pub(super) enum RingJob {
     },
     Write(Millis, Arc<TraceBatch>),
     /// Says that all jobs before are done.
-    Tell(oneshot::Sender<()>),
+    Flush(oneshot::Sender<()>),
 }
 
 impl RingThread {
@@ -63,7 +63,7 @@ fn run(mut writer: TraceWriter, jobs: &mpsc::Receiver<RingJob>, loss: &Unwritten
             RingJob::Write(now, batch) => {
                 write(&mut writer, now, &batch, loss).map(|()| has_warned = false)
             }
-            RingJob::Tell(done) => {
+            RingJob::Flush(done) => {
                 let _or_gone = done.send(());
                 continue;
             }

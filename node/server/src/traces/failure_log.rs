@@ -17,7 +17,7 @@ use tracing::info;
 pub(super) struct FailureLog {
     lines: mpsc::Sender<FailedCall>,
     known: Meter,
-    strangers: Meter,
+    unknown: Meter,
     /// An INVITE that is sent again is refused again.
     recent: VecDeque<CallId>,
     suppressed: u64,
@@ -33,8 +33,8 @@ pub(super) struct FailedCall {
 
 impl FailureLog {
     pub(super) fn new(lines: mpsc::Sender<FailedCall>) -> Self {
-        let (known, strangers) = Default::default();
-        Self { lines, known, strangers, recent: VecDeque::new(), suppressed: 0 }
+        let (known, unknown) = Default::default();
+        Self { lines, known, unknown, recent: VecDeque::new(), suppressed: 0 }
     }
 
     pub(super) fn ended(
@@ -48,11 +48,11 @@ impl FailureLog {
             return;
         }
         let now_ns = now.0.saturating_mul(1_000_000);
-        let may_tell = match from {
+        let may_log = match from {
             Some(_) => self.known.take(now_ns, KNOWN),
-            None => self.strangers.take(now_ns, STRANGERS),
+            None => self.unknown.take(now_ns, UNKNOWN),
         };
-        let Some(Ok(line)) = may_tell.then(|| self.lines.try_reserve()) else {
+        let Some(Ok(line)) = may_log.then(|| self.lines.try_reserve()) else {
             self.suppressed += 1;
             holdline_metrics::call_failure_logs_suppressed_total().increment(1);
             return;
@@ -94,5 +94,5 @@ fn write(FailedCall { call, from, ending, suppressed }: &FailedCall) {
 
 const QUEUE: usize = 1_024;
 const KNOWN: MeterRate = MeterRate::new(100, 500);
-const STRANGERS: MeterRate = MeterRate::new(2, 20);
+const UNKNOWN: MeterRate = MeterRate::new(2, 20);
 const RECENT: usize = 128;

@@ -99,11 +99,11 @@ impl Traces {
     }
 
     /// What this node has, all that it has observed by now included. Cancel-safe.
-    pub(crate) async fn read(&self, question: TraceRequest) -> io::Result<NodeTraces> {
+    pub(crate) async fn read(&self, request: TraceRequest) -> io::Result<NodeTraces> {
         if self.fill.is_none() {
             return Ok(NodeTraces::default());
         }
-        let (clock, until) = (self.clock.clone(), self.clock.monotonic() + SEARCH_WITHIN);
+        let (clock, until) = (self.clock.clone(), self.clock.monotonic() + SEARCH_TIMEOUT);
         let read = async {
             let permit =
                 Arc::clone(&self.readers).acquire_owned().await.map_err(io::Error::other)?;
@@ -112,19 +112,19 @@ impl Traces {
             let _or_dropped = written.await;
             let (reader, oldest) = (self.reader.clone(), self.oldest(&self.options()));
             let loss = *self.loss.0.lock();
-            let answer =
-                move || (reader.query(&question, oldest, || clock.monotonic() > until), permit).0;
-            let mut found = holdline_raft::offload(&self.tasks, answer).await??;
+            let search =
+                move || (reader.query(&request, oldest, || clock.monotonic() > until), permit).0;
+            let mut found = holdline_raft::offload(&self.tasks, search).await??;
             found.losses.extend(loss);
             Ok(found)
         };
-        tokio::time::timeout(READ_WITHIN, read).await?
+        tokio::time::timeout(READ_TIMEOUT, read).await?
     }
 
     /// The same for another node.
-    pub(crate) async fn answer(&self, question: TraceRequest) -> Result<Bytes, QueryRejection> {
-        let answer = self.read(question).await.and_then(|found| found.encode());
-        answer.map(Bytes::from).map_err(|error| QueryRejection { reason: error.to_string() })
+    pub(crate) async fn handle(&self, request: TraceRequest) -> Result<Bytes, QueryRejection> {
+        let response = self.read(request).await.and_then(|found| found.encode());
+        response.map(Bytes::from).map_err(|error| QueryRejection { reason: error.to_string() })
     }
 
     /// Takes all that a shard has observed in one turn.
@@ -174,5 +174,5 @@ const QUEUE_BYTES: usize = 32 << 20;
 const READERS: usize = 2;
 
 /// As long as another node waits for an answer.
-const READ_WITHIN: Duration = Duration::from_secs(3);
-const SEARCH_WITHIN: Duration = Duration::from_millis(2_500);
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
+const SEARCH_TIMEOUT: Duration = Duration::from_millis(2_500);

@@ -21,7 +21,7 @@ pub(super) struct Recording {
     ring_bytes: u64,
     disk: Option<RingThread>,
     /// The budget that the ring was told last, and when.
-    told: Option<(u64, Millis)>,
+    last_bound: Option<(u64, Millis)>,
     collectors: Vec<CollectorLink>,
 }
 
@@ -30,7 +30,7 @@ impl Recording {
         let start = |_| RingThread::start(traces.reader.clone(), Arc::clone(&traces.loss));
         let disk = traces.fill.as_ref().map(start);
         let (me, ring_bytes) = (config.node.id, config.storage.trace_bytes);
-        Self { traces, me, ring_bytes, disk, told: None, collectors: Vec::new() }
+        Self { traces, me, ring_bytes, disk, last_bound: None, collectors: Vec::new() }
     }
 
     pub(super) async fn run(
@@ -80,15 +80,15 @@ impl Recording {
             };
             let batches;
             (batches, recorder) = holdline_raft::offload(&self.traces.tasks, record).await.ok()?;
-            batches.into_iter().for_each(|batch| self.hand_on(now, Arc::new(batch)));
+            batches.into_iter().for_each(|batch| self.dispatch(now, Arc::new(batch)));
         }
         if let Some((disk, done)) = self.disk.as_ref().zip(done) {
-            disk.offer(RingJob::Tell(done));
+            disk.offer(RingJob::Flush(done));
         }
         Some(recorder)
     }
 
-    fn hand_on(&self, now: Millis, batch: Arc<TraceBatch>) {
+    fn dispatch(&self, now: Millis, batch: Arc<TraceBatch>) {
         self.collectors.iter().for_each(|collector| collector.offer(&batch));
         if let Some(disk) = self.disk.as_ref().filter(|_| self.ring_bytes > 0) {
             disk.offer(RingJob::Write(now, batch));
@@ -103,11 +103,11 @@ impl Recording {
             DiskFill::Warn => self.ring_bytes / 4,
             DiskFill::Protect | DiskFill::Last => 0,
         };
-        if self.told.is_none_or(|(told, at)| told != bytes || now.since(at) >= TRIM_EVERY_MS) {
+        if self.last_bound.is_none_or(|(last_bound, at)| last_bound != bytes || now.since(at) >= TRIM_EVERY_MS) {
             // A machine's own clock may be wrong by years.
             let oldest =
                 if self.traces.clock.is_set() { self.traces.oldest(options) } else { Millis(0) };
-            self.told = disk.offer(RingJob::Bound { bytes, oldest }).then_some((bytes, now));
+            self.last_bound = disk.offer(RingJob::Bound { bytes, oldest }).then_some((bytes, now));
         }
     }
 

@@ -24,7 +24,7 @@ pub(crate) struct TraceTap {
     /// The last observation is the message that the engine handles.
     has_message: bool,
     /// Why the response that follows is given.
-    refusal: Option<&'static str>,
+    rejection: Option<&'static str>,
     failures: FailureLog,
 }
 
@@ -44,7 +44,7 @@ impl TraceTap {
             config: Arc::clone(&traces.config.borrow()),
             turn: Vec::new(),
             has_message: false,
-            refusal: None,
+            rejection: None,
             failures: FailureLog::new(traces.failed.clone()),
         }
     }
@@ -55,7 +55,7 @@ impl TraceTap {
 
     /// Before the engine gets an input.
     pub(crate) fn input(&mut self, now: Millis, input: &Input) {
-        (self.has_message, self.refusal) = (false, None);
+        (self.has_message, self.rejection) = (false, None);
         match input {
             Input::Sip { flow, message, .. }
                 if matches!(message.method(), Method::Invite | Method::Ack | Method::Cancel)
@@ -81,7 +81,7 @@ impl TraceTap {
     }
 
     pub(crate) fn sent(&mut self, now: Millis, engine: &CallEngine, flow: Flow, bytes: &Bytes) {
-        if let Some(cause) = self.refusal.take()
+        if let Some(cause) = self.rejection.take()
             && let Some((trace, status)) = self.traces.reader.keys.rejected_invite(flow, bytes)
         {
             let (trunk, ending) =
@@ -134,13 +134,13 @@ impl TraceTap {
         match event {
             // A limit's refusal was told when it was decided.
             Event::Refused { reason, method: "INVITE", .. } if *reason != Refusal::Limited => {
-                self.refusal = Some(reason.as_str());
+                self.rejection = Some(reason.as_str());
             }
             Event::Authenticated { outcome: Authentication::Proved } => {}
             Event::Authenticated { outcome: Authentication::Wrong { .. } } => {
-                self.refusal = Some("wrong_password")
+                self.rejection = Some("wrong_password")
             }
-            Event::Authenticated { .. } => self.refusal = Some("challenged"),
+            Event::Authenticated { .. } => self.rejection = Some("challenged"),
             Event::Dropped { reason } if self.has_message && *reason != DropReason::Absorbed => {
                 self.observe(now, || Observation::Ignored(reason.as_str()));
             }

@@ -14,39 +14,39 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::guarded::GuardedConnection;
-use super::{NodeTls, PeerRefusal};
+use super::{NodeTls, PeerRejection};
 
 /// The connections whose peers have shown that they belong to the cluster. The others are counted
 /// and named.
 pub(crate) fn secure<C>(
     incoming: impl Stream<Item = io::Result<C>> + Send + 'static,
     trust: NodeTls,
-    look: ConnectionInspector<C>,
+    inspector: ConnectionInspector<C>,
 ) -> impl Stream<Item = io::Result<Accepted<C>>> + Send + 'static
 where
     C: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let look = Arc::new(look);
+    let inspector = Arc::new(inspector);
     incoming
         .map(move |connection| {
-            let (trust, look) = (trust.clone(), Arc::clone(&look));
+            let (trust, inspector) = (trust.clone(), Arc::clone(&inspector));
             async move {
                 let connection = match connection {
                     Ok(connection) => connection,
                     Err(error) => return Some(Err(error)),
                 };
-                let peer = (look.peer_of)(&connection);
-                match trust.accept(connection, &look).await {
+                let peer = (inspector.peer_of)(&connection);
+                match trust.accept(connection, &inspector).await {
                     Ok(secured) => Some(Ok(secured)),
-                    Err(PeerRefusal::Silent) => None,
-                    Err(stranger) => {
-                        trust.tell(&stranger, peer);
+                    Err(PeerRejection::Silent) => None,
+                    Err(rejection) => {
+                        trust.report_rejection(&rejection, peer);
                         None
                     }
                 }
             }
         })
-        .buffer_unordered(HANDSHAKES)
+        .buffer_unordered(MAX_HANDSHAKES)
         .filter_map(ready)
 }
 
@@ -66,30 +66,30 @@ impl NodeTls {
     async fn accept<C>(
         &self,
         connection: C,
-        look: &ConnectionInspector<C>,
-    ) -> Result<Accepted<C>, PeerRefusal>
+        inspector: &ConnectionInspector<C>,
+    ) -> Result<Accepted<C>, PeerRejection>
     where
         C: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        let failed = |text: &str| PeerRefusal::Handshake(text.to_owned());
-        let age = self.book.age();
+        let failed = |text: &str| PeerRejection::Handshake(text.to_owned());
+        let generation = self.revocations.generation();
         let server = self.tls.server().ok_or_else(|| failed("this node has no certificate"))?;
         let handshake = TlsAcceptor::from(server).accept(connection);
-        let stream = match tokio::time::timeout(WITHIN, handshake).await {
+        let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok(stream)) => stream,
-            Ok(Err(error)) if is_revoked(&error) => return Err(PeerRefusal::Revoked),
+            Ok(Err(error)) if is_revoked(&error) => return Err(PeerRejection::Revoked),
             Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                return Err(PeerRefusal::Silent);
+                return Err(PeerRejection::Silent);
             }
-            Ok(Err(error)) => return Err(PeerRefusal::Handshake(error.to_string())),
+            Ok(Err(error)) => return Err(PeerRejection::Handshake(error.to_string())),
             Err(_) => return Err(failed("the TLS handshake timed out")),
         };
-        let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let peer = self.judge(shown.map(AsRef::as_ref))?;
-        if let Some(permit) = (look.permit_of)(stream.get_ref().0) {
+        let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let peer = self.authorize(presented.map(AsRef::as_ref))?;
+        if let Some(permit) = (inspector.permit_of)(stream.get_ref().0) {
             permit.mark_trusted();
         }
-        Ok(GuardedConnection::new(stream, peer, self.book.clone(), age))
+        Ok(GuardedConnection::new(stream, peer, self.revocations.clone(), generation))
     }
 }
 
@@ -100,7 +100,7 @@ fn is_revoked(error: &io::Error) -> bool {
 }
 
 /// Handshakes at a time: more than there can be strangers, so that whoever says nothing holds nobody up.
-const HANDSHAKES: usize = 1_024;
+const MAX_HANDSHAKES: usize = 1_024;
 
 /// How long one may take.
-const WITHIN: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);

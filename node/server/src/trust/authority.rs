@@ -28,7 +28,7 @@ const AUTHORITY_DAYS: i64 = 3_650;
 /// A folder with an authority.
 #[derive(Debug)]
 pub struct CertificateAuthority {
-    folder: PathBuf,
+    directory: PathBuf,
     cluster: String,
     id: ClusterId,
 }
@@ -74,32 +74,32 @@ impl CertificateAuthority {
     /// # Errors
     /// There is one, or it cannot be written.
     pub fn init(
-        folder: &Path,
+        directory: &Path,
         cluster: &str,
         id: ClusterId,
         now: OffsetDateTime,
     ) -> AuthorityResult<Self> {
-        fs::create_dir_all(folder).map_err(|error| AuthorityError::Io(folder.to_owned(), error))?;
-        if folder.join(CA).exists() || folder.join(CA_KEY).exists() {
-            return Err(AuthorityError::Exists(folder.to_owned()));
+        fs::create_dir_all(directory).map_err(|error| AuthorityError::Io(directory.to_owned(), error))?;
+        if directory.join(CA).exists() || directory.join(CA_KEY).exists() {
+            return Err(AuthorityError::Exists(directory.to_owned()));
         }
         let key = KeyPair::generate()?;
         let certificate = authority(cluster, now).self_signed(&key)?;
-        let head = format!("{cluster}\n{}\n", now.unix_timestamp());
-        write(&folder.join(CA_KEY), &key.serialize_pem(), 0o600)?;
-        write(&folder.join(ISSUED), &head, 0o644)?;
-        write(&folder.join(CA), &certificate.pem(), 0o644)?;
-        Ok(Self { folder: folder.to_owned(), cluster: cluster.to_owned(), id })
+        let header = format!("{cluster}\n{}\n", now.unix_timestamp());
+        write(&directory.join(CA_KEY), &key.serialize_pem(), 0o600)?;
+        write(&directory.join(ISSUED), &header, 0o644)?;
+        write(&directory.join(CA), &certificate.pem(), 0o644)?;
+        Ok(Self { directory: directory.to_owned(), cluster: cluster.to_owned(), id })
     }
 
     /// Opens a folder. `id_of` says what id a cluster of that name has.
     ///
     /// # Errors
     /// There is no authority in it.
-    pub fn open(folder: &Path, id_of: impl FnOnce(&str) -> ClusterId) -> AuthorityResult<Self> {
-        let (cluster, _) = head(folder)?;
+    pub fn open(directory: &Path, id_of: impl FnOnce(&str) -> ClusterId) -> AuthorityResult<Self> {
+        let (cluster, _) = header(directory)?;
         let id = id_of(&cluster);
-        Ok(Self { folder: folder.to_owned(), cluster, id })
+        Ok(Self { directory: directory.to_owned(), cluster, id })
     }
 
     /// The cluster's name.
@@ -120,13 +120,13 @@ impl CertificateAuthority {
         days: u32,
         now: OffsetDateTime,
     ) -> AuthorityResult<IssuedCertificate> {
-        let (_, made) = head(&self.folder)?;
+        let (_, created_at) = header(&self.folder)?;
         let key_path = self.folder.join(CA_KEY);
         let text = read(&key_path)?;
         let malformed =
             |error: rcgen::Error| AuthorityError::Malformed(key_path.clone(), error.to_string());
         let issuer = Issuer::new(
-            authority(&self.cluster, made),
+            authority(&self.cluster, created_at),
             KeyPair::from_pem(&text).map_err(malformed)?,
         );
         let mut serial = [0; 8];
@@ -150,7 +150,7 @@ impl CertificateAuthority {
         // The key first: a node that reads the files in between finds the old pair or no pair.
         write(&self.folder.join(format!("node-{node}.key")), &key.serialize_pem(), 0o600)?;
         write(&self.folder.join(format!("node-{node}.pem")), &certificate.pem(), 0o644)?;
-        self.note(&issued)?;
+        self.record(&issued)?;
         Ok(issued)
     }
 
@@ -175,7 +175,7 @@ impl CertificateAuthority {
         text.lines().skip(2).map(line).collect()
     }
 
-    fn note(&self, issued: &IssuedCertificate) -> AuthorityResult<()> {
+    fn record(&self, issued: &IssuedCertificate) -> AuthorityResult<()> {
         let path = self.folder.join(ISSUED);
         let IssuedCertificate { node, serial, not_after, fingerprint } = issued;
         let opened = OpenOptions::new().append(true).open(&path);
@@ -186,37 +186,37 @@ impl CertificateAuthority {
 }
 
 /// The cluster's name, and when its authority was made.
-fn head(folder: &Path) -> AuthorityResult<(String, OffsetDateTime)> {
-    let path = folder.join(ISSUED);
+fn header(directory: &Path) -> AuthorityResult<(String, OffsetDateTime)> {
+    let path = directory.join(ISSUED);
     if !path.exists() {
-        return Err(AuthorityError::None(folder.to_owned()));
+        return Err(AuthorityError::None(directory.to_owned()));
     }
     let text = read(&path)?;
     let mut lines = text.lines();
     let cluster = lines.next().unwrap_or_default().to_owned();
-    let made = lines.next().and_then(|line| line.parse().ok());
-    let made = made.and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok());
-    match made {
-        Some(made) if !cluster.is_empty() => Ok((cluster, made)),
+    let created_at = lines.next().and_then(|line| line.parse().ok());
+    let created_at = created_at.and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok());
+    match created_at {
+        Some(created_at) if !cluster.is_empty() => Ok((cluster, created_at)),
         _ => Err(AuthorityError::Malformed(path, "its header is invalid".to_owned())),
     }
 }
 
 /// The authority's certificate, the same each time for the same name and time.
-fn authority(cluster: &str, made: OffsetDateTime) -> CertificateParams {
+fn authority(cluster: &str, created_at: OffsetDateTime) -> CertificateParams {
     let mut params = CertificateParams::default();
-    params.distinguished_name = called(&format!("holdline {cluster} authority"));
+    params.distinguished_name = common_name(&format!("holdline {cluster} authority"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    params.not_before = made - Duration::hours(1);
-    params.not_after = made + Duration::days(AUTHORITY_DAYS);
+    params.not_before = created_at - Duration::hours(1);
+    params.not_after = created_at + Duration::days(AUTHORITY_DAYS);
     params
 }
 
 /// What a node's certificate says, whoever signs it: both ends of a connection show it.
 pub(super) fn of_node(names: Vec<String>, name: &str) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(names)?;
-    params.distinguished_name = called(name);
+    params.distinguished_name = common_name(name);
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages =
@@ -224,10 +224,10 @@ pub(super) fn of_node(names: Vec<String>, name: &str) -> Result<CertificateParam
     Ok(params)
 }
 
-fn called(name: &str) -> DistinguishedName {
-    let mut called = DistinguishedName::new();
-    called.push(DnType::CommonName, name);
-    called
+fn common_name(name: &str) -> DistinguishedName {
+    let mut common_name = DistinguishedName::new();
+    common_name.push(DnType::CommonName, name);
+    common_name
 }
 
 fn write(path: &Path, text: &str, mode: u32) -> AuthorityResult<()> {
@@ -261,11 +261,11 @@ mod tests {
 
     #[test]
     fn what_is_issued_names_its_node_and_is_signed_by_the_authority() {
-        let folder = tempfile::TempDir::new().unwrap();
-        CertificateAuthority::init(folder.path(), "acme", ID, now()).unwrap();
-        let again = CertificateAuthority::init(folder.path(), "acme", ID, now());
+        let directory = tempfile::TempDir::new().unwrap();
+        CertificateAuthority::init(directory.path(), "acme", ID, now()).unwrap();
+        let again = CertificateAuthority::init(directory.path(), "acme", ID, now());
         assert!(matches!(again, Err(AuthorityError::Exists(_))));
-        let authority = CertificateAuthority::open(folder.path(), |name| {
+        let authority = CertificateAuthority::open(directory.path(), |name| {
             assert_eq!(name, "acme");
             ID
         });
@@ -276,7 +276,7 @@ mod tests {
         let second = authority.issue(NodeId(4), &["10.0.0.4".into()], 365, later).unwrap();
         assert_ne!(first.fingerprint, second.fingerprint);
         assert_eq!(authority.list().unwrap(), [first, second]);
-        let der = |name: &str| CertificateDer::from_pem_file(folder.path().join(name)).unwrap();
+        let der = |name: &str| CertificateDer::from_pem_file(directory.path().join(name)).unwrap();
         let named = of_certificate(&der("node-4.pem"));
         assert_eq!(named, Some(CertificateName { cluster: ID, node: NodeId(4) }));
         let mut roots = RootCertStore::empty();
@@ -296,8 +296,8 @@ mod tests {
 
     #[test]
     fn a_folder_without_an_authority_says_how_to_make_one() {
-        let folder = tempfile::TempDir::new().unwrap();
-        let error = CertificateAuthority::open(folder.path(), |_| ID).unwrap_err().to_string();
+        let directory = tempfile::TempDir::new().unwrap();
+        let error = CertificateAuthority::open(directory.path(), |_| ID).unwrap_err().to_string();
         assert!(error.contains("holdline ca init --cluster NAME"), "{error}");
     }
 }

@@ -11,7 +11,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::guarded::GuardedConnection;
-use super::{NodeTls, PeerRefusal};
+use super::{NodeTls, PeerRejection};
 
 /// A connection that this node has opened.
 type DialledConnection = GuardedConnection<TlsStream<TcpStream>>;
@@ -28,27 +28,27 @@ impl NodeTls {
 
     pub(super) async fn dial(&self, address: SocketAddr) -> io::Result<DialledConnection> {
         // Before the certificates: who is trusted by older ones is not to be kept by newer ones.
-        let age = self.book.age();
+        let generation = self.revocations.generation();
         let client = self.tls.plain_client().ok_or_else(|| io::Error::other("no certificate"))?;
-        let name = ServerName::try_from(self.asked_for()).map_err(io::Error::other)?;
+        let name = ServerName::try_from(self.server_name()).map_err(io::Error::other)?;
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let secured = TlsConnector::from(client).connect(name, stream).await.map_err(|error| {
             // A refused or broken connection is no stranger's doing.
             if error.kind() == io::ErrorKind::InvalidData {
-                self.tell(&PeerRefusal::Handshake(error.to_string()), Some(address));
+                self.report_rejection(&PeerRejection::Handshake(error.to_string()), Some(address));
             }
             if self.cluster.is_none() && is_unknown(&error) {
                 return io::Error::new(io::ErrorKind::PermissionDenied, holdline_raft::OTHER_KEY);
             }
             error
         })?;
-        let shown = secured.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        match self.judge(shown.map(AsRef::as_ref)) {
-            Ok(peer) => Ok(GuardedConnection::new(secured, peer, self.book.clone(), age)),
-            Err(stranger) => {
-                self.tell(&stranger, Some(address));
-                Err(io::Error::new(io::ErrorKind::PermissionDenied, stranger.to_string()))
+        let presented = secured.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        match self.authorize(presented.map(AsRef::as_ref)) {
+            Ok(peer) => Ok(GuardedConnection::new(secured, peer, self.revocations.clone(), generation)),
+            Err(rejection) => {
+                self.report_rejection(&rejection, Some(address));
+                Err(io::Error::new(io::ErrorKind::PermissionDenied, rejection.to_string()))
             }
         }
     }

@@ -18,20 +18,20 @@ pub(crate) struct GuardedConnection<S> {
     stream: S,
     /// The node that the peer's certificate names.
     peer: NodeId,
-    book: Revocations,
+    revocations: Revocations,
     /// [`Revocations::age`] before it was opened.
-    age: u64,
+    generation: u64,
 }
 
 impl<S> GuardedConnection<S> {
-    pub(super) const fn new(stream: S, peer: NodeId, book: Revocations, age: u64) -> Self {
-        Self { stream, peer, book, age }
+    pub(super) const fn new(stream: S, peer: NodeId, revocations: Revocations, generation: u64) -> Self {
+        Self { stream, peer, revocations, generation }
     }
 
     fn check(&self) -> io::Result<()> {
-        let why = if self.book.is_removed(self.peer) {
+        let why = if self.revocations.is_removed(self.peer) {
             format!("node {} was removed from the cluster", self.peer)
-        } else if self.book.age() != self.age {
+        } else if self.revocations.generation() != self.generation {
                 "the cluster key was rotated".to_owned()
         } else {
             return Ok(());
@@ -49,16 +49,16 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedConnection<S> {
         self.check()?;
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
         if let Poll::Ready(Err(error)) = &read
-            && says_revoked(error)
+            && is_revocation_alert(error)
         {
-            self.book.told_by(self.peer);
+            self.revocations.set_revoked_by(self.peer);
         }
         read
     }
 }
 
 /// Whether the peer ended the connection because our certificate is revoked.
-pub(super) fn says_revoked(error: &io::Error) -> bool {
+pub(super) fn is_revocation_alert(error: &io::Error) -> bool {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     inner == Some(&rustls::Error::AlertReceived(AlertDescription::CertificateRevoked))
 }

@@ -11,7 +11,7 @@ use holdline_model::{ClusterId, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::{ClusterKeys, NodeTls, kin};
+use super::{ClusterKeys, NodeTls, derived_ca};
 
 /// Its name in the data folder, where it is only after the first exchange.
 pub(crate) const KEY_FILE: &str = "cluster.key";
@@ -31,7 +31,7 @@ struct KeyringShared {
     path: PathBuf,
     ring: watch::Sender<ClusterKeys>,
     /// What is told of each change before it counts, in the order of the changes.
-    users: Mutex<Vec<RingListener>>,
+    listeners: Mutex<Vec<RingListener>>,
 }
 
 type RingListener = Box<dyn Fn(&ClusterKeys) + Send>;
@@ -41,9 +41,9 @@ impl ClusterKeyring {
     ///
     /// # Errors
     /// What is kept cannot be read.
-    pub(crate) fn open(folder: &Path, configured: ClusterKey) -> Result<Self, ClusterKeyringError> {
-        let path = folder.join(KEY_FILE);
-        let kept = if path.exists() {
+    pub(crate) fn open(directory: &Path, configured: ClusterKey) -> Result<Self, ClusterKeyringError> {
+        let path = directory.join(KEY_FILE);
+        let stored = if path.exists() {
             let text = read_secret(&path).map_err(ClusterKeyringError)?;
             let no_keys =
                 || ClusterKeyringError(format!("{} is not a cluster keyring", path.display()));
@@ -51,8 +51,8 @@ impl ClusterKeyring {
         } else {
             None
         };
-        let ring = ClusterKeys::resume(configured, kept);
-        if *ring.spoken() != configured && !ring.is_changing() {
+        let ring = ClusterKeys::resume(configured, stored);
+        if *ring.active() != configured && !ring.is_rotating() {
             tracing::warn!(
                 event = "key.outdated",
                 "the cluster key was rotated, but cluster.key_file still has the old key: \
@@ -61,9 +61,9 @@ impl ClusterKeyring {
                 path.display()
             );
         }
-        tell_count(&ring);
+        export_count(&ring);
         let shared =
-            KeyringShared { path, ring: watch::Sender::new(ring), users: Mutex::default() };
+            KeyringShared { path, ring: watch::Sender::new(ring), listeners: Mutex::default() };
         Ok(Self { shared: Arc::new(shared) })
     }
 
@@ -77,10 +77,10 @@ impl ClusterKeyring {
     }
 
     /// Tells somebody the keys, now and whenever they change.
-    pub(crate) fn tell(&self, user: impl Fn(&ClusterKeys) + Send + 'static) {
-        let mut users = self.shared.users.lock();
-        user(&self.shared.ring.borrow());
-        users.push(Box::new(user));
+    pub(crate) fn subscribe(&self, listener: impl Fn(&ClusterKeys) + Send + 'static) {
+        let mut listeners = self.shared.listeners.lock();
+        listener(&self.shared.ring.borrow());
+        listeners.push(Box::new(listener));
     }
 
     /// Changes the ring; it counts when this returns. Blocks on the disk.
@@ -88,23 +88,23 @@ impl ClusterKeyring {
     /// # Errors
     /// It cannot be written; then nothing has changed.
     pub(crate) fn change(&self, act: impl FnOnce(&mut ClusterKeys)) -> io::Result<()> {
-        let users = self.shared.users.lock();
+        let listeners = self.shared.listeners.lock();
         let mut ring = self.ring();
         act(&mut ring);
         if ring == *self.shared.ring.borrow() {
             return Ok(());
         }
         files::replace(&self.shared.path, &ring.to_text(), 0o600)?;
-        users.iter().for_each(|user| user(&ring));
-        tell_count(&ring);
-        tracing::info!(event = "key.changed", keys = ?ring.said(), "cluster keyring changed");
+        listeners.iter().for_each(|listener| listener(&ring));
+        export_count(&ring);
+        tracing::info!(event = "key.changed", keys = ?ring.status(), "cluster keyring changed");
         self.shared.ring.send_replace(ring);
         Ok(())
     }
 }
 
-fn tell_count(ring: &ClusterKeys) {
-    holdline_metrics::cluster_keys().set(ring.taken().count() as f64);
+fn export_count(ring: &ClusterKeys) {
+    holdline_metrics::cluster_keys().set(ring.accepted().count() as f64);
 }
 
 impl fmt::Debug for ClusterKeyring {
@@ -127,10 +127,10 @@ impl NodeTls {
         cluster: ClusterId,
         node: NodeId,
     ) -> io::Result<()> {
-        let identity = kin::identity(ring, cluster, node).map_err(io::Error::other)?;
+        let identity = derived_ca::identity(ring, cluster, node).map_err(io::Error::other)?;
         self.tls.set(identity).map_err(io::Error::other)?;
-        if !ring.is_changing() {
-            self.book.end_all();
+        if !ring.is_rotating() {
+            self.revocations.close_all();
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ pub mod authority;
 mod dial;
 mod guarded;
 mod keyring;
-mod kin;
+mod derived_ca;
 pub mod name;
 mod revocations;
 mod ring;
@@ -45,9 +45,9 @@ use tokio::time::Instant;
 pub(crate) use accept::{ConnectionInspector, secure};
 pub(crate) use keyring::ClusterKeyring;
 pub use keyring::ClusterKeyringError;
-pub(crate) use kin::admin_identity;
+pub(crate) use derived_ca::admin_identity;
 pub(crate) use revocations::Revocations;
-pub(crate) use ring::{ClusterKeys, RingFacts};
+pub(crate) use ring::{ClusterKeys, KeyringStatus};
 
 /// What connections between nodes are secured with. Clones are the same.
 #[derive(Clone, Debug)]
@@ -55,14 +55,14 @@ pub(crate) struct NodeTls {
     /// Whose certificates count, if they are an operator's; else everybody's who has the key.
     cluster: Option<ClusterId>,
     pub(crate) tls: Tls,
-    pub(crate) book: Revocations,
+    pub(crate) revocations: Revocations,
     /// When it was last said who was refused.
-    told: Arc<Mutex<Option<Instant>>>,
+    last_logged: Arc<Mutex<Option<Instant>>>,
 }
 
 /// Why a peer is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-enum PeerRefusal {
+enum PeerRejection {
     /// It shows no certificate of the cluster's: it has another key, or another authority's.
     #[error("it could not authenticate as a cluster member: {0}")]
     Handshake(String),
@@ -71,7 +71,7 @@ enum PeerRefusal {
     Silent,
     /// The certificate names no node of a cluster.
     #[error("its certificate contains no node id")]
-    Nameless,
+    NoIdentity,
     /// The certificate is of another cluster.
     #[error("its certificate belongs to another cluster")]
     OtherCluster,
@@ -83,11 +83,11 @@ enum PeerRefusal {
     Revoked,
 }
 
-impl PeerRefusal {
+impl PeerRejection {
     const fn as_str(&self) -> &'static str {
         match self {
             Self::Handshake(_) | Self::Silent => "certificate",
-            Self::Nameless => "no_identity",
+            Self::NoIdentity => "no_identity",
             Self::OtherCluster => "cluster",
             Self::Removed(_) | Self::Revoked => "removed",
         }
@@ -97,45 +97,45 @@ impl PeerRefusal {
 impl NodeTls {
     /// `tls`, not loaded yet, with which nothing that was removed gets through a handshake.
     pub(crate) fn new(cluster: Option<ClusterId>, tls: Tls) -> Self {
-        let book = Revocations::default();
-        let removed = book.clone();
+        let revocations = Revocations::default();
+        let removed = revocations.clone();
         let is_revoked = move |certificate: &[u8]| {
             let named = name::of_certificate(certificate);
             let named =
                 named.filter(|named| cluster.is_none_or(|cluster| named.cluster == cluster));
             named.is_some_and(|named| removed.is_removed(named.node))
         };
-        Self { cluster, tls: tls.with_revocation(Arc::new(is_revoked)), book, told: Arc::default() }
+        Self { cluster, tls: tls.with_revocation(Arc::new(is_revoked)), revocations, last_logged: Arc::default() }
     }
 
     /// Counts who was refused, and says it, but not more than once a second: anybody can come as often as
     /// he likes.
-    fn tell(&self, stranger: &PeerRefusal, peer: Option<SocketAddr>) {
-        let reason = stranger.as_str();
+    fn report_rejection(&self, rejection: &PeerRejection, peer: Option<SocketAddr>) {
+        let reason = rejection.as_str();
         holdline_metrics::peer_connections_rejected_total(reason).increment(1);
         let now = Instant::now();
-        let mut told = self.told.lock();
-        if told.is_some_and(|at| now < at + Duration::from_secs(1)) {
+        let mut last_logged = self.last_logged.lock();
+        if last_logged.is_some_and(|at| now < at + Duration::from_secs(1)) {
             return;
         }
-        *told = Some(now);
+        *last_logged = Some(now);
         let peer = peer.map_or_else(|| "unknown".to_owned(), |peer| peer.to_string());
-        tracing::warn!(event = "peer.rejected", %peer, reason, "unauthenticated peer rejected: {stranger}");
+        tracing::warn!(event = "peer.rejected", %peer, reason, "unauthenticated peer rejected: {rejection}");
     }
 
     /// What the certificate of whoever is connected to must be for.
-    fn asked_for(&self) -> String {
-        self.cluster.map_or_else(|| kin::KIN.to_owned(), name::of_cluster)
+    fn server_name(&self) -> String {
+        self.cluster.map_or_else(|| derived_ca::COMMON_NAME.to_owned(), name::of_cluster)
     }
 
     /// Which node a certificate is for, if it may speak to this one.
-    fn judge(&self, certificate: Option<&[u8]>) -> Result<holdline_model::NodeId, PeerRefusal> {
-        let named = certificate.and_then(name::of_certificate).ok_or(PeerRefusal::Nameless)?;
+    fn authorize(&self, certificate: Option<&[u8]>) -> Result<holdline_model::NodeId, PeerRejection> {
+        let named = certificate.and_then(name::of_certificate).ok_or(PeerRejection::NoIdentity)?;
         if self.cluster.is_some_and(|cluster| named.cluster != cluster) {
-            return Err(PeerRefusal::OtherCluster);
+            return Err(PeerRejection::OtherCluster);
         }
-        if self.book.is_removed(named.node) {
-            return Err(PeerRefusal::Removed(named.node));
+        if self.revocations.is_removed(named.node) {
+            return Err(PeerRejection::Removed(named.node));
         }
         Ok(named.node)
     }

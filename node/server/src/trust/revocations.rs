@@ -22,9 +22,9 @@ use crate::clock::Clock;
 pub(crate) struct Revocations {
     removed: Arc<ArcSwap<BTreeSet<NodeId>>>,
     /// Who has told this node that its own certificate is revoked.
-    told: Arc<watch::Sender<Option<NodeId>>>,
+    revoked_by: Arc<watch::Sender<Option<NodeId>>>,
     /// How often one of the cluster's keys was dropped.
-    dropped: Arc<AtomicU64>,
+    generation: Arc<AtomicU64>,
 }
 
 impl Revocations {
@@ -33,24 +33,24 @@ impl Revocations {
     }
 
     /// Connections that were begun before the last key was dropped have another number.
-    pub(super) fn age(&self) -> u64 {
-        self.dropped.load(Ordering::Acquire)
+    pub(super) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
     }
 
     /// Ends all connections: they may have been opened with a key that counts no more.
-    pub(super) fn end_all(&self) {
-        self.dropped.fetch_add(1, Ordering::AcqRel);
+    pub(super) fn close_all(&self) {
+        self.generation.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Another node has refused this one's certificate: it was removed.
-    pub(super) fn told_by(&self, peer: NodeId) {
-        self.told.send_replace(Some(peer));
+    pub(super) fn set_revoked_by(&self, peer: NodeId) {
+        self.revoked_by.send_replace(Some(peer));
     }
 
     /// Waits until this node hears that its certificate is revoked, and from whom. Cancel-safe.
-    pub(crate) async fn told(&self) -> NodeId {
-        let mut told = self.told.subscribe();
-        match told.wait_for(Option::is_some).await.ok().and_then(|peer| *peer) {
+    pub(crate) async fn revoked(&self) -> NodeId {
+        let mut revoked_by = self.revoked_by.subscribe();
+        match revoked_by.wait_for(Option::is_some).await.ok().and_then(|peer| *peer) {
             Some(peer) => peer,
             None => std::future::pending().await,
         }
@@ -76,13 +76,13 @@ impl Revocations {
             }
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(EVERY) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }
     }
 }
 
-const EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a removed node may still ask whether it was removed.
 const GRACE: Duration = Duration::from_secs(10);
@@ -106,10 +106,10 @@ mod tests {
         };
         let entries = vec![entry(4, MemberState::Admitted), entry(5, MemberState::Removed)];
         let roster = Roster { highest: NodeId(5), entries };
-        let book = Revocations::default();
-        book.follow_roster(&roster, Millis(10_999));
-        assert!(!book.is_removed(NodeId(5)));
-        book.follow_roster(&roster, Millis(11_000));
-        assert!(book.is_removed(NodeId(5)) && !book.is_removed(NodeId(4)));
+        let revocations = Revocations::default();
+        revocations.follow_roster(&roster, Millis(10_999));
+        assert!(!revocations.is_removed(NodeId(5)));
+        revocations.follow_roster(&roster, Millis(11_000));
+        assert!(revocations.is_removed(NodeId(5)) && !revocations.is_removed(NodeId(4)));
     }
 }

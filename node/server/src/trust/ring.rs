@@ -20,105 +20,105 @@ use serde::{Deserialize, Serialize};
 /// The keys of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClusterKeys {
-    spoken: ClusterKey,
+    active: ClusterKey,
     /// The one that is spoken, too.
-    taken: BTreeSet<ClusterKey>,
+    accepted: BTreeSet<ClusterKey>,
 }
 
 /// What a node tells of its ring: names of keys alone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RingFacts {
-    pub(crate) spoken: String,
-    pub(crate) taken: BTreeSet<String>,
+pub(crate) struct KeyringStatus {
+    pub(crate) active: String,
+    pub(crate) accepted: BTreeSet<String>,
 }
 
 impl ClusterKeys {
     pub(crate) fn new(key: ClusterKey) -> Self {
-        Self { spoken: key, taken: BTreeSet::from([key]) }
+        Self { active: key, accepted: BTreeSet::from([key]) }
     }
 
     /// What counts when a node starts: what it had kept, unless the configuration has a newer key or
     /// another cluster's.
-    pub(crate) fn resume(configured: ClusterKey, kept: Option<Self>) -> Self {
-        let newest = |ring: &Self| ring.taken.last().copied().unwrap_or(ring.spoken);
-        kept.filter(|ring| ring.spoken.has_same_root(&configured) && configured <= newest(ring))
+    pub(crate) fn resume(configured: ClusterKey, stored: Option<Self>) -> Self {
+        let newest = |ring: &Self| ring.accepted.last().copied().unwrap_or(ring.active);
+        stored.filter(|ring| ring.active.has_same_root(&configured) && configured <= newest(ring))
             .unwrap_or_else(|| Self::new(configured))
     }
 
     /// Reads what [`ClusterKeys::to_text`] wrote.
     pub(crate) fn from_text(text: &str) -> Option<Self> {
-        let taken: Option<Vec<_>> = text.lines().map(|line| ClusterKey::read(line).ok()).collect();
-        let taken = taken?;
-        Some(Self { spoken: *taken.first()?, taken: taken.into_iter().collect() })
+        let accepted: Option<Vec<_>> = text.lines().map(|line| ClusterKey::read(line).ok()).collect();
+        let accepted = accepted?;
+        Some(Self { active: *accepted.first()?, accepted: accepted.into_iter().collect() })
     }
 
     /// A line for each key, the one that is spoken first: so the file can stand in the place of
     /// `cluster.key_file`.
     pub(crate) fn to_text(&self) -> String {
-        let others = self.taken.iter().filter(|key| **key != self.spoken);
-        std::iter::once(&self.spoken).chain(others).map(|key| key.to_text() + "\n").collect()
+        let others = self.accepted.iter().filter(|key| **key != self.active);
+        std::iter::once(&self.active).chain(others).map(|key| key.to_text() + "\n").collect()
     }
 
-    pub(crate) const fn spoken(&self) -> &ClusterKey {
-        &self.spoken
+    pub(crate) const fn active(&self) -> &ClusterKey {
+        &self.active
     }
 
     /// All keys that count, the oldest first.
-    pub(crate) fn taken(&self) -> impl Iterator<Item = &ClusterKey> {
-        self.taken.iter()
+    pub(crate) fn accepted(&self) -> impl Iterator<Item = &ClusterKey> {
+        self.accepted.iter()
     }
 
     /// Whether an exchange is under way, as far as this node knows.
-    pub(crate) fn is_changing(&self) -> bool {
-        self.taken.len() > 1
+    pub(crate) fn is_rotating(&self) -> bool {
+        self.accepted.len() > 1
     }
 
-    pub(crate) fn said(&self) -> RingFacts {
-        let taken = self.taken.iter().map(ClusterKey::id).collect();
-        RingFacts { spoken: self.spoken.id(), taken }
+    pub(crate) fn status(&self) -> KeyringStatus {
+        let accepted = self.accepted.iter().map(ClusterKey::id).collect();
+        KeyringStatus { active: self.active.id(), accepted }
     }
 
     /// Begins an exchange with new random bytes.
     pub(crate) fn begin(&mut self, random: [u8; 32]) {
-        let newest = self.taken.last().unwrap_or(&self.spoken);
-        self.taken.insert(newest.next(random));
+        let newest = self.accepted.last().unwrap_or(&self.active);
+        self.accepted.insert(newest.next(random));
     }
 
     /// Step 1. Older keys than the one that is spoken never come back.
     pub(crate) fn learn(&mut self, key: ClusterKey) {
-        if key > self.spoken && key.has_same_root(&self.spoken) && self.taken.len() < MOST {
-            self.taken.insert(key);
+        if key > self.active && key.has_same_root(&self.active) && self.accepted.len() < MAX_KEYS {
+            self.accepted.insert(key);
         }
     }
 
     /// Steps 2 and 3, by what each other member has said, if it has said anything.
-    pub(crate) fn advance(&mut self, others: &[Option<RingFacts>]) {
+    pub(crate) fn advance(&mut self, others: &[Option<KeyringStatus>]) {
         // What anybody speaks, all take: whoever speaks it, too, is understood by those who came later.
-        let spoken = |key: &&ClusterKey| {
-            let mut said = others.iter().flatten();
-            said.any(|said| said.spoken == key.id())
+        let active = |key: &&ClusterKey| {
+            let mut status = others.iter().flatten();
+            status.any(|status| status.active == key.id())
         };
-        if let Some(newest) = self.taken.iter().rev().find(spoken) {
-            self.spoken = self.spoken.max(*newest);
+        if let Some(newest) = self.accepted.iter().rev().find(active) {
+            self.active = self.active.max(*newest);
         }
         let Some(others) = others.iter().map(Option::as_ref).collect::<Option<Vec<_>>>() else {
             return;
         };
-        let by_all = |key: &&ClusterKey| others.iter().all(|said| said.taken.contains(&key.id()));
-        if let Some(newest) = self.taken.iter().rev().find(by_all) {
-            self.spoken = self.spoken.max(*newest);
+        let by_all = |key: &&ClusterKey| others.iter().all(|status| status.accepted.contains(&key.id()));
+        if let Some(newest) = self.accepted.iter().rev().find(by_all) {
+            self.active = self.active.max(*newest);
         }
         let known =
-            |said: &&RingFacts| self.taken.iter().find(|key| key.id() == said.spoken).copied();
+            |status: &&KeyringStatus| self.accepted.iter().find(|key| key.id() == status.active).copied();
         // Who speaks a key that is not known here has gone on, and its key is on the way.
-        let oldest = others.iter().filter_map(known).min().unwrap_or(self.spoken);
-        let oldest = oldest.min(self.spoken);
-        self.taken.retain(|key| *key >= oldest);
+        let oldest = others.iter().filter_map(known).min().unwrap_or(self.active);
+        let oldest = oldest.min(self.active);
+        self.accepted.retain(|key| *key >= oldest);
     }
 }
 
 /// Keys that count at a time: one exchange after the other, and some that were begun at once.
-const MOST: usize = 8;
+const MAX_KEYS: usize = 8;
 
 #[cfg(test)]
 mod tests {
@@ -139,7 +139,7 @@ mod tests {
             let members = rng.random_range(2..6_usize);
             let mut rings = vec![ClusterKeys::new(key()); members];
             // What each has heard of each, which may be from long ago.
-            let mut heard = vec![vec![Some(ClusterKeys::new(key()).said()); members]; members];
+            let mut received = vec![vec![Some(ClusterKeys::new(key()).status()); members]; members];
             let mut begun = 0;
             let quiet = 300;
             for round in 0..quiet * 2 {
@@ -152,42 +152,42 @@ mod tests {
                         rings[me].begin(random);
                     }
                     1 | 2 => {
-                        let keys: Vec<_> = rings[me].taken().copied().collect();
+                        let keys: Vec<_> = rings[me].accepted().copied().collect();
                         keys.into_iter().for_each(|key| rings[other].learn(key));
                     }
-                    3..=5 => heard[me][other] = Some(rings[other].said()),
+                    3..=5 => received[me][other] = Some(rings[other].status()),
                     _ => {
                         let others: Vec<_> = (0..members)
                             .filter(|it| *it != me)
-                            .map(|it| heard[me][it].clone())
+                            .map(|it| received[me][it].clone())
                             .collect();
                         rings[me].advance(&others);
                     }
                 }
-                for (speaks, takes) in rings.iter().flat_map(|a| rings.iter().map(move |b| (a, b)))
+                for (sender, receiver) in rings.iter().flat_map(|a| rings.iter().map(move |b| (a, b)))
                 {
-                    assert!(takes.taken.contains(&speaks.spoken), "seed {seed}, round {round}");
+                    assert!(receiver.accepted.contains(&sender.active), "seed {seed}, round {round}");
                 }
             }
             // Then everybody hears everybody, until nothing changes.
             for _ in 0..8 {
-                let all: BTreeSet<_> = rings.iter().flat_map(|ring| ring.taken.clone()).collect();
+                let all: BTreeSet<_> = rings.iter().flat_map(|ring| ring.accepted.clone()).collect();
                 for ring in &mut rings {
                     all.iter().for_each(|key| ring.learn(*key));
                 }
                 for me in 0..members {
                     let others: Vec<_> = (0..members)
                         .filter(|it| *it != me)
-                        .map(|it| Some(rings[it].said()))
+                        .map(|it| Some(rings[it].status()))
                         .collect();
                     rings[me].advance(&others);
                 }
             }
             assert!(
-                rings.iter().all(|ring| *ring == rings[0] && !ring.is_changing()),
+                rings.iter().all(|ring| *ring == rings[0] && !ring.is_rotating()),
                 "seed {seed}"
             );
-            assert!(begun == 0 || rings[0].spoken > key(), "seed {seed}");
+            assert!(begun == 0 || rings[0].active > key(), "seed {seed}");
         }
     }
 
@@ -197,9 +197,9 @@ mod tests {
         ring.begin([2; 32]);
         let mut others = ring.clone();
         others.advance(&[]);
-        ring.advance(&[Some(others.said()), None]);
-        assert_eq!(ring.spoken, others.spoken);
-        assert!(ring.is_changing(), "the other one may speak the old key");
+        ring.advance(&[Some(others.status()), None]);
+        assert_eq!(ring.active, others.active);
+        assert!(ring.is_rotating(), "the other one may speak the old key");
     }
 
     /// A key that everybody knows, as a later one, would keep all real ones out.
@@ -215,10 +215,10 @@ mod tests {
         let mut ring = ClusterKeys::new(key());
         ring.begin([2; 32]);
         let before = ring.clone();
-        ring.advance(&[Some(before.said()), None]);
+        ring.advance(&[Some(before.status()), None]);
         assert_eq!(ring, before);
         ring.advance(&[]);
-        assert!(!ring.is_changing() && ring.spoken > key(), "a node that is alone");
+        assert!(!ring.is_rotating() && ring.active > key(), "a node that is alone");
     }
 
     #[test]
@@ -226,16 +226,16 @@ mod tests {
         let mut ring = ClusterKeys::new(key());
         ring.begin([2; 32]);
         assert_eq!(ClusterKeys::from_text(&ring.to_text()), Some(ring.clone()));
-        let newest = *ring.taken().last().unwrap();
+        let newest = *ring.accepted().last().unwrap();
         ring.advance(&[]);
-        let kept = || Some(ring.clone());
+        let stored = || Some(ring.clone());
         assert_eq!(ClusterKey::read(&ring.to_text()), Ok(newest), "it can be configured");
-        assert_eq!(ClusterKeys::resume(key(), kept()), ring, "the configuration was not changed");
-        assert_eq!(ClusterKeys::resume(newest, kept()), ring);
+        assert_eq!(ClusterKeys::resume(key(), stored()), ring, "the configuration was not changed");
+        assert_eq!(ClusterKeys::resume(newest, stored()), ring);
         let later = newest.next([3; 32]);
-        assert_eq!(ClusterKeys::resume(later, kept()), ClusterKeys::new(later));
+        assert_eq!(ClusterKeys::resume(later, stored()), ClusterKeys::new(later));
         let other = ClusterKey::first([9; 32]);
-        assert_eq!(ClusterKeys::resume(other, kept()), ClusterKeys::new(other));
+        assert_eq!(ClusterKeys::resume(other, stored()), ClusterKeys::new(other));
         assert_eq!(ClusterKeys::resume(key(), None), ClusterKeys::new(key()));
         assert_eq!(ClusterKeys::from_text(""), None);
     }
@@ -245,9 +245,9 @@ mod tests {
         let mut ring = ClusterKeys::new(key());
         ring.begin([2; 32]);
         ring.advance(&[]);
-        let exchanged = ring.clone();
+        let rotated = ring.clone();
         ring.learn(key());
         ring.learn(ClusterKey::first([9; 32]).next([9; 32]));
-        assert_eq!(ring, exchanged);
+        assert_eq!(ring, rotated);
     }
 }

@@ -24,33 +24,33 @@ const CLUSTER: ClusterId = ClusterId(7);
 
 /// A folder with an authority for this cluster, which has issued for nodes 1 and 2.
 fn certificates(cluster: ClusterId) -> TempDir {
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     let now = OffsetDateTime::now_utc();
-    let authority = CertificateAuthority::init(folder.path(), "test", cluster, now).unwrap();
+    let authority = CertificateAuthority::init(directory.path(), "test", cluster, now).unwrap();
     for node in [1, 2] {
         authority.issue(NodeId(node), &[], 1, now).unwrap();
     }
-    folder
+    directory
 }
 
-fn files(folder: &Path, ca: &Path, node: u64) -> TlsFiles {
+fn files(directory: &Path, ca: &Path, node: u64) -> TlsFiles {
     TlsFiles {
-        certificate: folder.join(format!("node-{node}.pem")),
-        key: folder.join(format!("node-{node}.key")),
+        certificate: directory.join(format!("node-{node}.pem")),
+        key: directory.join(format!("node-{node}.key")),
         ca: Some(ca.join("ca.pem")),
         clients: ClientCertificates::Required,
     }
 }
 
 /// What node `node` with a certificate from `folder` trusts, if it trusts the authority of `ca`.
-fn trust(folder: &Path, ca: &Path, node: u64) -> NodeTls {
+fn trust(directory: &Path, ca: &Path, node: u64) -> NodeTls {
     let trust = NodeTls::new(Some(CLUSTER), Tls::for_port("cluster"));
-    trust.tls.load(&files(folder, ca, node)).unwrap();
+    trust.tls.load(&files(directory, ca, node)).unwrap();
     trust
 }
 
 /// What node `node` trusts that has nothing but a key.
-fn kin(key: ClusterKey, node: u64) -> NodeTls {
+fn derived(key: ClusterKey, node: u64) -> NodeTls {
     let trust = NodeTls::new(None, Tls::for_port("cluster"));
     trust.renew(&ClusterKeys::new(key), CLUSTER, NodeId(node)).unwrap();
     trust
@@ -64,11 +64,11 @@ async fn listening(
 ) -> (SocketAddr, Pin<Box<dyn Stream<Item = std::io::Result<AcceptedStreams>> + Send>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let look = ConnectionInspector {
+    let inspector = ConnectionInspector {
         peer_of: |it: &TcpStream| it.peer_addr().ok(),
         permit_of: |_| None,
     };
-    let accepted = secure(TcpIncoming::from(listener), trust, look);
+    let accepted = secure(TcpIncoming::from(listener), trust, inspector);
     (address, Box::pin(accepted))
 }
 
@@ -82,34 +82,34 @@ async fn next(
 
 #[tokio::test]
 async fn both_sides_know_the_other_by_its_certificate_until_it_is_removed() {
-    let folder = certificates(CLUSTER);
-    let [one, two] = [1, 2].map(|node| trust(folder.path(), folder.path(), node));
-    let book = one.book.clone();
+    let directory = certificates(CLUSTER);
+    let [one, two] = [1, 2].map(|node| trust(directory.path(), directory.path(), node));
+    let revocations = one.revocations.clone();
     let (address, mut accepted) = listening(one).await;
-    let (dialled, met) = tokio::join!(two.dial(address), next(&mut accepted));
-    let (mut dialled, mut met) = (dialled.unwrap(), met.unwrap());
-    assert_eq!(met.connect_info(), CertifiedNode(NodeId(2)));
+    let (dialled, served) = tokio::join!(two.dial(address), next(&mut accepted));
+    let (mut dialled, mut served) = (dialled.unwrap(), served.unwrap());
+    assert_eq!(served.connect_info(), CertifiedNode(NodeId(2)));
     assert_eq!(dialled.connect_info(), CertifiedNode(NodeId(1)));
     let mut read = [0; 5];
     dialled.write_all(b"hello").await.unwrap();
     dialled.flush().await.unwrap();
-    met.read_exact(&mut read).await.unwrap();
+    served.read_exact(&mut read).await.unwrap();
     assert_eq!(&read, b"hello");
-    book.follow_roster(&removed(2), Millis(20_000));
+    revocations.follow_roster(&removed(2), Millis(20_000));
     dialled.write_all(b"again").await.unwrap();
     dialled.flush().await.unwrap();
-    let error = met.read_exact(&mut read).await.unwrap_err();
+    let error = served.read_exact(&mut read).await.unwrap_err();
     assert!(error.to_string().contains("node 2 was removed"), "{error}");
     // Nor does it get another connection, and a program that has just been started hears why.
-    let again = trust(folder.path(), folder.path(), 2);
-    let hears = async {
+    let again = trust(directory.path(), directory.path(), 2);
+    let notified = async {
         let mut dialled = again.dial(address).await.unwrap();
-        let _refused = dialled.read(&mut read).await.unwrap_err();
-        again.book.told().await
+        let _rejected = dialled.read(&mut read).await.unwrap_err();
+        again.revocations.revoked().await
     };
-    let (told, met) = tokio::join!(hears, next(&mut accepted));
-    assert!(met.is_none());
-    assert_eq!(told, NodeId(1));
+    let (revoked_by, served) = tokio::join!(notified, next(&mut accepted));
+    assert!(served.is_none());
+    assert_eq!(revoked_by, NodeId(1));
 }
 
 fn removed(node: u64) -> Roster {
@@ -127,32 +127,32 @@ fn removed(node: u64) -> Roster {
 
 #[tokio::test]
 async fn strangers_get_no_connection() {
-    let folder = certificates(CLUSTER);
-    let (address, mut accepted) = listening(trust(folder.path(), folder.path(), 1)).await;
+    let directory = certificates(CLUSTER);
+    let (address, mut accepted) = listening(trust(directory.path(), directory.path(), 1)).await;
     // Another authority's certificate, whose holder trusts ours.
     let other = certificates(CLUSTER);
-    let forger = trust(other.path(), folder.path(), 2);
-    let (_dialled, met) = tokio::join!(forger.dial(address), next(&mut accepted));
-    assert!(met.is_none(), "a certificate of another authority");
+    let forger = trust(other.path(), directory.path(), 2);
+    let (_dialled, served) = tokio::join!(forger.dial(address), next(&mut accepted));
+    assert!(served.is_none(), "a certificate of another authority");
     // Our authority has issued for another cluster, too.
     let mixed = TempDir::new().unwrap();
     for name in ["ca.pem", "ca.key", "issued"] {
-        std::fs::copy(folder.path().join(name), mixed.path().join(name)).unwrap();
+        std::fs::copy(directory.path().join(name), mixed.path().join(name)).unwrap();
     }
     let authority = CertificateAuthority::open(mixed.path(), |_| ClusterId(8)).unwrap();
     authority.issue(NodeId(2), &[], 1, OffsetDateTime::now_utc()).unwrap();
     let elsewhere = trust(mixed.path(), mixed.path(), 2);
-    let (_dialled, met) = tokio::join!(elsewhere.dial(address), next(&mut accepted));
-    assert!(met.is_none(), "a certificate of another cluster");
+    let (_dialled, served) = tokio::join!(elsewhere.dial(address), next(&mut accepted));
+    assert!(served.is_none(), "a certificate of another cluster");
     // The other way round: whoever dials meets a stranger.
-    let (address, mut strangers) = listening(elsewhere).await;
-    let two = trust(folder.path(), folder.path(), 2);
-    let (dialled, _met) = tokio::join!(two.dial(address), next(&mut strangers));
+    let (address, mut incoming) = listening(elsewhere).await;
+    let two = trust(directory.path(), directory.path(), 2);
+    let (dialled, _served) = tokio::join!(two.dial(address), next(&mut incoming));
     assert!(dialled.is_err(), "it is asked for a name that its certificate does not have");
     // In clear.
-    let mut clear = TcpStream::connect(address).await.unwrap();
-    clear.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
-    assert!(next(&mut strangers).await.is_none());
+    let mut plaintext = TcpStream::connect(address).await.unwrap();
+    plaintext.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
+    assert!(next(&mut incoming).await.is_none());
 }
 
 /// Whether a byte gets from one to the other.
@@ -165,37 +165,37 @@ async fn arrives(from: &mut (impl AsyncWrite + Unpin), to: &mut (impl AsyncRead 
 #[tokio::test]
 async fn whoever_has_the_key_is_known_until_it_is_exchanged() {
     let old = ClusterKey::first([1; 32]);
-    let one = kin(old, 1);
+    let one = derived(old, 1);
     let (address, mut accepted) = listening(one.clone()).await;
-    let stranger = kin(ClusterKey::first([2; 32]), 2);
-    let (refused, met) = tokio::join!(stranger.dial(address), next(&mut accepted));
-    assert_eq!(refused.unwrap_err().to_string(), holdline_raft::OTHER_KEY);
-    assert!(met.is_none());
-    let two = kin(old, 2);
-    let (dialled, met) = tokio::join!(two.dial(address), next(&mut accepted));
-    let (mut dialled, mut met) = (dialled.unwrap(), met.unwrap());
-    assert_eq!(met.connect_info(), CertifiedNode(NodeId(2)));
-    assert!(arrives(&mut dialled, &mut met).await);
+    let outsider = derived(ClusterKey::first([2; 32]), 2);
+    let (rejected, served) = tokio::join!(outsider.dial(address), next(&mut accepted));
+    assert_eq!(rejected.unwrap_err().to_string(), holdline_raft::OTHER_KEY);
+    assert!(served.is_none());
+    let two = derived(old, 2);
+    let (dialled, served) = tokio::join!(two.dial(address), next(&mut accepted));
+    let (mut dialled, mut served) = (dialled.unwrap(), served.unwrap());
+    assert_eq!(served.connect_info(), CertifiedNode(NodeId(2)));
+    assert!(arrives(&mut dialled, &mut served).await);
     // Node 1 takes a new key, too, then speaks it, then drops the old one.
     let mut ring = ClusterKeys::new(old);
     ring.begin([3; 32]);
     one.renew(&ring, CLUSTER, NodeId(1)).unwrap();
-    assert!(arrives(&mut dialled, &mut met).await, "nothing ends before the old key is dropped");
-    let (again, _met) = tokio::join!(two.dial(address), next(&mut accepted));
+    assert!(arrives(&mut dialled, &mut served).await, "nothing ends before the old key is dropped");
+    let (again, _served) = tokio::join!(two.dial(address), next(&mut accepted));
     assert!(again.is_ok());
     ring.advance(&[]);
     one.renew(&ring, CLUSTER, NodeId(1)).unwrap();
-    assert!(!arrives(&mut dialled, &mut met).await, "who came in by the old key is cut off");
-    let (again, met) = tokio::join!(two.dial(address), next(&mut accepted));
-    assert!(again.is_err() && met.is_none());
-    let three = kin(*ring.spoken(), 3);
-    let (again, met) = tokio::join!(three.dial(address), next(&mut accepted));
-    assert!(again.is_ok() && met.is_some());
+    assert!(!arrives(&mut dialled, &mut served).await, "who came in by the old key is cut off");
+    let (again, served) = tokio::join!(two.dial(address), next(&mut accepted));
+    assert!(again.is_err() && served.is_none());
+    let three = derived(*ring.active(), 3);
+    let (again, served) = tokio::join!(three.dial(address), next(&mut accepted));
+    assert!(again.is_ok() && served.is_some());
 }
 
 #[tokio::test]
 async fn a_plaintext_client_is_rejected() {
-    let (address, mut accepted) = listening(kin(ClusterKey::first([1; 32]), 1)).await;
+    let (address, mut accepted) = listening(derived(ClusterKey::first([1; 32]), 1)).await;
     let mut plaintext = TcpStream::connect(address).await.unwrap();
     plaintext.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
     assert!(next(&mut accepted).await.is_none());
@@ -216,7 +216,7 @@ async fn dialling_a_plaintext_server_fails() {
         stream.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
         stream
     };
-    let node = kin(ClusterKey::first([1; 32]), 1);
+    let node = derived(ClusterKey::first([1; 32]), 1);
     let (dialled, _stream) = tokio::join!(node.dial(address), server);
     assert_eq!(dialled.unwrap_err().kind(), std::io::ErrorKind::InvalidData);
 }

@@ -37,8 +37,8 @@ fn allowances(text: &str) -> Allowances {
 
 /// Has a class's tokens filled, as its leaser would.
 fn fill(allowances: &Allowances, class: &str, tokens: u64) {
-    let book = allowances.book();
-    let class = book.classes.iter().find(|known| known.name.as_str() == class).unwrap();
+    let limits = allowances.limits();
+    let class = limits.classes.iter().find(|known| known.name.as_str() == class).unwrap();
     class.leased_tokens.take(0, Tokens::ONE);
     let mut leaser = TokenLeaser::new(TokenLeaserOptions::default());
     leaser.next_request(1, &class.leased_tokens).unwrap();
@@ -47,9 +47,9 @@ fn fill(allowances: &Allowances, class: &str, tokens: u64) {
 }
 
 fn left(allowances: &Allowances, class: &str) -> u64 {
-    let facts = allowances.facts();
-    let facts = facts.iter().find(|facts| facts.class.as_str() == class).unwrap();
-    facts.counts.left.0 / Tokens::ONE.0
+    let lease = allowances.status();
+    let lease = lease.iter().find(|lease| lease.class.as_str() == class).unwrap();
+    lease.counts.left.0 / Tokens::ONE.0
 }
 
 fn short_of(allowed: Allowed) -> (String, u16) {
@@ -65,7 +65,7 @@ fn before_the_first_limits_everything_passes() {
     let allowances = Allowances::new(Clock::start());
     allowances.follow(&LimitTable::default());
     assert_eq!(allowances.take(&request(Operation::Register, "x"), false), Allowed::Pass);
-    assert_eq!(allowances.facts(), []);
+    assert_eq!(allowances.status(), []);
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn a_class_that_marks_lets_pass() {
 fn what_costs_nothing_passes() {
     let allowances = allowances(TWO_TREES);
     assert_eq!(allowances.take(&request(Operation::Options, "x"), false), Allowed::Pass);
-    assert_eq!(allowances.facts(), [], "and nothing is asked for");
+    assert_eq!(allowances.status(), [], "and nothing is asked for");
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn waiting_is_one_demand() {
     for _ in 0..20 {
         allowances.take(&register, true);
     }
-    assert_eq!(allowances.facts()[0].counts.rejected, Tokens::ONE);
+    assert_eq!(allowances.status()[0].counts.rejected, Tokens::ONE);
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn a_class_keeps_its_tokens_when_the_limits_change_and_when_it_comes_back() {
     let allowances = allowances(TWO_TREES);
     fill(&allowances, "all", 7);
     allowances.follow(&table(2, "[[class]]\nname = \"other\"\nassured = \"1/s\"\nburst = 1"));
-    assert!(allowances.facts().iter().all(|facts| facts.class.as_str() != "all"));
+    assert!(allowances.status().iter().all(|lease| lease.class.as_str() != "all"));
     allowances.follow(&table(3, TWO_TREES));
     assert_eq!(left(&allowances, "all"), 7);
 }

@@ -26,14 +26,14 @@ use super::links::PeerLinks;
 use crate::admin_backend::api::NodeApi;
 use crate::clock::Clock;
 use crate::node_runner::NodeContext;
-use crate::trust::{ClusterKeyring, ClusterKeys, Revocations, RingFacts};
+use crate::trust::{ClusterKeyring, ClusterKeys, Revocations, KeyringStatus};
 
 /// The keys of this node and of the others. Clones are the same.
 #[derive(Clone, Debug)]
-pub(crate) struct KeyExchange {
+pub(crate) struct KeyRotation {
     pub(crate) me: NodeId,
     pub(crate) keyring: ClusterKeyring,
-    pub(crate) book: Revocations,
+    pub(crate) revocations: Revocations,
     forwarder: Forwarder,
     pub(crate) raft: RaftHandle,
     pub(crate) clock: Clock,
@@ -45,11 +45,11 @@ pub(crate) struct KeyExchange {
 /// What a node asks another: to take these keys, if any, and to say what it has.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct KeyQuestion {
+struct KeyRequest {
     cluster_keys: Vec<String>,
 }
 
-impl KeyExchange {
+impl KeyRotation {
     /// Takes part in each exchange until `halt` is cancelled.
     pub(super) fn start(
         context: &NodeContext,
@@ -58,52 +58,52 @@ impl KeyExchange {
         forwarder: &Forwarder,
         halt: &CancellationToken,
     ) -> Self {
-        let exchange = Self {
+        let rotation = Self {
             me: context.config.node.id,
             keyring: links.keyring.clone(),
-            book: links.book(),
+            revocations: links.revocations(),
             forwarder: forwarder.clone(),
             raft: raft.clone(),
             clock: context.clock.clone(),
             tasks: context.tasks.clone(),
             pending_nodes: watch::Sender::default(),
         };
-        context.tasks.spawn(exchange.clone().run(halt.clone()));
-        exchange
+        context.tasks.spawn(rotation.clone().run(halt.clone()));
+        rotation
     }
 
     /// Answers another node.
-    pub(crate) async fn answer(
+    pub(crate) async fn handle(
         &self,
         from: Option<CertifiedNode>,
-        question: &[u8],
+        request: &[u8],
     ) -> Result<Bytes, QueryRejection> {
-        let refused = |reason: &str| QueryRejection { reason: reason.to_owned() };
-        let KeyQuestion { cluster_keys } = serde_json::from_slice(question).map_err(|_| {
-            refused("unknown key rotation request: run the same Holdline version on both nodes")
+        let reject = |reason: &str| QueryRejection { reason: reason.to_owned() };
+        let KeyRequest { cluster_keys } = serde_json::from_slice(request).map_err(|_| {
+            reject("unknown key rotation request: run the same Holdline version on both nodes")
         })?;
         let keys: Result<Vec<_>, _> =
             cluster_keys.iter().map(|key| ClusterKey::read(key)).collect();
-        let mut keys = keys.map_err(|_| refused("the request contains an invalid key"))?;
+        let mut keys = keys.map_err(|_| reject("the request contains an invalid key"))?;
         if !keys.is_empty() {
             let from =
-                from.ok_or_else(|| refused("a key is accepted only over an encrypted connection"))?;
-            let said = self.ask(from.0, &[]).await;
-            let said =
-                said.ok_or_else(|| refused("cannot reach the node that sent the key"))?;
-            keys.retain(|key| said.taken.contains(&key.id()));
-            let learnt = self.change(move |ring| keys.into_iter().for_each(|key| ring.learn(key)));
-            learnt.await.map_err(|error| refused(&format!("cannot store the key: {error}")))?;
+                from.ok_or_else(|| reject("a key is accepted only over an encrypted connection"))?;
+            let status = self.query_peer(from.0, &[]).await;
+            let status =
+                status.ok_or_else(|| reject("cannot reach the node that sent the key"))?;
+            keys.retain(|key| status.accepted.contains(&key.id()));
+            let stored = self.change(move |ring| keys.into_iter().for_each(|key| ring.learn(key)));
+            stored.await.map_err(|error| reject(&format!("cannot store the key: {error}")))?;
         }
-        let said = serde_json::to_vec(&self.keyring.ring().said());
-        said.map(Bytes::from).map_err(|error| refused(&error.to_string()))
+        let status = serde_json::to_vec(&self.keyring.ring().status());
+        status.map(Bytes::from).map_err(|error| reject(&error.to_string()))
     }
 
-    async fn ask(&self, node: NodeId, keys: &[ClusterKey]) -> Option<RingFacts> {
+    async fn query_peer(&self, node: NodeId, keys: &[ClusterKey]) -> Option<KeyringStatus> {
         let cluster_keys = keys.iter().copied().map(ClusterKey::to_text).collect();
-        let question = serde_json::to_vec(&KeyQuestion { cluster_keys }).ok()?;
-        let answer = self.forwarder.query(node, question.into()).await.ok()?;
-        serde_json::from_slice(&answer).ok()
+        let request = serde_json::to_vec(&KeyRequest { cluster_keys }).ok()?;
+        let response = self.forwarder.query(node, request.into()).await.ok()?;
+        serde_json::from_slice(&response).ok()
     }
 
     async fn change(&self, act: impl FnOnce(&mut ClusterKeys) + Send + 'static) -> io::Result<()> {
@@ -113,65 +113,65 @@ impl KeyExchange {
 
     async fn run(self, stop: CancellationToken) {
         let mut ring = self.keyring.watch();
-        let exchanges = async {
-            while ring.wait_for(ClusterKeys::is_changing).await.is_ok() {
+        let rotations = async {
+            while ring.wait_for(ClusterKeys::is_rotating).await.is_ok() {
                 self.raft.suspend_admission(true);
-                while self.keyring.ring().is_changing() || !self.pending_nodes.borrow().is_empty() {
-                    if let Err(error) = self.go_on().await {
+                while self.keyring.ring().is_rotating() || !self.pending_nodes.borrow().is_empty() {
+                    if let Err(error) = self.step().await {
                         warn!(
                             event = "key.write_failed", %error,
                             "cannot store the cluster keys; retrying"
                         );
                     }
-                    tokio::time::sleep(EVERY).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 self.raft.suspend_admission(false);
             }
         };
         tokio::select! {
             () = stop.cancelled() => {}
-            () = exchanges => {}
+            () = rotations => {}
         }
     }
 
     /// What a member says, after it was told the keys if it lacks the newest.
-    async fn hear(
+    async fn sync_peer(
         &self,
         node: NodeId,
         newest: &str,
         keys: &[ClusterKey],
-    ) -> (NodeId, Option<RingFacts>) {
-        let said = self.ask(node, &[]).await;
-        let lacks = said.as_ref().is_some_and(|said| !said.taken.contains(newest));
-        let said = if lacks && !keys.is_empty() { self.ask(node, keys).await } else { said };
-        (node, said)
+    ) -> (NodeId, Option<KeyringStatus>) {
+        let status = self.query_peer(node, &[]).await;
+        let lacks = status.as_ref().is_some_and(|status| !status.accepted.contains(newest));
+        let status = if lacks && !keys.is_empty() { self.query_peer(node, keys).await } else { status };
+        (node, status)
     }
 
-    async fn go_on(&self) -> io::Result<()> {
+    async fn step(&self) -> io::Result<()> {
         let leadership = self.raft.leadership().borrow().clone();
         if !leadership.members.contains_key(&self.me) {
             // It has not heard yet who the members are: it is not alone.
             return Ok(());
         }
         let leader = leadership.leader.map(|(node, _)| node);
-        let is_sure = self.raft.lease().is_valid(self.clock.monotonic());
-        let keys: Vec<_> = self.keyring.ring().taken().copied().collect();
+        let holds_lease = self.raft.lease().is_valid(self.clock.monotonic());
+        let keys: Vec<_> = self.keyring.ring().accepted().copied().collect();
         let newest = keys.last().map(ClusterKey::id).unwrap_or_default();
         // Only the leader knows for certain who is a member; it hears of a key from whoever has it.
-        let tells = |node| is_sure && (leader == Some(self.me) || leader == Some(node));
+        let may_send_keys = |node| holds_lease && (leader == Some(self.me) || leader == Some(node));
         let others = leadership.members.keys().filter(|node| **node != self.me);
-        let asked =
-            others.map(|node| self.hear(*node, &newest, if tells(*node) { &keys } else { &[] }));
-        let said = join_all(asked).await;
-        let is_done = |said: &Option<RingFacts>| {
-            said.as_ref().is_some_and(|it| it.taken.len() == 1 && it.taken.contains(&newest))
+        let queries =
+            others.map(|node| self.sync_peer(*node, &newest, if may_send_keys(*node) { &keys } else { &[] }));
+        let status = join_all(queries).await;
+        let is_done = |status: &Option<KeyringStatus>| {
+            status.as_ref().is_some_and(|it| it.accepted.len() == 1 && it.accepted.contains(&newest))
         };
         let pending_nodes =
-            said.iter().filter(|(_, said)| !is_done(said)).map(|(node, _)| *node).collect();
+            status.iter().filter(|(_, status)| !is_done(status)).map(|(node, _)| *node).collect();
         self.pending_nodes.send_replace(pending_nodes);
         self.change(move |ring| {
-            let said: Vec<_> = said.into_iter().map(|(_, said)| said).collect();
-            ring.advance(&said);
+            let status: Vec<_> = status.into_iter().map(|(_, status)| status).collect();
+            ring.advance(&status);
         })
         .await
     }
@@ -182,8 +182,8 @@ impl KeyApi for NodeApi {
     fn cluster_key(&self) -> KeyStatus {
         let keys = &self.peer_service.keys;
         let pending_nodes = keys.pending_nodes.borrow().clone();
-        let RingFacts { spoken, taken } = keys.keyring.ring().said();
-        KeyStatus { active: spoken, accepted: taken, pending_nodes }
+        let KeyringStatus { active, accepted } = keys.keyring.ring().status();
+        KeyStatus { active, accepted, pending_nodes }
     }
 
     async fn rotate_key(&self) -> Result<(), ClusterApiError> {
@@ -191,7 +191,7 @@ impl KeyApi for NodeApi {
         if !self.raft.lease().is_valid(self.clock.monotonic()) {
             return Err(ClusterApiError::NoQuorum);
         }
-        if keys.keyring.ring().is_changing() {
+        if keys.keyring.ring().is_rotating() {
             return Err(KeyError::Changing.into());
         }
         let mut random = [0; 32];
@@ -202,4 +202,4 @@ impl KeyApi for NodeApi {
 }
 
 /// How often the others are asked while a key is exchanged.
-const EVERY: std::time::Duration = std::time::Duration::from_millis(200);
+const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(200);

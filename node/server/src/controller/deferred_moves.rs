@@ -17,17 +17,17 @@ use super::leader::LeaderLoop;
 
 /// The homes whose slots are to move, each with when it was to do so first, and when it is looked at again.
 #[derive(Debug, Default)]
-pub(crate) struct HeldMoves(BTreeMap<NodeId, (Instant, Instant)>);
+pub(crate) struct DeferredMoves(BTreeMap<NodeId, (Instant, Instant)>);
 
 impl LeaderLoop {
     /// Of moves that are planned those that are due now.
     pub(super) async fn due(
         &self,
-        held: &mut HeldMoves,
+        deferred: &mut DeferredMoves,
         preferred_owners: &BTreeMap<SlotId, NodeId>,
         (reason, moves): (TransferReason, Vec<SlotMove>),
     ) -> Vec<SlotMove> {
-        let Some(patience) = patience(reason, &self.plan) else { return moves };
+        let Some(max_delay) = max_delay(reason, &self.plan) else { return moves };
         let now = self.clock.monotonic();
         let mut by_preferred_owner: BTreeMap<NodeId, Vec<SlotMove>> = BTreeMap::new();
         for step in moves {
@@ -37,10 +37,10 @@ impl LeaderLoop {
         }
         let mut due = Vec::new();
         for (preferred_owner, group) in by_preferred_owner {
-            let waits = match held.wait(preferred_owner, now, patience) {
+            let waits = match deferred.wait(preferred_owner, now, max_delay) {
                 None => false,
-                Some(Held::Looked) => true,
-                Some(Held::Look) => self.has_calls_in_set_up(&group).await,
+                Some(Deferral::RecentlyChecked) => true,
+                Some(Deferral::Check) => self.has_calls_in_setup(&group).await,
             };
             if !waits {
                 due.extend(group);
@@ -49,25 +49,25 @@ impl LeaderLoop {
         due
     }
 
-    async fn has_calls_in_set_up(&self, moves: &[SlotMove]) -> bool {
+    async fn has_calls_in_setup(&self, moves: &[SlotMove]) -> bool {
         let state = self.state.clone();
         let slots: Vec<SlotId> = moves.iter().map(|step| step.slot).collect();
-        let look = move || slots.into_iter().any(|slot| has_call_in_set_up(&state, slot));
+        let scan = move || slots.into_iter().any(|slot| has_call_in_setup(&state, slot));
         // It fails only when the node is stopping.
-        holdline_raft::offload(&self.tasks, look).await.unwrap_or(false)
+        holdline_raft::offload(&self.tasks, scan).await.unwrap_or(false)
     }
 }
 
 /// What is to be done about a home whose slots are to move, and which may wait still.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Held {
+enum Deferral {
     /// It is to be looked whether there are calls in set-up.
-    Look,
+    Check,
     /// That was done a moment ago.
-    Looked,
+    RecentlyChecked,
 }
 
-impl HeldMoves {
+impl DeferredMoves {
     /// Forgets homes whose slots are to stay.
     pub(super) fn follow(
         &mut self,
@@ -81,36 +81,36 @@ impl HeldMoves {
     }
 
     /// `None` if the home has waited for as long as it may.
-    fn wait(&mut self, preferred_owner: NodeId, now: Instant, patience: Duration) -> Option<Held> {
-        let (since, look_at) = self.0.entry(preferred_owner).or_insert_with(|| {
+    fn wait(&mut self, preferred_owner: NodeId, now: Instant, max_delay: Duration) -> Option<Deferral> {
+        let (since, check_at) = self.0.entry(preferred_owner).or_insert_with(|| {
             info!(
                 event = "slots.move_deferred", %preferred_owner,
                 "failback of this node's slots is deferred until no call is being set up over a connection"
             );
             (now, now)
         });
-        if now.saturating_duration_since(*since) >= patience {
+        if now.saturating_duration_since(*since) >= max_delay {
             return None;
         }
-        if now < *look_at {
-            return Some(Held::Looked);
+        if now < *check_at {
+            return Some(Deferral::RecentlyChecked);
         }
-        *look_at = now + LOOK_EVERY;
-        Some(Held::Look)
+        *check_at = now + POLL_INTERVAL;
+        Some(Deferral::Check)
     }
 }
 
 /// How long a move may wait; `None`: not at all.
-fn patience(reason: TransferReason, options: &PlanOptions) -> Option<Duration> {
+fn max_delay(reason: TransferReason, options: &PlanOptions) -> Option<Duration> {
     match reason {
-        TransferReason::Drain => Some(DRAIN_PATIENCE),
+        TransferReason::Drain => Some(MAX_DRAIN_DELAY),
         TransferReason::Failback => Some(options.failback_delay),
         TransferReason::Formed | TransferReason::Failure | TransferReason::Restart => None,
     }
 }
 
 /// A state that cannot be read holds nothing up.
-fn has_call_in_set_up(state: &StateReader, slot: SlotId) -> bool {
+fn has_call_in_setup(state: &StateReader, slot: SlotId) -> bool {
     let mut found = false;
     let read = state.for_each_call(slot, |call| {
         found = needs_connection(&call);
@@ -127,10 +127,10 @@ fn needs_connection(call: &CallRecord) -> bool {
 }
 
 /// How long a drain waits: whoever removes a node, or stops it, waits for the drain.
-const DRAIN_PATIENCE: Duration = Duration::from_secs(5);
+const MAX_DRAIN_DELAY: Duration = Duration::from_secs(5);
 
 /// How often it is looked: all calls of the slots are read for it.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {
@@ -141,13 +141,13 @@ mod tests {
     #[test]
     fn a_home_is_looked_at_now_and_then_until_its_patience_is_over() {
         let begin = crate::clock::Clock::start().monotonic();
-        let mut held = HeldMoves::default();
-        let patience = Duration::from_secs(1);
-        let mut at = |ms| held.wait(NodeId(1), begin + Duration::from_millis(ms), patience);
-        assert_eq!(at(0), Some(Held::Look));
-        assert_eq!(at(20), Some(Held::Looked));
-        assert_eq!(at(250), Some(Held::Look));
-        assert_eq!(at(999), Some(Held::Look));
+        let mut deferred = DeferredMoves::default();
+        let max_delay = Duration::from_secs(1);
+        let mut at = |ms| deferred.wait(NodeId(1), begin + Duration::from_millis(ms), max_delay);
+        assert_eq!(at(0), Some(Deferral::Check));
+        assert_eq!(at(20), Some(Deferral::RecentlyChecked));
+        assert_eq!(at(250), Some(Deferral::Check));
+        assert_eq!(at(999), Some(Deferral::Check));
         assert_eq!(at(1_000), None);
     }
 

@@ -12,36 +12,36 @@ use holdline_guard::{HashSeed, SourceLimiter, SourceLimitOptions, SourceVerdict,
 
 /// See the module's page.
 #[derive(Debug)]
-pub(super) struct Shields {
-    claimed: SourceLimiter,
-    proved: SourceLimiter,
+pub(super) struct SourceLimiters {
+    unverified: SourceLimiter,
+    verified: SourceLimiter,
 }
 
-impl Shields {
+impl SourceLimiters {
     pub(super) fn new(options: SourceLimitOptions, seed: HashSeed) -> Self {
-        let claimed = SourceLimitOptions { ban_after: None, ..options };
-        Self { claimed: SourceLimiter::new(claimed, seed), proved: SourceLimiter::new(options, seed) }
+        let unverified = SourceLimitOptions { ban_after: None, ..options };
+        Self { unverified: SourceLimiter::new(unverified, seed), verified: SourceLimiter::new(options, seed) }
     }
 
     /// Something came from `source`, or says so.
-    pub(super) fn heard(
+    pub(super) fn check(
         &mut self,
         now_ns: u64,
-        (source, is_proved): (IpAddr, bool),
+        (source, is_verified): (IpAddr, bool),
         traffic: Traffic,
     ) -> SourceVerdict {
-        let shield = if is_proved { &mut self.proved } else { &mut self.claimed };
-        shield.datagram(now_ns, source, traffic)
+        let limiter = if is_verified { &mut self.verified } else { &mut self.unverified };
+        limiter.datagram(now_ns, source, traffic)
     }
 
     /// Whoever heard a challenge at `source` has answered it with a wrong password.
     pub(super) fn auth_failed(&mut self, now_ns: u64, source: IpAddr) -> SourceVerdict {
-        self.proved.auth_failed(now_ns, source)
+        self.verified.auth_failed(now_ns, source)
     }
 
     /// How many sources are remembered, and how many could be.
     pub(super) fn sources(&self) -> (usize, usize) {
-        let (claimed, proved) = (self.claimed.sources(), self.proved.sources());
-        (claimed.0 + proved.0, claimed.1 + proved.1)
+        let (unverified, verified) = (self.unverified.sources(), self.verified.sources());
+        (unverified.0 + verified.0, unverified.1 + verified.1)
     }
 }

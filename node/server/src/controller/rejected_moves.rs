@@ -10,32 +10,32 @@ use tokio::sync::watch;
 
 /// Why moves are refused, if they are again and again.
 #[derive(Debug)]
-pub(crate) struct RefusedMoves {
+pub(crate) struct RejectedMoves {
     since: Option<Instant>,
-    told: watch::Sender<Option<String>>,
+    reason: watch::Sender<Option<String>>,
 }
 
-impl RefusedMoves {
-    pub(crate) const fn new(told: watch::Sender<Option<String>>) -> Self {
-        Self { since: None, told }
+impl RejectedMoves {
+    pub(crate) const fn new(reason: watch::Sender<Option<String>>) -> Self {
+        Self { since: None, reason }
     }
 
     /// What became of the moves that were planned at `now`.
-    pub(super) fn follow(&mut self, now: Instant, refusal: Option<&Rejection>) {
-        let since = refusal.map(|_| self.since.unwrap_or(now));
+    pub(super) fn follow(&mut self, now: Instant, rejection: Option<&Rejection>) {
+        let since = rejection.map(|_| self.since.unwrap_or(now));
         self.since = since;
-        let lasts = since.is_some_and(|since| now.saturating_duration_since(since) >= LASTING);
-        let why = refusal.filter(|_| lasts).map(ToString::to_string);
-        self.told.send_if_modified(|told| {
-            let is_news = *told != why;
-            *told = why;
-            is_news
+        let lasts = since.is_some_and(|since| now.saturating_duration_since(since) >= REPORT_AFTER);
+        let why = rejection.filter(|_| lasts).map(ToString::to_string);
+        self.reason.send_if_modified(|reason| {
+            let has_changed = *reason != why;
+            *reason = why;
+            has_changed
         });
     }
 }
 
 /// A race is over sooner.
-const LASTING: Duration = Duration::from_secs(2);
+const REPORT_AFTER: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
@@ -45,13 +45,13 @@ mod tests {
 
     #[test]
     fn only_a_refusal_that_lasts_is_told_and_no_longer_than_it_does() {
-        let (tell, told) = watch::channel(None);
-        let mut refused = RefusedMoves::new(tell);
+        let (publish, reason) = watch::channel(None);
+        let mut rejected = RejectedMoves::new(publish);
         let begin = crate::clock::Clock::start().monotonic();
         let rejection = Rejection::UnknownSlot { slot: SlotId(7) };
-        let mut at = |ms, refusal| {
-            refused.follow(begin + Duration::from_millis(ms), refusal);
-            told.borrow().clone()
+        let mut at = |ms, rejection| {
+            rejected.follow(begin + Duration::from_millis(ms), rejection);
+            reason.borrow().clone()
         };
         assert_eq!(at(0, Some(&rejection)), None);
         assert_eq!(at(20, None), None);

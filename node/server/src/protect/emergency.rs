@@ -42,12 +42,12 @@ impl dyn RegisteredSources {
 
 /// How many emergency calls pass, of each source and of all.
 #[derive(Debug)]
-pub(crate) struct EmergencyCeiling {
+pub(crate) struct EmergencyLimiter {
     /// By source; what all have taken, and may.
     taken: Mutex<(SourceLimiter, Meter, MeterRate)>,
 }
 
-impl EmergencyCeiling {
+impl EmergencyLimiter {
     pub(super) fn new((each, all): (MeterRate, MeterRate), seed: HashSeed) -> Self {
         let options = SourceLimitOptions {
             packets: Some(each),

@@ -18,7 +18,7 @@ pub(crate) async fn run(protection: Arc<Protection>, ports: Ports, stop: Cancell
         let options = protection.config.load().overload;
         match options {
             Some(options) => control(&protection, &ports, options, &stop).await,
-            None => _ = stop.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await,
+            None => _ = stop.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await,
         }
     }
 }
@@ -113,4 +113,4 @@ const TICK: Duration = Duration::from_millis(20);
 const TICKS: usize = 5;
 
 /// How often it is looked whether overload control was switched on.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -24,7 +24,7 @@ use super::ring::ClusterKeys;
 
 /// The name that all such certificates have, whatever node and cluster they are for: what is asked for by
 /// a node that does not know yet which cluster it joins.
-pub(super) const KIN: &str = "kin.holdline";
+pub(super) const COMMON_NAME: &str = "kin.holdline";
 
 /// What a node shows, and whom it trusts: who has one of the ring's keys.
 pub(super) fn identity(
@@ -33,13 +33,13 @@ pub(super) fn identity(
     node: NodeId,
 ) -> Result<TlsIdentity, Box<dyn Error + Send + Sync>> {
     let mut roots = RootCertStore::empty();
-    for key in ring.taken() {
+    for key in ring.accepted() {
         let (params, pair) = authority(key, NODES)?;
         roots.add(params.self_signed(&pair)?.der().clone())?;
     }
-    let (params, pair) = authority(ring.spoken(), NODES)?;
+    let (params, pair) = authority(ring.active(), NODES)?;
     let issuer = Issuer::new(params, pair);
-    let names = vec![KIN.to_owned(), name::of_cluster(cluster), name::of_node(cluster, node)];
+    let names = vec![COMMON_NAME.to_owned(), name::of_cluster(cluster), name::of_node(cluster, node)];
     // It lasts as long as the key: from 1975 to 4096.
     let params = of_node(names, &format!("holdline node {node}"))?;
     let key = KeyPair::generate()?;
@@ -75,7 +75,7 @@ pub(crate) fn admin_identity(
 /// The authority that follows from a key.
 fn authority(
     key: &ClusterKey,
-    (label, called): (&str, &str),
+    (label, common_name): (&str, &str),
 ) -> Result<(CertificateParams, KeyPair), rcgen::Error> {
     let mac = <Hmac<Sha256> as Mac>::new_from_slice(key.link()).expect("HMAC takes any key");
     let seed = mac.chain_update(label).finalize().into_bytes();
@@ -83,7 +83,7 @@ fn authority(
     let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)?;
     let mut params = CertificateParams::default();
     // By their names the authorities of an old and a new key are told apart.
-    params.distinguished_name.push(DnType::CommonName, format!("{called} {}", key.id()));
+    params.distinguished_name.push(DnType::CommonName, format!("{common_name} {}", key.id()));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     Ok((params, pair))
