@@ -132,7 +132,7 @@ impl System {
     /// Returns the temporary directory for data and logs.
     pub(crate) fn directory(&self) -> &Path {
         match &self.servers {
-            Servers::Holdline(cluster) => cluster.folder(),
+            Servers::Holdline(cluster) => cluster.dir(),
             Servers::Kamailio(kamailio) => kamailio.directory.path(),
         }
     }

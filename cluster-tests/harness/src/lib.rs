@@ -1,13 +1,15 @@
-//! Tests of Holdline on real processes: a cluster harness and user agents of our own.
+//! A black-box test harness for Holdline, with its own SIP user agents.
 //!
-//! The crate shares no code with the switch. It starts `holdline` processes, talks SIP and HTTP to
-//! them as any outsider would, kills them, and compares what three independent witnesses say:
-//! the caller's ledger, the callee's ledger, and the call detail records.
+//! The library shares no code with the switch. It starts `holdline` processes, talks to them over
+//! SIP and HTTP, kills them, and compares three independent records: the caller's ledger, the
+//! callee's ledger and the CDRs.
 //!
-//! The `demo` binary, the tests in `tests/` and the benchmark runner are built on it.
+//! The `demo` binary, the tests in `tests/`, the benchmarks and jepsen are built on it.
 
-/// Tests unwrap: errors are to be read in words there, too.
-macro_rules! debug_in_words {
+use std::io::Write;
+
+/// Implements `Debug` as `Display`, so that `unwrap` prints a readable message.
+macro_rules! debug_as_display {
     ($($error:ty),+) => {$(
         impl std::fmt::Debug for $error {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -27,3 +29,15 @@ pub mod sipp;
 pub mod stage;
 pub mod ua;
 pub mod webhook;
+
+/// Reports that a check cannot run because the host lacks a privilege. Prints a `SKIPPED` line and
+/// appends it to the file named by `HOLDLINE_SKIP_LOG`, which `make test` prints at the end.
+///
+/// A missing package is not a reason to skip: the test must fail.
+pub fn report_skip(what: &str, why: &str) -> std::io::Result<()> {
+    let line = format!("SKIPPED: {what}: {why}\n");
+    std::io::stderr().write_all(line.as_bytes())?;
+    let Some(path) = std::env::var_os("HOLDLINE_SKIP_LOG") else { return Ok(()) };
+    // A single write keeps the lines of concurrent tests from interleaving.
+    std::fs::File::options().create(true).append(true).open(path)?.write_all(line.as_bytes())
+}

@@ -1,4 +1,4 @@
-//! What the tests of limits share: how limits are set, and whether what was admitted kept to them.
+//! Helpers for tests that set limits and check that admitted calls stayed within them.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -6,15 +6,16 @@ use tokio::time::Instant;
 
 use crate::cluster::Cluster;
 
-/// From when to when something may have been admitted, in milliseconds: by a record a moment, by its
-/// caller the time from the request to the answer.
+/// The interval in which a call was admitted, in milliseconds: an instant if taken from a CDR, or
+/// the time from request to response if observed by the caller.
 pub type Span = (u64, u64);
 
-/// The worst window: by how much more than rate × time + burst was surely admitted within it, in calls;
-/// nothing or less is well. Two clocks that times were taken by may be `apart_ms` from one another.
+/// Returns the largest number of calls by which any window certainly exceeded rate × time + burst.
+/// Zero or less means that the limit held. `apart_ms` is the allowed skew between the clocks behind
+/// the timestamps.
 ///
 /// # Panics
-/// If there is nothing to judge.
+/// If `spans` is empty.
 #[must_use]
 pub fn excess(spans: &[Span], rate: u64, burst: u64, apart_ms: u64) -> i64 {
     let mut by_end = spans.to_vec();
@@ -29,27 +30,21 @@ pub fn excess(spans: &[Span], rate: u64, burst: u64, apart_ms: u64) -> i64 {
     spans.iter().flat_map(|(begin, _)| window(*begin)).max().unwrap()
 }
 
-/// Milliseconds from `begun` to `at`.
-///
-/// # Panics
-/// If `at` is more than a few hundred million years later.
+/// Returns the milliseconds from `begun` to `at`.
 #[must_use]
 pub fn ms_since(begun: Instant, at: Instant) -> u64 {
     u64::try_from(at.duration_since(begun).as_millis()).unwrap()
 }
 
-/// A tree of one class, which admits `rate` per second.
+/// Returns a limits file with one class that admits `rate` CPS.
 #[must_use]
 pub fn one_class(rate: u32, burst: u32) -> String {
     format!("[[class]]\nname = \"all\"\nassured = \"{rate}/s\"\nburst = {burst}\n")
 }
 
-/// Replaces the limits, by the command line, as an operator does.
-///
-/// # Panics
-/// If they are refused.
+/// Replaces the limits with `holdline limit set`. Panics if the command fails.
 pub fn set_limits(cluster: &Cluster, text: &str) {
-    let file = cluster.folder().join("limits.toml");
+    let file = cluster.dir().join("limits.toml");
     std::fs::write(&file, text).unwrap();
     let set = cluster.operator(&["limit", "set", &file.display().to_string()]).output().unwrap();
     assert!(set.status.success(), "{}", String::from_utf8_lossy(&set.stderr));
@@ -60,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_much_as_may_be_is_no_excess_and_one_more_is() {
+    fn excess_counts_only_calls_above_the_limit() {
         let moments = |times: &[u64]| times.iter().map(|at| (*at, *at)).collect::<Vec<_>>();
         assert_eq!(excess(&moments(&[0, 0, 1_000, 2_000]), 1, 2, 0), 0);
         assert_eq!(excess(&moments(&[0, 0, 999, 2_000]), 1, 2, 0), 1);
@@ -68,8 +63,8 @@ mod tests {
         assert_eq!(
             excess(&[(0, 0), (0, 0), (0, 1_000)], 1, 2, 0),
             0,
-            "it may have come at the end"
+            "the third call may have been admitted at the end of its span"
         );
-        assert_eq!(excess(&[(0, 500), (100, 600), (50, 999)], 1, 2, 0), 1, "whenever they came");
+        assert_eq!(excess(&[(0, 500), (100, 600), (50, 999)], 1, 2, 0), 1, "all three were admitted within one second");
     }
 }

@@ -1,5 +1,5 @@
-//! A phone that registers: one user, one contact, digest by MD5. Written from RFC 3261 and RFC 7616
-//! alone, like the agents; what is called at its contact is an agent's business.
+//! A phone that registers one contact with MD5 digest authentication (RFC 3261, RFC 7616). Calls to
+//! that contact are handled by an [`Agent`](crate::ua::Agent).
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,17 +12,15 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::ua::{Malformed, UaMessage, UaStartLine};
 
-/// First pause before a request is repeated (T1); it doubles up to T2.
+/// Initial retransmission interval, which doubles up to T2.
 const T1: Duration = Duration::from_millis(500);
 const T2: Duration = Duration::from_secs(4);
-/// How long one request is repeated (64 × T1).
+/// Transaction timeout (64 × T1).
 const LIMIT: Duration = Duration::from_secs(32);
-/// Challenges that one registration answers.
+/// Maximum number of challenges per registration.
 const CHALLENGES: u32 = 3;
-/// Largest datagram.
 const DATAGRAM: usize = 65_535;
 
-/// A phone.
 #[derive(Debug)]
 pub struct Phone {
     socket: UdpSocket,
@@ -30,7 +28,7 @@ pub struct Phone {
     domain: String,
     password: String,
     contact: String,
-    /// More header fields of its REGISTERs.
+    /// Additional headers for REGISTER.
     more: String,
     call_id: String,
     cseq: u32,
@@ -39,45 +37,38 @@ pub struct Phone {
     accepted: Option<String>,
 }
 
-/// What came of a registration.
+/// The result of a registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Registered {
-    /// The last answer's status.
+    /// The status of the final response.
     pub status: u16,
-    /// The contacts in it.
+    /// The contacts in the final response.
     pub contacts: Vec<String>,
-    /// How often it was challenged on the way.
+    /// Number of challenges received.
     pub challenges: u32,
-    /// Whether a challenge said that only the nonce was at fault.
+    /// Whether any challenge had `stale=true`.
     pub stale: bool,
-    /// How long it took.
     pub took: Duration,
 }
 
-/// Why there was no answer.
 #[derive(thiserror::Error)]
 pub enum PhoneError {
-    /// The socket.
-    #[error("the phone's socket: {0}")]
+    #[error("phone socket error: {0}")]
     Socket(#[from] io::Error),
-    /// Nobody answered within 64 × T1.
-    #[error("no answer to a REGISTER of {user} within {LIMIT:?}")]
-    Silence {
+    #[error("no response to the REGISTER of {user} within {LIMIT:?}")]
+    Timeout {
         /// Whose.
         user: String,
     },
-    /// The answer is not SIP.
-    #[error("an answer cannot be read: {0}")]
+    #[error("malformed response: {0}")]
     Malformed(#[from] Malformed),
 }
 
-debug_in_words!(PhoneError);
+debug_as_display!(PhoneError);
 
 impl Phone {
-    /// A phone of `user@domain` at a port of its own on `local`'s address; it is called at `contact`.
-    ///
-    /// # Errors
-    /// If there is no port.
+    /// Creates a phone for `user@domain` on an ephemeral port of `local`'s IP address. It registers
+    /// `contact`.
     pub async fn new(
         local: SocketAddr,
         user: &str,
@@ -100,10 +91,7 @@ impl Phone {
         })
     }
 
-    /// Registers for so many seconds, answering challenges.
-    ///
-    /// # Errors
-    /// If nobody answers, or otherwise than with SIP.
+    /// Registers for `expires` seconds, responding to challenges.
     pub async fn register(
         &mut self,
         to: SocketAddr,
@@ -114,56 +102,43 @@ impl Phone {
         self.send(to, &lines).await
     }
 
-    /// The phone comes back under another contact: a device with this instance-id (RFC 5626 section 4.1).
+    /// Changes the contact and adds an instance ID (RFC 5626 section 4.1).
     pub fn move_to(&mut self, contact: &str, instance: &str) {
         self.contact = format!("<{contact}>;reg-id=1;+sip.instance=\"<{instance}>\"");
     }
 
-    /// The phone says something else of itself than what is true.
-    pub fn pretend(&mut self, contact: &str, more: &str) {
+    /// Sets an arbitrary contact and additional headers, for example to imitate a phone behind NAT.
+    pub fn set_contact(&mut self, contact: &str, more: &str) {
         self.contact = format!("<{contact}>");
         more.clone_into(&mut self.more);
     }
 
-    /// Where the phone is.
-    ///
-    /// # Errors
-    /// The socket.
     pub fn address(&self) -> Result<SocketAddr, PhoneError> {
         Ok(self.socket.local_addr()?)
     }
 
-    /// The next message that the phone gets; what it sends first, if it is to.
-    ///
-    /// # Errors
-    /// If there is none within so long.
-    pub async fn hear(
+    /// Optionally sends a message, then waits up to `limit` for the next one to arrive.
+    pub async fn receive(
         &self,
-        say: Option<(SocketAddr, &str)>,
+        first_send: Option<(SocketAddr, &str)>,
         limit: Duration,
     ) -> Result<String, PhoneError> {
-        if let Some((to, text)) = say {
+        if let Some((to, text)) = first_send {
             self.socket.send_to(text.as_bytes(), to).await?;
         }
         let mut buffer = vec![0; DATAGRAM];
         let received = timeout_at(Instant::now() + limit, self.socket.recv_from(&mut buffer)).await;
-        let silence = |_| PhoneError::Silence { user: self.user.clone() };
+        let silence = |_| PhoneError::Timeout { user: self.user.clone() };
         let (length, _) = received.map_err(silence)??;
         Ok(String::from_utf8_lossy(buffer.get(..length).unwrap_or_default()).into_owned())
     }
 
-    /// Asks what is registered.
-    ///
-    /// # Errors
-    /// As [`Phone::register`].
+    /// Queries the current bindings.
     pub async fn query(&mut self, to: SocketAddr) -> Result<Registered, PhoneError> {
         self.send(to, "").await
     }
 
-    /// Says again, as a request of its own, what was accepted before: a replay.
-    ///
-    /// # Errors
-    /// As [`Phone::register`].
+    /// Replays the last accepted credentials in a new request with another contact.
     pub async fn replay(&mut self, to: SocketAddr) -> Result<u16, PhoneError> {
         let accepted = self.accepted.clone().unwrap_or_default();
         self.cseq += 100;
@@ -182,16 +157,16 @@ impl Phone {
             let credentials = self.credentials();
             let field = credentials.as_ref().map(|value| format!("Authorization: {value}\r\n"));
             let request = self.request(&format!("{lines}{}", field.unwrap_or_default()));
-            let (answer, status) = self.exchange(to, &request).await?;
+            let (reply, status) = self.exchange(to, &request).await?;
             if status == 401 && challenges < CHALLENGES {
                 challenges += 1;
-                stale |= self.challenged(&answer);
+                stale |= self.challenged(&reply);
                 continue;
             }
             if status == 200 {
                 self.accepted = credentials;
             }
-            let contacts = answer.list("contact").into_iter().map(str::to_owned).collect();
+            let contacts = reply.list("contact").into_iter().map(str::to_owned).collect();
             return Ok(Registered { status, contacts, challenges, stale, took: began.elapsed() });
         }
     }
@@ -207,9 +182,9 @@ impl Phone {
         .into()
     }
 
-    /// Takes in the challenge by MD5; true if only the nonce was at fault.
-    fn challenged(&mut self, answer: &UaMessage) -> bool {
-        let of_md5 = answer.all("www-authenticate").find(|value| value.contains("algorithm=MD5"));
+    /// Stores the MD5 challenge of a 401. Returns whether it has `stale=true`.
+    fn challenged(&mut self, reply: &UaMessage) -> bool {
+        let of_md5 = reply.all("www-authenticate").find(|value| value.contains("algorithm=MD5"));
         let Some(value) = of_md5 else { return false };
         let nonce = value.split("nonce=\"").nth(1).and_then(|rest| rest.split('"').next());
         self.challenge = nonce.map(|nonce| (nonce.to_owned(), 0));
@@ -229,7 +204,7 @@ impl Phone {
         ))
     }
 
-    /// Repeats a request until its final answer comes (RFC 3261 section 17.1.2).
+    /// Retransmits a request until its final response arrives (RFC 3261 section 17.1.2).
     async fn exchange(
         &self,
         to: SocketAddr,
@@ -256,7 +231,7 @@ impl Phone {
             }
             pause = (pause * 2).min(T2);
         }
-        Err(PhoneError::Silence { user: self.user.clone() })
+        Err(PhoneError::Timeout { user: self.user.clone() })
     }
 }
 

@@ -1,7 +1,7 @@
-//! Three witnesses compared: the caller's ledger, the callee's ledger, the call detail records.
+//! Compares the caller's ledger, the callee's ledger and the CDRs.
 //!
-//! A call is lost if either side did not get what it was due, whatever the switch says. The
-//! comparison knows nothing of how the switch works.
+//! A call is lost if either party did not receive the expected messages, whatever the switch
+//! reports. The comparison uses no knowledge of the switch's internals.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,114 +11,100 @@ use tokio::time::Instant;
 use crate::cluster::CdrView;
 use crate::ua::{Anomaly, Entry, Kind, Ledger, UaMethod, UaRole, Way};
 
-/// What was to become of the calls.
+/// The expected outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expect {
     /// Answered, then hung up by one side.
     Answered,
-    /// Taken back by the caller before an answer.
+    /// Canceled by the caller before it was answered.
     Canceled,
 }
 
-/// Calls that are judged together.
+/// Calls that are verified together.
 #[derive(Clone, Debug)]
 pub struct Batch {
-    /// The numbers dialled.
+    /// The called numbers.
     pub numbers: Vec<String>,
-    /// What was to become of them.
     pub expect: Expect,
-    /// The kill that they lived through, if there was one.
+    /// The node kill that happened during these calls, if any.
     pub kill: Option<Kill>,
-    /// Calls of which a node said something that it could not know.
+    /// Calls for which a node sent a message that could not have been committed.
     pub spoke_too_soon: Vec<String>,
     /// Whether the switch writes call detail records.
     pub records: bool,
 }
 
 impl Batch {
-    /// Calls that live through no kill.
+    /// Creates a batch without a kill.
     #[must_use]
     pub const fn new(numbers: Vec<String>, expect: Expect) -> Self {
         Self { numbers, expect, kill: None, spoke_too_soon: Vec::new(), records: true }
     }
 }
 
-/// A kill.
+/// The timing of a node kill.
 #[derive(Clone, Copy, Debug)]
 pub struct Kill {
     /// Just before the signal.
     pub at: Instant,
-    /// When the dead node could not be heard any more: later messages are its successor's.
+    /// Messages received after this instant cannot be from the killed node.
     pub silent_from: Instant,
 }
 
-/// What became of a batch.
+/// The result of verifying a batch.
 #[derive(Clone, Debug, Default)]
 pub struct Verdict {
-    /// Calls in the batch.
     pub calls: usize,
-    /// Why calls were lost, by number.
+    /// The called number and the reason for each lost call.
     pub lost: Vec<(String, Loss)>,
-    /// 481 answers that either side got.
+    /// Number of 481 responses received by either party.
     pub not_found: usize,
-    /// What must not happen although the call may have survived it, by number.
+    /// Protocol violations by called number, including those in calls that survived.
     pub anomalies: Vec<(String, Anomaly)>,
-    /// From the kill to the first answer of the successor, per call that waited for one; sorted.
+    /// Sorted times from the kill to the successor's first response, for each call that received
+    /// one.
     pub takeover: Vec<Duration>,
-    /// Call detail records that there should be.
     pub cdrs_expected: usize,
     /// Calls that have at least one record.
     pub cdrs_found: usize,
-    /// Records too many.
+    /// Number of CDRs beyond one per call.
     pub cdr_duplicates: usize,
-    /// Calls of which a node said something that it could not know.
+    /// Number of calls for which a node sent a message that could not have been committed.
     pub spoke_too_soon: usize,
-    /// Largest difference between a record's duration and the caller's watch.
+    /// The largest difference between a CDR's duration and the duration measured by the user
+    /// agents.
     pub duration_error: Duration,
 }
 
 /// How a call was lost.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Loss {
-    /// The caller never placed it.
     #[error("was not placed")]
     NotPlaced,
-    /// The callee never heard of it.
     #[error("did not reach the callee")]
     NotReached,
-    /// The callee was called more than once.
     #[error("reached the callee {0} times")]
     ReachedAgain(usize),
-    /// The final answer was another.
-    #[error("{side}: final answer {found:?}, expected {expected}")]
-    WrongAnswer {
-        /// Whose.
+    #[error("{side}: final response {found:?}, expected {expected}")]
+    WrongStatus {
         side: LedgerSide,
-        /// What came.
         found: Option<u16>,
-        /// What was due.
         expected: u16,
     },
-    /// A side was never told the end.
     #[error("{0}: the call never ended")]
     NotEnded(LedgerSide),
-    /// The callee never got its ACK.
-    #[error("the callee got no ACK")]
+    #[error("the callee received no ACK")]
     NoAck,
-    /// There is no call detail record.
     #[error("has no CDR")]
     NoCdr,
-    /// The call detail record says something else.
-    #[error("its CDR says {0}")]
+    #[error("has a CDR with disposition {0}")]
     WrongCdr(String),
 }
 
-/// A side of a call, for messages.
+/// A party to a call, for error messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LedgerSide {
-    /// Who called.
     Caller,
-    /// Who was called.
     Callee,
 }
 
@@ -132,7 +118,7 @@ impl std::fmt::Display for LedgerSide {
 }
 
 impl Verdict {
-    /// Nothing lost, nothing odd, every call billed once.
+    /// Returns whether no call was lost, no anomaly occurred and every call has exactly one CDR.
     #[must_use]
     pub fn clean(&self) -> bool {
         self.lost.is_empty()
@@ -143,21 +129,21 @@ impl Verdict {
             && self.cdrs_found == self.cdrs_expected
     }
 
-    /// The takeover time that `percent` of the calls that waited did not exceed (nearest rank).
+    /// Returns a percentile of the takeover times (nearest rank).
     #[must_use]
     pub fn takeover_percentile(&self, percent: usize) -> Option<Duration> {
         percentile(&self.takeover, percent)
     }
 }
 
-/// The value that `percent` of sorted values do not exceed (nearest rank).
+/// Returns a percentile of sorted values (nearest rank).
 #[must_use]
 pub fn percentile<T: Copy>(sorted: &[T], percent: usize) -> Option<T> {
     let rank = (sorted.len() * percent).div_ceil(100).max(1);
     sorted.get(rank - 1).copied()
 }
 
-/// Compares what the three witnesses say of a batch.
+/// Compares both ledgers and the CDRs for a batch.
 #[must_use]
 pub fn reconcile(batch: &Batch, caller: &Ledger, callee: &Ledger, cdrs: &[CdrView]) -> Verdict {
     let mut by_number: HashMap<&str, Vec<&CdrView>> = HashMap::new();
@@ -171,15 +157,15 @@ pub fn reconcile(batch: &Batch, caller: &Ledger, callee: &Ledger, cdrs: &[CdrVie
         let records = by_number.get(number.as_str()).map_or(&[][..], Vec::as_slice);
         verdict.cdrs_found += usize::from(!records.is_empty());
         verdict.cdr_duplicates += records.len().saturating_sub(1);
-        if let Err(loss) = judge(batch, number, caller, callee, records) {
+        if let Err(loss) = verify(batch, number, caller, callee, records) {
             verdict.lost.push((number.clone(), loss));
         }
         let entries: Vec<&Entry> = caller.calls(number).chain(callee.calls(number)).collect();
         verdict.note_anomalies(number, &entries);
         if let Some(kill) = batch.kill
-            && let Some(answer) = entries.first().and_then(|e| e.answered_after(kill.silent_from))
+            && let Some(response) = entries.first().and_then(|e| e.response_after(kill.silent_from))
         {
-            verdict.takeover.push(answer - kill.at);
+            verdict.takeover.push(response - kill.at);
         }
         if let (Some(talk), Some(record)) = (talk(&entries), records.first()) {
             let billed = Duration::from_millis(record.duration_ms);
@@ -199,7 +185,7 @@ impl Verdict {
     }
 }
 
-fn judge(
+fn verify(
     batch: &Batch,
     number: &str,
     caller: &Ledger,
@@ -236,13 +222,13 @@ fn judge(
 fn check_side(side: LedgerSide, entry: &Entry, expected: u16) -> Result<(), Loss> {
     let found = entry.final_status();
     if found != Some(expected) {
-        return Err(Loss::WrongAnswer { side, found, expected });
+        return Err(Loss::WrongStatus { side, found, expected });
     }
     if entry.over { Ok(()) } else { Err(Loss::NotEnded(side)) }
 }
 
-/// How long the call was up by the watch of whoever hung up: from the answer, as the caller got
-/// it, to the first BYE.
+/// Returns the talk time, from the caller's receipt of the 200 to the first BYE sent by either
+/// party.
 fn talk(entries: &[&Entry]) -> Option<Duration> {
     let caller = entries.iter().find(|entry| entry.role == UaRole::Caller)?;
     let answered = caller.received(Kind::Response(200, UaMethod::Invite))?;

@@ -1,11 +1,9 @@
-//! A longer way between nodes: a relay in this program that hands everything on after a while.
+//! An in-process TCP relay that adds latency between nodes, without privileges or kernel modules.
 //!
-//! Other nodes reach a node through its front, an address of the relay; it takes TCP connections
-//! there and passes the bytes on, in order, each half a round trip after it came, in both
-//! directions. It needs no privileges and no kernel module. What it does not show: the handshake
-//! and the congestion window of a TCP connection over a long way, and lost packets; it shows what
-//! an established connection with enough window does. Gossip is not delayed: it takes no part in
-//! commits or in detecting failures.
+//! Nodes connect to each other's front addresses, and the relay forwards the bytes in order after
+//! half a round trip. This models an established connection with a large enough window. It does not
+//! model the handshake, congestion control or packet loss. Gossip is not delayed, because it plays
+//! no part in commits or failure detection.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,12 +19,12 @@ use tokio_util::task::TaskTracker;
 
 /// Bytes read at a time.
 const CHUNK: usize = 64 << 10;
-/// Chunks on their way at most; more wait in the sender's socket.
+/// Maximum number of chunks in flight. Further data waits in the sender's socket.
 const IN_FLIGHT: usize = 4096;
-/// Trips that are timed to see what the delay really is.
+/// Number of round trips timed to measure the actual delay.
 const TRIPS: usize = 20;
 
-/// The relay; it ends when dropped.
+/// A running relay, stopped on drop.
 #[derive(Debug)]
 pub struct Relay {
     stop: CancellationToken,
@@ -39,10 +37,7 @@ struct Chunk {
 }
 
 impl Relay {
-    /// Takes connections at each first address and passes them on to the second.
-    ///
-    /// # Errors
-    /// An address cannot be listened at.
+    /// Accepts connections at the first address of each pair and forwards them to the second.
     pub async fn start(ways: &[(SocketAddr, SocketAddr)], one_way: Duration) -> Result<Self> {
         let stop = CancellationToken::new();
         let tasks = TaskTracker::new();
@@ -55,19 +50,17 @@ impl Relay {
         Ok(Self { stop })
     }
 
-    /// The round trip through such a relay, as an echo behind it sees it: timers are not exact.
-    ///
-    /// # Errors
-    /// The address cannot be had, or a connection breaks.
+    /// Measures the median round trip through a relay with an echo server, since timers are not
+    /// exact.
     pub async fn round_trip(front: SocketAddr, one_way: Duration) -> Result<Duration> {
         let echo = TcpListener::bind(SocketAddr::new(front.ip(), 0)).await?;
         let _relay = Self::start(&[(front, echo.local_addr()?)], one_way).await?;
-        let answer = async {
+        let server = async {
             let (mut stream, _) = echo.accept().await?;
             let (mut from, mut to) = stream.split();
             tokio::io::copy(&mut from, &mut to).await
         };
-        let ask = async {
+        let client = async {
             let mut stream = TcpStream::connect(front).await?;
             stream.set_nodelay(true)?;
             let mut times = Vec::new();
@@ -81,8 +74,8 @@ impl Relay {
             times.get(TRIPS / 2).copied().context("no round trip")
         };
         tokio::select! {
-            trip = ask => trip,
-            ended = answer => {
+            trip = client => trip,
+            ended = server => {
                 ended?;
                 anyhow::bail!("the echo ended")
             }
@@ -97,12 +90,12 @@ impl Drop for Relay {
 }
 
 async fn accept(listener: TcpListener, node: SocketAddr, one_way: Duration) {
-    // Connections end with the relay: the set is dropped with this task.
+    // Dropping the set with this task closes all connections.
     let mut connections = tokio::task::JoinSet::new();
     while let Ok((near, _)) = listener.accept().await {
-        // A node that is not there is seen as a connection that ends at once.
+        // If the node is down, the client sees its connection close immediately.
         let Ok(far) = TcpStream::connect(node).await else { continue };
-        // Without this the relay would add delays of its own.
+        // Nagle's algorithm would add further delay.
         if near.set_nodelay(true).and_then(|()| far.set_nodelay(true)).is_err() {
             continue;
         }
@@ -113,7 +106,7 @@ async fn accept(listener: TcpListener, node: SocketAddr, one_way: Duration) {
     }
 }
 
-/// One direction of one connection.
+/// Forwards one direction of a connection.
 async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, one_way: Duration) {
     let (sender, mut chunks) = mpsc::channel::<Chunk>(IN_FLIGHT);
     let read = async move {
@@ -141,7 +134,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_round_trip_takes_both_ways() {
+    async fn round_trip_is_delayed_in_both_directions() {
         let front = SocketAddr::from(([127, 0, 0, 1], 0));
         let listener = TcpListener::bind(front).await.unwrap();
         let front = listener.local_addr().unwrap();
@@ -152,7 +145,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bytes_arrive_in_order_and_an_end_is_passed_on() {
+    async fn preserves_byte_order_and_forwards_eof() {
         let node = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let front = listener.local_addr().unwrap();

@@ -1,4 +1,4 @@
-//! SIPp runs: a third SIP implementation, by other people, as caller and callee.
+//! Runs SIPp, an independent SIP implementation, as caller or callee.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,106 +11,88 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
 
-/// The program.
 const PROGRAM: &str = "sipp";
-/// Pause between looks at a run.
+/// Polling interval while waiting for SIPp to exit.
 const POLL: Duration = Duration::from_millis(50);
-/// How long a run may take to write its statistics once it was told to end.
+/// Time allowed for SIPp to write its statistics after a stop signal.
 const END_LIMIT: Duration = Duration::from_secs(10);
 
-/// What SIPp does.
 #[derive(Clone, Debug)]
 pub enum Scenario {
-    /// One of its own, such as `uac`: it ignores Contact and Record-Route.
+    /// A built-in scenario, such as `uac`. These ignore Contact and Record-Route.
     BuiltIn(&'static str),
-    /// A file of `cluster-tests/harness/sipp/`: they follow Contact and Record-Route.
+    /// A file in `cluster-tests/harness/sipp/`. These follow Contact and Record-Route.
     Ours(&'static str),
 }
 
-/// A run to be started.
+/// Settings of a SIPp run.
 #[derive(Clone, Debug)]
 pub struct SippPlan {
-    /// What it does.
     pub scenario: Scenario,
-    /// Where it listens and sends from.
     pub local: SocketAddr,
-    /// Where its calls go; `None` for a callee.
+    /// The destination of calls, or `None` for a callee.
     pub remote: Option<SocketAddr>,
-    /// The number that it dials.
     pub number: String,
     /// Calls per second.
     pub rate: u32,
-    /// How many calls; `None`: it waits for calls until ended.
+    /// Number of calls. With `None`, SIPp runs until it is stopped.
     pub calls: Option<u32>,
-    /// How long a call is held, in milliseconds: its scenario's `<pause/>`.
+    /// The duration of the scenario's `<pause/>`.
     pub hold_ms: u32,
-    /// Messages that its scenario does not expect are passed over: repetitions that a takeover causes.
+    /// Ignores unexpected messages, such as retransmissions caused by a takeover.
     pub lenient: bool,
-    /// The processors that it may use, as `taskset -c` takes them; `None`: all.
+    /// The CPU list for `taskset -c`. With `None`, SIPp may use all CPUs.
     pub processors: Option<String>,
 }
 
-/// A run.
+/// A running SIPp process, killed on drop.
 #[derive(Debug)]
 pub struct Sipp {
     child: Child,
     started: Instant,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
-/// What came of a run.
+/// The result of a SIPp run.
 #[derive(Clone, Debug, Default)]
 pub struct SippReport {
-    /// Calls that went as the scenario says.
     pub successful: u64,
-    /// Calls that did not.
     pub failed: u64,
-    /// Calls that were not over when it ended.
+    /// Calls still in progress when SIPp stopped.
     pub unfinished: u64,
-    /// Retransmissions that it sent.
     pub retransmissions: u64,
-    /// Calls per second while it placed calls; the hold time of the last ones does not count.
+    /// The achieved CPS, excluding the hold time after the last call was placed.
     pub placed_per_s: f64,
     /// Times between the scenario's `start_rtd` and `rtd`, by their name, sorted.
     pub response_times: BTreeMap<String, Vec<Duration>>,
-    /// From when to when each of those was measured, sorted by the end. The program's clock begins
-    /// some milliseconds after it was started, so both are that much too early.
+    /// The start and end of each response time, sorted by end. SIPp's clock starts a few
+    /// milliseconds after the process, so both are slightly early.
     pub measured: BTreeMap<String, Vec<(Instant, Instant)>>,
-    /// What it found unexpected, in its own words.
+    /// Entries from SIPp's error log.
     pub errors: String,
 }
 
-/// Why there is no report.
 #[derive(thiserror::Error)]
 pub enum SippError {
-    /// The program is not installed.
     #[error("sipp is not installed: apt-get install -y --no-install-recommends sip-tester")]
     Missing,
-    /// It could not be started, watched or ended.
     #[error("sipp: {0}")]
     Process(io::Error),
-    /// It did not end in time.
-    #[error("sipp has not ended within {limit:?}; its files are in {}", .folder.display())]
+    #[error("sipp did not exit within {limit:?}; its files are in {}", .dir.display())]
     Late {
-        /// How long it was waited for.
         limit: Duration,
-        /// Where its files are.
-        folder: PathBuf,
+        dir: PathBuf,
     },
-    /// Its statistics could not be read.
-    #[error("sipp left no statistics in {}; it said: {said}", .folder.display())]
+    #[error("sipp wrote no statistics to {}; output: {printed}", .dir.display())]
     NoStatistics {
-        /// Where they should be.
-        folder: PathBuf,
-        /// What it printed.
-        said: String,
+        dir: PathBuf,
+        printed: String,
     },
 }
 
-debug_in_words!(SippError);
+debug_as_display!(SippError);
 
 impl SippPlan {
-    /// A callee.
     #[must_use]
     pub fn callee(scenario: Scenario, local: SocketAddr) -> Self {
         let number = String::new();
@@ -127,7 +109,7 @@ impl SippPlan {
         }
     }
 
-    /// A caller: `calls` calls at `rate` per second.
+    /// Returns settings for a caller that places `calls` calls at `rate` CPS.
     #[must_use]
     pub fn caller(
         scenario: Scenario,
@@ -150,14 +132,11 @@ impl SippPlan {
         }
     }
 
-    /// Starts the run; its files go into a new folder `name` below `folder`.
-    ///
-    /// # Errors
-    /// If SIPp is not installed or cannot be started.
-    pub fn start(&self, folder: &Path, name: &str) -> Result<Sipp, SippError> {
-        let folder = folder.join(name);
-        fs::create_dir_all(&folder).map_err(SippError::Process)?;
-        let output = fs::File::create(folder.join("output")).map_err(SippError::Process)?;
+    /// Starts SIPp with its files in the subdirectory `name` of `dir`.
+    pub fn start(&self, dir: &Path, name: &str) -> Result<Sipp, SippError> {
+        let dir = dir.join(name);
+        fs::create_dir_all(&dir).map_err(SippError::Process)?;
+        let output = fs::File::create(dir.join("output")).map_err(SippError::Process)?;
         let errors = output.try_clone().map_err(SippError::Process)?;
         let mut command = match &self.processors {
             Some(processors) => {
@@ -180,9 +159,11 @@ impl SippPlan {
             ("-stf", "statistics.csv".into()),
             ("-error_file", "errors.log".into()),
             ("-rtt_freq", "1".into()),
-            // By default it has room for about a hundred messages, and drops the rest of a burst.
+            // The default buffer holds about a hundred messages, and the rest of a burst is
+            // dropped.
             ("-buff_size", "4194304".into()),
-            // A new owner may repeat a BYE up to 64 s later. After the usual 33 SIPp takes that for a call that fails.
+            // A new owner may retransmit a BYE up to 64 s later. After the default of 33 s, SIPp
+            // would count that as a failed call.
             ("-deadcall_wait", "90000".into()),
         ] {
             command.args([key.to_owned(), value]);
@@ -195,36 +176,29 @@ impl SippPlan {
             let (rate, calls) = (self.rate.to_string(), calls.to_string());
             command.args(["-s", &self.number, "-r", &rate, "-m", &calls, "-l", "100000"]);
         }
-        command.current_dir(&folder).stdin(Stdio::null()).stdout(output).stderr(errors);
+        command.current_dir(&dir).stdin(Stdio::null()).stdout(output).stderr(errors);
         let child = command.spawn().map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => SippError::Missing,
             _ => SippError::Process(error),
         })?;
-        Ok(Sipp { child, started: Instant::now(), folder })
+        Ok(Sipp { child, started: Instant::now(), dir })
     }
 }
 
 impl Sipp {
-    /// Its process id.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Waits until all its calls are over.
-    ///
-    /// # Errors
-    /// If that takes longer than `limit`, or it left no statistics.
+    /// Waits up to `limit` for all calls to end.
     pub async fn wait(mut self, limit: Duration) -> Result<SippReport, SippError> {
         self.wait_exit(limit).await?;
         self.report()
     }
 
-    /// Waits until all its calls are over, and ends it when they are not within `limit`: those that
-    /// are left are [`SippReport::unfinished`].
-    ///
-    /// # Errors
-    /// If it cannot be ended, or left no statistics.
+    /// Waits up to `limit` for all calls to end, then stops SIPp. Remaining calls are reported in
+    /// [`SippReport::unfinished`].
     pub async fn wait_or_end(mut self, limit: Duration) -> Result<SippReport, SippError> {
         match self.wait_exit(limit).await {
             Err(SippError::Late { .. }) => self.end().await,
@@ -232,15 +206,12 @@ impl Sipp {
         }
     }
 
-    /// Tells it to end: first when its calls are over, after 10 s at once. One that does not hear is
-    /// killed; its statistics are then a second old at most.
-    ///
-    /// # Errors
-    /// As [`Sipp::wait`].
+    /// Stops SIPp: gracefully at first, immediately after 10 s, and with SIGKILL after another 10
+    /// s. After SIGKILL the statistics are up to one second old.
     pub async fn end(mut self) -> Result<SippReport, SippError> {
-        self.tell_to_end()?;
+        self.request_stop()?;
         if let Err(SippError::Late { .. }) = self.wait_exit(END_LIMIT).await {
-            self.tell_to_end()?;
+            self.request_stop()?;
             if let Err(SippError::Late { .. }) = self.wait_exit(END_LIMIT).await {
                 self.child.kill().map_err(SippError::Process)?;
                 self.child.wait().map_err(SippError::Process)?;
@@ -249,7 +220,7 @@ impl Sipp {
         self.report()
     }
 
-    fn tell_to_end(&self) -> Result<(), SippError> {
+    fn request_stop(&self) -> Result<(), SippError> {
         let signal = kill_process(Pid::from_child(&self.child), Signal::USR1);
         signal.map_err(|errno| SippError::Process(errno.into()))
     }
@@ -258,7 +229,7 @@ impl Sipp {
         let deadline = Instant::now() + limit;
         while self.child.try_wait().map_err(SippError::Process)?.is_none() {
             if Instant::now() >= deadline {
-                return Err(SippError::Late { limit, folder: self.folder.clone() });
+                return Err(SippError::Late { limit, dir: self.dir.clone() });
             }
             tokio::time::sleep(POLL).await;
         }
@@ -267,17 +238,18 @@ impl Sipp {
 
     fn report(&self) -> Result<SippReport, SippError> {
         let missing = || SippError::NoStatistics {
-            folder: self.folder.clone(),
-            said: fs::read_to_string(self.folder.join("output")).unwrap_or_default(),
+            dir: self.dir.clone(),
+            printed: fs::read_to_string(self.dir.join("output")).unwrap_or_default(),
         };
-        let text = fs::read_to_string(self.folder.join("statistics.csv")).map_err(|_| missing())?;
+        let text = fs::read_to_string(self.dir.join("statistics.csv")).map_err(|_| missing())?;
         let mut report = read_statistics(&text).ok_or_else(missing)?;
-        let errors = fs::read_to_string(self.folder.join("errors.log")).unwrap_or_default();
-        // SIPp also tells of each time-out that the scenario provides for. Its entries begin with the date and a tab.
+        let errors = fs::read_to_string(self.dir.join("errors.log")).unwrap_or_default();
+        // SIPp also logs timeouts that the scenario expects. Each entry starts with the date and a
+        // tab.
         let date = errors.split_once('\t').and_then(|(before, _)| before.lines().last());
         let entries = errors.split(date.unwrap_or("\n")).skip(1);
         report.errors = entries.filter(|entry| !entry.contains(", jumping to label")).collect();
-        for entry in fs::read_dir(&self.folder).map_err(SippError::Process)?.flatten() {
+        for entry in fs::read_dir(&self.dir).map_err(SippError::Process)?.flatten() {
             if entry.file_name().to_string_lossy().ends_with("_rtt.csv") {
                 let text = fs::read_to_string(entry.path()).unwrap_or_default();
                 for (after, name, time) in text.lines().filter_map(response_time) {
@@ -296,7 +268,7 @@ impl Sipp {
 
 impl Drop for Sipp {
     fn drop(&mut self) {
-        // It may have ended by itself, which is as good.
+        // The process may have exited already.
         let _ended = self.child.kill();
         let _reaped = self.child.wait();
     }
@@ -307,7 +279,7 @@ fn scenario_file(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("sipp").join(name)
 }
 
-/// The last line of SIPp's statistics has the totals, in columns named in the first line.
+/// Parses SIPp's statistics. The first line names the columns and the last line has the totals.
 fn read_statistics(text: &str) -> Option<SippReport> {
     let mut lines = text.lines().filter(|line| !line.is_empty());
     let names: Vec<&str> = lines.next()?.split(';').collect();
@@ -327,7 +299,7 @@ fn read_statistics(text: &str) -> Option<SippReport> {
     })
 }
 
-/// The mean rate in the last line before all calls were placed; lines are a second apart.
+/// Returns the mean rate from the last row before all calls were placed. Rows are one second apart.
 fn placed_per_s(names: &[&str], rows: &[Vec<&str>], all: u64) -> f64 {
     let place = |name: &str| names.iter().position(|other| *other == name);
     let (Some(count), Some(rate)) = (place("OutgoingCall(C)"), place("CallRate(C)")) else {
@@ -340,7 +312,8 @@ fn placed_per_s(names: &[&str], rows: &[Vec<&str>], all: u64) -> f64 {
     before.or_else(first).and_then(rate_of).unwrap_or(0.0)
 }
 
-/// A line of SIPp's response times: milliseconds since it began, milliseconds, name.
+/// Parses a line of SIPp's RTT file: milliseconds since the start, response time in milliseconds,
+/// timer name.
 fn response_time(line: &str) -> Option<(Duration, &str, Duration)> {
     let mut fields = line.split(';');
     let mut ms = || Duration::try_from_secs_f64(fields.next()?.parse::<f64>().ok()? / 1000.0).ok();

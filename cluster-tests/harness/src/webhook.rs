@@ -1,4 +1,4 @@
-//! A receiver of webhooks, and the judge of what it has heard of alarms.
+//! A webhook receiver, and a checker for the alarm notifications that it receives.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use crate::cluster::Admin;
 use crate::ua::UaCertificates;
 
-/// Listens until it is dropped. It answers 422 to what has the word "poison" in it.
+/// An HTTP server that runs until dropped. It responds with 422 to any body that contains "poison".
 #[derive(Debug)]
 pub struct WebhookSink {
     state: Arc<SinkState>,
@@ -28,24 +28,22 @@ pub struct WebhookSink {
 
 #[derive(Debug, Default)]
 struct SinkState {
-    refuses: AtomicBool,
+    rejects: AtomicBool,
     posts: Mutex<Vec<WebhookPost>>,
 }
 
 /// One request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebhookPost {
-    /// Its `webhook-id`.
     pub id: String,
-    /// Its `webhook-signature`.
     pub signature: String,
-    /// Its body.
     pub body: String,
-    /// It was answered 204.
+    /// Whether the response was 204.
     pub taken: bool,
 }
 
-/// What was heard and what is committed, at a moment when nothing was owed. There were no silences.
+/// The received notifications and the committed alarms, captured when no delivery was pending.
+/// Assumes that no alarm is silenced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlarmLedger {
     /// In the order of their arrival.
@@ -55,10 +53,7 @@ pub struct AlarmLedger {
 }
 
 impl WebhookSink {
-    /// Starts one; with certificates, for HTTPS.
-    ///
-    /// # Errors
-    /// The address cannot be had.
+    /// Starts a receiver, with HTTPS if certificates are given.
     pub async fn start(at: SocketAddr, tls: Option<UaCertificates>) -> io::Result<Self> {
         let (listener, state) = (TcpListener::bind(at).await?, Arc::<SinkState>::default());
         let (mut task, shared) = (JoinSet::new(), Arc::clone(&state));
@@ -68,8 +63,8 @@ impl WebhookSink {
                 let (state, tls) = (Arc::clone(&shared), tls.clone());
                 connections.spawn(tokio::time::timeout(Duration::from_secs(20), async move {
                     match tls {
-                        Some(tls) => state.answer(tls.accept(stream).await?).await,
-                        None => state.answer(stream).await,
+                        Some(tls) => state.respond(tls.accept(stream).await?).await,
+                        None => state.respond(stream).await,
                     }
                 }));
             }
@@ -77,18 +72,19 @@ impl WebhookSink {
         Ok(Self { state, _listener: task })
     }
 
-    /// Whether it answers 503 from now on.
-    pub fn refuse(&self, refuses: bool) {
-        self.state.refuses.store(refuses, Ordering::SeqCst);
+    /// Sets whether the receiver responds with 503.
+    pub fn reject(&self, rejects: bool) {
+        self.state.rejects.store(rejects, Ordering::SeqCst);
     }
 
-    /// What it has heard.
+    /// Returns the requests received so far.
     #[must_use]
     pub fn posts(&self) -> Vec<WebhookPost> {
         self.state.posts.lock().clone()
     }
 
-    /// `None` while something is owed or changes, or the node does not answer.
+    /// Captures a ledger. Returns `None` if a delivery is pending, the alarms change meanwhile or
+    /// the node does not respond.
     pub async fn ledger(&self, admin: &Admin) -> Option<AlarmLedger> {
         let before = all_alarms(admin).await?;
         let posts = self.posts();
@@ -105,7 +101,7 @@ async fn all_alarms(admin: &Admin) -> Option<Vec<String>> {
 }
 
 impl SinkState {
-    async fn answer(&self, stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
+    async fn respond(&self, stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
         let (mut stream, mut head) = (BufReader::new(stream), String::new());
         while stream.read_line(&mut head).await? > 2 {}
         let field = |name: &str| {
@@ -115,7 +111,7 @@ impl SinkState {
         stream.read_exact(&mut body).await?;
         let (id, signature) = (field("webhook-id: "), field("webhook-signature: "));
         let is_poison = String::from_utf8_lossy(&body).contains("poison");
-        let taken = !is_poison && !self.refuses.load(Ordering::SeqCst);
+        let taken = !is_poison && !self.rejects.load(Ordering::SeqCst);
         let post =
             WebhookPost { id, signature, body: String::from_utf8_lossy(&body).into(), taken };
         self.posts.lock().push(post);
@@ -134,7 +130,8 @@ impl SinkState {
 }
 
 impl AlarmLedger {
-    /// What must not be, a sentence each.
+    /// Returns a description of each violation: duplicate, uncommitted, altered, reordered or
+    /// undelivered events.
     #[must_use]
     pub fn faults(&self) -> Vec<String> {
         let json = |text: &String| serde_json::from_str::<Value>(text).unwrap_or_default();
@@ -148,7 +145,7 @@ impl AlarmLedger {
                 ((alarm["kind"].as_str(), alarm["subject"].as_str()), alarm["ended_at"].as_str());
             let earlier = lasting.insert(key, end);
             if earlier.is_some_and(|end| end.is_none() || end > alarm["started_at"].as_str()) {
-                faults.push(format!("alarm {} doubles one that lasted", alarm["id"]));
+                faults.push(format!("alarm {} duplicates an alarm that was still active", alarm["id"]));
             }
         }
         let (mut first, mut taken, mut newest) = (BTreeMap::new(), BTreeSet::new(), 0);
@@ -156,14 +153,14 @@ impl AlarmLedger {
             let body = json(&post.body);
             let event =
                 body["type"].as_str().and_then(|it| event(it, &body["data"])).unwrap_or_default();
-            let (seq, said) = (body["seq"].as_u64().unwrap_or(u64::MAX), (&post.id, &post.body));
+            let (seq, content) = (body["seq"].as_u64().unwrap_or(u64::MAX), (&post.id, &post.body));
             let found = [
                 (!committed.contains(&event), "was never committed"),
                 (
-                    *first.entry(event.clone()).or_insert(said) != said,
-                    "came with another id or body",
+                    *first.entry(event.clone()).or_insert(content) != content,
+                    "was redelivered with a different ID or body",
                 ),
-                (seq > newest + 1, "overtook another"),
+                (seq > newest + 1, "was delivered out of order"),
             ];
             faults.extend(found.iter().filter(|it| it.0).map(|it| format!("{event} {}", it.1)));
             if post.taken {
@@ -178,13 +175,13 @@ impl AlarmLedger {
     }
 }
 
-/// What names an event of an alarm, if it has had that.
+/// Returns a unique name for an event of an alarm, or `None` if the event has not occurred.
 fn event(step: &str, alarm: &Value) -> Option<String> {
     let at = alarm.pointer(STEPS.iter().find(|it| it.0 == step)?.1)?.as_str()?;
     Some(format!("{step} of {} ({} {}) at {at}", alarm["id"], alarm["kind"], alarm["subject"]))
 }
 
-/// The types of events, and where an alarm has their times.
+/// Each event type, with the JSON pointer to its timestamp in an alarm.
 const STEPS: [(&str, &str); 3] = [
     ("alarm.raised", "/started_at"),
     ("alarm.acknowledged", "/acknowledged/at"),

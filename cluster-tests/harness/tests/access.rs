@@ -20,13 +20,13 @@ fn run(command: &mut Command) -> Result<String, String> {
 /// A command line with the first token.
 fn root(cluster: &Cluster, line: &str) -> String {
     let words: Vec<_> = line.split(' ').collect();
-    run(cluster.operator(&words).current_dir(cluster.folder())).unwrap()
+    run(cluster.operator(&words).current_dir(cluster.dir())).unwrap()
 }
 
 /// A command line of somebody who has only his contexts.
 fn person(cluster: &Cluster, line: &str) -> Result<String, String> {
     let mut command = Command::new(cluster.program());
-    command.env_clear().env("HOME", cluster.folder()).current_dir(cluster.folder());
+    command.env_clear().env("HOME", cluster.dir()).current_dir(cluster.dir());
     run(command.args(line.split(' ')))
 }
 
@@ -49,32 +49,32 @@ async fn tokens_and_certificates_count_at_every_node_over_https_until_they_end()
     let own = "\n[admin.tls]\ncertificate = \"own/node-3.pem\"\nkey = \"own/node-3.key\"\n";
     fs::write(&config, fs::read_to_string(&config).unwrap() + own).unwrap();
     cluster.start_all().await.unwrap();
-    let (ask, folder) = (|line: &str| person(&cluster, line), cluster.folder());
+    let (ask, dir) = (|line: &str| person(&cluster, line), cluster.dir());
     let refused = |line: &str, why: &str| {
         let error = ask(line).unwrap_err();
         assert!(error.contains(why), "{line}: {error}");
     };
 
-    fs::write(folder.join("ann"), root(&cluster, "token create ann --role viewer")).unwrap();
-    fs::set_permissions(folder.join("ann"), fs::Permissions::from_mode(0o600)).unwrap();
+    fs::write(dir.join("ann"), root(&cluster, "token create ann --role viewer")).unwrap();
+    fs::set_permissions(dir.join("ann"), fs::Permissions::from_mode(0o600)).unwrap();
     let login =
         format!("login a --token-file ann --url {},{}", https(&cluster, 2), https(&cluster, 1));
     refused(&login, "--ca-file");
     ask(&format!("{login} --ca-file node-1/admin-ca.pem")).unwrap();
-    let contexts = folder.join(".config/holdline/contexts.toml");
+    let contexts = dir.join(".config/holdline/contexts.toml");
     assert_eq!(fs::metadata(&contexts).unwrap().permissions().mode() & 0o777, 0o600);
     assert!(!ask("status").unwrap().contains("no response from"));
     refused("cdr list", "requires the role billing");
 
     let bob = rcgen::generate_simple_self_signed(["bob".to_owned()]).unwrap();
-    fs::write(folder.join("bob.pem"), bob.signing_key.serialize_pem() + &bob.cert.pem()).unwrap();
+    fs::write(dir.join("bob.pem"), bob.signing_key.serialize_pem() + &bob.cert.pem()).unwrap();
     let login =
         format!("login b --client-cert bob.pem --ca-file own/ca.pem --url {}", https(&cluster, 3));
     refused(&login, "the client certificate is unknown");
     root(&cluster, "token create bob --role admin --certificate bob.pem");
     refused(&format!("{login} --client-key own/node-3.key"), "does not match the private key");
     ask(&login).unwrap();
-    fs::write(folder.join("c.toml"), cluster.initial_config() + "# edited\n").unwrap();
+    fs::write(dir.join("c.toml"), cluster.initial_config() + "# edited\n").unwrap();
     ask("config apply c.toml").unwrap();
     assert_eq!(cluster.admin(1).document("/v1/config").await.unwrap()["author"], "bob");
     let trunk = json!({"address": "127.0.0.250:5060", "credentials": {"username": "u", "password": "hunter2"}});
@@ -158,7 +158,7 @@ async fn schemathesis_finds_no_5xx_and_nothing_that_a_role_may_not_see() {
     let numbers = stage.bring_up(4, 1).await.unwrap();
     stage.hang_up(&numbers[..2]).await.unwrap();
     let (cluster, text) = (&stage.cluster, stage.cluster.initial_config());
-    fs::write(cluster.folder().join("c.toml"), text + include_str!("schemathesis/canaries.toml"))
+    fs::write(cluster.dir().join("c.toml"), text + include_str!("schemathesis/canaries.toml"))
         .unwrap();
     root(cluster, "config apply c.toml");
     let user = json!({"password": "canary-secret", "tenant": "canary-tenant"});
@@ -184,7 +184,7 @@ async fn schemathesis_finds_no_5xx_and_nothing_that_a_role_may_not_see() {
         let line =
             format!("run {url}/v1/openapi.json --phases {phases} --checks {CHECKS} {OPTIONS}");
         let status = Command::new(set("SCHEMATHESIS", "schemathesis"))
-            .current_dir(cluster.folder())
+            .current_dir(cluster.dir())
             .envs([("SCHEMATHESIS_HOOKS", HOOKS), ("PYTHONDONTWRITEBYTECODE", "1")])
             .envs([("WHO", who), ("KNOWN", &known.to_string())])
             .args(line.split(' '))

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdline_cluster_tests::ua::{
-    Anomaly, CalleeScript, CallerPlan, Endpoint, Kind, Last, Ledger, Order, Tell, UaDatagram,
+    Anomaly, CalleeScript, CallerPlan, Endpoint, Kind, Last, Ledger, Order, Trigger, UaDatagram,
     UaMethod, Way, When,
 };
 use tokio::time::Instant;
@@ -82,13 +82,13 @@ impl Pair {
         }
     }
 
-    fn tell_caller(&mut self, tell: Tell) {
-        let order = Order::Tell("100".into(), tell);
+    fn tell_caller(&mut self, tell: Trigger) {
+        let order = Order::Trigger("100".into(), tell);
         self.caller.0.order(self.now, &mut self.caller.1, order);
     }
 
-    fn tell_callee(&mut self, tell: Tell) {
-        let order = Order::Tell("100".into(), tell);
+    fn tell_callee(&mut self, tell: Trigger) {
+        let order = Order::Trigger("100".into(), tell);
         self.callee.0.order(self.now, &mut self.callee.1, order);
     }
 
@@ -150,11 +150,11 @@ fn the_callee_hangs_up() {
 #[test]
 fn the_2xx_is_resent_until_an_ack_withheld_is_sent() {
     let script = CalleeScript::answer_after_ms(0);
-    let mut pair = Pair::new(script, CallerPlan { ack: When::Told, ..plan() });
+    let mut pair = Pair::new(script, CallerPlan { ack: When::OnTrigger, ..plan() });
     pair.run(secs(4));
     let answered = Kind::Response(200, UaMethod::Invite);
     assert_eq!(pair.callee.1.call("100").unwrap().count(Way::Sent, answered), 4);
-    pair.tell_caller(Tell::Ack);
+    pair.tell_caller(Trigger::Ack);
     pair.run(secs(40));
     assert_eq!(pair.callee.1.call("100").unwrap().count(Way::Sent, answered), 4);
     assert!(pair.caller.1.call("100").unwrap().up());
@@ -164,7 +164,7 @@ fn the_2xx_is_resent_until_an_ack_withheld_is_sent() {
 #[test]
 fn without_an_ack_the_callee_gives_up_after_32_s() {
     let script = CalleeScript::answer_after_ms(0);
-    let mut pair = Pair::new(script, CallerPlan { ack: When::Told, ..plan() });
+    let mut pair = Pair::new(script, CallerPlan { ack: When::OnTrigger, ..plan() });
     pair.run(secs(40));
     let callee = pair.callee.1.call("100").unwrap();
     assert_eq!(callee.anomalies, [Anomaly::NoAck]);
@@ -174,7 +174,7 @@ fn without_an_ack_the_callee_gives_up_after_32_s() {
 #[test]
 fn refusals_are_acked_within_the_transaction() {
     for status in [486, 503] {
-        let mut pair = Pair::new(CalleeScript::refuse(status), plan()).losing("ACK", 2);
+        let mut pair = Pair::new(CalleeScript::reject(status), plan()).losing("ACK", 2);
         pair.run(secs(60));
         assert_eq!(pair.caller.1.call("100").unwrap().final_status(), Some(status));
         assert!(pair.callee.1.call("100").unwrap().over);
@@ -185,7 +185,7 @@ fn refusals_are_acked_within_the_transaction() {
 #[test]
 fn a_cancel_waits_for_the_first_answer_and_ends_the_call() {
     let mut pair = Pair::new(CalleeScript::wait(), plan()).losing("SIP/2.0 100", 1);
-    pair.tell_caller(Tell::Cancel);
+    pair.tell_caller(Trigger::Cancel);
     pair.run(Duration::from_millis(100));
     assert!(pair.caller.1.call("100").unwrap().sent(Kind::Request(UaMethod::Cancel)).is_none());
     pair.run(secs(60));
@@ -199,8 +199,8 @@ fn a_cancel_that_crosses_the_2xx_becomes_a_bye() {
     let mut pair = Pair::new(CalleeScript::ring_only(), plan());
     pair.run(secs(1));
     pair.lose = Box::new(|text| text.starts_with("CANCEL"));
-    pair.tell_caller(Tell::Cancel);
-    pair.tell_callee(Tell::Answer);
+    pair.tell_caller(Trigger::Cancel);
+    pair.tell_callee(Trigger::Answer);
     pair.run(secs(60));
     let caller = pair.caller.1.call("100").unwrap();
     assert_eq!(caller.final_status(), Some(200));
@@ -234,7 +234,7 @@ fn early_media_and_a_late_offer_carry_sdp() {
 #[test]
 fn a_refusal_may_come_after_ringing() {
     let script =
-        CalleeScript { last: Last::Refuse(486, When::ms(500)), ..CalleeScript::ring_only() };
+        CalleeScript { last: Last::Reject(486, When::ms(500)), ..CalleeScript::ring_only() };
     let mut pair = Pair::new(script, plan());
     pair.run(secs(40));
     let caller = pair.caller.1.call("100").unwrap();
@@ -247,8 +247,8 @@ fn a_refusal_may_come_after_ringing() {
 fn orders_given_before_the_invite_are_obeyed_after_it() {
     let now = Instant::now();
     let mut pair = Pair::new(CalleeScript::wait(), plan());
-    pair.callee.0.order(now, &mut pair.callee.1, Order::Tell("100".into(), Tell::Ring));
-    pair.callee.0.order(now, &mut pair.callee.1, Order::Tell("100".into(), Tell::Answer));
+    pair.callee.0.order(now, &mut pair.callee.1, Order::Trigger("100".into(), Trigger::Ring));
+    pair.callee.0.order(now, &mut pair.callee.1, Order::Trigger("100".into(), Trigger::Answer));
     pair.run(secs(1));
     assert!(pair.caller.1.call("100").unwrap().up());
     pair.assert_clean();

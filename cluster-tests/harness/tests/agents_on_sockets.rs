@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdline_cluster_tests::cluster::Site;
 use holdline_cluster_tests::ua::{
-    Agent, AgentError, CalleeScript, CallerPlan, Entry, Ledger, Order, Tell,
+    Agent, AgentError, CalleeScript, CallerPlan, Entry, Ledger, Order, Trigger,
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -30,7 +30,7 @@ async fn two_thousand_calls_at_a_time() {
     caller.wait(LIMIT, "all up", every(&numbers, Entry::up)).await.unwrap();
     callee.wait(LIMIT, "all up", every(&numbers, Entry::up)).await.unwrap();
     for burst in numbers.chunks(100) {
-        let hang_up = |number: &String| Order::Tell(number.clone(), Tell::HangUp);
+        let hang_up = |number: &String| Order::Trigger(number.clone(), Trigger::HangUp);
         caller.order(burst.iter().map(hang_up).collect()).await.unwrap();
     }
     caller.wait(LIMIT, "all over", every(&numbers, |call| call.over)).await.unwrap();

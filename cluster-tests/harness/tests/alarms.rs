@@ -59,11 +59,11 @@ async fn start(cluster: &mut Cluster, receiver: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_next_leader_sends_what_is_owed_and_the_last_node_tells_the_truth() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
-    let (at, folder) = (cluster.site().address(61, 8443), cluster.folder().to_owned());
-    UaCertificates::make(&folder, &[at.ip()]).unwrap();
-    let sink = WebhookSink::start(at, Some(UaCertificates::read(&folder).unwrap())).await.unwrap();
-    sink.refuse(true);
-    let ca = folder.join(AUTHORITY);
+    let (at, dir) = (cluster.site().address(61, 8443), cluster.dir().to_owned());
+    UaCertificates::make(&dir, &[at.ip()]).unwrap();
+    let sink = WebhookSink::start(at, Some(UaCertificates::read(&dir).unwrap())).await.unwrap();
+    sink.reject(true);
+    let ca = dir.join(AUTHORITY);
     start(
         &mut cluster,
         &format!("url = \"https://{at}/\"\ntls_ca = {ca:?}\nsecret = \"{SECRET}\""),
@@ -77,7 +77,7 @@ async fn the_next_leader_sends_what_is_owed_and_the_last_node_tells_the_truth() 
 
     let leader = cluster.leader().await.unwrap();
     cluster.kill(leader).unwrap();
-    sink.refuse(false);
+    sink.reject(false);
     began(&cluster, "node_down", &format!("node-{leader}")).await;
     began(&cluster, "quorum_at_risk", "cluster").await;
     ended(&cluster, "receiver_failing", "pager").await;
@@ -126,12 +126,12 @@ async fn what_only_a_follower_sees_becomes_an_alarm_and_outlasts_its_silence() {
         ["transactions_per_second", "transactions_burst"].map(|it| (it.into(), "10".into())).into();
     let options = ClusterOptions { storage, protection, ..ClusterOptions::default() };
     let mut cluster = Cluster::prepare(&options).unwrap();
-    let (key, folder) = (rcgen::KeyPair::generate().unwrap(), cluster.folder().to_owned());
+    let (key, dir) = (rcgen::KeyPair::generate().unwrap(), cluster.dir().to_owned());
     certify(&cluster, &key, 9);
-    let clocks = FakeClocks::make(&folder, 2).expect("a C compiler");
+    let clocks = FakeClocks::make(&dir, 2).unwrap();
     let node = cluster.node(2).unwrap();
     node.env = clocks.env().into();
-    let [certificate, file] = ["admin.pem", "admin.key"].map(|name| folder.join(name));
+    let [certificate, file] = ["admin.pem", "admin.key"].map(|name| dir.join(name));
     let text = std::fs::read_to_string(&node.config).unwrap();
     let text = format!("{text}\n[admin.tls]\ncertificate = {certificate:?}\nkey = {file:?}\n");
     std::fs::write(&node.config, text).unwrap();
@@ -143,7 +143,7 @@ async fn what_only_a_follower_sees_becomes_an_alarm_and_outlasts_its_silence() {
     let disk = began(&cluster, "disk_space_low", "node-2").await;
     began(&cluster, "certificate_expiring", "node-2").await;
     certify(&cluster, &key, 11);
-    let stranger = UdpSocket::bind(cluster.site().stranger()).unwrap();
+    let stranger = UdpSocket::bind(cluster.site().unknown_source()).unwrap();
     let flood = async || {
         for _ in 0..200 {
             stranger.send_to(b"OPTIONS sip:a SIP/2.0\r\n\r\n", cluster.sip(2)).unwrap();
@@ -167,7 +167,7 @@ async fn what_only_a_follower_sees_becomes_an_alarm_and_outlasts_its_silence() {
 #[ignore = "needs Alertmanager: make chaos"]
 async fn alertmanager_fires_hears_again_after_its_restart_and_resolves() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
-    let (at, folder) = (cluster.site().address(61, 9093), cluster.folder().to_owned());
+    let (at, dir) = (cluster.site().address(61, 9093), cluster.dir().to_owned());
     write(&cluster, "am.yml", "route: {receiver: a}\nreceivers: [{name: a}]\n");
     let run = || {
         let (name, listen) = ("prometheus-alertmanager", format!("--web.listen-address={at}"));
@@ -176,8 +176,8 @@ async fn alertmanager_fires_hears_again_after_its_restart_and_resolves() {
         Program::start(
             name,
             name,
-            Command::new(name).args(args).current_dir(&folder),
-            &folder.join("am.log"),
+            Command::new(name).args(args).current_dir(&dir),
+            &dir.join("am.log"),
         )
         .unwrap()
     };
@@ -210,9 +210,9 @@ async fn a_carrier_that_turns_busy_is_an_anomaly() {
         .unwrap();
     cluster.start_all().await.unwrap();
     let call = async |uac: &'static str, uas: &'static str| {
-        let callee = SippPlan::callee(Scenario::Ours(uas), carrier).start(cluster.folder(), uas);
+        let callee = SippPlan::callee(Scenario::Ours(uas), carrier).start(cluster.dir(), uas);
         let plan = SippPlan::caller(Scenario::Ours(uac), from, cluster.sip(1), 40, 20);
-        let caller = SippPlan { number: "+33123456".into(), ..plan }.start(cluster.folder(), uac);
+        let caller = SippPlan { number: "+33123456".into(), ..plan }.start(cluster.dir(), uac);
         caller.unwrap().wait(LIMIT).await.unwrap();
         callee.unwrap().end().await.unwrap();
     };

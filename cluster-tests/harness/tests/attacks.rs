@@ -54,7 +54,7 @@ async fn user(local: SocketAddr, password: String, at: SocketAddr, carrier: Sock
     for n in 0_u64.. {
         let host = if n % 2 == 0 { carrier } else { at };
         let path = format!("Path: <sip:{carrier};lr>\r\n");
-        phone.pretend(&format!("sip:+1900{n}@{host}"), if n % 3 == 0 { &path } else { "" });
+        phone.set_contact(&format!("sip:+1900{n}@{host}"), if n % 3 == 0 { &path } else { "" });
         // Whether it may is tested elsewhere.
         let _answered = phone.register(at, 60).await;
         sleep(PAUSE).await;
@@ -125,7 +125,7 @@ async fn calls_notice_no_attack() {
     let ports =
         (1..=3).flat_map(|id| [SIP_PORT, RPC_PORT, ADMIN_PORT].map(|port| site.node(id, port)));
     let attacks = [
-        tokio::spawn(stranger(site.stranger(), nodes.clone(), ports.collect())),
+        tokio::spawn(stranger(site.unknown_source(), nodes.clone(), ports.collect())),
         tokio::spawn(user(site.phones(), password, nodes[1], site.callee())),
         tokio::spawn(tenant(site.sipp_caller(), nodes[0])),
         tokio::spawn(carrier(hostile, site.callee())),
@@ -137,7 +137,7 @@ async fn calls_notice_no_attack() {
         sleep(Duration::from_secs(1)).await;
         stage.hang_up(&numbers).await.unwrap();
         calls += numbers.len();
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
         assert!(attacks.iter().all(|attack| !attack.is_finished()), "an attacker has given up");
         if Instant::now() > end {

@@ -45,9 +45,9 @@ fn complained(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-fn secret(folder: &Path, name: &str, text: &str) -> String {
+fn secret(dir: &Path, name: &str, text: &str) -> String {
     use std::io::Write as _;
-    let path = folder.join(name);
+    let path = dir.join(name);
     let open = fs::File::options().create(true).truncate(true).write(true).mode(0o600).open(&path);
     open.unwrap().write_all(text.as_bytes()).unwrap();
     path.to_str().unwrap().to_owned()
@@ -101,13 +101,13 @@ fn exported(cluster: &Cluster, after: Option<&String>) -> Vec<String> {
     records.map(|record| record["id"].as_str().unwrap().to_owned()).collect()
 }
 
-async fn prepare(stage: &mut Stage, folder: &Path) {
+async fn prepare(stage: &mut Stage, dir: &Path) {
     let cluster = &stage.cluster;
-    let users = folder.join("users.csv");
+    let users = dir.join("users.csv");
     fs::write(&users, format!("8001@users.test,{PASSWORD},acme\n8002@users.test,{PASSWORD}\n"))
         .unwrap();
     said(&holdline(cluster, &["user", "import", users.to_str().unwrap()]));
-    let limits = folder.join("limits.toml");
+    let limits = dir.join("limits.toml");
     fs::write(&limits, LIMITS).unwrap();
     said(&holdline(cluster, &["limit", "set", limits.to_str().unwrap()]));
     said(&holdline(cluster, &["cdr", "retention", "set", "30d", "--force"]));
@@ -123,16 +123,16 @@ async fn prepare(stage: &mut Stage, folder: &Path) {
 
 /// Files that are not whole backups, or of another key, are refused by name, and nothing is made.
 fn refuse_bad_files(cluster: &Cluster, file: &Path, key: &str, other: &str) {
-    let folder = cluster.folder();
+    let dir = cluster.dir();
     let whole = fs::read(file).unwrap();
     let spoilt = |name: &str, bytes: &[u8]| -> PathBuf {
-        let path = folder.join(name);
+        let path = dir.join(name);
         fs::write(&path, bytes).unwrap();
         path
     };
     let mut damaged = whole.clone();
     damaged[whole.len() / 2] ^= 1;
-    let config = folder.join("node-1.toml");
+    let config = dir.join("node-1.toml");
     let restore = |file: &Path, key: &str| {
         let (file, config) = (file.to_str().unwrap(), config.to_str().unwrap());
         complained(&holdline(
@@ -145,10 +145,10 @@ fn refuse_bad_files(cluster: &Cluster, file: &Path, key: &str, other: &str) {
         (restore(&spoilt("flipped", &damaged), key), "is damaged at byte"),
         (restore(&spoilt("alien", b"PK\x03\x04 something else"), key), "not a backup of holdline"),
         (restore(file, other), "is sealed with key"),
-        (restore(&folder.join("missing"), key), "missing: No such file"),
+        (restore(&dir.join("missing"), key), "missing: No such file"),
     ] {
         assert!(text.contains(what), "{what}: {text}");
-        assert!(!folder.join("node-1").exists(), "{what}: nothing was made");
+        assert!(!dir.join("node-1").exists(), "{what}: nothing was made");
     }
 }
 
@@ -156,8 +156,8 @@ fn refuse_bad_files(cluster: &Cluster, file: &Path, key: &str, other: &str) {
 async fn a_cluster_that_lost_all_its_disks_is_made_anew_from_a_backup() {
     let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
-    let folder = stage.cluster.folder().to_owned();
-    prepare(&mut stage, &folder).await;
+    let dir = stage.cluster.dir().to_owned();
+    prepare(&mut stage, &dir).await;
     let finished = stage.bring_up(20, 1).await.unwrap();
     stage.hang_up(&finished).await.unwrap();
     let billed = stage.cdrs_of(&finished).await.unwrap();
@@ -165,9 +165,9 @@ async fn a_cluster_that_lost_all_its_disks_is_made_anew_from_a_backup() {
     said(&holdline(&stage.cluster, &["cdr", "sink", "commit", "billing", &last]));
     let up = stage.bring_up(10, 2).await.unwrap();
 
-    let key = secret(&folder, "backup.key", &"07".repeat(32));
-    let other = secret(&folder, "other.key", &"08".repeat(32));
-    let file = folder.join("cluster.hlb");
+    let key = secret(&dir, "backup.key", &"07".repeat(32));
+    let other = secret(&dir, "other.key", &"08".repeat(32));
+    let file = dir.join("cluster.hlb");
     let path = file.to_str().unwrap();
     let before = documents(&stage.cluster).await;
     let save = ["snapshot", "save", path, "--key-file", &key];
@@ -193,16 +193,16 @@ async fn a_cluster_that_lost_all_its_disks_is_made_anew_from_a_backup() {
     for id in 1..=3 {
         stage.cluster.kill(id).unwrap();
     }
-    let config = folder.join("node-1.toml");
+    let config = dir.join("node-1.toml");
     let restore = ["snapshot", "restore", path, "--key-file", &key, "--config"];
     let refused = holdline(&stage.cluster, &[&restore[..], &[config.to_str().unwrap()]].concat());
     assert!(complained(&refused).contains("is not empty"), "a folder in use is left alone");
     for id in 1..=3 {
-        fs::rename(folder.join(format!("node-{id}")), folder.join(format!("lost-{id}"))).unwrap();
+        fs::rename(dir.join(format!("node-{id}")), dir.join(format!("lost-{id}"))).unwrap();
     }
     refuse_bad_files(&stage.cluster, &file, &key, &other);
     for id in 1..=3 {
-        let config = folder.join(format!("node-{id}.toml"));
+        let config = dir.join(format!("node-{id}.toml"));
         let output =
             holdline(&stage.cluster, &[&restore[..], &[config.to_str().unwrap()]].concat());
         assert!(said(&output).contains("10 calls ended"), "{output:?}");
@@ -223,7 +223,7 @@ async fn a_cluster_that_lost_all_its_disks_is_made_anew_from_a_backup() {
     assert_eq!(stage.cluster.any_admin().unwrap().calls().await.unwrap().len(), 0);
     let fresh = stage.bring_up(5, 3).await.unwrap();
     stage.hang_up(&fresh).await.unwrap();
-    let verdict = stage.judge_answered(fresh).await.unwrap();
+    let verdict = stage.verify_answered(fresh).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     let new = exported(&stage.cluster, seen.last());
     assert!(new.len() == 15 && !new.iter().any(|id| seen.contains(id)), "{new:?} after {seen:?}");
@@ -279,27 +279,27 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
 async fn who_was_removed_before_the_backup_takes_part_in_the_cluster_that_is_made_of_it() {
     const LIMIT: Duration = Duration::from_secs(30);
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
-    let folder = stage.cluster.folder().to_owned();
+    let dir = stage.cluster.dir().to_owned();
     stage.cluster.admin(1).change_members("DELETE", "members/3").await.unwrap();
     stage.cluster.node(3).unwrap().wait_exit(LIMIT).await.unwrap();
-    let key = secret(&folder, "backup.key", &"07".repeat(32));
-    let file = folder.join("cluster.hlb");
+    let key = secret(&dir, "backup.key", &"07".repeat(32));
+    let file = dir.join("cluster.hlb");
     let path = file.to_str().unwrap();
     said(&holdline(&stage.cluster, &["snapshot", "save", path, "--key-file", &key]));
     for id in 1..=3 {
         if id != 3 {
             stage.cluster.kill(id).unwrap();
         }
-        fs::rename(folder.join(format!("node-{id}")), folder.join(format!("lost-{id}"))).unwrap();
+        fs::rename(dir.join(format!("node-{id}")), dir.join(format!("lost-{id}"))).unwrap();
     }
     for id in 1..=3 {
-        let config = folder.join(format!("node-{id}.toml"));
+        let config = dir.join(format!("node-{id}.toml"));
         let config = config.to_str().unwrap();
         let args = ["snapshot", "restore", path, "--key-file", &key, "--config", config];
         said(&holdline(&stage.cluster, &args));
     }
     stage.cluster.start_all().await.unwrap();
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let owned = stage.cluster.admin(1).document("/v1/nodes").await.unwrap();
     assert!(!owned.to_string().contains("removed"), "{owned}");
     // Whoever it gave its slots to takes them when it dies.
@@ -307,7 +307,7 @@ async fn who_was_removed_before_the_backup_takes_part_in_the_cluster_that_is_mad
     stage.cluster.kill(3).unwrap();
     calls.extend(stage.bring_up(20, 1).await.unwrap());
     stage.hang_up(&calls).await.unwrap();
-    let verdict = stage.judge_answered(calls).await.unwrap();
+    let verdict = stage.verify_answered(calls).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }

@@ -12,27 +12,27 @@ use tokio::time::Instant;
 const LIMIT: Duration = Duration::from_secs(40);
 
 /// The files below a folder with that ending; none while there is no such folder.
-fn files(folder: &Path, ending: &str) -> impl Iterator<Item = PathBuf> {
-    let files = fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path());
+fn files(dir: &Path, ending: &str) -> impl Iterator<Item = PathBuf> {
+    let files = fs::read_dir(dir).into_iter().flatten().map(|entry| entry.unwrap().path());
     files.filter(move |path| path.extension().is_some_and(|it| it == ending))
 }
 
 /// The file below a folder with that ending that has most in it, and how much.
-fn fullest(folder: &Path, ending: &str) -> (PathBuf, usize) {
+fn fullest(dir: &Path, ending: &str) -> (PathBuf, usize) {
     let full = |path: PathBuf| {
         // What is only allocated is zero.
         let bytes = fs::read(&path).unwrap();
         let length = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1);
         (path, length)
     };
-    let (path, length) = files(folder, ending).map(full).max_by_key(|(_, length)| *length).unwrap();
+    let (path, length) = files(dir, ending).map(full).max_by_key(|(_, length)| *length).unwrap();
     assert!(length > 1_000, "{} has {length} bytes", path.display());
     (path, length)
 }
 
 /// Flips one bit of the fullest such file, at so many percent of it; the file's name.
-fn flip(folder: &Path, ending: &str, percent: usize) -> String {
-    let (path, length) = fullest(folder, ending);
+fn flip(dir: &Path, ending: &str, percent: usize) -> String {
+    let (path, length) = fullest(dir, ending);
     let mut bytes = fs::read(&path).unwrap();
     bytes[length * percent / 100] ^= 0x10;
     fs::write(&path, bytes).unwrap();
@@ -46,11 +46,11 @@ fn note(cluster: &mut Cluster, id: u64) -> String {
 
 /// Waits until a node votes again and has its slots and records, and compares what it has with another.
 async fn is_whole_again(stage: &mut Stage, id: u64, numbers: &[String]) {
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let deadline = Instant::now() + LIMIT;
     let admin = stage.cluster.admin(id);
     // It votes while it fetches records, and lists none until it has them.
-    while admin.members().await.unwrap().standing(id) != "voter" || admin.cdrs().await.is_err() {
+    while admin.members().await.unwrap().state(id) != "voter" || admin.cdrs().await.is_err() {
         assert!(Instant::now() < deadline, "{}", stage.cluster.node(id).unwrap().log_tail(30));
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -80,7 +80,7 @@ async fn a_bit_of_the_write_ahead_log_is_missed_and_the_node_comes_back_as_a_lea
     assert!(said.contains("was quarantined") && said.contains("requesting to rejoin"), "{said}");
     stage.hang_up(&held).await.unwrap();
     for numbers in [over, held] {
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     stage.cluster.pass().unwrap();
@@ -98,7 +98,7 @@ async fn a_machine_that_was_set_back_is_noticed_and_the_node_comes_back_as_a_lea
     };
     copy(&data, &snapshot);
     stage.cluster.restart(2).unwrap();
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let over = stage.bring_up(40, 1).await.unwrap();
     stage.hang_up(&over).await.unwrap();
     let held = stage.bring_up(20, 2).await.unwrap();
@@ -118,7 +118,7 @@ async fn a_machine_that_was_set_back_is_noticed_and_the_node_comes_back_as_a_lea
     assert!(note.contains("reverted to a snapshot"), "{note}");
     stage.hang_up(&held).await.unwrap();
     for numbers in [over, held] {
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     stage.cluster.pass().unwrap();
@@ -145,7 +145,7 @@ async fn a_bit_of_a_table_is_found_by_reading_all_and_the_node_comes_back_as_a_l
     is_whole_again(&mut stage, 3, &over).await;
     let note = note(&mut stage.cluster, 3);
     assert!(note.contains(&table), "{table} is not named: {note}");
-    let verdict = stage.judge_answered(over).await.unwrap();
+    let verdict = stage.verify_answered(over).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }
@@ -167,12 +167,12 @@ async fn a_bit_of_a_snapshot_is_found_and_another_one_is_built() {
     stage.cluster.kill(1).unwrap();
     let damaged = flip(&snapshots, "snap", 50);
     stage.cluster.restart(1).unwrap();
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let said = fs::read_to_string(&stage.cluster.node(1).unwrap().log).unwrap();
     assert!(said.contains(&damaged) && said.contains("a checksum is wrong"), "{said}");
     assert!(said.contains("building a new one"), "{said}");
     assert!(!snapshots.join(&damaged).exists(), "the damaged one is gone");
-    let verdict = stage.judge_answered(over).await.unwrap();
+    let verdict = stage.verify_answered(over).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }

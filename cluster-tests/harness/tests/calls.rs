@@ -36,7 +36,7 @@ async fn through_every_node_and_hung_up_by_either_side() {
     for node in 1..=3 {
         let numbers = stage.bring_up(20, node).await.unwrap();
         stage.hang_up(&numbers).await.unwrap();
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "node {node}: {verdict:#?}");
         assert!(verdict.duration_error < Duration::from_millis(500), "{verdict:#?}");
     }
@@ -47,7 +47,7 @@ async fn through_every_node_and_hung_up_by_either_side() {
     stage.place(plans).await.unwrap();
     stage.wait_over(&numbers).await.unwrap();
     assert_eq!(record(&stage, &numbers[0]).await.hangup_by, "callee");
-    let verdict = stage.judge_answered(numbers).await.unwrap();
+    let verdict = stage.verify_answered(numbers).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     assert_nothing_odd(&stage);
     stage.cluster.pass().unwrap();
@@ -68,7 +68,7 @@ async fn early_media_and_late_offers_pass_through() {
     let early = Kind::Response(183, UaMethod::Invite);
     let heard = |call: &Entry| call.received(early).is_some();
     Stage::all(&stage.caller, &numbers, LIMIT, "183", heard).await.unwrap();
-    let verdict = stage.judge_answered(numbers).await.unwrap();
+    let verdict = stage.verify_answered(numbers).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     assert_nothing_odd(&stage);
     stage.cluster.pass().unwrap();
@@ -79,7 +79,7 @@ async fn refusals_reach_the_caller_and_the_cdr() {
     let mut stage = open().await;
     for (status, disposition) in [(486, "BUSY"), (603, "BUSY"), (480, "NO ANSWER"), (404, "FAILED")]
     {
-        let numbers = stage.numbers(3, CalleeScript::refuse(status)).await.unwrap();
+        let numbers = stage.numbers(3, CalleeScript::reject(status)).await.unwrap();
         let to = stage.cluster.sip(3);
         let plans = numbers.iter().map(|number| CallerPlan::hold(number.clone(), to)).collect();
         stage.place(plans).await.unwrap();
@@ -103,7 +103,7 @@ async fn the_next_trunk_is_tried_after_503_and_after_silence() {
     };
     let stage = Stage::open(&options, 1).await.unwrap();
     let backup = Agent::start(stage.cluster.site().backup(), 77).unwrap();
-    let scripts = [("21", CalleeScript::refuse(503)), ("22", CalleeScript::silent())];
+    let scripts = [("21", CalleeScript::reject(503)), ("22", CalleeScript::silent())];
     for (prefix, script) in scripts {
         stage.callee.order(vec![Order::Script(prefix.into(), script)]).await.unwrap();
     }
@@ -183,7 +183,7 @@ async fn a_request_to_another_nodes_address_is_served_and_answered_from_there() 
     };
     stage.place(numbers.iter().map(plan).collect()).await.unwrap();
     stage.wait_over(&numbers).await.unwrap();
-    let verdict = stage.judge_answered(numbers.clone()).await.unwrap();
+    let verdict = stage.verify_answered(numbers.clone()).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     assert_nothing_odd(&stage);
     for number in &numbers {
@@ -219,7 +219,7 @@ async fn an_administrator_hangs_up_both_sides() {
 async fn a_late_busy_after_ringing_is_relayed() {
     let mut stage = open().await;
     let script =
-        CalleeScript { last: Last::Refuse(486, When::ms(300)), ..CalleeScript::ring_only() };
+        CalleeScript { last: Last::Reject(486, When::ms(300)), ..CalleeScript::ring_only() };
     let numbers = stage.numbers(5, script).await.unwrap();
     let to = stage.cluster.sip(1);
     let plans = numbers.iter().map(|number| CallerPlan::hold(number.clone(), to)).collect();

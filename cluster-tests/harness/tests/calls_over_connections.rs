@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{ClusterOptions, SipTransport};
 use holdline_cluster_tests::stage::Stage;
-use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, DOMAIN, Entry, Kind, Tell, UaMethod};
+use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, DOMAIN, Entry, Kind, Trigger, UaMethod};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpSocket;
 use tokio::time::sleep;
@@ -18,7 +18,7 @@ async fn calls(caller_over: SipTransport, callee_over: SipTransport) {
     for node in 1..=3 {
         let numbers = stage.bring_up(20, node).await.unwrap();
         stage.hang_up(&numbers).await.unwrap();
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{caller_over:?} to {callee_over:?}, node {node}: {verdict:#?}");
     }
     assert!(stage.strays().is_empty(), "{:#?}", stage.strays());
@@ -65,7 +65,7 @@ async fn an_answer_that_comes_while_the_lease_is_gone_is_heard() {
     let admin = stage.cluster.admin(owner);
     let sum = async |name, labels: &[&str]| admin.metrics().await.unwrap().sum(name, labels);
     until("the lease ends", async || sum("holdline_lease_held", &[]).await < 0.5).await;
-    Stage::tell_each(&stage.callee, &numbers, Tell::Ring, Duration::ZERO).await.unwrap();
+    Stage::trigger_each(&stage.callee, &numbers, Trigger::Ring, Duration::ZERO).await.unwrap();
     let waits = async || sum("holdline_sip_queued_messages", &["reason=\"lease\""]).await > 0.5;
     let is_dropped =
         async || sum("holdline_sip_dropped_total", &["reason=\"no_lease\""]).await > 0.5;
@@ -116,7 +116,7 @@ async fn a_trunk_is_known_by_its_certificate() {
     let numbers = stage.bring_up(5, 2).await.unwrap();
     stage.hang_up(&numbers).await.unwrap();
     assert!(stage.cdrs_of(&numbers).await.unwrap().iter().all(|cdr| cdr.trunk_in == "caller"));
-    let verdict = stage.judge_answered(numbers).await.unwrap();
+    let verdict = stage.verify_answered(numbers).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }

@@ -19,18 +19,18 @@ const LIMIT: Duration = Duration::from_secs(45);
 /// SIPp → Kamailio → switch → Kamailio → SIPp, both proxies on the path by Record-Route.
 async fn through_two_proxies(kill_the_owner: bool) {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let (folder, site) = (cluster.folder().to_owned(), cluster.site());
+    let (dir, site) = (cluster.dir().to_owned(), cluster.site());
     let front = ProxyPlan { address: site.caller(), next: cluster.sip(1), challenges: false };
     let behind = ProxyPlan { address: site.callee(), next: site.sipp_callee(), challenges: false };
-    let mut front = Proxy::start(front, &folder).await.unwrap();
-    let mut behind = Proxy::start(behind, &folder).await.unwrap();
+    let mut front = Proxy::start(front, &dir).await.unwrap();
+    let mut behind = Proxy::start(behind, &dir).await.unwrap();
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), site.sipp_callee());
-    let callee = callee.start(&folder, "callee").unwrap();
+    let callee = callee.start(&dir, "callee").unwrap();
     let to = site.caller();
     let mut plan = SippPlan::caller(Scenario::Ours("uac.xml"), site.sipp_caller(), to, CALLS, RATE);
     plan.number = "19".to_owned();
     plan.hold_ms = 1500;
-    let caller = plan.start(&folder, "caller").unwrap();
+    let caller = plan.start(&dir, "caller").unwrap();
     if kill_the_owner {
         let up = |all: &[holdline_cluster_tests::cluster::Health]| {
             all.iter().any(|health| health.calls >= 20)
@@ -68,12 +68,12 @@ async fn calls_between_two_kamailios_outlive_their_owner() {
 async fn changes_of_calls() {
     const CHANGED: u32 = 20;
     let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let (folder, site) = (cluster.folder().to_owned(), cluster.site());
+    let (dir, site) = (cluster.dir().to_owned(), cluster.site());
     let callee = SippPlan::callee(Scenario::Ours("uas_session.xml"), site.sipp_callee());
-    let callee = callee.start(&folder, "callee").unwrap();
+    let callee = callee.start(&dir, "callee").unwrap();
     let (scenario, to) = (Scenario::Ours("uac_session.xml"), cluster.sip(2));
     let caller = SippPlan::caller(scenario, site.sipp_caller(), to, CHANGED, 10);
-    let report = caller.start(&folder, "caller").unwrap().wait(LIMIT).await.unwrap();
+    let report = caller.start(&dir, "caller").unwrap().wait(LIMIT).await.unwrap();
     assert_eq!((report.failed, report.successful), (0, u64::from(CHANGED)), "{}", report.errors);
     drop(callee);
     cluster.pass().unwrap();
@@ -83,12 +83,12 @@ async fn changes_of_calls() {
 #[tokio::test]
 #[ignore = "needs kamailio, tshark and the right to capture: part of make chaos"]
 async fn tshark_finds_no_malformed_packet() {
-    let folder = tempfile::tempdir().unwrap();
-    let capture = folder.path().join("sip.pcap");
+    let dir = tempfile::tempdir().unwrap();
+    let capture = dir.path().join("sip.pcap");
     let mut command = Command::new("dumpcap");
     command.args(["-q", "-i", "lo", "-f", "udp port 5060", "-P", "-w"]).arg(&capture);
     let dumpcap =
-        Program::start("dumpcap", "tshark", &mut command, &folder.path().join("dumpcap.log"));
+        Program::start("dumpcap", "tshark", &mut command, &dir.path().join("dumpcap.log"));
     let mut dumpcap = dumpcap.unwrap();
     let until = tokio::time::Instant::now() + Duration::from_secs(10);
     while !capture.exists() {
@@ -132,18 +132,18 @@ async fn tshark_finds_no_malformed_packet() {
 async fn linphone_registers_calls_holds_and_is_called() {
     let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
     let mut cluster = Cluster::start(&options).await.unwrap();
-    let (folder, callee, caller, own) = {
+    let (dir, callee, caller, own) = {
         let site = cluster.site();
-        (cluster.folder().to_owned(), site.callee(), site.caller(), site.sipp_caller())
+        (cluster.dir().to_owned(), site.callee(), site.caller(), site.sipp_caller())
     };
-    let users = folder.join("users.csv");
+    let users = dir.join("users.csv");
     std::fs::write(&users, "8001@users.test,correct horse,acme\n").unwrap();
     let import = cluster.operator(&["user", "import", users.to_str().unwrap()]).output().unwrap();
     assert!(import.status.success(), "{}", String::from_utf8_lossy(&import.stderr));
     let proxy = cluster.sip(1);
     let plan = |user: &str, address| PhonePlan { user: user.to_owned(), address, proxy };
-    let mut far = Baresip::start(&plan("19", callee), &folder).await.unwrap();
-    let mut near = Baresip::start(&plan("alice", caller), &folder).await.unwrap();
+    let mut far = Baresip::start(&plan("19", callee), &dir).await.unwrap();
+    let mut near = Baresip::start(&plan("alice", caller), &dir).await.unwrap();
     let plan = LinphonePlan {
         user: "8001".to_owned(),
         domain: "users.test".to_owned(),
@@ -151,27 +151,27 @@ async fn linphone_registers_calls_holds_and_is_called() {
         address: own,
         registrar: proxy,
     };
-    let mut phone = Linphone::start(&plan, &folder).await.unwrap();
+    let mut phone = Linphone::start(&plan, &dir).await.unwrap();
     for kill in [false, true] {
-        phone.tell("call sip:19@users.test").unwrap();
+        phone.send_command("call sip:19@users.test").unwrap();
         far.wait("CALL_ESTABLISHED", LIMIT).await.unwrap();
         phone.wait("Media streams established", LIMIT).await.unwrap();
         if kill {
             cluster.kill(1).unwrap();
         }
         for (change, said) in [("pause", "is now paused"), ("resume", "Media streams")] {
-            phone.tell(change).unwrap();
+            phone.send_command(change).unwrap();
             far.wait_for("CALL_REMOTE_SDP", "offer", LIMIT).await.unwrap();
             phone.wait(said, LIMIT).await.unwrap();
         }
-        phone.tell("terminate").unwrap();
+        phone.send_command("terminate").unwrap();
         far.wait("CALL_CLOSED", LIMIT).await.unwrap();
         phone.wait("ended", LIMIT).await.unwrap();
     }
-    near.tell("dial", "sip:8001@users.test").await.unwrap();
+    near.send_command("dial", "sip:8001@users.test").await.unwrap();
     near.wait("CALL_ESTABLISHED", LIMIT).await.unwrap();
     phone.wait("Media streams established", LIMIT).await.unwrap();
-    phone.tell("terminate").unwrap();
+    phone.send_command("terminate").unwrap();
     near.wait("CALL_CLOSED", LIMIT).await.unwrap();
     let cdrs = cluster.wait_cdrs(3, Duration::from_secs(5)).await.unwrap();
     let billed: Vec<_> =

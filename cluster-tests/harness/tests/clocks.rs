@@ -19,26 +19,22 @@ const BILLED_WITHIN: Duration = Duration::from_secs(10);
 const STILL: Duration = Duration::from_secs(20);
 
 /// Three nodes, each with clocks of its own; `None` without a C compiler.
-async fn open(options: &ClusterOptions) -> Option<(Stage, Vec<FakeClocks>)> {
+async fn open(options: &ClusterOptions) -> (Stage, Vec<FakeClocks>) {
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), options, 1).unwrap();
     let mut all = Vec::new();
     for id in 1..=3 {
-        let Some(clocks) = FakeClocks::make(stage.cluster.folder(), id) else {
-            eprintln!("LEFT OUT: wrong clocks: there is no C compiler (cc)");
-            stage.cluster.set_quiet(true);
-            return None;
-        };
+        let clocks = FakeClocks::make(stage.cluster.dir(), id).unwrap();
         stage.cluster.node(id).unwrap().env = clocks.env().into();
         all.push(clocks);
     }
     stage.cluster.start_all().await.unwrap();
-    Some((stage, all))
+    (stage, all)
 }
 
 /// Ends calls, and looks that each is billed, for as long as it lasted.
 async fn end(stage: &Stage, numbers: Vec<String>) {
     stage.hang_up(&numbers).await.unwrap();
-    let verdict = stage.judge_answered(numbers).await.unwrap();
+    let verdict = stage.verify_answered(numbers).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     assert!(verdict.duration_error < BILLED_WITHIN, "{verdict:#?}");
 }
@@ -46,8 +42,8 @@ async fn end(stage: &Stage, numbers: Vec<String>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_restarts_with_a_wrong_clock_bills_right_and_deletes_nothing_as_leader() {
     let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
-    let Some((mut stage, clocks)) = open(&options).await else { return };
-    let file = stage.cluster.folder().join("users.csv");
+    let (mut stage, clocks) = open(&options).await;
+    let file = stage.cluster.dir().join("users.csv");
     std::fs::write(&file, "alice@users.test,correct horse,acme\n").unwrap();
     let import = ["user", "import", file.to_str().unwrap()];
     assert!(stage.cluster.operator(&import).status().unwrap().success());
@@ -63,7 +59,7 @@ async fn a_node_that_restarts_with_a_wrong_clock_bills_right_and_deletes_nothing
     stage.cluster.kill(off).unwrap();
     clocks[usize::try_from(off).unwrap() - 1].set_ahead(91 * DAY_MS).unwrap();
     stage.cluster.restart(off).unwrap();
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let begun = Instant::now();
     while stage.cluster.leader().await.unwrap() != off {
         assert!(begun.elapsed() < LIMIT, "node {off} does not lead");
@@ -85,7 +81,7 @@ async fn a_node_that_restarts_with_a_wrong_clock_bills_right_and_deletes_nothing
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_wrong_clock_of_three_that_start_again_decides_nothing() {
-    let Some((mut stage, clocks)) = open(&ClusterOptions::default()).await else { return };
+    let (mut stage, clocks) = open(&ClusterOptions::default()).await;
     let held = stage.bring_up(6, 1).await.unwrap();
     for id in 1..=3 {
         stage.cluster.kill(id).unwrap();
@@ -94,7 +90,7 @@ async fn one_wrong_clock_of_three_that_start_again_decides_nothing() {
     for id in 1..=3 {
         stage.cluster.restart(id).unwrap();
     }
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     end(&stage, held).await;
     for node in 1..=3 {
         let numbers = stage.bring_up(3, node).await.unwrap();
@@ -110,7 +106,7 @@ async fn one_wrong_clock_of_three_that_start_again_decides_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn when_all_clocks_leap_no_record_is_deleted() {
-    let Some((mut stage, clocks)) = open(&ClusterOptions::default()).await else { return };
+    let (mut stage, clocks) = open(&ClusterOptions::default()).await;
     let old = stage.bring_up(6, 1).await.unwrap();
     end(&stage, old.clone()).await;
     for id in 1..=3 {
@@ -120,7 +116,7 @@ async fn when_all_clocks_leap_no_record_is_deleted() {
     for id in 1..=3 {
         stage.cluster.restart(id).unwrap();
     }
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     // The leader looks every ten seconds for records that are old.
     tokio::time::sleep(Duration::from_secs(12)).await;
     assert_eq!(stage.cdrs_of(&old).await.unwrap().len(), 6);
@@ -130,7 +126,7 @@ async fn when_all_clocks_leap_no_record_is_deleted() {
 /// The machine of a node that owns calls stands still for seconds, and its clocks do, too.
 async fn stand_still(leads: bool) {
     let options = ClusterOptions { failback_delay_ms: 4_000, ..ClusterOptions::default() };
-    let Some((mut stage, clocks)) = open(&options).await else { return };
+    let (mut stage, clocks) = open(&options).await;
     let leader = stage.cluster.leader().await.unwrap();
     let still = if leads { leader } else { leader % 3 + 1 };
     let held = stage.bring_up(20, still).await.unwrap();
@@ -144,7 +140,7 @@ async fn stand_still(leads: bool) {
     stage.cluster.node(still).unwrap().resume().unwrap();
     end(&stage, new).await;
     end(&stage, held).await;
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let after = stage.bring_up(5, still).await.unwrap();
     end(&stage, after).await;
     stage.cluster.pass().unwrap();

@@ -25,19 +25,19 @@ fn done(command: &mut Command) -> String {
 
 /// Runs a command as it is typed.
 pub(crate) fn say(cluster: &Cluster, line: &str) -> String {
-    done(cluster.operator(&line.split(' ').collect::<Vec<_>>()).current_dir(cluster.folder()))
+    done(cluster.operator(&line.split(' ').collect::<Vec<_>>()).current_dir(cluster.dir()))
 }
 
 /// Sees that a command is refused, and why.
 pub(crate) fn refused(cluster: &Cluster, line: &str, why: &str) {
     let mut command = cluster.operator(&line.split(' ').collect::<Vec<_>>());
-    let output = command.current_dir(cluster.folder()).output().unwrap();
+    let output = command.current_dir(cluster.dir()).output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && said.contains(why), "{line}: {said}");
 }
 
 pub(crate) fn write(cluster: &Cluster, name: &str, text: &str) {
-    let path = cluster.folder().join(name);
+    let path = cluster.dir().join(name);
     std::fs::write(&path, text).unwrap();
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).unwrap();
 }
@@ -67,19 +67,19 @@ async fn call(cluster: &Cluster, through: u64, number: &str, name: &str) -> bool
     let scenario = Scenario::Ours("uac.xml");
     let mut plan = SippPlan::caller(scenario, site.sipp_caller(), cluster.sip(through), 1, 1);
     plan.number = number.to_owned();
-    let report = plan.start(cluster.folder(), name).unwrap().wait(LIMIT).await.unwrap();
+    let report = plan.start(cluster.dir(), name).unwrap().wait(LIMIT).await.unwrap();
     report.failed == 0 && report.successful == 1
 }
 
 #[tokio::test]
 async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let (file, text) = (cluster.folder().join("cluster.toml"), cluster.initial_config());
+    let (file, text) = (cluster.dir().join("cluster.toml"), cluster.initial_config());
     let path = file.to_str().unwrap().to_owned();
-    let folder = cluster.folder().to_owned();
+    let dir = cluster.dir().to_owned();
     let carrier = cluster.site().address(61, 5060);
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), carrier);
-    let callee = callee.start(&folder, "carrier").unwrap();
+    let callee = callee.start(&dir, "carrier").unwrap();
     // Applying the initial configuration again creates no version.
     let taken = done(&mut cluster.operator(&["config", "apply", &path]));
     assert_eq!(taken, "version 1 is active\n");
@@ -119,7 +119,7 @@ async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
     for id in 1..=3 {
         cluster.restart(id).unwrap();
     }
-    cluster.wait_home(LIMIT).await.unwrap();
+    cluster.wait_healthy(LIMIT).await.unwrap();
     in_force(&cluster, 2).await;
     assert!(call(&cluster, 3, "771", "after-all").await);
     let back = done(&mut cluster.operator(&["config", "rollback"]));
@@ -182,19 +182,19 @@ async fn changes_beside_calls(rate: u32, seconds: u32) {
             + &format!("[[limits.concurrent]]\nname = \"all\"\ncalls = {}\n", 90_000 + mark)
     };
     let mut accepted = vec![(apply(&cluster, 0, &marked(0)).await.unwrap(), 0)];
-    let (folder, site) = (cluster.folder().to_owned(), cluster.site());
+    let (dir, site) = (cluster.dir().to_owned(), cluster.site());
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), site.sipp_callee());
-    let callee = callee.start(&folder, "callee").unwrap();
+    let callee = callee.start(&dir, "callee").unwrap();
     let callers = [1_u16, 2, 3].map(|node| {
         let (local, to) = ((site.sipp_caller().ip(), 5070 + node).into(), cluster.sip(node.into()));
         let plan = SippPlan::caller(Scenario::Ours("uac.xml"), local, to, seconds * rate, rate);
-        SippPlan { hold_ms: 1_500, ..plan }.start(&folder, &format!("caller-{node}")).unwrap()
+        SippPlan { hold_ms: 1_500, ..plan }.start(&dir, &format!("caller-{node}")).unwrap()
     });
     let (mut each_second, mut dead) = (tokio::time::interval(Duration::from_secs(1)), None);
     for mark in 1..=seconds {
         each_second.tick().await;
         if mark % (seconds / 2) == seconds / 6 {
-            cluster.wait_home(LIMIT).await.unwrap();
+            cluster.wait_healthy(LIMIT).await.unwrap();
             let leader = cluster.leader().await.unwrap();
             cluster.kill(leader).unwrap();
             dead = Some((leader, mark + 2));
@@ -338,7 +338,7 @@ async fn secrets_of_the_first_configuration_are_sealed_and_outlive_a_new_key_and
     write(&cluster, "backup.key", &"07".repeat(32));
     say(&cluster, "snapshot save c.hlb --key-file backup.key");
     cluster.kill(1).unwrap();
-    let (data, lost) = (cluster.folder().join("node-1"), cluster.folder().join("lost"));
+    let (data, lost) = (cluster.dir().join("node-1"), cluster.dir().join("lost"));
     assert!(holds(&data, "its-user") && !holds(&data, PASSWORD));
     std::fs::rename(&data, lost).unwrap();
     let file = std::fs::read_to_string(&cluster.node(1).unwrap().config).unwrap();
@@ -356,7 +356,7 @@ async fn secrets_of_the_first_configuration_are_sealed_and_outlive_a_new_key_and
         cluster.kill(1).unwrap();
         std::fs::remove_dir_all(&data).unwrap();
     }
-    assert!(!holds(&cluster.folder().join("node-1.log"), PASSWORD));
+    assert!(!holds(&cluster.dir().join("node-1.log"), PASSWORD));
     cluster.pass().unwrap();
 }
 
@@ -369,7 +369,7 @@ async fn the_initial_configuration_is_committed_once_and_then_ignored() {
     }
     cluster.seed("[[tenant]]\nname = \"ignored\"\n").unwrap();
     cluster.start_all().await.unwrap();
-    std::fs::remove_file(cluster.folder().join("cluster.toml")).unwrap();
+    std::fs::remove_file(cluster.dir().join("cluster.toml")).unwrap();
     cluster.kill(1).unwrap();
     cluster.start_all().await.unwrap();
     let versions = cluster.admin(1).document("/v1/config/versions").await.unwrap();
@@ -431,7 +431,7 @@ async fn a_node_is_not_ready_and_processes_no_sip_until_the_cluster_is_configure
         assert!(Instant::now() < deadline + LIMIT, "no response");
     };
     assert!(trying.starts_with("SIP/2.0 100"), "{trying}");
-    cluster.wait_home(LIMIT).await.unwrap();
+    cluster.wait_healthy(LIMIT).await.unwrap();
     cluster.pass().unwrap();
 }
 

@@ -25,11 +25,11 @@ fn done(command: &mut Command) -> String {
 }
 
 fn run(cluster: &Cluster, line: &str) -> String {
-    done(cluster.operator(&line.split(' ').collect::<Vec<_>>()).current_dir(cluster.folder()))
+    done(cluster.operator(&line.split(' ').collect::<Vec<_>>()).current_dir(cluster.dir()))
 }
 
 fn apply(cluster: &Cluster, deck: &str, csv: &str) -> String {
-    fs::write(cluster.folder().join("deck.csv"), csv).unwrap();
+    fs::write(cluster.dir().join("deck.csv"), csv).unwrap();
     run(cluster, &format!("deck apply {deck} deck.csv"))
 }
 
@@ -66,15 +66,15 @@ async fn has_prefixes(cluster: &Cluster, id: u64, prefixes: usize) {
 
 /// Makes the cluster anew from a backup. Its log has no beginning then: who joins needs a snapshot.
 async fn restore_and_join(cluster: &mut Cluster, prefixes: usize) {
-    let (folder, nodes) = (cluster.folder().to_owned(), cluster.running().collect::<Vec<_>>());
-    fs::write(folder.join("key"), "07".repeat(32)).unwrap();
-    fs::set_permissions(folder.join("key"), fs::Permissions::from_mode(0o600)).unwrap();
+    let (dir, nodes) = (cluster.dir().to_owned(), cluster.running().collect::<Vec<_>>());
+    fs::write(dir.join("key"), "07".repeat(32)).unwrap();
+    fs::set_permissions(dir.join("key"), fs::Permissions::from_mode(0o600)).unwrap();
     run(cluster, "snapshot save backup --key-file key");
     for id in &nodes {
         cluster.kill(*id).unwrap();
         fs::remove_dir_all(&cluster.node(*id).unwrap().data_dir).unwrap();
         let restore = format!("snapshot restore backup --key-file key --config node-{id}.toml");
-        done(cluster.command().args(restore.split(' ')).current_dir(&folder));
+        done(cluster.command().args(restore.split(' ')).current_dir(&dir));
     }
     cluster.start_all().await.unwrap();
     let (joiner, seed) = (nodes.len() as u64 + 1, cluster.site().node(1, RPC_PORT));
@@ -90,7 +90,7 @@ async fn call(cluster: &Cluster, through: u64, number: &str) -> Option<Value> {
     let (scenario, from) = (Scenario::Ours("uac.xml"), cluster.site().sipp_caller());
     let mut plan = SippPlan::caller(scenario, from, cluster.sip(through), 1, 1);
     plan.number = number.to_owned();
-    let report = plan.start(cluster.folder(), number).unwrap().wait(LIMIT).await.unwrap();
+    let report = plan.start(cluster.dir(), number).unwrap().wait(LIMIT).await.unwrap();
     let cdrs = cluster.admin(through).document("/v1/cdrs").await.unwrap();
     (report.successful == 1).then(|| cdrs["items"].as_array().unwrap().last().unwrap().clone())
 }
@@ -103,7 +103,7 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     let carriers = [("a", 61), ("b", 62)].map(|(name, host)| {
         let address = cluster.site().address(host, 5060);
         run(&cluster, &format!("trunk add {name} address={address}"));
-        SippPlan::callee(Scenario::Ours("uas.xml"), address).start(cluster.folder(), name).unwrap()
+        SippPlan::callee(Scenario::Ours("uas.xml"), address).start(cluster.dir(), name).unwrap()
     });
     run(&cluster, "group add lcr members=a,b policy=least_cost");
     run(&cluster, "route add 77 group=lcr");
@@ -117,7 +117,7 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     assert!(tested.contains("deck \"a\" has +771 at 0.0200 EUR a minute"), "{tested}");
 
     // Several chunks, and dearer.
-    fs::write(cluster.folder().join("new.csv"), deck_of(9_999) + "771,,0.5,1,1,\n").unwrap();
+    fs::write(cluster.dir().join("new.csv"), deck_of(9_999) + "771,,0.5,1,1,\n").unwrap();
     let planned = run(&cluster, "deck plan b new.csv");
     assert!(planned.contains("1 increased") && planned.contains("b → a: 1"), "{planned}");
     run(&cluster, "deck apply b new.csv");
@@ -175,11 +175,11 @@ async fn a_million_prefixes_are_applied_beside_200_calls_a_second() {
     let (prefixes, rate) =
         (size("HOLDLINE_DECK_PREFIXES", 1_000_000) as usize, size("HOLDLINE_DECK_CALLS", 200));
     let mut cluster = Cluster::start(&ClusterOptions::shipped()).await.unwrap();
-    let (folder, site) = (cluster.folder().to_owned(), cluster.site());
-    fs::write(folder.join("million.csv"), deck_of(prefixes)).unwrap();
-    fs::File::open(folder.join("million.csv")).unwrap().sync_all().unwrap();
+    let (dir, site) = (cluster.dir().to_owned(), cluster.site());
+    fs::write(dir.join("million.csv"), deck_of(prefixes)).unwrap();
+    fs::File::open(dir.join("million.csv")).unwrap().sync_all().unwrap();
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), site.sipp_callee());
-    let callee = callee.start(&folder, "callee").unwrap();
+    let callee = callee.start(&dir, "callee").unwrap();
     let caller = SippPlan::caller(
         Scenario::Ours("uac.xml"),
         site.sipp_caller(),
@@ -187,7 +187,7 @@ async fn a_million_prefixes_are_applied_beside_200_calls_a_second() {
         55 * rate,
         rate,
     );
-    let caller = caller.start(&folder, "caller").unwrap();
+    let caller = caller.start(&dir, "caller").unwrap();
     let resident = |cluster: &Cluster| {
         cluster.nodes().map(|it| it.usage().rss_bytes >> 20).collect::<Vec<_>>()
     };

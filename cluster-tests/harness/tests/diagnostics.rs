@@ -30,7 +30,7 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
     says(&cluster, "doctor", &["3 of 3 nodes", "no problems found"]).await;
     let (a, b) = (cluster.site().address(61, 5060), cluster.site().address(62, 5060));
     let _callee =
-        SippPlan::callee(Scenario::Ours("uas.xml"), a).start(cluster.folder(), "a").unwrap();
+        SippPlan::callee(Scenario::Ours("uas.xml"), a).start(cluster.dir(), "a").unwrap();
     let text = format!(
         "[[trunk]]\nname = 'a'\naddress = '{a}'\ncredentials = {{ username = 'ursula', password = 'sesame-sesame' }}\n\
          [[trunk]]\nname = 'b'\naddress = '{b}'\n\
@@ -38,7 +38,7 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
          [[trunk_group]]\nname = 'bad'\npolicy = 'in_order'\nmembers = [{{ trunk = 'b' }}]\n\
          [[route]]\nprefix = '+4930555'\ngroup = 'good'\n[[route]]\nprefix = '+33'\ngroup = 'bad'\n"
     );
-    let file = cluster.folder().join("cluster.toml");
+    let file = cluster.dir().join("cluster.toml");
     std::fs::write(&file, text).unwrap();
     says(&cluster, &format!("config apply {}", file.display()), &["is active"]).await;
     assert_eq!(run(&cluster, "trunk disable b").0, 0);
@@ -76,7 +76,7 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
     says(&cluster, "selftest", &["FAILED  node 3", "2 of 3 calls passed"]).await;
 
     cluster.kill(2).unwrap();
-    let file = cluster.folder().join("bundle.json");
+    let file = cluster.dir().join("bundle.json");
     assert_eq!(run(&cluster, &format!("support-bundle {}", file.display())).0, 0);
     let bundle = std::fs::read_to_string(file).unwrap();
     for wanted in ["selftest.ended", "holdline_commit_duration_seconds", "in_order", "nodes/3/report"] {

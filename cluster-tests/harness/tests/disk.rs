@@ -87,13 +87,13 @@ fn invited(from: SocketAddr, to: SocketAddr) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_leaves_its_calls_and_new_ones_to_nodes_that_have_room() {
-    if let Some(why) = Volume::cannot() {
+    if let Some(why) = Volume::unavailable() {
         eprintln!("LEFT OUT: the full disk: {why}");
         return;
     }
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options(), 1).unwrap();
     let at = stage.cluster.node(1).unwrap().data_dir.clone();
-    let image = stage.cluster.folder().join("disk-1.img");
+    let image = stage.cluster.dir().join("disk-1.img");
     let volume = Volume::make(&image, &at, VOLUME_BYTES).unwrap();
     stage.cluster.start_all().await.unwrap();
     let admin = stage.cluster.admin(1);
@@ -122,7 +122,7 @@ async fn a_full_disk_leaves_its_calls_and_new_ones_to_nodes_that_have_room() {
     stage.hang_up(&elsewhere).await.unwrap();
     stage.cluster.check_alive().unwrap();
     for numbers in [held, elsewhere] {
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     let (here, there) = (admin.cdrs().await.unwrap(), stage.cluster.admin(2).cdrs().await.unwrap());
@@ -134,14 +134,14 @@ async fn a_full_disk_leaves_its_calls_and_new_ones_to_nodes_that_have_room() {
     wait_room(&admin, true).await;
     wait_log(&mut stage, "disk usage is back to normal").await;
     assert!(volume.path().join("RESERVE").exists(), "it is taken anew");
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let after = stage.bring_up(5, 1).await.unwrap();
     bill(stage, vec![volume], after).await;
 }
 
 /// A cluster whose nodes have a small disk each.
 async fn on_volumes(options: &ClusterOptions) -> Option<(Stage, Vec<Volume>)> {
-    if let Some(why) = Volume::cannot() {
+    if let Some(why) = Volume::unavailable() {
         eprintln!("LEFT OUT: full disks: {why}");
         return None;
     }
@@ -149,7 +149,7 @@ async fn on_volumes(options: &ClusterOptions) -> Option<(Stage, Vec<Volume>)> {
     let mut volumes = Vec::new();
     for id in 1..=3 {
         let at = stage.cluster.node(id).unwrap().data_dir.clone();
-        let image = stage.cluster.folder().join(format!("disk-{id}.img"));
+        let image = stage.cluster.dir().join(format!("disk-{id}.img"));
         volumes.push(Volume::make(&image, &at, VOLUME_BYTES).unwrap());
     }
     stage.cluster.start_all().await.unwrap();
@@ -159,7 +159,7 @@ async fn on_volumes(options: &ClusterOptions) -> Option<(Stage, Vec<Volume>)> {
 /// Ends the calls, looks that each is billed, and ends the test.
 async fn bill(mut stage: Stage, volumes: Vec<Volume>, calls: Vec<String>) {
     stage.hang_up(&calls).await.unwrap();
-    let verdict = stage.judge_answered(calls).await.unwrap();
+    let verdict = stage.verify_answered(calls).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.check_alive().unwrap();
     for id in 1..=3 {
@@ -211,7 +211,7 @@ async fn disks_fill_in_turn_and_snapshots_without_room_raise_an_alarm_and_end_no
         alarms.body.contains("more disk space for a snapshot")
     })
     .await;
-    let verdict = stage.judge_answered(held[..30].to_vec()).await.unwrap();
+    let verdict = stage.verify_answered(held[..30].to_vec()).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     ["most", "all"].iter().for_each(|name| volumes[0].empty(name).unwrap());
     let snapshots = || {
@@ -260,13 +260,9 @@ async fn where_every_disk_is_full_nothing_moves_and_new_calls_are_refused_until_
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_sync_fails_stops_and_does_not_sync_again() {
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &ClusterOptions::default(), 1).unwrap();
-    let folder = stage.cluster.folder().to_owned();
-    let Some(library) = faulty_sync(&folder) else {
-        eprintln!("LEFT OUT: a sync that fails: there is no C compiler (cc)");
-        stage.cluster.set_quiet(true);
-        return;
-    };
-    let trigger = folder.join("fail-sync");
+    let dir = stage.cluster.dir().to_owned();
+    let library = faulty_sync(&dir).unwrap();
+    let trigger = dir.join("fail-sync");
     let node = stage.cluster.node(2).unwrap();
     let (data, text) = (node.data_dir.clone(), |path: &Path| path.to_str().unwrap().to_owned());
     node.env = vec![
@@ -289,8 +285,8 @@ async fn a_node_whose_sync_fails_stops_and_does_not_sync_again() {
     // Nobody missed anything, and with a good disk the node is back.
     fs::remove_file(&trigger).unwrap();
     stage.cluster.restart(2).unwrap();
-    stage.cluster.wait_home(LIMIT).await.unwrap();
-    let verdict = stage.judge_answered(held).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
+    let verdict = stage.verify_answered(held).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }
@@ -300,14 +296,10 @@ async fn hang(leads: bool) {
     // With one thread everything of the node would hang, and others would find it dead.
     let options = ClusterOptions { threads: Some(4), ..ClusterOptions::shipped() };
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options, 1).unwrap();
-    let folder = stage.cluster.folder().to_owned();
-    let Some(library) = faulty_sync(&folder) else {
-        eprintln!("LEFT OUT: a disk that hangs: there is no C compiler (cc)");
-        stage.cluster.set_quiet(true);
-        return;
-    };
+    let dir = stage.cluster.dir().to_owned();
+    let library = faulty_sync(&dir).unwrap();
     for id in 1..=3 {
-        let trigger = folder.join(format!("slow-{id}")).display().to_string();
+        let trigger = dir.join(format!("slow-{id}")).display().to_string();
         stage.cluster.node(id).unwrap().env = vec![
             ("LD_PRELOAD".to_owned(), library.display().to_string()),
             ("SLOW_SYNC".to_owned(), trigger),
@@ -318,7 +310,7 @@ async fn hang(leads: bool) {
     let sick = if leads { leader } else { leader % 3 + 1 };
     let well = sick % 3 + 1;
     let held = stage.bring_up(20, sick).await.unwrap();
-    let trigger = folder.join(format!("slow-{sick}"));
+    let trigger = dir.join(format!("slow-{sick}"));
     fs::write(&trigger, "15000").unwrap();
     let begun = Instant::now();
     // Something has to be committed for anybody to notice.
@@ -349,9 +341,9 @@ async fn hang(leads: bool) {
     stage.hang_up(&after).await.unwrap();
     stage.hang_up(&first).await.unwrap();
     fs::remove_file(&trigger).unwrap();
-    stage.cluster.wait_home(Duration::from_secs(60)).await.unwrap();
+    stage.cluster.wait_healthy(Duration::from_secs(60)).await.unwrap();
     for numbers in [held, first, after] {
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     stage.cluster.pass().unwrap();

@@ -123,11 +123,11 @@ async fn connections_that_say_nothing_keep_nobody_out() {
     let during = stage.bring_up(20, 1).await.unwrap();
     stage.cluster.kill(2).unwrap();
     stage.cluster.restart(2).unwrap();
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     assert!(!crowd.is_finished());
     for numbers in [held, during] {
         stage.hang_up(&numbers).await.unwrap();
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     crowd.abort();

@@ -13,9 +13,9 @@ use tokio::time::Instant;
 const KEYS: [&str; 2] = ["11", "22"];
 
 /// Where a test may keep keys: the folder of a cluster is made only with it.
-fn keys(folder: &Path) -> Vec<PathBuf> {
+fn keys(dir: &Path) -> Vec<PathBuf> {
     let write = |(name, byte): (usize, &str)| {
-        let path = folder.join(format!("storage-{name}.key"));
+        let path = dir.join(format!("storage-{name}.key"));
         let open = fs::File::options().create_new(true).write(true).mode(0o600).open(&path);
         open.unwrap().write_all(byte.repeat(32).as_bytes()).unwrap();
         path
@@ -28,9 +28,9 @@ fn encryption(keys: &[&PathBuf]) -> String {
 }
 
 /// All files of a folder, with their bytes.
-fn files(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+fn files(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut all = Vec::new();
-    for entry in fs::read_dir(folder).unwrap() {
+    for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             all.extend(files(&path));
@@ -43,8 +43,8 @@ fn files(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 /// The files that hold a text.
-fn with(folder: &Path, text: &str) -> Vec<PathBuf> {
-    let files = files(folder).into_iter();
+fn with(dir: &Path, text: &str) -> Vec<PathBuf> {
+    let files = files(dir).into_iter();
     let holds = |bytes: &[u8]| bytes.windows(text.len()).any(|it| it == text.as_bytes());
     files.filter(|(_, bytes)| holds(bytes)).map(|(path, _)| path).collect()
 }
@@ -73,7 +73,7 @@ async fn fill_log(stage: &Stage) {
     }
     let end = Instant::now() + Duration::from_secs(20);
     let has = |id: u64, ending: &str| {
-        let data = stage.cluster.folder().join(format!("node-{id}"));
+        let data = stage.cluster.dir().join(format!("node-{id}"));
         let folders = ["db", "snapshots"].into_iter().flat_map(|it| data.join(it).read_dir());
         folders.flatten().flatten().any(|it| it.path().to_string_lossy().ends_with(ending))
     };
@@ -103,9 +103,9 @@ async fn a_sealed_folder_holds_no_number_and_no_call_id() {
     for id in 1..=3 {
         stage.cluster.kill(id).unwrap();
     }
-    let folder = stage.cluster.folder().to_owned();
+    let dir = stage.cluster.dir().to_owned();
     for id in 1..=3 {
-        let data = folder.join(format!("node-{id}"));
+        let data = dir.join(format!("node-{id}"));
         let names: Vec<_> = files(&data).into_iter().map(|(path, _)| path).collect();
         let has = |ending: &str| names.iter().any(|it| it.to_string_lossy().ends_with(ending));
         assert!(has(".log") && has(".sst") && has(".snap") && has("LOG"), "{names:?}");
@@ -115,14 +115,14 @@ async fn a_sealed_folder_holds_no_number_and_no_call_id() {
     }
 
     // With another key, or none, a node does not start, and says which it needs.
-    let config = folder.join("node-1.toml");
+    let config = dir.join("node-1.toml");
     let (one, two) = (encryption(&[first]), encryption(&[second]));
     for (keys, what) in
         [(two.clone(), "the keys that are configured are"), (String::new(), "no key is configured")]
     {
         rewrite(&config, &one, &keys_or_mark(&keys));
         stage.cluster.restart(1).unwrap();
-        wait_said(&folder.join("node-1.log"), what).await;
+        wait_said(&dir.join("node-1.log"), what).await;
         stage.cluster.kill(1).unwrap();
         rewrite(&config, &keys_or_mark(&keys), &one);
     }
@@ -130,16 +130,16 @@ async fn a_sealed_folder_holds_no_number_and_no_call_id() {
     // The key is changed: the new one in front, everything sealed anew, the old one away.
     let both = encryption(&[second, first]);
     for id in 1..=3 {
-        rewrite(&folder.join(format!("node-{id}.toml")), &one, &both);
+        rewrite(&dir.join(format!("node-{id}.toml")), &one, &both);
     }
     stage.cluster.start_all().await.unwrap();
     for id in 1..=3 {
-        wait_said(&folder.join(format!("node-{id}.log")), "no data is encrypted with older keys")
+        wait_said(&dir.join(format!("node-{id}.log")), "no data is encrypted with older keys")
             .await;
     }
     for id in 1..=3 {
         stage.cluster.kill(id).unwrap();
-        rewrite(&folder.join(format!("node-{id}.toml")), &both, &two);
+        rewrite(&dir.join(format!("node-{id}.toml")), &both, &two);
     }
     stage.cluster.start_all().await.unwrap();
     let after = stage.cdrs_of(&finished).await.unwrap();
@@ -148,21 +148,21 @@ async fn a_sealed_folder_holds_no_number_and_no_call_id() {
     let after = stage.cdrs_of(&finished).await.unwrap();
     assert_eq!(after.len(), cdrs.len());
     stage.hang_up(&up).await.unwrap();
-    let verdict = stage.judge_answered(up).await.unwrap();
+    let verdict = stage.verify_answered(up).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }
 
 /// The same as an operator does it, with one file: `holdline key rotate`, a restart, `holdline key prune`.
 async fn rotate(stage: &mut Stage, file: &Path) {
-    let folder = stage.cluster.folder().to_owned();
+    let dir = stage.cluster.dir().to_owned();
     let program = stage.cluster.program().to_owned();
     let key = |what: &str| {
         let output = std::process::Command::new(&program).args(["key", what]).arg(file).output();
         let output = output.unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     };
-    let log = folder.join("node-1.log");
+    let log = dir.join("node-1.log");
     let said_before = fs::read_to_string(&log).unwrap().matches(NO_OLDER).count();
     key("rotate");
     stage.cluster.kill(1).unwrap();
@@ -176,7 +176,7 @@ async fn rotate(stage: &mut Stage, file: &Path) {
     key("prune");
     stage.cluster.restart(1).unwrap();
     // The file is now that of node 1 alone: the others have the keys that it had before, in FILE.old.
-    stage.cluster.wait_home(Duration::from_secs(30)).await.unwrap();
+    stage.cluster.wait_healthy(Duration::from_secs(30)).await.unwrap();
 }
 
 const NO_OLDER: &str = "no data is encrypted with older keys";
@@ -196,7 +196,7 @@ async fn a_folder_in_clear_holds_numbers() {
     for id in 1..=3 {
         stage.cluster.kill(id).unwrap();
     }
-    let data = stage.cluster.folder().join("node-1");
+    let data = stage.cluster.dir().join("node-1");
     assert_ne!(with(&data, &numbers[0]), [] as [PathBuf; 0]);
     stage.cluster.pass().unwrap();
 }

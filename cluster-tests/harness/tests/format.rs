@@ -24,7 +24,7 @@ async fn switch_binary(cluster: &mut Cluster, id: u64, is_next: bool) {
     cluster.kill(id).unwrap();
     cluster.node(id).unwrap().program = is_next.then(|| NEXT.into());
     cluster.restart(id).unwrap();
-    cluster.wait_home(LIMIT).await.unwrap();
+    cluster.wait_healthy(LIMIT).await.unwrap();
 }
 
 async fn format_of(cluster: &Cluster, id: u64) -> u64 {
@@ -54,7 +54,7 @@ async fn assert_start_fails(cluster: &mut Cluster, id: u64, reason: &str) {
 }
 
 fn add_user(cluster: &Cluster, user: &str) {
-    let file = cluster.folder().join("users.csv");
+    let file = cluster.dir().join("users.csv");
     fs::write(&file, format!("{user}@{},{PASSWORD},acme\n", cluster.sip(1).ip())).unwrap();
     let output = cluster.operator(&["user", "import", file.to_str().unwrap()]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -101,7 +101,7 @@ async fn a_cluster_is_upgraded_node_by_node_and_can_roll_back_until_the_last() {
     assert_eq!(stop_and_read_user_versions(&mut stage.cluster, 1).await, [1]);
     stage.cluster.node(1).unwrap().program = None;
     stage.cluster.restart(1).unwrap();
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     register(&stage.cluster, "8001", 1).await;
 
     for id in [3, 1] {
@@ -123,11 +123,11 @@ async fn a_cluster_is_upgraded_node_by_node_and_can_roll_back_until_the_last() {
     assert_start_fails(&mut stage.cluster, 2, "has format 2, but").await;
     stage.cluster.node(2).unwrap().program = Some(NEXT.into());
     stage.cluster.restart(2).unwrap();
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     register(&stage.cluster, "8001", 2).await;
 
     stage.hang_up(&calls).await.unwrap();
-    let verdict = stage.judge_answered(calls).await.unwrap();
+    let verdict = stage.verify_answered(calls).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }
@@ -173,7 +173,7 @@ async fn the_configured_maximum_format_holds_back_the_upgrade() {
 async fn a_data_directory_of_a_newer_format_is_rejected_and_left_unchanged() {
     let options = ClusterOptions { nodes: 1, ..ClusterOptions::default() };
     let mut cluster = Cluster::prepare(&options).unwrap();
-    let data = cluster.folder().join("node-1");
+    let data = cluster.dir().join("node-1");
     fs::create_dir(&data).unwrap();
     let identity = format!("format 2\nnode 1\ncluster {}\n", options.name);
     fs::write(data.join("IDENTITY"), &identity).unwrap();

@@ -24,24 +24,24 @@ async fn every_node_answers_the_options_of_sipsak() {
 #[tokio::test]
 async fn two_phones_talk_and_either_hangs_up() {
     let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let (folder, site) = (cluster.folder().to_owned(), cluster.site());
+    let (dir, site) = (cluster.dir().to_owned(), cluster.site());
     let plan =
         |user: &str, address| PhonePlan { user: user.to_owned(), address, proxy: cluster.sip(1) };
     // The switch sends the number on, so it is the callee's user.
-    let mut callee = Baresip::start(&plan("19", site.callee()), &folder).await.unwrap();
-    let mut caller = Baresip::start(&plan("alice", site.caller()), &folder).await.unwrap();
+    let mut callee = Baresip::start(&plan("19", site.callee()), &dir).await.unwrap();
+    let mut caller = Baresip::start(&plan("alice", site.caller()), &dir).await.unwrap();
     for hangs_up in ["caller", "callee"] {
         let number = format!("sip:19@{}", cluster.sip(1));
-        caller.tell("dial", &number).await.unwrap();
+        caller.send_command("dial", &number).await.unwrap();
         caller.wait("CALL_ESTABLISHED", LIMIT).await.unwrap();
         callee.wait("CALL_ESTABLISHED", LIMIT).await.unwrap();
         for change in ["hold", "resume"] {
-            caller.tell(change, "").await.unwrap();
+            caller.send_command(change, "").await.unwrap();
             callee.wait_for("CALL_REMOTE_SDP", "offer", LIMIT).await.unwrap();
             caller.wait_for("CALL_REMOTE_SDP", "answer", LIMIT).await.unwrap();
         }
         let phone = if hangs_up == "caller" { &mut caller } else { &mut callee };
-        phone.tell("hangup", "").await.unwrap();
+        phone.send_command("hangup", "").await.unwrap();
         caller.wait("CALL_CLOSED", LIMIT).await.unwrap();
         callee.wait("CALL_CLOSED", LIMIT).await.unwrap();
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, v6_port};
 use holdline_cluster_tests::ua::{
-    Agent, CalleeScript, CallerPlan, Entry, Ledger, Order, Over, Tell,
+    Agent, CalleeScript, CallerPlan, Entry, Ledger, Order, Over, Trigger,
 };
 
 const LIMIT: Duration = Duration::from_secs(20);
@@ -54,7 +54,7 @@ async fn calls_go_through_and_outlive_their_owner() {
     }
     cluster.kill(1).unwrap();
     for (agent, number) in [(&udp, "6001"), (&tcp, "6601")] {
-        caller.order(vec![Order::Tell(number.to_owned(), Tell::HangUp)]).await.unwrap();
+        caller.order(vec![Order::Trigger(number.to_owned(), Trigger::HangUp)]).await.unwrap();
         wait(&caller, number, "the call over", |call| call.over).await;
         wait(agent, number, "the call over", |call| call.over).await;
     }
@@ -64,6 +64,6 @@ async fn calls_go_through_and_outlive_their_owner() {
     let cdrs = cluster.wait_cdrs(2, LIMIT).await.unwrap();
     assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"), "{cdrs:#?}");
     cluster.restart(1).unwrap();
-    cluster.wait_home(LIMIT).await.unwrap();
+    cluster.wait_healthy(LIMIT).await.unwrap();
     cluster.pass().unwrap();
 }

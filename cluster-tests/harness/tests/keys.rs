@@ -90,7 +90,7 @@ async fn who_listens_between_nodes_hears_nothing_and_can_repeat_nothing() {
     until("all are counted", async || refused(&stage.cluster).await >= before + f64::from(said))
         .await;
     stage.hang_up(&calls).await.unwrap();
-    let verdict = stage.judge_answered(calls).await.unwrap();
+    let verdict = stage.verify_answered(calls).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }
@@ -107,14 +107,14 @@ async fn the_key_is_exchanged_under_kills_and_a_removed_node_s_is_good_for_nothi
     let seed = stage.cluster.site().node(1, RPC_PORT);
     stage.cluster.join(4, &Joiner::by(seed)).unwrap();
     let deadline = Instant::now() + LIMIT;
-    while stage.cluster.admin(1).members().await.unwrap().standing(4) != "voter" {
+    while stage.cluster.admin(1).members().await.unwrap().state(4) != "voter" {
         assert!(Instant::now() < deadline);
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     stage.cluster.admin(1).change_members("DELETE", "members/4").await.unwrap();
     stage.cluster.node(4).unwrap().wait_exit(LIMIT).await.unwrap();
     stage.cluster.forget(4);
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let mut calls = stage.bring_up(20, 1).await.unwrap();
     let old = good(&stage.cluster, 1).await;
     // Each node dies in the middle of an exchange, and one is away for a while of it.
@@ -126,7 +126,7 @@ async fn the_key_is_exchanged_under_kills_and_a_removed_node_s_is_good_for_nothi
         stage.cluster.kill(victim).unwrap();
         calls.extend(stage.bring_up(4, victim % 3 + 1).await.unwrap());
         stage.cluster.restart(victim).unwrap();
-        stage.cluster.wait_home(LIMIT).await.unwrap();
+        stage.cluster.wait_healthy(LIMIT).await.unwrap();
         let output = rotated.await.unwrap();
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         // The command may have asked the node that died.
@@ -154,7 +154,7 @@ async fn the_key_is_exchanged_under_kills_and_a_removed_node_s_is_good_for_nothi
         stage.cluster.kill(id).unwrap();
     }
     stage.cluster.start_all().await.unwrap();
-    let key = fs::read_to_string(stage.cluster.folder().join("node-2/cluster.key")).unwrap();
+    let key = fs::read_to_string(stage.cluster.dir().join("node-2/cluster.key")).unwrap();
     let joiner = Joiner { key: Some(key.trim().to_owned()), ..Joiner::by(seed) };
     // But not under the number of the removed one: it hears why, and does not wait.
     stage.cluster.join(5, &Joiner { id: Some(4), ..joiner.clone() }).unwrap();
@@ -165,12 +165,12 @@ async fn the_key_is_exchanged_under_kills_and_a_removed_node_s_is_good_for_nothi
     stage.cluster.forget(5);
     stage.cluster.join(5, &joiner).unwrap();
     let deadline = Instant::now() + LIMIT;
-    while stage.cluster.admin(1).members().await.unwrap().standing(5) != "voter" {
+    while stage.cluster.admin(1).members().await.unwrap().state(5) != "voter" {
         assert!(Instant::now() < deadline, "{}", stage.cluster.node(5).unwrap().log_tail(20));
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     stage.hang_up(&calls).await.unwrap();
-    let verdict = stage.judge_answered(calls).await.unwrap();
+    let verdict = stage.verify_answered(calls).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }

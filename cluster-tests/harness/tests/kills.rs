@@ -18,7 +18,7 @@ async fn kill_in(phase: StagePhase) {
         batches.push((victim, batch));
     }
     for (victim, batch) in batches {
-        let verdict = stage.judge(&batch).await.unwrap();
+        let verdict = stage.verify(&batch).await.unwrap();
         assert!(verdict.clean(), "{phase:?}, {victim:?} killed: {verdict:#?}");
         assert_eq!(verdict.cdrs_found, CALLS);
     }

@@ -34,7 +34,7 @@ async fn kill_in(
         let scene = Scene { phase, victim, calls: CALLS };
         let (node, batch) = scene.play(&mut stage, &mut |_: &str| {}).await.unwrap();
         Scene::bring_back(&mut stage, node).await.unwrap();
-        let verdict = stage.judge(&batch).await.unwrap();
+        let verdict = stage.verify(&batch).await.unwrap();
         assert!(verdict.clean(), "{caller:?} to {callee:?}, {phase:?}, {victim:?}: {verdict:#?}");
         assert_eq!(verdict.cdrs_found, CALLS);
     }

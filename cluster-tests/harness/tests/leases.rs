@@ -36,7 +36,7 @@ impl Storm {
     }
 
     /// No window passed more than it may, and a dead node's slice and little else is lost.
-    fn judge(&self, rate: u32, burst: u32, least_per_cent: u64) {
+    fn verify(&self, rate: u32, burst: u32, least_per_cent: u64) {
         let worst = excess(&self.passed, rate.into(), burst.into(), 0);
         let ends = || self.passed.iter().map(|(_, end)| *end);
         let span_ms = ends().max().unwrap() - ends().min().unwrap();
@@ -68,7 +68,7 @@ async fn kill_a_follower(cluster: &mut Cluster) -> u64 {
 
 async fn bring_back(mut cluster: Cluster, victim: u64) {
     cluster.restart(victim).unwrap();
-    cluster.wait_home(Duration::from_secs(20)).await.unwrap();
+    cluster.wait_healthy(Duration::from_secs(20)).await.unwrap();
     cluster.pass().unwrap();
 }
 
@@ -127,7 +127,7 @@ async fn options_are_never_answered_more_often_than_leased_though_a_node_dies() 
     let probers: Vec<_> = (1..=3).map(asker).collect();
     tokio::time::sleep(Duration::from_secs(3)).await;
     let victim = kill_a_follower(&mut cluster).await;
-    Storm::end(begun, probers).await.judge(RATE, RATE, 93);
+    Storm::end(begun, probers).await.verify(RATE, RATE, 93);
     let leader = cluster.leader().await.unwrap();
     let admin = cluster.admin(leader);
     let state = admin.document("/v1/protection").await.unwrap();
@@ -163,7 +163,7 @@ async fn registrations_are_never_accepted_more_often_than_leased_though_a_node_d
     let mut cluster = limited("register", RATE, RATE, with_users).await;
     let users: String =
         (0..PHONES).map(|n| format!("user{n}@users.test,correct horse,acme\n")).collect();
-    let file = cluster.folder().join("users.csv");
+    let file = cluster.dir().join("users.csv");
     std::fs::write(&file, users).unwrap();
     let import = ["user", "import", file.to_str().unwrap()];
     let import = cluster.operator(&import).output().unwrap();
@@ -180,7 +180,7 @@ async fn registrations_are_never_accepted_more_often_than_leased_though_a_node_d
     }
     tokio::time::sleep(Duration::from_secs(3)).await;
     let victim = kill_a_follower(&mut cluster).await;
-    Storm::end(begun, phones).await.judge(RATE, RATE, 80);
+    Storm::end(begun, phones).await.verify(RATE, RATE, 80);
     bring_back(cluster, victim).await;
 }
 
@@ -220,7 +220,7 @@ async fn the_api_answers_no_more_often_than_leased_though_a_node_dies() {
     // Whoever has locked himself out sees and changes the limits all the same.
     let limits = cluster.admin(1).request("GET", "/v1/limits").await.unwrap();
     assert_eq!(limits.status, 200, "{}", limits.body);
-    Storm::end(begun, probers).await.judge(RATE, RATE, 80);
+    Storm::end(begun, probers).await.verify(RATE, RATE, 80);
     set_limits(&cluster, "");
     bring_back(cluster, victim).await;
 }

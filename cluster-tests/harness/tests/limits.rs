@@ -37,7 +37,7 @@ fn storm(cluster: &Cluster, rate: u32, seconds: u32) -> Vec<Sipp> {
         local.set_port(local.port() + u16::try_from(node).unwrap() * 10);
         let scenario = Scenario::Ours("uac_limited.xml");
         let plan = SippPlan::caller(scenario, local, cluster.sip(node), rate * seconds, rate);
-        plan.start(cluster.folder(), &format!("caller-{node}")).unwrap()
+        plan.start(cluster.dir(), &format!("caller-{node}")).unwrap()
     };
     (1..=3).map(start).collect()
 }
@@ -48,7 +48,7 @@ async fn storm_with_kills(rate: u32, seconds: u32) {
     let mut cluster = Cluster::start(&ClusterOptions::shipped()).await.unwrap();
     set_limits(&cluster, &one_class(rate, burst));
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), cluster.site().sipp_callee());
-    let callee = callee.start(cluster.folder(), "callee").unwrap();
+    let callee = callee.start(cluster.dir(), "callee").unwrap();
     let begun = Instant::now();
     let callers = storm(&cluster, rate, seconds);
     for third in [1, 2] {
@@ -160,7 +160,7 @@ async fn a_tenant_does_not_feel_another_at_ten_times_its_share() {
     let apart = Duration::from_millis(400);
     let alone = calls_of_the_good(&mut stage, count, apart).await;
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), stage.cluster.site().sipp_callee());
-    let callee = callee.start(stage.cluster.folder(), "callee").unwrap();
+    let callee = callee.start(stage.cluster.dir(), "callee").unwrap();
     let seconds = u32::try_from(count * 2 / 5 + 3).unwrap();
     // Ten a second at each node: ten times its share. With a hundred, unoptimised nodes wait for the machine's two
     // cores, and that would be measured.

@@ -63,7 +63,7 @@ fn by(cluster: &Cluster, seed: u64) -> Joiner {
 /// The admin API's refusal of a change.
 fn refusal(error: AdminError) -> (u16, String) {
     match error {
-        AdminError::Refused { status, body, .. } => (status, body),
+        AdminError::Rejected { status, body, .. } => (status, body),
         other => panic!("{other}"),
     }
 }
@@ -75,7 +75,7 @@ async fn join_with_traffic(stage: &mut Stage, joiner: &Joiner) -> Vec<String> {
     let began = Instant::now();
     stage.cluster.join(4, joiner).unwrap();
     let voted = async {
-        while admin.members().await.is_ok_and(|members| members.standing(4) != "voter") {
+        while admin.members().await.is_ok_and(|members| members.state(4) != "voter") {
             assert!(began.elapsed() < LIMIT, "node 4 got no vote");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -129,7 +129,7 @@ async fn a_node_joins_takes_its_share_and_goes_again_while_calls_go_on() {
     let said = node.log_tail(10);
     assert!(said.contains("node 4 was removed from the cluster"), "{said}");
     let seen = wait_members(&mut stage.cluster, 1, "node 4 is gone", |members| {
-        members.standing(4) == "removed" && (1..=3).all(|id| is_whole(members, id))
+        members.state(4) == "removed" && (1..=3).all(|id| is_whole(members, id))
     })
     .await;
     assert_eq!(seen.highest_id, 4);
@@ -138,7 +138,7 @@ async fn a_node_joins_takes_its_share_and_goes_again_while_calls_go_on() {
     stage.wait_over(&all).await.unwrap();
     stage.hang_up(&held).await.unwrap();
     for numbers in [all, held] {
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     assert!(stage.strays().is_empty(), "{:#?}", stage.strays());
@@ -169,7 +169,7 @@ async fn a_node_takes_another_ones_place_even_the_leaders() {
     assert!(!status.success());
     let other = (1..=3).find(|id| *id != old).unwrap();
     wait_members(&mut stage.cluster, other, "three nodes, with node 4", |members| {
-        members.votes.voters == 3 && members.standing(old) == "removed" && is_whole(members, 4)
+        members.votes.voters == 3 && members.state(old) == "removed" && is_whole(members, 4)
     })
     .await;
     // The address of the one that went is there, and so are its calls.
@@ -177,7 +177,7 @@ async fn a_node_takes_another_ones_place_even_the_leaders() {
     stage.wait_over(&again).await.unwrap();
     stage.hang_up(&held).await.unwrap();
     for numbers in [again, held] {
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     stage.cluster.pass().unwrap();
@@ -196,7 +196,7 @@ async fn votes_are_given_and_taken_and_never_so_that_the_majority_is_lost() {
         members.one(leader).is_some_and(|it| it.manual_promotion && it.slots_owned == 0)
     })
     .await;
-    assert_eq!(seen.standing(leader), "learner");
+    assert_eq!(seen.state(leader), "learner");
     // Its own view of itself comes a moment later than another's.
     until("it says that it has no vote", async || {
         let answer = cluster.admin(leader).request("GET", "/readyz?verbose").await.unwrap();
@@ -237,7 +237,7 @@ async fn votes_are_given_and_taken_and_never_so_that_the_majority_is_lost() {
     assert_eq!(status, 409, "{body}");
     assert!(body.contains("the change would lose the quorum: it leaves 2 voters, 1 alive"), "{body}");
     cluster.restart(third).unwrap();
-    cluster.wait_home(LIMIT).await.unwrap();
+    cluster.wait_healthy(LIMIT).await.unwrap();
     // Leadership goes where it is told to, and a number that is no member's is not found.
     let now = cluster.leader().await.unwrap();
     let next = (1..=3).find(|id| *id != now).unwrap();
@@ -257,10 +257,10 @@ async fn a_node_that_lost_its_data_comes_back_as_a_learner_and_gets_its_vote_aga
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let held = stage.bring_up(30, 3).await.unwrap();
     stage.cluster.kill(3).unwrap();
-    let folder = stage.cluster.node(3).unwrap().data_dir.clone();
-    std::fs::remove_dir_all(folder).unwrap();
+    let dir = stage.cluster.node(3).unwrap().data_dir.clone();
+    std::fs::remove_dir_all(dir).unwrap();
     stage.cluster.restart(3).unwrap();
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let log = stage.cluster.node(3).unwrap().log_tail(400);
     assert!(log.contains("requesting to rejoin as a learner"), "{log}");
     let members = stage.cluster.admin(3).members().await.unwrap();
@@ -271,7 +271,7 @@ async fn a_node_that_lost_its_data_comes_back_as_a_learner_and_gets_its_vote_aga
     stage.wait_over(&more).await.unwrap();
     stage.hang_up(&held).await.unwrap();
     for numbers in [more, held] {
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     stage.cluster.pass().unwrap();
@@ -346,7 +346,7 @@ async fn a_node_that_is_expected_gets_the_number_that_was_promised() {
     let path = format!("members?rpc={rpc}&pop=fra");
     let done = cluster.admin(2).change_members("POST", &path).await.unwrap();
     assert_eq!(done.node, 4);
-    wait_members(&mut cluster, 1, "node 4 is expected", |it| it.standing(4) == "expected").await;
+    wait_members(&mut cluster, 1, "node 4 is expected", |it| it.state(4) == "expected").await;
     // Another one that joins meanwhile does not get it.
     let joiner = by(&cluster, 1);
     cluster.join(5, &joiner).unwrap();

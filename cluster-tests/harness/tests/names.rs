@@ -115,7 +115,7 @@ async fn what_is_known_is_used_while_nobody_answers_and_changes_are_followed() {
     let (callee, elsewhere) = (site.callee(), site.address(61, 5070));
     let cluster = open(&server, site, "").await;
     wait(&cluster, "resolved", |trunk| resolves_to(trunk, callee)).await;
-    server.be_silent(true);
+    server.drop_queries(true);
     let metrics = |cluster: &Cluster| {
         let admin = cluster.admin(1);
         async move {
@@ -131,7 +131,7 @@ async fn what_is_known_is_used_while_nobody_answers_and_changes_are_followed() {
     wait(&cluster, "used on", |trunk| resolves_to(trunk, callee)).await;
     server.srv("_sip._udp.carrier.test", &[(1, 0, elsewhere.port(), "c.test")]);
     server.host("c.test", &[elsewhere.ip()]);
-    server.be_silent(false);
+    server.drop_queries(false);
     wait(&cluster, "elsewhere", |trunk| resolves_to(trunk, elsewhere)).await;
     server.srv("_sip._udp.carrier.test", &[]);
     let why = "carrier.test: no DNS records found (queried SRV _sip._udp.carrier.test, A/AAAA carrier.test)";
@@ -179,7 +179,7 @@ async fn the_committed_server_is_kept_by_the_next_owner() {
     let strayed = other.try_recv_from(&mut buffer).map(|(length, _)| length);
     assert!(strayed.is_err(), "{}", String::from_utf8_lossy(&buffer[..strayed.unwrap_or(0)]));
     cluster.restart(1).unwrap();
-    cluster.wait_home(LIMIT).await.unwrap();
+    cluster.wait_healthy(LIMIT).await.unwrap();
     cluster.pass().unwrap();
 }
 

@@ -58,7 +58,7 @@ async fn calls_fail_over_between_nodes_with_certificates_and_strangers_are_refus
     stage.cluster.kill(2).unwrap();
     all.extend(traffic(&mut stage, 2, 40).await);
     stage.cluster.restart(2).unwrap();
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     // A node joins with a certificate of the number that it was promised.
     let rpc = stage.cluster.site().node(4, RPC_PORT);
     let path = format!("members?rpc={rpc}");
@@ -69,7 +69,7 @@ async fn calls_fail_over_between_nodes_with_certificates_and_strangers_are_refus
     let joiner = Joiner { name: Some(options.name.clone()), ..Joiner::by(seed) };
     stage.cluster.join(4, &joiner).unwrap();
     let deadline = Instant::now() + LIMIT;
-    while stage.cluster.admin(1).members().await.unwrap().standing(4) != "voter" {
+    while stage.cluster.admin(1).members().await.unwrap().state(4) != "voter" {
         assert!(Instant::now() < deadline, "{}", stage.cluster.node(4).unwrap().log_tail(20));
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -88,7 +88,7 @@ async fn calls_fail_over_between_nodes_with_certificates_and_strangers_are_refus
     stage.wait_over(&all).await.unwrap();
     stage.hang_up(&held).await.unwrap();
     for numbers in [all, held] {
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     stage.cluster.pass().unwrap();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Health, SipTransport};
 use holdline_cluster_tests::stage::{Stage, Victim};
-use holdline_cluster_tests::ua::{Agent, CallerPlan, Entry, Tell, Way};
+use holdline_cluster_tests::ua::{Agent, CallerPlan, Entry, Trigger, Way};
 
 use crate::until;
 
@@ -44,12 +44,12 @@ async fn drain_and_undrain_under_load_fail_no_call() {
     all.extend(traffic(&mut stage, 2, 40, apart).await);
     stage.cluster.admin(3).undrain(2).await.unwrap();
     all.extend(traffic(&mut stage, 2, 80, apart).await);
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     all.extend(traffic(&mut stage, 2, 40, apart).await);
     stage.wait_over(&all).await.unwrap();
     stage.hang_up(&held).await.unwrap();
     for numbers in [all, held] {
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     assert!(stage.strays().is_empty(), "{:#?}", stage.strays());
@@ -71,8 +71,8 @@ async fn hang_ups_over_connections_are_heard_while_their_calls_move() {
     let options = ClusterOptions { caller_over, callee_over, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let numbers = stage.bring_up(400, 2).await.unwrap();
-    stage.caller.say_once();
-    stage.callee.say_once();
+    stage.caller.never_retransmit();
+    stage.callee.never_retransmit();
     let admin = stage.cluster.admin(1);
     let drain = async {
         tokio::time::sleep(Duration::from_millis(300)).await;
@@ -107,7 +107,7 @@ async fn a_drain_waits_until_calls_that_ring_over_connections_are_answered() {
     Stage::all(&stage.caller, &numbers, LIMIT, "every call up", Entry::up).await.unwrap();
     wait_slots(&mut stage.cluster, 2, "then the slots move", |slots| slots == 0).await;
     stage.hang_up(&numbers).await.unwrap();
-    let verdict = stage.judge_answered(numbers).await.unwrap();
+    let verdict = stage.verify_answered(numbers).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }
@@ -124,13 +124,13 @@ async fn a_node_that_returns_gets_slots_and_address_back_while_calls_go_on() {
     wait_slots(&mut stage.cluster, victim, "the dead node's slots moved", |slots| slots == 0).await;
     stage.cluster.restart(victim).unwrap();
     all.extend(traffic(&mut stage, victim, 100, apart).await);
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     all.extend(traffic(&mut stage, victim, 30, apart).await);
     stage.wait_over(&all).await.unwrap();
     stage.hang_up(&held).await.unwrap();
     let last = all.last().cloned().unwrap();
     for numbers in [all, held] {
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     let cdrs = stage.cdrs().await.unwrap();
@@ -146,7 +146,7 @@ async fn sleeper(victim: Victim) {
     let during = stage.bring_up(20, node).await.unwrap();
     let after = stage.bring_up(20, node).await.unwrap();
     stage.cluster.node(node).unwrap().pause().await.unwrap();
-    Stage::tell_all(&stage.caller, &during, Tell::HangUp).await.unwrap();
+    Stage::trigger_all(&stage.caller, &during, Trigger::HangUp).await.unwrap();
     let other = stage.cluster.admin(node % 3 + 1);
     let moved = async || other.slots().await.is_ok_and(|all| all.iter().all(|it| it.owner != node));
     until("its slots move", moved).await;
@@ -154,16 +154,16 @@ async fn sleeper(victim: Victim) {
     stage.hang_up(&after).await.unwrap();
     stage.wait_over(&during).await.unwrap();
     for numbers in [during, after] {
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     assert!(stage.strays().is_empty(), "{:#?}", stage.strays());
     let cdrs = stage.cdrs().await.unwrap();
     assert!(cdrs.iter().all(|cdr| cdr.takeovers >= 1), "{cdrs:#?}");
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let again = stage.bring_up(10, node).await.unwrap();
     stage.hang_up(&again).await.unwrap();
-    let verdict = stage.judge_answered(again).await.unwrap();
+    let verdict = stage.verify_answered(again).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }
@@ -202,14 +202,14 @@ async fn a_minority_says_nothing_and_recovers_by_itself() {
     for id in [2, 3] {
         stage.cluster.restart(id).unwrap();
     }
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     for agent in [&stage.caller, &stage.callee] {
         Stage::all(agent, &numbers, LIMIT, "every call up", Entry::up).await.unwrap();
     }
     stage.hang_up(&numbers).await.unwrap();
     stage.hang_up(&held).await.unwrap();
     for numbers in [numbers, held] {
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     stage.cluster.pass().unwrap();

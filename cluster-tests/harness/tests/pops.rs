@@ -39,7 +39,7 @@ async fn a_witness_keeps_the_majority_and_the_leader_is_at_the_best_site_that_li
     stage.hang_up(&more).await.unwrap();
     let during = stage.bring_up(10, 2).await.unwrap();
     stage.cluster.restart(2).unwrap();
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     wait_leader(&mut stage.cluster, 2).await;
     // The same with the other site.
     stage.cluster.kill(1).unwrap();
@@ -47,10 +47,10 @@ async fn a_witness_keeps_the_majority_and_the_leader_is_at_the_best_site_that_li
     stage.hang_up(&during).await.unwrap();
     let last = stage.bring_up(10, 1).await.unwrap();
     stage.cluster.restart(1).unwrap();
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     stage.hang_up(&last).await.unwrap();
     for numbers in [held, more, during, last] {
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     wait_matrix(&stage.cluster).await;
@@ -93,8 +93,8 @@ async fn times(cluster: &Cluster, id: u64) -> (u64, bool) {
 }
 
 fn kept(cluster: &mut Cluster, id: u64, name: &str) -> Option<u64> {
-    let folder = cluster.node(id).unwrap().data_dir.clone();
-    fs::read_to_string(folder.join(name)).ok().map(|text| text.trim().parse().unwrap())
+    let dir = cluster.node(id).unwrap().data_dir.clone();
+    fs::read_to_string(dir.join(name)).ok().map(|text| text.trim().parse().unwrap())
 }
 
 async fn until(what: &str, mut is: impl FnMut() -> bool) {
@@ -129,7 +129,7 @@ async fn times_fit_how_far_the_sites_are_after_each_node_was_started_again_and_n
     for id in 1..=3 {
         stage.cluster.node(id).unwrap().terminate(LIMIT).await.unwrap();
         stage.cluster.restart(id).unwrap();
-        stage.cluster.wait_home(LIMIT).await.unwrap();
+        stage.cluster.wait_healthy(LIMIT).await.unwrap();
         assert!(times(&stage.cluster, id).await.0 >= 30);
         // The first answers that a node hears took longer, because it was starting.
         let deadline = Instant::now() + LIMIT;
@@ -152,14 +152,14 @@ async fn times_fit_how_far_the_sites_are_after_each_node_was_started_again_and_n
             stage.hang_up(calls.last().unwrap()).await.unwrap();
             calls.push(stage.bring_up(20, 1).await.unwrap());
             stage.cluster.restart(1).unwrap();
-            stage.cluster.wait_home(LIMIT).await.unwrap();
+            stage.cluster.wait_healthy(LIMIT).await.unwrap();
         }
     }
     for (place, numbers) in calls.into_iter().enumerate() {
         if place != 2 {
             stage.hang_up(&numbers).await.unwrap();
         }
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     stage.cluster.pass().unwrap();

@@ -37,7 +37,7 @@ async fn all_gone_at_once(
         for id in 1..=3 {
             stage.cluster.restart(id).unwrap();
         }
-        stage.cluster.wait_home(LIMIT).await.unwrap();
+        stage.cluster.wait_healthy(LIMIT).await.unwrap();
         // What could be read before is there, as it was.
         let after = stage.cdrs().await.unwrap();
         for cdr in &before {
@@ -50,7 +50,7 @@ async fn all_gone_at_once(
         stage.wait_over(&over).await.unwrap();
         stage.hang_up(&held).await.unwrap();
         for numbers in [over, held] {
-            let verdict = stage.judge_answered(numbers).await.unwrap();
+            let verdict = stage.verify_answered(numbers).await.unwrap();
             assert!(verdict.clean(), "{verdict:#?}");
         }
     }
@@ -71,17 +71,17 @@ async fn all_nodes_killed_at_once_lose_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {
-    if let Some(why) = Volume::cannot() {
+    if let Some(why) = Volume::unavailable() {
         eprintln!("LEFT OUT: the power cut of all nodes: {why}");
         return;
     }
     let site = holdline_cluster_tests::cluster::Site::claim(3).unwrap();
     let mut stage = Stage::open_at(site, &ClusterOptions::default(), 1).unwrap();
-    let folder = stage.cluster.folder().to_owned();
+    let dir = stage.cluster.dir().to_owned();
     let mut volumes = Vec::new();
     for id in 1..=3 {
         let at = stage.cluster.node(id).unwrap().data_dir.clone();
-        let image = folder.join(format!("disk-{id}.img"));
+        let image = dir.join(format!("disk-{id}.img"));
         volumes.push(Volume::make(&image, &at, VOLUME_BYTES).unwrap());
     }
     stage.cluster.start_all().await.unwrap();

@@ -78,7 +78,7 @@ async fn a_ban_reaches_all_nodes_and_outlives_the_one_that_made_it() {
 async fn a_flood_is_dropped_and_no_call_feels_it() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let held = stage.bring_up(20, 1).await.unwrap();
-    let (stranger, node) = (stage.cluster.site().stranger(), stage.cluster.sip(1));
+    let (stranger, node) = (stage.cluster.site().unknown_source(), stage.cluster.sip(1));
     let flood = tokio::task::spawn_blocking(move || {
         let socket = UdpSocket::bind(stranger).unwrap();
         for n in 0..8_000_u32 {
@@ -99,7 +99,7 @@ async fn a_flood_is_dropped_and_no_call_feels_it() {
     assert_eq!(banned(&stage.cluster.admin(1)).await, Vec::<String>::new());
     for numbers in [held, during] {
         stage.hang_up(&numbers).await.unwrap();
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     stage.cluster.pass().unwrap();
@@ -112,13 +112,9 @@ async fn an_overloaded_node_refuses_new_calls_first() {
     let protection = vec![("overload_commit_ms".to_owned(), "10".to_owned())];
     let options = ClusterOptions { overload: true, protection, ..ClusterOptions::default() };
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options, 1).unwrap();
-    let folder = stage.cluster.folder().to_owned();
-    let Some(library) = faulty_sync(&folder) else {
-        eprintln!("LEFT OUT: slow syncs: there is no C compiler (cc)");
-        stage.cluster.set_quiet(true);
-        return;
-    };
-    let slow = folder.join("slow-sync");
+    let dir = stage.cluster.dir().to_owned();
+    let library = faulty_sync(&dir).unwrap();
+    let slow = dir.join("slow-sync");
     for id in 1..=3 {
         let text = |path: &Path| path.to_str().unwrap().to_owned();
         stage.cluster.node(id).unwrap().env =
@@ -157,7 +153,7 @@ async fn an_overloaded_node_refuses_new_calls_first() {
     stage.wait_over(&admitted).await.unwrap();
     stage.hang_up(&held).await.unwrap();
     for numbers in [held, admitted] {
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     stage.cluster.pass().unwrap();

@@ -71,7 +71,7 @@ async fn a_node_that_is_cut_off_says_so_or_says_how_old_its_answer_is() {
     stage.cluster.start_all().await.unwrap();
     stage.hang_up(&numbers).await.unwrap();
     assert_eq!(stage.cluster.admin(2).calls().await.unwrap().len(), 0);
-    let verdict = stage.judge_answered(numbers).await.unwrap();
+    let verdict = stage.verify_answered(numbers).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }

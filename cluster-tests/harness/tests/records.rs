@@ -85,7 +85,7 @@ async fn cluster() -> Cluster {
     }
     let folders: Vec<_> = cluster.nodes().map(|node| node.data_dir.clone()).collect();
     std::thread::scope(|threads| {
-        folders.iter().for_each(|folder| drop(threads.spawn(move || put_records(folder))));
+        folders.iter().for_each(|dir| drop(threads.spawn(move || put_records(dir))));
     });
     cluster.start_all().await.unwrap();
     for id in 1..=3 {
@@ -190,7 +190,7 @@ async fn nothing_is_read_for_a_dead_node_and_an_empty_one_gets_all_records() {
     assert_eq!(lines as u64, 1 + ENTRIES * u64::from(records_per_entry()));
     assert!(export(away) == whole, "they are not the same records");
     counts_them_once(&mut cluster, away).await;
-    cluster.wait_home(LIMIT).await.unwrap();
+    cluster.wait_healthy(LIMIT).await.unwrap();
     joins_beside_a_dead_voter(&mut cluster).await;
     cluster.pass().unwrap();
 }
@@ -202,7 +202,7 @@ async fn joins_beside_a_dead_voter(cluster: &mut Cluster) {
     let admin = cluster.admin(leader);
     until("one is dead", async || admin.members().await.is_ok_and(|it| it.votes.alive == 2)).await;
     cluster.join(4, &Joiner::by(cluster.site().node(leader, RPC_PORT))).unwrap();
-    until("it votes", async || admin.members().await.is_ok_and(|it| it.standing(4) == "voter"))
+    until("it votes", async || admin.members().await.is_ok_and(|it| it.state(4) == "voter"))
         .await;
     let warnings = admin.members().await.unwrap().warnings;
     assert!(warnings[0].contains("member remove 3"), "{warnings:?}");

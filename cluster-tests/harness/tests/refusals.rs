@@ -148,8 +148,8 @@ async fn whoever_is_on_the_host_is_not_the_administrator() {
     // The folder as it is if somebody made it by hand, and a way to it for everybody.
     let data = cluster.node(1).unwrap().data_dir.clone();
     fs::create_dir(&data).unwrap();
-    for folder in [data.as_path(), cluster.folder()] {
-        fs::set_permissions(folder, fs::Permissions::from_mode(0o777)).unwrap();
+    for dir in [data.as_path(), cluster.dir()] {
+        fs::set_permissions(dir, fs::Permissions::from_mode(0o777)).unwrap();
     }
     cluster.start_all().await.unwrap();
     let stranger = Admin::new(cluster.site().node(1, ADMIN_PORT));

@@ -37,7 +37,7 @@ fn said(output: &Output) -> String {
 
 async fn import(cluster: &Cluster, users: &[String], domain: &str) {
     let lines = users.iter().map(|user| format!("{user}@{domain},{PASSWORD},acme\n"));
-    let file = cluster.folder().join("users.csv");
+    let file = cluster.dir().join("users.csv");
     std::fs::write(&file, lines.collect::<String>()).unwrap();
     let output = holdline(cluster, &["user", "import", file.to_str().unwrap()]);
     assert_eq!(said(&output), format!("{} users imported\n", users.len()));
@@ -121,7 +121,7 @@ async fn who_has_just_registered_at_one_node_can_be_called_at_another() {
     let lines = places
         .iter()
         .map(|(user, (_, there))| format!("{user}@{},{PASSWORD},acme\n", domain(*there)));
-    let file = stage.cluster.folder().join("users.csv");
+    let file = stage.cluster.dir().join("users.csv");
     std::fs::write(&file, lines.collect::<String>()).unwrap();
     said(&holdline(&stage.cluster, &["user", "import", file.to_str().unwrap()]));
     wait_users(&stage.cluster, USERS).await;
@@ -137,7 +137,7 @@ async fn who_has_just_registered_at_one_node_can_be_called_at_another() {
         stage.place(vec![plan.hang_up_after_ms(100)]).await.unwrap();
     }
     stage.wait_over(&users).await.unwrap();
-    let verdict = stage.judge_answered(users).await.unwrap();
+    let verdict = stage.verify_answered(users).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     assert!(
         catch_ups(&stage).await > 0.0,
@@ -184,7 +184,7 @@ async fn call_all(stage: &mut Stage, users: &[String], to: SocketAddr) {
     let plan = |user: &String| CallerPlan::hold(user.clone(), to).hang_up_after_ms(200);
     stage.place(users.iter().map(plan).collect()).await.unwrap();
     stage.wait_over(users).await.unwrap();
-    let verdict = stage.judge_answered(users.to_vec()).await.unwrap();
+    let verdict = stage.verify_answered(users.to_vec()).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::stage::Stage;
-use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, Entry, Kind, Tell, UaMethod};
+use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, Entry, Kind, Trigger, UaMethod};
 
 const MAX_CALL: Duration = Duration::from_secs(18);
 const LIMIT: Duration = Duration::from_secs(30);
@@ -42,7 +42,7 @@ async fn calls_deadlines_and_cdrs_are_all_still_there() {
     assert_eq!(after, before, "CDRs of calls that had ended before");
     let calls = stage.cluster.admin(2).calls().await.unwrap();
     assert_eq!(calls.len(), 50, "calls that were up");
-    Stage::tell_all(&stage.callee, &ringing, Tell::Answer).await.unwrap();
+    Stage::trigger_all(&stage.callee, &ringing, Trigger::Answer).await.unwrap();
     for agent in [&stage.caller, &stage.callee] {
         Stage::all(agent, &ringing, LIMIT, "every call up", Entry::up).await.unwrap();
     }
@@ -51,7 +51,7 @@ async fn calls_deadlines_and_cdrs_are_all_still_there() {
     stage.wait_over(&ended_by_deadline).await.unwrap();
     check_deadlines(&stage, &ended_by_deadline).await;
     for numbers in [finished, ended_by_bye, ended_by_deadline, ringing] {
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     stage.cluster.pass().unwrap();
@@ -78,10 +78,10 @@ async fn callers_that_hang_up_while_all_nodes_are_dead_are_answered_afterwards()
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let numbers = stage.bring_up(30, 2).await.unwrap();
     kill_all(&mut stage.cluster);
-    Stage::tell_all(&stage.caller, &numbers, Tell::HangUp).await.unwrap();
+    Stage::trigger_all(&stage.caller, &numbers, Trigger::HangUp).await.unwrap();
     stage.cluster.start_all().await.unwrap();
     stage.wait_over(&numbers).await.unwrap();
-    let verdict = stage.judge_answered(numbers).await.unwrap();
+    let verdict = stage.verify_answered(numbers).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     assert!(stage.strays().is_empty(), "{:#?}", stage.strays());
     stage.cluster.pass().unwrap();

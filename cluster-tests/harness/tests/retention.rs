@@ -20,7 +20,7 @@ async fn records_go_when_they_are_old_and_on_every_node_alike() {
     // Before the first of them ends: none may go earlier than a minute after that.
     let ended = Instant::now();
     stage.hang_up(&old).await.unwrap();
-    let verdict = stage.judge_answered(old.clone()).await.unwrap();
+    let verdict = stage.verify_answered(old.clone()).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     tokio::time::sleep_until(ended + KEEP / 2).await;
     let young = stage.bring_up(5, 2).await.unwrap();

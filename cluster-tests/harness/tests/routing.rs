@@ -27,7 +27,7 @@ async fn call(cluster: &Cluster, number: &str) -> bool {
     let from = cluster.site().sipp_caller();
     let mut plan = SippPlan::caller(Scenario::Ours("uac.xml"), from, cluster.sip(1), 1, 1);
     plan.number = number.to_owned();
-    plan.start(cluster.folder(), number).unwrap().wait(LIMIT).await.unwrap().successful == 1
+    plan.start(cluster.dir(), number).unwrap().wait(LIMIT).await.unwrap().successful == 1
 }
 
 #[tokio::test]
@@ -36,7 +36,7 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
     let site = cluster.site();
     let (office, a, b) = (site.sipp_caller(), site.address(61, 5060), site.address(62, 5060));
     let _callee =
-        SippPlan::callee(Scenario::Ours("uas.xml"), a).start(cluster.folder(), "a").unwrap();
+        SippPlan::callee(Scenario::Ours("uas.xml"), a).start(cluster.dir(), "a").unwrap();
     let text = format!(
         "[[trunk]]\nname = 'office'\naddress = '{office}'\n\
          inbound.callee = [{{ prefix = '9', strip = 1 }}, {{ format = 'e164', country = 49 }}]\n\
@@ -48,7 +48,7 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
          [[barring]]\nname = 'premium'\nprefixes = ['+33899']\nstatus = 603\nreason = 'fraud'\n\
          [[limits.concurrent]]\nname = 'to-a'\ncalls = 9\nmatch = {{ trunk_out = ['a'] }}\n"
     );
-    let file = cluster.folder().join("cluster.toml");
+    let file = cluster.dir().join("cluster.toml");
     std::fs::write(&file, &text).unwrap();
     says(&cluster, &format!("config apply {}", file.display()), &["is active"]).await;
     let test = "route test 90033123 --caller +4930555 --trunk office";

@@ -14,18 +14,18 @@ const LIMIT: Duration = Duration::from_secs(45);
 async fn change_calls(leads: bool) {
     let (calls, rate) = (90, 20);
     let mut cluster = Cluster::start(&ClusterOptions::shipped()).await.unwrap();
-    let (folder, leading) = (cluster.folder().to_owned(), cluster.leader().await.unwrap());
+    let (dir, leading) = (cluster.dir().to_owned(), cluster.leader().await.unwrap());
     let owner = if leads { leading } else { leading % 3 + 1 };
     let site = cluster.site();
     let mut callee = SippPlan::callee(Scenario::Ours("uas_session.xml"), site.sipp_callee());
     // It ends by itself when all have been hung up, which is after their callers have heard so.
     (callee.lenient, callee.calls, callee.rate) = (true, Some(calls), rate);
-    let callee = callee.start(&folder, "callee").unwrap();
+    let callee = callee.start(&dir, "callee").unwrap();
     let scenario = Scenario::Ours("uac_session.xml");
     let (from, to) = (site.sipp_caller(), cluster.sip(owner));
     let mut plan = SippPlan::caller(scenario, from, to, calls, rate);
     plan.lenient = true;
-    let caller = plan.start(&folder, "caller").unwrap();
+    let caller = plan.start(&dir, "caller").unwrap();
     // The first ones are at their last steps then, and the last ones at their first.
     let up = |all: &[Health]| all.iter().map(|node| node.calls).max() >= Some(65);
     cluster.wait(LIMIT, "calls up", up).await.unwrap();

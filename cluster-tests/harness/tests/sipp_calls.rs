@@ -18,10 +18,10 @@ struct Outcome {
 
 async fn run(options: &ClusterOptions, caller: Scenario, callee: Scenario) -> Outcome {
     let cluster = Cluster::start(options).await.unwrap();
-    let (folder, site) = (cluster.folder().to_owned(), cluster.site());
-    let callee = SippPlan::callee(callee, site.sipp_callee()).start(&folder, "callee").unwrap();
+    let (dir, site) = (cluster.dir().to_owned(), cluster.site());
+    let callee = SippPlan::callee(callee, site.sipp_callee()).start(&dir, "callee").unwrap();
     let plan = SippPlan::caller(caller, site.sipp_caller(), cluster.sip(1), CALLS, RATE);
-    let caller = plan.start(&folder, "caller").unwrap().wait(LIMIT).await.unwrap();
+    let caller = plan.start(&dir, "caller").unwrap().wait(LIMIT).await.unwrap();
     let callee = callee.end().await.unwrap();
     Outcome { cluster, caller, callee }
 }
@@ -92,11 +92,11 @@ async fn the_caller_cancels() {
 /// The benchmark's peers are not to fail calls by the scenario's fault.
 #[tokio::test]
 async fn the_caller_s_scenario_takes_a_180_after_the_200() {
-    let (site, folder) = (Site::claim(1).unwrap(), tempfile::tempdir().unwrap());
+    let (site, dir) = (Site::claim(1).unwrap(), tempfile::tempdir().unwrap());
     let to = site.sipp_callee();
     let callee = tokio::net::UdpSocket::bind(to).await.unwrap();
     let plan = SippPlan::caller(Scenario::Ours("uac.xml"), site.sipp_caller(), to, 5, RATE);
-    let caller = plan.start(folder.path(), "caller").unwrap();
+    let caller = plan.start(dir.path(), "caller").unwrap();
     let answering = async {
         let mut buffer = [0; 2048];
         while let Ok((length, from)) = callee.recv_from(&mut buffer).await {
@@ -126,16 +126,16 @@ async fn the_owner_is_killed_mid_call() {
     const MANY: u32 = 200;
     for leader in [false, true] {
         let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-        let (folder, leading) = (cluster.folder().to_owned(), cluster.leader().await.unwrap());
+        let (dir, leading) = (cluster.dir().to_owned(), cluster.leader().await.unwrap());
         let victim = if leader { leading } else { leading % 3 + 1 };
         let site = cluster.site();
         let callee = SippPlan::callee(Scenario::Ours("uas.xml"), site.sipp_callee());
-        let callee = callee.start(&folder, "callee").unwrap();
+        let callee = callee.start(&dir, "callee").unwrap();
         let scenario = Scenario::Ours("uac.xml");
         let to = cluster.sip(victim);
         let mut plan = SippPlan::caller(scenario, site.sipp_caller(), to, MANY, RATE);
         plan.hold_ms = 1500;
-        let caller = plan.start(&folder, "caller").unwrap();
+        let caller = plan.start(&dir, "caller").unwrap();
         let up = |calls: u64| move |all: &[_]| calls_up(all) >= calls;
         cluster.wait(LIMIT, "calls up", up(60)).await.unwrap();
         cluster.kill(victim).unwrap();

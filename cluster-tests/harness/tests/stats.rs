@@ -50,7 +50,7 @@ async fn cluster() -> Cluster {
 /// Starts the callees and callers. Each caller fails a call that ends with an unexpected status
 /// code.
 fn start_sipp(cluster: &Cluster, to: u64) -> [Vec<Sipp>; 2] {
-    let (site, directory) = (cluster.site(), cluster.folder());
+    let (site, directory) = (cluster.site(), cluster.dir());
     let callees = ["uas.xml", "uas_busy.xml", "uas_unavailable.xml"].into_iter().zip(61..);
     let callees = callees.map(|(file, host)| {
         let plan = SippPlan::callee(Scenario::Ours(file), site.address(host, 5060));

@@ -71,9 +71,9 @@ async fn sealed(
             return ends;
         }
         caller.ask(&ends.0, "BYE", 2, "").await;
-        let (bye, peer) = callee.hear("BYE ").await;
+        let (bye, peer) = callee.receive("BYE ").await;
         callee.answer(&bye, peer, "200 OK", "").await;
-        caller.hear("SIP/2.0 200").await;
+        caller.receive("SIP/2.0 200").await;
         assert!(Instant::now() < until, "no token has a seal");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
@@ -86,15 +86,15 @@ async fn a_stranger_has_no_say_in_somebody_elses_call() {
     let (at, site) = (cluster.sip(1), cluster.site());
     let alice = Phone::new("alice", site.caller()).await;
     let bob = Phone::new("bob", site.callee()).await;
-    let thief = Phone::new("thief", site.stranger()).await;
+    let thief = Phone::new("thief", site.unknown_source()).await;
     // The same address as bob's: whoever can write his source, but has not seen the request.
     let spoof = Phone::new("spoof", SocketAddr::new(site.callee().ip(), 5999)).await;
     // A call that is up, and one that rings.
     let (up, at_bob, _) = sealed(&alice, &bob, at).await;
     alice.say(at, &alice.invite(&format!("sip:1002@{at}"), "2", "")).await;
-    let (invite, peer) = bob.hear("INVITE ").await;
+    let (invite, peer) = bob.receive("INVITE ").await;
     bob.answer(&invite, peer, "180 Ringing", "").await;
-    alice.hear("SIP/2.0 180").await;
+    alice.receive("SIP/2.0 180").await;
     // Answers of somebody who has seen everything, from where the request did not go.
     let statuses =
         ["200 OK", "302 Moved", "503 Service Unavailable", "603 Decline", "183 Progress"];
@@ -134,16 +134,16 @@ async fn a_stranger_has_no_say_in_somebody_elses_call() {
     }
     // Bob answers, and the call is his.
     bob.answer(&invite, peer, "200 OK", SDP).await;
-    let (ok, _) = alice.hear("SIP/2.0 200").await;
+    let (ok, _) = alice.receive("SIP/2.0 200").await;
     assert!(!ok.contains("thief"), "{ok}");
     let second = ManualDialog::of_answer(&ok, at);
     alice.ask(&second, "ACK", 1, "").await;
-    bob.hear("ACK ").await;
+    bob.receive("ACK ").await;
     for dialog in [&up, &second] {
         alice.ask(dialog, "BYE", 3, "").await;
-        let (bye, peer) = bob.hear("BYE ").await;
+        let (bye, peer) = bob.receive("BYE ").await;
         bob.answer(&bye, peer, "200 OK", "").await;
-        alice.hear("SIP/2.0 200").await;
+        alice.receive("SIP/2.0 200").await;
     }
     let trunk = cluster.admin(1).document("/v1/trunks/callee").await.unwrap();
     assert_eq!(trunk["state"], "up", "{trunk}");
@@ -165,7 +165,7 @@ async fn another_tenant_takes_nobodys_place() {
         let name = format!("Replaces: {};to-tag={to};from-tag={from}\r\n", end.call_id);
         let id = if std::ptr::eq(end, &up) { "1" } else { "2" };
         mallory.say(at, &mallory.invite(&format!("sip:1009@{at}"), id, &name)).await;
-        let (refused, _) = mallory.hear("SIP/2.0 4").await;
+        let (refused, _) = mallory.receive("SIP/2.0 4").await;
         assert!(refused.starts_with("SIP/2.0 481"), "{refused}");
         mallory.ask(&ManualDialog::of_answer(&refused, at), "ACK", 1, "").await;
     }
@@ -173,9 +173,9 @@ async fn another_tenant_takes_nobodys_place() {
         hears_nothing(phone).await;
     }
     alice.ask(&up, "BYE", 2, "").await;
-    let (bye, peer) = bob.hear("BYE ").await;
+    let (bye, peer) = bob.receive("BYE ").await;
     bob.answer(&bye, peer, "200 OK", "").await;
-    alice.hear("SIP/2.0 200").await;
+    alice.receive("SIP/2.0 200").await;
     cluster.pass().unwrap();
 }
 
@@ -193,12 +193,12 @@ async fn nobody_speaks_for_a_trunk() {
     };
     let mut cluster = Cluster::prepare_at(site, &options).unwrap();
     cluster.start_all().await.unwrap();
-    let thief = Phone::new("thief", cluster.site().stranger()).await;
+    let thief = Phone::new("thief", cluster.site().unknown_source()).await;
     let probed = Phone::new("probed", carrier).await;
     // It says nothing; somebody who has seen each probe answers in its place.
     let until = Instant::now() + LIMIT;
     loop {
-        let (options, node) = probed.hear("OPTIONS ").await;
+        let (options, node) = probed.receive("OPTIONS ").await;
         thief.answer(&options, node, "200 OK", "").await;
         let trunk = cluster.admin(1).document("/v1/trunks/probed").await.unwrap();
         if trunk["state"] == "down" {
@@ -231,21 +231,21 @@ async fn who_redirects_a_call_does_so_within_its_callers_limits() {
     let moved = "302 Moved\r\nContact: <tel:1900>";
     let redirected = async |id: &str| {
         alice.say(at, &alice.invite(&format!("sip:661@{at}"), id, "")).await;
-        let (invite, peer) = carrier.hear("INVITE ").await;
+        let (invite, peer) = carrier.receive("INVITE ").await;
         carrier.answer(&invite, peer, moved, "").await;
-        carrier.hear("ACK ").await;
+        carrier.receive("ACK ").await;
     };
     redirected("1").await;
-    let (invite, peer) = bob.hear("INVITE sip:1900@").await;
+    let (invite, peer) = bob.receive("INVITE sip:1900@").await;
     bob.answer(&invite, peer, "200 OK", SDP).await;
-    let (ok, _) = alice.hear("SIP/2.0 200").await;
+    let (ok, _) = alice.receive("SIP/2.0 200").await;
     let dialog = ManualDialog::of_answer(&ok, at);
     alice.ask(&dialog, "ACK", 1, "").await;
-    bob.hear("ACK ").await;
+    bob.receive("ACK ").await;
     alice.ask(&dialog, "BYE", 2, "").await;
-    let (bye, peer) = bob.hear("BYE ").await;
+    let (bye, peer) = bob.receive("BYE ").await;
     bob.answer(&bye, peer, "200 OK", "").await;
-    alice.hear("SIP/2.0 200").await;
+    alice.receive("SIP/2.0 200").await;
     let records = cluster.admin(1).document("/v1/cdrs").await.unwrap();
     let mut bills: Vec<_> = records["items"].as_array().unwrap().iter().collect();
     bills.sort_by_key(|cdr| cdr["ended_at"].as_str());
@@ -257,7 +257,7 @@ async fn who_redirects_a_call_does_so_within_its_callers_limits() {
     set_limits(&cluster, cap);
     cluster.settle().await.unwrap();
     redirected("2").await;
-    let (refused, _) = alice.hear("SIP/2.0 503").await;
+    let (refused, _) = alice.receive("SIP/2.0 503").await;
     alice.ask(&ManualDialog::of_answer(&refused, at), "ACK", 1, "").await;
     hears_nothing(&bob).await;
     cluster.pass().unwrap();

@@ -145,13 +145,13 @@ async fn call(agent: &Agent, to: SocketAddr, number: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
     let mut stage = one_node(Site::claim(1).unwrap(), String::new()).await;
-    let (to, limits) = (stage.cluster.sip(1), stage.cluster.folder().join("limits.toml"));
+    let (to, limits) = (stage.cluster.sip(1), stage.cluster.dir().join("limits.toml"));
     fs::write(&limits, "[[class]]\nname = \"acme\"\nassured = \"1/h\"\nburst = 2\n").unwrap();
     done(stage.cluster.operator(&["limit", "set"]).arg(limits));
-    let stranger = Agent::start(stage.cluster.site().stranger(), 7).unwrap();
+    let stranger = Agent::start(stage.cluster.site().unknown_source(), 7).unwrap();
     let backup = Agent::start(stage.cluster.site().backup(), 8).unwrap();
     for (agent, status) in [(&stage.callee, 503), (&backup, 502)] {
-        agent.order(vec![Order::Script("2".into(), CalleeScript::refuse(status))]).await.unwrap();
+        agent.order(vec![Order::Script("2".into(), CalleeScript::reject(status))]).await.unwrap();
     }
     let failover = [
         "within limits: class \"acme\"",
@@ -237,7 +237,7 @@ async fn a_number_is_followed_and_a_new_configuration_counts_at_once() {
         stage
             .cluster
             .operator(&["config", "apply"])
-            .arg(stage.cluster.folder().join("cluster.toml")),
+            .arg(stage.cluster.dir().join("cluster.toml")),
     );
     let good = stage.bring_up(1, 1).await.unwrap();
     stage.hang_up(&good).await.unwrap();
@@ -265,7 +265,7 @@ async fn a_ring_that_cannot_be_written_is_a_gap_and_a_flood_has_few_lines_in_the
         &["gap: node 1 dropped", " BYE ", "hung up"],
     );
 
-    let (stranger, mut number) = (Agent::start(stage.cluster.site().stranger(), 7).unwrap(), 0);
+    let (stranger, mut number) = (Agent::start(stage.cluster.site().unknown_source(), 7).unwrap(), 0);
     until("lines are left out", async || {
         for _ in 0..20 {
             number += 1;
@@ -303,11 +303,11 @@ async fn assert_streams(mut stream: impl AsyncRead + Unpin, expected: &[u8]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn collectors_get_the_same_over_each_transport_while_one_hangs_and_one_is_away() {
-    let (site, folder) = (Site::claim(1).unwrap(), tempfile::tempdir().unwrap());
+    let (site, dir) = (Site::claim(1).unwrap(), tempfile::tempdir().unwrap());
     let [clear, secure, hanging, away] =
         [9060, 9061, 9062, 9063].map(|port| site.address(200, port));
-    UaCertificates::make(folder.path(), &[secure.ip()]).unwrap();
-    let ca = format!("tls_ca = {:?}\n", folder.path().join(AUTHORITY));
+    UaCertificates::make(dir.path(), &[secure.ip()]).unwrap();
+    let ca = format!("tls_ca = {:?}\n", dir.path().join(AUTHORITY));
     let udp = UdpSocket::bind(clear).await.unwrap();
     let (tcp, tls) =
         (TcpListener::bind(clear).await.unwrap(), TcpListener::bind(secure).await.unwrap());
@@ -330,7 +330,7 @@ async fn collectors_get_the_same_over_each_transport_while_one_hangs_and_one_is_
     }
     assert_streams(timeout(LIMIT, tcp.accept()).await.unwrap().unwrap().0, &packets.concat()).await;
     let (stream, _) = timeout(LIMIT, tls.accept()).await.unwrap().unwrap();
-    let stream = UaCertificates::read(folder.path()).unwrap().accept(stream).await.unwrap();
+    let stream = UaCertificates::read(dir.path()).unwrap().accept(stream).await.unwrap();
     assert_streams(stream, &packets.concat()).await;
     let (admin, mut number) = (stage.cluster.admin(1), 5_000);
     let dropped = async |name: &str| {
@@ -367,11 +367,11 @@ fn dissected(file: &std::path::Path, fields: &str) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs tshark and sngrep: make chaos"]
 async fn tshark_and_sngrep_read_the_pcapng_and_sngrep_collects_the_same_by_hep() {
-    let (site, folder) = (Site::claim(1).unwrap(), tempfile::tempdir().unwrap());
-    let (address, file) = (site.address(200, 9060), |name: &str| folder.path().join(name));
+    let (site, dir) = (Site::claim(1).unwrap(), tempfile::tempdir().unwrap());
+    let (address, file) = (site.address(200, 9060), |name: &str| dir.path().join(name));
     fs::write(file("rc"), "set eep.listen.pass sesame\nset eep.listen.uuid on\n").unwrap();
     let mut sngrep = Command::new("sngrep");
-    sngrep.current_dir(folder.path()).args("-F -f rc -N -q -O collected.pcap -L".split(' '));
+    sngrep.current_dir(dir.path()).args("-F -f rc -N -q -O collected.pcap -L".split(' '));
     sngrep.arg(format!("udp:{address}"));
     let _sngrep = Program::start("sngrep", "sngrep", &mut sngrep, &file("log")).unwrap();
     let sockets = || done(Command::new("ss").arg("-Hlun"));
@@ -397,7 +397,7 @@ async fn tshark_and_sngrep_read_the_pcapng_and_sngrep_collects_the_same_by_hep()
     );
     done(
         Command::new("sngrep")
-            .current_dir(folder.path())
+            .current_dir(dir.path())
             .args("-F -N -q -I ours.pcapng -O read.pcap".split(' ')),
     );
     assert_eq!(dissected(&file("read.pcap"), fields), ours);

@@ -30,11 +30,11 @@ async fn attended_and_blind_transfers_go_through_also_when_an_owner_dies() {
     let escaped = escaped(&to_carol);
     let refer_to = format!("Refer-To: <sip:9002@{first}?Replaces={escaped}>\r\n");
     alice.ask(&to_bob, "REFER", 2, &refer_to).await;
-    let (refer, peer) = bob.hear("REFER ").await;
+    let (refer, peer) = bob.receive("REFER ").await;
     let secrets = [to_carol.call_id.as_str(), ManualDialog::tag(&to_carol.from)];
     assert!(!secrets.iter().any(|secret| refer.contains(secret)), "it tells bob too much: {refer}");
     bob.answer(&refer, peer, "202 Accepted", "").await;
-    alice.hear("SIP/2.0 202").await;
+    alice.receive("SIP/2.0 202").await;
     // Another node looks the call up that is to be replaced. People take longer to transfer a call.
     cluster.settle().await.unwrap();
     // The node that owns alice's call to carol dies; that call is what bob's INVITE is to replace.
@@ -57,14 +57,14 @@ async fn attended_and_blind_transfers_go_through_also_when_an_owner_dies() {
     loop {
         assert!(tries.next().is_some(), "nobody answers at the address of the node that died");
         carol.ask(&at_carol, "BYE", 1, "").await;
-        if timeout(Duration::from_millis(500), carol.hear("SIP/2.0 200")).await.is_ok() {
+        if timeout(Duration::from_millis(500), carol.receive("SIP/2.0 200")).await.is_ok() {
             break;
         }
     }
     // Whoever owns the call now may not know that she has acknowledged it: then it says the answer again,
     // and her BYE waits for the ACK (section 15).
     let (bye, peer) = loop {
-        match alice.hear("").await {
+        match alice.receive("").await {
             (text, peer) if text.starts_with("BYE ") => break (text, peer),
             (text, _) if text.starts_with("SIP/2.0 200") => {
                 alice.ask(&to_carol, "ACK", 1, "").await;
@@ -75,17 +75,17 @@ async fn attended_and_blind_transfers_go_through_also_when_an_owner_dies() {
     alice.answer(&bye, peer, "200 OK", "").await;
     // Alice ends her call to bob, who goes on talking to carol, and then transfers her without asking.
     alice.ask(&to_bob, "BYE", 3, "").await;
-    alice.hear("SIP/2.0 200").await;
-    let (bye, peer) = bob.hear("BYE ").await;
+    alice.receive("SIP/2.0 200").await;
+    let (bye, peer) = bob.receive("BYE ").await;
     bob.answer(&bye, peer, "200 OK", "").await;
     let _known = at_bob;
     bob.ask(&bobs, "REFER", 2, &format!("Refer-To: <sip:9003@{first}>\r\n")).await;
-    let (refer, peer) = carol.hear("REFER ").await;
+    let (refer, peer) = carol.receive("REFER ").await;
     carol.answer(&refer, peer, "202 Accepted", "").await;
-    bob.hear("SIP/2.0 202").await;
+    bob.receive("SIP/2.0 202").await;
     bob.ask(&bobs, "BYE", 3, "").await;
-    bob.hear("SIP/2.0 200").await;
-    let (bye, peer) = carol.hear("BYE ").await;
+    bob.receive("SIP/2.0 200").await;
+    let (bye, peer) = carol.receive("BYE ").await;
     carol.answer(&bye, peer, "200 OK", "").await;
     let cdrs = cluster.wait_cdrs(3, Duration::from_secs(5)).await.unwrap();
     assert_eq!(cdrs.len(), 3);

@@ -68,14 +68,14 @@ async fn one_node_asks_and_all_know_and_what_is_disabled_stays_so() {
     })
     .await;
     cluster.restart(asker).unwrap();
-    cluster.wait_home(LIMIT).await.unwrap();
+    cluster.wait_healthy(LIMIT).await.unwrap();
     // An administrator's word reaches all nodes and outlives a restart.
     let disabled = cluster.admin(1).request("POST", "/v1/trunks/mirror/disable").await.unwrap();
     assert_eq!(disabled.status, 202);
     wait(&cluster, &all, "mirror", "disabled", |is| is["state"] == "disabled").await;
     cluster.kill(3).unwrap();
     cluster.restart(3).unwrap();
-    cluster.wait_home(LIMIT).await.unwrap();
+    cluster.wait_healthy(LIMIT).await.unwrap();
     wait(&cluster, &[3], "mirror", "disabled", |is| is["disabled_since"].is_string()).await;
     let enabled = cluster.admin(2).request("DELETE", "/v1/trunks/mirror/disable").await.unwrap();
     assert_eq!(enabled.status, 202);
@@ -102,13 +102,13 @@ async fn a_breaker_opens_and_calls_are_spared_the_wait() {
     };
     let mut cluster = Cluster::prepare_at(site, &options).unwrap();
     cluster.start_all().await.unwrap();
-    let (folder, site) = (cluster.folder().to_owned(), cluster.site());
+    let (dir, site) = (cluster.dir().to_owned(), cluster.site());
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), site.sipp_callee());
-    let callee = callee.start(&folder, "callee").unwrap();
+    let callee = callee.start(&dir, "callee").unwrap();
     let scenario = Scenario::Ours("uac.xml");
     let mut plan = SippPlan::caller(scenario, site.sipp_caller(), cluster.sip(1), CALLS, 10);
     plan.number = "800".to_owned();
-    let report = plan.start(&folder, "caller").unwrap().wait(LIMIT).await.unwrap();
+    let report = plan.start(&dir, "caller").unwrap().wait(LIMIT).await.unwrap();
     assert_eq!((report.failed, report.successful), (0, u64::from(CALLS)), "{}", report.errors);
     let report = callee.end().await.unwrap();
     assert_eq!((report.failed, report.unfinished), (0, 0), "{}", report.errors);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdline_cluster_tests::cluster::{ClusterOptions, Site};
 use holdline_cluster_tests::phone::Phone;
 use holdline_cluster_tests::stage::Stage;
-use holdline_cluster_tests::ua::{CallerPlan, Order, Tell};
+use holdline_cluster_tests::ua::{CallerPlan, Order, Trigger};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
@@ -21,7 +21,7 @@ impl Peer {
         Self(UdpSocket::bind(address).await.unwrap())
     }
 
-    async fn hear(&self) -> (String, SocketAddr) {
+    async fn receive(&self) -> (String, SocketAddr) {
         let mut buffer = vec![0; 65_535];
         let received = timeout(LIMIT, self.0.recv_from(&mut buffer)).await;
         let (length, from) = received.expect("a message").unwrap();
@@ -40,7 +40,7 @@ impl Peer {
         let from = self.0.local_addr().unwrap();
         let text = invite(from, &format!("+4930555@{from}"), uri, id, more);
         self.0.send_to(text.as_bytes(), to).await.unwrap();
-        let (answer, _) = self.hear().await;
+        let (answer, _) = self.receive().await;
         answer[8..11].parse().unwrap()
     }
 }
@@ -81,7 +81,7 @@ async fn a_user_has_nobody_called_but_itself_and_learns_no_withheld_number() {
     let (site, first) = (stage.cluster.site(), stage.cluster.sip(1));
     let domain = first.ip().to_string();
     let lines = (1..=4).map(|n| format!("800{n}@{domain},{PASSWORD},acme\n")).collect::<String>();
-    let file = stage.cluster.folder().join("users.csv");
+    let file = stage.cluster.dir().join("users.csv");
     std::fs::write(&file, lines).unwrap();
     operate(&stage, &["user", "import", file.to_str().unwrap()]);
     stage.cluster.settle().await.unwrap();
@@ -95,11 +95,11 @@ async fn a_user_has_nobody_called_but_itself_and_learns_no_withheld_number() {
     ] {
         let mut phone =
             Phone::new(site.phones(), user, &domain, PASSWORD, site.phones()).await.unwrap();
-        phone.pretend(&contact, &more);
+        phone.set_contact(&contact, &more);
         assert_eq!(phone.register(first, 600).await.unwrap().status, 200);
         stage.cluster.settle().await.unwrap();
         stage.caller.order(vec![Order::Place(CallerPlan::hold(user, first))]).await.unwrap();
-        let heard = phone.hear(None, LIMIT).await.unwrap();
+        let heard = phone.receive(None, LIMIT).await.unwrap();
         assert!(heard.starts_with(&format!("INVITE {contact} ")), "{heard}");
         phones.push(phone);
     }
@@ -108,32 +108,32 @@ async fn a_user_has_nobody_called_but_itself_and_learns_no_withheld_number() {
 
     let mut phone =
         Phone::new(site.phones(), "8004", &domain, PASSWORD, site.phones()).await.unwrap();
-    phone.pretend(&format!("sip:8004@{}", phone.address().unwrap()), "");
+    phone.set_contact(&format!("sip:8004@{}", phone.address().unwrap()), "");
     assert_eq!(phone.register(first, 600).await.unwrap().status, 200);
     stage.cluster.settle().await.unwrap();
     let trunk = Peer::at(site.sipp_caller()).await;
     let withheld = "P-Asserted-Identity: <tel:+4930555>\r\nPrivacy: id\r\n";
     assert_eq!(trunk.call(first, &format!("sip:8004@{domain}"), "w", withheld).await, 100);
-    let heard = phone.hear(None, LIMIT).await.unwrap();
+    let heard = phone.receive(None, LIMIT).await.unwrap();
     assert!(heard.starts_with("INVITE ") && !heard.contains("4930555"), "{heard}");
 
     // Banned, a user can still call for help, and a stranger cannot even say so.
-    let (own, stranger) = (site.phones(), site.stranger());
+    let (own, stranger) = (site.phones(), site.unknown_source());
     for address in [own, stranger] {
         operate(&stage, &["ban", "add", &address.ip().to_string()]);
     }
     tokio::time::sleep(Duration::from_secs(2)).await;
     let who = format!("8004@{domain}");
     let help = |from, id| invite(from, &who, "urn:service:sos", id, "");
-    let mut heard = phone.hear(Some((first, &help(phone.address().unwrap(), "s1"))), LIMIT).await;
+    let mut heard = phone.receive(Some((first, &help(phone.address().unwrap(), "s1"))), LIMIT).await;
     // The call of before rings on.
     while heard.as_ref().is_ok_and(|heard| heard.starts_with("INVITE ")) {
-        heard = phone.hear(None, LIMIT).await;
+        heard = phone.receive(None, LIMIT).await;
     }
     assert!(heard.as_ref().unwrap().starts_with("SIP/2.0 407"), "{heard:?}");
     let stranger = Phone::new(stranger, "8004", &domain, PASSWORD, stranger).await.unwrap();
     let said = help(stranger.address().unwrap(), "s2");
-    let heard = stranger.hear(Some((first, &said)), Duration::from_secs(1)).await;
+    let heard = stranger.receive(Some((first, &said)), Duration::from_secs(1)).await;
     assert!(heard.is_err(), "{heard:?}");
     stage.cluster.pass().unwrap();
 }
@@ -153,12 +153,12 @@ async fn a_trunk_has_us_speak_to_nobody_else_and_calls_within_its_tenant() {
     let callee = Peer::at(site.sipp_callee()).await;
     let number = "9001".to_owned();
     stage.caller.order(vec![Order::Place(CallerPlan::hold(&number, first))]).await.unwrap();
-    let (invite, from) = callee.hear().await;
+    let (invite, from) = callee.receive().await;
     let contact = format!("sip:x@{}", site.address(66, 6379));
     callee.0.send_to(answer(&invite, &contact).as_bytes(), from).await.unwrap();
-    while !callee.hear().await.0.starts_with(&format!("ACK {contact} ")) {}
-    stage.caller.order(vec![Order::Tell(number, Tell::HangUp)]).await.unwrap();
-    while !callee.hear().await.0.starts_with(&format!("BYE {contact} ")) {}
+    while !callee.receive().await.0.starts_with(&format!("ACK {contact} ")) {}
+    stage.caller.order(vec![Order::Trigger(number, Trigger::HangUp)]).await.unwrap();
+    while !callee.receive().await.0.starts_with(&format!("BYE {contact} ")) {}
     inside.assert_silence("an inside service gets a far end's lines");
 
     let evil = Peer::at(evil).await;

@@ -15,7 +15,7 @@ const LARGEST: usize = 65_507;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invite_from_a_stranger_is_refused_counted_and_forgotten() {
     let stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
-    let stranger = Agent::start(stage.cluster.site().stranger(), 5).unwrap();
+    let stranger = Agent::start(stage.cluster.site().unknown_source(), 5).unwrap();
     let numbers: Vec<String> = (0..20).map(|n| format!("1999{n:02}")).collect();
     let place = |number: &String| {
         holdline_cluster_tests::ua::Order::Place(CallerPlan::hold(
@@ -66,7 +66,7 @@ async fn noise_costs_nothing_else() {
     }
     for numbers in [held, during] {
         stage.hang_up(&numbers).await.unwrap();
-        let verdict = stage.judge_answered(numbers).await.unwrap();
+        let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
     }
     let counted = malformed(&stage).await - before;

@@ -288,7 +288,7 @@ async fn a_client_registers_is_called_calls_and_comes_back_when_its_node_dies() 
         assert!(cdrs.iter().any(|cdr| cdr.number() == number && cdr.disposition == "ANSWERED"));
     }
     stage.cluster.restart(1).unwrap();
-    stage.cluster.wait_home(LIMIT).await.unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 

@@ -71,7 +71,7 @@ impl Workload {
         let mut plan = CallerPlan::hold(number, to).hang_up_after_ms(talk);
         match kind {
             "13" => plan.cancel = When::ms(self.rng.between(0, 1_500)),
-            "15" => plan.hang_up = When::Told,
+            "15" => plan.hang_up = When::OnTrigger,
             "17" => plan.late_offer = true,
             _ => {}
         }
@@ -86,11 +86,11 @@ pub fn scripts(rng: &mut SimRng) -> Vec<Order> {
     let early = CalleeScript { early_media: true, ..answer(rng.between(100, 800)) };
     let hangs_up = CalleeScript { hang_up: When::ms(rng.between(100, 3_000)), ..answer(100) };
     let refuses =
-        CalleeScript { last: Last::Refuse(503, When::AT_ONCE), ..CalleeScript::refuse(503) };
+        CalleeScript { last: Last::Reject(503, When::AT_ONCE), ..CalleeScript::reject(503) };
     let all = [
         ("10", answer(0)),
         ("11", answer(rng.between(200, 1_500))),
-        ("12", CalleeScript::refuse(486)),
+        ("12", CalleeScript::reject(486)),
         ("13", CalleeScript::ring_only()),
         ("14", early),
         ("15", hangs_up),

@@ -46,9 +46,9 @@ mod tests {
             ((|_| {}) as fn(&mut AlarmLedger), ""),
             (|it| it.alarms.clear(), "never committed"),
             (|it| it.posts[1].taken = false, "never delivered"),
-            (|it| it.posts[2].id.push('x'), "another id"),
-            (|it| it.posts.swap(0, 1), "overtook"),
-            (|it| it.alarms.push(r#"{"id": 2, "started_at": "2"}"#.into()), "doubles"),
+            (|it| it.posts[2].id.push('x'), "different ID"),
+            (|it| it.posts.swap(0, 1), "out of order"),
+            (|it| it.alarms.push(r#"{"id": 2, "started_at": "2"}"#.into()), "duplicates"),
         ] {
             let mut ledger = AlarmLedger { posts: posts.to_vec(), alarms: vec![alarm.to_string()] };
             spoil(&mut ledger);

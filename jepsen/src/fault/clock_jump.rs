@@ -28,7 +28,7 @@ impl Fault for Jump {
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
         // The node stamps its log with its wall clock; so does the process that asks it.
-        let clock = world.cluster.folder().join(format!("clock-{}", target.node));
+        let clock = world.cluster.dir().join(format!("clock-{}", target.node));
         let env = [
             ("LD_PRELOAD", crate::world::FAKETIME.to_owned()),
             ("FAKETIME_TIMESTAMP_FILE", clock.display().to_string()),
@@ -50,7 +50,7 @@ impl Fault for Jump {
 }
 
 fn set(world: &World, node: u64, offset: &str) -> anyhow::Result<()> {
-    let clock = world.cluster.folder().join(format!("clock-{node}"));
+    let clock = world.cluster.dir().join(format!("clock-{node}"));
     Ok(std::fs::write(clock, format!("{offset}\n"))?)
 }
 

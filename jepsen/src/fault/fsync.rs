@@ -45,7 +45,7 @@ struct Fsync {
 }
 
 fn control(world: &World, node: u64) -> PathBuf {
-    world.cluster.folder().join(format!("fsync-{node}"))
+    world.cluster.dir().join(format!("fsync-{node}"))
 }
 
 #[async_trait]

@@ -39,7 +39,7 @@ const NOTICED: &str = "this node has lost acknowledged log entries";
 
 /// The node's data folder, and where its copy lies.
 fn folders(world: &mut World, node: u64) -> anyhow::Result<(PathBuf, PathBuf)> {
-    let copy = world.cluster.folder().join(format!("snapshot-{node}"));
+    let copy = world.cluster.dir().join(format!("snapshot-{node}"));
     Ok((world.cluster.node(node)?.data_dir.clone(), copy))
 }
 

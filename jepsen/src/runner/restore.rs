@@ -50,10 +50,10 @@ pub async fn run_restore(
     billing.spawn(bill(world.admins(), recorder.clone(), last));
     let mut traffic = JoinSet::new();
     traffic.spawn(background(Arc::clone(&calls), addresses.clone(), RATE, rng.fork()));
-    let key = key_file(world.cluster.folder())?;
+    let key = key_file(world.cluster.dir())?;
     for number in 1..=restores {
         tokio::time::sleep(TRAFFIC).await;
-        let file = world.cluster.folder().join(format!("{number}.hlb"));
+        let file = world.cluster.dir().join(format!("{number}.hlb"));
         let saving = recorder.nanos(Instant::now());
         operator(&world.cluster, &["snapshot", "save"], &file, &key, None)?;
         tokio::time::sleep(TRAFFIC).await;
@@ -152,7 +152,7 @@ fn lose_and_restore(world: &mut World, file: &Path, key: &Path) -> anyhow::Resul
     for id in 1..=NODES {
         let data_dir = world.cluster.node(id)?.data_dir.clone();
         std::fs::remove_dir_all(&data_dir)?;
-        let config = world.cluster.folder().join(format!("node-{id}.toml"));
+        let config = world.cluster.dir().join(format!("node-{id}.toml"));
         said = operator(&world.cluster, &["snapshot", "restore"], file, key, Some(&config))?;
     }
     Ok(said)

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdline_cluster_tests::ua::{AgentError, Tell};
+use holdline_cluster_tests::ua::{AgentError, Trigger};
 use tokio::time::Instant;
 
 use crate::workload::{Calls, Kind};
@@ -77,8 +77,8 @@ impl<'a> Salvo<'a> {
             if half == Half::Before { first.to_vec() } else { second.to_vec() }
         };
         self.invite().await?;
-        self.calls.tell_caller(&of(&self.bye), Tell::HangUp).await?;
-        self.calls.tell_caller(&of(&self.cancel), Tell::Cancel).await
+        self.calls.tell_caller(&of(&self.bye), Trigger::HangUp).await?;
+        self.calls.tell_caller(&of(&self.cancel), Trigger::Cancel).await
     }
 
     /// What goes on while the fault lasts: calls are placed, answered, hung up.
@@ -87,9 +87,9 @@ impl<'a> Salvo<'a> {
     /// If an agent has stopped.
     pub(super) async fn go_on(&mut self) -> Result<(), AgentError> {
         self.invite().await?;
-        self.calls.tell_callee(&self.ringing, Tell::Answer).await?;
+        self.calls.tell_callee(&self.ringing, Trigger::Answer).await?;
         let (now, _) = self.answered.split_at(CALLS);
-        self.calls.tell_caller(now, Tell::HangUp).await
+        self.calls.tell_caller(now, Trigger::HangUp).await
     }
 
     /// Everybody hangs up; nobody waits for the end, which is watched anyway.
@@ -98,7 +98,7 @@ impl<'a> Salvo<'a> {
     /// If an agent has stopped.
     pub(super) async fn finish(&self) -> Result<(), AgentError> {
         for numbers in [&self.invite, &self.ringing, &self.answered] {
-            self.calls.tell_caller(numbers, Tell::HangUp).await?;
+            self.calls.tell_caller(numbers, Trigger::HangUp).await?;
         }
         Ok(())
     }

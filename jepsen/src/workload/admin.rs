@@ -123,7 +123,7 @@ impl Registers {
                 Ok(index)
             }
             // A refusal to take up the change: it was never proposed. Anything else may have been.
-            Err(AdminError::Refused { status: status @ (400..=499), body, .. }) => {
+            Err(AdminError::Rejected { status: status @ (400..=499), body, .. }) => {
                 Err((OpType::Fail, format!("{status}: {body}")))
             }
             Err(error) => Err((OpType::Info, error.to_string())),

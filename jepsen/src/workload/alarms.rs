@@ -33,7 +33,7 @@ pub async fn page(
         tokio::time::sleep(Duration::from_millis(rng.random_range(100..=900))).await;
         let (_, admin) = admins.choose(&mut rng).context("no node")?;
         let is_over = *last.borrow();
-        sink.refuse(!is_over && rng.random_range(0..=4) == 0);
+        sink.reject(!is_over && rng.random_range(0..=4) == 0);
         if !is_over {
             // What fails is passed over: the ledger has what was committed.
             let _outcome = operate(admin).await;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster_tests::ua::{
-    AgentError, CalleeScript, CallerPlan, Ledger, Order, Tell, UaRole, When,
+    AgentError, CalleeScript, CallerPlan, Ledger, Order, Trigger, UaRole, When,
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -37,7 +37,7 @@ pub struct Kind {
 
 impl Kind {
     const fn new(phase: &'static str, prefix: &'static str, script: fn() -> CalleeScript) -> Self {
-        let (hang_up, cancel) = (When::Told, When::Told);
+        let (hang_up, cancel) = (When::OnTrigger, When::OnTrigger);
         Self { phase, prefix, script, hang_up, cancel, expect: "answered" }
     }
 
@@ -175,7 +175,7 @@ impl Calls {
     ///
     /// # Errors
     /// If the agent has stopped.
-    pub async fn tell_caller(&self, numbers: &[String], tell: Tell) -> Result<(), AgentError> {
+    pub async fn tell_caller(&self, numbers: &[String], tell: Trigger) -> Result<(), AgentError> {
         self.agents.caller.order(orders(numbers, tell)).await
     }
 
@@ -183,7 +183,7 @@ impl Calls {
     ///
     /// # Errors
     /// If the agent has stopped.
-    pub async fn tell_callee(&self, numbers: &[String], tell: Tell) -> Result<(), AgentError> {
+    pub async fn tell_callee(&self, numbers: &[String], tell: Trigger) -> Result<(), AgentError> {
         self.agents.callee.order(orders(numbers, tell)).await
     }
 
@@ -257,8 +257,8 @@ impl Calls {
 /// Numbers of processes that are calls begin here; below are clients of the admin API.
 const CALLS_FROM: u64 = 1000;
 
-fn orders(numbers: &[String], tell: Tell) -> Vec<Order> {
-    numbers.iter().map(|number| Order::Tell(number.clone(), tell)).collect()
+fn orders(numbers: &[String], tell: Trigger) -> Vec<Order> {
+    numbers.iter().map(|number| Order::Trigger(number.clone(), tell)).collect()
 }
 
 /// How a call ended, if it has.

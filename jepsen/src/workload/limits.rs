@@ -34,7 +34,7 @@ pub fn limit(cluster: &Cluster, recorder: &Recorder) -> anyhow::Result<()> {
         "[[class]]\nname = \"limited\"\nmatch = {{ callee = [\"{PREFIX}\"] }}\n\
          assured = \"{RATE}/s\"\nburst = {BURST}\n"
     );
-    let file = cluster.folder().join("limits.toml");
+    let file = cluster.dir().join("limits.toml");
     std::fs::write(&file, text).with_context(|| file.display().to_string())?;
     let set = cluster.operator(&["limit", "set", &file.display().to_string()]).output()?;
     anyhow::ensure!(set.status.success(), "{}", String::from_utf8_lossy(&set.stderr));

@@ -112,7 +112,7 @@ impl World {
             callee: Agent::start(cluster.site().callee(), seed.wrapping_mul(2).wrapping_add(1))?,
         };
         let tools = needs.iter().any(|need| matches!(need, Needs::Disk | Needs::Shim));
-        let tools = if tools { Some(Tools::build(cluster.folder())?) } else { None };
+        let tools = if tools { Some(Tools::build(cluster.dir())?) } else { None };
         let agents = Arc::new(agents);
         let (disks, clocks) = (BTreeMap::new(), BTreeMap::new());
         let mut world = Self { cluster, agents, recorder, tools, disks, clocks, place };
@@ -129,7 +129,7 @@ impl World {
 
     /// What stands between a node and its host.
     fn equip(&mut self, id: u64, needs: &[Needs]) -> anyhow::Result<()> {
-        let folder = self.cluster.folder().to_owned();
+        let folder = self.cluster.dir().to_owned();
         let mut wrapper = self.lan().map(|lan| lan.wrapper(id)).unwrap_or_default();
         if needs.contains(&Needs::Origins) {
             let origin = (id * ORIGINS_APART_S).to_string();

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use holdline_cluster_tests::cluster::{ClusterOptions, Metrics};
 use holdline_cluster_tests::ua::{
-    Agent, CallerPlan, Entry, Kind, Ledger, Order, Tell, UaMethod, Way,
+    Agent, CallerPlan, Entry, Kind, Ledger, Order, Trigger, UaMethod, Way,
 };
 use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -121,7 +121,7 @@ async fn place(caller: &Agent, to: SocketAddr, prefix: u32, count: u32) -> Resul
 /// Ends one call every [`BYE_INTERVAL`], starting at `at`.
 async fn hang_up(caller: &Agent, numbers: &[String], mut at: Instant) -> Result<()> {
     for number in numbers {
-        caller.order(vec![Order::Tell(number.clone(), Tell::HangUp)]).await?;
+        caller.order(vec![Order::Trigger(number.clone(), Trigger::HangUp)]).await?;
         at += BYE_INTERVAL;
         sleep_until(at).await;
     }

@@ -82,7 +82,7 @@ async fn join(system: &mut System) -> Result<Sample> {
     loop {
         let members = cluster.admin(1).members().await?;
         let caught_up = members.members.iter().any(|member| member.id == NEW_NODE && member.failover_ready);
-        if caught_up && members.standing(NEW_NODE) == "voter" {
+        if caught_up && members.state(NEW_NODE) == "voter" {
             break;
         }
         ensure!(start.elapsed() < TIMEOUT, "node {NEW_NODE} did not catch up within {TIMEOUT:?}");
@@ -119,7 +119,7 @@ async fn wait_indexed(system: &System, cdrs: u64) -> Result<()> {
 /// Returns a stopped cluster whose nodes were restored from a backup and hold `cdrs` CDRs.
 async fn prepare(options: &ClusterOptions, cdrs: u64) -> Result<Cluster> {
     let mut cluster = Cluster::start(options).await?;
-    let path = |name: &str| cluster.folder().join(name).display().to_string();
+    let path = |name: &str| cluster.dir().join(name).display().to_string();
     let (backup, key) = (path("backup"), path("backup.key"));
     fs::write(&key, "5e".repeat(32))?;
     fs::set_permissions(&key, Permissions::from_mode(0o600))?;

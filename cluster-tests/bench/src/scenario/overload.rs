@@ -78,19 +78,19 @@ async fn step(args: &Args, cps: u32, recorder: &mut Recorder<'_>) -> Result<Step
     let node = stage.choose(Victim::Follower).await?;
     let mut callee = SippPlan::callee(Scenario::Ours("uas.xml"), stage.cluster.site().sipp_callee());
     callee.processors.clone_from(&sipp_cores);
-    let callee = callee.start(stage.cluster.folder(), "callee")?;
+    let callee = callee.start(stage.cluster.dir(), "callee")?;
     let established = stage.bring_up(ESTABLISHED_CALLS, node).await?;
 
     let scenario = Scenario::Ours("uac_limited.xml");
     let (local, to) = (stage.cluster.site().sipp_caller(), stage.cluster.sip(node));
     let mut caller = SippPlan::caller(scenario, local, to, cps * load.seconds, cps);
     (caller.hold_ms, caller.processors) = (load.hold_ms, sipp_cores);
-    let caller = caller.start(stage.cluster.folder(), "caller")?;
+    let caller = caller.start(stage.cluster.dir(), "caller")?;
     tokio::time::sleep(load.span() / 2).await;
     let hung_up = stage.hang_up(&established).await;
     let report = caller.wait_or_end(2 * load.span() + GRACE).await?;
     drop(callee);
-    let verdict = stage.judge_answered(established).await?;
+    let verdict = stage.verify_answered(established).await?;
     let lost = if hung_up.is_ok() && verdict.clean() { 0 } else { verdict.lost.len().max(1) };
     stage.cluster.pass()?;
 

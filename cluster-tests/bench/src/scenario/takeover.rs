@@ -25,7 +25,7 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
             let scene = Scene { phase: StagePhase::Talking, victim, calls };
             let (node, batch) = scene.play(&mut stage, &mut |_: &str| {}).await?;
             Scene::bring_back(&mut stage, node).await.with_context(|| format!("kill {kill}"))?;
-            let verdict = stage.judge(&batch).await?;
+            let verdict = stage.verify(&batch).await?;
             let lost = if verdict.clean() { 0 } else { verdict.lost.len().max(1) };
             let first = verdict.takeover.first().copied();
             let first = first.with_context(|| format!("kill {kill}: no BYE got a response"))?;

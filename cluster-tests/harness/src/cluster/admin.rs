@@ -1,4 +1,4 @@
-//! A client of the admin API of one node.
+//! A client for one node's admin API.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -11,84 +11,72 @@ use serde_json::Value;
 use super::metrics::Metrics;
 use super::view::{CallView, CdrView, Changed, Health, Members, SlotView};
 
-/// How long one request may take; a stopped process accepts connections and never answers.
+/// Request timeout. A paused process accepts connections but never responds.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a change of the members may take.
-const PATIENCE: Duration = Duration::from_secs(15);
-/// Largest answer that is read.
+/// Timeout for a membership change.
+const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(15);
+/// Maximum response size in bytes.
 const BODY_LIMIT: u64 = 64 << 20;
-/// Records asked for on one page.
+/// Page size for list requests.
 const PAGE: usize = 1000;
 
-/// The admin API of one node.
+/// A client for one node's admin API. Unless stated otherwise, a status other than 2xx is an error.
 #[derive(Clone, Debug)]
 pub struct Admin {
     base: String,
     token: Option<Token>,
     http: ureq::Agent,
-    /// Read at each request: it is there only when the node has started.
+    /// Read on every request, because the node creates the file at startup.
     ca_file: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug)]
 enum Token {
     Text(String),
-    /// A node that starts again makes another.
+    /// Read on every request, because a restarted node generates a new token.
     File(PathBuf),
 }
 
-/// An answer as it came.
+/// An HTTP response.
 #[derive(Clone, Debug)]
-pub struct Answer {
-    /// Its HTTP status.
+pub struct ApiResponse {
     pub status: u16,
-    /// Its media type.
     pub content_type: String,
-    /// Its body.
     pub body: String,
-    /// The entry of the log that a change is.
+    /// The Raft log index of the change, from the `holdline-log-index` header.
     pub log_index: Option<u64>,
 }
 
-/// Why the admin API did not help.
+/// A failed admin API request.
 #[derive(thiserror::Error)]
 pub enum AdminError {
-    /// Nobody answered.
+    /// The connection failed or timed out.
     #[error("{method} {url}: {cause}")]
     Unreachable {
-        /// The method.
         method: &'static str,
-        /// The URL.
         url: String,
-        /// Why.
         cause: Box<ureq::Error>,
     },
-    /// The answer was an error.
+    /// The status was not 2xx.
     #[error("{url}: status {status}: {body}")]
-    Refused {
-        /// The URL.
+    Rejected {
         url: String,
-        /// Its HTTP status.
         status: u16,
-        /// What it said.
         body: String,
     },
-    /// The answer was not what was expected.
+    /// The body could not be deserialized.
     #[error("{url}: {cause}, in {body}")]
     Unreadable {
-        /// The URL.
         url: String,
-        /// Why.
         cause: serde_json::Error,
-        /// The answer.
         body: String,
     },
-    /// The runtime stopped.
+    /// The Tokio runtime shut down.
     #[error("the request was abandoned")]
     Abandoned,
 }
 
-debug_in_words!(AdminError);
+debug_as_display!(AdminError);
 
 fn client(timeout: Duration) -> ureq::Agent {
     let config = ureq::Agent::config_builder()
@@ -100,7 +88,7 @@ fn client(timeout: Duration) -> ureq::Agent {
 }
 
 impl Admin {
-    /// A client of the API at that address.
+    /// Creates an HTTP client.
     #[must_use]
     pub fn new(address: SocketAddr) -> Self {
         Self {
@@ -111,27 +99,27 @@ impl Admin {
         }
     }
 
-    /// The same over HTTPS, trusting the authority in that file.
+    /// Creates an HTTPS client that trusts the CA in `ca_file`.
     #[must_use]
     pub fn over_https(address: SocketAddr, ca_file: PathBuf) -> Self {
         Self { base: format!("https://{address}"), ca_file: Some(ca_file), ..Self::new(address) }
     }
 
-    /// The same client with a bearer token.
+    /// Sets the bearer token.
     #[must_use]
     pub fn with_token(mut self, token: &str) -> Self {
         self.token = Some(Token::Text(token.to_owned()));
         self
     }
 
-    /// The same client with the token that a file has when it asks.
+    /// Reads the bearer token from `path` on every request.
     #[must_use]
     pub fn with_token_file(mut self, path: &Path) -> Self {
         self.token = Some(Token::File(path.to_owned()));
         self
     }
 
-    /// The token that it shows, if there is one.
+    /// Returns the bearer token, if any.
     #[must_use]
     pub fn token(&self) -> Option<String> {
         match self.token.as_ref()? {
@@ -140,133 +128,89 @@ impl Admin {
         }
     }
 
-    /// Where the API is.
+    /// Returns the base URL.
     #[must_use]
     pub fn url(&self) -> &str {
         &self.base
     }
 
-    /// Any request without a body; every status is an answer.
-    ///
-    /// # Errors
-    /// If nobody answers within 3 s.
-    pub async fn request(&self, method: &'static str, path: &str) -> Result<Answer, AdminError> {
+    /// Sends a request without a body. Returns the response whatever its status.
+    pub async fn request(&self, method: &'static str, path: &str) -> Result<ApiResponse, AdminError> {
         let (this, url) = (self.clone(), format!("{}{path}", self.base));
         let run = move || this.blocking(method, url, None, ());
         tokio::task::spawn_blocking(run).await.map_err(|_| AdminError::Abandoned)?
     }
 
-    /// Writes something; every status is an answer.
-    ///
-    /// # Errors
-    /// If nobody answers within 3 s.
-    pub async fn put(&self, path: &str, body: &Value) -> Result<Answer, AdminError> {
+    /// Sends a PUT request. Returns the response whatever its status.
+    pub async fn put(&self, path: &str, body: &Value) -> Result<ApiResponse, AdminError> {
         let (this, url, body) = (self.clone(), format!("{}{path}", self.base), body.to_string());
         let run = move || this.blocking("PUT", url, None, body);
         tokio::task::spawn_blocking(run).await.map_err(|_| AdminError::Abandoned)?
     }
 
-    /// A POST with an idempotency key; every status is an answer.
-    ///
-    /// # Errors
-    /// If nobody answers within 3 s.
-    pub async fn post_once(&self, path: &str, key: &'static str) -> Result<Answer, AdminError> {
+    /// Sends a POST request with an idempotency key. Returns the response whatever its status.
+    pub async fn post_once(&self, path: &str, key: &'static str) -> Result<ApiResponse, AdminError> {
         let (this, url) = (self.clone(), format!("{}{path}", self.base));
         let run = move || this.blocking("POST", url, Some(key), ());
         tokio::task::spawn_blocking(run).await.map_err(|_| AdminError::Abandoned)?
     }
 
-    /// Any request, its answer read as JSON.
-    ///
-    /// # Errors
-    /// As [`Admin::health`].
+    /// Sends a GET request and parses the response as JSON.
     pub async fn document(&self, path: &str) -> Result<Value, AdminError> {
         self.json(path).await
     }
 
-    /// Drains a node or lets it own slots again; returns the entry of the log, if the answer names
-    /// it.
-    ///
-    /// # Errors
-    /// As [`Admin::health`].
+    /// Drains or undrains a node. Returns the log index of the change, if the response has one.
     pub async fn set_drained(&self, node: u64, drained: bool) -> Result<Option<u64>, AdminError> {
         let method = if drained { "POST" } else { "DELETE" };
-        let answer = self.expect(method, &format!("/v1/nodes/{node}/drain")).await?;
-        Ok(answer.log_index)
+        let response = self.expect(method, &format!("/v1/nodes/{node}/drain")).await?;
+        Ok(response.log_index)
     }
 
-    /// Whether the node says that it is ready.
+    /// Returns whether `/readyz` responds with 200.
     pub async fn ready(&self) -> bool {
-        self.request("GET", "/readyz").await.is_ok_and(|answer| answer.status == 200)
+        self.request("GET", "/readyz").await.is_ok_and(|response| response.status == 200)
     }
 
-    /// Who is a member.
-    ///
-    /// # Errors
-    /// As [`Admin::health`].
     pub async fn members(&self) -> Result<Members, AdminError> {
         self.json("/v1/members").await
     }
 
-    /// Changes the members; `path` is what comes after `/v1/`. Waits as long as that may take.
-    ///
-    /// # Errors
-    /// As [`Admin::health`]; [`AdminError::Refused`] with the reason.
+    /// Requests a membership change, with a longer timeout. `path` is relative to `/v1/`.
     pub async fn change_members(
         &self,
         method: &'static str,
         path: &str,
     ) -> Result<Changed, AdminError> {
-        let patient = Self { http: client(PATIENCE), ..self.clone() };
+        let slow = Self { http: client(MEMBERSHIP_TIMEOUT), ..self.clone() };
         let path = format!("/v1/{path}");
-        let answer = patient.expect(method, &path).await?;
-        patient.read(&path, &answer.body, serde_json::from_str(&answer.body))
+        let response = slow.expect(method, &path).await?;
+        slow.read(&path, &response.body, serde_json::from_str(&response.body))
     }
 
-    /// The cluster's health as the node sees it.
-    ///
-    /// # Errors
-    /// If the node does not answer, or otherwise than expected.
+    /// Returns the cluster's health as seen by this node.
     pub async fn health(&self) -> Result<Health, AdminError> {
         self.json("/v1/cluster/health").await
     }
 
-    /// All slots.
-    ///
-    /// # Errors
-    /// As [`Admin::health`].
     pub async fn slots(&self) -> Result<Vec<SlotView>, AdminError> {
         self.pages("/v1/slots", None).await
     }
 
-    /// All calls that are up.
-    ///
-    /// # Errors
-    /// As [`Admin::health`].
+    /// Returns all active calls.
     pub async fn calls(&self) -> Result<Vec<CallView>, AdminError> {
         self.pages("/v1/calls", None).await
     }
 
-    /// All call detail records.
-    ///
-    /// # Errors
-    /// As [`Admin::health`].
     pub async fn cdrs(&self) -> Result<Vec<CdrView>, AdminError> {
         self.cdrs_after(None).await
     }
 
-    /// Those after one that the caller has.
-    ///
-    /// # Errors
-    /// As [`Admin::health`].
+    /// Returns the CDRs that follow the CDR `id`, or all CDRs.
     pub async fn cdrs_after(&self, id: Option<&str>) -> Result<Vec<CdrView>, AdminError> {
         self.pages("/v1/cdrs", id.map(str::to_owned)).await
     }
 
-    /// Hangs a call up.
-    ///
-    /// # Errors
-    /// As [`Admin::health`].
     pub async fn hang_up(&self, call: &str) -> Result<(), AdminError> {
         self.change("DELETE", &format!("/v1/calls/{call}")).await
     }
@@ -279,21 +223,14 @@ impl Admin {
         self.change("POST", &format!("/v1/nodes/{node}/drain")).await
     }
 
-    /// Lets a node have its slots again.
-    ///
-    /// # Errors
-    /// As [`Admin::health`].
+    /// Allows a drained node to own slots again.
     pub async fn undrain(&self, node: u64) -> Result<(), AdminError> {
         self.change("DELETE", &format!("/v1/nodes/{node}/drain")).await
     }
 
-    /// A scrape of the metrics.
-    ///
-    /// # Errors
-    /// As [`Admin::health`].
     pub async fn metrics(&self) -> Result<Metrics, AdminError> {
-        let answer = self.expect("GET", "/metrics").await?;
-        Ok(Metrics::parse(&answer.body))
+        let response = self.expect("GET", "/metrics").await?;
+        Ok(Metrics::parse(&response.body))
     }
 
     async fn change(&self, method: &'static str, path: &str) -> Result<(), AdminError> {
@@ -301,11 +238,11 @@ impl Admin {
     }
 
     async fn json<T: DeserializeOwned>(&self, path: &str) -> Result<T, AdminError> {
-        let answer = self.expect("GET", path).await?;
-        self.read(path, &answer.body, serde_json::from_str(&answer.body))
+        let response = self.expect("GET", path).await?;
+        self.read(path, &response.body, serde_json::from_str(&response.body))
     }
 
-    /// All pages of a list.
+    /// Fetches all pages of a list.
     async fn pages<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -315,11 +252,11 @@ impl Admin {
         loop {
             let after = cursor.map(|cursor| format!("&cursor={cursor}")).unwrap_or_default();
             let page = format!("{path}?limit={PAGE}{after}");
-            let answer = self.expect("GET", &page).await?;
+            let response = self.expect("GET", &page).await?;
             let mut value: Value =
-                self.read(&page, &answer.body, serde_json::from_str(&answer.body))?;
+                self.read(&page, &response.body, serde_json::from_str(&response.body))?;
             let items = value.get_mut("items").map(Value::take).unwrap_or_default();
-            let items: Vec<T> = self.read(&page, &answer.body, serde_json::from_value(items))?;
+            let items: Vec<T> = self.read(&page, &response.body, serde_json::from_value(items))?;
             all.extend(items);
             cursor = value.get("next").and_then(Value::as_str).map(str::to_owned);
             if cursor.is_none() {
@@ -328,13 +265,13 @@ impl Admin {
         }
     }
 
-    async fn expect(&self, method: &'static str, path: &str) -> Result<Answer, AdminError> {
-        let answer = self.request(method, path).await?;
-        if (200..300).contains(&answer.status) {
-            return Ok(answer);
+    async fn expect(&self, method: &'static str, path: &str) -> Result<ApiResponse, AdminError> {
+        let response = self.request(method, path).await?;
+        if (200..300).contains(&response.status) {
+            return Ok(response);
         }
         let url = format!("{}{path}", self.base);
-        Err(AdminError::Refused { url, status: answer.status, body: answer.body })
+        Err(AdminError::Rejected { url, status: response.status, body: response.body })
     }
 
     fn read<T>(
@@ -356,7 +293,7 @@ impl Admin {
         url: String,
         key: Option<&str>,
         body: impl ureq::AsSendBody,
-    ) -> Result<Answer, AdminError> {
+    ) -> Result<ApiResponse, AdminError> {
         let mut request = ureq::http::Request::builder().method(method).uri(&url);
         if let Some(token) = self.token() {
             request = request.header("Authorization", format!("Bearer {token}"));
@@ -373,12 +310,12 @@ impl Admin {
             let tls = ureq::tls::TlsConfig::builder().root_certs(roots.into()).build();
             request = self.http.configure_request(request).tls_config(tls).build();
         }
-        let mut answer = self.http.run(request).map_err(unreachable)?;
-        let status = answer.status().as_u16();
-        let content_type = answer.body().mime_type().unwrap_or_default().to_owned();
-        let log_index = answer.headers().get("holdline-log-index");
+        let mut response = self.http.run(request).map_err(unreachable)?;
+        let status = response.status().as_u16();
+        let content_type = response.body().mime_type().unwrap_or_default().to_owned();
+        let log_index = response.headers().get("holdline-log-index");
         let log_index = log_index.and_then(|value| value.to_str().ok()?.parse().ok());
-        let body = answer.body_mut().with_config().limit(BODY_LIMIT).read_to_string();
-        Ok(Answer { status, content_type, body: body.map_err(unreachable)?, log_index })
+        let body = response.body_mut().with_config().limit(BODY_LIMIT).read_to_string();
+        Ok(ApiResponse { status, content_type, body: body.map_err(unreachable)?, log_index })
     }
 }

@@ -8,122 +8,116 @@ use super::node::NodeProcess;
 use super::site::Site;
 use crate::ua::{AUTHORITY, CERTIFICATE, KEY};
 
-/// SIP port of every node and agent.
+/// SIP port of all nodes and user agents.
 pub const SIP_PORT: u16 = 5060;
-/// Port of every node's WebSockets.
+/// WebSocket port of all nodes.
 pub const WS_PORT: u16 = 5080;
-/// UDP and TCP port at `[::1]`; each node's is so much higher as its id.
+/// Base port on `[::1]` for UDP and TCP. Each node adds its ID.
 pub const V6_PORT: u16 = 5640;
-/// TCP port for other nodes.
+/// TCP port for RPCs between nodes.
 pub const RPC_PORT: u16 = 7420;
 /// UDP port for gossip.
 pub const GOSSIP_PORT: u16 = 7421;
 /// TCP port of the admin API.
 pub const ADMIN_PORT: u16 = 8060;
 
-/// Not a secret: every test cluster has it.
+/// The cluster key of every test cluster. Not a secret.
 const CLUSTER_KEY: &str = "5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e";
 
-/// Nor is this one.
+/// The admin token of every test cluster. Not a secret.
 const ADMIN_TOKEN: &str = "test-clusters-have-this-token";
 
-/// Where the admin API's token is, beside the data folders.
+/// The admin token file, next to the data directories.
 pub(super) const TOKEN_FILE: &str = "admin.token";
 
 /// The initial cluster configuration, next to the node files.
 pub(super) const CLUSTER_FILE: &str = "cluster.toml";
 
-/// Where certificates of nodes are, beside the data folders.
+/// The directory of node certificates, next to the data directories.
 pub(super) const CERTS: &str = "certs";
 
-/// How a test cluster differs from the defaults.
+/// Settings of a test cluster. Unless stated otherwise, `None` selects Holdline's default.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
-    /// How many nodes; their ids start from 1.
+    /// Number of nodes. IDs start at 1.
     pub nodes: u8,
-    /// The cluster's name.
     pub name: String,
-    /// When an unanswered call is given up, in milliseconds; `None`: the default.
     pub no_answer_timeout_ms: Option<u64>,
-    /// When the switch ends a call, in milliseconds; `None`: never.
     pub max_call_duration_ms: Option<u64>,
-    /// How long a target may be silent, in milliseconds; `None`: the default.
     pub target_timeout_ms: Option<u64>,
-    /// How long a node must be back before it gets its slots, in milliseconds.
+    /// How long a restarted node must be up before its slots fail back.
     pub failback_delay_ms: u64,
-    /// What is logged.
     pub log_level: String,
-    /// Calls that a node may have up; `None`: the default.
+    /// Maximum number of active calls per node.
     pub max_calls: Option<u64>,
-    /// `cluster.round_trip_ms`, to which elections and leases are fitted. Unoptimised nodes that share their processors
-    /// with other tests answer as late as distant ones. `None`: as [shipped](Self::shipped).
+    /// `cluster.round_trip_ms`, from which election and lease timers are derived. Debug builds that
+    /// share CPUs with other tests respond as slowly as distant nodes, so tests raise it. See
+    /// [`Self::shipped`].
     pub round_trip_ms: Option<u64>,
-    /// Keys of `[cluster.raft]` and their values; what is not named has its default.
+    /// Extra keys for `[cluster.raft]`.
     pub raft: Vec<(String, u64)>,
-    /// Whether nodes refuse new calls when they are overloaded. By default not: tests share their machine, which would
-    /// decide which calls there are.
+    /// Enables overload protection. Off by default, because other tests on the host would make
+    /// results unpredictable.
     pub overload: bool,
-    /// Keys of `[protection]` and their values; what is not named has its default.
+    /// Extra keys for `[protection]`.
     pub protection: Vec<(String, String)>,
-    /// Keys of `[storage]` and their values, besides that of least room; empty: the disk may be as full as it likes.
+    /// Extra keys for `[storage]`. If empty, disk protection is effectively disabled.
     pub storage: Vec<(String, u64)>,
-    /// Nodes reach one another at [`Site::front`], where somebody has to pass connections on.
+    /// Nodes connect to each other at [`Site::front`], where the test must run a relay.
     pub fronts: bool,
-    /// The interface on which SIP addresses come and go; `None`: every node can bind all of them.
+    /// The interface that holds the virtual IPs. With `None`, every node can bind any of them.
     pub interface: Option<String>,
-    /// The token of all nodes' admin APIs; `None`: each makes its own.
+    /// The admin token shared by all nodes. With `None`, each node generates its own.
     pub admin_token: Option<String>,
-    /// Nodes show certificates to one another.
+    /// Nodes authenticate each other with certificates issued by `holdline ca`.
     pub node_tls: bool,
-    /// The format that the cluster is not to be raised beyond; `None`: the newest.
+    /// `cluster.max_format`.
     pub max_format: Option<u8>,
-    /// The sites of the first members, from node 1 on; one for all if there are none.
+    /// The PoP of each initial member, starting with node 1. If empty, all are in one PoP.
     pub pops: Vec<String>,
-    /// Which of the first members is a witness.
+    /// The ID of the initial member that is a witness.
     pub witness: Option<u64>,
-    /// Sites from which the leader should come, the best first.
+    /// PoPs preferred for the leader, in order.
     pub leader_pops: Vec<String>,
-    /// Users register, of `users.test` and of the nodes' SIP addresses.
+    /// Enables the registrar for `users.test` and for the nodes' SIP addresses.
     pub registrar: bool,
     /// Text appended to the initial cluster configuration: more trunks, groups, routes or sections.
     pub more: String,
     /// Text appended to every node file.
     pub more_per_node: String,
-    /// How the caller's trunk is reached.
+    /// The transport of the caller's trunk.
     pub caller_over: SipTransport,
-    /// The domain whose certificate alone proves the caller's calls; `None`: its address does.
+    /// Authenticates the caller by a certificate for this domain instead of by source address.
     pub caller_certificate: Option<String>,
-    /// How the callee's trunk is reached.
+    /// The transport of the callee's trunk.
     pub callee_over: SipTransport,
-    /// Every node listens for WebSockets, too, at [`WS_PORT`].
+    /// Adds a WebSocket listener at [`WS_PORT`] to every node.
     pub web_sockets: bool,
-    /// The processors that the nodes may use, as `taskset -c` takes them; `None`: all.
+    /// The CPU list for `taskset -c`. With `None`, nodes may use all CPUs.
     pub processors: Option<String>,
-    /// The threads of each node's runtime; `None`: the default, which follows the machine's processors.
+    /// Number of runtime threads per node.
     pub threads: Option<u64>,
-    /// Every node listens at `[::1]`, too, over UDP and TCP, at [`V6_PORT`] + its id.
+    /// Adds UDP and TCP listeners on `[::1]` to every node, at [`V6_PORT`] + its ID.
     pub v6: bool,
 }
 
-/// A node that joins a cluster that runs.
+/// Settings of a node that joins a running cluster.
 #[derive(Clone, Debug)]
 pub struct Joiner {
-    /// Where it asks to be let in: a node's address for other nodes.
+    /// The RPC address of an existing member.
     pub seed: SocketAddr,
-    /// The cluster's key; `None`: the right one.
+    /// Overrides the cluster key.
     pub key: Option<String>,
-    /// The cluster's name, if it is to name one.
+    /// The expected cluster name.
     pub name: Option<String>,
-    /// The number that it wants, if any.
+    /// The requested node ID.
     pub id: Option<u64>,
-    /// Its site, if it is to name one.
     pub pop: Option<String>,
-    /// It is to be a witness.
     pub witness: bool,
 }
 
 impl Joiner {
-    /// A node that joins by a seed, with nothing but the cluster's key.
+    /// Creates a node that joins through `seed` with only the cluster key.
     #[must_use]
     pub const fn by(seed: SocketAddr) -> Self {
         Self { seed, key: None, name: None, id: None, pop: None, witness: false }
@@ -156,20 +150,16 @@ impl Joiner {
     }
 }
 
-/// A transport of a test cluster's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum SipTransport {
-    /// UDP.
     #[default]
     Udp,
-    /// TCP.
     Tcp,
-    /// TLS.
     Tls,
 }
 
 impl SipTransport {
-    /// Its name in the configuration.
+    /// Returns the name used in the configuration.
     #[must_use]
     pub const fn param(self) -> &'static str {
         match self {
@@ -219,22 +209,24 @@ impl Default for ClusterOptions {
 }
 
 impl ClusterOptions {
-    /// With the times of elections and leases that users get: for whoever judges them.
+    /// Returns options with the production election and lease timers, for tests that measure
+    /// failover.
     #[must_use]
     pub fn shipped() -> Self {
         Self { round_trip_ms: None, ..Self::default() }
     }
 
-    /// Node `id`, not started yet.
-    pub(super) fn node(&self, id: u64, folder: &Path) -> NodeProcess {
-        let mut node = NodeProcess::new(id, folder);
+    /// Creates the process handle of node `id` without starting it.
+    pub(super) fn node(&self, id: u64, dir: &Path) -> NodeProcess {
+        let mut node = NodeProcess::new(id, dir);
         if let Some(processors) = &self.processors {
             node.wrapper = ["taskset", "-c", processors].map(Into::into).into();
         }
         node
     }
 
-    /// The configuration file of node `id`, or of a node that joins and will be in its place.
+    /// Returns the node file of initial member `id`, or of a joining node that uses the addresses
+    /// of `id`.
     pub(super) fn toml(
         &self,
         site: &Site,
@@ -347,7 +339,7 @@ impl ClusterOptions {
     }
 
     fn write_storage(&self, text: &mut String) -> std::fmt::Result {
-        // A test machine's disk may be small; what is tested here is not the disk.
+        // Test hosts may have little free space, which must not affect unrelated tests.
         writeln!(text, "[storage]\nmin_free_bytes = 1048576")?;
         if self.storage.is_empty() {
             writeln!(text, "reject_percent = 100\nreserve_bytes = 0\n")?;
@@ -368,7 +360,7 @@ impl ClusterOptions {
             };
             writeln!(text, "[[trunk]]\nname = \"{name}\"\ntenant = \"{name}\"")?;
             writeln!(text, "address = \"{address}\"\nsources = [\"{ip}\"]")?;
-            // Each has a tenant of its own, and they call each other.
+            // Each trunk has its own tenant, and calls pass between them.
             writeln!(text, "transit = [\"*\"]")?;
             if name == "caller"
                 && let Some(domain) = &self.caller_certificate
@@ -406,7 +398,7 @@ impl ClusterOptions {
         writeln!(text, "failback_delay_ms = {}\n", self.failback_delay_ms)
     }
 
-    /// Site and part of a first member, if it has others than the defaults.
+    /// Returns the `pop` and `role` keys of an initial member, if they are not the defaults.
     fn place(&self, member: u64) -> String {
         let index = usize::try_from(member - 1).unwrap_or(usize::MAX);
         let pop = self.pops.get(index).map(|pop| format!(", pop = \"{pop}\""));
@@ -436,13 +428,14 @@ pub fn v6_port(id: u64) -> u16 {
 }
 
 impl ClusterOptions {
-    /// Whether certificates are needed.
+    /// Returns whether any trunk uses TLS.
     #[must_use]
     pub fn has_tls(&self) -> bool {
         [self.caller_over, self.callee_over].contains(&SipTransport::Tls)
     }
 
-    /// TCP and TLS cannot share a port: TLS has it if it is used, and TCP then has the next.
+    /// Writes the listeners. If both TLS and TCP are used, TLS gets the SIP port and TCP the next
+    /// one.
     fn write_listeners(
         &self,
         text: &mut String,

@@ -1,4 +1,4 @@
-//! Prometheus text, read back.
+//! A parser for the Prometheus text format.
 
 /// One scrape.
 #[derive(Clone, Debug, Default)]
@@ -12,15 +12,15 @@ struct Sample {
 }
 
 impl Metrics {
-    /// Reads the exposition format; lines that are not samples are passed over.
+    /// Parses a scrape, ignoring lines that are not samples.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let lines = text.lines().filter(|line| !line.starts_with('#'));
         Self(lines.filter_map(sample).collect())
     }
 
-    /// The sum over all samples of that name whose labels contain all of `labels`, each written
-    /// `key="value"`; 0 if there is none.
+    /// Sums the samples of `name` that have all of `labels`, each written as `key="value"`. Returns
+    /// 0 if none match.
     #[must_use]
     pub fn sum(&self, name: &str, labels: &[&str]) -> f64 {
         let fits = |sample: &&Sample| {
@@ -29,13 +29,12 @@ impl Metrics {
         self.0.iter().filter(fits).map(|sample| sample.value).sum()
     }
 
-    /// Whether there is a sample of that name.
     #[must_use]
     pub fn has(&self, name: &str) -> bool {
         self.0.iter().any(|sample| sample.name == name)
     }
 
-    /// The buckets of a histogram: upper bound and cumulated count, the last without bound.
+    /// Returns the upper bound and cumulative count of each histogram bucket.
     pub fn buckets(&self, name: &str) -> impl Iterator<Item = (f64, f64)> {
         let name = format!("{name}_bucket");
         self.0.iter().filter(move |sample| sample.name == name).filter_map(|sample| {
@@ -44,7 +43,6 @@ impl Metrics {
         })
     }
 
-    /// The names of all samples, in order.
     #[must_use]
     pub fn names(&self) -> Vec<&str> {
         let mut names: Vec<&str> = self.0.iter().map(|sample| sample.name.as_str()).collect();
@@ -65,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sums_what_fits() {
+    fn sums_samples_with_matching_labels() {
         let text = "# TYPE a counter\na{x=\"1\",y=\"2\"} 3\na{x=\"1\"} 4\na{x=\"2\"} 5\nb 6\n";
         let metrics = Metrics::parse(text);
         assert_eq!(metrics.sum("a", &["x=\"1\""]), 7.0);

@@ -1,9 +1,9 @@
-//! Real clusters: `holdline node` processes on loopback addresses of their own.
+//! Test clusters of `holdline node` processes on loopback addresses.
 //!
-//! Each [`Cluster`] has a [`Site`] (a /24 of 127.0.0.0/8 that no other test uses), a temporary
-//! folder with configuration, data and logs, and an [`Admin`] client per node. Processes end when
-//! the cluster is dropped, on a panic too. A cluster dropped without [`Cluster::pass`] keeps its
-//! folder and prints the ends of its logs.
+//! Each [`Cluster`] has a [`Site`] (its own /24 in 127.0.0.0/8), a temporary directory for
+//! configuration, data and logs, and an [`Admin`] client per node. Dropping a cluster kills its
+//! processes, also during a panic. Unless [`Cluster::pass`] was called, it keeps the directory and
+//! prints the end of each log.
 
 mod admin;
 mod binary;
@@ -16,7 +16,7 @@ mod site;
 mod view;
 mod volume;
 
-pub use admin::{Admin, AdminError, Answer};
+pub use admin::{Admin, AdminError, ApiResponse};
 pub use binary::{BinaryMissing, holdline_binary};
 pub use config::{
     ADMIN_PORT, ClusterOptions, GOSSIP_PORT, Joiner, RPC_PORT, SIP_PORT, SipTransport, V6_PORT,
@@ -29,6 +29,6 @@ pub use running::{Cluster, ClusterError};
 pub use site::{Site, SiteTaken};
 pub use view::{
     CallView, CdrView, Changed, Health, MemberView, MemberVotes, Members, OwnerView, SlotView,
-    Standing,
+    MemberStatus,
 };
 pub use volume::Volume;

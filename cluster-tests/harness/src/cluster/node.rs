@@ -1,4 +1,4 @@
-//! One `holdline node` process: started, killed, stopped, continued, measured, by its own id.
+//! Starts, signals and measures one `holdline node` process.
 
 use std::env;
 use std::fs::{self, File};
@@ -10,101 +10,82 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
 
-/// Pause between looks at a process that is to end.
+/// Polling interval while waiting for a process to exit.
 const POLL: Duration = Duration::from_millis(10);
 
-/// How long a process may take to stop: one that writes to a disk stops afterwards.
+/// Timeout for SIGSTOP to take effect. A thread in disk I/O stops only when the I/O completes.
 const STOPPING: Duration = Duration::from_secs(5);
 
-/// Linux shares processors among sessions first (sched(7), "autogroup"): a busy process in another terminal would get as
-/// much as all nodes of all tests together, and their leases would end. So in tests each node has a session of its own.
-/// No signal to the test's group reaches it there; it ends with the thread that started it.
-const OWN_SHARE: [&str; 4] = ["setpriv", "--pdeathsig", "KILL", "setsid"];
+/// Runs each node in its own session. Linux divides CPU time among sessions first (sched(7),
+/// "autogroup"), so one busy process in another terminal could otherwise starve all nodes until
+/// their leases expire. Signals to the test's process group do not reach such a node; it is killed
+/// when the thread that started it exits.
+const OWN_SESSION: [&str; 4] = ["setpriv", "--pdeathsig", "KILL", "setsid"];
 
-/// A node of a test cluster.
 #[derive(Debug)]
 pub struct NodeProcess {
-    /// Its number.
     pub id: u64,
-    /// Its configuration file.
     pub config: PathBuf,
-    /// Its data folder.
     pub data_dir: PathBuf,
-    /// What it printed, over all its runs.
+    /// The file that collects the output of all runs.
     pub log: PathBuf,
-    /// A command in front of the program, such as one that enters a network namespace. It must
-    /// become the program (exec), so that its process is the node's.
+    /// A command prefix, for example to enter a network namespace. It must exec the binary, so that
+    /// its PID is the node's.
     pub wrapper: Vec<String>,
-    /// Another program than the cluster's.
+    /// Overrides the cluster's binary.
     pub program: Option<PathBuf>,
-    /// Its environment, besides ours.
+    /// Additional environment variables.
     pub env: Vec<(String, String)>,
     child: Option<Child>,
 }
 
-/// What can go wrong with a node's process.
 #[derive(thiserror::Error)]
 pub enum NodeProcessError {
-    /// It could not be started.
     #[error("cannot start {}: {cause}", .program.display())]
     Start {
-        /// The program.
         program: PathBuf,
-        /// Why.
         cause: io::Error,
     },
-    /// Its log could not be opened.
     #[error("cannot write {}: {cause}", .path.display())]
     Log {
-        /// The file.
         path: PathBuf,
-        /// Why.
         cause: io::Error,
     },
-    /// It runs already, or does not run.
-    #[error("node {id}: running is {running}, which is the opposite of what is needed")]
+    #[error("node {id} is in the wrong state for this operation (running: {running})")]
     WrongState {
-        /// Which node.
         id: u64,
-        /// Whether it runs.
         running: bool,
     },
-    /// A signal could not be sent.
     #[error("node {id}: signal failed: {cause}")]
     Signal {
-        /// Which node.
         id: u64,
-        /// Why.
         cause: io::Error,
     },
-    /// It did not end in time.
-    #[error("node {id} has not ended within {limit:?}")]
+    #[error("node {id} did not exit within {limit:?}")]
     StillRunning {
-        /// Which node.
         id: u64,
-        /// How long it was waited for.
         limit: Duration,
     },
 }
 
-debug_in_words!(NodeProcessError);
+debug_as_display!(NodeProcessError);
 
-/// What a process has used.
+/// Resource usage of a process.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Usage {
-    /// Memory in RAM, in bytes.
+    /// Resident set size.
     pub rss_bytes: u64,
     /// CPU time, user and system.
     pub cpu: Duration,
 }
 
 impl NodeProcess {
-    pub(super) fn new(id: u64, folder: &Path) -> Self {
+    pub(super) fn new(id: u64, dir: &Path) -> Self {
         Self {
             id,
-            config: folder.join(format!("node-{id}.toml")),
-            data_dir: folder.join(format!("node-{id}")),
-            log: folder.join(format!("node-{id}.log")),
+            config: dir.join(format!("node-{id}.toml")),
+            data_dir: dir.join(format!("node-{id}")),
+            log: dir.join(format!("node-{id}.log")),
             wrapper: Vec::new(),
             program: None,
             env: Vec::new(),
@@ -112,10 +93,7 @@ impl NodeProcess {
         }
     }
 
-    /// Starts the process; its output is appended to the log.
-    ///
-    /// # Errors
-    /// If it runs already, or the program or the log cannot be opened.
+    /// Starts the process and appends its output to the log. Fails if it is already running.
     pub fn start(&mut self, program: &Path) -> Result<(), NodeProcessError> {
         if self.child.is_some() {
             return Err(NodeProcessError::WrongState { id: self.id, running: true });
@@ -124,8 +102,8 @@ impl NodeProcess {
         let log = |cause| NodeProcessError::Log { path: self.log.clone(), cause };
         let out = File::options().create(true).append(true).open(&self.log).map_err(log)?;
         let err = out.try_clone().map_err(log)?;
-        let own_share = OWN_SHARE.iter().filter(|_| env::var_os("NEXTEST").is_some()).copied();
-        let mut words = own_share.chain(self.wrapper.iter().map(String::as_str));
+        let own_session = OWN_SESSION.iter().filter(|_| env::var_os("NEXTEST").is_some()).copied();
+        let mut words = own_session.chain(self.wrapper.iter().map(String::as_str));
         let mut command = match words.next() {
             Some(wrapper) => {
                 let mut command = Command::new(wrapper);
@@ -148,29 +126,25 @@ impl NodeProcess {
         Ok(())
     }
 
-    /// Whether the process was started and not ended by us. It may have ended by itself: see
-    /// [`NodeProcess::exited`].
+    /// Returns whether the process was started and not stopped by the test. It may have crashed;
+    /// see [`NodeProcess::exited`].
     #[must_use]
     pub const fn started(&self) -> bool {
         self.child.is_some()
     }
 
-    /// Its process id.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
-    /// How it ended, if it ended by itself.
+    /// Returns the exit status if the process has exited on its own.
     pub fn exited(&mut self) -> Option<ExitStatus> {
         self.child.as_mut().and_then(|child| child.try_wait().ok().flatten())
     }
 
-    /// Ends it with SIGKILL. Returns when the kernel has taken its sockets away, with the time
-    /// just before the kill.
-    ///
-    /// # Errors
-    /// If it does not run.
+    /// Sends SIGKILL and waits until the process is reaped, so that its sockets are closed. Returns
+    /// the time just before the signal.
     pub fn kill(&mut self) -> Result<Instant, NodeProcessError> {
         let wrong = NodeProcessError::WrongState { id: self.id, running: false };
         let mut child = self.child.take().ok_or(wrong)?;
@@ -181,17 +155,15 @@ impl NodeProcess {
         Ok(at)
     }
 
-    /// Stops it with SIGSTOP: it keeps its sockets and says nothing. Returns when all of its threads
-    /// have stopped: the signal goes to one of them, and the others go on until that one has had a processor.
-    ///
-    /// # Errors
-    /// If it does not run, or does not stop.
+    /// Sends SIGSTOP, which leaves the sockets open. Waits until all threads have stopped: the
+    /// signal is delivered to one thread, and the others keep running until that thread is
+    /// scheduled.
     pub async fn pause(&self) -> Result<(), NodeProcessError> {
         self.signal(Signal::STOP)?;
         let (id, since) = (self.id, Instant::now());
         while !self.is_paused()? {
             if since.elapsed() > STOPPING {
-                let cause = io::Error::new(io::ErrorKind::TimedOut, "its threads go on");
+                let cause = io::Error::new(io::ErrorKind::TimedOut, "some threads are still running");
                 return Err(NodeProcessError::Signal { id, cause });
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -199,10 +171,7 @@ impl NodeProcess {
         Ok(())
     }
 
-    /// Whether it is stopped, with all of its threads (proc(5): state `T`).
-    ///
-    /// # Errors
-    /// If it does not run.
+    /// Returns whether all threads are stopped (state `T` in proc(5)).
     pub fn is_paused(&self) -> Result<bool, NodeProcessError> {
         let id = self.id;
         let pid = self.pid().ok_or(NodeProcessError::WrongState { id, running: false })?;
@@ -211,34 +180,25 @@ impl NodeProcess {
             match fs::read_to_string(thread.map_err(failed)?.path().join("stat")) {
                 Ok(stat) if is_stopped(&stat) => {}
                 Ok(_) => return Ok(false),
-                // It has just ended.
+                // The thread has just exited.
                 Err(_) => {}
             }
         }
         Ok(true)
     }
 
-    /// Lets it go on after [`NodeProcess::pause`].
-    ///
-    /// # Errors
-    /// If it does not run.
+    /// Sends SIGCONT.
     pub fn resume(&self) -> Result<(), NodeProcessError> {
         self.signal(Signal::CONT)
     }
 
-    /// Asks it to end (SIGTERM) and waits.
-    ///
-    /// # Errors
-    /// If it does not run, or not end within `limit`.
+    /// Sends SIGTERM and waits up to `limit` for the process to exit.
     pub async fn terminate(&mut self, limit: Duration) -> Result<ExitStatus, NodeProcessError> {
         self.signal(Signal::TERM)?;
         self.wait_exit(limit).await
     }
 
-    /// Waits until it ends by itself.
-    ///
-    /// # Errors
-    /// If it does not within `limit`.
+    /// Waits up to `limit` for the process to exit.
     pub async fn wait_exit(&mut self, limit: Duration) -> Result<ExitStatus, NodeProcessError> {
         let deadline = Instant::now() + limit;
         loop {
@@ -253,7 +213,7 @@ impl NodeProcess {
         }
     }
 
-    /// What it has used so far; nothing if it does not run.
+    /// Returns the resource usage so far, or zero if the process is not running.
     #[must_use]
     pub fn usage(&self) -> Usage {
         self.pid().and_then(usage).unwrap_or_default()
@@ -277,7 +237,7 @@ impl NodeProcess {
     }
 }
 
-/// Whether a thread is, by what `/proc` says of it: number, name in brackets, state.
+/// Parses a `/proc` stat line, `PID (NAME) STATE …`, and returns whether the state is stopped.
 fn is_stopped(stat: &str) -> bool {
     stat.rsplit_once(')').is_some_and(|(_, rest)| rest.trim_start().starts_with('T'))
 }
@@ -285,7 +245,7 @@ fn is_stopped(stat: &str) -> bool {
 impl Drop for NodeProcess {
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // It may have ended by itself, which is as good.
+            // The process may have exited already.
             let _ended = child.kill();
             let _reaped = child.wait();
         }
@@ -294,7 +254,7 @@ impl Drop for NodeProcess {
 
 fn usage(pid: u32) -> Option<Usage> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name in brackets may hold spaces; the fields after it are counted from 3 (proc(5)).
+    // The name in parentheses may contain spaces. The field after it is number 3 in proc(5).
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     let ticks = fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?;
     let pages = fields.get(21)?.parse::<u64>().ok()?;

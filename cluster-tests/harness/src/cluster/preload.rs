@@ -1,4 +1,4 @@
-//! Libraries that nodes are started with (`LD_PRELOAD`), so that their disks and clocks seem to be bad ones.
+//! `LD_PRELOAD` libraries that inject disk and clock faults into nodes.
 
 use std::fs;
 use std::io;
@@ -6,14 +6,12 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Compiles the library that makes syncs fail or last (`tests/fail_sync.c`) into `folder`; `None` without a
-/// C compiler.
-#[must_use]
-pub fn faulty_sync(folder: &Path) -> Option<PathBuf> {
-    compile(folder, "fail_sync")
+/// Compiles `tests/fail_sync.c`, which makes `fsync` fail or hang, into `dir`.
+pub fn faulty_sync(dir: &Path) -> io::Result<PathBuf> {
+    compile(dir, "fail_sync")
 }
 
-/// The clocks of a node's machine (`tests/clocks.c`).
+/// Controls the clocks that a node sees (`tests/clocks.c`).
 #[derive(Clone, Debug)]
 pub struct FakeClocks {
     library: PathBuf,
@@ -21,56 +19,53 @@ pub struct FakeClocks {
 }
 
 impl FakeClocks {
-    /// Right ones, in files of `folder`; `None` without a C compiler.
-    #[must_use]
-    pub fn make(folder: &Path, node: u64) -> Option<Self> {
+    /// Creates clocks with no offset, backed by files in `dir`.
+    pub fn make(dir: &Path, node: u64) -> io::Result<Self> {
         let clocks = Self {
-            library: compile(folder, "clocks")?,
-            file: folder.join(format!("clocks-{node}")),
+            library: compile(dir, "clocks")?,
+            file: dir.join(format!("clocks-{node}")),
         };
-        fs::write(&clocks.file, [b'0'; 40]).ok()?;
-        Some(clocks)
+        fs::write(&clocks.file, [b'0'; 40])?;
+        Ok(clocks)
     }
 
-    /// What a process needs to have them.
+    /// Returns the environment variables that make a process use these clocks.
     #[must_use]
     pub fn env(&self) -> [(String, String); 2] {
         let text = |path: &Path| path.display().to_string();
         [("LD_PRELOAD".into(), text(&self.library)), ("CLOCKS".into(), text(&self.file))]
     }
 
-    /// The machine has stood still for so many milliseconds more; its process was stopped meanwhile.
-    ///
-    /// # Errors
-    /// The file cannot be written.
+    /// Simulates a machine suspension of `ms` milliseconds. The process must have been paused for
+    /// that time.
     pub fn stand_still(&self, ms: u64) -> io::Result<()> {
         let text = fs::read_to_string(&self.file)?;
         let before: u64 = text.get(..20).and_then(|text| text.parse().ok()).unwrap_or(0);
         self.write(0, &format!("{:020}", before + ms))
     }
 
-    /// The machine's time of day is so many milliseconds ahead.
-    ///
-    /// # Errors
-    /// The file cannot be written.
+    /// Sets the offset of the wall clock in milliseconds.
     pub fn set_ahead(&self, ms: i64) -> io::Result<()> {
         self.write(20, &format!("{ms:020}"))
     }
 
-    /// In place: processes have the file mapped.
+    /// Writes in place, because processes have the file mapped.
     fn write(&self, at: u64, text: &str) -> io::Result<()> {
         fs::File::options().write(true).open(&self.file)?.write_all_at(text.as_bytes(), at)
     }
 }
 
-fn compile(folder: &Path, name: &str) -> Option<PathBuf> {
+fn compile(dir: &Path, name: &str) -> io::Result<PathBuf> {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(name).with_extension("c");
-    let library = folder.join(name).with_extension("so");
+    let library = dir.join(name).with_extension("so");
     if library.exists() {
-        // A running process has it mapped.
-        return Some(library);
+        // Do not overwrite it: a running process may have it mapped.
+        return Ok(library);
     }
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(source).arg("-ldl");
-    compiler.status().is_ok_and(|status| status.success()).then_some(library)
+    match compiler.status() {
+        Ok(status) if status.success() => Ok(library),
+        result => Err(io::Error::other(format!("cc cannot compile {name}.c: {result:?}"))),
+    }
 }

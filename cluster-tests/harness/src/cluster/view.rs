@@ -1,5 +1,4 @@
-//! What the admin API answers, as far as tests look at it. Fields that are not named here are
-//! passed over, so that the API may grow.
+//! The parts of admin API responses that tests inspect. Other fields are ignored.
 
 use serde::Deserialize;
 
@@ -8,76 +7,62 @@ use serde::Deserialize;
 pub struct Health {
     /// `green`, `yellow` or `red`.
     pub status: String,
-    /// The leader, as far as the node that answers knows.
+    /// The leader known to the responding node.
     pub leader: Option<u64>,
-    /// Raft's term.
     #[serde(default)]
     pub term: u64,
-    /// The last entry applied by the node that answers: what it shows is not newer.
+    /// The last log index applied by the responding node.
     #[serde(default)]
     pub applied_index: u64,
-    /// How many more nodes may fail before calls are not served any more.
+    /// Number of further node failures that the cluster can survive.
     pub failure_tolerance: u64,
-    /// Calls that are up.
+    /// Number of active calls.
     pub calls: u64,
-    /// The members.
     pub members: Vec<MemberView>,
 }
 
-/// One member of the cluster.
 #[derive(Clone, Debug, Deserialize)]
 pub struct MemberView {
-    /// Its number.
     pub id: u64,
-    /// Whether it is alive.
     pub alive: bool,
-    /// Slots that it owns.
     pub slots_owned: u64,
-    /// Slots whose home it is.
+    /// Number of slots whose preferred owner it is.
     pub slots_preferred: u64,
-    /// Calls of those slots that are up.
+    /// Number of active calls in its slots.
     pub calls: u64,
-    /// Whether it is drained.
     pub draining: bool,
 }
 
 /// One call of `GET /v1/calls`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct CallView {
-    /// Its id.
     pub id: String,
-    /// The node that owns it.
     pub owner: Option<u64>,
-    /// How far it has come.
     pub state: String,
-    /// The dialled URI.
+    /// The called URI.
     pub to: String,
 }
 
 /// One slot of `GET /v1/slots`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct SlotView {
-    /// Its number.
     pub slot: u64,
-    /// The node that it belongs to when all is well.
     pub preferred_owner: u64,
-    /// The node that owns it.
     pub owner: u64,
-    /// Counts its owners.
+    /// Incremented on each change of owner.
     pub epoch: u64,
 }
 
 /// One call detail record of `GET /v1/cdrs`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct CdrView {
-    /// Its place in the log.
+    /// The CDR's position in the Raft log.
     pub id: String,
-    /// The call's id.
     pub call: String,
-    /// The trunk it came from; empty in records that leave it out.
+    /// The ingress trunk. Empty if the record omits it.
     #[serde(default)]
     pub trunk_in: String,
-    /// The dialled URI.
+    /// The called URI.
     pub to: String,
     /// Call-ID of the caller's leg.
     pub caller_call_id: String,
@@ -87,37 +72,33 @@ pub struct CdrView {
     pub disposition: String,
     /// `caller`, `callee`, `admin`, `timer` or `switch`.
     pub hangup_by: String,
-    /// The SIP status that says best why it ended.
+    /// The SIP status that best describes the outcome.
     pub status: u16,
     /// When the INVITE's admission was proposed (RFC 3339).
     pub started_at: String,
-    /// When it was decided, by the limits' clock.
+    /// When the call was admitted, by the clock that limits use.
     pub admitted_at: String,
-    /// When it was answered.
     pub answered_at: Option<String>,
-    /// When it ended.
     pub ended_at: String,
-    /// From answer to end, in ms.
+    /// Time from answer to end.
     pub duration_ms: u64,
     /// Its owners in order.
     pub owners: Vec<OwnerView>,
-    /// How often it changed owner.
+    /// Number of owner changes.
     pub takeovers: u32,
 }
 
 /// An owner of a call.
 #[derive(Clone, Debug, Deserialize)]
 pub struct OwnerView {
-    /// Which node.
     pub node: u64,
-    /// In which epoch of the slot.
     pub epoch: u64,
-    /// `formed`, `failure`, `drain`, `hand_back` or `restart`.
+    /// `formed`, `failure`, `drain`, `failback` or `restart`.
     pub reason: String,
 }
 
 impl CdrView {
-    /// The number dialled.
+    /// Returns the called number.
     #[must_use]
     pub fn number(&self) -> &str {
         number(&self.to)
@@ -125,7 +106,7 @@ impl CdrView {
 }
 
 impl CallView {
-    /// The number dialled.
+    /// Returns the called number.
     #[must_use]
     pub fn number(&self) -> &str {
         number(&self.to)
@@ -141,69 +122,57 @@ fn number(uri: &str) -> &str {
 /// `GET /v1/members`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Members {
-    /// How many vote, are alive and are needed.
     pub votes: MemberVotes,
-    /// What is missing.
     pub warnings: Vec<String>,
-    /// The highest number that was ever given to a node.
+    /// The highest node ID ever assigned.
     pub highest_id: u64,
-    /// Members, those that are expected and those that were removed.
-    pub members: Vec<Standing>,
+    /// Current, expected and removed members.
+    pub members: Vec<MemberStatus>,
 }
 
-/// How many voters may fail.
+/// Voter counts and failure tolerance.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
 pub struct MemberVotes {
-    /// How many vote.
     pub voters: u32,
-    /// How many of them are alive.
     pub alive: u32,
-    /// How many are needed.
     pub quorum: u32,
-    /// How many more may fail.
     pub failure_tolerance: u32,
 }
 
 /// One of [`Members`].
 #[derive(Clone, Debug, Deserialize)]
-pub struct Standing {
-    /// Its number.
+pub struct MemberStatus {
     pub id: u64,
     /// `voter`, `learner`, `expected` or `removed`.
     pub state: String,
     /// `full` or `witness`.
     pub role: String,
-    /// Calls may fail over to it.
+    /// Whether calls can fail over to this node.
     pub failover_ready: bool,
-    /// It waits to be promoted by hand.
+    /// Whether it waits for an operator to promote it.
     pub manual_promotion: bool,
-    /// Slots it owns.
     pub slots_owned: u64,
-    /// Slots whose home it is.
     pub slots_preferred: u64,
 }
 
-/// The answer to a change of the members.
+/// The response to a membership change.
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub struct Changed {
-    /// The node that was changed, or that leads.
+    /// The node that was changed, or the new leader.
     pub node: u64,
-    /// How it was.
     pub before: MemberVotes,
-    /// How it is.
     pub after: MemberVotes,
 }
 
 impl Members {
-    /// How a node stands; `-` for one that is not known.
+    /// Returns the state of a member, or `-` if it is unknown.
     #[must_use]
-    pub fn standing(&self, id: u64) -> &str {
+    pub fn state(&self, id: u64) -> &str {
         self.one(id).map_or("-", |member| member.state.as_str())
     }
 
-    /// One of them.
     #[must_use]
-    pub fn one(&self, id: u64) -> Option<&Standing> {
+    pub fn one(&self, id: u64) -> Option<&MemberStatus> {
         self.members.iter().find(|member| member.id == id)
     }
 }

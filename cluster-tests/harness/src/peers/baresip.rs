@@ -1,4 +1,4 @@
-//! baresip: a phone, controlled over its JSON port (module `ctrl_tcp`: netstrings).
+//! The baresip softphone, controlled with JSON netstrings through its `ctrl_tcp` module.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -17,45 +17,39 @@ const NAME: &str = "baresip";
 const START_LIMIT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);
 
-/// A phone to be started; it answers every call by itself.
+/// Settings of a phone that answers every call automatically.
 #[derive(Clone, Debug)]
 pub struct PhonePlan {
-    /// The user of its address.
     pub user: String,
-    /// Where it is.
     pub address: SocketAddr,
-    /// Where it sends its requests: the switch.
+    /// The outbound proxy, which is the switch.
     pub proxy: SocketAddr,
 }
 
-/// A running phone.
 #[derive(Debug)]
 pub struct Baresip {
     program: Program,
     control: TcpStream,
-    heard: Vec<u8>,
+    received: Vec<u8>,
 }
 
 impl Baresip {
-    /// Starts a phone in a folder of its own below `folder`, and waits until it can be told things.
-    ///
-    /// # Errors
-    /// It is not installed, or does not come up.
-    pub async fn start(plan: &PhonePlan, folder: &Path) -> Result<Self, PeerError> {
+    /// Starts a phone in a subdirectory of `dir` and waits until its control port is open.
+    pub async fn start(plan: &PhonePlan, dir: &Path) -> Result<Self, PeerError> {
         let process = |cause| PeerError::Process { name: NAME, cause };
-        let folder = folder.join(format!("{NAME}-{}", plan.user));
-        fs::create_dir_all(&folder).map_err(process)?;
+        let dir = dir.join(format!("{NAME}-{}", plan.user));
+        fs::create_dir_all(&dir).map_err(process)?;
         let control = SocketAddr::new(plan.address.ip(), CONTROL_PORT);
         let modules = modules().ok_or(PeerError::Missing { name: NAME, package: PACKAGE })?;
-        fs::write(folder.join("config"), config(plan, control, &modules)).map_err(process)?;
-        fs::write(folder.join("accounts"), account(plan)).map_err(process)?;
+        fs::write(dir.join("config"), config(plan, control, &modules)).map_err(process)?;
+        fs::write(dir.join("accounts"), account(plan)).map_err(process)?;
         let mut command = Command::new(NAME);
-        command.arg("-f").arg(&folder);
-        let program = Program::start(NAME, PACKAGE, &mut command, &folder.join("log"))?;
+        command.arg("-f").arg(&dir);
+        let program = Program::start(NAME, PACKAGE, &mut command, &dir.join("log"))?;
         let limit = Instant::now() + START_LIMIT;
         loop {
             if let Ok(control) = TcpStream::connect(control).await {
-                return Ok(Self { program, control, heard: Vec::new() });
+                return Ok(Self { program, control, received: Vec::new() });
             }
             if Instant::now() > limit {
                 return Err(program.late("its control port is open", START_LIMIT));
@@ -64,21 +58,15 @@ impl Baresip {
         }
     }
 
-    /// Gives a command of baresip's menu, such as `dial`, `hangup`, `hold` or `resume`.
-    ///
-    /// # Errors
-    /// It cannot be spoken to.
-    pub async fn tell(&mut self, command: &str, parameters: &str) -> Result<(), PeerError> {
+    /// Sends a menu command, such as `dial`, `hangup`, `hold` or `resume`.
+    pub async fn send_command(&mut self, command: &str, parameters: &str) -> Result<(), PeerError> {
         let text = json!({ "command": command, "params": parameters }).to_string();
         let net = format!("{}:{text},", text.len());
         let written = self.control.write_all(net.as_bytes()).await;
         written.map_err(|cause| PeerError::Process { name: NAME, cause })
     }
 
-    /// Waits for an event of this type, such as `CALL_ESTABLISHED`; what came with it.
-    ///
-    /// # Errors
-    /// It does not come in time.
+    /// Waits for an event of the given type, such as `CALL_ESTABLISHED`, and returns it.
     pub async fn wait(&mut self, event: &str, limit: Duration) -> Result<Value, PeerError> {
         let until = Instant::now() + limit;
         loop {
@@ -89,17 +77,14 @@ impl Baresip {
             }
             let mut buffer = [0; 4096];
             match timeout_at(until, self.control.read(&mut buffer)).await {
-                Ok(Ok(count)) if count > 0 => self.heard.extend_from_slice(&buffer[..count]),
+                Ok(Ok(count)) if count > 0 => self.received.extend_from_slice(&buffer[..count]),
                 Ok(Ok(_)) | Err(_) => return Err(self.program.late(event, limit)),
                 Ok(Err(cause)) => return Err(PeerError::Process { name: NAME, cause }),
             }
         }
     }
 
-    /// The same, for an event with this parameter, such as `offer` of `CALL_REMOTE_SDP`.
-    ///
-    /// # Errors
-    /// It does not come in time.
+    /// Waits for an event with the given parameter, such as `CALL_REMOTE_SDP` with `offer`.
     pub async fn wait_for(
         &mut self,
         event: &str,
@@ -116,21 +101,21 @@ impl Baresip {
         }
     }
 
-    /// The first whole netstring heard.
+    /// Removes and parses the first complete netstring in the buffer.
     fn take(&mut self) -> Option<Value> {
-        let colon = self.heard.iter().position(|byte| *byte == b':')?;
-        let length: usize = std::str::from_utf8(&self.heard[..colon]).ok()?.parse().ok()?;
+        let colon = self.received.iter().position(|byte| *byte == b':')?;
+        let length: usize = std::str::from_utf8(&self.received[..colon]).ok()?.parse().ok()?;
         let end = colon + 1 + length;
-        if self.heard.len() <= end {
+        if self.received.len() <= end {
             return None;
         }
-        let message = serde_json::from_slice(&self.heard[colon + 1..end]).unwrap_or(Value::Null);
-        self.heard.drain(..=end);
+        let message = serde_json::from_slice(&self.received[colon + 1..end]).unwrap_or(Value::Null);
+        self.received.drain(..=end);
         Some(message)
     }
 }
 
-/// Debian puts modules beside the libraries.
+/// Finds baresip's module directory.
 fn modules() -> Option<PathBuf> {
     ["/usr/lib/baresip/modules", "/usr/local/lib/baresip/modules"]
         .into_iter()
@@ -138,7 +123,7 @@ fn modules() -> Option<PathBuf> {
         .find(|path| path.join("ctrl_tcp.so").is_file())
 }
 
-/// No sound devices: what it hears it says.
+/// Returns a configuration that loops audio back and needs no sound device.
 fn config(plan: &PhonePlan, control: SocketAddr, modules: &Path) -> String {
     format!(
         "sip_listen {}\nsip_trans_def udp\nmodule_path {}\nmodule g711.so\nmodule aubridge.so\nmodule_tmp account.so\nmodule_app menu.so\nmodule_app ctrl_tcp.so\n\

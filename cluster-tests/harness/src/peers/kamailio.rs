@@ -1,5 +1,5 @@
-//! Kamailio as a carrier's proxy, in front of the switch or behind it: it stays on the path by
-//! Record-Route, and challenges callers if it is told to.
+//! Kamailio as a carrier's record-routing proxy, upstream or downstream of the switch, with
+//! optional digest authentication.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -14,32 +14,26 @@ const NAME: &str = "kamailio";
 const START_LIMIT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(100);
 
-/// A proxy to be started.
 #[derive(Clone, Copy, Debug)]
 pub struct ProxyPlan {
-    /// Where it listens.
     pub address: SocketAddr,
-    /// Where new calls go.
+    /// The next hop for new calls.
     pub next: SocketAddr,
-    /// Whether it asks for credentials (user `carrier`, password `secret`, realm `carrier`).
+    /// Whether it requires credentials (user `carrier`, password `secret`, realm `carrier`).
     pub challenges: bool,
 }
 
-/// A running proxy.
 #[derive(Debug)]
 pub struct Proxy {
     program: Program,
 }
 
 impl Proxy {
-    /// Starts a proxy, with its files below `folder`, and waits until it answers.
-    ///
-    /// # Errors
-    /// It is not installed, or does not come up.
-    pub async fn start(plan: ProxyPlan, folder: &Path) -> Result<Self, PeerError> {
+    /// Starts a proxy with its files in `dir`, and waits until it responds to OPTIONS.
+    pub async fn start(plan: ProxyPlan, dir: &Path) -> Result<Self, PeerError> {
         let modules = modules().ok_or(PeerError::Missing { name: NAME, package: NAME })?;
         let name = format!("{NAME}-{}", plan.address.ip());
-        let run = folder.join(&name);
+        let run = dir.join(&name);
         std::fs::create_dir_all(&run).map_err(|cause| PeerError::Process { name: NAME, cause })?;
         let config = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/proxy.cfg");
         let mut command = Command::new(NAME);
@@ -51,13 +45,13 @@ impl Proxy {
         if plan.challenges {
             command.args(["-A", "WITH_AUTH"]);
         }
-        let log = folder.join(format!("{name}.log"));
+        let log = dir.join(format!("{name}.log"));
         let mut proxy = Self { program: Program::start(NAME, NAME, &mut command, &log)? };
-        proxy.wait_answer(plan.address).await?;
+        proxy.wait_until_responding(plan.address).await?;
         Ok(proxy)
     }
 
-    async fn wait_answer(&mut self, address: SocketAddr) -> Result<(), PeerError> {
+    async fn wait_until_responding(&mut self, address: SocketAddr) -> Result<(), PeerError> {
         let process = |cause| PeerError::Process { name: NAME, cause };
         let local = SocketAddr::new([127, 0, 0, 1].into(), 0);
         let socket = UdpSocket::bind(local).map_err(process)?;
@@ -77,19 +71,16 @@ impl Proxy {
                 return Ok(());
             }
         }
-        Err(self.program.late("it answers OPTIONS", START_LIMIT))
+        Err(self.program.late("a response to OPTIONS", START_LIMIT))
     }
 
-    /// An error if it has ended by itself.
-    ///
-    /// # Errors
-    /// It has.
+    /// Fails if the proxy has exited.
     pub fn check_alive(&mut self) -> Result<(), PeerError> {
         self.program.check_alive()
     }
 }
 
-/// Debian puts modules into a folder of the machine's architecture.
+/// Finds Kamailio's module directory, which on Debian depends on the architecture.
 fn modules() -> Option<PathBuf> {
     let libraries = std::fs::read_dir("/usr/lib").ok()?.flatten();
     let places = libraries.map(|entry| entry.path().join("kamailio/modules"));

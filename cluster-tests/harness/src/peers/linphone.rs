@@ -1,4 +1,4 @@
-//! linphonec: the phone of Belledonne, with belle-sip beneath it, told what to do over its standard input.
+//! The linphonec softphone (built on belle-sip), controlled through its standard input.
 
 use std::fs;
 use std::io::Write as _;
@@ -14,54 +14,46 @@ use super::{PeerError, Program};
 const NAME: &str = "linphonec";
 const PACKAGE: &str = "linphone-cli";
 const POLL: Duration = Duration::from_millis(50);
-/// It makes its own certificate and looks for sound cards first.
+/// Startup is slow: linphonec generates a certificate and probes for sound cards.
 const START_LIMIT: Duration = Duration::from_secs(30);
 
-/// A phone to be started: it registers by itself, and answers every call.
+/// Settings of a phone that registers and answers every call automatically.
 #[derive(Clone, Debug)]
 pub struct LinphonePlan {
-    /// Its user, at this domain.
     pub user: String,
-    /// The domain of its address.
     pub domain: String,
-    /// Its password.
     pub password: String,
-    /// Where it is.
     pub address: SocketAddr,
-    /// Where it registers, and sends its requests: the switch.
+    /// The registrar and outbound proxy, which is the switch.
     pub registrar: SocketAddr,
 }
 
-/// A running phone.
 #[derive(Debug)]
 pub struct Linphone {
     program: Program,
     input: ChildStdin,
-    /// How much of what it printed was looked at.
+    /// Number of output bytes already consumed.
     seen: usize,
 }
 
 impl Linphone {
-    /// Starts a phone in a folder of its own below `folder`, and waits until it is registered.
-    ///
-    /// # Errors
-    /// It is not installed, or does not get so far.
-    pub async fn start(plan: &LinphonePlan, folder: &Path) -> Result<Self, PeerError> {
+    /// Starts a phone in a subdirectory of `dir` and waits until it has registered.
+    pub async fn start(plan: &LinphonePlan, dir: &Path) -> Result<Self, PeerError> {
         let process = |cause| PeerError::Process { name: NAME, cause };
-        let folder = folder.join(format!("{NAME}-{}", plan.user));
-        // Its database goes there; it does not make the folder.
-        fs::create_dir_all(folder.join(".local/share/linphone")).map_err(process)?;
-        let config = folder.join("linphonerc");
+        let dir = dir.join(format!("{NAME}-{}", plan.user));
+        // linphonec stores its database here but does not create the directory.
+        fs::create_dir_all(dir.join(".local/share/linphone")).map_err(process)?;
+        let config = dir.join("linphonerc");
         fs::write(&config, text(plan)).map_err(process)?;
         let mut command = Command::new(NAME);
-        command.env("HOME", &folder).arg("-a").arg("-c").arg(&config);
-        command.args(["-d", "4"]).arg("-l").arg(folder.join("trace"));
+        command.env("HOME", &dir).arg("-a").arg("-c").arg(&config);
+        command.args(["-d", "4"]).arg("-l").arg(dir.join("trace"));
         let (program, input) =
-            Program::start_told(NAME, PACKAGE, &mut command, &folder.join("log"))?;
+            Program::start_with_stdin(NAME, PACKAGE, &mut command, &dir.join("log"))?;
         let mut phone = Self { program, input, seen: 0 };
         let until = Instant::now() + START_LIMIT;
         loop {
-            phone.tell("status register")?;
+            phone.send_command("status register")?;
             match phone.wait("registered, identity", POLL * 6).await {
                 Ok(()) => return Ok(phone),
                 Err(late) if Instant::now() > until => return Err(late),
@@ -70,24 +62,18 @@ impl Linphone {
         }
     }
 
-    /// Gives a command, such as `call`, `terminate`, `pause` or `resume`.
-    ///
-    /// # Errors
-    /// It cannot be spoken to.
-    pub fn tell(&mut self, command: &str) -> Result<(), PeerError> {
+    /// Sends a command, such as `call`, `terminate`, `pause` or `resume`.
+    pub fn send_command(&mut self, command: &str) -> Result<(), PeerError> {
         let written = writeln!(self.input, "{command}").and_then(|()| self.input.flush());
         written.map_err(|cause| PeerError::Process { name: NAME, cause })
     }
 
-    /// Waits until it prints something that contains this, after what was waited for last.
-    ///
-    /// # Errors
-    /// It does not in time, or has ended.
+    /// Waits until the output after the previous match contains `what`.
     pub async fn wait(&mut self, what: &str, limit: Duration) -> Result<(), PeerError> {
         let until = Instant::now() + limit;
         loop {
-            let said = self.program.all_said();
-            let found = said.get(self.seen..).and_then(|rest| rest.find(what));
+            let printed = self.program.all_printed();
+            let found = printed.get(self.seen..).and_then(|rest| rest.find(what));
             if let Some(at) = found {
                 self.seen += at + what.len();
                 return Ok(());
@@ -101,8 +87,8 @@ impl Linphone {
     }
 }
 
-/// No sound card is needed: it plays a file, or nothing. Without `auto_net_state_mon=0` it takes a machine
-/// without a route to the world for one without a network.
+/// Returns a configuration that needs no sound card. Without `auto_net_state_mon=0`, linphonec
+/// considers a host with no default route to be offline.
 fn text(plan: &LinphonePlan) -> String {
     let LinphonePlan { user, domain, password, address, registrar } = plan;
     format!(

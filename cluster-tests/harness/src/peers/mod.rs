@@ -1,8 +1,6 @@
-//! SIP software by other people, as peers of the switch: a pinger, a phone, a proxy. Each is started,
-//! watched and ended here, by its own process id.
+//! Third-party SIP software used as peers of the switch, and a DNS server.
 //!
-//! A program that is not installed is an error that says how to install it: a test that lacks its
-//! peer fails, and never passes in silence.
+//! If a peer is not installed, the test fails with installation instructions. It is never skipped.
 
 mod baresip;
 mod kamailio;

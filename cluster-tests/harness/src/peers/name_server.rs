@@ -1,5 +1,4 @@
-//! A name server of a test's own, over UDP: it knows what the test tells it, and notes what it is
-//! asked.
+//! A UDP DNS server that serves records set by the test and logs the queries.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::net::UdpSocket;
 use tokio_util::task::AbortOnDropHandle;
 
-/// A running name server; it ends when it is dropped.
+/// A running DNS server, stopped on drop.
 #[derive(Debug)]
 pub struct NameServer {
     address: SocketAddr,
@@ -26,14 +25,11 @@ struct Zone {
     records: BTreeMap<(String, RecordType), Vec<RData>>,
     ttl: u32,
     silent: bool,
-    asked: Vec<String>,
+    queries: Vec<String>,
 }
 
 impl NameServer {
-    /// Starts one that knows nothing. Records have a TTL of `ttl_s` seconds.
-    ///
-    /// # Errors
-    /// The address cannot be bound.
+    /// Starts a server with no records. All records get a TTL of `ttl_s` seconds.
     pub async fn start(address: SocketAddr, ttl_s: u32) -> io::Result<Self> {
         let socket = UdpSocket::bind(address).await?;
         let address = socket.local_addr()?;
@@ -43,13 +39,12 @@ impl NameServer {
         Ok(Self { address, zone, _task: AbortOnDropHandle::new(task) })
     }
 
-    /// Where it is asked.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Replaces the addresses of a host.
+    /// Replaces the A and AAAA records of `name`.
     pub fn host(&self, name: &str, addresses: &[IpAddr]) {
         let (mut v4, mut v6) = (Vec::new(), Vec::new());
         for address in addresses {
@@ -62,7 +57,7 @@ impl NameServer {
         self.set(name, RecordType::AAAA, v6);
     }
 
-    /// Replaces the servers of a service: priority, weight, port, host.
+    /// Replaces the SRV records of `name`. Each is priority, weight, port and host.
     pub fn srv(&self, name: &str, servers: &[(u16, u16, u16, &str)]) {
         let record = |(priority, weight, port, host): &(u16, u16, u16, &str)| {
             RData::SRV(SRV::new(*priority, *weight, *port, to_name(host)))
@@ -70,7 +65,7 @@ impl NameServer {
         self.set(name, RecordType::SRV, servers.iter().map(record).collect());
     }
 
-    /// Replaces what a domain offers: order, preference, service, replacement.
+    /// Replaces the NAPTR records of `name`. Each is order, preference, service and replacement.
     pub fn naptr(&self, name: &str, offers: &[(u16, u16, &str, &str)]) {
         let record = |(order, preference, services, replacement): &(u16, u16, &str, &str)| {
             let (flags, services) = (b"s".as_slice().into(), services.as_bytes().into());
@@ -88,15 +83,15 @@ impl NameServer {
         self.set(name, RecordType::NAPTR, offers.iter().map(record).collect());
     }
 
-    /// Whether it says nothing any more, or says something again.
-    pub fn be_silent(&self, silent: bool) {
+    /// Sets whether the server drops all queries.
+    pub fn drop_queries(&self, silent: bool) {
         self.zone.lock().silent = silent;
     }
 
-    /// What it was asked so far, such as `SRV _sip._udp.example.com`.
+    /// Returns the queries received so far, such as `SRV _sip._udp.example.com`.
     #[must_use]
-    pub fn asked(&self) -> Vec<String> {
-        self.zone.lock().asked.clone()
+    pub fn queries(&self) -> Vec<String> {
+        self.zone.lock().queries.clone()
     }
 
     fn set(&self, name: &str, kind: RecordType, records: Vec<RData>) {
@@ -114,7 +109,6 @@ async fn serve(socket: UdpSocket, zone: Arc<Mutex<Zone>>) {
         };
         let answer = zone.lock().answer(&query).and_then(|answer| answer.to_vec().ok());
         if let Some(answer) = answer {
-            // A client that is gone does not matter.
             let _sent = socket.send_to(&answer, peer).await;
         }
     }
@@ -125,7 +119,7 @@ impl Zone {
         let question = query.queries.first()?;
         let name = question.name().to_ascii().to_ascii_lowercase();
         let name = name.strip_suffix('.').unwrap_or(&name).to_owned();
-        self.asked.push(format!("{} {name}", question.query_type()));
+        self.queries.push(format!("{} {name}", question.query_type()));
         if self.silent {
             return None;
         }
@@ -151,7 +145,7 @@ impl Zone {
     }
 }
 
-/// An empty text is the root.
+/// Parses a domain name. The empty string is the root.
 fn to_name(text: &str) -> Name {
     Name::from_ascii(format!("{text}.")).unwrap_or_default()
 }

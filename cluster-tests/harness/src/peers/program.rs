@@ -1,4 +1,4 @@
-//! A program of somebody else's, running.
+//! A running third-party process.
 
 use std::fs::{self, File};
 use std::io;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// A running program; ended when dropped.
+/// A child process, terminated on drop.
 #[derive(Debug)]
 pub struct Program {
     name: &'static str,
@@ -16,56 +16,37 @@ pub struct Program {
     log: PathBuf,
 }
 
-/// Why a peer is not as it should be.
 #[derive(thiserror::Error)]
 pub enum PeerError {
-    /// It is not installed.
     #[error("{name} is not installed: apt-get install -y --no-install-recommends {package}")]
     Missing {
-        /// The program.
         name: &'static str,
-        /// The Debian package.
         package: &'static str,
     },
-    /// It could not be started, watched or spoken to.
     #[error("{name}: {cause}")]
     Process {
-        /// The program.
         name: &'static str,
-        /// Why.
         cause: io::Error,
     },
-    /// Something did not happen in time.
-    #[error("{name}: not within {limit:?}: {what}; it said:\n{said}")]
+    #[error("{name}: timed out after {limit:?} waiting for: {what}; output:\n{printed}")]
     Late {
-        /// The program.
         name: &'static str,
-        /// What was waited for.
         what: String,
-        /// For how long.
         limit: Duration,
-        /// The end of what it printed.
-        said: String,
+        printed: String,
     },
-    /// It said no.
-    #[error("{name}: {what}; it said:\n{said}")]
-    Refused {
-        /// The program.
+    #[error("{name}: {what}; output:\n{printed}")]
+    Failed {
         name: &'static str,
-        /// What failed.
         what: String,
-        /// What it printed.
-        said: String,
+        printed: String,
     },
 }
 
-debug_in_words!(PeerError);
+debug_as_display!(PeerError);
 
 impl Program {
-    /// Starts a program; what it prints goes to `log`.
-    ///
-    /// # Errors
-    /// It is not installed, or cannot be started.
+    /// Starts a process and writes its output to `log`.
     pub fn start(
         name: &'static str,
         package: &'static str,
@@ -75,11 +56,8 @@ impl Program {
         Self::start_with(name, package, command.stdin(Stdio::null()), log)
     }
 
-    /// Starts a program that is told what to do over its standard input.
-    ///
-    /// # Errors
-    /// As [`Program::start`].
-    pub fn start_told(
+    /// Like [`Program::start`], and returns the process's standard input.
+    pub fn start_with_stdin(
         name: &'static str,
         package: &'static str,
         command: &mut Command,
@@ -88,7 +66,7 @@ impl Program {
         let mut program = Self::start_with(name, package, command.stdin(Stdio::piped()), log)?;
         let input = program.child.stdin.take();
         let input = input.ok_or_else(|| {
-            let cause = io::Error::other("it has no standard input");
+            let cause = io::Error::other("standard input is not available");
             PeerError::Process { name, cause }
         })?;
         Ok((program, input))
@@ -111,47 +89,44 @@ impl Program {
         Ok(Self { name, child, log: log.to_owned() })
     }
 
-    /// The end of what it has printed.
+    /// Returns the last 30 lines of output.
     #[must_use]
-    pub fn said(&self) -> String {
-        let said = self.all_said();
-        let lines: Vec<&str> = said.lines().rev().take(30).collect();
+    pub fn printed(&self) -> String {
+        let printed = self.all_printed();
+        let lines: Vec<&str> = printed.lines().rev().take(30).collect();
         lines.into_iter().rev().collect::<Vec<_>>().join("\n")
     }
 
-    /// All that it has printed.
+    /// Returns all output.
     #[must_use]
-    pub fn all_said(&self) -> String {
+    pub fn all_printed(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
     }
 
-    /// An error if it has ended by itself.
-    ///
-    /// # Errors
-    /// It has.
+    /// Fails if the process has exited.
     pub fn check_alive(&mut self) -> Result<(), PeerError> {
-        let (name, said) = (self.name, self.said());
+        let (name, printed) = (self.name, self.printed());
         match self.child.try_wait() {
             Ok(None) => Ok(()),
             Ok(Some(status)) => {
-                Err(PeerError::Refused { name, what: format!("ended by itself ({status})"), said })
+                Err(PeerError::Failed { name, what: format!("exited unexpectedly ({status})"), printed })
             }
             Err(cause) => Err(PeerError::Process { name, cause }),
         }
     }
 
-    /// What was waited for did not happen.
+    /// Returns a timeout error that includes the end of the output.
     #[must_use]
     pub fn late(&self, what: impl Into<String>, limit: Duration) -> PeerError {
-        PeerError::Late { name: self.name, what: what.into(), limit, said: self.said() }
+        PeerError::Late { name: self.name, what: what.into(), limit, printed: self.printed() }
     }
 }
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // Its children, if it has any, end with it: it is asked before it is killed.
+        // Send SIGTERM first, so that the process also stops its children.
         if let Some(pid) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw) {
-            let _asked = kill_process(pid, Signal::TERM);
+            let _signaled = kill_process(pid, Signal::TERM);
         }
         for _ in 0..100 {
             if matches!(self.child.try_wait(), Ok(Some(_)) | Err(_)) {

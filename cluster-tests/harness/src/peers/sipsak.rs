@@ -1,4 +1,4 @@
-//! sipsak: one OPTIONS, and what came back.
+//! Sends one OPTIONS request with sipsak.
 
 use std::net::SocketAddr;
 
@@ -8,11 +8,9 @@ use super::PeerError;
 
 const NAME: &str = "sipsak";
 
-/// Asks an address by OPTIONS; the status line of the answer. sipsak sends from 127.0.0.1; it is told
-/// so, because a host name that means nothing would stop it.
+/// Sends OPTIONS and returns the status line. Fails unless the response is 200.
 ///
-/// # Errors
-/// It is not installed, or nothing answered with 200.
+/// The local address is passed explicitly, because sipsak exits if the host name does not resolve.
 pub async fn ping(address: SocketAddr) -> Result<String, PeerError> {
     let uri = format!("sip:ping@{address}");
     let output = Command::new(NAME).args(["-vv", "-H", "127.0.0.1", "-s", &uri]).output().await;
@@ -20,12 +18,12 @@ pub async fn ping(address: SocketAddr) -> Result<String, PeerError> {
         std::io::ErrorKind::NotFound => PeerError::Missing { name: NAME, package: NAME },
         _ => PeerError::Process { name: NAME, cause },
     })?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    let status = said.lines().find(|line| line.starts_with("SIP/2.0 ")).map(str::to_owned);
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    let status = printed.lines().find(|line| line.starts_with("SIP/2.0 ")).map(str::to_owned);
     match status {
         Some(status) if output.status.success() => Ok(status),
         _ => {
-            Err(PeerError::Refused { name: NAME, what: format!("{uri} did not answer 200"), said })
+            Err(PeerError::Failed { name: NAME, what: format!("{uri} did not respond with 200"), printed })
         }
     }
 }

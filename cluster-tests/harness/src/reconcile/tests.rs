@@ -1,23 +1,23 @@
-//! The judge is judged: each loss is staged and must be seen.
+//! Checks that reconciliation detects each kind of loss.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use super::*;
-use crate::ua::{CalleeScript, CallerPlan, Endpoint, Order, Tell};
+use crate::ua::{CalleeScript, CallerPlan, Endpoint, Order, Trigger};
 
 const CALLER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
 const CALLEE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2);
 const TALK: Duration = Duration::from_secs(5);
 
-/// A call between two agents, without a switch: up for five seconds, then hung up by the caller.
-/// Datagrams that begin with `lost` from then on do not arrive.
+/// Runs a five-second call directly between two endpoints. Once the caller hangs up, datagrams that
+/// start with `lost` are dropped.
 fn call(lost: &str) -> (Ledger, Ledger) {
     let mut now = Instant::now();
-    let (mut caller, mut heard) = (Endpoint::new(CALLER, 1), Ledger::default());
-    let (mut callee, mut told) = (Endpoint::new(CALLEE, 2), Ledger::default());
+    let (mut caller, mut caller_ledger) = (Endpoint::new(CALLER, 1), Ledger::default());
+    let (mut callee, mut callee_ledger) = (Endpoint::new(CALLEE, 2), Ledger::default());
     let script = Order::Script("1".into(), CalleeScript::answer_after_ms(0));
-    callee.order(now, &mut told, script);
-    caller.order(now, &mut heard, Order::Place(CallerPlan::hold("100", CALLEE)));
+    callee.order(now, &mut callee_ledger, script);
+    caller.order(now, &mut caller_ledger, Order::Place(CallerPlan::hold("100", CALLEE)));
     for round in 0..2 {
         loop {
             let (from, datagram) = match (caller.poll(), callee.poll()) {
@@ -29,14 +29,14 @@ fn call(lost: &str) -> (Ledger, Ledger) {
                 continue;
             }
             match from {
-                CALLER => callee.receive(now, &mut told, from, &datagram.bytes),
-                _ => caller.receive(now, &mut heard, from, &datagram.bytes),
+                CALLER => callee.receive(now, &mut callee_ledger, from, &datagram.bytes),
+                _ => caller.receive(now, &mut caller_ledger, from, &datagram.bytes),
             }
         }
         now += TALK;
-        caller.order(now, &mut heard, Order::Tell("100".into(), Tell::HangUp));
+        caller.order(now, &mut caller_ledger, Order::Trigger("100".into(), Trigger::HangUp));
     }
-    (heard, told)
+    (caller_ledger, callee_ledger)
 }
 
 fn record(disposition: &str, duration_ms: u64) -> CdrView {
@@ -49,62 +49,62 @@ fn record(disposition: &str, duration_ms: u64) -> CdrView {
     serde_json::from_str(&text).unwrap()
 }
 
-fn judged(ledgers: &(Ledger, Ledger), cdrs: &[CdrView]) -> Verdict {
+fn verified(ledgers: &(Ledger, Ledger), cdrs: &[CdrView]) -> Verdict {
     let batch = Batch::new(vec!["100".into()], Expect::Answered);
     reconcile(&batch, &ledgers.0, &ledgers.1, cdrs)
 }
 
 #[test]
-fn a_call_that_went_well_is_clean() {
-    let verdict = judged(&call(""), &[record("ANSWERED", 5020)]);
+fn successful_call_is_clean() {
+    let verdict = verified(&call(""), &[record("ANSWERED", 5020)]);
     assert!(verdict.clean(), "{verdict:?}");
     assert_eq!(verdict.duration_error, Duration::from_millis(20));
 }
 
 #[test]
-fn a_bye_that_never_came_through_is_a_loss_for_both() {
-    let verdict = judged(&call("BYE"), &[record("ANSWERED", 5000)]);
+fn unanswered_bye_is_a_loss() {
+    let verdict = verified(&call("BYE"), &[record("ANSWERED", 5000)]);
     assert_eq!(verdict.lost, [("100".into(), Loss::NotEnded(LedgerSide::Caller))]);
-    let verdict = judged(&call("SIP/2.0 200"), &[record("ANSWERED", 5000)]);
+    let verdict = verified(&call("SIP/2.0 200"), &[record("ANSWERED", 5000)]);
     assert_eq!(verdict.lost, [("100".into(), Loss::NotEnded(LedgerSide::Caller))]);
 }
 
 #[test]
-fn billing_faults_are_seen() {
+fn billing_errors_are_detected() {
     let ledgers = call("");
-    assert_eq!(judged(&ledgers, &[]).lost, [("100".into(), Loss::NoCdr)]);
-    let wrong = judged(&ledgers, &[record("FAILED", 0)]);
+    assert_eq!(verified(&ledgers, &[]).lost, [("100".into(), Loss::NoCdr)]);
+    let wrong = verified(&ledgers, &[record("FAILED", 0)]);
     assert_eq!(wrong.lost, [("100".into(), Loss::WrongCdr("FAILED".into()))]);
-    let twice = judged(&ledgers, &[record("ANSWERED", 5000), record("ANSWERED", 5000)]);
+    let twice = verified(&ledgers, &[record("ANSWERED", 5000), record("ANSWERED", 5000)]);
     assert_eq!((twice.cdr_duplicates, twice.clean()), (1, false));
-    let long = judged(&ledgers, &[record("ANSWERED", 9000)]);
+    let long = verified(&ledgers, &[record("ANSWERED", 9000)]);
     assert_eq!(long.duration_error, Duration::from_secs(4));
 }
 
 #[test]
-fn a_call_that_nobody_answered_or_placed_is_a_loss() {
-    let (heard, _) = call("");
-    let unreached = judged(&(heard, Ledger::default()), &[record("ANSWERED", 5000)]);
+fn call_that_was_not_placed_or_not_received_is_a_loss() {
+    let (caller_ledger, _) = call("");
+    let unreached = verified(&(caller_ledger, Ledger::default()), &[record("ANSWERED", 5000)]);
     assert_eq!(unreached.lost, [("100".into(), Loss::NotReached)]);
-    let unplaced = judged(&(Ledger::default(), Ledger::default()), &[]);
+    let unplaced = verified(&(Ledger::default(), Ledger::default()), &[]);
     assert_eq!(unplaced.lost, [("100".into(), Loss::NotPlaced)]);
 }
 
 #[test]
-fn another_end_than_expected_is_a_loss() {
+fn unexpected_final_status_is_a_loss() {
     let ledgers = call("");
     let batch = Batch::new(vec!["100".into()], Expect::Canceled);
     let verdict = reconcile(&batch, &ledgers.0, &ledgers.1, &[record("ANSWERED", 5000)]);
-    let loss = Loss::WrongAnswer { side: LedgerSide::Caller, found: Some(200), expected: 487 };
+    let loss = Loss::WrongStatus { side: LedgerSide::Caller, found: Some(200), expected: 487 };
     assert_eq!(verdict.lost, [("100".into(), loss)]);
 }
 
 #[test]
-fn an_answer_that_no_majority_stood_behind_is_not_clean() {
+fn uncommitted_response_is_not_clean() {
     let mut batch = Batch::new(vec!["100".into()], Expect::Answered);
     batch.spoke_too_soon = batch.numbers.clone();
-    let (heard, told) = call("");
-    assert!(!reconcile(&batch, &heard, &told, &[record("ANSWERED", 5000)]).clean());
+    let (caller_ledger, callee_ledger) = call("");
+    assert!(!reconcile(&batch, &caller_ledger, &callee_ledger, &[record("ANSWERED", 5000)]).clean());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What tests do with calls again and again: bring them up, hang them up, judge them.
+//! Helpers that establish, end and verify calls.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -9,86 +9,65 @@ use super::error::StageError;
 use super::setting::Stage;
 use crate::cluster::CdrView;
 use crate::reconcile::{Batch, Expect, Verdict, reconcile};
-use crate::ua::{CalleeScript, CallerPlan, Entry, Ledger, Stray, Tell};
+use crate::ua::{CalleeScript, CallerPlan, Entry, Ledger, Stray, Trigger};
 
-/// How long a call may take to come up or to end when nothing fails.
+/// Timeout for call setup when nothing fails.
 const CALL_LIMIT: Duration = Duration::from_secs(20);
-/// How long a call may take to end when something fails: 64 × T1 and a little.
+/// Timeout for call teardown during failures: slightly more than 64 × T1.
 const END_LIMIT: Duration = Duration::from_secs(35);
-/// How long a CDR may take to reach the node that is asked.
+/// Timeout for a CDR to reach the queried node.
 const CDR_LIMIT: Duration = Duration::from_secs(5);
-/// Pause between two looks at the CDRs.
+/// Polling interval for CDRs.
 const CDR_POLL: Duration = Duration::from_millis(20);
-/// Pause between two calls that are hung up.
+/// Interval between BYEs.
 const APART: Duration = Duration::from_millis(5);
 
 impl Stage {
-    /// Calls through a node's address that are answered at once and stay up.
-    ///
-    /// # Errors
-    /// If they are not up within 20 s.
+    /// Establishes `count` calls through the address of `node`, and returns their numbers.
     pub async fn bring_up(&mut self, count: usize, node: u64) -> Result<Vec<String>, StageError> {
         let numbers = self.numbers(count, CalleeScript::answer_after_ms(20)).await?;
         let to = self.cluster.sip(node);
         let plans = numbers.iter().map(|number| CallerPlan::hold(number.clone(), to));
         self.place(plans.collect()).await?;
         for agent in [&self.caller, &self.callee] {
-            Self::all(agent, &numbers, CALL_LIMIT, "every call up", Entry::up).await?;
+            Self::all(agent, &numbers, CALL_LIMIT, "all calls established", Entry::up).await?;
         }
         Ok(numbers)
     }
 
-    /// The callers hang up; returns when both sides of every call know that it is over.
-    ///
-    /// # Errors
-    /// If they do not within 35 s.
+    /// Sends BYE from the callers and waits until the calls have ended on both sides.
     pub async fn hang_up(&self, numbers: &[String]) -> Result<(), StageError> {
-        Self::tell_each(&self.caller, numbers, Tell::HangUp, APART).await?;
+        Self::trigger_each(&self.caller, numbers, Trigger::HangUp, APART).await?;
         self.wait_over(numbers).await
     }
 
-    /// The callers hang up, whoever the callees are.
-    ///
-    /// # Errors
-    /// If the caller's agent has stopped.
+    /// Sends BYE from the callers without waiting.
     pub async fn hang_up_callers(&self, numbers: &[String]) -> Result<(), StageError> {
-        Self::tell_each(&self.caller, numbers, Tell::HangUp, APART).await
+        Self::trigger_each(&self.caller, numbers, Trigger::HangUp, APART).await
     }
 
-    /// Waits until both sides of every call know that it is over.
-    ///
-    /// # Errors
-    /// If they do not within 35 s.
+    /// Waits until the calls have ended on both sides.
     pub async fn wait_over(&self, numbers: &[String]) -> Result<(), StageError> {
         for agent in [&self.caller, &self.callee] {
             let over = |entry: &Entry| entry.over;
-            Self::all(agent, numbers, END_LIMIT, "every call over", over).await?;
+            Self::all(agent, numbers, END_LIMIT, "all calls ended", over).await?;
         }
         Ok(())
     }
 
-    /// Compares what the three witnesses say of calls that were to be answered.
-    ///
-    /// # Errors
-    /// If the CDRs cannot be read.
-    pub async fn judge_answered(&self, numbers: Vec<String>) -> Result<Verdict, StageError> {
-        self.judge(&Batch::new(numbers, Expect::Answered)).await
+    /// Reconciles calls that should have been answered.
+    pub async fn verify_answered(&self, numbers: Vec<String>) -> Result<Verdict, StageError> {
+        self.verify(&Batch::new(numbers, Expect::Answered)).await
     }
 
-    /// Compares what the three witnesses say of a batch. A node that is not the leader may learn of
-    /// the end of a call a little after its parties: the records are waited for.
-    ///
-    /// # Errors
-    /// If the CDRs cannot be read.
-    pub async fn judge(&self, batch: &Batch) -> Result<Verdict, StageError> {
+    /// Reconciles a batch. Waits for the CDRs, because a follower may apply the end of a call
+    /// shortly after the parties see it.
+    pub async fn verify(&self, batch: &Batch) -> Result<Verdict, StageError> {
         let cdrs = self.cdrs_of(&batch.numbers).await?;
         Ok(reconcile(batch, &self.caller.ledger(), &self.callee.ledger(), &cdrs))
     }
 
-    /// All CDRs, once there is one for each of these numbers or 5 s are over.
-    ///
-    /// # Errors
-    /// If no node runs, or they cannot be read.
+    /// Waits up to 5 s for a CDR for each of `numbers`, then returns all CDRs.
     pub async fn cdrs_of(&self, numbers: &[String]) -> Result<Vec<CdrView>, StageError> {
         let deadline = Instant::now() + CDR_LIMIT;
         loop {
@@ -102,16 +81,13 @@ impl Stage {
         }
     }
 
-    /// All CDRs, as the first node that runs has them.
-    ///
-    /// # Errors
-    /// If none runs, or they cannot be read.
+    /// Returns all CDRs from the first running node.
     pub async fn cdrs(&self) -> Result<Vec<CdrView>, StageError> {
         let admin = self.cluster.any_admin()?;
         Ok(admin.cdrs().await.map_err(crate::cluster::ClusterError::from)?)
     }
 
-    /// Messages that either agent got and that belonged to no call.
+    /// Returns the messages that matched no call at either user agent.
     #[must_use]
     pub fn strays(&self) -> Vec<Stray> {
         let strays = |ledger: &Ledger| ledger.strays().to_vec();

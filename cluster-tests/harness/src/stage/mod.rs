@@ -1,5 +1,5 @@
-//! Kills, staged: a cluster, a caller and a callee, and for each phase of a call the moment at
-//! which its owner dies. The demo, the benchmark and the tests run the same scenes.
+//! Failover scenarios: a cluster, a caller and a callee, with the calls' owner killed in a chosen
+//! call phase. The demo, the benchmarks and the tests share them.
 
 mod calls;
 mod error;

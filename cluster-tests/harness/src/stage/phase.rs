@@ -2,22 +2,21 @@
 
 use crate::reconcile::Expect;
 
-/// A phase of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StagePhase {
-    /// The INVITE was received, but no majority has it: the owner was cut off.
+    /// The owner has received the INVITE but cannot commit it, because the other nodes are paused.
     Received,
-    /// The INVITE is committed: the caller has its 100, the callee does not ring yet.
+    /// The INVITE is committed and the caller has the 100. The callee is not ringing yet.
     Committed,
-    /// The callee rings.
+    /// The callee is ringing.
     Ringing,
-    /// The caller has the 200; its ACK is not sent yet.
+    /// The caller has the 200 but has not sent the ACK.
     Answered,
-    /// The call is up.
+    /// The call is established.
     Talking,
-    /// The caller's BYE is on its way.
+    /// The caller's BYE is in flight.
     HangingUp,
-    /// The caller's CANCEL is on its way.
+    /// The caller's CANCEL is in flight.
     Canceling,
 }
 
@@ -33,7 +32,7 @@ impl StagePhase {
         Self::Canceling,
     ];
 
-    /// A few words.
+    /// Returns a short name for display.
     #[must_use]
     pub const fn title(self) -> &'static str {
         match self {
@@ -41,29 +40,29 @@ impl StagePhase {
             Self::Committed => "INVITE committed",
             Self::Ringing => "ringing",
             Self::Answered => "between 200 and ACK",
-            Self::Talking => "during the call",
+            Self::Talking => "established",
             Self::HangingUp => "BYE in flight",
             Self::Canceling => "CANCEL in flight",
         }
     }
 
-    /// What is the case when the owner dies.
+    /// Describes the state of the calls when the owner is killed.
     #[must_use]
     pub const fn moment(self) -> &'static str {
         match self {
             Self::Received => {
-                "the owner has the INVITE, but no other node has: it must say nothing"
+                "the owner has the INVITE but cannot commit it, so it must not respond"
             }
-            Self::Committed => "the caller has its 100 Trying, the callee does not ring yet",
-            Self::Ringing => "the caller hears ringing, nobody has answered",
-            Self::Answered => "the caller has the 200 OK, its ACK is not sent yet",
-            Self::Talking => "both sides talk; they hang up right after the kill",
-            Self::HangingUp => "the callers' BYEs are being sent",
-            Self::Canceling => "the callers' CANCELs are being sent",
+            Self::Committed => "the caller has received 100 Trying; the callee is not ringing yet",
+            Self::Ringing => "the caller has received 180 Ringing; the callee has not answered yet",
+            Self::Answered => "the caller has received 200 OK but has not sent the ACK yet",
+            Self::Talking => "the calls are established; the callers hang up right after the kill",
+            Self::HangingUp => "the callers are sending BYE",
+            Self::Canceling => "the callers are sending CANCEL",
         }
     }
 
-    /// What is to become of the calls.
+    /// Returns the expected outcome of the calls.
     #[must_use]
     pub const fn expect(self) -> Expect {
         match self {

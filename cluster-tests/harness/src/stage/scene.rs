@@ -1,4 +1,4 @@
-//! One kill: calls are brought to a phase, their owner dies, the calls go on and are hung up.
+//! One failover scenario: brings calls to a phase, kills their owner and completes the calls.
 
 use std::time::Duration;
 
@@ -6,41 +6,38 @@ use super::error::StageError;
 use super::phase::StagePhase;
 use super::setting::{Progress, Stage, Victim};
 use crate::reconcile::{Batch, Kill};
-use crate::ua::{AgentError, CalleeScript, CallerPlan, Entry, Kind, Tell, UaMethod, Way, When};
+use crate::ua::{CalleeScript, CallerPlan, Entry, Kind, Trigger, UaMethod, Way, When};
 
-/// How long calls may take to reach a phase.
+/// Timeout for calls to reach the phase.
 const SETUP_LIMIT: Duration = Duration::from_secs(20);
-/// How long calls may take to go on after the kill: every retransmission of RFC 3261 has had its
-/// chance by then (64 × T1).
+/// Timeout for calls to recover after the kill. It exceeds 64 × T1, so that all retransmissions
+/// have been sent.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(35);
-/// How long a node without a majority is listened to: it must say nothing.
+/// How long a node without quorum is observed. It must send nothing in that time.
 const SILENCE: Duration = Duration::from_millis(250);
-/// Time over which calls are hung up one after the other.
+/// The period over which the BYEs are spread.
 const HANG_UP_SPREAD: Duration = Duration::from_millis(1000);
-/// Pause between the two halves of requests in flight: the first half is being served when the
-/// owner dies, the second half is being received.
+/// Delay between the two halves of the in-flight requests. At the kill, the owner is processing the
+/// first half and receiving the second.
 const FLIGHT: Duration = Duration::from_millis(4);
 
 const TRYING: Kind = Kind::Response(100, UaMethod::Invite);
 const OK: Kind = Kind::Response(200, UaMethod::Invite);
 
-/// One kill.
+/// One failover scenario.
 #[derive(Clone, Copy, Debug)]
 pub struct Scene {
-    /// In which phase.
     pub phase: StagePhase,
-    /// Of whom.
     pub victim: Victim,
-    /// How many calls.
     pub calls: usize,
 }
 
 impl Scene {
-    /// Plays it. The victim is dead afterwards; see [`Scene::bring_back`]. A call that did not get
-    /// on is no error here: the batch is judged by [`crate::reconcile::reconcile`].
+    /// Runs the scenario and returns the killed node and the batch to pass to
+    /// [`crate::reconcile::reconcile`]. The node stays down until [`Scene::bring_back`].
     ///
     /// # Errors
-    /// If calls did not even reach the phase, or a process failed.
+    /// If calls do not reach the phase or do not finish in time, or a process fails.
     pub async fn play(
         self,
         stage: &mut Stage,
@@ -59,18 +56,15 @@ impl Scene {
             self.kill(stage, victim, &batch.numbers).await?
         };
         batch.kill = Some(kill);
-        progress.step("letting the calls go on");
-        self.go_on(stage, &batch.numbers, kill).await?;
+        progress.step("completing the calls");
+        self.complete_calls(stage, &batch.numbers, kill).await?;
         Ok((victim, batch))
     }
 
-    /// Starts the victim again and waits until it has its slots and its address back.
-    ///
-    /// # Errors
-    /// If that takes longer than 30 s.
+    /// Restarts the killed node and waits up to 30 s for its slots and address to fail back.
     pub async fn bring_back(stage: &mut Stage, victim: u64) -> Result<(), StageError> {
         stage.cluster.restart(victim)?;
-        Ok(stage.cluster.wait_home(Duration::from_secs(30)).await?)
+        Ok(stage.cluster.wait_healthy(Duration::from_secs(30)).await?)
     }
 
     fn script(self) -> CalleeScript {
@@ -86,7 +80,7 @@ impl Scene {
 
     async fn place(self, stage: &Stage, victim: u64, numbers: &[String]) -> Result<(), StageError> {
         let to = stage.cluster.sip(victim);
-        let ack = if self.phase == StagePhase::Answered { When::Told } else { When::AT_ONCE };
+        let ack = if self.phase == StagePhase::Answered { When::OnTrigger } else { When::AT_ONCE };
         let plan = |number: &String| CallerPlan { ack, ..CallerPlan::hold(number.clone(), to) };
         stage.place(numbers.iter().map(plan).collect()).await
     }
@@ -99,7 +93,7 @@ impl Scene {
             }
             StagePhase::Ringing | StagePhase::Canceling => ("ringing for every call", Entry::rang),
             StagePhase::Answered => ("200 for every call", |call| call.received(OK).is_some()),
-            StagePhase::Talking | StagePhase::HangingUp => ("every call up", Entry::up),
+            StagePhase::Talking | StagePhase::HangingUp => ("all calls established", Entry::up),
         };
         Stage::all(&stage.caller, numbers, SETUP_LIMIT, what, met).await?;
         if matches!(self.phase, StagePhase::Talking | StagePhase::HangingUp) {
@@ -108,7 +102,8 @@ impl Scene {
         Ok(())
     }
 
-    /// The victim gets the INVITEs while the others are stopped: nothing can be committed.
+    /// Sends the INVITEs to the victim while the other nodes are paused, so that it cannot commit
+    /// them, then kills it.
     async fn cut_off_and_kill(
         self,
         stage: &mut Stage,
@@ -124,7 +119,7 @@ impl Scene {
         tokio::time::sleep(SILENCE).await;
         stage.caller.sync().await?;
         stage.callee.sync().await?;
-        batch.spoke_too_soon = spoken_to(stage, &batch.numbers);
+        batch.spoke_too_soon = calls_with_messages(stage, &batch.numbers);
         progress.step(&format!("killing node {victim}"));
         let kill = stage.kill(victim).await?;
         for id in &others {
@@ -139,9 +134,9 @@ impl Scene {
         victim: u64,
         numbers: &[String],
     ) -> Result<Kill, StageError> {
-        let tell = match self.phase {
-            StagePhase::HangingUp => Tell::HangUp,
-            StagePhase::Canceling => Tell::Cancel,
+        let trigger = match self.phase {
+            StagePhase::HangingUp => Trigger::HangUp,
+            StagePhase::Canceling => Trigger::Cancel,
             StagePhase::Received
             | StagePhase::Committed
             | StagePhase::Ringing
@@ -149,27 +144,27 @@ impl Scene {
             | StagePhase::Talking => return stage.kill(victim).await,
         };
         let (first, second) = numbers.split_at(numbers.len() / 2);
-        Stage::tell_all(&stage.caller, first, tell).await?;
+        Stage::trigger_all(&stage.caller, first, trigger).await?;
         tokio::time::sleep(FLIGHT).await;
-        Stage::tell_all(&stage.caller, second, tell).await?;
+        Stage::trigger_all(&stage.caller, second, trigger).await?;
         stage.kill(victim).await
     }
 
-    /// What the two sides do after the kill, up to the end of every call.
-    async fn go_on(self, stage: &Stage, numbers: &[String], kill: Kill) -> Result<(), StageError> {
+    /// Drives both parties from the kill to the end of every call.
+    async fn complete_calls(self, stage: &Stage, numbers: &[String], kill: Kill) -> Result<(), StageError> {
         let (caller, callee) = (&stage.caller, &stage.callee);
         match self.phase {
             StagePhase::Committed => {
-                Stage::tell_all(callee, numbers, Tell::Ring).await?;
-                Stage::tell_all(callee, numbers, Tell::Answer).await?;
+                Stage::trigger_all(callee, numbers, Trigger::Ring).await?;
+                Stage::trigger_all(callee, numbers, Trigger::Answer).await?;
             }
-            StagePhase::Ringing => Stage::tell_all(callee, numbers, Tell::Answer).await?,
+            StagePhase::Ringing => Stage::trigger_all(callee, numbers, Trigger::Answer).await?,
             StagePhase::Answered => {
-                Stage::tell_all(caller, numbers, Tell::Ack).await?;
-                // The ACK went to a dead node: its successor has to ask for it with the 200.
-                let asked = |call: &Entry| call.answered_after(kill.silent_from).is_some();
-                let what = "200 again for every call";
-                patient(Stage::all(caller, numbers, RECOVERY_LIMIT, what, asked).await)?;
+                Stage::trigger_all(caller, numbers, Trigger::Ack).await?;
+                // The ACK went to the dead node, so its successor must retransmit the 200.
+                let retransmitted = |call: &Entry| call.response_after(kill.silent_from).is_some();
+                let what = "a retransmitted 200 for every call";
+                Stage::all(caller, numbers, RECOVERY_LIMIT, what, retransmitted).await?;
             }
             StagePhase::Received
             | StagePhase::Talking
@@ -178,37 +173,29 @@ impl Scene {
         }
         if !matches!(self.phase, StagePhase::HangingUp | StagePhase::Canceling) {
             if self.phase != StagePhase::Talking {
-                let what = "every call up";
+                let what = "all calls established";
                 for agent in [caller, callee] {
-                    patient(Stage::all(agent, numbers, RECOVERY_LIMIT, what, Entry::up).await)?;
+                    Stage::all(agent, numbers, RECOVERY_LIMIT, what, Entry::up).await?;
                 }
             }
             let count = u32::try_from(numbers.len()).unwrap_or(u32::MAX).max(1);
             let apart = HANG_UP_SPREAD / count;
-            Stage::tell_each(caller, numbers, Tell::HangUp, apart).await?;
+            Stage::trigger_each(caller, numbers, Trigger::HangUp, apart).await?;
         }
         for agent in [caller, callee] {
             let over = |call: &Entry| call.over;
-            patient(Stage::all(agent, numbers, RECOVERY_LIMIT, "every call over", over).await)?;
+            Stage::all(agent, numbers, RECOVERY_LIMIT, "all calls ended", over).await?;
         }
         Ok(())
     }
 }
 
-/// Calls of which either side has heard anything at all.
-fn spoken_to(stage: &Stage, numbers: &[String]) -> Vec<String> {
+/// Returns the calls for which either party has received any message.
+fn calls_with_messages(stage: &Stage, numbers: &[String]) -> Vec<String> {
     let (caller, callee) = (stage.caller.ledger(), stage.callee.ledger());
-    let heard = |number: &&String| {
+    let received = |number: &&String| {
         let answered = |call: &Entry| call.events.iter().any(|event| event.way == Way::Received);
         caller.call(number).is_some_and(answered) || callee.call(number).is_some()
     };
-    numbers.iter().filter(heard).cloned().collect()
-}
-
-/// Calls that hang are no error of the scene: they are what the reconciliation is there to count.
-fn patient(result: Result<(), StageError>) -> Result<(), StageError> {
-    match result {
-        Err(StageError::Agent(AgentError::Late { .. })) => Ok(()),
-        other => other,
-    }
+    numbers.iter().filter(received).cloned().collect()
 }

@@ -1,4 +1,4 @@
-//! A cluster with a caller and a callee, and who is to die.
+//! A cluster with a caller and a callee.
 
 use std::time::Duration;
 
@@ -7,38 +7,31 @@ use tokio::time::Instant;
 use super::error::StageError;
 use crate::cluster::{Cluster, ClusterOptions, Site};
 use crate::reconcile::Kill;
-use crate::ua::{Agent, CalleeScript, CallerPlan, Ledger, Order, Tell};
+use crate::ua::{Agent, CalleeScript, CallerPlan, Ledger, Order, Trigger};
 
-/// Calls placed or told something in one go; a switch is not to be judged by a burst that no
-/// network delivers.
+/// Calls placed per burst. Larger bursts than a real network delivers would be an unfair test.
 const BURST: usize = 25;
 /// Pause between two bursts.
 const BURST_PAUSE: Duration = Duration::from_millis(10);
 
-/// A cluster, a caller, a callee.
+/// A cluster with a caller and a callee.
 #[derive(Debug)]
 pub struct Stage {
-    /// The cluster.
     pub cluster: Cluster,
-    /// The caller's agent.
     pub caller: Agent,
-    /// The callee's agent.
     pub callee: Agent,
     numbers: u32,
 }
 
-/// Which node is to die.
+/// The node to kill, which also owns the calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Victim {
-    /// The Raft leader, which owns the calls as well.
     Leader,
-    /// A node that is not the leader.
     Follower,
 }
 
-/// Where a scene says how far it is.
+/// Receives progress messages from a scenario.
 pub trait Progress {
-    /// One short line.
     fn step(&mut self, line: &str);
 }
 
@@ -49,20 +42,14 @@ impl<F: FnMut(&str)> Progress for F {
 }
 
 impl Stage {
-    /// Starts a cluster on addresses of its own and the two agents.
-    ///
-    /// # Errors
-    /// If that fails, or takes longer than 30 s.
+    /// Starts a cluster on unused addresses, and both user agents.
     pub async fn open(options: &ClusterOptions, seed: u64) -> Result<Self, StageError> {
         let mut stage = Self::set(Cluster::prepare(options)?, options, seed)?;
         stage.cluster.start_all().await?;
         Ok(stage)
     }
 
-    /// The same on a given site, with the cluster not started yet.
-    ///
-    /// # Errors
-    /// If the addresses cannot be had.
+    /// Prepares a cluster on `site` without starting it, and starts both user agents.
     pub fn open_at(site: Site, options: &ClusterOptions, seed: u64) -> Result<Self, StageError> {
         Self::set(Cluster::prepare_at(site, options)?, options, seed)
     }
@@ -76,10 +63,7 @@ impl Stage {
         Ok(Self { cluster, caller, callee, numbers: 0 })
     }
 
-    /// Numbers that were never dialled before. The callee's agent follows `script` for them.
-    ///
-    /// # Errors
-    /// If the callee's agent has stopped.
+    /// Returns `count` unused numbers. The callee handles them according to `script`.
     pub async fn numbers(
         &mut self,
         count: usize,
@@ -91,10 +75,7 @@ impl Stage {
         Ok((0..count).map(|place| format!("{prefix}{place:05}")).collect())
     }
 
-    /// The victim's number.
-    ///
-    /// # Errors
-    /// If there is no leader within 10 s.
+    /// Returns the ID of the node to kill.
     pub async fn choose(&mut self, victim: Victim) -> Result<u64, StageError> {
         let leader = self.cluster.leader().await?;
         let follower = self.cluster.running().find(|id| *id != leader);
@@ -104,10 +85,7 @@ impl Stage {
         })
     }
 
-    /// Places calls, in bursts.
-    ///
-    /// # Errors
-    /// If the caller's agent has stopped.
+    /// Places calls in bursts.
     pub async fn place(&self, plans: Vec<CallerPlan>) -> Result<(), StageError> {
         for burst in plans.chunks(BURST) {
             self.caller.order(burst.iter().cloned().map(Order::Place).collect()).await?;
@@ -116,37 +94,28 @@ impl Stage {
         Ok(())
     }
 
-    /// Tells calls something, one after the other, so many milliseconds apart.
-    ///
-    /// # Errors
-    /// If the agent has stopped.
-    pub async fn tell_each(
+    /// Triggers an action on each call, at intervals of `apart`.
+    pub async fn trigger_each(
         agent: &Agent,
         numbers: &[String],
-        tell: Tell,
+        trigger: Trigger,
         apart: Duration,
     ) -> Result<(), StageError> {
         let start = Instant::now();
         for (number, place) in numbers.iter().zip(0_u32..) {
             tokio::time::sleep_until(start + apart * place).await;
-            agent.order(vec![Order::Tell(number.clone(), tell)]).await?;
+            agent.order(vec![Order::Trigger(number.clone(), trigger)]).await?;
         }
         Ok(())
     }
 
-    /// Tells calls something, all at once.
-    ///
-    /// # Errors
-    /// If the agent has stopped.
-    pub async fn tell_all(agent: &Agent, numbers: &[String], tell: Tell) -> Result<(), StageError> {
-        let orders = numbers.iter().map(|number| Order::Tell(number.clone(), tell)).collect();
+    /// Triggers an action on all calls at once.
+    pub async fn trigger_all(agent: &Agent, numbers: &[String], trigger: Trigger) -> Result<(), StageError> {
+        let orders = numbers.iter().map(|number| Order::Trigger(number.clone(), trigger)).collect();
         Ok(agent.order(orders).await?)
     }
 
-    /// Kills a node. What comes after [`Kill::silent_from`] was not sent by it.
-    ///
-    /// # Errors
-    /// If it does not run.
+    /// Kills a node. Messages that arrive after [`Kill::silent_from`] are from other nodes.
     pub async fn kill(&mut self, id: u64) -> Result<Kill, StageError> {
         let at = self.cluster.kill(id)?;
         self.caller.sync().await?;
@@ -154,10 +123,7 @@ impl Stage {
         Ok(Kill { at, silent_from: Instant::now() })
     }
 
-    /// Waits until every one of the calls meets a condition in an agent's ledger.
-    ///
-    /// # Errors
-    /// If not within `limit`.
+    /// Waits up to `limit` until the ledger entry of every call satisfies `met`.
     pub async fn all(
         agent: &Agent,
         numbers: &[String],

@@ -1,8 +1,8 @@
-//! An [`Endpoint`] on a UDP socket, or on connections.
+//! Runs an [`Endpoint`] on a UDP socket or on TCP or TLS connections.
 //!
-//! One task owns endpoint and socket. Orders come over a bounded channel and are answered once
-//! they are carried out and their datagrams sent, so that what a test does next (such as killing
-//! a node) comes after them. Everything is cancel-safe: a dropped wait loses nothing.
+//! One task owns the endpoint and the socket. Orders arrive over a bounded channel and are
+//! acknowledged after their datagrams are sent, so the test's next step (such as killing a node) is
+//! ordered after them. All methods are cancel-safe.
 
 use std::io;
 use std::net::SocketAddr;
@@ -24,18 +24,18 @@ use super::ledger::Ledger;
 use super::plan::Order;
 use super::stream::{Over, UaStreams};
 
-/// Kernel buffers of the socket, in bytes; the kernel may grant less.
+/// Requested socket buffer size in bytes. The kernel may grant less.
 const SOCKET_BUFFER: usize = 4 << 20;
-/// Batches of orders waiting at most; more make the sender wait.
+/// Capacity of the order queue. When it is full, senders wait.
 const ORDER_QUEUE: usize = 64;
-/// Datagrams read before timers and orders are looked at again.
+/// Datagrams read between checks for timers and orders.
 const READ_BATCH: usize = 256;
 /// Largest UDP payload.
 const DATAGRAM_BYTES: usize = 65_535;
-/// How long an idle agent sleeps at most.
+/// Maximum sleep time of an idle agent.
 const IDLE: Duration = Duration::from_secs(3600);
 
-/// A user agent that runs.
+/// A running user agent.
 #[derive(Debug)]
 pub struct Agent {
     local: SocketAddr,
@@ -46,33 +46,24 @@ pub struct Agent {
     streams: Option<UaStreams>,
 }
 
-/// Why an agent failed a test.
 #[derive(thiserror::Error)]
 pub enum AgentError {
-    /// The socket could not be had.
     #[error("cannot listen on {address}: {cause}")]
     Socket {
-        /// Where.
         address: SocketAddr,
-        /// Why.
         cause: io::Error,
     },
-    /// The agent's task has ended.
     #[error("the user agent on {0} has stopped")]
     Stopped(SocketAddr),
-    /// A condition was not met in time.
-    #[error("user agent on {address}: not within {limit:?}: {what}")]
+    #[error("user agent on {address}: timed out after {limit:?} waiting for: {what}")]
     Late {
-        /// Which agent.
         address: SocketAddr,
-        /// What was waited for.
         what: String,
-        /// For how long.
         limit: Duration,
     },
 }
 
-debug_in_words!(AgentError);
+debug_as_display!(AgentError);
 
 #[derive(Debug)]
 struct Batch {
@@ -81,18 +72,12 @@ struct Batch {
 }
 
 impl Agent {
-    /// Starts an agent. Must be called within a Tokio runtime; it ends when dropped.
-    ///
-    /// # Errors
-    /// If the address cannot be bound.
+    /// Starts a UDP agent, which stops on drop. Must be called within a Tokio runtime.
     pub fn start(local: SocketAddr, seed: u64) -> Result<Self, AgentError> {
         Self::start_over(Over::Udp, local, seed)
     }
 
-    /// Starts an agent that speaks over something else.
-    ///
-    /// # Errors
-    /// If the address cannot be bound.
+    /// Starts an agent on the given transport.
     pub fn start_over(over: Over, local: SocketAddr, seed: u64) -> Result<Self, AgentError> {
         let fault = |cause| AgentError::Socket { address: local, cause };
         let socket = open(local).map_err(fault)?;
@@ -123,24 +108,20 @@ impl Agent {
         Ok(Self { local, orders, ledger, changed, stop, streams: connections })
     }
 
-    /// Its address.
     #[must_use]
     pub const fn local(&self) -> SocketAddr {
         self.local
     }
 
-    /// From now on it says no request twice over connections, not even when one broke: it is content with that.
-    pub fn say_once(&self) {
+    /// Disables retransmission of requests over connections, even after a connection breaks.
+    pub fn never_retransmit(&self) {
         if let Some(streams) = &self.streams {
-            streams.say_once();
+            streams.never_retransmit();
         }
     }
 
-    /// Gives orders; returns when their datagrams are sent and all datagrams that had come before
-    /// are in the ledger.
-    ///
-    /// # Errors
-    /// If the agent has stopped.
+    /// Executes orders. Returns once their datagrams are sent and all earlier datagrams are in the
+    /// ledger.
     pub async fn order(&self, orders: Vec<Order>) -> Result<(), AgentError> {
         let (done, wait) = oneshot::channel();
         let stopped = || AgentError::Stopped(self.local);
@@ -148,23 +129,18 @@ impl Agent {
         wait.await.map_err(|_| stopped())
     }
 
-    /// Returns when all datagrams that have come so far are in the ledger.
-    ///
-    /// # Errors
-    /// If the agent has stopped.
+    /// Waits until all datagrams received so far are in the ledger.
     pub async fn sync(&self) -> Result<(), AgentError> {
         self.order(Vec::new()).await
     }
 
-    /// The ledger, locked: do not hold it across an await.
+    /// Locks the ledger. Do not hold the guard across an await.
     pub fn ledger(&self) -> MutexGuard<'_, Ledger> {
         self.ledger.lock()
     }
 
-    /// Waits until the ledger meets a condition.
-    ///
-    /// # Errors
-    /// If it does not within `limit`; `what` says what was waited for.
+    /// Waits up to `limit` until the ledger satisfies `met`. `what` describes the condition in the
+    /// error.
     pub async fn wait(
         &self,
         limit: Duration,
@@ -202,9 +178,9 @@ struct Run {
     ledger: Arc<Mutex<Ledger>>,
     version: watch::Sender<u64>,
     socket: UdpSocket,
-    /// The same socket, for reads that must see what is there now, whatever the runtime knows.
+    /// The same socket, for reads that must bypass Tokio's cached readiness.
     direct: std::net::UdpSocket,
-    /// What is used in place of the socket, and what arrives there.
+    /// The connections that replace the UDP socket, and their incoming messages.
     streams: Option<(UaStreams, mpsc::Receiver<(SocketAddr, Bytes)>)>,
     buffer: Vec<u8>,
 }
@@ -218,9 +194,9 @@ impl Run {
                 () = tokio::time::sleep_until(timer) => self.tick(),
                 batch = inbox.recv() => {
                     let Some(batch) = batch else { return };
-                    self.carry_out(batch.orders);
+                    self.execute(batch.orders);
                     self.flush().await;
-                    // Whoever gave the orders may have gone; they are carried out all the same.
+                    // The sender may have stopped waiting.
                     let _gone = batch.done.send(());
                 }
                 Some((from, message)) = next(&mut self.streams) => self.give(from, &message),
@@ -240,7 +216,7 @@ impl Run {
         self.endpoint.tick(Instant::now(), &mut ledger);
     }
 
-    fn carry_out(&mut self, orders: Vec<Order>) {
+    fn execute(&mut self, orders: Vec<Order>) {
         while let Ok((length, from)) = self.direct.recv_from(&mut self.buffer) {
             self.take(length, from);
         }
@@ -281,7 +257,7 @@ impl Run {
                 streams.send(datagram.to, &datagram.bytes);
                 continue;
             }
-            // What cannot be sent is lost, as on any network: it is sent again.
+            // A send error counts as packet loss, which retransmission covers.
             let _lost = self.socket.send_to(&datagram.bytes, datagram.to).await;
         }
     }

@@ -1,5 +1,5 @@
-//! The called side of one call: INVITE server transaction (RFC 3261 section 17.2.1, RFC 6026),
-//! the 2xx until its ACK (section 13.3.1.4), CANCEL (section 9.2), then the session.
+//! The callee side of a call: the INVITE server transaction (RFC 3261 section 17.2.1, RFC 6026),
+//! 2xx retransmission (section 13.3.1.4), CANCEL (section 9.2) and the session.
 
 use std::net::SocketAddr;
 
@@ -11,11 +11,11 @@ use super::dialog::UaDialog;
 use super::endpoint::{Cx, sdp};
 use super::ledger::{Anomaly, Kind};
 use super::message::{Draft, UaMessage, UaMethod, UaStartLine};
-use super::plan::{CalleeScript, Last, Tell, When};
+use super::plan::{CalleeScript, Last, Trigger, When};
 use super::resend::{Due, UaResend};
 use super::session::{Served, Session, reply_address};
 
-/// One call that we got.
+/// An incoming call.
 #[derive(Debug)]
 pub(super) struct UaCallee {
     script: CalleeScript,
@@ -24,7 +24,7 @@ pub(super) struct UaCallee {
     reply_to: SocketAddr,
     tag: String,
     state: CalleeState,
-    last_answer: Option<(Bytes, Kind)>,
+    last_response: Option<(Bytes, Kind)>,
     ring_at: Option<Instant>,
     last_at: Option<Instant>,
     hang_up_at: Option<Instant>,
@@ -35,16 +35,16 @@ pub(super) struct UaCallee {
 
 #[derive(Debug)]
 enum CalleeState {
-    /// No final answer yet.
+    /// No final response has been sent.
     Open,
-    /// 2xx sent; `None` once it was ACKed.
+    /// A 2xx was sent. `None` once it is acknowledged.
     Answered(Option<UaResend>),
-    /// Failure sent; `None` once it was ACKed.
-    Refused(Option<UaResend>),
+    /// A failure response was sent. `None` once it is acknowledged.
+    Rejected(Option<UaResend>),
 }
 
 impl UaCallee {
-    /// Takes an INVITE.
+    /// Creates a call from an INVITE.
     pub(super) fn take(
         cx: &mut Cx<'_>,
         script: CalleeScript,
@@ -53,7 +53,7 @@ impl UaCallee {
         from: SocketAddr,
         tag: String,
     ) -> Self {
-        cx.got(Kind::Request(UaMethod::Invite), false);
+        cx.record_received(Kind::Request(UaMethod::Invite), false);
         let reply_to = reply_address(&invite, from);
         let mut call = Self {
             script,
@@ -62,7 +62,7 @@ impl UaCallee {
             reply_to,
             tag,
             state: CalleeState::Open,
-            last_answer: None,
+            last_response: None,
             ring_at: None,
             last_at: None,
             hang_up_at: None,
@@ -71,18 +71,18 @@ impl UaCallee {
             session: Session::default(),
         };
         if script.trying {
-            call.answer(cx, 100);
+            call.respond(cx, 100);
         }
         match script.ring {
             None => call.arm_last(cx.now),
             Some(When::After(delay)) => call.ring_at = Some(cx.now + delay),
-            Some(When::Told) => {}
+            Some(When::OnTrigger) => {}
         }
         call.tick(cx);
         call
     }
 
-    /// A message of this call.
+    /// Handles a message that belongs to this call.
     pub(super) fn receive(
         &mut self,
         cx: &mut Cx<'_>,
@@ -92,7 +92,7 @@ impl UaCallee {
     ) {
         match (&message.start, message.cseq().1) {
             (UaStartLine::Request { .. }, UaMethod::Invite) if message.tag("to").is_none() => {
-                self.invite_again(cx, raw);
+                self.on_invite_retransmission(cx, raw);
             }
             (UaStartLine::Request { .. }, UaMethod::Ack) => self.ack(cx, message),
             (UaStartLine::Request { .. }, UaMethod::Cancel) => self.cancel(cx, message, raw, from),
@@ -101,47 +101,44 @@ impl UaCallee {
                 self.session.response(cx, message, from)
             }
             (UaStartLine::Response { .. }, _) => {
-                cx.got(Kind::of(message), false);
-                cx.odd(Anomaly::Unexpected(Kind::of(message)));
+                cx.record_received(Kind::of(message), false);
+                cx.anomaly(Anomaly::Unexpected(Kind::of(message)));
             }
         }
     }
 
-    /// The INVITE came as another transaction: it must not (section 8.2.2.2).
+    /// Rejects a merged request with 482 and records the anomaly (section 8.2.2.2).
     pub(super) fn second_invite(cx: &mut Cx<'_>, message: &UaMessage, from: SocketAddr, tag: &str) {
-        cx.got(Kind::of(message), true);
-        cx.odd(Anomaly::SecondInvite);
-        let answer = Draft::response(message, 482, Some(tag)).end(None);
+        cx.record_received(Kind::of(message), true);
+        cx.anomaly(Anomaly::SecondInvite);
+        let response = Draft::response(message, 482, Some(tag)).end(None);
         let kind = Kind::Response(482, UaMethod::Invite);
-        cx.send(reply_address(message, from), &answer, kind, false);
+        cx.send(reply_address(message, from), &response, kind, false);
     }
 
-    /// An order.
-    pub(super) fn tell(&mut self, cx: &mut Cx<'_>, tell: Tell) {
-        match tell {
-            Tell::Ring => self.ring(cx),
-            Tell::Answer => self.last(cx),
-            Tell::HangUp => self.want_hang_up(cx),
-            Tell::Ack | Tell::Cancel => {}
+    pub(super) fn trigger(&mut self, cx: &mut Cx<'_>, trigger: Trigger) {
+        match trigger {
+            Trigger::Ring => self.ring(cx),
+            Trigger::Answer => self.last(cx),
+            Trigger::HangUp => self.want_hang_up(cx),
+            Trigger::Ack | Trigger::Cancel => {}
         }
     }
 
-    /// When to look again.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let final_answer = match &self.state {
-            CalleeState::Answered(Some(resend)) | CalleeState::Refused(Some(resend)) => {
+        let final_response = match &self.state {
+            CalleeState::Answered(Some(resend)) | CalleeState::Rejected(Some(resend)) => {
                 Some(resend.deadline())
             }
-            CalleeState::Open | CalleeState::Answered(None) | CalleeState::Refused(None) => None,
+            CalleeState::Open | CalleeState::Answered(None) | CalleeState::Rejected(None) => None,
         };
         let session = self.session.deadline();
-        [final_answer, session, self.ring_at, self.last_at, self.hang_up_at]
+        [final_response, session, self.ring_at, self.last_at, self.hang_up_at]
             .into_iter()
             .flatten()
             .min()
     }
 
-    /// Does what is due.
     pub(super) fn tick(&mut self, cx: &mut Cx<'_>) {
         if due(&mut self.ring_at, cx.now) {
             self.ring(cx);
@@ -159,13 +156,13 @@ impl UaCallee {
     fn ring(&mut self, cx: &mut Cx<'_>) {
         if matches!(self.state, CalleeState::Open) && !cx.entry.rang() {
             self.ring_at = None;
-            self.answer(cx, if self.script.early_media { 183 } else { 180 });
+            self.respond(cx, if self.script.early_media { 183 } else { 180 });
             self.arm_last(cx.now);
         }
     }
 
     fn arm_last(&mut self, now: Instant) {
-        let (Last::Answer(when) | Last::Refuse(_, when)) = self.script.last;
+        let (Last::Answer(when) | Last::Reject(_, when)) = self.script.last;
         if let When::After(delay) = when {
             self.last_at = Some(now + delay);
         }
@@ -174,27 +171,27 @@ impl UaCallee {
     fn last(&mut self, cx: &mut Cx<'_>) {
         match self.script.last {
             Last::Answer(_) => self.finish(cx, 200),
-            Last::Refuse(status, _) => self.finish(cx, status),
+            Last::Reject(status, _) => self.finish(cx, status),
         }
     }
 
-    /// Sends a final answer, once.
+    /// Sends the final response unless one was already sent.
     fn finish(&mut self, cx: &mut Cx<'_>, status: u16) {
         if !matches!(self.state, CalleeState::Open) {
             return;
         }
         (self.ring_at, self.last_at) = (None, None);
-        let bytes = self.answer(cx, status);
+        let bytes = self.respond(cx, status);
         let resend = Some(UaResend::other(cx.now, self.reply_to, bytes));
         if status < 300 {
             self.session.dialog = Some(UaDialog::of_callee(&self.invite, &self.tag));
             self.state = CalleeState::Answered(resend);
         } else {
-            self.state = CalleeState::Refused(resend);
+            self.state = CalleeState::Rejected(resend);
         }
     }
 
-    fn answer(&mut self, cx: &mut Cx<'_>, status: u16) -> Bytes {
+    fn respond(&mut self, cx: &mut Cx<'_>, status: u16) -> Bytes {
         let tag = (status > 100).then_some(self.tag.as_str());
         let mut draft = Draft::response(&self.invite, status, tag);
         if (101..300).contains(&status) {
@@ -207,19 +204,19 @@ impl UaCallee {
         let bytes = draft.end(matches!(status, 183 | 200).then_some(description.as_str()));
         let kind = Kind::Response(status, UaMethod::Invite);
         cx.send(self.reply_to, &bytes, kind, false);
-        self.last_answer = Some((bytes.clone(), kind));
+        self.last_response = Some((bytes.clone(), kind));
         bytes
     }
 
-    fn invite_again(&mut self, cx: &mut Cx<'_>, raw: &Bytes) {
+    fn on_invite_retransmission(&mut self, cx: &mut Cx<'_>, raw: &Bytes) {
         let kind = Kind::Request(UaMethod::Invite);
-        cx.got(kind, true);
+        cx.record_received(kind, true);
         if *raw != self.raw {
-            cx.odd(Anomaly::Altered(kind));
+            cx.anomaly(Anomaly::Altered(kind));
         }
-        // Once a 2xx was sent, repetitions of the INVITE are absorbed (RFC 6026 section 7.1).
+        // After a 2xx, retransmissions of the INVITE are absorbed (RFC 6026 section 7.1).
         if !matches!(self.state, CalleeState::Answered(_))
-            && let Some((bytes, kind)) = &self.last_answer
+            && let Some((bytes, kind)) = &self.last_response
         {
             cx.send(self.reply_to, bytes, *kind, true);
         }
@@ -228,17 +225,17 @@ impl UaCallee {
     fn ack(&mut self, cx: &mut Cx<'_>, message: &UaMessage) {
         let kind = Kind::Request(UaMethod::Ack);
         let before = cx.entry.received(kind).is_some();
-        cx.got(kind, before);
+        cx.record_received(kind, before);
         match &mut self.state {
             CalleeState::Answered(resend) => {
                 if message.cseq().0 != self.invite.cseq().0 {
-                    return cx.odd(Anomaly::Unexpected(kind));
+                    return cx.anomaly(Anomaly::Unexpected(kind));
                 }
                 if resend.take().is_none() {
                     return;
                 }
                 if !self.invite.has_sdp() && !message.has_sdp() {
-                    cx.odd(Anomaly::NoSdp(kind));
+                    cx.anomaly(Anomaly::NoSdp(kind));
                 }
                 if self.hang_up_wanted {
                     self.session.hang_up(cx);
@@ -246,23 +243,23 @@ impl UaCallee {
                     self.hang_up_at = Some(cx.now + delay);
                 }
             }
-            CalleeState::Refused(resend) => {
+            CalleeState::Rejected(resend) => {
                 *resend = None;
                 cx.entry.over = true;
             }
-            CalleeState::Open => cx.odd(Anomaly::Unexpected(kind)),
+            CalleeState::Open => cx.anomaly(Anomaly::Unexpected(kind)),
         }
     }
 
     fn cancel(&mut self, cx: &mut Cx<'_>, message: &UaMessage, raw: &Bytes, from: SocketAddr) {
         let to = reply_address(message, from);
-        cx.got(Kind::Request(UaMethod::Cancel), self.served_cancel.is_some());
+        cx.record_received(Kind::Request(UaMethod::Cancel), self.served_cancel.is_some());
         if let Some(served) = &self.served_cancel {
             return served.repeat(cx, raw, to);
         }
-        let answer = Draft::response(message, 200, Some(&self.tag)).end(None);
-        cx.send(to, &answer, Kind::Response(200, UaMethod::Cancel), false);
-        self.served_cancel = Some(Served::new(message, raw, answer, 200));
+        let response = Draft::response(message, 200, Some(&self.tag)).end(None);
+        cx.send(to, &response, Kind::Response(200, UaMethod::Cancel), false);
+        self.served_cancel = Some(Served::new(message, raw, response, 200));
         self.finish(cx, 487);
     }
 
@@ -274,7 +271,7 @@ impl UaCallee {
     }
 
     fn tick_final(&mut self, cx: &mut Cx<'_>) {
-        let (CalleeState::Answered(pending) | CalleeState::Refused(pending)) = &mut self.state
+        let (CalleeState::Answered(pending) | CalleeState::Rejected(pending)) = &mut self.state
         else {
             return;
         };
@@ -285,17 +282,17 @@ impl UaCallee {
             Due::Again if self.session.ended() => *pending = None,
             Due::Again => {
                 let bytes = resend.bytes.clone();
-                let kind = self.last_answer.as_ref().map(|(_, kind)| *kind);
+                let kind = self.last_response.as_ref().map(|(_, kind)| *kind);
                 let kind = kind.unwrap_or(Kind::Response(200, UaMethod::Invite));
                 cx.send(self.reply_to, &bytes, kind, true);
             }
             Due::GaveUp => {
                 *pending = None;
                 if matches!(self.state, CalleeState::Answered(_)) {
-                    cx.odd(Anomaly::NoAck);
+                    cx.anomaly(Anomaly::NoAck);
                     self.session.hang_up(cx);
                 } else {
-                    cx.odd(Anomaly::FailureNotAcked);
+                    cx.anomaly(Anomaly::FailureNotAcked);
                     cx.entry.over = true;
                 }
             }

@@ -1,5 +1,5 @@
-//! The calling side of one call: INVITE client transaction (RFC 3261 section 17.1.1, RFC 6026),
-//! CANCEL (section 9.1), ACK for the 2xx (section 13.2.2.4), then the session.
+//! The caller side of a call: the INVITE client transaction (RFC 3261 section 17.1.1, RFC 6026),
+//! CANCEL (section 9.1), the ACK for a 2xx (section 13.2.2.4) and the session.
 
 use std::net::SocketAddr;
 
@@ -10,14 +10,14 @@ use super::dialog::UaDialog;
 use super::endpoint::{Cx, sdp};
 use super::ledger::{Anomaly, Kind};
 use super::message::{Draft, UaMessage, UaMethod, UaStartLine};
-use super::plan::{CallerPlan, Tell, When};
+use super::plan::{CallerPlan, Trigger, When};
 use super::resend::{Due, GIVE_UP, UaResend};
 use super::session::Session;
 
-/// Number of our INVITE; the BYE gets the next one.
+/// The CSeq of the INVITE. The BYE uses the next one.
 const INVITE_CSEQ: u32 = 1;
 
-/// One call that we placed.
+/// An outgoing call.
 #[derive(Debug)]
 pub(super) struct UaCaller {
     plan: CallerPlan,
@@ -43,31 +43,31 @@ struct InviteIds {
 
 #[derive(Debug)]
 enum Invite {
-    /// No answer yet: timers A and B run.
+    /// No response yet. Timers A and B are running.
     Calling(UaResend),
-    /// A provisional answer came.
+    /// A provisional response was received.
     Proceeding,
-    /// A 2xx came; its ACK is kept once sent.
-    Answered { answer: Bytes, ack: Option<(SocketAddr, Bytes)> },
-    /// A failure came and was ACKed.
-    Failed { answer: Bytes, ack: Bytes },
-    /// Nobody answered.
+    /// A 2xx was received. The ACK is stored once it is sent.
+    Answered { response: Bytes, ack: Option<(SocketAddr, Bytes)> },
+    /// A failure response was received and acknowledged.
+    Failed { response: Bytes, ack: Bytes },
+    /// The transaction timed out.
     GaveUp,
 }
 
 #[derive(Debug)]
 enum UaCancel {
     No,
-    /// To be sent with the first provisional answer.
+    /// To be sent when the first provisional response arrives.
     Wanted,
-    /// Sent, not answered yet.
+    /// Sent and awaiting a response.
     Sent(UaResend),
-    /// Answered; the INVITE's final answer is due by then.
+    /// A response was received. The INVITE's final response is due by this deadline.
     Answered(Instant),
 }
 
 impl UaCaller {
-    /// Sends the INVITE. Returns the call and its tag.
+    /// Sends the INVITE and returns the call.
     pub(super) fn place(cx: &mut Cx<'_>, plan: CallerPlan, tag: &str, call_id: &str) -> Self {
         let ids = InviteIds {
             branch: cx.ids.branch(),
@@ -100,7 +100,7 @@ impl UaCaller {
         }
     }
 
-    /// A message of this call.
+    /// Handles a message that belongs to this call.
     pub(super) fn receive(
         &mut self,
         cx: &mut Cx<'_>,
@@ -112,14 +112,14 @@ impl UaCaller {
             (&message.start, message.cseq().1)
             && from != self.plan.to
         {
-            cx.odd(Anomaly::WrongSource(Kind::of(message)));
+            cx.anomaly(Anomaly::WrongSource(Kind::of(message)));
         }
         match (&message.start, message.cseq().1) {
             (UaStartLine::Request { .. }, _) => self.session.request(cx, message, raw, from),
             (UaStartLine::Response { status }, UaMethod::Invite) => {
-                self.invite_answer(cx, message, raw, *status);
+                self.on_invite_response(cx, message, raw, *status);
             }
-            (UaStartLine::Response { status }, UaMethod::Cancel) => self.cancel_answer(cx, *status),
+            (UaStartLine::Response { status }, UaMethod::Cancel) => self.on_cancel_response(cx, *status),
             (UaStartLine::Response { .. }, UaMethod::Bye) => {
                 self.session.response(cx, message, from)
             }
@@ -127,23 +127,21 @@ impl UaCaller {
                 UaStartLine::Response { .. },
                 UaMethod::Ack | UaMethod::Options | UaMethod::Register | UaMethod::Other,
             ) => {
-                cx.got(Kind::of(message), false);
-                cx.odd(Anomaly::Unexpected(Kind::of(message)));
+                cx.record_received(Kind::of(message), false);
+                cx.anomaly(Anomaly::Unexpected(Kind::of(message)));
             }
         }
     }
 
-    /// An order.
-    pub(super) fn tell(&mut self, cx: &mut Cx<'_>, tell: Tell) {
-        match tell {
-            Tell::Ack => self.send_ack(cx),
-            Tell::Cancel => self.want_cancel(cx),
-            Tell::HangUp => self.want_hang_up(cx),
-            Tell::Ring | Tell::Answer => {}
+    pub(super) fn trigger(&mut self, cx: &mut Cx<'_>, trigger: Trigger) {
+        match trigger {
+            Trigger::Ack => self.send_ack(cx),
+            Trigger::Cancel => self.want_cancel(cx),
+            Trigger::HangUp => self.want_hang_up(cx),
+            Trigger::Ring | Trigger::Answer => {}
         }
     }
 
-    /// When to look again.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let invite = match &self.invite {
             Invite::Calling(resend) => Some(resend.deadline()),
@@ -162,7 +160,6 @@ impl UaCaller {
         all.into_iter().flatten().min()
     }
 
-    /// Does what is due.
     pub(super) fn tick(&mut self, cx: &mut Cx<'_>) {
         self.tick_invite(cx);
         self.tick_cancel(cx);
@@ -178,11 +175,11 @@ impl UaCaller {
         }
     }
 
-    fn invite_answer(&mut self, cx: &mut Cx<'_>, message: &UaMessage, raw: &Bytes, status: u16) {
+    fn on_invite_response(&mut self, cx: &mut Cx<'_>, message: &UaMessage, raw: &Bytes, status: u16) {
         let kind = Kind::of(message);
         if message.branch() != self.ids.branch {
-            cx.got(kind, false);
-            return cx.odd(Anomaly::Unexpected(kind));
+            cx.record_received(kind, false);
+            return cx.anomaly(Anomaly::Unexpected(kind));
         }
         if status > 100 {
             self.check_tag(cx, message, status);
@@ -196,9 +193,9 @@ impl UaCaller {
 
     fn provisional(&mut self, cx: &mut Cx<'_>, message: &UaMessage, kind: Kind, status: u16) {
         let before = cx.entry.received(kind).is_some();
-        cx.got(kind, before);
+        cx.record_received(kind, before);
         if status == 183 && !message.has_sdp() {
-            cx.odd(Anomaly::NoSdp(kind));
+            cx.anomaly(Anomaly::NoSdp(kind));
         }
         if !matches!(self.invite, Invite::Calling(_) | Invite::Proceeding) {
             return;
@@ -218,10 +215,10 @@ impl UaCaller {
     fn answered(&mut self, cx: &mut Cx<'_>, message: &UaMessage, raw: &Bytes, kind: Kind) {
         match &self.invite {
             Invite::Calling(_) | Invite::Proceeding => {}
-            Invite::Answered { answer, ack } => {
-                cx.got(kind, true);
-                if answer != raw {
-                    cx.odd(Anomaly::Altered(kind));
+            Invite::Answered { response, ack } => {
+                cx.record_received(kind, true);
+                if response != raw {
+                    cx.anomaly(Anomaly::Altered(kind));
                 }
                 if let Some((to, ack)) = ack {
                     cx.send(*to, ack, Kind::Request(UaMethod::Ack), true);
@@ -229,15 +226,15 @@ impl UaCaller {
                 return;
             }
             Invite::Failed { .. } | Invite::GaveUp => {
-                cx.got(kind, false);
-                return cx.odd(Anomaly::Unexpected(kind));
+                cx.record_received(kind, false);
+                return cx.anomaly(Anomaly::Unexpected(kind));
             }
         }
-        cx.got(kind, false);
+        cx.record_received(kind, false);
         if !message.has_sdp() {
-            cx.odd(Anomaly::NoSdp(kind));
+            cx.anomaly(Anomaly::NoSdp(kind));
         }
-        self.invite = Invite::Answered { answer: raw.clone(), ack: None };
+        self.invite = Invite::Answered { response: raw.clone(), ack: None };
         let dialog = UaDialog::of_caller(message, INVITE_CSEQ, self.plan.in_dialog_to);
         self.session.dialog = Some(dialog);
         self.cancel_at = None;
@@ -248,8 +245,8 @@ impl UaCaller {
         match self.plan.ack {
             When::After(delay) if delay.is_zero() || crossed => self.send_ack(cx),
             When::After(delay) => self.ack_at = Some(cx.now + delay),
-            When::Told if crossed => self.send_ack(cx),
-            When::Told => {}
+            When::OnTrigger if crossed => self.send_ack(cx),
+            When::OnTrigger => {}
         }
         if crossed {
             self.want_hang_up(cx);
@@ -266,27 +263,28 @@ impl UaCaller {
     ) {
         match &self.invite {
             Invite::Calling(_) | Invite::Proceeding => {}
-            Invite::Failed { answer, ack } => {
-                cx.got(kind, true);
-                if answer != raw {
-                    cx.odd(Anomaly::Altered(kind));
+            Invite::Failed { response, ack } => {
+                cx.record_received(kind, true);
+                if response != raw {
+                    cx.anomaly(Anomaly::Altered(kind));
                 }
                 return cx.send(self.plan.to, ack, Kind::Request(UaMethod::Ack), true);
             }
             Invite::Answered { .. } | Invite::GaveUp => {
-                cx.got(kind, false);
-                return cx.odd(Anomaly::Unexpected(kind));
+                cx.record_received(kind, false);
+                return cx.anomaly(Anomaly::Unexpected(kind));
             }
         }
-        cx.got(kind, false);
+        cx.record_received(kind, false);
         if status == 481 {
-            cx.odd(Anomaly::DoesNotExist(UaMethod::Invite));
+            cx.anomaly(Anomaly::DoesNotExist(UaMethod::Invite));
         }
-        // The ACK of a failure is part of the INVITE's transaction: same branch, same address.
+        // The ACK for a failure belongs to the INVITE transaction, so it has the same branch and
+        // destination.
         let to = message.header("to").unwrap_or_default();
         let ack = self.ids.draft(UaMethod::Ack, cx.local, to).end(None);
         cx.send(self.plan.to, &ack, Kind::Request(UaMethod::Ack), false);
-        self.invite = Invite::Failed { answer: raw.clone(), ack };
+        self.invite = Invite::Failed { response: raw.clone(), ack };
         self.cancel_at = None;
         if matches!(self.cancel, UaCancel::Wanted | UaCancel::Answered(_)) {
             self.cancel = UaCancel::No;
@@ -296,9 +294,9 @@ impl UaCaller {
 
     fn check_tag(&mut self, cx: &mut Cx<'_>, message: &UaMessage, status: u16) {
         let tag = message.tag("to").map(str::to_owned);
-        // A refusal may be made by an element that never knew the call, with a tag of its own.
+        // A node that does not know the call may generate a failure response with its own tag.
         if status < 300 && self.peer_tag.is_some() && self.peer_tag != tag {
-            cx.odd(Anomaly::TagChanged);
+            cx.anomaly(Anomaly::TagChanged);
         }
         if self.peer_tag.is_none() {
             self.peer_tag = tag;
@@ -316,7 +314,7 @@ impl UaCaller {
         let branch = cx.ids.branch();
         let Some((to, bytes)) = dialog.request(UaMethod::Ack, INVITE_CSEQ, &branch, cx.local, body)
         else {
-            return cx.odd(Anomaly::Unanswered(UaMethod::Ack));
+            return cx.anomaly(Anomaly::Unanswered(UaMethod::Ack));
         };
         cx.send(to, &bytes, Kind::Request(UaMethod::Ack), false);
         *ack = Some((to, bytes));
@@ -353,10 +351,10 @@ impl UaCaller {
         self.cancel = UaCancel::Sent(UaResend::other(cx.now, self.plan.to, bytes));
     }
 
-    fn cancel_answer(&mut self, cx: &mut Cx<'_>, status: u16) {
+    fn on_cancel_response(&mut self, cx: &mut Cx<'_>, status: u16) {
         let kind = Kind::Response(status, UaMethod::Cancel);
         let pending = matches!(self.cancel, UaCancel::Sent(_));
-        cx.got(kind, !pending);
+        cx.record_received(kind, !pending);
         if !pending || status < 200 {
             return;
         }
@@ -364,8 +362,8 @@ impl UaCaller {
         self.cancel = if done { UaCancel::No } else { UaCancel::Answered(cx.now + GIVE_UP) };
         match status {
             200..=299 => {}
-            481 => cx.odd(Anomaly::DoesNotExist(UaMethod::Cancel)),
-            _ => cx.odd(Anomaly::Unexpected(kind)),
+            481 => cx.anomaly(Anomaly::DoesNotExist(UaMethod::Cancel)),
+            _ => cx.anomaly(Anomaly::Unexpected(kind)),
         }
     }
 
@@ -403,7 +401,7 @@ impl UaCaller {
     }
 
     fn give_up(&mut self, cx: &mut Cx<'_>, method: UaMethod) {
-        cx.odd(Anomaly::Unanswered(method));
+        cx.anomaly(Anomaly::Unanswered(method));
         if matches!(self.invite, Invite::Calling(_) | Invite::Proceeding) {
             self.invite = Invite::GaveUp;
             cx.entry.over = true;
@@ -412,7 +410,7 @@ impl UaCaller {
 }
 
 impl InviteIds {
-    /// A request of the INVITE's transaction: INVITE, CANCEL, ACK of a failure.
+    /// Starts a request with the INVITE's branch: the INVITE, a CANCEL or the ACK for a failure.
     fn draft(&self, method: UaMethod, local: SocketAddr, to: &str) -> Draft {
         Draft::request(method, &self.uri)
             .line("Via", &format!("SIP/2.0/UDP {local};branch={}", self.branch))
@@ -424,7 +422,7 @@ impl InviteIds {
     }
 }
 
-/// Takes a deadline that has come.
+/// Clears the deadline and returns true if it has passed.
 pub(super) fn due(at: &mut Option<Instant>, now: Instant) -> bool {
     at.take_if(|at| now >= *at).is_some()
 }

@@ -7,41 +7,40 @@ use bytes::Bytes;
 use super::message::{Draft, UaMessage, UaMethod};
 use super::syntax;
 
-/// What is needed to send a request within a dialog.
+/// The state needed to send in-dialog requests.
 #[derive(Clone, Debug)]
 pub(super) struct UaDialog {
-    /// Its Call-ID.
     pub(super) call_id: String,
-    /// Our name-addr with our tag.
+    /// The local name-addr and tag.
     pub(super) local: String,
-    /// The other side's name-addr with its tag.
+    /// The remote name-addr and tag.
     pub(super) remote: String,
-    /// The other side's Contact.
+    /// The remote target, from Contact.
     pub(super) target: String,
     /// The route set in the order of sending.
     pub(super) routes: Vec<String>,
-    /// Number of the last request sent.
+    /// The CSeq of the last request sent.
     pub(super) local_cseq: u32,
-    /// Number of the last request received; 0 if none.
+    /// The CSeq of the last request received, or 0.
     pub(super) remote_cseq: u32,
-    /// Requests go there, whatever route set and target say.
+    /// Overrides the destination given by the route set and target.
     pub(super) fixed: Option<SocketAddr>,
 }
 
 impl UaDialog {
     /// The caller's dialog, from the 2xx (section 12.1.2).
     pub(super) fn of_caller(
-        answer: &UaMessage,
+        response: &UaMessage,
         local_cseq: u32,
         fixed: Option<SocketAddr>,
     ) -> Self {
-        let mut routes = record_routes(answer);
+        let mut routes = record_routes(response);
         routes.reverse();
         Self {
-            call_id: answer.call_id().to_owned(),
-            local: answer.header("from").unwrap_or_default().to_owned(),
-            remote: answer.header("to").unwrap_or_default().to_owned(),
-            target: contact(answer),
+            call_id: response.call_id().to_owned(),
+            local: response.header("from").unwrap_or_default().to_owned(),
+            remote: response.header("to").unwrap_or_default().to_owned(),
+            target: contact(response),
             routes,
             local_cseq,
             remote_cseq: 0,
@@ -63,7 +62,8 @@ impl UaDialog {
         }
     }
 
-    /// A request and where it goes; `None` if neither route nor target is a numeric address.
+    /// Builds a request and returns it with its destination, or `None` if the next hop is not an IP
+    /// address.
     pub(super) fn request(
         &self,
         method: UaMethod,

@@ -1,7 +1,7 @@
-//! All calls of one agent, as a value: datagrams and orders in, datagrams out, time as an argument.
+//! The sans-IO core of a user agent: datagrams, orders and the time go in, datagrams come out.
 //!
-//! Invariant: a message changes the call that its tags and branch name, or none; what belongs to
-//! no call is a stray in the ledger and, if it is a request, answered 481.
+//! A message affects only the call that its tags and branch identify. Any other message is recorded
+//! in the ledger as a stray, and a stray request other than ACK is rejected.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::net::SocketAddr;
@@ -14,16 +14,13 @@ use super::caller::UaCaller;
 use super::ids::Ids;
 use super::ledger::{Anomaly, Entry, Kind, Ledger, Stray, UaRole, Way};
 use super::message::{Draft, UaMessage, UaMethod, UaStartLine};
-use super::plan::{CalleeScript, CallerPlan, Order, Tell};
+use super::plan::{CalleeScript, CallerPlan, Order, Trigger};
 use super::session::reply_address;
 use super::syntax;
 
-/// A datagram to be sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UaDatagram {
-    /// Where to.
     pub to: SocketAddr,
-    /// What.
     pub bytes: Bytes,
 }
 
@@ -37,7 +34,7 @@ pub struct Endpoint {
     by_branch: HashMap<String, usize>,
     by_call_id: HashMap<String, usize>,
     scripts: Vec<(String, CalleeScript)>,
-    told: HashMap<String, Vec<Tell>>,
+    early_triggers: HashMap<String, Vec<Trigger>>,
     timers: BTreeSet<(Instant, usize)>,
     out: VecDeque<UaDatagram>,
 }
@@ -56,7 +53,7 @@ enum UaMachine {
     Callee(Box<UaCallee>),
 }
 
-/// What a call may touch while it handles something.
+/// The state that a call may modify while handling an input.
 #[derive(Debug)]
 pub(super) struct Cx<'a> {
     pub(super) now: Instant,
@@ -67,26 +64,26 @@ pub(super) struct Cx<'a> {
 }
 
 impl Cx<'_> {
-    /// Sends a message and notes it.
+    /// Sends a message and records it.
     pub(super) fn send(&mut self, to: SocketAddr, bytes: &Bytes, kind: Kind, repeat: bool) {
         self.entry.record(self.now, Way::Sent, kind, repeat);
         self.out.push_back(UaDatagram { to, bytes: bytes.clone() });
     }
 
-    /// Notes a message received.
-    pub(super) fn got(&mut self, kind: Kind, repeat: bool) {
+    /// Records a received message.
+    pub(super) fn record_received(&mut self, kind: Kind, repeat: bool) {
         self.entry.record(self.now, Way::Received, kind, repeat);
     }
 
-    /// Notes what must not happen.
-    pub(super) fn odd(&mut self, anomaly: Anomaly) {
+    /// Records an anomaly.
+    pub(super) fn anomaly(&mut self, anomaly: Anomaly) {
         self.entry.anomalies.push(anomaly);
     }
 }
 
 impl Endpoint {
-    /// An endpoint without calls. Callees ring and answer at once unless scripts say otherwise.
-    /// Endpoints of one test need different seeds.
+    /// Creates an endpoint. Incoming calls ring and are answered immediately unless a script
+    /// applies. Each endpoint in a test needs its own seed.
     #[must_use]
     pub fn new(local: SocketAddr, seed: u64) -> Self {
         Self {
@@ -97,13 +94,13 @@ impl Endpoint {
             by_branch: HashMap::new(),
             by_call_id: HashMap::new(),
             scripts: vec![(String::new(), CalleeScript::answer_after_ms(0))],
-            told: HashMap::new(),
+            early_triggers: HashMap::new(),
             timers: BTreeSet::new(),
             out: VecDeque::new(),
         }
     }
 
-    /// Carries out an order.
+    /// Executes an order.
     pub fn order(&mut self, now: Instant, ledger: &mut Ledger, order: Order) {
         match order {
             Order::Place(plan) => self.place(now, ledger, plan),
@@ -111,21 +108,21 @@ impl Endpoint {
                 self.scripts.retain(|(other, _)| *other != prefix);
                 self.scripts.push((prefix, script));
             }
-            Order::Tell(number, tell) => {
+            Order::Trigger(number, trigger) => {
                 let known: Vec<usize> = (0..self.calls.len())
                     .filter(|place| ledger.entry(*place).is_some_and(|e| e.number == number))
                     .collect();
                 for place in &known {
-                    self.with(now, ledger, *place, |machine, cx| machine.tell(cx, tell));
+                    self.with(now, ledger, *place, |machine, cx| machine.trigger(cx, trigger));
                 }
                 if known.is_empty() {
-                    self.told.entry(number).or_default().push(tell);
+                    self.early_triggers.entry(number).or_default().push(trigger);
                 }
             }
         }
     }
 
-    /// Takes a datagram.
+    /// Handles a datagram.
     pub fn receive(
         &mut self,
         now: Instant,
@@ -140,7 +137,7 @@ impl Endpoint {
                 return ledger.stray(Stray { at: now, from, what: Err(fault), call_id });
             }
         };
-        match self.place_of(&message) {
+        match self.index_of(&message) {
             Some(place) => self.with(now, ledger, place, |machine, cx| {
                 machine.receive(cx, &message, datagram, from);
             }),
@@ -148,7 +145,7 @@ impl Endpoint {
         }
     }
 
-    /// Does what is due at `now`.
+    /// Fires the timers that are due at `now`.
     pub fn tick(&mut self, now: Instant, ledger: &mut Ledger) {
         while let Some(&(at, place)) = self.timers.first()
             && at <= now
@@ -182,8 +179,8 @@ impl Endpoint {
         self.add(machine, tag, call_id, 1);
     }
 
-    /// The call that a message belongs to.
-    fn place_of(&self, message: &UaMessage) -> Option<usize> {
+    /// Returns the index of the call that a message belongs to.
+    fn index_of(&self, message: &UaMessage) -> Option<usize> {
         let ours = match &message.start {
             UaStartLine::Response { .. } => message.tag("from"),
             UaStartLine::Request { .. } => message.tag("to"),
@@ -258,12 +255,12 @@ impl Endpoint {
         self.by_branch.insert(branch, place);
         self.by_call_id.insert(call_id.clone(), place);
         self.add(UaMachine::Callee(Box::new(callee)), tag, call_id, cseq);
-        for tell in self.told.remove(&number).unwrap_or_default() {
-            self.with(now, ledger, place, |machine, cx| machine.tell(cx, tell));
+        for trigger in self.early_triggers.remove(&number).unwrap_or_default() {
+            self.with(now, ledger, place, |machine, cx| machine.trigger(cx, trigger));
         }
     }
 
-    /// The script of the longest prefix.
+    /// Returns the script with the longest matching prefix.
     fn script(&self, number: &str) -> CalleeScript {
         let fitting = self.scripts.iter().filter(|(prefix, _)| number.starts_with(prefix.as_str()));
         let longest = fitting.max_by_key(|(prefix, _)| prefix.len());
@@ -277,7 +274,7 @@ impl Endpoint {
         self.arm(place);
     }
 
-    /// Lets one call handle something and arms its timer again.
+    /// Runs `handle` on one call and re-arms its timer.
     fn with(
         &mut self,
         now: Instant,
@@ -320,10 +317,10 @@ impl UaMachine {
         }
     }
 
-    fn tell(&mut self, cx: &mut Cx<'_>, tell: Tell) {
+    fn trigger(&mut self, cx: &mut Cx<'_>, trigger: Trigger) {
         match self {
-            Self::Caller(call) => call.tell(cx, tell),
-            Self::Callee(call) => call.tell(cx, tell),
+            Self::Caller(call) => call.trigger(cx, trigger),
+            Self::Callee(call) => call.trigger(cx, trigger),
         }
     }
 
@@ -342,7 +339,7 @@ impl UaMachine {
     }
 }
 
-/// A session description that names the agent's address; nobody sends media.
+/// Returns an SDP body with the agent's address. No media is sent.
 pub(super) fn sdp(local: SocketAddr, who: &str) -> String {
     let (family, ip) = (if local.is_ipv4() { "IP4" } else { "IP6" }, local.ip());
     format!(

@@ -1,4 +1,4 @@
-//! What happened to each call, as one side saw it: the evidence that tests and the demo judge by.
+//! The record of each call as one party observed it. Tests and the demo verify calls against it.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -7,40 +7,34 @@ use tokio::time::Instant;
 
 use super::message::{Malformed, UaMessage, UaMethod, UaStartLine};
 
-/// Events that one call keeps at most; more are counted in [`Entry::unrecorded`].
+/// Maximum number of events per call. Further events are counted in [`Entry::unrecorded`].
 const EVENT_LIMIT: usize = 512;
-/// Strays that are kept at most; more are counted in [`Ledger::unrecorded_strays`].
+/// Maximum number of strays. Further strays are counted in [`Ledger::unrecorded_strays`].
 const STRAY_LIMIT: usize = 1024;
 
 /// Which side of a call the agent was.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UaRole {
-    /// It sent the INVITE.
     Caller,
-    /// It got the INVITE.
     Callee,
 }
 
 /// Direction of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// From the agent.
     Sent,
-    /// To the agent.
     Received,
 }
 
 /// Kind of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Kind {
-    /// A request.
     Request(UaMethod),
-    /// An answer and the method of its CSeq.
+    /// A response, with the method from its CSeq.
     Response(u16, UaMethod),
 }
 
 impl Kind {
-    /// The kind of a message.
     #[must_use]
     pub fn of(message: &UaMessage) -> Self {
         match message.start {
@@ -50,64 +44,60 @@ impl Kind {
     }
 }
 
-/// One message.
+/// A message that was sent or received.
 #[derive(Clone, Copy, Debug)]
 pub struct LedgerEvent {
-    /// When.
     pub at: Instant,
-    /// Which way.
     pub way: Way,
-    /// What.
     pub kind: Kind,
-    /// It was a repetition of an earlier one.
+    /// Whether it was a retransmission.
     pub repeat: bool,
 }
 
-/// Something that must not happen.
+/// A protocol violation or timeout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Anomaly {
-    /// A message that nobody expects in that state.
+    /// A message that is invalid in the current state.
     Unexpected(Kind),
-    /// A message that came again, but not byte for byte.
+    /// A retransmission that differed from the original.
     Altered(Kind),
-    /// The INVITE came again as another transaction.
+    /// The same INVITE arrived as a second transaction.
     SecondInvite,
-    /// A second BYE, as another transaction, for a call that was over.
+    /// A second BYE transaction for a call that had ended.
     SecondBye,
-    /// The CSeq of a request within the dialog was not higher than that before.
+    /// The CSeq of an in-dialog request did not increase.
     CSeqBackwards,
-    /// The other side's tag changed.
+    /// The remote tag changed.
     TagChanged,
-    /// No session description where one is due.
+    /// A required SDP body was missing.
     NoSdp(Kind),
-    /// A request was not answered for 32 s.
+    /// A request received no final response within 32 s.
     Unanswered(UaMethod),
-    /// The 2xx was not ACKed for 32 s.
+    /// A 2xx was not acknowledged within 32 s.
     NoAck,
-    /// A failure was not ACKed for 32 s.
+    /// A failure response was not acknowledged within 32 s.
     FailureNotAcked,
-    /// An answer came from another address than the one that the request was sent to.
+    /// A response came from an address other than the request's destination.
     WrongSource(Kind),
     /// A 481 was received.
     DoesNotExist(UaMethod),
 }
 
-/// One call.
+/// The record of one call.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// The number dialled.
+    /// The called number.
     pub number: String,
-    /// Which side the agent was.
     pub role: UaRole,
     /// The Call-ID of this leg.
     pub call_id: String,
-    /// Everything sent and received, in order.
+    /// All messages sent and received, in order.
     pub events: Vec<LedgerEvent>,
-    /// Events beyond the limit.
+    /// Number of events dropped because of the limit.
     pub unrecorded: u32,
-    /// Everything that should not have happened.
     pub anomalies: Vec<Anomaly>,
-    /// The call is over for this side: BYE answered, or a final failure ACKed.
+    /// Whether the call has ended for this party: a BYE transaction completed or a failure response
+    /// was acknowledged.
     pub over: bool,
 }
 
@@ -132,25 +122,25 @@ impl Entry {
         }
     }
 
-    /// When a message of that kind was first sent.
+    /// Returns when a message of this kind was first sent.
     #[must_use]
     pub fn sent(&self, kind: Kind) -> Option<Instant> {
         self.first(Way::Sent, kind)
     }
 
-    /// When a message of that kind first came.
+    /// Returns when a message of this kind was first received.
     #[must_use]
     pub fn received(&self, kind: Kind) -> Option<Instant> {
         self.first(Way::Received, kind)
     }
 
-    /// Messages of that kind and direction, repetitions included.
+    /// Counts messages of this kind and direction, including retransmissions.
     #[must_use]
     pub fn count(&self, way: Way, kind: Kind) -> usize {
         self.events.iter().filter(|event| event.way == way && event.kind == kind).count()
     }
 
-    /// The final answer to the INVITE that was received (caller) or sent (callee).
+    /// Returns the final status of the INVITE, as received by the caller or sent by the callee.
     #[must_use]
     pub fn final_status(&self) -> Option<u16> {
         let way = match self.role {
@@ -163,18 +153,18 @@ impl Entry {
         })
     }
 
-    /// When an answer first came after `since`.
+    /// Returns when the first response after `since` was received.
     #[must_use]
-    pub fn answered_after(&self, since: Instant) -> Option<Instant> {
-        let answer = |event: &&LedgerEvent| {
+    pub fn response_after(&self, since: Instant) -> Option<Instant> {
+        let response = |event: &&LedgerEvent| {
             event.way == Way::Received
                 && event.at > since
                 && matches!(event.kind, Kind::Response(..))
         };
-        self.events.iter().find(answer).map(|event| event.at)
+        self.events.iter().find(response).map(|event| event.at)
     }
 
-    /// A 18x was received (caller) or sent (callee).
+    /// Returns whether an 18x was sent or received.
     #[must_use]
     pub fn rang(&self) -> bool {
         self.events
@@ -182,7 +172,7 @@ impl Entry {
             .any(|event| matches!(event.kind, Kind::Response(101..=199, UaMethod::Invite)))
     }
 
-    /// Answered, ACKed and still up, as far as this side knows.
+    /// Returns whether the call is answered, acknowledged and not ended.
     #[must_use]
     pub fn up(&self) -> bool {
         let ack = Kind::Request(UaMethod::Ack);
@@ -202,13 +192,11 @@ impl Entry {
 /// A message that belongs to no call of the agent.
 #[derive(Clone, Debug)]
 pub struct Stray {
-    /// When it came.
     pub at: Instant,
-    /// From where.
     pub from: SocketAddr,
-    /// What it was, or why it could not be read.
+    /// The kind of message, or the parse error.
     pub what: Result<Kind, Malformed>,
-    /// Its Call-ID, if it could be read.
+    /// The Call-ID, or an empty string if the message is malformed.
     pub call_id: String,
 }
 
@@ -218,12 +206,12 @@ pub struct Ledger {
     entries: Vec<Entry>,
     by_number: HashMap<String, Vec<usize>>,
     strays: Vec<Stray>,
-    /// Strays beyond the limit.
+    /// Number of strays dropped because of the limit.
     pub unrecorded_strays: u64,
 }
 
 impl FromIterator<Entry> for Ledger {
-    /// A ledger that was written down elsewhere.
+    /// Builds a ledger from recorded entries.
     fn from_iter<I: IntoIterator<Item = Entry>>(entries: I) -> Self {
         let mut ledger = Self::default();
         for entry in entries {
@@ -240,16 +228,17 @@ impl Ledger {
         &self.entries
     }
 
-    /// The first call of a number.
+    /// Returns the first call to `number`.
     #[must_use]
     pub fn call(&self, number: &str) -> Option<&Entry> {
         self.entries.get(*self.by_number.get(number)?.first()?)
     }
 
-    /// All calls of a number: more than one callee's entry means that it was called twice.
+    /// Returns all calls to `number`. More than one at the callee means that the call was
+    /// duplicated.
     pub fn calls<'a>(&'a self, number: &str) -> impl Iterator<Item = &'a Entry> {
-        let places = self.by_number.get(number).map_or(&[][..], Vec::as_slice);
-        places.iter().filter_map(|place| self.entries.get(*place))
+        let indexes = self.by_number.get(number).map_or(&[][..], Vec::as_slice);
+        indexes.iter().filter_map(|index| self.entries.get(*index))
     }
 
     /// Messages that belonged to no call.
@@ -270,14 +259,14 @@ impl Ledger {
     }
 
     pub(super) fn open(&mut self, entry: Entry) -> usize {
-        let place = self.entries.len();
-        self.by_number.entry(entry.number.clone()).or_default().push(place);
+        let index = self.entries.len();
+        self.by_number.entry(entry.number.clone()).or_default().push(index);
         self.entries.push(entry);
-        place
+        index
     }
 
-    pub(super) fn entry(&mut self, place: usize) -> Option<&mut Entry> {
-        self.entries.get_mut(place)
+    pub(super) fn entry(&mut self, index: usize) -> Option<&mut Entry> {
+        self.entries.get_mut(index)
     }
 
     pub(super) fn stray(&mut self, stray: Stray) {

@@ -1,7 +1,7 @@
-//! SIP messages as text: read into owned parts, written line by line (RFC 3261 section 7).
+//! Parses and builds SIP messages (RFC 3261 section 7).
 //!
-//! Slow and strict: what the switch sends must be canonical SIP, and whatever this reader refuses
-//! is counted as a fault of the switch.
+//! The parser is slow and strict. The switch must send canonical SIP, so any message that it
+//! rejects counts as a defect of the switch.
 
 use std::fmt;
 
@@ -9,27 +9,19 @@ use bytes::Bytes;
 
 use super::syntax;
 
-/// The methods that the agent acts on.
+/// The methods that the agent distinguishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum UaMethod {
-    /// Sets a call up.
     Invite,
-    /// Confirms a final answer to an INVITE.
     Ack,
-    /// Ends a call.
     Bye,
-    /// Takes an INVITE back.
     Cancel,
-    /// Asks for abilities.
     Options,
-    /// Says where a user is.
     Register,
-    /// Anything else.
     Other,
 }
 
 impl UaMethod {
-    /// Its name on the wire.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -60,59 +52,43 @@ impl fmt::Display for UaMethod {
 /// The first line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UaStartLine {
-    /// A request.
     Request {
-        /// What is asked.
         method: UaMethod,
-        /// The Request-URI.
         uri: String,
     },
-    /// An answer.
     Response {
-        /// Its status code.
         status: u16,
     },
 }
 
-/// A message, read whole.
+/// A parsed message.
 #[derive(Clone, Debug)]
 pub struct UaMessage {
-    /// The first line.
     pub start: UaStartLine,
     /// All headers in order; names in lower case and in their long form.
     pub headers: Vec<(String, String)>,
-    /// The body.
     pub body: Bytes,
 }
 
 /// Why a datagram is not a SIP message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// No empty line ends the headers.
     #[error("no empty line after the headers")]
     NoEnd,
-    /// The head is not UTF-8.
     #[error("head is not UTF-8")]
     NotText,
-    /// The first line is neither a request line nor a status line.
     #[error("first line is neither request nor status line")]
     BadStart,
-    /// A header line has no colon.
     #[error("header line without a colon")]
     BadHeader,
-    /// Via, From, To, Call-ID or CSeq is missing or unreadable.
     #[error("mandatory header missing or unreadable: {0}")]
     Missing(&'static str),
-    /// Content-Length and the body's length differ.
     #[error("Content-Length differs from the body's length")]
     BadLength,
 }
 
 impl UaMessage {
-    /// Reads one datagram.
-    ///
-    /// # Errors
-    /// The first fault found.
+    /// Parses one datagram.
     pub fn parse(datagram: &Bytes) -> Result<Self, Malformed> {
         let end = datagram.windows(4).position(|w| w == b"\r\n\r\n").ok_or(Malformed::NoEnd)?;
         let head = std::str::from_utf8(&datagram[..end]).map_err(|_| Malformed::NotText)?;
@@ -134,7 +110,7 @@ impl UaMessage {
         Ok(message)
     }
 
-    /// The first header of that (long, lower-case) name.
+    /// Returns the first header with this name, which must be in long form and lower case.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         self.all(name).next()
@@ -158,7 +134,6 @@ impl UaMessage {
         self.list("via").first().and_then(|via| syntax::param(via, "branch")).unwrap_or_default()
     }
 
-    /// The Call-ID.
     #[must_use]
     pub fn call_id(&self) -> &str {
         self.header("call-id").unwrap_or_default()
@@ -177,7 +152,7 @@ impl UaMessage {
             && self.header("content-type").is_some_and(|kind| kind.starts_with("application/sdp"))
     }
 
-    /// All header lines of that (long, lower-case) name, in order.
+    /// Returns all headers with this name, which must be in long form and lower case.
     pub fn all<'a, 'n>(&'a self, name: &'n str) -> impl Iterator<Item = &'a str> + use<'a, 'n> {
         self.headers.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
@@ -201,19 +176,18 @@ impl UaMessage {
     }
 }
 
-/// A message being written.
+/// A message builder.
 #[derive(Clone, Debug)]
 pub struct Draft(String);
 
 impl Draft {
-    /// A request.
     #[must_use]
     pub fn request(method: UaMethod, uri: &str) -> Self {
         Self(format!("{method} {uri} SIP/2.0\r\n"))
     }
 
-    /// An answer to `request`, with the headers that RFC 3261 section 8.2.6.2 has copied. `tag`
-    /// is added to the To header unless it has one.
+    /// Starts a response with the headers that RFC 3261 section 8.2.6.2 requires to be copied. Adds
+    /// `tag` to the To header if it has none.
     #[must_use]
     pub fn response(request: &UaMessage, status: u16, tag: Option<&str>) -> Self {
         let mut draft = Self(format!("SIP/2.0 {status} {}\r\n", reason(status)));
@@ -241,7 +215,7 @@ impl Draft {
         self
     }
 
-    /// Ends it, with a session description or without a body.
+    /// Finishes the message, with an optional SDP body.
     #[must_use]
     pub fn end(self, sdp: Option<&str>) -> Bytes {
         let body = sdp.unwrap_or_default();
@@ -321,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_the_switch_must_not_send() {
+    fn rejects_malformed_messages() {
         assert_eq!(parse(&format!("{HEAD}l: 5\r\n\r\n")).unwrap_err(), Malformed::BadLength);
         assert_eq!(parse("hello\r\n\r\n").unwrap_err(), Malformed::BadStart);
         assert_eq!(parse("BYE sip:a SIP/2.0\r\nx\r\n\r\n").unwrap_err(), Malformed::BadHeader);
@@ -332,11 +306,11 @@ mod tests {
     }
 
     #[test]
-    fn a_response_copies_what_it_must() {
+    fn response_copies_mandatory_headers() {
         let request = parse(&format!("{HEAD}\r\n")).unwrap();
-        let answer =
+        let response =
             UaMessage::parse(&Draft::response(&request, 200, Some("t")).end(None)).unwrap();
-        assert_eq!(answer.start, UaStartLine::Response { status: 200 });
-        assert_eq!((answer.branch(), answer.tag("to")), ("z9", Some("2")));
+        assert_eq!(response.start, UaStartLine::Response { status: 200 });
+        assert_eq!((response.branch(), response.tag("to")), ("z9", Some("2")));
     }
 }

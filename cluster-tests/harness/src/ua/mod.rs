@@ -1,17 +1,15 @@
-//! A SIP user agent for tests: caller and callee over UDP, thousands of calls on one socket; or over
-//! TCP or TLS, with a connection to each peer.
+//! A SIP user agent for tests. It handles thousands of calls on one UDP socket, or one TCP or TLS
+//! connection per peer.
 //!
-//! It is written from RFC 3261 alone and shares no code with the switch, so that a mistake in the
-//! switch's own SIP code is not repeated here: a second opinion. It is not a product: text SIP,
-//! numeric addresses, no authentication, no media.
+//! It is written from RFC 3261 and shares no code with the switch, so that a bug in the switch's
+//! SIP stack is not mirrored here. It supports only IP addresses, and no authentication or media.
 //!
-//! The protocol ([`Endpoint`]) is a value without socket or clock; [`Agent`] runs it on a socket.
-//! Every call keeps an [`Entry`] in the [`Ledger`]: what was sent and received when, and whatever
-//! was not as it should be (an [`Anomaly`]). A request that is repeated must be repeated byte for
-//! byte; the ledger says so when it is not.
+//! [`Endpoint`] is the sans-IO protocol core, and [`Agent`] runs it on a socket. Each call has an
+//! [`Entry`] in the [`Ledger`] that records every message and every [`Anomaly`]. A retransmission
+//! must match the original byte for byte.
 //!
-//! After a node of the cluster has died, the agent goes on sending to the same address, as a real
-//! peer does: the address floats to a survivor.
+//! When a node dies, the agent keeps sending to the same address, as a real peer does. The virtual
+//! IP moves to a surviving node.
 
 mod agent;
 mod callee;
@@ -32,6 +30,6 @@ pub use agent::{Agent, AgentError};
 pub use endpoint::{Endpoint, UaDatagram};
 pub use ledger::{Anomaly, Entry, Kind, Ledger, LedgerEvent, Stray, UaRole, Way};
 pub use message::{Draft, Malformed, UaMessage, UaMethod, UaStartLine};
-pub use plan::{CalleeScript, CallerPlan, Last, Order, Tell, When};
+pub use plan::{CalleeScript, CallerPlan, Last, Order, Trigger, When};
 pub use stream::Over;
 pub use tls::{AUTHORITY, CERTIFICATE, DOMAIN, KEY, UaCertificates};

@@ -1,22 +1,22 @@
-//! What callers and callees are to do.
+//! Scripts and orders for callers and callees.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// When a step of a script happens. Whatever it says, an order ([`Tell`]) makes it happen at once.
+/// When a scripted step happens. A [`Trigger`] always makes it happen immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum When {
-    /// So long after the step before it.
+    /// After this delay from the previous step.
     After(Duration),
-    /// Only when told.
-    Told,
+    /// Only on a [`Trigger`].
+    OnTrigger,
 }
 
 impl When {
-    /// Right after the step before it.
+    /// Immediately after the previous step.
     pub const AT_ONCE: Self = Self::After(Duration::ZERO);
 
-    /// So many milliseconds after the step before it.
+    /// Returns a delay of `ms` milliseconds from the previous step.
     #[must_use]
     pub const fn ms(ms: u64) -> Self {
         Self::After(Duration::from_millis(ms))
@@ -26,38 +26,40 @@ impl When {
 /// A call to be placed.
 #[derive(Clone, Debug)]
 pub struct CallerPlan {
-    /// The number dialled, unique within the run: it names the call in both ledgers and in the CDR.
+    /// The called number. It must be unique in the run, because it identifies the call in both
+    /// ledgers and the CDR.
     pub number: String,
     /// Where the INVITE goes.
     pub to: SocketAddr,
-    /// When the caller sends BYE, from its ACK on.
+    /// When the caller sends BYE, measured from its ACK.
     pub hang_up: When,
-    /// When the caller sends CANCEL, from the first 18x on; never before a provisional answer.
+    /// When the caller sends CANCEL, measured from the first 18x. It is never sent before a
+    /// provisional response.
     pub cancel: When,
     /// When the caller ACKs the 2xx.
     pub ack: When,
     /// The INVITE carries no SDP; the ACK does.
     pub late_offer: bool,
-    /// Requests within the dialog go there instead of where Route and Contact say.
+    /// Overrides the destination of in-dialog requests, ignoring Route and Contact.
     pub in_dialog_to: Option<SocketAddr>,
 }
 
 impl CallerPlan {
-    /// A call that is ACKed at once and hung up when told.
+    /// Returns a call that is acknowledged immediately and held until a trigger.
     #[must_use]
     pub fn hold(number: impl Into<String>, to: SocketAddr) -> Self {
         Self {
             number: number.into(),
             to,
-            hang_up: When::Told,
-            cancel: When::Told,
+            hang_up: When::OnTrigger,
+            cancel: When::OnTrigger,
             ack: When::AT_ONCE,
             late_offer: false,
             in_dialog_to: None,
         }
     }
 
-    /// The same call, hung up so long after its ACK.
+    /// Hangs up `ms` milliseconds after the ACK.
     #[must_use]
     pub fn hang_up_after_ms(mut self, ms: u64) -> Self {
         self.hang_up = When::ms(ms);
@@ -65,33 +67,33 @@ impl CallerPlan {
     }
 }
 
-/// What a callee does with a call.
+/// How a callee handles a call.
 #[derive(Clone, Copy, Debug)]
 pub struct CalleeScript {
-    /// Whether it answers 100 at once, as it must (RFC 3261 section 17.2.1) unless it answers
-    /// otherwise within 200 ms. Without it a callee that does nothing else is as good as dead.
+    /// Whether it sends 100 immediately (RFC 3261 section 17.2.1). Without it, a callee that sends
+    /// nothing else appears to be down.
     pub trying: bool,
-    /// When it rings, from the INVITE on; `None`: it does not.
+    /// When it rings, measured from the INVITE. With `None`, it does not ring.
     pub ring: Option<When>,
-    /// It sends 183 with SDP in place of 180.
+    /// Sends 183 with SDP instead of 180.
     pub early_media: bool,
-    /// How it answers, from the ringing on, or from the INVITE on if it does not ring.
+    /// The final response, timed from the ringing, or from the INVITE if it does not ring.
     pub last: Last,
-    /// When it sends BYE, from the ACK on.
+    /// When it sends BYE, measured from the ACK.
     pub hang_up: When,
 }
 
-/// A final answer.
+/// A final response and its timing.
 #[derive(Clone, Copy, Debug)]
 pub enum Last {
     /// 200 with SDP.
     Answer(When),
     /// A failure with that status.
-    Refuse(u16, When),
+    Reject(u16, When),
 }
 
 impl CalleeScript {
-    /// Rings at once, answers after so many milliseconds, waits for the BYE.
+    /// Rings immediately, answers after `ms` milliseconds and waits for the BYE.
     #[must_use]
     pub const fn answer_after_ms(ms: u64) -> Self {
         Self {
@@ -99,41 +101,41 @@ impl CalleeScript {
             ring: Some(When::AT_ONCE),
             early_media: false,
             last: Last::Answer(When::ms(ms)),
-            hang_up: When::Told,
+            hang_up: When::OnTrigger,
         }
     }
 
-    /// Rings at once and answers only when told.
+    /// Rings immediately and answers only on a trigger.
     #[must_use]
     pub const fn ring_only() -> Self {
-        Self { last: Last::Answer(When::Told), ..Self::answer_after_ms(0) }
+        Self { last: Last::Answer(When::OnTrigger), ..Self::answer_after_ms(0) }
     }
 
-    /// Does nothing until told, except for the 100.
+    /// Sends only the 100 until triggered.
     #[must_use]
     pub const fn wait() -> Self {
-        Self { ring: Some(When::Told), ..Self::ring_only() }
+        Self { ring: Some(When::OnTrigger), ..Self::ring_only() }
     }
 
-    /// Refuses at once with `status`.
+    /// Rejects the call immediately with `status`.
     #[must_use]
-    pub const fn refuse(status: u16) -> Self {
-        Self { ring: None, last: Last::Refuse(status, When::AT_ONCE), ..Self::ring_only() }
+    pub const fn reject(status: u16) -> Self {
+        Self { ring: None, last: Last::Reject(status, When::AT_ONCE), ..Self::ring_only() }
     }
 
-    /// Never says a word.
+    /// Sends no response.
     #[must_use]
     pub const fn silent() -> Self {
         Self { trying: false, ..Self::wait() }
     }
 }
 
-/// An order to one call.
+/// An action that a test triggers on a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tell {
+pub enum Trigger {
     /// Callee: ring.
     Ring,
-    /// Callee: send the final answer of its script.
+    /// Callee: send the scripted final response.
     Answer,
     /// Caller: ACK the 2xx.
     Ack,
@@ -148,8 +150,9 @@ pub enum Tell {
 pub enum Order {
     /// Place a call.
     Place(CallerPlan),
-    /// Tell the calls of that number something. A callee obeys also if the INVITE comes later.
-    Tell(String, Tell),
-    /// From now on, calls to numbers beginning with the text follow the script; the longest wins.
+    /// Trigger an action on the calls to this number. At a callee it also applies if the INVITE
+    /// arrives later.
+    Trigger(String, Trigger),
+    /// Set the script for numbers with this prefix. The longest prefix wins.
     Script(String, CalleeScript),
 }

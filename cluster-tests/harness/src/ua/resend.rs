@@ -1,5 +1,4 @@
-//! Retransmission over UDP: one message, doubled intervals, an end (RFC 3261 sections 17.1 and
-//! 13.3.1.4; RFC 6026).
+//! UDP retransmission with exponential backoff (RFC 3261 sections 17.1 and 13.3.1.4, RFC 6026).
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,26 +10,23 @@ use tokio::time::Instant;
 pub(super) const T1: Duration = Duration::from_millis(500);
 /// Longest interval between retransmissions, RFC 3261 timer T2.
 pub(super) const T2: Duration = Duration::from_secs(4);
-/// When a transaction is given up: 64 × T1 (timers B, F, H).
+/// Transaction timeout: 64 × T1 (timers B, F and H).
 pub(super) const GIVE_UP: Duration = Duration::from_secs(32);
 
-/// What is to be done at a time.
+/// The action that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Due {
-    /// Nothing yet.
     Nothing,
-    /// Send the message again.
+    /// Retransmit the message.
     Again,
-    /// Nobody answered in time.
+    /// The transaction timed out.
     GaveUp,
 }
 
-/// A message that is sent until it is answered.
+/// A message that is retransmitted until it is answered or acknowledged.
 #[derive(Clone, Debug)]
 pub(super) struct UaResend {
-    /// The bytes, the same each time.
     pub(super) bytes: Bytes,
-    /// Where they go.
     pub(super) to: SocketAddr,
     interval: Duration,
     longest: Duration,
@@ -53,18 +49,18 @@ impl UaResend {
         Self { bytes, to, interval: T1, longest, next: now + T1, end: now + GIVE_UP }
     }
 
-    /// A provisional answer to a request other than INVITE: go on at T2 (section 17.1.2.2).
+    /// Switches to the T2 interval after a provisional response to a non-INVITE request (section
+    /// 17.1.2.2).
     pub(super) fn slow_down(&mut self, now: Instant) {
         self.interval = T2;
         self.next = now + T2;
     }
 
-    /// When to look again.
     pub(super) fn deadline(&self) -> Instant {
         self.next.min(self.end)
     }
 
-    /// What is due now; moves on to the next interval.
+    /// Returns the action that is due and advances the timer.
     pub(super) fn due(&mut self, now: Instant) -> Due {
         if now >= self.end {
             return Due::GaveUp;

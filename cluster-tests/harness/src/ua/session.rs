@@ -1,4 +1,4 @@
-//! What caller and callee share once there is a dialog: BYE both ways, and whatever else comes.
+//! In-dialog behavior shared by caller and callee: sending and receiving BYE, and other requests.
 
 use std::net::SocketAddr;
 
@@ -22,34 +22,34 @@ pub(super) struct Session {
     served_bye: Option<Served>,
 }
 
-/// A request that was answered, kept to answer its repetitions.
+/// A completed server transaction, kept to respond to retransmissions.
 #[derive(Debug)]
 pub(super) struct Served {
     branch: String,
     request: Bytes,
-    answer: Bytes,
+    response: Bytes,
     kind: Kind,
 }
 
 impl Served {
-    pub(super) fn new(request: &UaMessage, raw: &Bytes, answer: Bytes, status: u16) -> Self {
+    pub(super) fn new(request: &UaMessage, raw: &Bytes, response: Bytes, status: u16) -> Self {
         let kind = Kind::Response(status, request.cseq().1);
-        Self { branch: request.branch().to_owned(), request: raw.clone(), answer, kind }
+        Self { branch: request.branch().to_owned(), request: raw.clone(), response, kind }
     }
 
-    /// Whether `message` is of the same transaction.
+    /// Returns whether `message` belongs to this transaction.
     pub(super) fn is(&self, message: &UaMessage) -> bool {
         self.branch == message.branch()
     }
 
-    /// Answers a repetition, and notes it if it is not the same, byte for byte.
+    /// Responds to a retransmission, and records an anomaly if it differs from the original.
     pub(super) fn repeat(&self, cx: &mut Cx<'_>, raw: &Bytes, to: SocketAddr) {
         if *raw != self.request {
-            cx.odd(Anomaly::Altered(Kind::Request(match self.kind {
+            cx.anomaly(Anomaly::Altered(Kind::Request(match self.kind {
                 Kind::Response(_, method) | Kind::Request(method) => method,
             })));
         }
-        cx.send(to, &self.answer, self.kind, true);
+        cx.send(to, &self.response, self.kind, true);
     }
 }
 
@@ -64,7 +64,7 @@ impl Session {
         let branch = cx.ids.branch();
         let request = dialog.request(UaMethod::Bye, dialog.local_cseq, &branch, cx.local, None);
         let Some((to, bytes)) = request else {
-            cx.odd(Anomaly::Unanswered(UaMethod::Bye));
+            cx.anomaly(Anomaly::Unanswered(UaMethod::Bye));
             return;
         };
         cx.send(to, &bytes, Kind::Request(UaMethod::Bye), false);
@@ -72,7 +72,7 @@ impl Session {
         self.bye = Some(UaResend::other(cx.now, to, bytes));
     }
 
-    /// A request within the dialog, other than ACK.
+    /// Handles an in-dialog request other than ACK.
     pub(super) fn request(
         &mut self,
         cx: &mut Cx<'_>,
@@ -85,47 +85,47 @@ impl Session {
         if let Some(served) = &self.served_bye
             && served.is(message)
         {
-            cx.got(kind, true);
+            cx.record_received(kind, true);
             return served.repeat(cx, raw, to);
         }
-        cx.got(kind, false);
+        cx.record_received(kind, false);
         let method = message.cseq().1;
         let status = match method {
             UaMethod::Bye if self.served_bye.is_some() => {
-                cx.odd(Anomaly::SecondBye);
+                cx.anomaly(Anomaly::SecondBye);
                 481
             }
             UaMethod::Bye => self.take_bye(cx, message),
             UaMethod::Options => 200,
             UaMethod::Invite => {
-                cx.odd(Anomaly::Unexpected(kind));
+                cx.anomaly(Anomaly::Unexpected(kind));
                 488
             }
             UaMethod::Ack | UaMethod::Cancel | UaMethod::Register | UaMethod::Other => {
-                cx.odd(Anomaly::Unexpected(kind));
+                cx.anomaly(Anomaly::Unexpected(kind));
                 501
             }
         };
-        let answer = Draft::response(message, status, None).end(None);
-        cx.send(to, &answer, Kind::Response(status, method), false);
+        let response = Draft::response(message, status, None).end(None);
+        cx.send(to, &response, Kind::Response(status, method), false);
         if method == UaMethod::Bye && status == 200 {
-            self.served_bye = Some(Served::new(message, raw, answer, status));
+            self.served_bye = Some(Served::new(message, raw, response, status));
         }
     }
 
-    /// The answer to our BYE.
+    /// Handles a response to our BYE.
     pub(super) fn response(&mut self, cx: &mut Cx<'_>, message: &UaMessage, from: SocketAddr) {
         let kind = Kind::of(message);
         let UaStartLine::Response { status } = message.start else { return };
         let sent = self.bye_branch.as_ref().filter(|(branch, _)| branch == message.branch());
         let (ours, to) = (sent.is_some(), sent.map_or(from, |(_, to)| *to));
         let pending = self.bye.is_some();
-        cx.got(kind, ours && !pending);
+        cx.record_received(kind, ours && !pending);
         if !ours {
-            return cx.odd(Anomaly::Unexpected(kind));
+            return cx.anomaly(Anomaly::Unexpected(kind));
         }
         if from != to {
-            cx.odd(Anomaly::WrongSource(kind));
+            cx.anomaly(Anomaly::WrongSource(kind));
         }
         match (&mut self.bye, status) {
             (Some(resend), 100..=199) => resend.slow_down(cx.now),
@@ -134,8 +134,8 @@ impl Session {
                 cx.entry.over = true;
                 match status {
                     200..=299 => {}
-                    481 => cx.odd(Anomaly::DoesNotExist(UaMethod::Bye)),
-                    _ => cx.odd(Anomaly::Unexpected(kind)),
+                    481 => cx.anomaly(Anomaly::DoesNotExist(UaMethod::Bye)),
+                    _ => cx.anomaly(Anomaly::Unexpected(kind)),
                 }
             }
             (None, _) => {}
@@ -147,12 +147,11 @@ impl Session {
         self.bye_branch.is_some() || self.served_bye.is_some()
     }
 
-    /// When to look again.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.bye.as_ref().map(UaResend::deadline)
     }
 
-    /// Sends the BYE again if it is time.
+    /// Retransmits the BYE when due.
     pub(super) fn tick(&mut self, cx: &mut Cx<'_>) {
         let Some(resend) = &mut self.bye else { return };
         match resend.due(cx.now) {
@@ -164,18 +163,18 @@ impl Session {
             Due::GaveUp => {
                 self.bye = None;
                 cx.entry.over = true;
-                cx.odd(Anomaly::Unanswered(UaMethod::Bye));
+                cx.anomaly(Anomaly::Unanswered(UaMethod::Bye));
             }
         }
     }
 
     fn take_bye(&mut self, cx: &mut Cx<'_>, message: &UaMessage) -> u16 {
         let Some(dialog) = &mut self.dialog else {
-            cx.odd(Anomaly::Unexpected(Kind::of(message)));
+            cx.anomaly(Anomaly::Unexpected(Kind::of(message)));
             return 481;
         };
         if message.cseq().0 <= dialog.remote_cseq {
-            cx.odd(Anomaly::CSeqBackwards);
+            cx.anomaly(Anomaly::CSeqBackwards);
             return 500;
         }
         dialog.remote_cseq = message.cseq().0;
@@ -184,7 +183,7 @@ impl Session {
     }
 }
 
-/// Where the answer to a request goes (RFC 3261 section 18.2.2, RFC 3581).
+/// Returns the destination of the response to `request` (RFC 3261 section 18.2.2, RFC 3581).
 pub(super) fn reply_address(request: &UaMessage, from: SocketAddr) -> SocketAddr {
     let vias = request.list("via");
     let Some(top) = vias.first() else { return from };

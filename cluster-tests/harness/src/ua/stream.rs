@@ -1,10 +1,12 @@
-//! A user agent's connections: it listens, accepts, connects, and connects again when one breaks.
+//! TCP and TLS connections for a user agent, with reconnection.
 //!
-//! The endpoint knows datagrams only. So a connection that the switch opened is called by the address
-//! that it comes from, at the agent's own port, which all nodes listen at; and what the endpoint writes
-//! has its transport filled in here. The
-//! endpoint repeats its requests as over UDP; of these only what goes over a new connection is let through: a
-//! strict client says nothing twice over one (RFC 3261 section 17), and comes back when it broke.
+//! The endpoint handles only datagrams. An inbound connection is therefore identified by its source
+//! IP address and the agent's own port, on which all nodes listen too, and the transport in
+//! outgoing messages is rewritten here.
+//!
+//! The endpoint retransmits requests as if over UDP. A retransmission is sent only over a new
+//! connection, because a strict client never retransmits over a reliable transport (RFC 3261
+//! section 17).
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -23,20 +25,17 @@ use tokio_util::task::TaskTracker;
 
 use super::tls::UaCertificates;
 
-/// How an agent speaks.
+/// The transport of an agent.
 #[derive(Clone, Debug, Default)]
 pub enum Over {
-    /// Datagrams.
     #[default]
     Udp,
-    /// Connections.
     Tcp,
-    /// Encrypted connections.
     Tls(UaCertificates),
 }
 
 impl Over {
-    /// Its name in a URI.
+    /// Returns the value of the `transport` URI parameter.
     #[must_use]
     pub const fn param(&self) -> &'static str {
         match self {
@@ -61,31 +60,30 @@ struct Inner {
     inbox: mpsc::Sender<(SocketAddr, Bytes)>,
     tasks: TaskTracker,
     stop: CancellationToken,
-    /// What was said at all, if nothing is said again when a connection breaks.
-    said: Mutex<Option<HashSet<u64>>>,
+    /// Hashes of all requests ever written. `Some` only if retransmission is disabled.
+    sent: Mutex<Option<HashSet<u64>>>,
 }
 
-/// A connection.
 #[derive(Debug)]
 struct Known {
     queue: mpsc::Sender<Bytes>,
     /// Hashes of the requests that were sent over it.
-    said: HashSet<u64>,
+    sent: HashSet<u64>,
 }
 
 impl Known {
-    const fn new(queue: mpsc::Sender<Bytes>, said: HashSet<u64>) -> Self {
-        Self { queue, said }
+    const fn new(queue: mpsc::Sender<Bytes>, sent: HashSet<u64>) -> Self {
+        Self { queue, sent }
     }
 }
 
-/// What is read and written, encrypted or not.
+/// A TCP or TLS stream.
 trait UaWire: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> UaWire for T {}
 
 impl UaStreams {
-    /// Listens; what arrives comes from the second value.
+    /// Starts listening. Incoming messages arrive on the returned receiver.
     pub(super) fn listen(
         local: SocketAddr,
         over: Over,
@@ -99,24 +97,25 @@ impl UaStreams {
         let listener = TcpListener::from_std(socket.into())?;
         let (inbox, received) = mpsc::channel(MESSAGES);
         let (table, tasks) = (Mutex::default(), TaskTracker::new());
-        let said = Mutex::default();
-        let inner = Arc::new(Inner { local, over, table, inbox, tasks: tasks.clone(), stop, said });
+        let sent = Mutex::default();
+        let inner = Arc::new(Inner { local, over, table, inbox, tasks: tasks.clone(), stop, sent });
         tasks.spawn(accept(Arc::clone(&inner), listener));
         Ok((Self { inner }, received))
     }
 
-    /// From now on no request is said twice, not even when its connection broke.
-    pub(super) fn say_once(&self) {
-        self.inner.said.lock().get_or_insert_default();
+    /// Disables retransmission of requests, even after a connection breaks.
+    pub(super) fn never_retransmit(&self) {
+        self.inner.sent.lock().get_or_insert_default();
     }
 
-    /// Sends over the connection to `to`, opening one if there is none. What cannot be sent is lost.
+    /// Sends a message to `to`, connecting first if necessary. A message that cannot be sent is
+    /// dropped.
     pub(super) fn send(&self, to: SocketAddr, datagram: &Bytes) {
         let bytes = self.inner.written_for(datagram);
         let mut table = self.inner.table.lock();
-        let said = request_hash(&bytes);
+        let sent = request_hash(&bytes);
         if let Some(known) = table.get_mut(&to).filter(|known| !known.queue.is_closed()) {
-            if said.is_some_and(|said| !known.said.insert(said)) {
+            if sent.is_some_and(|sent| !known.sent.insert(sent)) {
                 return;
             }
             if known.queue.try_send(bytes.clone()).is_ok() {
@@ -125,11 +124,11 @@ impl UaStreams {
         }
         let (queue, queued) = mpsc::channel(MESSAGES);
         let _fits = queue.try_send(bytes);
-        table.insert(to, Known::new(queue.clone(), said.into_iter().collect()));
+        table.insert(to, Known::new(queue.clone(), sent.into_iter().collect()));
         drop(table);
         let inner = Arc::clone(&self.inner);
         self.inner.tasks.spawn(async move {
-            // A connection that cannot be opened is tried again with the next message.
+            // After a failure, the next message triggers a new connection attempt.
             if let Ok(wire) = inner.connect(to).await {
                 inner.run(wire, to, queue.clone(), queued).await;
             }
@@ -139,7 +138,7 @@ impl UaStreams {
 }
 
 impl Inner {
-    /// The endpoint writes for UDP.
+    /// Replaces UDP with the actual transport in Via and Contact.
     fn written_for(&self, datagram: &Bytes) -> Bytes {
         let text = String::from_utf8_lossy(datagram);
         let (local, name) = (self.local, self.over.param());
@@ -168,7 +167,7 @@ impl Inner {
         }
     }
 
-    /// Reads and writes until either ends. `name`: whom the connection is to.
+    /// Reads and writes until either side closes. `name` is the peer's address.
     async fn run(
         &self,
         wire: Box<dyn UaWire>,
@@ -177,7 +176,7 @@ impl Inner {
         queued: mpsc::Receiver<Bytes>,
     ) {
         let (reader, writer) = tokio::io::split(wire);
-        // Nothing is written to a connection that is known to be closed.
+        // Read first, so that nothing is written to a connection that is known to be closed.
         tokio::select! {
             biased;
             () = self.stop.cancelled() => {}
@@ -210,7 +209,7 @@ impl Inner {
 
     async fn write(&self, mut writer: impl AsyncWrite + Unpin, mut queued: mpsc::Receiver<Bytes>) {
         while let Some(bytes) = queued.recv().await {
-            if self.may_say(&bytes)
+            if self.may_send(&bytes)
                 && (writer.write_all(&bytes).await.is_err() || writer.flush().await.is_err())
             {
                 return;
@@ -218,10 +217,11 @@ impl Inner {
         }
     }
 
-    /// Said is what was written, not what waited for a connection that was refused.
-    fn may_say(&self, bytes: &Bytes) -> bool {
-        let mut ever = self.said.lock();
-        ever.as_mut().zip(request_hash(bytes)).is_none_or(|(ever, said)| ever.insert(said))
+    /// Returns whether a request may be written. A request that was only queued for a failed
+    /// connection does not count as sent.
+    fn may_send(&self, bytes: &Bytes) -> bool {
+        let mut ever = self.sent.lock();
+        ever.as_mut().zip(request_hash(bytes)).is_none_or(|(ever, sent)| ever.insert(sent))
     }
 
     fn forget(&self, name: SocketAddr, queue: &mpsc::Sender<Bytes>) {
@@ -253,8 +253,8 @@ async fn accept(inner: Arc<Inner>, listener: TcpListener) {
     }
 }
 
-/// What tells a request from another; `None` for what its user repeats over any transport: a 2xx and its
-/// ACK (RFC 3261 sections 13.3.1.4 and 13.2.2.4).
+/// Hashes a request. Returns `None` for responses and ACKs, because a 2xx and its ACK are
+/// retransmitted over any transport (RFC 3261 sections 13.3.1.4 and 13.2.2.4).
 fn request_hash(bytes: &Bytes) -> Option<u64> {
     if bytes.starts_with(b"SIP/2.0 ") || bytes.starts_with(b"ACK ") {
         return None;
@@ -264,7 +264,7 @@ fn request_hash(bytes: &Bytes) -> Option<u64> {
     Some(hasher.finish())
 }
 
-/// Where the first message of a stream ends, once it is here whole.
+/// Returns the length of the first message in the buffer, if it is complete.
 fn end_of_message(buffer: &[u8]) -> Option<usize> {
     let head = buffer.windows(4).position(|window| window == b"\r\n\r\n")? + 4;
     let text = String::from_utf8_lossy(&buffer[..head]).to_lowercase();
@@ -276,7 +276,7 @@ fn end_of_message(buffer: &[u8]) -> Option<usize> {
     (buffer.len() >= end).then_some(end)
 }
 
-/// Messages in each queue.
+/// Capacity of each message queue.
 const MESSAGES: usize = 4_096;
-/// Connections that wait to be accepted.
+/// The listen backlog.
 const QUEUE: i32 = 1_024;

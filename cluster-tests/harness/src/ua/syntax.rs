@@ -1,14 +1,13 @@
-//! The few pieces of SIP grammar that the user agent needs (RFC 3261 section 25): parameters,
-//! name-addr, SIP URIs with numeric hosts. Values come in as text, borrowed parts go out.
+//! The subset of the SIP grammar that the user agent needs (RFC 3261 section 25): parameters,
+//! name-addr and SIP URIs with IP addresses.
 
 use std::net::{IpAddr, SocketAddr};
 
 /// The port of a SIP URI or Via that names none.
 const DEFAULT_PORT: u16 = 5060;
 
-/// A header parameter (`;name=value`) of a name-addr or of a Via; an empty text if it has no value.
-///
-/// Parameters inside the angle brackets belong to the URI and are not looked at.
+/// Returns a header parameter of a name-addr or Via, or an empty string if it has no value. URI
+/// parameters inside angle brackets are ignored.
 pub(super) fn param<'a>(value: &'a str, name: &str) -> Option<&'a str> {
     let outside = value.rsplit_once('>').map_or(value, |(_, rest)| rest);
     uri_param(outside, name)
@@ -43,7 +42,7 @@ pub(super) fn address(uri: &str) -> Option<SocketAddr> {
     host_port(host.split([';', '?']).next()?)
 }
 
-/// Reads `host:port`, the port being optional and the host a number.
+/// Parses an IP address with an optional port.
 pub(super) fn host_port(text: &str) -> Option<SocketAddr> {
     let text = text.trim();
     if let Ok(address) = text.parse() {

@@ -1,4 +1,4 @@
-//! Certificates for a test: one authority, one certificate for every address of a site and for [`DOMAIN`],
+//! Test certificates: one CA, and one certificate for all addresses of a site and for [`DOMAIN`],
 //! shared by nodes and agents.
 
 use std::io;
@@ -12,16 +12,16 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig, crypto};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
-/// The file with the certificate of everybody.
+/// The file name of the shared certificate.
 pub const CERTIFICATE: &str = "certificate.pem";
-/// The domain that it is for.
+/// The DNS name in the certificate.
 pub const DOMAIN: &str = "agents.test";
-/// The file with its key.
+/// The file name of the private key.
 pub const KEY: &str = "key.pem";
-/// The file with the authority's certificate.
+/// The file name of the CA certificate.
 pub const AUTHORITY: &str = "ca.pem";
 
-/// What an agent encrypts with.
+/// The TLS configuration of an agent.
 #[derive(Clone, Debug)]
 pub struct UaCertificates {
     server: Arc<ServerConfig>,
@@ -29,11 +29,8 @@ pub struct UaCertificates {
 }
 
 impl UaCertificates {
-    /// Makes an authority and a certificate for `addresses`, in `folder`.
-    ///
-    /// # Errors
-    /// The files cannot be written.
-    pub fn make(folder: &Path, addresses: &[IpAddr]) -> io::Result<()> {
+    /// Creates a CA and a certificate for `addresses` in `dir`.
+    pub fn make(dir: &Path, addresses: &[IpAddr]) -> io::Result<()> {
         let failed = |error: rcgen::Error| io::Error::other(error.to_string());
         let authority_key = rcgen::KeyPair::generate().map_err(failed)?;
         let mut authority = rcgen::CertificateParams::new(Vec::new()).map_err(failed)?;
@@ -45,20 +42,17 @@ impl UaCertificates {
         let key = rcgen::KeyPair::generate().map_err(failed)?;
         let leaf = rcgen::CertificateParams::new(names).map_err(failed)?;
         let leaf = leaf.signed_by(&key, &issuer).map_err(failed)?;
-        std::fs::write(folder.join(AUTHORITY), authority_pem)?;
-        std::fs::write(folder.join(KEY), key.serialize_pem())?;
-        std::fs::write(folder.join(CERTIFICATE), leaf.pem())
+        std::fs::write(dir.join(AUTHORITY), authority_pem)?;
+        std::fs::write(dir.join(KEY), key.serialize_pem())?;
+        std::fs::write(dir.join(CERTIFICATE), leaf.pem())
     }
 
-    /// Reads what [`UaCertificates::make`] made.
-    ///
-    /// # Errors
-    /// A file is not there, or not what it should be.
-    pub fn read(folder: &Path) -> io::Result<Self> {
-        let chain = certificates(&folder.join(CERTIFICATE))?;
-        let key = PrivateKeyDer::from_pem_file(folder.join(KEY)).map_err(io::Error::other)?;
+    /// Loads the files written by [`UaCertificates::make`].
+    pub fn read(dir: &Path) -> io::Result<Self> {
+        let chain = certificates(&dir.join(CERTIFICATE))?;
+        let key = PrivateKeyDer::from_pem_file(dir.join(KEY)).map_err(io::Error::other)?;
         let mut roots = RootCertStore::empty();
-        for der in certificates(&folder.join(AUTHORITY))? {
+        for der in certificates(&dir.join(AUTHORITY))? {
             roots.add(der).map_err(io::Error::other)?;
         }
         let provider = Arc::new(crypto::ring::default_provider());
@@ -86,10 +80,7 @@ impl UaCertificates {
         TlsConnector::from(Arc::clone(&self.client)).connect(name, stream).await
     }
 
-    /// The server's part of a handshake.
-    ///
-    /// # Errors
-    /// It fails.
+    /// Performs the server side of a TLS handshake.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<server::TlsStream<TcpStream>> {
         TlsAcceptor::from(Arc::clone(&self.server)).accept(stream).await
     }

@@ -42,7 +42,7 @@ impl Browser {
                 let url = format!("ws://127.0.0.1:{port}{path}");
                 break tokio_tungstenite::client_async(url, stream).await.unwrap().0;
             }
-            assert!(Instant::now() < end, "{}", program.said());
+            assert!(Instant::now() < end, "{}", program.printed());
             sleep(POLL_INTERVAL).await;
         };
         let (requests, errors) = Default::default();

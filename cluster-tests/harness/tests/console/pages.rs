@@ -20,7 +20,7 @@ async fn every_page_works_through_a_config_change_a_drain_a_takeover_and_as_a_vi
     stage.cluster.start_all().await.unwrap();
     let [ann, vic] = ["ann --role admin", "vic --role viewer"]
         .map(|it| run(&stage.cluster, &format!("token create {it}")));
-    let mut tab = Browser::start(stage.cluster.folder()).await;
+    let mut tab = Browser::start(stage.cluster.dir()).await;
     tab.open(stage.cluster.admin(1).url()).await;
     sign_in(&mut tab, "hlt_wrong").await;
     tab.wait_for("#sign-in-error", "the token is unknown").await;
@@ -69,7 +69,7 @@ async fn single_sign_on_over_https_survives_a_hung_node_and_loss_of_quorum() {
     let options = ClusterOptions { more_per_node: provider.section(), admin_token: None, ..slow_timers() };
     let mut cluster = Cluster::prepare(&options).unwrap();
     cluster.start_all().await.unwrap();
-    let mut tab = Browser::start(cluster.folder()).await;
+    let mut tab = Browser::start(cluster.dir()).await;
     let url = cluster.admin(1).url().replace("http:", "https:");
     tab.open(&format!("{url}/console/?code=planted&state=planted")).await;
     tab.wait_for("#sign-in-error", "was not started in this tab").await;
@@ -92,7 +92,7 @@ async fn single_sign_on_over_https_survives_a_hung_node_and_loss_of_quorum() {
     cluster.restart(1).unwrap();
     tab.wait_for(".verdict", "3 of 3 nodes up").await;
 
-    cluster.wait_home(std::time::Duration::from_secs(60)).await.unwrap();
+    cluster.wait_healthy(std::time::Duration::from_secs(60)).await.unwrap();
     // The other nodes reject node 1's root token, which must not sign the user out.
     tab.click("button", "Sign out").await;
     sign_in(&mut tab, &cluster.admin(1).token().unwrap()).await;
@@ -163,7 +163,7 @@ async fn drain(tab: &mut Browser) {
 async fn traffic(stage: &mut Stage) -> Vec<String> {
     let over = stage.bring_up(12, 2).await.unwrap();
     for status in [486, 502] {
-        let numbers = stage.numbers(2, CalleeScript::refuse(status)).await.unwrap();
+        let numbers = stage.numbers(2, CalleeScript::reject(status)).await.unwrap();
         let plans = numbers.iter().map(|it| CallerPlan::hold(it, stage.cluster.sip(3)));
         stage.place(plans.collect()).await.unwrap();
         stage.wait_over(&numbers).await.unwrap();

@@ -60,7 +60,7 @@ impl Phone {
     }
 
     /// The next message that begins so; others are passed over.
-    pub(crate) async fn hear(&self, start: &str) -> (String, SocketAddr) {
+    pub(crate) async fn receive(&self, start: &str) -> (String, SocketAddr) {
         let end = Instant::now() + LIMIT;
         let mut heard = Vec::new();
         loop {
@@ -147,14 +147,14 @@ pub(crate) async fn call(
         }
     };
     let (invite, peer) = tokio::select! {
-        heard = callee.hear("INVITE ") => heard,
+        heard = callee.receive("INVITE ") => heard,
         never = repeated => never,
     };
     let local = callee.answer(&invite, peer, "200 OK", SDP).await;
-    let (ok, _) = caller.hear("SIP/2.0 200").await;
+    let (ok, _) = caller.receive("SIP/2.0 200").await;
     let at_caller = ManualDialog::of_answer(&ok, via);
     caller.ask(&at_caller, "ACK", 1, "").await;
-    callee.hear("ACK ").await;
+    callee.receive("ACK ").await;
     let at_callee = ManualDialog {
         from: local,
         to: field(&invite, "From").to_owned(),

@@ -1,6 +1,8 @@
-//! `make demo`: real calls through three real nodes, and every owner killed in every phase.
+//! `make demo`: places SIP calls through a three-node cluster and kills their owner in each call
+//! phase.
 //!
-//! Exit status 0: nothing was lost. 1: something was. 2: the demo could not be run.
+//! The exit status is 0 if no call was lost, 1 if verification failed, and 2 if the demo did not
+//! finish.
 
 mod play;
 mod screen;
@@ -12,21 +14,21 @@ use std::process::ExitCode;
 use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Places SIP calls through three Holdline nodes on loopback, kills the node that owns them in
-/// every phase of a call, and counts what is lost.
+/// Places SIP calls through three Holdline nodes on loopback, kills the node that owns them in each
+/// call phase, and counts lost calls.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "demo")]
 struct Args {
-    /// Calls in each phase.
+    /// Number of calls per phase.
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=5000))]
     calls: u32,
-    /// Names calls and chooses who dies; the same number gives the same run. Default: random.
+    /// Seed for Call-IDs and for the choice of nodes to kill. Default: random.
     #[arg(long)]
     seed: Option<u32>,
-    /// Leave the cluster up at the end, with its addresses and commands to try, until Ctrl-C.
+    /// Keep the cluster running until Ctrl-C, and print its addresses and some commands to try.
     #[arg(long)]
     keep: bool,
-    /// Print every call that was lost and every oddity, not only the first ones.
+    /// Print all lost calls and protocol errors, not only the first ten.
     #[arg(long)]
     verbose: bool,
 }
@@ -36,13 +38,13 @@ async fn main() -> ExitCode {
     let args = Args::parse();
     let seed = args.seed.unwrap_or_else(random_seed);
     let screen = screen::Screen::new();
-    // Whichever way this ends, dropping the future ends the node processes.
+    // Dropping the future stops the node processes, whichever branch completes.
     let outcome = tokio::select! {
-        // First: when both are ready, `--keep` was ended by Ctrl-C, and the verdict counts.
+        // With `--keep`, Ctrl-C makes both branches ready. Prefer the demo's result.
         biased;
         outcome = play::play(&args, seed, &screen) => outcome,
         () = interrupted() => {
-            screen.line("Interrupted: the nodes are ended.");
+            screen.line("Interrupted. Stopping the nodes.");
             return ExitCode::from(2);
         }
     };
@@ -51,8 +53,8 @@ async fn main() -> ExitCode {
         Ok(false) => ExitCode::from(1),
         Err(error) => {
             screen.line("");
-            screen.line(&format!("The demo broke off: {error:#}"));
-            screen.line(&format!("Replay: make demo ARGS='--seed {seed} --calls {}'", args.calls));
+            screen.line(&format!("The demo did not finish: {error:#}"));
+            screen.line(&format!("To repeat this run: make demo ARGS='--seed {seed} --calls {}'", args.calls));
             ExitCode::from(2)
         }
     }
@@ -67,12 +69,12 @@ pub(crate) async fn interrupted() {
                 _ = terminate.recv() => {}
             }
         }
-        // Without handlers, the signals end the process by themselves.
+        // Without handlers, the default signal action terminates the process.
         _ => std::future::pending().await,
     }
 }
 
-/// The standard library's own source of random keys is enough to choose a seed.
+/// Derives a 24-bit seed from the standard library's random hash keys.
 fn random_seed() -> u32 {
     let hash = RandomState::new().build_hasher().finish();
     u32::try_from(hash & 0x00ff_ffff).unwrap_or_default()

@@ -1,4 +1,4 @@
-//! The run: seven phases, one kill each, then the reckoning.
+//! Runs the seven phases, with one kill each, and verifies the results.
 
 use std::time::Duration;
 
@@ -13,24 +13,23 @@ use super::Args;
 use super::screen::Screen;
 use super::summary::{Row, Summary};
 
-/// The demo's network: nodes at .11, .12 and .13, caller at .101, callee at .102.
+/// The demo's /24. The nodes are .11 to .13, the caller is .101 and the callee is .102.
 const NETWORK: [u8; 3] = [127, 0, 0];
-/// How many nodes there are.
 const NODES: u8 = 3;
-/// Within which time the last CDRs have to appear.
+/// Timeout for the last CDRs to appear.
 const CDR_LIMIT: Duration = Duration::from_secs(5);
 
 const INTRODUCTION: &str = "\
-Three `holdline node` processes run on this machine, at 127.0.0.11, .12 and .13. A caller and a callee,
-which share no code with Holdline, place real SIP calls through them over UDP. In every phase of a call,
-the node that owns the calls is killed with SIGKILL. A survivor takes its address and its calls over, the
-calls go on and are hung up, the dead node is started again and gets its address back. Then the caller's
-notes, the callee's notes and the call detail records (CDRs) are compared.";
+This demo starts a three-node cluster on 127.0.0.11 to 127.0.0.13 and places SIP calls through it over UDP.
+The caller and the callee are independent user agents that share no code with Holdline.
+In each of seven call phases, the node that owns the calls is killed with SIGKILL. Another node takes over
+its IP address and its calls, the calls run to completion, and the killed node is restarted.
+Finally, the demo compares the messages seen by both parties with the call detail records (CDRs).";
 
-/// Runs the demo; true if nothing was lost.
+/// Runs the demo. Returns true if no call was lost and all checks passed.
 pub(crate) async fn play(args: &Args, seed: u32, screen: &Screen) -> Result<bool> {
     let calls = usize::try_from(args.calls)?;
-    screen.line(&format!("Holdline demo: {calls} calls a phase, seed {seed}\n\n{INTRODUCTION}\n"));
+    screen.line(&format!("Holdline demo: {calls} calls per phase, seed {seed}\n\n{INTRODUCTION}\n"));
     let site = Site::exactly(NETWORK, NODES)
         .context("another demo or `holdline dev` may be running on these addresses")?;
     let options =
@@ -41,9 +40,9 @@ pub(crate) async fn play(args: &Args, seed: u32, screen: &Screen) -> Result<bool
     stage.cluster.start_all().await.context("the cluster did not start")?;
     stage.cluster.set_quiet(true);
     let ms = start.elapsed().as_millis();
-    screen.line(&format!("Three nodes are up and share the calls, after {ms} ms.\n"));
+    screen.line(&format!("The cluster is ready after {ms} ms.\n"));
     let result = phases(args, seed, screen, &mut stage, calls).await;
-    // Whatever went wrong: keep the folder and show the ends of the logs.
+    // After any failure, keep the data directory and print the end of each log.
     stage.cluster.set_quiet(matches!(result, Ok(true)));
     if result.is_ok() && args.keep {
         keep(screen, &stage).await;
@@ -68,19 +67,19 @@ async fn phases(
         let mut progress = |line: &str| screen.step(&format!("{title}: {line}"));
         let scene = Scene { phase, victim, calls };
         let (node, batch) = scene.play(stage, &mut progress).await.context(title.clone())?;
-        screen.step(&format!("{title}: bringing node {node} back"));
-        Scene::bring_back(stage, node).await.context(format!("{title}: node {node} is back"))?;
-        let row = judge(stage, phase, who(victim, node), &batch).await?;
+        screen.step(&format!("{title}: restarting node {node}"));
+        Scene::bring_back(stage, node).await.context(format!("{title}: cannot restart node {node}"))?;
+        let row = verify(stage, phase, who(victim, node), &batch).await?;
         screen.line(&format!("{title}: {}", row.sentence()));
         screen.line(&format!("       ({})", phase.moment()));
         played.push((phase, who(victim, node), batch));
     }
-    // Judged again at the end: a late second CDR or a late BYE would show only now.
+    // Verify all phases again, to catch a late duplicate CDR or a late BYE.
     screen.step("Reading the CDRs");
     let expected = played.iter().map(|(_, _, batch)| batch.numbers.len()).sum();
     let billed = stage.cluster.wait_cdrs(expected, CDR_LIMIT).await;
     for (phase, who, batch) in &played {
-        summary.rows.push(judge(stage, *phase, who.clone(), batch).await?);
+        summary.rows.push(verify(stage, *phase, who.clone(), batch).await?);
     }
     summary.cdrs = billed.map_or(0, |cdrs| cdrs.len());
     summary.strays = stage.strays().iter().map(describe).collect();
@@ -89,32 +88,34 @@ async fn phases(
         screen.line(&line);
     }
     if !summary.clean() {
-        screen.line(&format!("Replay: make demo ARGS='--seed {seed} --calls {calls}'"));
+        screen.line(&format!("To repeat this run: make demo ARGS='--seed {seed} --calls {calls}'"));
     }
     let ringing = played.iter().find(|(phase, ..)| *phase == StagePhase::Ringing);
     if let Some(number) = ringing.and_then(|(_, _, batch)| batch.numbers.first()) {
-        name_trace(screen, stage, number)?;
+        save_trace(screen, stage, number)?;
     }
     Ok(summary.clean())
 }
 
-/// Keeps the ladder of a call beside the program, since the cluster is about to end.
-fn name_trace(screen: &Screen, stage: &Stage, number: &str) -> Result<()> {
+/// Saves the ladder diagram and packet capture of a call next to the binary, before the cluster
+/// stops.
+fn save_trace(screen: &Screen, stage: &Stage, number: &str) -> Result<()> {
     let file = stage.cluster.program().with_file_name("demo-trace.txt");
     let mut command = stage.cluster.operator(&["call", "trace", number]);
     let drawn = command.arg("--pcap").arg(file.with_extension("pcapng")).output()?;
     ensure!(drawn.status.success(), "{}", String::from_utf8_lossy(&drawn.stderr));
     std::fs::write(&file, drawn.stdout).with_context(|| file.display().to_string())?;
     screen.line(&format!(
-        "\nLook at a call whose owner was killed while it rang: holdline call trace {number}\n\
-         Its ladder is in {}, and beside it as pcapng.",
+        "\nSaved the trace of a call that failed over while ringing (`holdline call trace \
+         {number}`).\nIts ladder diagram is in {}; a .pcapng file for Wireshark is next to \
+         it.",
         file.display()
     ));
     Ok(())
 }
 
-async fn judge(stage: &Stage, phase: StagePhase, killed: String, batch: &Batch) -> Result<Row> {
-    Ok(Row { phase, killed, verdict: stage.judge(batch).await? })
+async fn verify(stage: &Stage, phase: StagePhase, killed: String, batch: &Batch) -> Result<Row> {
+    Ok(Row { phase, killed, verdict: stage.verify(batch).await? })
 }
 
 fn who(victim: Victim, node: u64) -> String {
@@ -127,19 +128,19 @@ fn who(victim: Victim, node: u64) -> String {
 fn describe(stray: &Stray) -> String {
     match stray.what {
         Ok(kind) => format!("{kind:?} from {}, Call-ID {}", stray.from, stray.call_id),
-        Err(fault) => format!("unreadable datagram from {}: {fault}", stray.from),
+        Err(fault) => format!("malformed datagram from {}: {fault}", stray.from),
     }
 }
 
-/// Leaves the cluster up until Ctrl-C.
+/// Keeps the cluster running until Ctrl-C.
 async fn keep(screen: &Screen, stage: &Stage) {
     let holdline = stage.cluster.program().display();
-    screen.line("\nThe cluster is left up (--keep). Press Ctrl-C to end it.");
+    screen.line("\nThe cluster is still running (--keep). Press Ctrl-C to stop it.");
     for node in stage.cluster.nodes() {
         let (sip, admin) = (stage.cluster.sip(node.id), stage.cluster.admin(node.id));
         let pid = node.pid().unwrap_or_default();
         screen.line(&format!(
-            "  node {}: SIP {sip}, admin {}, process {pid}",
+            "  node {}: SIP {sip}, admin API {}, PID {pid}",
             node.id,
             admin.url()
         ));
@@ -154,7 +155,7 @@ async fn keep(screen: &Screen, stage: &Stage) {
         format!(
             "curl -s -H \"Authorization: Bearer $HOLDLINE_TOKEN\" http://{admin}/v1/cluster/health"
         ),
-        "kill -9 PROCESS    # any one of the three; then ask the status of another node".into(),
+        "kill -9 PID    # kill any node, then run `status` against another".into(),
     ] {
         screen.line(&format!("  {command}"));
     }

@@ -1,8 +1,7 @@
-//! What the demo prints: with a terminal one line that is updated, without one plain lines.
+//! Progress output: one updating line on a terminal, plain lines otherwise.
 
 use std::io::{self, IsTerminal, Write};
 
-/// Standard output.
 #[derive(Debug)]
 pub(crate) struct Screen {
     terminal: bool,
@@ -13,12 +12,12 @@ impl Screen {
         Self { terminal: io::stdout().is_terminal() }
     }
 
-    /// A line that stays.
+    /// Prints a permanent line.
     pub(crate) fn line(&self, text: &str) {
         self.write(&format!("{}{text}\n", self.erase()));
     }
 
-    /// What is being done now: replaced by the next step on a terminal, a line of its own without.
+    /// Prints the current step. On a terminal, the next output overwrites it.
     pub(crate) fn step(&self, text: &str) {
         if self.terminal {
             self.write(&format!("{}{text} …", self.erase()));
@@ -27,7 +26,7 @@ impl Screen {
         }
     }
 
-    /// Ends the line of steps.
+    /// Erases the current step.
     pub(crate) fn clear(&self) {
         self.write(self.erase());
     }
@@ -38,7 +37,7 @@ impl Screen {
 
     fn write(&self, text: &str) {
         let mut out = io::stdout().lock();
-        // A reader that went away (such as `head`) is no reason to stop killing nodes.
+        // Keep running if the reader (for example `head`) has closed the pipe.
         let _gone = out.write_all(text.as_bytes()).and_then(|()| out.flush());
     }
 }

@@ -1,4 +1,4 @@
-//! The reckoning: a table, what its columns mean, a verdict in words.
+//! The demo's final report: a table, its legend and the result.
 
 use std::time::Duration;
 
@@ -6,17 +6,19 @@ use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 use holdline_cluster_tests::reconcile::{Verdict, percentile};
 use holdline_cluster_tests::stage::StagePhase;
 
-/// Lost calls and oddities that are printed unless all are asked for.
+/// Number of problems printed without `--verbose`.
 const SHOWN: usize = 10;
 
 const LEGEND: &str = "\
-up: calls in that phase when their owner died. lost: calls that either side did not get to the end of.
-481: \"call does not exist\" answers, by which a cluster betrays that it forgot one. first, median, max
-answer: from the kill until the survivor answered a request or a retransmission of these calls. CDRs:
-call detail records due and found; twice: calls billed more than once. billing: largest difference between
-a record's duration and the caller's own watch.";
+calls               Active calls on the node when it was killed.
+lost                Calls that did not complete correctly for the caller or the callee.
+481                 Responses of 481 Call/Transaction Does Not Exist, which would mean that call state was lost.
+first, median, max  Time from the kill until a call received a response from the new owner.
+CDRs                Records found / expected.
+duplicates          Extra CDRs, which would bill a call twice.
+CDR error           Largest difference between a CDR's duration and the duration measured by the user agents.";
 
-/// One phase.
+/// The result of one phase.
 #[derive(Debug)]
 pub(crate) struct Row {
     pub(crate) phase: StagePhase,
@@ -24,27 +26,27 @@ pub(crate) struct Row {
     pub(crate) verdict: Verdict,
 }
 
-/// All phases.
+/// The results of all phases.
 #[derive(Debug, Default)]
 pub(crate) struct Summary {
     pub(crate) rows: Vec<Row>,
-    /// All CDRs of the cluster.
+    /// Total number of CDRs in the cluster.
     pub(crate) cdrs: usize,
-    /// Messages that belonged to no call.
+    /// Messages that matched no call.
     pub(crate) strays: Vec<String>,
 }
 
 impl Row {
-    /// One sentence, while the demo goes on.
+    /// Returns the one-line result that is printed after the phase.
     pub(crate) fn sentence(&self) -> String {
         let verdict = &self.verdict;
         let killed = &self.killed;
         let takeover = verdict.takeover.first().map_or_else(
-            || "no call waited for an answer".to_owned(),
-            |first| format!("first answer after {} ms", first.as_millis()),
+            || "no call was waiting for a response".to_owned(),
+            |first| format!("first response after {} ms", first.as_millis()),
         );
         let (calls, lost) = (verdict.calls, verdict.lost.len());
-        format!("{killed} killed, {calls} calls up, {lost} lost, {takeover}")
+        format!("killed {killed} with {calls} active calls: {lost} lost, {takeover}")
     }
 
     fn cells(&self) -> Vec<String> {
@@ -65,7 +67,7 @@ impl Row {
         ]
     }
 
-    /// A CDR may be wrong by the time to takeover and a second.
+    /// Checks that CDR durations are accurate to within the takeover time plus one second.
     fn billing_ok(&self) -> bool {
         let takeover = self.verdict.takeover.last().copied().unwrap_or_default();
         self.verdict.duration_error <= takeover + Duration::from_secs(1)
@@ -82,7 +84,7 @@ impl Summary {
     pub(crate) fn lines(&self, verbose: bool) -> Vec<String> {
         let mut lines = vec![String::new(), self.table(), String::new(), LEGEND.into()];
         lines.push(String::new());
-        lines.extend(self.oddities(if verbose { usize::MAX } else { SHOWN }));
+        lines.extend(self.problems(if verbose { usize::MAX } else { SHOWN }));
         lines.push(self.verdict());
         lines
     }
@@ -92,17 +94,17 @@ impl Summary {
         table.load_preset(presets::UTF8_FULL_CONDENSED);
         table.set_content_arrangement(ContentArrangement::Disabled);
         table.set_header([
-            "owner killed while",
+            "call phase",
             "killed",
-            "up",
+            "calls",
             "lost",
             "481",
             "first ms",
             "median ms",
             "max ms",
             "CDRs",
-            "twice",
-            "billing ms",
+            "duplicates",
+            "CDR error ms",
         ]);
         for row in &self.rows {
             table.add_row(row.cells());
@@ -113,7 +115,7 @@ impl Summary {
         table.to_string()
     }
 
-    fn oddities(&self, limit: usize) -> Vec<String> {
+    fn problems(&self, limit: usize) -> Vec<String> {
         let mut all = Vec::new();
         for row in &self.rows {
             let title = row.phase.title();
@@ -121,11 +123,11 @@ impl Summary {
             all.extend(
                 verdict.lost.iter().map(|(call, loss)| format!("{title}: call {call} {loss}")),
             );
-            let odd = verdict.anomalies.iter();
-            all.extend(odd.map(|(call, what)| format!("{title}: call {call}: {what:?}")));
+            let anomalies = verdict.anomalies.iter();
+            all.extend(anomalies.map(|(call, what)| format!("{title}: call {call}: {what:?}")));
             if verdict.spoke_too_soon > 0 {
                 all.push(format!(
-                    "{title}: {} calls got an answer that no majority stood behind",
+                    "{title}: {} calls received a message before it was committed by a quorum",
                     verdict.spoke_too_soon
                 ));
             }
@@ -134,7 +136,7 @@ impl Summary {
                 all.push(format!("{title}: a CDR's duration is wrong by {ms} ms"));
             }
         }
-        all.extend(self.strays.iter().map(|stray| format!("belongs to no call: {stray}")));
+        all.extend(self.strays.iter().map(|stray| format!("message matches no call: {stray}")));
         let more = all.len().saturating_sub(limit);
         all.truncate(limit);
         if more > 0 {
@@ -158,15 +160,16 @@ impl Summary {
         let longest = times.last().copied().unwrap_or_default().as_millis();
         if self.clean() {
             return format!(
-                "NOTHING WAS LOST. {kills} owners killed with {calls} calls up: every call went on and ended as its \
-                 callers wished,\nand each was billed exactly once ({found} CDRs for {due} calls). A survivor answered \
-                 after {median} ms (median), {longest} ms at most."
+                "NO CALLS LOST. All {calls} calls survived {kills} node kills and ended as \
+                 intended.\nEach was billed exactly once ({found} CDRs for {due} \
+                 calls).\nFailover time, from kill to first response: {median} ms median, \
+                 {longest} ms maximum."
             );
         }
         format!(
-            "SOMETHING WAS LOST OR WRONG. {kills} owners killed with {calls} calls up: {lost} calls lost, {} of {due} \
-             CDRs missing, {twice} billed twice,\n{} CDRs in all, {} messages that belonged to no call. See the lines \
-             above; the nodes' logs are kept.",
+            "FAILED. After {kills} node kills with {calls} calls: {lost} calls lost, {} of \
+             {due} CDRs missing, {twice} duplicate CDRs,\n{} CDRs in total, {} unmatched \
+             messages. See the details above. The node logs have been kept.",
             due - found,
             self.cdrs,
             self.strays.len()
