@@ -1,246 +1,239 @@
-//! The values of operations and facts: what the runner writes and the checkers read.
+//! The `:value` types of history entries, written by the runner and read by the checkers.
 
 use serde::{Deserialize, Serialize};
 
 use crate::history::History;
 
-/// What was run: the first line of every history.
+/// `:run`: the parameters of the run. It is the first entry of every history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run {
     /// The name of the system under test: `holdline` or `kamailio`.
     pub system: String,
-    /// The workloads.
     pub workloads: Vec<String>,
-    /// The faults that are to happen, in order, one for each time.
+    /// The fault schedule, with one name per injection.
     pub planned: Vec<String>,
-    /// Phases of which each fault must strike calls.
+    /// The call phases that every fault must hit.
     pub phases: Vec<String>,
-    /// What picks everything that is random.
     pub seed: u64,
-    /// The command that does it again.
+    /// The command that repeats the run.
     pub command: String,
     /// The commit that was tested.
     pub commit: String,
-    /// When it began (RFC 3339).
+    /// Start time (RFC 3339).
     pub started: String,
     /// `lan` (network namespaces) or `loopback`.
     pub world: String,
-    /// `udp`.
+    /// The callers' SIP transport, such as `udp`.
     pub transport: String,
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: u64,
-    /// What could not be done here, and why.
+    /// Faults that were unavailable on this machine, each with the reason.
     pub left_out: Vec<String>,
-    /// Checkers that must have an opinion.
+    /// Checkers that must not be idle.
     pub checkers: Vec<String>,
-    /// A bug that was put in on purpose.
+    /// The deliberately injected bug, if any.
     pub mutant: Option<String>,
 }
 
-/// `:config-write`, `:config-read`: a version of the cluster's configuration.
+/// `:config-write`, `:config-read`: an operation on the cluster configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigFact {
-    /// The node that is asked.
+    /// The node that receives the request.
     pub via: u64,
-    /// Tells the text from all others; 0: that before the first.
+    /// Uniquely identifies the document; 0 is the initial configuration.
     pub mark: u64,
-    /// A write is only for this version.
+    /// The version precondition of a write.
     pub expected: Option<u64>,
     /// The version that was written or read.
     pub version: u64,
-    /// Of a read: the marks of the trunks, the limits and the retention that were in force with it.
+    /// For a read: the marks found in the active trunk, limit and retention.
     pub parts: Vec<u64>,
-    /// Of a write: the versions that nodes acted by afterwards, of those that it vouched for.
+    /// For a write: the active version, just afterwards, on each node that the response reported as
+    /// up to date.
     pub acting: Vec<u64>,
 }
 
-/// `:inject`: a fault begins.
+/// `:inject`: the nemesis starts a fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inject {
-    /// Counts the faults of a run.
+    /// The fault's sequence number in the run.
     pub id: u64,
-    /// Which fault.
+    /// The fault's name.
     pub fault: String,
-    /// The nodes that it strikes.
+    /// The targeted nodes.
     pub targets: Vec<u64>,
-    /// Who led then.
+    /// The leader at the time of injection.
     pub leader: Option<u64>,
 }
 
-/// `:effect`: whether a fault was seen to work.
+/// `:effect`: whether a fault took effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Effect {
-    /// The fault's number.
+    /// The id from [`Inject`].
     pub id: u64,
-    /// Whether it did.
     pub took_effect: bool,
-    /// By what one can tell.
+    /// The observation that supports `took_effect`.
     pub evidence: String,
 }
 
-/// `:heal`, `:healed`: a fault ends.
+/// `:heal`, `:healed`: the nemesis starts or finishes healing a fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heal {
-    /// The fault's number.
+    /// The id from [`Inject`].
     pub id: u64,
 }
 
-/// `:converged`: whether the cluster was as good as new in time.
+/// `:converged`: whether the cluster recovered fully within the time limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Converged {
-    /// The fault after which; `None`: at the end of the run.
+    /// The id of the preceding fault; `None` at the end of the run.
     pub after: Option<u64>,
-    /// Whether it was.
     pub ok: bool,
-    /// How long it took.
+    /// Time spent waiting.
     pub ms: u64,
-    /// What was still wrong.
+    /// The condition that was still unmet; empty on success.
     pub missing: String,
 }
 
-/// `:slots`: who owns what, as one node says.
+/// `:slots`: slot ownership as reported by one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slots {
-    /// Which node says so.
     pub node: u64,
     /// Slot, owner, epoch.
     pub slots: Vec<(u64, u64, u64)>,
 }
 
-/// `:acting`: whether a node acts as owner, as its own metrics say at that moment.
+/// `:acting`: a sample of a node's lease and slot metrics.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acting {
-    /// Which node.
     pub node: u64,
-    /// Whether it holds its lease.
+    /// Whether the node holds its lease.
     pub lease: bool,
-    /// Slots that it acts for.
+    /// The number of slots that the node serves.
     pub slots: u64,
-    /// Nanoseconds since the run began when it was asked.
+    /// When the request was sent, in nanoseconds since the start of the run.
     pub asked: u64,
 }
 
-/// `:resources`: what a process has.
+/// `:resources`: the resource usage of a node's process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resources {
-    /// Which node.
     pub node: u64,
     /// `before` or `after`.
     pub when: String,
-    /// Memory in RAM.
+    /// Resident set size.
     pub rss_kib: u64,
     /// Open file descriptors.
     pub fds: u64,
-    /// Calls and tombstones that the state holds.
+    /// The number of calls that the node lists.
     pub calls: u64,
 }
 
-/// `:final`: the state of one node at the end, in numbers that must be equal on all.
+/// `:final`: a node's state at the end of the run, which must be equal on all nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Final {
-    /// Which node.
     pub node: u64,
-    /// The last applied entry.
+    /// The applied log index.
     pub applied: u64,
-    /// Calls that are up.
+    /// Active calls.
     pub calls_up: u64,
-    /// Calls that are up or remembered.
+    /// Active calls and tombstones.
     pub calls_kept: u64,
     /// Slot, owner, epoch.
     pub slots: Vec<(u64, u64, u64)>,
-    /// Ids of all call detail records, in order, and a digest of their content.
+    /// The ids of all CDRs, in order.
     pub cdrs: Vec<String>,
-    /// The digest.
+    /// A hash of the contents of all CDRs.
     pub digest: String,
     /// Nodes that are drained.
     pub drained: Vec<u64>,
 }
 
-/// `:cdr-page`: what the consumer with a cursor got.
+/// `:cdr-page`: a page received by the CDR consumer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CdrPageFact {
-    /// The node asked.
+    /// The node that served the page.
     pub node: u64,
-    /// The cursor sent.
+    /// The cursor in the request.
     pub after: Option<String>,
-    /// The ids got.
+    /// The CDR ids in the response.
     pub ids: Vec<String>,
 }
 
-/// `:call`: what a caller tries. The same value at its beginning and its end.
+/// `:call`: a call attempt. Invocation and completion carry the same value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallFact {
-    /// The number dialled: its name in all ledgers.
+    /// The called number, which identifies the call in all ledgers.
     pub number: String,
-    /// What the call is in when the fault strikes; `background` for those that come and go.
+    /// The call's phase when the fault is injected, or `background`.
     pub phase: String,
-    /// The node whose address it goes to.
+    /// The node whose SIP address is called.
     pub via: u64,
     /// `answered` or `canceled`.
     pub expect: String,
-    /// The fault that it was placed for.
+    /// The id of the fault that the call was placed for.
     pub under: Option<u64>,
 }
 
-/// `:limit`: a class of calls that is limited from now on.
+/// `:limit`: a rate limit was set on a class of calls.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
-    /// What its numbers begin with.
+    /// The prefix of the class's called numbers.
     pub prefix: String,
-    /// Calls a second.
+    /// The limit in CPS.
     pub rate: u64,
-    /// Calls at once.
+    /// The token bucket's capacity, in calls.
     pub burst: u64,
 }
 
-/// `:write`, `:read`: a register of the admin API: whether a node is drained.
+/// `:write`, `:read`: an operation on a register, which is a node's drain flag.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisterFact {
-    /// Which node's drain.
+    /// The node whose drain flag this is.
     pub key: u64,
-    /// Written or read; `None` before a read.
+    /// The value written or read; `None` in the invocation of a read.
     pub value: Option<bool>,
-    /// Where in the log: of a write, its entry; of a read, up to where the state read may go.
+    /// The log index of a write, or the applied index that a read observed.
     pub index: Option<u64>,
-    /// The node asked.
+    /// The node that receives the request.
     pub via: u64,
 }
 
-/// `:restore`: all disks were lost, and the cluster was made anew from a backup.
+/// `:restore`: all disks were destroyed and the cluster was restored from a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreFact {
-    /// When the backup began, in nanoseconds since the run began.
+    /// When the backup started, in nanoseconds since the start of the run.
     pub saving: u64,
-    /// When the cluster was as good as new.
+    /// When the restored cluster had converged.
     pub restored: u64,
 }
 
-/// `:answered`: a call that its caller heard answered.
+/// `:answered`: a call whose caller received 200.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnsweredFact {
-    /// The number dialled.
+    /// The called number.
     pub number: String,
-    /// When the INVITE was sent, in nanoseconds since the run began.
+    /// When the INVITE was sent, in nanoseconds since the start of the run.
     pub placed: u64,
-    /// When the answer came.
+    /// When the 200 was received.
     pub answered: u64,
 }
 
-/// `:billed`: a record that the billing system got.
+/// `:billed`: a CDR received by the billing system.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BilledFact {
-    /// The record's id.
+    /// The CDR id.
     pub id: String,
-    /// The call's id.
+    /// The call id.
     pub call: String,
-    /// The number dialled.
+    /// The called number.
     pub number: String,
-    /// Whether the call was not billed before.
+    /// Whether this is the first CDR received for the call.
     pub is_new: bool,
 }
 
 impl Run {
-    /// What a history says was run.
+    /// Returns the `:run` entry of a history.
     #[must_use]
     pub fn of(history: &History) -> Option<Self> {
         history.facts("run").map(|(_, run)| run).next()

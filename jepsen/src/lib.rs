@@ -1,10 +1,9 @@
-//! A Jepsen-style harness: real processes, real faults, histories that others can check, and the
-//! losses published.
+//! A Jepsen-style fault injection harness for Holdline.
 //!
-//! It shares no code with the switch. A run starts a cluster in a [`world`], drives it with
-//! [`workload`]s, strikes it with [`fault`]s, writes down everything as a [`history`], and lets the
-//! [`checker`]s judge that history alone; a [`report`] shows it. The whole is proved by mutants:
-//! switches with a known bug, each of which must be found out by the checker meant for it.
+//! A run starts a cluster of real processes in a [`world`], drives it with [`workload`]s, injects
+//! [`fault`]s, and records a [`history`]. The [`checker`]s examine only that history, and a
+//! [`report`] presents their results. The harness shares no code with the switch. It is itself
+//! tested with mutants: builds of the switch with a known bug that a specific checker must detect.
 
 pub mod checker;
 pub mod fact;

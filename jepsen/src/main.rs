@@ -1,9 +1,9 @@
-//! `jepsen`: strikes a cluster with faults, and says what was lost.
+//! `jepsen`: injects faults into a cluster and checks the resulting history.
 //!
-//! Exit status 0: passed. 1: a checker found something, or could not tell. 2: the run could not be
-//! carried out.
+//! The exit status is 0 if the run passed, 1 if a checker's verdict is invalid or unknown, and 2 if
+//! the run could not be performed.
 
-#![allow(clippy::print_stdout, reason = "what a command line tool is for")]
+#![allow(clippy::print_stdout, reason = "a command-line tool prints its results")]
 
 mod cli;
 

@@ -1,17 +1,18 @@
-//! Switches with a known bug, by which the harness is proved: each must be found out, by the checker
-//! meant for it. The bugs are in the feature `mutants` of the switch, in the binary
-//! `holdline-mutant` alone; `HOLDLINE_MUTANT` names the one in force (`holdline_model::mutant`).
+//! Known bugs that test the harness itself: a specific checker must detect each one.
+//!
+//! The bugs are compiled only into the `holdline-mutant` binary (feature `mutants`).
+//! `HOLDLINE_MUTANT` selects the active one; see `holdline_model::mutant`.
 
 /// A known bug.
 #[derive(Clone, Copy, Debug)]
 pub struct Mutant {
-    /// Its name.
+    /// The value of `HOLDLINE_MUTANT`.
     pub name: &'static str,
-    /// What is wrong with it.
+    /// A description of the bug.
     pub about: &'static str,
-    /// What brings it to light: arguments of `jepsen run`.
+    /// The `jepsen run` arguments that expose the bug.
     pub run: &'static str,
-    /// The checker that must find it.
+    /// The checker that must detect the bug.
     pub checker: &'static str,
 }
 
@@ -24,60 +25,60 @@ const fn mutant(
     Mutant { name, about, run, checker }
 }
 
-/// All of them.
+/// All mutants.
 pub const ALL: [Mutant; 10] = [
     mutant(
         "ack-before-sync",
-        "the log is acknowledged before it is synced",
+        "log entries are acknowledged before they are synced",
         "--fault power-cut-all,power-cut-all",
         "ledgers",
     ),
     mutant(
         "answer-before-commit",
-        "the 100 leaves before the admission is committed",
+        "100 Trying is sent before the admission is committed",
         "--fault majority-gone",
         "rule-one",
     ),
     mutant(
         "no-epoch-check",
-        "commands of a former epoch take effect",
+        "commands from an earlier epoch are applied",
         "--fault drain,drain,drain,drain --rate 80",
         "ledgers",
     ),
-    mutant("no-lease", "a lease never ends", "--fault cut-leader-minority", "acting"),
+    mutant("no-lease", "leases never expire", "--fault cut-leader-minority", "acting"),
     mutant(
         "cdr-on-the-owner-only",
-        "only the owner of a call keeps its record",
+        "only a call's owner stores its CDR",
         "--fault kill-follower",
         "cdr-once",
     ),
     mutant(
         "no-gratuitous-arp",
-        "nobody is told that an address has moved",
+        "no gratuitous ARP is sent when a virtual IP moves",
         "--fault kill-long",
         "ledgers",
     ),
     mutant(
         "timer-without-commit",
-        "a call that has lasted too long is hung up before that is committed",
+        "a call at its maximum duration is hung up before the hang-up is committed",
         "--fault majority-gone-timer",
         "rule-one",
     ),
     mutant(
         "no-tombstone",
-        "a call that has ended is forgotten at once",
+        "ended calls leave no tombstone",
         "--fault mute-kill,mute-kill",
         "no-481",
     ),
     mutant(
         "snapshot-without-tombstones",
-        "calls that have ended are not in snapshots",
+        "snapshots omit tombstones",
         "--fault kill-long --rate 20",
         "converge",
     ),
     mutant(
         "bucket-refilled-on-takeover",
-        "the buckets of the limits are full again when a node takes slots over",
+        "a takeover refills the rate limiters' token buckets",
         "--workload limits --fault kill-follower",
         "limits",
     ),

@@ -1,12 +1,12 @@
-//! The switch that is run and shipped has none of the known bugs: they are a feature that nothing
-//! turns on by itself, and the binary does not know the variable that would choose one.
+//! Checks that the shipped binary contains no mutants: the feature is off by default, and the
+//! binary does not contain the name of the variable that selects one.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::process::Command;
 
 #[test]
-fn the_switch_is_built_without_known_bugs() {
+fn the_mutants_feature_is_off_by_default() {
     let tree = Command::new(env!("CARGO"))
         .args(["tree", "--offline", "--locked", "-p", "holdline", "-e", "features,normal"])
         .output()
@@ -18,10 +18,10 @@ fn the_switch_is_built_without_known_bugs() {
 }
 
 #[test]
-fn the_binary_does_not_know_how_to_be_a_mutant() {
+fn the_binary_contains_no_mutant_selector() {
     let binary = holdline_cluster_tests::cluster::holdline_binary().unwrap();
     let bytes = std::fs::read(binary).unwrap();
     let has = |text: &str| bytes.windows(text.len()).any(|part| part == text.as_bytes());
-    assert!(has("HOLDLINE") || has("holdline"), "it is the switch");
+    assert!(has("HOLDLINE") || has("holdline"), "not the holdline binary");
     assert!(!has("HOLDLINE_MUTANT"));
 }

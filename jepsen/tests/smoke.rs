@@ -1,13 +1,13 @@
-//! The harness on the real switch, for a minute or two: a fixed seed, a few faults of each kind.
+//! Short runs of the harness against the real switch, with fixed seeds.
 //!
-//! Without root it runs on loopback addresses and says what it leaves out. The whole run is
-//! repeated by the command that it prints.
+//! Without root, they use loopback addresses and list the skipped faults. Each run prints the
+//! command that repeats it.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::process::Command;
 
-/// Faults that are struck, one after the other.
+/// The faults to inject, in order.
 const FAULTS: &str = "kill-leader,pause-follower,majority-gone,cut-leader-minority,mute-kill";
 
 fn jepsen(args: &[&str]) -> (bool, String) {
@@ -18,15 +18,16 @@ fn jepsen(args: &[&str]) -> (bool, String) {
     (output.status.success(), text)
 }
 
-/// Where a run's history goes. A second attempt leaves that of the first, which failed.
+/// Returns the output directory. A retry uses a new one, which preserves the failed attempt's
+/// history.
 fn folder(name: &str) -> String {
     let attempt = std::env::var("NEXTEST_ATTEMPT").unwrap_or_default();
     format!("{}/{name}{attempt}", env!("CARGO_TARGET_TMPDIR"))
 }
 
 #[test]
-#[ignore = "needs the machine alone, and `limits::` kills leaders in a storm: make chaos"]
-fn a_limited_class_admits_no_more_in_any_window_though_a_follower_dies() {
+#[ignore = "needs an idle machine; run by make chaos (`limits::` covers leader kills under load)"]
+fn a_rate_limit_holds_in_every_window_when_a_follower_is_killed() {
     let out = folder("limits");
     let run = ["run", "--workload", "limits", "--fault", "kill-follower", "--minutes", "0.1"];
     let (passed, text) = jepsen(&[&run[..], &["--seed", "5", "--out", &out]].concat());
@@ -34,7 +35,7 @@ fn a_limited_class_admits_no_more_in_any_window_though_a_follower_dies() {
 }
 
 #[test]
-fn a_billing_system_bills_each_call_once_though_all_disks_are_lost() {
+fn each_call_is_billed_once_across_restores() {
     let out = folder("restore");
     let run = ["restore", "--restores", "2", "--seed", "3", "--out", &out];
     let (passed, text) = jepsen(&run);
@@ -42,7 +43,7 @@ fn a_billing_system_bills_each_call_once_though_all_disks_are_lost() {
 }
 
 #[test]
-fn a_short_run_passes_and_its_history_is_judged_alike_offline() {
+fn a_short_run_passes_and_checking_its_saved_history_gives_the_same_verdicts() {
     let out = folder("smoke");
     let run = ["run", "--workload", "admin", "--fault", FAULTS, "--minutes", "0.1", "--seed", "20"];
     let (passed, text) = jepsen(&[&run[..], &["--out", &out]].concat());

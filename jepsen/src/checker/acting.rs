@@ -1,29 +1,30 @@
-//! At most one node acts for a slot: the slots that nodes with a lease act for at one moment are
-//! never more than there are.
+//! Checks that at most one node serves a slot at a time: the slot counts of all nodes that hold a
+//! lease must never add up to more than the number of slots.
 //!
-//! A node that acts before and after another one was asked has acted meanwhile: it would have to
-//! be caught up and up for a while to get its slots back in between. That does not hold while an
-//! operator drains and undrains, nor in a planned move, in which both may act for some
-//! milliseconds (`docs/architecture/ownership.md`): answers of such times are passed over.
+//! Nodes are sampled at different times. A node that serves slots both shortly before and shortly
+//! after another node's sample is assumed to have served them in between, because losing and
+//! regaining slots takes longer than that. The assumption does not hold during a planned move
+//! (drain, undrain, rolling restart), in which both nodes may serve a slot for a few milliseconds,
+//! so samples taken then are ignored.
 
 use super::{Checker, Finding, Opinion};
 use crate::fact::{Acting, Converged, Inject, Slots};
 use crate::history::{History, HistoryOp, OpType, pairs};
 
-/// Two answers of one node so far apart say nothing of the time between them.
+/// Samples further apart than this are not compared.
 const GAP_NS: u64 = 400_000_000;
 
-/// A drain goes on for so long after it was asked for: slots move, and come back.
+/// How long slots may keep moving after a drain or undrain request.
 const MOVING_NS: u64 = 1_500_000_000;
 
 pub(super) const CHECKER: Checker =
-    Checker { name: "acting", about: "no two nodes act for the same slot at one time", check };
+    Checker { name: "acting", about: "no two nodes serve the same slot at the same time", check };
 
 fn check(history: &History) -> Opinion {
     let total = history.facts::<Slots>("slots").map(|(_, seen)| seen.slots.len() as u64).max();
     let all: Vec<(&HistoryOp, Acting)> = history.facts("acting").collect();
     let Some(total) = total.filter(|_| !all.is_empty()) else {
-        return Opinion::idle(CHECKER.name, "nobody was asked");
+        return Opinion::idle(CHECKER.name, "no samples");
     };
     let mut nodes: Vec<u64> = all.iter().map(|(_, acting)| acting.node).collect();
     nodes.sort_unstable();
@@ -54,19 +55,19 @@ fn check(history: &History) -> Opinion {
             }
         }
         if sum > total {
-            let what = format!("{sum} slots are acted for, and there are {total}");
+            let what = format!("nodes serve {sum} slots in total, but only {total} exist");
             findings.push(Finding::new(what, &lines));
         }
     }
-    Opinion::of(CHECKER.name, format!("{} answers", all.len()), findings)
+    Opinion::of(CHECKER.name, format!("{} samples", all.len()), findings)
 }
 
-/// Times in which slots move because somebody wants them to.
+/// Returns the time intervals of planned slot moves.
 fn planned_moves(history: &History) -> Vec<(u64, u64)> {
     let mut moves: Vec<(u64, u64)> = pairs(history, &["write"])
         .iter()
         .map(|pair| {
-            // A drain of which nobody knows when it happened may happen late.
+            // A drain with an unknown outcome may take effect late.
             let end = pair.end.map_or(pair.invoke.time, |end| end.time);
             let late = if pair.outcome() == OpType::Ok { MOVING_NS } else { 4 * MOVING_NS };
             (pair.invoke.time, end + late)
@@ -84,7 +85,7 @@ fn planned_moves(history: &History) -> Vec<(u64, u64)> {
     moves
 }
 
-/// Faults that are planned moves.
+/// Faults that move slots gracefully.
 const PLANNED: [&str; 2] = ["drain", "rolling-restart"];
 
 #[cfg(test)]
@@ -105,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn two_that_act_at_once_are_found() {
+    fn detects_two_nodes_serving_the_same_slot() {
         let at_once = [(1, true, 2), (2, true, 2), (1, true, 2)];
         assert_eq!(check(&history(&at_once)).verdict, Verdict::Invalid);
         let deposed = [(1, true, 2), (2, true, 2), (1, false, 2)];

@@ -1,4 +1,4 @@
-//! Alarms: what the webhook has heard against what the cluster has committed.
+//! Compares the alarm events that the webhook received with those that the cluster committed.
 
 use holdline_cluster_tests::webhook::AlarmLedger;
 
@@ -7,21 +7,21 @@ use crate::history::History;
 
 pub(super) const CHECKER: Checker = Checker {
     name: "alarms",
-    about: "no alarm is doubled; each committed event is delivered, in order and under one id, and no other",
+    about: "no alarm is duplicated; the webhook receives exactly the committed events, in order and with stable ids",
     check,
 };
 
 fn check(history: &History) -> Opinion {
     let ledger = history.facts::<AlarmLedger>("alarm-ledger").next();
     let Some((op, ledger)) = ledger.filter(|(_, it)| *it != AlarmLedger::default()) else {
-        return Opinion::idle(CHECKER.name, "no alarms were seen delivered");
+        return Opinion::idle(CHECKER.name, "no alarm deliveries");
     };
     let (alarms, posts) = (ledger.alarms.len(), ledger.posts.len());
     let refused = ledger.posts.iter().filter(|post| !post.taken).count();
     let findings = ledger.faults().into_iter().map(|what| Finding::new(what, &[op])).collect();
     Opinion::of(
         CHECKER.name,
-        format!("{alarms} alarms, {posts} posts, {refused} refused"),
+        format!("{alarms} alarms, {posts} posts, {rejected} rejected"),
         findings,
     )
 }
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_anomaly_is_found() {
+    fn detects_each_anomaly() {
         let alarm = json!({"id": 1, "started_at": "1", "ended_at": "3"});
         let post = |(seq, step): (u64, &str)| {
             let body = json!({"type": step, "seq": seq, "data": alarm}).to_string();

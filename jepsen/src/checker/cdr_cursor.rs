@@ -1,5 +1,5 @@
-//! A consumer of call detail records that remembers its cursor gets every record once, in order,
-//! whichever node it asks, whatever happens meanwhile.
+//! Checks that a CDR consumer that keeps its cursor receives every CDR exactly once and in order,
+//! from any node and under any fault.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::history::History;
 
 pub(super) const CHECKER: Checker = Checker {
     name: "cdr-cursor",
-    about: "a consumer with a cursor gets every CDR exactly once, in order",
+    about: "a consumer with a cursor receives every CDR exactly once, in order",
     check,
 };
 
@@ -27,7 +27,7 @@ fn check(history: &History) -> Opinion {
         for id in &page.ids {
             let place = place(id);
             if place.is_none() || place <= last {
-                findings.push(Finding::new(format!("record {id} comes after {last:?}"), &[op]));
+                findings.push(Finding::new(format!("CDR {id} is duplicated or out of order: it follows {last:?}"), &[op]));
             }
             last = place.max(last);
             got.insert(id.clone());
@@ -35,14 +35,14 @@ fn check(history: &History) -> Opinion {
     }
     for (op, cdr) in history.facts::<CdrView>("cdr") {
         if !got.contains(&cdr.id) {
-            findings.push(Finding::new(format!("record {} was never delivered", cdr.id), &[op]));
+            findings.push(Finding::new(format!("CDR {} was never delivered", cdr.id), &[op]));
         }
     }
-    let summary = format!("{} records in {} pages", got.len(), pages.len());
+    let summary = format!("{} CDRs in {} pages", got.len(), pages.len());
     Opinion::of(CHECKER.name, summary, findings)
 }
 
-/// An id as its place in the log.
+/// Parses a CDR id into its Raft log index and its position within the entry.
 fn place(id: &str) -> Option<(u64, u64)> {
     let (index, position) = id.split_once('.')?;
     Some((index.parse().ok()?, position.parse().ok()?))
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_missing_and_disordered_records_are_found() {
+    fn detects_duplicated_missing_and_reordered_cdrs() {
         assert_eq!(verdict(&[&["5.0"], &["10.1"]]), Verdict::Valid);
         assert_eq!(verdict(&[&["5.0", "10.1"], &["10.1"]]), Verdict::Invalid);
         assert_eq!(verdict(&[&["10.1"], &["5.0"]]), Verdict::Invalid);

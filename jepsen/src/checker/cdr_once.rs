@@ -1,4 +1,4 @@
-//! Exactly one call detail record per call: no id twice, no call twice, no call without.
+//! Checks that every answered call has exactly one CDR and that CDR ids are unique.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ pub(super) const CHECKER: Checker =
 
 fn check(history: &History) -> Opinion {
     if Run::of(history).is_some_and(|run| run.system == "kamailio") {
-        return Opinion::idle(CHECKER.name, "the system writes no records");
+        return Opinion::idle(CHECKER.name, "the system under test writes no CDRs");
     }
     let mut ids: BTreeMap<String, Vec<&HistoryOp>> = BTreeMap::new();
     let mut calls: BTreeMap<String, Vec<&HistoryOp>> = BTreeMap::new();
@@ -41,9 +41,9 @@ fn check(history: &History) -> Opinion {
         }
     }
     for number in answered.difference(&billed) {
-        findings.push(Finding::new(format!("call {number} was answered and is not billed"), &[]));
+        findings.push(Finding::new(format!("call {number} was answered but not billed"), &[]));
     }
-    let summary = format!("{} records, {} answered calls", ids.len(), answered.len());
+    let summary = format!("{} CDRs, {} answered calls", ids.len(), answered.len());
     Opinion::of(CHECKER.name, summary, findings)
 }
 
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_or_too_few_records_are_found() {
+    fn detects_duplicated_and_missing_cdrs() {
         assert_eq!(check(&call().cdr("5.0", "100", 10).done()).verdict, Verdict::Valid);
         assert_eq!(check(&call().done()).verdict, Verdict::Invalid);
         let twice = call().cdr("5.0", "100", 10).cdr("6.0", "100", 10).done();

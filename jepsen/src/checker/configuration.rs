@@ -1,8 +1,9 @@
-//! Versions of the configuration: linearizable, none lost, none half in force.
+//! Checks that configuration versions are linearizable, never lost, and applied atomically.
 //!
-//! Each write has a mark of its own and each answer names a version, so the order is given and needs no search. It is a
-//! linearization if versions and marks go together one to one and it agrees with real time. A version that was lost shows
-//! as a read that goes back, or as a number that is given twice.
+//! Each write carries a unique mark and each response names a version, so the order is known and
+//! needs no search. The order is a linearization if versions map one-to-one to marks and it is
+//! consistent with real time. A lost version shows up as a stale read or as a reused version
+//! number.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use crate::history::{History, HistoryOp, OpType, edn, pairs};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "configuration",
-    about: "versions of the configuration are linearizable, none is lost, none is half in force",
+    about: "configuration versions are linearizable, never lost, and applied atomically",
     check,
 };
 
@@ -36,24 +37,24 @@ fn check(history: &History) -> Opinion {
     for (invoke, end, ConfigFact { version, mark, parts, acting, .. }) in &done {
         let write = writes.get(mark).filter(|(write, _)| write.index < end.index);
         let faults = [
-            (marks.entry(*version).or_insert(*mark) != mark, "has two texts"),
+            (marks.entry(*version).or_insert(*mark) != mark, "has two different documents"),
             (
                 versions.entry(*mark).or_insert(*version) != version,
                 "is a write that took effect twice",
             ),
-            (*version < newest_before(invoke), "is older than one that was seen before"),
+            (*version < newest_before(invoke), "is older than a version observed earlier"),
             // Mark 0 is the version that was active before the first write.
-            (*mark > 0 && write.is_none(), "was refused, or not written yet"),
+            (*mark > 0 && write.is_none(), "was rejected or not yet written"),
             (
                 write.is_some_and(|it| *version <= newest_before(it.0)),
-                "is not newer than what was there before its write",
+                "is not newer than a version observed before its write began",
             ),
             (
                 write.and_then(|it| it.1).is_some_and(|it| it + 1 != *version),
-                "follows another than it was made for",
+                "violates its version precondition",
             ),
-            (parts.iter().any(|part| part != mark), "is half in force"),
-            (acting.iter().any(|it| it < version), "was answered before it was in force"),
+            (parts.iter().any(|part| part != mark), "is partially applied"),
+            (acting.iter().any(|it| it < version), "was acknowledged before it was active"),
         ];
         let found = faults.iter().filter(|fault| fault.0);
         findings.extend(
@@ -63,11 +64,11 @@ fn check(history: &History) -> Opinion {
     let whole = done.iter().filter(|it| !it.2.parts.is_empty()).count();
     let acting: usize = done.iter().map(|it| it.2.acting.len()).sum();
     if findings.is_empty() && (whole == 0 || acting == 0) {
-        return Opinion::idle(CHECKER.name, "no version was seen in force");
+        return Opinion::idle(CHECKER.name, "no version was observed to be active");
     }
     let (operations, versions) = (all.len(), marks.values().filter(|mark| **mark > 0).count());
     let summary =
-        format!("{operations} operations, {versions} versions, {whole} reads of all parts");
+        format!("{operations} operations, {versions} versions, {whole} complete reads");
     Opinion::of(CHECKER.name, summary, findings)
 }
 
@@ -77,19 +78,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_anomaly_is_found() {
+    fn detects_each_anomaly() {
         let of = |version, mark| ConfigFact { version, mark, ..ConfigFact::default() };
         for (f, last, expected) in [
             (READ, ConfigFact { parts: vec![20; 3], ..of(2, 20) }, ""),
             (READ, of(3, 40), ""),
             (READ, of(1, 10), "is older"),
-            (WRITE, of(2, 50), "two texts"),
+            (WRITE, of(2, 50), "two different documents"),
             (READ, of(3, 20), "twice"),
             (READ, of(3, 0), "twice"),
-            (READ, of(3, 30), "was refused"),
-            (WRITE, ConfigFact { expected: Some(1), ..of(3, 50) }, "follows another"),
-            (READ, ConfigFact { parts: vec![20, 10, 20], ..of(2, 20) }, "half in force"),
-            (WRITE, ConfigFact { acting: vec![3, 2], ..of(3, 50) }, "before it was in force"),
+            (READ, of(3, 30), "was rejected"),
+            (WRITE, ConfigFact { expected: Some(1), ..of(3, 50) }, "version precondition"),
+            (READ, ConfigFact { parts: vec![20, 10, 20], ..of(2, 20) }, "partially applied"),
+            (WRITE, ConfigFact { acting: vec![3, 2], ..of(3, 50) }, "before it was active"),
         ] {
             let ops = [
                 (READ, OpType::Ok, of(0, 0)),

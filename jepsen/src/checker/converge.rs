@@ -1,4 +1,4 @@
-//! Convergence: once everything is healed, all nodes have the same state, in time.
+//! Checks that after faults are healed, all nodes converge on the same state within the time limit.
 
 use super::{Checker, Finding, Opinion};
 use crate::fact::{Converged, Final};
@@ -18,9 +18,9 @@ fn check(history: &History) -> Opinion {
         times += 1;
         slowest = slowest.max(converged.ms);
         if !converged.ok {
-            let after = converged.after.map_or("the end".to_owned(), |id| format!("fault {id}"));
+            let after = converged.after.map_or("the last fault".to_owned(), |id| format!("fault {id}"));
             let what =
-                format!("after {after}: not within {} ms: {}", converged.ms, converged.missing);
+                format!("after {after}: did not converge within {} ms: {}", converged.ms, converged.missing);
             findings.push(Finding::new(what, &[op]));
         }
     }
@@ -28,11 +28,11 @@ fn check(history: &History) -> Opinion {
     if let Some(((first_op, first), others)) = finals.split_first() {
         for (op, other) in others {
             for (what, same) in [
-                ("applied entries", first.applied == other.applied),
+                ("applied index", first.applied == other.applied),
                 ("slots", first.slots == other.slots),
-                ("calls that are remembered", first.calls_kept == other.calls_kept),
-                ("call detail records", first.cdrs == other.cdrs),
-                ("content of the call detail records", first.digest == other.digest),
+                ("active calls and tombstones", first.calls_kept == other.calls_kept),
+                ("CDR ids", first.cdrs == other.cdrs),
+                ("CDR contents", first.digest == other.digest),
                 ("drained nodes", first.drained == other.drained),
             ] {
                 if !same {
@@ -43,10 +43,10 @@ fn check(history: &History) -> Opinion {
         }
     }
     if times == 0 && finals.is_empty() {
-        return Opinion::idle(CHECKER.name, "nothing was healed");
+        return Opinion::idle(CHECKER.name, "no fault was healed");
     }
     let summary =
-        format!("{times} times, the slowest in {slowest} ms; {} final states", finals.len());
+        format!("{times} recoveries, the slowest in {slowest} ms; {} final states", finals.len());
     Opinion::of(CHECKER.name, summary, findings)
 }
 
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn different_states_and_late_ones_are_found() {
+    fn detects_divergence_and_slow_convergence() {
         let with = |second: &Final, ok| {
             let converged = Converged { after: None, ok, ms: 5, missing: String::new() };
             let forge = Forge::default().fact("converged", &converged);

@@ -1,8 +1,9 @@
-//! The billed duration against the watches of caller and callee.
+//! Checks billed durations against the times measured by caller and callee.
 //!
-//! What is billed begins when the answer is committed: after the callee has sent it, before the
-//! caller has it. It ends when the BYE is committed: after it was first sent, before it is
-//! answered. Whatever breaks meanwhile, the bill lies between those two durations, to a second.
+//! Billing starts when the answer is committed: after the callee sends its 200 and before the
+//! caller receives it. Billing ends when the BYE is committed: after it is first sent and before
+//! its response arrives. Under any fault, the billed duration must lie within these bounds, with a
+//! tolerance of one second.
 
 use std::collections::HashMap;
 
@@ -12,11 +13,11 @@ use holdline_cluster_tests::ua::UaRole;
 use super::{Checker, Finding, Opinion};
 use crate::history::{EntryRecord, History, HistoryOp, entries};
 
-/// How far a record may be off.
+/// Tolerance of the billed duration.
 const LIMIT_MS: u64 = 1000;
 
 pub(super) const CHECKER: Checker =
-    Checker { name: "duration", about: "the billed duration is that of the call, to 1 s", check };
+    Checker { name: "duration", about: "the billed duration matches the call to within 1 s", check };
 
 fn check(history: &History) -> Opinion {
     let by_number = |role| -> HashMap<String, EntryRecord> {
@@ -37,18 +38,18 @@ fn check(history: &History) -> Opinion {
         worst = worst.max(error);
         if error > LIMIT_MS {
             let number = cdr.number();
-            let what = format!("call {number}: billed {billed} ms, it lasted {least} to {most} ms");
+            let what = format!("call {number}: billed {billed} ms, but it lasted {least} to {most} ms");
             findings.push(Finding::new(what, &lines(history, number, op)));
         }
     }
     if judged == 0 {
-        return Opinion::idle(CHECKER.name, "no records of calls that were hung up");
+        return Opinion::idle(CHECKER.name, "no CDRs of calls that ended with a BYE");
     }
-    Opinion::of(CHECKER.name, format!("{judged} records, worst: {worst} ms off"), findings)
+    Opinion::of(CHECKER.name, format!("{judged} CDRs, largest error {worst} ms"), findings)
 }
 
-/// The shortest and the longest time that the call can have lasted, in ms; `None` if no side hung
-/// up, or its BYE was never answered.
+/// Returns the lower and upper bound of the call's duration in milliseconds, or `None` if the call
+/// was not answered or no BYE transaction completed.
 fn bounds(caller: &EntryRecord, callee: &EntryRecord) -> Option<(u64, u64)> {
     let sent = callee.first(true, "200 INVITE")?;
     let received = caller.first(false, "200 INVITE")?;
@@ -78,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wrong_duration_is_found() {
+    fn detects_a_wrong_duration() {
         let billed = |ms| {
             let forge = Forge::default().call(1, "100", None).ledgers("100", 5000, &[]);
             check(&forge.cdr("5.0", "100", ms).done()).verdict

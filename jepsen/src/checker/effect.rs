@@ -1,5 +1,5 @@
-//! Whether the run was what it was to be: every planned fault happened, was seen to work, struck
-//! calls in every phase, and was healed. A run of which that cannot be said proves nothing.
+//! Checks the run itself: every planned fault was injected, took effect, hit calls in every phase,
+//! and was healed. Otherwise the run proves nothing.
 
 use std::collections::HashMap;
 
@@ -9,14 +9,14 @@ use crate::history::{History, Process, edn, pairs};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "effect",
-    about: "every planned fault took effect and struck something in every phase",
+    about: "every planned fault took effect and hit calls in every phase",
     check,
 };
 
 fn check(history: &History) -> Opinion {
     let Some(run) = Run::of(history) else {
-        let what = Finding::new("the history does not say what was run", &[]);
-        return Opinion::of(CHECKER.name, "nothing known of the run".into(), vec![what]);
+        let what = Finding::new("the history has no :run entry", &[]);
+        return Opinion::of(CHECKER.name, "unknown run".into(), vec![what]);
     };
     let injects: Vec<_> = history.facts::<Inject>("inject").collect();
     let effects: HashMap<u64, Effect> =
@@ -33,7 +33,7 @@ fn check(history: &History) -> Opinion {
         let seen = happened.iter().filter(|other| **other == fault.as_str()).count();
         let known = findings.iter().any(|f: &Finding| f.what.starts_with(&format!("{fault}:")));
         if seen < planned && !known {
-            findings.push(Finding::new(format!("{fault}: planned {planned}, begun {seen}"), &[]));
+            findings.push(Finding::new(format!("{fault}: planned {planned}, injected {seen}"), &[]));
         }
     }
     for (op, inject) in &injects {
@@ -44,9 +44,9 @@ fn check(history: &History) -> Opinion {
             ));
         };
         match effects.get(&inject.id) {
-            None => wrong("nobody looked whether it took effect".into()),
+            None => wrong("its effect was not verified".into()),
             Some(effect) if !effect.took_effect => {
-                wrong(format!("took no effect: {}", effect.evidence));
+                wrong(format!("had no effect: {}", effect.evidence));
             }
             Some(_) => {}
         }
@@ -56,13 +56,13 @@ fn check(history: &History) -> Opinion {
         for phase in &run.phases {
             let struck = |call: &&CallFact| call.under == Some(inject.id) && call.phase == *phase;
             if !calls.iter().any(|call| struck(&call)) {
-                wrong(format!("struck no call in phase {phase}"));
+                wrong(format!("hit no call in phase {phase}"));
             }
         }
     }
     let attempts = history.ops.iter().filter(|op| matches!(op.process, Process::Client(_))).count();
     if attempts == 0 {
-        findings.push(Finding::new("nothing was attempted", &[]));
+        findings.push(Finding::new("the history has no client operations", &[]));
     }
     let summary = format!("{} of {} planned faults", injects.len(), run.planned.len());
     Opinion::of(CHECKER.name, summary, findings)
@@ -85,14 +85,14 @@ mod tests {
     }
 
     #[test]
-    fn a_run_in_which_everything_happened_is_valid() {
+    fn a_complete_run_is_valid() {
         let forge = run().inject(1, "pause").fact("effect", &effect(true));
         let history = forge.call(1, "1", Some(1)).fact("healed", &Heal { id: 1 }).done();
         assert_eq!(check(&history).verdict, Verdict::Valid, "{:?}", check(&history));
     }
 
     #[test]
-    fn whatever_is_missing_makes_it_invalid() {
+    fn any_missing_step_makes_the_run_invalid() {
         let healed = Heal { id: 1 };
         let bad = [
             run().call(1, "1", None).done(),

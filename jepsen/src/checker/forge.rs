@@ -1,4 +1,4 @@
-//! Histories made by hand, for the tests of the checkers.
+//! Builds synthetic histories for the checkers' tests.
 
 use serde::Serialize;
 use serde_json::json;
@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::fact::{CallFact, Inject, RegisterFact};
 use crate::history::{EntryRecord, EventRecord, History, HistoryOp, OpType, Process, edn};
 
-/// Builds a history; every line is a millisecond after the one before.
+/// Builds a history whose entries are one millisecond apart.
 #[derive(Debug, Default)]
 pub(super) struct Forge {
     ops: Vec<HistoryOp>,
@@ -72,7 +72,8 @@ impl Forge {
         self.op(OpType::Invoke, process, "call", &call).op(OpType::Ok, process, "call", &call)
     }
 
-    /// Both ledgers of a call that went well, answered for `talk_ms`, with the events given left out.
+    /// Adds the caller's and callee's ledger entries for a successful call of `talk_ms`, omitting
+    /// the events in `without`.
     pub(super) fn ledgers(self, number: &str, talk_ms: u64, without: &[&str]) -> Self {
         let event = |at: u64, sent, kind: &str| EventRecord {
             at: at * 1_000_000,
@@ -110,12 +111,12 @@ impl Forge {
             .fact("callee-call", &entry("callee", callee))
     }
 
-    /// A call detail record of a call that was admitted then.
+    /// Adds the CDR of a call admitted at `admitted_at`.
     pub(super) fn cdr_admitted(self, id: &str, number: &str, admitted_at: &str) -> Self {
         self.record(id, number, 10, admitted_at)
     }
 
-    /// A call detail record of an answered call.
+    /// Adds the CDR of an answered call.
     pub(super) fn cdr(self, id: &str, number: &str, duration_ms: u64) -> Self {
         self.record(id, number, duration_ms, "")
     }

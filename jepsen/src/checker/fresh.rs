@@ -1,4 +1,4 @@
-//! Liveness: calls placed after everything is healed all succeed.
+//! Checks liveness: all calls placed after the last fault is healed succeed.
 
 use super::ledgers::{judged, lines_of};
 use super::{Checker, Finding, Opinion};
@@ -13,14 +13,14 @@ pub(super) const CHECKER: Checker =
 fn check(history: &History) -> Opinion {
     let fresh: Vec<_> = judged(history).into_iter().filter(|it| it.call.phase == PHASE).collect();
     if fresh.is_empty() {
-        return Opinion::idle(CHECKER.name, "no fresh calls");
+        return Opinion::idle(CHECKER.name, "no calls after healing");
     }
     let lost = fresh.iter().filter_map(|judged| {
         let (number, loss) = judged.verdict.lost.first()?;
         let lines = lines_of(history, number, judged.invoke);
-        Some(Finding::new(format!("fresh call {number}: {loss}"), &lines))
+        Some(Finding::new(format!("call {number}, placed after healing: {loss}"), &lines))
     });
-    Opinion::of(CHECKER.name, format!("{} fresh calls", fresh.len()), lost.collect())
+    Opinion::of(CHECKER.name, format!("{} calls after healing", fresh.len()), lost.collect())
 }
 
 #[cfg(test)]
@@ -32,7 +32,7 @@ mod tests {
     use crate::history::OpType;
 
     #[test]
-    fn a_fresh_call_that_fails_is_found() {
+    fn detects_a_failed_call_after_healing() {
         let call = CallFact {
             number: "100".into(),
             phase: PHASE.into(),

@@ -1,7 +1,8 @@
-//! No call outlives its hang-up: after a first BYE, answered or not, the other side is told and the bill ends.
+//! Checks that no call outlives its first BYE: the other party receives a BYE and billing stops,
+//! even if the first BYE gets no response.
 //!
-//! [`super::duration`] is exact, but only where the BYE was answered. A BYE over a connection is said once, and may
-//! never be.
+//! [`super::duration`] is more precise but covers only completed BYE transactions. A BYE over TCP
+//! or TLS is not retransmitted and may never get a response.
 
 use std::collections::HashMap;
 
@@ -12,11 +13,11 @@ use super::duration::lines;
 use super::{Checker, Finding, Opinion};
 use crate::history::{History, entries};
 
-/// As long as the BYE's transaction lasts (RFC 3261, timer F). No fault is longer.
+/// The lifetime of a BYE transaction (RFC 3261, Timer F).
 const LIMIT_MS: u64 = 32_000;
 
 pub(super) const CHECKER: Checker =
-    Checker { name: "hang-up", about: "no call and no bill outlives its first BYE", check };
+    Checker { name: "hang-up", about: "the call and its billing end after the first BYE", check };
 
 fn check(history: &History) -> Opinion {
     let callees = entries(history, UaRole::Callee).map(|entry| (entry.number.clone(), entry));
@@ -24,7 +25,7 @@ fn check(history: &History) -> Opinion {
     let cdrs = history.facts::<CdrView>("cdr").map(|it| (it.1.number().to_owned(), it));
     let cdrs: HashMap<_, _> = cdrs.collect();
     if cdrs.is_empty() {
-        return Opinion::idle(CHECKER.name, "no records");
+        return Opinion::idle(CHECKER.name, "no CDRs");
     }
     let (mut judged, mut worst, mut findings) = (0, 0, Vec::new());
     for caller in entries(history, UaRole::Caller) {
@@ -38,7 +39,7 @@ fn check(history: &History) -> Opinion {
         judged += 1;
         let Some((op, cdr)) = cdrs.get(number) else {
             findings
-                .push(Finding::new(format!("call {number} was hung up, and has no record"), &[]));
+                .push(Finding::new(format!("call {number} was hung up but has no CDR"), &[]));
             continue;
         };
         let beyond = cdr.duration_ms.saturating_sub(super::ms(hung_up.saturating_sub(answered)));
@@ -50,7 +51,7 @@ fn check(history: &History) -> Opinion {
         let what = if beyond > LIMIT_MS {
             format!("call {number} is billed for {beyond} ms after its BYE")
         } else if !all_know {
-            format!("call {number} was hung up, and the other side was not told in time")
+            format!("call {number} was hung up, but the other party received no BYE in time")
         } else {
             continue;
         };
@@ -58,7 +59,7 @@ fn check(history: &History) -> Opinion {
     }
     Opinion::of(
         CHECKER.name,
-        format!("{judged} hang-ups, billed {worst} ms beyond at most"),
+        format!("{judged} hang-ups, billed at most {worst} ms past the BYE"),
         findings,
     )
 }
@@ -70,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bye_that_nobody_heard_is_found() {
+    fn detects_a_lost_bye() {
         let verdict = |billed: &str, ms, without: &str| {
             let forge = Forge::default().ledgers("100", 5000, &["caller 200 BYE", without]);
             check(&forge.cdr("5.0", billed, ms).done()).verdict

@@ -1,11 +1,12 @@
-//! No immortal calls: when both sides of every call are done, no node has any.
+//! Checks for leaked calls: once both parties of every call have hung up, no node has an active
+//! call.
 
 use super::{Checker, Finding, Opinion};
 use crate::fact::Final;
 use crate::history::History;
 
 pub(super) const CHECKER: Checker =
-    Checker { name: "immortal", about: "no call stays up when both sides have ended it", check };
+    Checker { name: "immortal", about: "no call stays active after both parties have ended it", check };
 
 fn check(history: &History) -> Opinion {
     let finals: Vec<_> = history.facts::<Final>("final").collect();
@@ -13,7 +14,7 @@ fn check(history: &History) -> Opinion {
         return Opinion::idle(CHECKER.name, "no final state");
     }
     let still = finals.iter().filter(|(_, last)| last.calls_up > 0).map(|(op, last)| {
-        Finding::new(format!("node {} still has {} calls", last.node, last.calls_up), &[op])
+        Finding::new(format!("node {} still has {} active calls", last.node, last.calls_up), &[op])
     });
     Opinion::of(CHECKER.name, format!("{} nodes", finals.len()), still.collect())
 }
@@ -25,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_that_stays_is_found() {
+    fn detects_a_leaked_call() {
         let with = |calls_up| {
             let last = Final {
                 node: 1,

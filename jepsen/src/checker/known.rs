@@ -1,4 +1,5 @@
-//! No 481: whatever becomes of a node, nobody is told that a call does not exist.
+//! Checks that no party receives 481 (Call/Transaction Does Not Exist) or a message that belongs to
+//! none of its calls.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,7 @@ use crate::history::{EntryRecord, History, StrayRecord, witness_word};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "no-481",
-    about: "nobody is told that his call does not exist, and nobody gets what is no call of his",
+    about: "no party receives a 481 or a stray message",
     check,
 };
 
@@ -32,7 +33,8 @@ fn check(history: &History) -> Opinion {
     }
     let mut given_up = BTreeSet::new();
     for (op, stray) in history.facts::<StrayRecord>("stray") {
-        // A new owner cannot know whether the INVITE of a call that was given up has arrived.
+        // After a takeover, the new owner cannot know whether the INVITE of an abandoned call
+        // reached the callee, so it sends a CANCEL anyway.
         if stray.side == "callee" && stray.kind == "CANCEL" && !answered.contains(&stray.call_id) {
             given_up.insert(stray.call_id.clone());
             if given_up.len() <= unanswered {
@@ -40,7 +42,7 @@ fn check(history: &History) -> Opinion {
             }
         }
         let what =
-            format!("the {} got {} of no call (Call-ID {})", stray.side, stray.kind, stray.call_id);
+            format!("the {} received a stray {} (Call-ID {})", stray.side, stray.kind, stray.call_id);
         findings.push(Finding::new(what, &[op]));
     }
     if calls == 0 {
@@ -66,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_481_or_a_stray_is_found() {
+    fn detects_a_481_and_a_stray_message() {
         let with = |anomalies: &[&str]| Forge::default().fact("caller-call", &entry(anomalies));
         assert_eq!(check(&with(&[]).done()).verdict, Verdict::Valid);
         assert_eq!(check(&with(&["does-not-exist: BYE"]).done()).verdict, Verdict::Invalid);
@@ -76,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unanswered_call_excuses_the_cancels_of_one_leg() {
+    fn an_unanswered_call_allows_stray_cancels_on_one_leg() {
         let verdict = |legs: &[&str]| {
             let history =
                 legs.iter().fold(Forge::default().fact("caller-call", &entry(&[])), |all, leg| {

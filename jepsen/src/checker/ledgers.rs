@@ -1,5 +1,6 @@
-//! The three ledgers: what the caller saw, what the callee saw, what is billed. A call that either
-//! side did not get as it was due is lost, whatever the switch says.
+//! Reconciles three ledgers: the caller's messages, the callee's messages and the CDRs. A call is
+//! lost if either party missed a message that it should have received, regardless of what the
+//! switch reports.
 
 use std::collections::BTreeMap;
 
@@ -14,29 +15,29 @@ use crate::history::{History, HistoryOp, edn, ledger, pairs};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "ledgers",
-    about: "no call is lost: the caller's, the callee's and the billing ledger agree",
+    about: "no call is lost: the caller's ledger, the callee's ledger and the CDRs agree",
     check,
 };
 
-/// Calls and losses of one phase under one fault.
+/// Call counts for one phase under one fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Losses {
     /// Calls placed.
     pub calls: usize,
     /// Calls lost.
     pub lost: usize,
-    /// Ways in which they were lost, and how many.
+    /// Lost calls by reason.
     pub why: BTreeMap<String, usize>,
 }
 
-/// A call of the history and what became of it.
+/// A call and the result of reconciling its ledgers.
 pub(super) struct Judged<'a> {
     pub(super) call: CallFact,
     pub(super) invoke: &'a HistoryOp,
     pub(super) verdict: Reconciled,
 }
 
-/// All calls, reconciled one by one.
+/// Reconciles every call in the history.
 pub(super) fn judged(history: &History) -> Vec<Judged<'_>> {
     let start = Instant::now();
     let caller = ledger(history, UaRole::Caller, start);
@@ -45,7 +46,7 @@ pub(super) fn judged(history: &History) -> Vec<Judged<'_>> {
     for (_, cdr) in history.facts::<CdrView>("cdr") {
         cdrs.entry(cdr.number().to_owned()).or_default().push(cdr);
     }
-    // A system without records is judged by what its users saw.
+    // Kamailio writes no CDRs here, so only the caller's and callee's ledgers are compared.
     let records = Run::of(history).is_none_or(|run| run.system != "kamailio");
     let judge = |pair: crate::history::Pair<'_>| {
         let call: CallFact = edn::from_value(&pair.invoke.value).ok()?;
@@ -70,8 +71,10 @@ pub(super) fn judged(history: &History) -> Vec<Judged<'_>> {
         .collect()
 }
 
-/// When the network may have lost the only ACK of a call that was hung up before the callee could
-/// ask for another one: no switch can help that, and the callee has its BYE.
+/// Returns the time intervals in which the network may drop SIP packets.
+///
+/// In these intervals a missing ACK is not a loss: if the only ACK is dropped and the call ends
+/// before the callee retransmits its 200, no switch could have delivered it.
 fn lossy_times(history: &History) -> Vec<(u64, u64)> {
     let healed: BTreeMap<u64, u64> =
         history.facts::<Heal>("healed").map(|(op, heal)| (heal.id, op.time)).collect();
@@ -82,10 +85,10 @@ fn lossy_times(history: &History) -> Vec<(u64, u64)> {
     history.facts::<Inject>("inject").filter_map(lossy).collect()
 }
 
-/// Faults that lose frames between nodes and agents.
+/// Faults that drop packets between nodes and user agents.
 const LOSSY: [&str; 3] = ["loss", "isolate", "mute-kill"];
 
-/// Losses by fault and phase; the fault of calls that no fault was aimed at is `none`.
+/// Returns losses by fault and phase. Background calls are listed under the fault `none`.
 #[must_use]
 pub fn losses(history: &History) -> BTreeMap<(String, String), Losses> {
     let faults: BTreeMap<u64, String> =
@@ -122,7 +125,7 @@ fn check(history: &History) -> Opinion {
     Opinion::of(CHECKER.name, summary, findings)
 }
 
-/// Lines that speak of a number.
+/// Returns the history entries that refer to the call to `number`.
 pub(super) fn lines_of<'a>(
     history: &'a History,
     number: &str,
@@ -149,12 +152,12 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_all_three_saw_is_valid() {
+    fn a_call_in_all_three_ledgers_is_valid() {
         assert_eq!(check(&history(&[])).verdict, Verdict::Valid);
     }
 
     #[test]
-    fn whatever_either_side_missed_is_a_loss() {
+    fn a_message_missed_by_either_party_is_a_loss() {
         for missing in ["caller 200 INVITE", "callee ACK", "caller over", "callee over"] {
             let opinion = check(&history(&[missing]));
             assert_eq!(opinion.verdict, Verdict::Invalid, "{missing}");
@@ -172,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn without_calls_there_is_no_opinion() {
+    fn is_idle_without_calls() {
         assert_eq!(check(&Forge::default().done()).verdict, Verdict::Idle);
     }
 }

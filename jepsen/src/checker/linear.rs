@@ -1,10 +1,11 @@
-//! Linearizability of the admin API's registers, by search: is there an order of the operations,
-//! each at one moment between its beginning and its end, in which every read sees the last write?
+//! Checks that the admin API's registers are linearizable, by searching for an order in which each
+//! operation takes effect between its invocation and its completion, and every read returns the
+//! latest write.
 //!
-//! The search is that of Wing and Gong with Lowe's memory of the states seen, per key, since
-//! registers are independent (Herlihy and Wing: linearizability is local). It is our own because
-//! the crate todc-utils (last released in 2023) wants every operation to end; a write that timed
-//! out never does, and may take effect at any later time, or not at all.
+//! This is the Wing and Gong algorithm with Lowe's memoization. It runs per key, because
+//! linearizability is local (Herlihy and Wing). The todc-utils crate is unsuitable because it
+//! requires every operation to complete, while a write that timed out may take effect at any later
+//! time, or never.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -12,12 +13,12 @@ use super::{Checker, Finding, Opinion, Verdict};
 use crate::fact::RegisterFact;
 use crate::history::{History, HistoryOp, OpType, edn, pairs};
 
-/// States looked at before the search gives up: then the answer is unknown.
+/// States to explore before the search stops with the verdict `Unknown`.
 const STATES: usize = 2_000_000;
 
 pub(super) const CHECKER: Checker = Checker {
     name: "linearizable",
-    about: "the admin API's writes and reads are linearizable (search per key)",
+    about: "admin API writes and reads are linearizable (search per key)",
     check,
 };
 
@@ -26,7 +27,7 @@ pub(super) const CHECKER: Checker = Checker {
 struct Try<'a> {
     op: &'a HistoryOp,
     from: u64,
-    /// When it had happened for certain; never, if it need not have happened at all.
+    /// Completion time; `None` if the outcome is unknown.
     to: Option<u64>,
     write: bool,
     value: bool,
@@ -34,7 +35,7 @@ struct Try<'a> {
 
 enum Search {
     Found,
-    /// The first operations, by their ends, that fit nowhere.
+    /// No valid order exists.
     Impossible,
     GaveUp,
 }
@@ -50,7 +51,7 @@ fn check(history: &History) -> Opinion {
             continue;
         };
         let to = pair.end.filter(|_| outcome == OpType::Ok).map(|end| end.time);
-        // A read that nobody got and a write that certainly did not happen say nothing.
+        // Reads without a result and writes that definitely failed do not constrain the order.
         let counts = if write { outcome != OpType::Fail } else { outcome == OpType::Ok };
         if let Some(value) = register.value.filter(|_| counts) {
             let one = Try { op: invoke, from: invoke.time, to, write, value };
@@ -74,12 +75,12 @@ fn check(history: &History) -> Opinion {
         Opinion::of(CHECKER.name, format!("{count} operations on {} keys", keys.len()), findings);
     if unknown && opinion.verdict == Verdict::Valid {
         opinion.verdict = Verdict::Unknown;
-        opinion.summary.push_str(", too many orders to try them all");
+        opinion.summary.push_str(", search limit exceeded");
     }
     opinion
 }
 
-/// The shortest beginning of the history that is impossible: its last operation is the proof.
+/// Reports the shortest prefix of the history that is not linearizable.
 fn shortest(key: u64, tries: &[Try<'_>]) -> Finding {
     let mut ends: Vec<u64> = tries.iter().filter_map(|one| one.to).collect();
     ends.sort_unstable();
@@ -88,7 +89,7 @@ fn shortest(key: u64, tries: &[Try<'_>]) -> Finding {
             .iter()
             .filter(|one| one.from < *end)
             .map(|one| Try { to: one.to.filter(|to| to <= end), ..*one })
-            // A read that ends later need not have happened yet.
+            // Reads that complete after the prefix are dropped.
             .filter(|one| one.write || one.to.is_some())
             .collect();
         matches!(search(&early), Search::Impossible)
@@ -101,24 +102,24 @@ fn shortest(key: u64, tries: &[Try<'_>]) -> Finding {
         .map(|one| one.op)
         .collect();
     Finding::new(
-        format!("register {key}: no order explains what was seen up to {} ms", end / 1_000_000),
+        format!("register {key}: the history up to {} ms is not linearizable", end / 1_000_000),
         &near,
     )
 }
 
-/// Operations so long before an impossible one are shown with it.
+/// How much of the history before a violation is included in the finding.
 const NEAR_NS: u64 = 2_000_000_000;
 
 fn search(tries: &[Try<'_>]) -> Search {
     let words = tries.len().div_ceil(64);
     let mut seen: HashSet<(Vec<u64>, bool)> = HashSet::new();
-    // The register is false when the cluster is formed.
+    // The register's initial value is false.
     let mut stack = vec![(vec![0_u64; words], false)];
     while let Some((done, value)) = stack.pop() {
         let is_done =
             |place: usize| done.get(place / 64).is_some_and(|w| w >> (place % 64) & 1 == 1);
         let open = || tries.iter().enumerate().filter(|(place, _)| !is_done(*place));
-        // Whoever has ended before another begins comes first.
+        // The next operation must have been invoked before the earliest pending completion.
         let Some(limit) = open().filter_map(|(_, one)| one.to).min() else { return Search::Found };
         for (place, one) in open().filter(|(_, one)| one.from <= limit) {
             if !one.write && one.value != value {
@@ -162,24 +163,24 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_timed_out_may_happen_later_or_never() {
+    fn a_timed_out_write_may_take_effect_later_or_never() {
         let lost = || written(false).write(Invoke, 1, true, None).write(Info, 1, true, None);
         assert_eq!(verdict(lost().read(2, false, 1).read(2, true, 1)), Verdict::Valid);
         assert_eq!(verdict(lost().read(2, false, 1)), Verdict::Valid);
-        // But only once.
+        // It takes effect at most once.
         let back = lost().read(2, true, 1).write(Invoke, 3, false, None).write(Ok, 3, false, None);
         assert_eq!(verdict(back.read(2, false, 1).read(2, true, 1)), Verdict::Invalid);
     }
 
     #[test]
-    fn a_write_that_failed_never_happened() {
+    fn a_failed_write_never_takes_effect() {
         let failed = || written(false).write(Invoke, 1, true, None).write(Fail, 1, true, None);
         assert_eq!(verdict(failed().read(2, false, 1)), Verdict::Valid);
         assert_eq!(verdict(failed().read(2, true, 1)), Verdict::Invalid);
     }
 
     #[test]
-    fn concurrent_writes_may_come_in_either_order() {
+    fn concurrent_writes_may_take_effect_in_either_order() {
         let both = || {
             let begun = Forge::default().write(Invoke, 1, true, None).write(Invoke, 2, false, None);
             begun.write(Ok, 1, true, None).write(Ok, 2, false, None)

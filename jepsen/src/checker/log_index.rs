@@ -1,10 +1,10 @@
-//! Linearizability of the admin API's registers, by the log: each write says which entry it is, and
-//! that settles the order. In linear time.
+//! Checks in linear time that the admin API's registers are linearizable, using the Raft log index
+//! in each response as the order.
 //!
-//! Of two writes, one of which had ended before the other began, the first has the lower entry, or the
-//! same one, since an entry holds a batch of commands; and a read whose state goes up to entry `i`
-//! sees the last write up to `i` (one of them, if an entry holds several), or one that timed out and
-//! does not say where it is.
+//! If write A completes before write B is invoked, A's index must not exceed B's. The indexes may
+//! be equal because one entry holds a batch of commands. A read at applied index `i` must return
+//! the last write up to `i` (any of them, if that entry holds several), or the value of a timed-out
+//! write, whose index is unknown.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use crate::history::{History, HistoryOp, OpType, Pair, edn, pairs};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "log-index",
-    about: "the admin API's writes and reads follow the log (entries name the order)",
+    about: "admin API writes and reads are consistent with their Raft log indexes",
     check,
 };
 
-/// The writes of one register, by their entries.
+/// The writes to one register, by log index.
 type Writes<'a> = BTreeMap<u64, Vec<(bool, &'a HistoryOp)>>;
 
 fn check(history: &History) -> Opinion {
@@ -43,7 +43,7 @@ fn check(history: &History) -> Opinion {
         }
     }
     if ended.is_empty() {
-        return Opinion::idle(CHECKER.name, "no write names its entry");
+        return Opinion::idle(CHECKER.name, "no write has a log index");
     }
     let mut findings = order(&all, &mut ended);
     let mut read = 0;
@@ -56,11 +56,11 @@ fn check(history: &History) -> Opinion {
         read += 1;
         let last = writes.get(&key).and_then(|of_key| of_key.range(..=upto).next_back());
         let last = last.map_or(&[][..], |(_, all)| all.as_slice());
-        // The register is false when the cluster is formed.
+        // The register's initial value is false.
         let fits = last.iter().any(|(written, _)| *written == value) || last.is_empty() && !value;
         let maybe = lost.iter().any(|(k, v, from)| *k == key && *v == value && *from < end.time);
         if !fits && !maybe {
-            let what = format!("register {key} reads {value} at entry {upto}");
+            let what = format!("register {key}: unexpected value {value} at index {upto}");
             let lines: Vec<&HistoryOp> = last.iter().map(|(_, op)| *op).chain([end]).collect();
             findings.push(Finding::new(what, &lines));
         }
@@ -72,7 +72,8 @@ fn register(op: &HistoryOp) -> Option<RegisterFact> {
     edn::from_value(&op.value).ok()
 }
 
-/// Writes that had ended before another one began, and have the higher entry.
+/// Finds writes whose log index is lower than that of a write that completed before they were
+/// invoked.
 fn order(all: &[Pair<'_>], ended: &mut [(u64, u64, &HistoryOp)]) -> Vec<Finding> {
     ended.sort_unstable_by_key(|(time, ..)| *time);
     let mut findings = Vec::new();
@@ -89,7 +90,7 @@ fn order(all: &[Pair<'_>], ended: &mut [(u64, u64, &HistoryOp)]) -> Vec<Finding>
         if let (Some(index), Some((earlier, op))) = (index, highest)
             && index < earlier
         {
-            let what = format!("a write is entry {index}, one that had ended before is {earlier}");
+            let what = format!("a write has index {index}, but an earlier write has index {earlier}");
             findings.push(Finding::new(what, &[op, end]));
         }
     }
@@ -112,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_are_held_against_the_log() {
+    fn reads_are_checked_against_the_log() {
         let written = || write(write(Forge::default(), 1, true, 5), 1, false, 9);
         assert_eq!(verdict(written().read(2, false, 9).read(2, true, 8)), Verdict::Valid);
         assert_eq!(verdict(written().read(2, false, 4)), Verdict::Valid);
@@ -121,13 +122,13 @@ mod tests {
     }
 
     #[test]
-    fn an_order_against_time_is_found() {
+    fn detects_a_log_order_that_contradicts_real_time() {
         let backwards = write(write(Forge::default(), 1, true, 9), 1, false, 5);
         assert_eq!(verdict(backwards), Verdict::Invalid);
     }
 
     #[test]
-    fn of_two_writes_in_one_entry_either_may_be_the_last() {
+    fn either_of_two_writes_in_one_entry_may_win() {
         let both = || write(write(Forge::default(), 1, true, 9), 1, false, 9);
         assert_eq!(verdict(both().read(2, true, 9)), Verdict::Valid);
         assert_eq!(verdict(both().read(2, false, 9)), Verdict::Valid);
@@ -136,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_timed_out_explains_what_is_read_after_it() {
+    fn a_timed_out_write_explains_only_later_reads() {
         let lost = |forge: Forge| forge.write(Invoke, 2, true, None).write(Info, 2, true, None);
         let written = write(Forge::default(), 1, false, 5);
         assert_eq!(verdict(lost(written).read(3, true, 7)), Verdict::Valid);

@@ -1,9 +1,8 @@
-//! Judges of a history. Pure: a history in, an opinion out, so that a history can be judged again
-//! later, and a judge can be judged by a history with a known fault.
+//! Checkers: pure functions from a history to a verdict. A saved history can be checked again
+//! later, and each checker is tested against synthetic histories with known anomalies.
 //!
-//! An opinion is `Valid`, `Invalid` (with the lines that prove it), `Unknown` (it could not tell)
-//! or `Idle` (there is nothing of its kind in the history). A run passes if no opinion is invalid
-//! or unknown, and every checker that the run names has an opinion: unknown is not passed.
+//! A run passes if no [`Verdict`] is `Invalid` or `Unknown` and none of the checkers that the run
+//! requires is `Idle`.
 
 mod acting;
 mod alarms;
@@ -33,52 +32,49 @@ pub use rule_one::{FAULT as MAJORITY_GONE, PHASE as EXPIRING, TIMER_FAULT};
 
 use crate::history::{History, HistoryOp};
 
-/// What a checker thinks.
+/// A checker's verdict on a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// As it should be.
+    /// The property holds.
     Valid,
-    /// Not as it should be.
+    /// The property is violated.
     Invalid,
-    /// It could not tell.
+    /// The checker could not decide. This fails the run.
     Unknown,
-    /// Nothing of its kind happened.
+    /// The history contains nothing that this checker examines.
     Idle,
 }
 
-/// Something wrong.
+/// A violation found by a checker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// What.
+    /// A description of the violation.
     pub what: String,
-    /// The lines of the history that show it.
+    /// Indexes of the history entries that show the violation.
     pub lines: Vec<u64>,
 }
 
-/// What a checker says of a history.
+/// The result of running one checker on a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opinion {
-    /// Who says it.
+    /// The checker's name.
     pub checker: &'static str,
-    /// The verdict.
     pub verdict: Verdict,
-    /// In a few words.
+    /// A one-line summary for reports.
     pub summary: String,
-    /// Everything wrong.
     pub findings: Vec<Finding>,
 }
 
-/// A checker.
+/// A named property of histories.
 #[derive(Clone, Copy, Debug)]
 pub struct Checker {
-    /// Its name.
     pub name: &'static str,
-    /// What it looks for.
+    /// The property, as shown by `jepsen list`.
     pub about: &'static str,
     check: fn(&History) -> Opinion,
 }
 
-/// All checkers.
+/// All checkers, in report order.
 pub const ALL: [Checker; 21] = [
     effect::CHECKER,
     ledgers::CHECKER,
@@ -104,14 +100,14 @@ pub const ALL: [Checker; 21] = [
 ];
 
 impl Checker {
-    /// Judges a history.
+    /// Checks a history.
     #[must_use]
     pub fn check(&self, history: &History) -> Opinion {
         (self.check)(history)
     }
 }
 
-/// Everybody's opinion. A checker that the run counts on and that has none is unknown.
+/// Runs all checkers. If a checker that the run requires is idle, its verdict becomes `Unknown`.
 #[must_use]
 pub fn check_all(history: &History) -> Vec<Opinion> {
     let run = crate::fact::Run::of(history).unwrap_or_default();
@@ -119,26 +115,26 @@ pub fn check_all(history: &History) -> Vec<Opinion> {
         let mut opinion = checker.check(history);
         if opinion.verdict == Verdict::Idle && run.checkers.iter().any(|n| n == checker.name) {
             opinion.verdict = Verdict::Unknown;
-            opinion.summary = format!("{}, although the run was to show it", opinion.summary);
+            opinion.summary = format!("{}, but this run requires the checker", opinion.summary);
         }
         opinion
     };
     ALL.iter().map(judge).collect()
 }
 
-/// Whether a run passed.
+/// Returns whether the run passed.
 #[must_use]
 pub fn passed(opinions: &[Opinion]) -> bool {
     opinions.iter().all(|o| matches!(o.verdict, Verdict::Valid | Verdict::Idle))
 }
 
 impl Opinion {
-    /// Nothing to judge.
+    /// Returns the result for a history with nothing to check.
     fn idle(checker: &'static str, why: &str) -> Self {
         Self { checker, verdict: Verdict::Idle, summary: why.to_owned(), findings: Vec::new() }
     }
 
-    /// Valid if nothing was found.
+    /// Returns a result that is valid if `findings` is empty and invalid otherwise.
     fn of(checker: &'static str, summary: String, findings: Vec<Finding>) -> Self {
         let verdict = if findings.is_empty() { Verdict::Valid } else { Verdict::Invalid };
         Self { checker, verdict, summary, findings }
@@ -151,7 +147,7 @@ impl Finding {
     }
 }
 
-/// Milliseconds of a time in a history.
+/// Converts a history timestamp to milliseconds.
 const fn ms(nanos: u64) -> u64 {
     nanos / 1_000_000
 }

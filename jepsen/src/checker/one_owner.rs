@@ -1,4 +1,4 @@
-//! One owner per slot and epoch, whoever is asked, and whatever the bills say.
+//! Checks that all nodes and all CDRs agree on the owner of each slot in each epoch.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ fn check(history: &History) -> Opinion {
     let mut note = |op, slot: u64, owner: u64, epoch: u64| {
         let (known, first) = *owners.entry((slot, epoch)).or_insert((owner, op));
         if known != owner {
-            let what = format!("slot {slot}, epoch {epoch}: owned by node {known} and by {owner}");
+            let what = format!("slot {slot}, epoch {epoch}: owned by both node {known} and node {owner}");
             findings.push(Finding::new(what, &[first, op]));
         }
     };
@@ -32,7 +32,7 @@ fn check(history: &History) -> Opinion {
         }
     }
     for (op, cdr) in history.facts::<CdrView>("cdr") {
-        // A call's id begins with its slot, four hexadecimal digits.
+        // A call id starts with its slot as four hexadecimal digits.
         let Some(slot) = cdr.call.get(..4).and_then(|hex| u64::from_str_radix(hex, 16).ok()) else {
             continue;
         };
@@ -41,9 +41,9 @@ fn check(history: &History) -> Opinion {
         }
     }
     if owners.is_empty() {
-        return Opinion::idle(CHECKER.name, "no slots seen");
+        return Opinion::idle(CHECKER.name, "no slot samples");
     }
-    Opinion::of(CHECKER.name, format!("{} pairs of slot and epoch", owners.len()), findings)
+    Opinion::of(CHECKER.name, format!("{} slot epochs", owners.len()), findings)
 }
 
 #[cfg(test)]
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_owners_of_one_epoch_are_found() {
+    fn detects_two_owners_in_one_epoch() {
         let seen = |node, owner, epoch| Slots { node, slots: vec![(7, owner, epoch)] };
         let history = |second: Slots| {
             Forge::default().fact("slots", &seen(1, 1, 3)).fact("slots", &second).done()

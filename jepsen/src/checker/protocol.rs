@@ -1,6 +1,6 @@
-//! What must not happen on the wire even to a call that survives: a request repeated otherwise
-//! than byte for byte, a second transaction for one request, a CSeq that goes back, an answer from
-//! another address, a request that nobody answers.
+//! Checks for SIP protocol violations, even in calls that survive: a retransmission that differs
+//! from the original, a second transaction for one request, a decreasing CSeq, a response from the
+//! wrong address, or a request without a response.
 
 use holdline_cluster_tests::ua::UaRole;
 
@@ -9,7 +9,7 @@ use crate::history::{EntryRecord, History, witness_word};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "protocol",
-    about: "retransmissions are byte for byte the same, no second INVITE or BYE, CSeq never goes back",
+    about: "retransmissions are identical, no INVITE or BYE is duplicated, CSeq never decreases",
     check,
 };
 
@@ -39,7 +39,7 @@ mod tests {
     use crate::history::EventRecord;
 
     #[test]
-    fn an_anomaly_is_found() {
+    fn detects_an_anomaly() {
         let event = EventRecord { at: 0, sent: true, kind: "INVITE".into(), again: false };
         let entry = |anomalies: Vec<String>| EntryRecord {
             number: "1".into(),

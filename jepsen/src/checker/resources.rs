@@ -1,17 +1,17 @@
-//! Memory and file descriptors are back to where they were.
+//! Checks for memory and file descriptor leaks by comparing usage before and after the faults.
 
 use super::{Checker, Finding, Opinion};
 use crate::fact::Resources;
 use crate::history::History;
 
-/// What the log and its cache may add, whatever happens.
+/// Allowed memory growth, for the Raft log and its cache.
 const RSS_SLACK_KIB: u64 = 128 * 1024;
-/// Files that the storage may have open more, and connections to clients that ask just then.
+/// Allowed growth in descriptors, for storage files and open admin API connections.
 const FD_SLACK: u64 = 40;
 
 pub(super) const CHECKER: Checker = Checker {
     name: "resources",
-    about: "memory (to 128 MiB) and file descriptors (to 40) are back to where they were",
+    about: "memory grows by at most 128 MiB and open file descriptors by at most 40",
     check,
 };
 
@@ -34,7 +34,7 @@ fn check(history: &History) -> Opinion {
         }
     }
     if compared == 0 {
-        return Opinion::idle(CHECKER.name, "not measured before and after");
+        return Opinion::idle(CHECKER.name, "no samples from before and after");
     }
     let worst = |of: fn(&Resources) -> u64, when: &str| {
         all.iter().filter(|(_, it)| it.when == when).map(|(_, it)| of(it)).max().unwrap_or(0)
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leak_is_found() {
+    fn detects_a_leak() {
         let at = |when: &str, rss_kib, fds| Resources {
             node: 1,
             when: when.into(),

@@ -1,5 +1,6 @@
-//! After a restore each call that the backup knows, and each later one, is billed once. What was answered between the
-//! backup and the loss of the disks may be gone with them: it is named.
+//! Checks billing across restores: every call in the backup and every call after the restore is
+//! billed exactly once. Calls answered between the backup and the restore may be lost; the summary
+//! lists them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,7 @@ use crate::history::{History, HistoryOp};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "restored",
-    about: "a billing system that goes on after a restore bills each call once",
+    about: "a billing system that resumes after a restore bills each call once",
     check,
 };
 
@@ -23,7 +24,7 @@ fn check(history: &History) -> Opinion {
     let mut bills: BTreeMap<String, Vec<&HistoryOp>> = BTreeMap::new();
     for (op, record) in history.facts::<BilledFact>("billed") {
         if !ids.insert(record.id.clone()) {
-            findings.push(Finding::new(format!("id {} is given out twice", record.id), &[op]));
+            findings.push(Finding::new(format!("CDR id {} was issued twice", record.id), &[op]));
         }
         if record.is_new {
             bills.entry(record.number).or_default().push(op);
@@ -38,12 +39,13 @@ fn check(history: &History) -> Opinion {
         if bills.contains_key(&call.number) {
             continue;
         }
-        // The backup knows what was answered before it began; who was placed while the cluster was away is new.
+        // The backup contains every call answered before it started, and calls placed after the
+        // restore belong to the new cluster. Only calls in between may be lost.
         let is_gone = |it: &RestoreFact| it.saving < call.answered && call.placed < it.restored;
         if restores.iter().any(is_gone) {
             lost.push(call.number);
         } else {
-            let what = format!("{} was answered and is not billed", call.number);
+            let what = format!("{} was answered but not billed", call.number);
             findings.push(Finding::new(what, &[op]));
         }
     }
@@ -67,7 +69,8 @@ mod tests {
         BilledFact { id: id.into(), call: call.into(), number: number.into(), is_new }
     }
 
-    /// One restore, of a backup begun at 100, back at 200; a call answered then; what was billed.
+    /// Checks a history with a backup at time 100, a restore that completes at 200, one call
+    /// answered at `answered`, and the given bills.
     fn verdict(answered: u64, bills: &[BilledFact]) -> Verdict {
         let restore = RestoreFact { saving: 100, restored: 200 };
         let call = AnsweredFact { number: "1".into(), placed: answered - 1, answered };
@@ -77,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_lost_with_the_disks_may_be_missing_and_nothing_twice() {
+    fn only_calls_between_backup_and_restore_may_be_unbilled_and_none_is_billed_twice() {
         let once = billed("1.0", "a", "1", true);
         for answered in [50, 150, 250] {
             assert_eq!(verdict(answered, std::slice::from_ref(&once)), Verdict::Valid);

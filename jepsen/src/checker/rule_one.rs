@@ -1,6 +1,6 @@
-//! Commit before you speak: a node that has lost its majority says nothing to new calls, neither
-//! to the caller nor to the callee, until it has a majority again; nor does it hang up those that
-//! have lasted as long as they may.
+//! Checks the rule "commit before you speak". A node without quorum must send nothing for a new
+//! call, to either the caller or the callee, and must not hang up a call that reaches its maximum
+//! duration.
 
 use std::collections::HashMap;
 
@@ -10,16 +10,16 @@ use super::{Checker, Finding, Opinion};
 use crate::fact::{CallFact, Effect, Heal, Inject};
 use crate::history::{EntryRecord, History, edn, pairs, witness_word};
 
-/// The fault under which no node has a majority.
+/// The name of the fault that takes quorum away.
 pub const FAULT: &str = "majority-gone";
-/// The same, while calls come to their end by a timer.
+/// The name of the fault that takes quorum away while calls reach their maximum duration.
 pub const TIMER_FAULT: &str = "majority-gone-timer";
-/// The phase of calls that a timer is about to end.
+/// The phase of calls that are about to reach their maximum duration.
 pub const PHASE: &str = "expiring";
 
 pub(super) const CHECKER: Checker = Checker {
     name: "rule-one",
-    about: "a node without a majority answers no new call and calls nobody",
+    about: "a node without quorum sends nothing for new or expiring calls",
     check,
 };
 
@@ -50,7 +50,7 @@ fn check(history: &History) -> Opinion {
         }
     }
     if silent.is_empty() {
-        return Opinion::idle(CHECKER.name, "no call was placed while the majority was gone");
+        return Opinion::idle(CHECKER.name, "no call was placed during quorum loss");
     }
     let mut findings = Vec::new();
     for role in [UaRole::Caller, UaRole::Callee] {
@@ -62,12 +62,12 @@ fn check(history: &History) -> Opinion {
             };
             if let Some(event) = entry.events.iter().find(early) {
                 let what =
-                    format!("call {}: the {role:?} got {} too soon", entry.number, event.kind);
+                    format!("call {}: the {role:?} received {} during quorum loss", entry.number, event.kind);
                 findings.push(Finding::new(what, &[op]));
             }
         }
     }
-    let summary = format!("{} calls placed or ending while the majority was gone", silent.len());
+    let summary = format!("{} calls placed or expiring during quorum loss", silent.len());
     Opinion::of(CHECKER.name, summary, findings)
 }
 
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bye_that_no_majority_knows_of_is_found() {
+    fn detects_an_uncommitted_bye() {
         let with = |kind: &str| {
             let event = EventRecord { at: 3_500_000, sent: false, kind: kind.into(), again: false };
             let entry = EntryRecord {
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_before_the_majority_is_back_is_found() {
+    fn detects_a_response_during_quorum_loss() {
         assert_eq!(check(&history(3)).verdict, Verdict::Invalid);
         assert_eq!(check(&history(9)).verdict, Verdict::Valid);
         assert_eq!(check(&Forge::default().done()).verdict, Verdict::Idle);

@@ -1,8 +1,8 @@
-//! A limited class over every window of time: never more calls than rate × time + burst, whatever
-//! broke meanwhile. Judged by the records of its calls alone.
+//! Checks that a rate-limited class admits at most rate × time + burst calls in every time window,
+//! under any fault.
 //!
-//! A record says when its call was admitted, by the clock of the node that proposed it, so this judges
-//! only runs in which no clock was touched.
+//! Admission times come from the CDRs, which use the clock of the proposing node. The checker is
+//! therefore idle in runs with clock faults.
 
 use holdline_cluster_tests::cluster::CdrView;
 use holdline_cluster_tests::ua::UaRole;
@@ -15,7 +15,7 @@ use crate::history::{History, HistoryOp, entries};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "limits",
-    about: "over every window of time a class admits at most rate x time + burst",
+    about: "a class admits at most rate x time + burst calls in every time window",
     check,
 };
 
@@ -25,7 +25,7 @@ fn check(history: &History) -> Opinion {
     };
     let clocks = |inject: &Inject| inject.fault.starts_with("clock");
     if history.facts::<Inject>("inject").any(|(_, inject)| clocks(&inject)) {
-        return Opinion::idle(CHECKER.name, "clocks were touched: records do not tell the time");
+        return Opinion::idle(CHECKER.name, "CDR timestamps are unreliable under clock faults");
     }
     let of_class = |cdr: &CdrView| cdr.number().starts_with(&limit.prefix);
     let mut admitted: Vec<(u64, &HistoryOp)> = history
@@ -38,7 +38,7 @@ fn check(history: &History) -> Opinion {
         .filter(|entry| entry.number.starts_with(&limit.prefix))
         .filter(|entry| entry.first(false, "503 INVITE").is_some())
         .count();
-    let summary = format!("{} admitted, {refused} refused", admitted.len());
+    let summary = format!("{} admitted, {rejected} rejected", admitted.len());
     if admitted.is_empty() || refused == 0 {
         let summary = format!("{summary}: the limit was never reached");
         let verdict = Verdict::Unknown;
@@ -55,19 +55,19 @@ fn check(history: &History) -> Opinion {
     Opinion::of(CHECKER.name, summary, findings.into_iter().collect())
 }
 
-/// So far two nodes may be apart on the limits' clock, by the way that their first entries took: a window
-/// of records may be longer than it seems by as much.
+/// Maximum offset between two nodes' views of the limiter clock, caused by the latency of their
+/// first log entries. A window may be this much longer than its CDR timestamps suggest.
 const APART_MS: u64 = 250;
 
-/// By how many calls there are too many, from where to where.
+/// The number of excess calls, and the first and last admission of the window.
 type Window<'a> = (u64, (u64, &'a HistoryOp), (u64, &'a HistoryOp));
 
-/// The window with the most calls above what may be, if there is one.
+/// Returns the window that exceeds the limit by the most calls, if any does.
 fn worst<'a>(limit: &Limit, admitted: &[(u64, &'a HistoryOp)]) -> Option<Window<'a>> {
     let mut worst: Option<Window<'a>> = None;
     for (place, from) in admitted.iter().enumerate() {
         for (count, to) in (1_u64..).zip(admitted.iter().skip(place)) {
-            // In thousandths of a call, so that nothing is rounded.
+            // Counted in thousandths of a call to avoid rounding.
             let allowed = limit.rate * (to.0 - from.0 + APART_MS) + limit.burst * 1_000;
             let excess = (count * 1_000).saturating_sub(allowed).div_ceil(1_000);
             if excess > worst.as_ref().map_or(0, |(most, ..)| *most) {
@@ -78,7 +78,7 @@ fn worst<'a>(limit: &Limit, admitted: &[(u64, &'a HistoryOp)]) -> Option<Window<
     worst
 }
 
-/// A time of a record in milliseconds.
+/// Parses an RFC 3339 timestamp into Unix milliseconds.
 fn ms(text: &str) -> Option<u64> {
     let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;
     u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok()
@@ -114,9 +114,9 @@ mod tests {
     }
 
     #[test]
-    fn as_much_as_may_be_is_well_and_one_more_is_found() {
+    fn accepts_the_limit_and_detects_one_call_more() {
         assert_eq!(verdict(1, 2, &[0, 0, 1_000, 2_000]), Verdict::Valid);
-        assert_eq!(verdict(1, 2, &[0, 0, 750, 2_000]), Verdict::Valid, "two nodes may be apart");
+        assert_eq!(verdict(1, 2, &[0, 0, 750, 2_000]), Verdict::Valid, "clock offset between nodes is tolerated");
         assert_eq!(verdict(1, 2, &[0, 0, 749, 2_000]), Verdict::Invalid);
         assert_eq!(
             verdict(1, 2, &[0, 1_000, 2_000, 2_000, 2_000]),
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bucket_that_is_filled_again_is_found_with_its_window() {
+    fn detects_a_refilled_bucket_and_reports_its_window() {
         let mut times: Vec<u64> = (0..10).collect();
         times.extend((0..10).map(|n| 3_000 + n));
         let opinion = check(&forge(1, 10, &times).done());
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn other_calls_do_not_count_and_without_refusals_it_cannot_tell() {
+    fn ignores_other_classes_and_is_unknown_without_rejections() {
         let free = forge(1, 1, &[0]).cdr("9.0", "101001", 10).cdr("9.1", "101002", 10).done();
         assert_eq!(check(&free).verdict, Verdict::Valid);
         let limit = Limit { prefix: "102".into(), rate: 1, burst: 1 };

@@ -4,12 +4,11 @@ use std::path::PathBuf;
 
 use jepsen::{checker, history, report};
 
-/// What to judge.
 #[derive(Debug, clap::Args)]
 pub(super) struct CheckArgs {
-    /// A history, as `jepsen run` writes it.
+    /// History file written by `jepsen run`.
     file: PathBuf,
-    /// Write the report as HTML there.
+    /// Write an HTML report to this file.
     #[arg(long)]
     html: Option<PathBuf>,
 }

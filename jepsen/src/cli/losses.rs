@@ -4,13 +4,12 @@ use std::path::PathBuf;
 
 use jepsen::{history, report};
 
-/// What to count, and where to write it.
 #[derive(Debug, clap::Args)]
 pub(super) struct LossesArgs {
-    /// Histories, as `jepsen run` and `jepsen peer` write them.
+    /// History files written by `jepsen run` or `jepsen peer`.
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// Where the table goes.
+    /// Markdown file to write.
     #[arg(long, default_value = "docs/losses.md")]
     out: PathBuf,
 }

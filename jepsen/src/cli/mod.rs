@@ -10,8 +10,7 @@ mod run;
 
 use clap::{Parser, Subcommand};
 
-/// Strikes a cluster of real processes with real faults, writes down everything that happened, and
-/// judges what was written down.
+/// Injects faults into a cluster of real Holdline processes, records a history, and checks it.
 #[derive(Debug, Parser)]
 #[command(name = "jepsen")]
 pub(crate) struct Args {
@@ -21,24 +20,24 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum JepsenCommand {
-    /// Runs a workload while faults strike.
+    /// Run a workload while injecting faults.
     Run(run::RunArgs),
-    /// Names workloads, faults, phases and checkers, and what is left out, and why.
+    /// List workloads, faults, call phases and checkers, and what is skipped on this machine.
     List(list::ListArgs),
-    /// Runs the same calls and kills against three Kamailio nodes.
+    /// Run the call workload and node kills against three Kamailio nodes, for comparison.
     Peer(peer::PeerArgs),
-    /// Loses all disks and restores the last backup, again and again, beside calls and a billing system.
+    /// Repeatedly destroy all disks and restore the last backup, while calls and billing continue.
     Restore(restore::RestoreArgs),
-    /// Writes the table of losses from histories.
+    /// Write a table of lost calls from saved histories.
     Losses(losses::LossesArgs),
-    /// Runs switches with a known bug each: every one of them must be found out.
+    /// Run builds of the switch with known bugs, and verify that the checkers detect each one.
     Mutants(mutants::MutantsArgs),
-    /// Judges a history again.
+    /// Check a saved history.
     Check(check::CheckArgs),
 }
 
 impl Args {
-    /// Does what was asked; whether that passed.
+    /// Runs the command and returns whether it passed.
     pub(crate) fn carry_out(self) -> anyhow::Result<bool> {
         match self.command {
             JepsenCommand::Run(args) => run::carry_out(args),

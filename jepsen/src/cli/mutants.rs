@@ -10,16 +10,15 @@ use serde_json::Value;
 
 use super::run::out_folder;
 
-/// Which bugs.
 #[derive(Debug, clap::Args)]
 pub(super) struct MutantsArgs {
-    /// Only these; several with commas.
+    /// Run only these mutants (comma-separated).
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Picks everything that is random.
+    /// Random seed.
     #[arg(long, default_value_t = 5)]
     seed: u64,
-    /// Without a control run of the same switch without a bug for each of them.
+    /// Skip the control runs, which repeat each run with the bug disabled.
     #[arg(long)]
     no_control: bool,
 }
@@ -30,9 +29,9 @@ const BUILD: &str =
 pub(super) fn carry_out(args: &MutantsArgs) -> anyhow::Result<bool> {
     let own = std::env::current_exe()?;
     let switch = own.with_file_name("holdline-mutant");
-    anyhow::ensure!(switch.is_file(), "there is no {}: {BUILD}", switch.display());
+    anyhow::ensure!(switch.is_file(), "{} does not exist; build it with: {BUILD}", switch.display());
     let mut table = Table::new();
-    table.set_header(["mutant", "what is wrong", "run", "meant for", "found by", "without it"]);
+    table.set_header(["mutant", "bug", "run", "expected checker", "detected by", "control run"]);
     let mut all_caught = true;
     for mutant in
         ALL.iter().filter(|it| args.only.is_empty() || args.only.iter().any(|n| n == it.name))
@@ -46,18 +45,19 @@ pub(super) fn carry_out(args: &MutantsArgs) -> anyhow::Result<bool> {
         } else {
             let red = strike(&own, &switch, mutant, args.seed, false)?;
             all_caught &= red.is_empty();
-            if red.is_empty() { "passed".to_owned() } else { format!("RED: {}", red.join(", ")) }
+            if red.is_empty() { "passed".to_owned() } else { format!("FAILED: {}", red.join(", ")) }
         };
-        let found = if caught { red.join(", ") } else { format!("NOT CAUGHT: {}", red.join(", ")) };
+        let found = if caught { red.join(", ") } else { format!("NOT DETECTED: {}", red.join(", ")) };
         let (name, about, run, checker) = (mutant.name, mutant.about, mutant.run, mutant.checker);
-        println!("jepsen: mutant {name}: {found}; without it: {control}");
+        println!("jepsen: mutant {name}: {found}; control run: {control}");
         table.add_row([name, about, run, checker, &found, &control]);
     }
     println!("{table}");
     Ok(all_caught)
 }
 
-/// Runs the switch with or without the bug; the checkers that were not satisfied.
+/// Runs the mutant's scenario with or without the bug, and returns the names of the checkers that
+/// failed.
 fn strike(
     own: &Path,
     switch: &Path,
@@ -75,7 +75,7 @@ fn strike(
         .arg(&folder)
         .env("HOLDLINE_BIN", switch)
         .env("HOLDLINE_MUTANT", if with { mutant.name } else { "none" });
-    // Its output is in the history and the reports, which are kept.
+    // The output is not shown; the history and reports are saved.
     let output = command.output()?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let file = text.lines().find_map(|line| line.strip_prefix("history: ")?.split(' ').next());

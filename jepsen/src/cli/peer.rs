@@ -7,16 +7,15 @@ use jepsen::world::Place;
 
 use super::run::{block_on, keep, out_folder};
 
-/// What to run.
 #[derive(Debug, clap::Args)]
 pub(super) struct PeerArgs {
-    /// How often a node is killed.
+    /// Number of times to kill a node.
     #[arg(long, default_value_t = 6)]
     kills: u64,
-    /// Picks everything that is random.
+    /// Random seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Where history and report go; by default `target/jepsen`.
+    /// Directory for the history and reports [default: target/jepsen].
     #[arg(long)]
     out: Option<PathBuf>,
 }
@@ -32,11 +31,11 @@ pub(super) fn carry_out(args: &PeerArgs) -> anyhow::Result<bool> {
         Ok(history) => {
             let folder = args.out.clone().unwrap_or_else(out_folder);
             keep(&folder, &format!("kamailio-{}", args.seed), &history)?;
-            // What the peer loses is no failure of ours.
+            // Calls that Kamailio loses do not fail this command.
             Ok(true)
         }
         Err(error) if error.is::<runner::PeerMissing>() => {
-            println!("jepsen: LEFT OUT: the peer's column: {error}");
+            println!("jepsen: SKIPPED: comparison with Kamailio: {error}");
             Ok(true)
         }
         Err(error) => Err(error),

@@ -7,16 +7,15 @@ use jepsen::{checker, runner};
 
 use super::run::{block_on, keep, out_folder};
 
-/// What to run.
 #[derive(Debug, clap::Args)]
 pub(super) struct RestoreArgs {
-    /// How often all disks are lost.
+    /// Number of times to destroy all disks and restore.
     #[arg(long, default_value_t = 3)]
     restores: u64,
-    /// Picks everything that is random.
+    /// Random seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Where history and report go; by default `target/jepsen`.
+    /// Directory for the history and reports [default: target/jepsen].
     #[arg(long)]
     out: Option<PathBuf>,
 }

@@ -10,31 +10,31 @@ use jepsen::runner::{self, Plan, Request, Workload};
 use jepsen::world::Place;
 use jepsen::{checker, history, report};
 
-/// What to run.
 #[derive(Debug, clap::Args)]
 pub(super) struct RunArgs {
-    /// What the cluster is asked to do meanwhile.
+    /// Workload to run during the faults.
     #[arg(long, value_enum, default_value = "calls")]
     workload: Workload,
-    /// Which faults; several with commas; `all`: each of them; `mix`: at random.
+    /// Faults to inject (comma-separated); `all` for each fault in turn, `mix` for random faults.
     #[arg(long, default_value = "mix", value_delimiter = ',')]
     fault: Vec<String>,
-    /// Roughly how long it takes, besides start and end.
+    /// Approximate duration, excluding setup and teardown.
     #[arg(long, default_value_t = 5.0)]
     minutes: f64,
-    /// Picks everything that is random: the same seed, the same plan.
+    /// Random seed. The same seed gives the same fault schedule.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Calls a second that come and go meanwhile.
+    /// Background call rate, in CPS.
     #[arg(long, default_value_t = runner::RATE)]
     rate: u64,
-    /// What callers call over. Over a connection they say each request once, and again only if it breaks.
+    /// SIP transport of the callers. Over a connection, a request is resent only if the connection
+    /// breaks.
     #[arg(long, value_enum, default_value = "udp")]
     transport: SipTransport,
-    /// On loopback addresses, although there could be hosts.
+    /// Use loopback addresses even if network namespaces are available.
     #[arg(long)]
     loopback: bool,
-    /// Where history and report go; by default `target/jepsen`.
+    /// Directory for the history and reports [default: target/jepsen].
     #[arg(long)]
     out: Option<PathBuf>,
 }
@@ -42,18 +42,18 @@ pub(super) struct RunArgs {
 pub(super) fn carry_out(args: RunArgs) -> anyhow::Result<bool> {
     let place = Place::choose(jepsen::world::NODES, args.loopback);
     match &place {
-        // Before the first thread is started: all of them are to be on that host.
+        // Enter the namespace before any thread is spawned, so that all threads inherit it.
         Place::Lan(lan) => lan.enter("client")?,
         Place::Loopback { why } => println!(
-            "jepsen: on loopback addresses ({why}): cuts, loss, delay, bandwidth and gratuitous ARP \
-             are LEFT OUT"
+            "jepsen: running on loopback addresses ({why}): partitions, packet loss, delay, \
+             bandwidth limits and gratuitous ARP are SKIPPED"
         ),
     }
     let RunArgs { workload, fault: faults, minutes, seed, rate, transport, .. } = args;
     let request = Request { workload, faults, minutes, seed, rate, transport };
     let plan = Plan::make(&request, place.word())?;
     for left_out in &plan.left_out {
-        println!("jepsen: LEFT OUT: {left_out}");
+        println!("jepsen: SKIPPED: {left_out}");
     }
     println!("jepsen: {}", plan.command());
     let mut say = |line: &str| println!("jepsen: {line}");
@@ -64,7 +64,7 @@ pub(super) fn carry_out(args: RunArgs) -> anyhow::Result<bool> {
     Ok(checker::passed(&opinions))
 }
 
-/// Carries something out on a runtime of its own; Ctrl-C ends it, and the processes with it.
+/// Runs a future on a new runtime. Ctrl-C drops the future, which stops the nodes.
 pub(super) fn block_on<T>(run: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
@@ -76,14 +76,14 @@ pub(super) fn block_on<T>(run: impl Future<Output = anyhow::Result<T>>) -> anyho
     })
 }
 
-/// Where histories go unless said otherwise.
+/// Returns the default directory for histories and reports.
 pub(super) fn out_folder() -> PathBuf {
     let target =
         std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| "target".into(), PathBuf::from);
     target.join("jepsen")
 }
 
-/// Judges a history, prints the verdict, and keeps history and reports.
+/// Checks a history, prints the results, and saves the history and its reports.
 pub(super) fn keep(folder: &Path, name: &str, history: &History) -> anyhow::Result<Vec<Opinion>> {
     std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
     let edn = folder.join(format!("{name}.edn"));

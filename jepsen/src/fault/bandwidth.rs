@@ -1,4 +1,4 @@
-//! A thin line: a node's host gets 256 kbit/s.
+//! Limits a node's inbound bandwidth to 256 kbit/s.
 
 use async_trait::async_trait;
 
@@ -6,7 +6,7 @@ use super::{Aim, Choice, Evidence, Fault, FaultTarget};
 use crate::world::{Lan, Needs, World};
 
 pub(super) const CHOICE: Choice = Choice::new(
-    ("bandwidth", "what a follower gets from the network is cut down to 256 kbit/s (tbf)"),
+    ("bandwidth", "limit a follower's inbound bandwidth to 256 kbit/s (tbf)"),
     Aim::Follower,
     &[Needs::Lan],
     6000,
@@ -34,7 +34,7 @@ impl Fault for Bandwidth {
         let port = Lan::host_name(target.node);
         let text = world.hosts()?.tc(&format!("-s qdisc show dev {port}"))?;
         let over = number_behind(&text, "overlimits", 1).unwrap_or(0);
-        Ok(Evidence::new(over > 0, format!("tbf made {over} frames wait in 2 s")))
+        Ok(Evidence::new(over > 0, format!("tbf throttled {over} packets in 2 s")))
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
@@ -43,7 +43,7 @@ impl Fault for Bandwidth {
     }
 }
 
-/// The number that stands so many words behind a word.
+/// Parses the number that is `offset` words after `word`.
 fn number_behind(text: &str, word: &str, behind: usize) -> Option<u64> {
     let mut words = text.split_whitespace().skip_while(|other| *other != word);
     words.nth(behind)?.trim_matches(|c: char| !c.is_ascii_digit()).parse().ok()

@@ -1,5 +1,5 @@
-//! Bits rot on the disk of a node that is down: one byte in the middle of its log, and one in each of
-//! its tables. It must refuse to start, or be as right as before; it must not forget in silence.
+//! Corrupts one byte in the middle of each log and table file of a stopped node. The node must
+//! either fail to start or behave correctly; it must not lose data silently.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use super::{Aim, Choice, Evidence, Fault, FaultTarget};
 use crate::world::World;
 
 pub(super) const CHOICE: Choice = Choice::new(
-    ("bit-rot", "a byte in each file of a node's log and tables is flipped while it is down"),
+    ("bit-rot", "corrupt one byte in each log and table file of a stopped node"),
     Aim::Any,
     &[],
     3000,
@@ -45,12 +45,13 @@ impl Fault for BitRot {
         tokio::time::sleep(std::time::Duration::from_secs(2)).await;
         self.refused = world.reap(target.node).await?;
         let what =
-            format!("{} files rotten; refused to start: {}", self.rotten.len(), self.refused);
+            format!("{} files corrupted; the node exited: {}", self.rotten.len(), self.refused);
         Ok(Evidence::new(!self.rotten.is_empty(), what))
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        // A node that has served on has written over its files: they are its own again.
+        // A node that kept running has since rewritten its files, so flipping the bytes again would
+        // corrupt them.
         if self.refused || world.reap(target.node).await? {
             for path in &self.rotten {
                 flip(path)?;
@@ -60,7 +61,7 @@ impl Fault for BitRot {
     }
 }
 
-/// Flips some bits of the byte in the middle; doing it twice undoes it.
+/// Flips bits of the file's middle byte; a second call undoes it. Returns false for an empty file.
 fn flip(path: &Path) -> anyhow::Result<bool> {
     let mut bytes = fs::read(path)?;
     let middle = bytes.len() / 2;

@@ -1,4 +1,5 @@
-//! A node is started again, and its machine's clock is hours ahead: nobody has set it yet.
+//! Restarts a node with its wall clock two hours ahead, as on a host that has not synchronized its
+//! clock yet.
 
 use async_trait::async_trait;
 
@@ -8,12 +9,12 @@ use crate::world::{Needs, World};
 pub(super) const CHOICES: [Choice; 2] = [
     choice(
         "clock-at-restart",
-        "a follower, which owns the calls, restarts 2 hours ahead",
+        "restart a follower that owns the calls with its clock 2 hours ahead",
         Aim::Follower,
     ),
     choice(
         "clock-at-restart-leader",
-        "the leader, which owns the calls, restarts 2 hours ahead",
+        "restart the leader, which owns the calls, with its clock 2 hours ahead",
         Aim::Leader,
     ),
 ];
@@ -40,13 +41,13 @@ impl Fault for WrongStart {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        // What the node sees, another process sees.
+        // A process with the node's environment sees the same clock as the node.
         let env = clocks(world, target.node)?.env();
         let output = std::process::Command::new("date").arg("+%s").envs(env).output()?;
         let seen: u64 = String::from_utf8_lossy(&output.stdout).trim().parse().unwrap_or(0);
         let ahead = seen.saturating_sub(std::time::UNIX_EPOCH.elapsed()?.as_secs());
         let runs = world.cluster.node(target.node)?.started();
-        let what = format!("the new process runs: {runs}; its clock is {ahead} s ahead");
+        let what = format!("restarted: {runs}; its clock is {ahead} s ahead");
         Ok(Evidence::new(runs && ahead > 7_000, what))
     }
 

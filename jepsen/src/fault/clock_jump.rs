@@ -1,4 +1,4 @@
-//! A node's wall clock jumps an hour ahead; its monotonic clock goes on as it should.
+//! Steps a node's wall clock one hour ahead. Its monotonic clock is unaffected.
 
 use async_trait::async_trait;
 
@@ -6,7 +6,7 @@ use super::{Aim, Choice, Evidence, Fault, FaultTarget};
 use crate::world::{Needs, World};
 
 pub(super) const CHOICE: Choice = Choice::new(
-    ("clock-jump", "the wall clock of the node that owns the calls jumps an hour ahead, and back"),
+    ("clock-jump", "step the call owner's wall clock one hour ahead, then back"),
     Aim::Any,
     &[Needs::FakeTime],
     4000,
@@ -27,7 +27,7 @@ impl Fault for Jump {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        // The node stamps its log with its wall clock; so does the process that asks it.
+        // Run `date` with the node's libfaketime settings to read the node's wall clock.
         let clock = world.cluster.dir().join(format!("clock-{}", target.node));
         let env = [
             ("LD_PRELOAD", crate::world::FAKETIME.to_owned()),
@@ -40,7 +40,7 @@ impl Fault for Jump {
         let preloaded = preloaded(world, target.node)?;
         let ahead = faked.saturating_sub(real);
         let what =
-            format!("the library is in the process: {preloaded}; its clock is {ahead} s ahead");
+            format!("libfaketime loaded: {preloaded}; the clock is {ahead} s ahead");
         Ok(Evidence::new(preloaded && ahead > 3000, what))
     }
 
@@ -54,7 +54,7 @@ fn set(world: &World, node: u64, offset: &str) -> anyhow::Result<()> {
     Ok(std::fs::write(clock, format!("{offset}\n"))?)
 }
 
-/// Whether the library that fakes clocks is mapped into a node's process.
+/// Returns whether libfaketime is loaded in the node's process.
 pub(super) fn preloaded(world: &mut World, node: u64) -> anyhow::Result<bool> {
     let pid = world.cluster.node(node)?.pid().unwrap_or_default();
     Ok(std::fs::read_to_string(format!("/proc/{pid}/maps"))?.contains("libfaketime"))

@@ -1,4 +1,5 @@
-//! A node's clocks, the monotonic one too, run a tenth too fast: within the margin of the lease.
+//! Makes a node's wall and monotonic clocks run 10 % fast, which is within the lease's safety
+//! margin.
 
 use async_trait::async_trait;
 
@@ -8,7 +9,7 @@ use crate::world::{Needs, World};
 pub(super) const CHOICE: Choice = Choice::new(
     (
         "clock-rate",
-        "the clocks of the node that owns the calls run 10 % too fast (from a restart on)",
+        "restart the call owner with clocks that run 10 % fast",
     ),
     Aim::Follower,
     &[Needs::FakeTime],
@@ -38,7 +39,8 @@ impl Fault for ClockRate {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        // The process is first the command that takes it to its host.
+        // Until the wrapper command executes the node, the process does not have the library
+        // loaded.
         let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(3);
         while !super::clock_jump::preloaded(world, target.node)?
             && tokio::time::Instant::now() < deadline
@@ -49,7 +51,7 @@ impl Fault for ClockRate {
         let pid = world.cluster.node(target.node)?.pid().unwrap_or_default();
         let environ = std::fs::read(format!("/proc/{pid}/environ"))?;
         let told = String::from_utf8_lossy(&environ).contains("FAKETIME=+0 x1.1");
-        let what = format!("the library is in the process: {preloaded}; its rate is 1.1: {told}");
+        let what = format!("libfaketime loaded: {preloaded}; rate set to 1.1: {told}");
         Ok(Evidence::new(preloaded && told, what))
     }
 

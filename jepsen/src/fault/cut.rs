@@ -1,41 +1,40 @@
-//! Hosts cannot hear each other: frames are dropped at the bridge.
+//! Network partitions, made by dropping frames at the bridge.
 
 use async_trait::async_trait;
 
 use super::{Aim, Choice, Evidence, Fault, FaultTarget};
 use crate::world::{Lan, Needs, Rule, World};
 
-/// How long, in milliseconds.
 const CUT_MS: u64 = 5000;
 
 pub(super) const CHOICES: [Choice; 5] = [
     choice(
         "cut-leader-minority",
-        "the leader, which owns the calls, and the other nodes do not hear each other",
+        "partition the leader, which owns the calls, from the other nodes",
         Aim::Leader,
         || Box::new(Cut { shape: Shape::Node, before: 0 }),
     ),
     choice(
         "cut-leader-majority",
-        "a follower, which owns the calls, and the other nodes do not hear each other",
+        "partition a follower that owns the calls from the other nodes",
         Aim::Follower,
         || Box::new(Cut { shape: Shape::Node, before: 0 }),
     ),
     choice(
         "isolate",
-        "any node, which owns the calls, is cut off from the nodes and from the peers",
+        "partition the call owner from the other nodes and from the user agents",
         Aim::Any,
         || Box::new(Cut { shape: Shape::Host, before: 0 }),
     ),
     choice(
         "cut-one-way-out",
-        "the other nodes do not hear the leader, which hears them",
+        "drop traffic from the leader to the other nodes, but not the reverse",
         Aim::Leader,
         || Box::new(Cut { shape: Shape::Out, before: 0 }),
     ),
     choice(
         "cut-one-way-in",
-        "a follower, which owns the calls, does not hear the other nodes, which hear it",
+        "drop traffic from the other nodes to a follower that owns the calls, but not the reverse",
         Aim::Follower,
         || Box::new(Cut { shape: Shape::In, before: 0 }),
     ),
@@ -52,13 +51,13 @@ const fn choice(
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shape {
-    /// Both ways, from the other nodes.
+    /// Drops traffic to and from the other nodes.
     Node,
-    /// Both ways, from the other nodes and the agents.
+    /// Drops traffic to and from the other nodes and the user agents.
     Host,
-    /// What it sends to the other nodes.
+    /// Drops traffic to the other nodes.
     Out,
-    /// What the other nodes send to it.
+    /// Drops traffic from the other nodes.
     In,
 }
 

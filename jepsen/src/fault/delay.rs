@@ -1,8 +1,7 @@
-//! 40 ± 5 ms between nodes, each frame with a delay of its own, so that frames overtake each other:
-//! the distance between sites.
+//! Adds 40 ± 5 ms of latency between nodes, as between sites. Each packet is delayed independently,
+//! so packets are reordered.
 //!
-//! Frames between nodes go through a queue of the kernel (NFQUEUE) to a thread of ours, which lets
-//! each of them pass when it is due.
+//! The kernel passes packets through NFQUEUE to a thread that releases each one when it is due.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -21,20 +20,20 @@ use super::{Aim, Choice, Evidence, Fault, FaultTarget};
 use crate::world::{Lan, Needs, World, run};
 
 pub(super) const CHOICE: Choice = Choice::new(
-    ("delay", "40 ± 5 ms between all nodes, reordering included"),
+    ("delay", "delay packets between all nodes by 40 ± 5 ms, with reordering"),
     Aim::Any,
     &[Needs::Lan, Needs::Queue],
     8000,
     || Box::new(Delay::default()),
 );
 
-/// Number of the kernel's queue.
+/// The NFQUEUE number.
 const QUEUE: u16 = 7;
 const LEAST_US: u64 = 35_000;
 const MOST_US: u64 = 45_000;
-/// Frames that may wait; more are dropped, as on any network.
+/// Maximum queue length in packets; the kernel drops the excess.
 const LENGTH: u32 = 20_000;
-/// Pause between two looks at the queue.
+/// Polling interval of the queue.
 const POLL: Duration = Duration::from_micros(300);
 
 #[derive(Debug, Default)]
@@ -54,7 +53,7 @@ impl Fault for Delay {
         let (stop, held) = (Arc::clone(&self.stop), Arc::clone(&self.held));
         let work = move || match open(bridge) {
             Ok(queue) => {
-                // Whoever waits is told that frames may come.
+                // Signal that the queue is bound, so that the iptables rules can be added.
                 let _waits = tell.send(Ok(()));
                 hold(queue, &stop, &held);
             }
@@ -86,7 +85,7 @@ impl Fault for Delay {
     ) -> anyhow::Result<Evidence> {
         tokio::time::sleep(Duration::from_secs(2)).await;
         let held = self.held.load(Ordering::Relaxed);
-        Ok(Evidence::new(held > 0, format!("{held} frames were held for 35 to 45 ms")))
+        Ok(Evidence::new(held > 0, format!("{held} packets delayed by 35 to 45 ms")))
     }
 
     async fn heal(&mut self, world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
@@ -94,11 +93,11 @@ impl Fault for Delay {
         for rule in self.rules.drain(..) {
             run(&format!("ip netns exec {namespace} iptables -D {rule}"))?;
         }
-        // The last frames are let go first.
+        // Let the queue drain before stopping the thread.
         tokio::time::sleep(Duration::from_micros(2 * MOST_US)).await;
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // A panic there has been printed; there is nothing else to it.
+            // A panic in the thread has already been printed.
             let _panicked = thread.join();
         }
         Ok(())
@@ -133,7 +132,7 @@ impl Ord for Held {
     }
 }
 
-/// Lets frames pass when they are due, until it is told to stop.
+/// Releases each packet when it is due, until `stop` is set.
 fn hold(mut queue: Queue, stop: &AtomicBool, held: &AtomicU64) {
     let mut rng = SplitMix64::seed_from_u64(u64::from(QUEUE));
     let mut waiting = BinaryHeap::new();
@@ -147,7 +146,7 @@ fn hold(mut queue: Queue, stop: &AtomicBool, held: &AtomicU64) {
         while waiting.peek().is_some_and(|Held(Reverse((due, _)), _)| *due <= now) {
             let Some(Held(_, mut frame)) = waiting.pop() else { break };
             frame.set_verdict(Verdict::Accept);
-            // A frame that cannot be let go is lost, as on any network.
+            // If the verdict fails, the packet is lost, which the nodes must tolerate anyway.
             let _lost = queue.verdict(frame);
         }
         std::thread::park_timeout(POLL);

@@ -1,4 +1,4 @@
-//! The disk of a node is full: it cannot store, so it must not acknowledge.
+//! Fills a node's disk. The node must not acknowledge entries that it cannot store.
 
 use std::io::Write as _;
 
@@ -8,14 +8,14 @@ use super::{Aim, Choice, Evidence, Fault, FaultTarget};
 use crate::world::{Needs, World};
 
 pub(super) const CHOICE: Choice = Choice::new(
-    ("disk-full", "the disk of the node that owns the calls fills up to the last byte"),
+    ("disk-full", "fill the call owner's disk completely"),
     Aim::Any,
     &[Needs::Disk],
     4000,
     || Box::new(Full),
 );
 
-/// What fills the disk.
+/// The name of the file that fills the disk.
 const BALLAST: &str = "ballast";
 const BLOCK: usize = 1 << 20;
 
@@ -25,11 +25,11 @@ struct Full;
 #[async_trait]
 impl Fault for Full {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        let Some(disk) = world.disks.get(&target.node) else { anyhow::bail!("no disk of its own") };
+        let Some(disk) = world.disks.get(&target.node) else { anyhow::bail!("the node has no dedicated file system") };
         let mut file = std::fs::File::create(disk.path().join(BALLAST))?;
         let mut block = BLOCK;
         while block > 0 {
-            // When no large block fits any more, smaller ones do.
+            // Fill the remaining space with ever smaller blocks.
             if file.write_all(&vec![1; block]).is_err() {
                 block /= 16;
             }
@@ -42,19 +42,19 @@ impl Fault for Full {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        let Some(disk) = world.disks.get(&target.node) else { anyhow::bail!("no disk of its own") };
+        let Some(disk) = world.disks.get(&target.node) else { anyhow::bail!("the node has no dedicated file system") };
         let refused = std::fs::write(disk.path().join("more"), vec![1; 1 << 16]);
         let full = refused.is_err_and(|error| error.kind() == std::io::ErrorKind::StorageFull);
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         let dead = world.reap(target.node).await?;
-        let what = format!("ENOSPC: {full}; the process ended by itself: {dead}");
+        let what = format!("ENOSPC: {full}; the process exited: {dead}");
         Ok(Evidence::new(full, what))
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        let Some(disk) = world.disks.get(&target.node) else { anyhow::bail!("no disk of its own") };
+        let Some(disk) = world.disks.get(&target.node) else { anyhow::bail!("the node has no dedicated file system") };
         for name in [BALLAST, "more"] {
-            // The second one may not have got a name.
+            // The second file may never have been created.
             let _gone = std::fs::remove_file(disk.path().join(name));
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! An operator drains a node, and lets it have its slots again.
+//! Drains a node through the admin API, then undrains it.
 
 use async_trait::async_trait;
 
@@ -6,7 +6,7 @@ use super::{Aim, Choice, Evidence, Fault, FaultTarget};
 use crate::world::World;
 
 pub(super) const CHOICE: Choice = Choice::new(
-    ("drain", "the node that owns the calls is drained, and undrained"),
+    ("drain", "drain the call owner, then undrain it"),
     Aim::Any,
     &[],
     3000,
@@ -27,13 +27,13 @@ impl Fault for Drain {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        // A drain waits five seconds for calls that ring over connections.
+        // A drain waits up to five seconds for ringing calls over TCP or TLS.
         let limit = super::kill::MOVE_LIMIT + std::time::Duration::from_secs(5);
         Ok(super::slots_moved(world, target.node, limit).await)
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        // Whoever can be reached will do.
+        // Any reachable node can accept the request.
         let mut last = Ok(());
         for (_, admin) in world.admins() {
             last = admin.undrain(target.node).await;

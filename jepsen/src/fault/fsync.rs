@@ -1,4 +1,4 @@
-//! A disk that is slow, or fails, when it is to sync.
+//! Makes `fsync` fail, slow down or hang.
 
 use std::path::PathBuf;
 
@@ -9,28 +9,28 @@ use crate::world::{Needs, World};
 
 pub(super) const CHOICES: [Choice; 5] = [
     Choice::new(
-        ("fsync-error", "every sync of the node that owns the calls fails (EIO): it must stop"),
+        ("fsync-error", "fail every fsync of the call owner with EIO; the node must stop"),
         Aim::Any,
         &[Needs::Shim],
         4000,
         || Box::new(Fsync { order: "error", dies: true }),
     ),
     Choice::new(
-        ("fsync-delay-leader", "every sync of the leader takes 80 ms more"),
+        ("fsync-delay-leader", "delay every fsync of the leader by 80 ms"),
         Aim::Leader,
         &[Needs::Shim],
         5000,
         || Box::new(Fsync { order: "delay 80", dies: false }),
     ),
     Choice::new(
-        ("fsync-delay-follower", "every sync of a follower takes 200 ms more"),
+        ("fsync-delay-follower", "delay every fsync of a follower by 200 ms"),
         Aim::Follower,
         &[Needs::Shim],
         5000,
         || Box::new(Fsync { order: "delay 200", dies: false }),
     ),
-    hangs("disk-hangs", "no sync of a follower, which owns the calls, ends", Aim::Follower),
-    hangs("disk-hangs-leader", "no sync of the leader, which owns the calls, ends", Aim::Leader),
+    hangs("disk-hangs", "block every fsync of a follower that owns the calls", Aim::Follower),
+    hangs("disk-hangs-leader", "block every fsync of the leader, which owns the calls", Aim::Leader),
 ];
 
 const fn hangs(name: &'static str, about: &'static str, aim: Aim) -> Choice {
@@ -52,7 +52,7 @@ fn control(world: &World, node: u64) -> PathBuf {
 impl Fault for Fsync {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         let control = control(world, target.node);
-        // What an earlier fault has counted is not this one's.
+        // Reset the count left by an earlier fault.
         let _absent = std::fs::remove_file(control.with_extension("count"));
         Ok(std::fs::write(control, self.order)?)
     }
@@ -70,7 +70,7 @@ impl Fault for Fsync {
         loop {
             let done = std::fs::metadata(&count).map_or(0, |meta| meta.len());
             let dead = world.reap(target.node).await?;
-            let what = format!("{done} syncs struck; the process ended by itself: {dead}");
+            let what = format!("{done} fsync calls intercepted; the process exited: {dead}");
             if done > 0 && (dead || !self.dies) {
                 return Ok(Evidence::new(true, what));
             }

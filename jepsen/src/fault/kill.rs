@@ -1,36 +1,36 @@
-//! A process dies of SIGKILL.
+//! Kills a node with SIGKILL.
 
 use async_trait::async_trait;
 
 use super::{Aim, Choice, Evidence, Fault, FaultTarget};
 use crate::world::{Lan, Needs, Rule, World};
 
-/// Longer than 64 × T1, in milliseconds.
+/// Downtime that exceeds the SIP transaction timeout of 64 × T1.
 const LONG_DEAD_MS: u64 = 38_000;
-/// How long a node's last words are lost.
+/// How long the node's SIP output is dropped before it is killed.
 const MUTE: std::time::Duration = std::time::Duration::from_millis(400);
-/// How long it is dead, in milliseconds; then it is started again.
+/// Downtime before the node is restarted.
 const DEAD_MS: u64 = 4000;
 
 pub(super) const CHOICES: [Choice; 6] = [
-    choice("kill-leader", "SIGKILL of the leader, which owns the calls", Aim::Leader),
-    choice("kill-follower", "SIGKILL of a follower, which owns the calls", Aim::Follower),
-    choice("kill-bystander", "SIGKILL of a node that owns none of the calls", Aim::Bystander),
+    choice("kill-leader", "kill the leader, which owns the calls", Aim::Leader),
+    choice("kill-follower", "kill a follower that owns the calls", Aim::Follower),
+    choice("kill-bystander", "kill a node that owns none of the targeted calls", Aim::Bystander),
     Choice::new(
-        ("kill-long", "SIGKILL of the leader, dead for longer than any retransmission lasts"),
+        ("kill-long", "kill the leader for longer than the SIP transaction timeout"),
         Aim::Leader,
         &[],
         LONG_DEAD_MS,
         || Box::new(Kill { pid: None, mute: false }),
     ),
     Choice::new(
-        ("mute-kill", "what a node sends to the agents is lost for 0.4 s, then it is killed"),
+        ("mute-kill", "drop the call owner's SIP output for 0.4 s, then kill it"),
         Aim::Any,
         &[Needs::Lan],
         DEAD_MS,
         || Box::new(Kill { pid: None, mute: true }),
     ),
-    choice("kill-random", "SIGKILL of any node, which owns the calls", Aim::Any),
+    choice("kill-random", "kill a random node that owns the calls", Aim::Any),
 ];
 
 const fn choice(name: &'static str, about: &'static str, aim: Aim) -> Choice {
@@ -40,7 +40,8 @@ const fn choice(name: &'static str, about: &'static str, aim: Aim) -> Choice {
 #[derive(Debug)]
 struct Kill {
     pid: Option<u32>,
-    /// Its last words are lost: everything that it has committed and said is to be said again.
+    /// Whether to drop the node's SIP output first, so that its successor must resend messages that
+    /// were committed but never arrived.
     mute: bool,
 }
 
@@ -72,10 +73,10 @@ impl Fault for Kill {
         let pid = self.pid.unwrap_or_default();
         let gone = pid > 0 && !std::path::Path::new(&format!("/proc/{pid}")).exists();
         if !gone {
-            return Ok(Evidence::new(false, format!("process {pid} is still there")));
+            return Ok(Evidence::new(false, format!("process {pid} still exists")));
         }
         let moved = super::slots_moved(world, target.node, MOVE_LIMIT).await;
-        Ok(Evidence::new(moved.took_effect, format!("the process is gone; {}", moved.what)))
+        Ok(Evidence::new(moved.took_effect, format!("the process exited; {}", moved.what)))
     }
 
     async fn heal(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
@@ -83,5 +84,5 @@ impl Fault for Kill {
     }
 }
 
-/// A takeover takes less than that.
+/// Time limit for a takeover.
 pub(super) const MOVE_LIMIT: std::time::Duration = std::time::Duration::from_secs(3);

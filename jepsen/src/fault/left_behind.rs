@@ -1,4 +1,5 @@
-//! A process is killed and started again at once. Its host keeps its SIP address meanwhile, while another may take it.
+//! Kills a node and restarts it a second later. Its virtual IP stays on its host while another node
+//! acquires it.
 
 use async_trait::async_trait;
 
@@ -8,7 +9,7 @@ use crate::world::{Lan, Needs, World};
 pub(super) const CHOICE: Choice = Choice::new(
     (
         "address-left-behind",
-        "SIGKILL of the node that owns the calls, started again when others have its address",
+        "kill the call owner and restart it after another node has acquired its virtual IP",
     ),
     Aim::Any,
     &[Needs::Lan],
@@ -18,7 +19,7 @@ pub(super) const CHOICE: Choice = Choice::new(
 
 #[derive(Debug)]
 struct LeftBehind {
-    /// The dead process's address was still on its host.
+    /// Whether the virtual IP was still on the host after the kill.
     had: bool,
 }
 
@@ -35,7 +36,7 @@ impl Fault for LeftBehind {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         world.cluster.kill(target.node)?;
         self.had = Self::is_there(world, target.node)?;
-        // Another has it by then, and this host has it, too.
+        // After this pause, two hosts have the virtual IP.
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         Ok(world.cluster.restart(target.node)?)
     }
@@ -45,7 +46,7 @@ impl Fault for LeftBehind {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        // Whoever has just started, and owns nothing, gives back what it finds.
+        // A restarted node must release any virtual IP that it finds but does not own.
         let limit = tokio::time::Instant::now() + std::time::Duration::from_secs(3);
         let mut left = true;
         while left && tokio::time::Instant::now() < limit {
@@ -53,7 +54,7 @@ impl Fault for LeftBehind {
             left = Self::is_there(world, target.node)?;
         }
         let what =
-            format!("the dead process left its address: {}; it is there still: {left}", self.had);
+            format!("virtual IP left after the kill: {}; still present: {left}", self.had);
         Ok(Evidence::new(self.had && !left, what))
     }
 

@@ -1,4 +1,4 @@
-//! One frame of twenty is lost, between all hosts.
+//! Drops 5 % of the packets between all hosts.
 
 use async_trait::async_trait;
 
@@ -6,7 +6,7 @@ use super::{Aim, Choice, Evidence, Fault, FaultTarget};
 use crate::world::{Lan, Needs, Rule, World};
 
 pub(super) const CHOICE: Choice = Choice::new(
-    ("loss", "5 % of all frames between all hosts are lost"),
+    ("loss", "drop 5 % of the packets between all hosts"),
     Aim::Any,
     &[Needs::Lan],
     8000,
@@ -40,7 +40,7 @@ impl Fault for Loss {
     ) -> anyhow::Result<Evidence> {
         tokio::time::sleep(std::time::Duration::from_secs(2)).await;
         let dropped = world.hosts()?.dropped(Rule::Lossy)?.saturating_sub(self.before);
-        Ok(Evidence::new(dropped > 0, format!("{dropped} frames lost in 2 s")))
+        Ok(Evidence::new(dropped > 0, format!("{dropped} packets dropped in 2 s")))
     }
 
     async fn heal(&mut self, world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {

@@ -1,5 +1,5 @@
-//! A machine stands still, as in a live migration or on a suspended hypervisor: the process does, and so do its
-//! monotonic clocks. When it wakes up, the time of day is right again.
+//! Pauses a virtual machine, as during live migration: the process and its monotonic clocks stop.
+//! The wall clock is correct again when it resumes.
 
 use async_trait::async_trait;
 use tokio::time::Instant;
@@ -11,12 +11,12 @@ use crate::world::{Needs, World};
 pub(super) const CHOICES: [Choice; 2] = [
     choice(
         "machine-paused",
-        "the machine of a follower, which owns the calls, stands still",
+        "freeze the process and monotonic clock of a follower that owns the calls",
         Aim::Follower,
     ),
     choice(
         "machine-paused-leader",
-        "the machine of the leader, which owns the calls, stands still",
+        "freeze the process and monotonic clock of the leader, which owns the calls",
         Aim::Leader,
     ),
 ];
@@ -47,7 +47,7 @@ impl Fault for Still {
         let pid = world.cluster.node(target.node)?.pid().unwrap_or_default();
         let preloaded = std::fs::read_to_string(format!("/proc/{pid}/maps"))?.contains("clocks.so");
         let moved = super::slots_moved(world, target.node, MOVE_LIMIT).await;
-        let what = format!("its clocks can stand still: {preloaded}; {}", moved.what);
+        let what = format!("clock shim loaded: {preloaded}; {}", moved.what);
         Ok(Evidence::new(preloaded && moved.took_effect, what))
     }
 

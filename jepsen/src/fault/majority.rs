@@ -1,4 +1,5 @@
-//! The majority is gone: all nodes but one sleep. The one that is left must say nothing new.
+//! Takes quorum away by pausing all nodes but one. The remaining node must send nothing that
+//! requires a commit.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ pub(super) const CHOICES: [Choice; 2] = [
     Choice::new(
         (
             crate::checker::MAJORITY_GONE,
-            "SIGSTOP of all nodes but the leader, which owns the calls",
+            "pause all nodes except the leader, which owns the calls (SIGSTOP)",
         ),
         Aim::Leader,
         &[],
@@ -23,7 +24,7 @@ pub(super) const CHOICES: [Choice; 2] = [
         ..Choice::new(
             (
                 crate::checker::TIMER_FAULT,
-                "the same, while calls come to their longest duration (3 s)",
+                "pause all nodes except the leader while calls reach their maximum duration (3 s)",
             ),
             Aim::Leader,
             &[Needs::ShortCalls],
@@ -56,9 +57,9 @@ impl Fault for Majority {
                 asleep.push(id);
             }
         }
-        // What was on its way when they fell asleep has arrived by then.
+        // Wait for messages that were in flight when the nodes were paused.
         tokio::time::sleep(Duration::from_millis(50)).await;
-        Ok(Evidence::new(asleep.len() == 2, format!("nodes {asleep:?} are in state T")))
+        Ok(Evidence::new(asleep.len() == 2, format!("nodes {asleep:?} are stopped")))
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {

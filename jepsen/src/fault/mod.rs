@@ -1,5 +1,5 @@
-//! Faults, one file each: what they need, whom they strike, how they begin and end, and by what one
-//! can tell that they took effect.
+//! The faults that the nemesis can inject. Each defines its requirements, its target, how it is
+//! injected and healed, and the evidence that it took effect.
 
 mod bandwidth;
 mod bit_rot;
@@ -31,73 +31,71 @@ use holdline_cluster_tests::cluster::FakeClocks;
 
 use crate::world::{Needs, World};
 
-/// Whom a fault strikes.
+/// Selects the node that a fault targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Aim {
-    /// The Raft leader. The calls go through it, so that it owns them as well.
+    /// The Raft leader. The targeted calls are placed through it, so it owns them.
     Leader,
-    /// A node that is not the leader; it owns the calls.
+    /// A follower, which owns the targeted calls.
     Follower,
-    /// A node that owns no call of those that are watched.
+    /// A follower that owns none of the targeted calls.
     Bystander,
-    /// Any node; it owns the calls.
+    /// A random node, which owns the targeted calls.
     Any,
 }
 
-/// What a fault strikes.
+/// The selected target of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FaultTarget {
-    /// The node that is struck, or that stands in the middle of it.
+    /// The targeted node.
     pub node: u64,
-    /// The leader at that time.
+    /// The leader when the target was selected.
     pub leader: u64,
 }
 
-/// What was seen of a fault: whether it took effect, and by what one can tell.
+/// The result of verifying that a fault took effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evidence {
-    /// Whether it did.
     pub took_effect: bool,
-    /// By what one can tell.
+    /// The observation that supports `took_effect`.
     pub what: String,
 }
 
-/// A fault.
+/// A fault. The runner calls the methods in the order in which they are declared.
 #[async_trait]
 pub trait Fault: Send {
-    /// It begins.
+    /// Starts the fault.
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()>;
 
-    /// Its second step, if it has one: what is in flight was sent between the two.
+    /// Performs the fault's second step, if any. The runner sends SIP requests between the two
+    /// steps.
     async fn go_on(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
         Ok(())
     }
 
-    /// Looks whether it has taken effect; asked while it lasts.
+    /// Verifies that the fault took effect, while it is still active.
     async fn evidence(
         &mut self,
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence>;
 
-    /// It ends. Processes that are dead are started by whoever waits for convergence.
+    /// Ends the fault. Dead nodes are restarted afterwards by [`World::converge`].
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()>;
 }
 
-/// A fault that can be chosen.
+/// The description and constructor of a fault.
 #[derive(Clone, Copy)]
 pub struct Choice {
-    /// Its name.
+    /// The name used with `--fault`.
     pub name: &'static str,
-    /// What it does.
+    /// The description shown by `jepsen list`.
     pub about: &'static str,
-    /// Whom it strikes.
     pub aim: Aim,
-    /// What it needs.
     pub needs: &'static [Needs],
-    /// How long it lasts.
+    /// The minimum time between injection and healing.
     pub lasts: Duration,
-    /// It changes the whole run, and is struck only when it is named.
+    /// The fault changes the setup of the whole run, so `all` and `mix` exclude it.
     pub alone: bool,
     make: fn() -> Box<dyn Fault>,
 }
@@ -120,22 +118,22 @@ impl Choice {
         Self { name, about, aim, needs, lasts, alone: false, make }
     }
 
-    /// A fault, not begun.
+    /// Creates the fault without injecting it.
     #[must_use]
     pub fn make(&self) -> Box<dyn Fault> {
         (self.make)()
     }
 
-    /// Whether it can be had in a world of that kind.
+    /// Checks that the fault is available in the given network (`lan` or `loopback`).
     ///
     /// # Errors
-    /// Why not, and what would help.
+    /// Describes the first unmet requirement.
     pub fn available(&self, place: &str) -> Result<(), String> {
         self.needs.iter().try_for_each(|need| need.available(place))
     }
 }
 
-/// All faults.
+/// Returns all faults.
 #[must_use]
 pub fn all() -> Vec<Choice> {
     [
@@ -158,25 +156,25 @@ pub fn all() -> Vec<Choice> {
     .concat()
 }
 
-/// What this harness does not do yet, and why: listed, never passed over in silence.
+/// What this harness does not cover, and where it is tested instead. Reports include this list.
 pub const LEFT_OUT: [(&str, &str); 5] = [
     (
-        "fault membership",
-        "cluster-tests/harness/tests/membership.rs changes members under load, without faults",
+        "membership changes",
+        "cluster-tests/harness/tests/membership.rs changes membership under load, without faults",
     ),
-    ("phase re-INVITE", "the crash-point sweep of node/call strikes at every step of one"),
+    ("re-INVITE", "the crash-point tests in node/call crash the owner at every step of a re-INVITE"),
     (
-        "phase REGISTER, workload registrations",
-        "cluster-tests/harness/tests/registrations.rs kills nodes of registered phones",
+        "registrations",
+        "cluster-tests/harness/tests/registrations.rs kills nodes that have registered phones",
     ),
     (
         "callees over TCP and TLS",
-        "cluster-tests/harness/tests/kills_over_connections.rs kills in every phase over both",
+        "cluster-tests/harness/tests/kills_over_connections.rs kills nodes in every call phase over both",
     ),
-    ("SIPp as a driver", "the agents do all that SIPp can; SIPp runs in cluster-tests"),
+    ("SIPp as the load generator", "this harness uses its own user agents; SIPp runs in cluster-tests"),
 ];
 
-/// A fault by its name.
+/// Looks up a fault by name.
 #[must_use]
 pub fn by_name(name: &str) -> Option<Choice> {
     all().into_iter().find(|choice| choice.name == name)
@@ -188,12 +186,12 @@ impl Evidence {
     }
 }
 
-/// The clocks of a node's machine.
+/// Returns the fake clocks of a node.
 fn clocks(world: &World, node: u64) -> anyhow::Result<&FakeClocks> {
-    world.clocks.get(&node).context("this world has true clocks")
+    world.clocks.get(&node).context("this run has no fake clocks")
 }
 
-/// Whether a node's slots are owned by others, as those say who can be asked; waits for a while.
+/// Waits up to `limit` until another node reports that `node` owns no slots.
 async fn slots_moved(world: &World, node: u64, limit: Duration) -> Evidence {
     let start = tokio::time::Instant::now();
     loop {
@@ -204,7 +202,7 @@ async fn slots_moved(world: &World, node: u64, limit: Duration) -> Evidence {
             let Ok(slots) = admin.slots().await else { continue };
             let left = slots.iter().filter(|slot| slot.owner == node).count();
             if left == 0 {
-                let what = format!("node {node} owns nothing after {:?}", start.elapsed());
+                let what = format!("node {node} owns no slots after {:?}", start.elapsed());
                 return Evidence::new(true, what);
             }
         }

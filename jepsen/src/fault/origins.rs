@@ -1,6 +1,6 @@
-//! The monotonic clock of each host begins at another time: whoever writes a monotonic time into
-//! the replicated state is found out by the next takeover. It lasts for the whole run; the fault
-//! itself is a takeover between two such hosts.
+//! Kills the leader in a cluster whose hosts have different monotonic clock offsets. If a monotonic
+//! timestamp leaks into the replicated state, the takeover exposes it. The offsets apply for the
+//! whole run.
 
 use async_trait::async_trait;
 
@@ -8,7 +8,7 @@ use super::{Aim, Choice, Evidence, Fault, FaultTarget};
 use crate::world::{Needs, World};
 
 pub(super) const CHOICE: Choice = Choice::new(
-    ("clock-origins", "SIGKILL of the leader, with monotonic clocks that begin days apart"),
+    ("clock-origins", "kill the leader while the hosts' monotonic clocks are days apart"),
     Aim::Leader,
     &[Needs::Origins],
     4000,
@@ -37,7 +37,7 @@ impl Fault for Origins {
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
         let moved = super::slots_moved(world, target.node, super::kill::MOVE_LIMIT).await;
-        let own = self.apart.as_deref().unwrap_or("none of its own");
+        let own = self.apart.as_deref().unwrap_or("shared with the harness");
         let what = format!("time namespace: {own}; {}", moved.what);
         Ok(Evidence::new(self.apart.is_some() && moved.took_effect, what))
     }

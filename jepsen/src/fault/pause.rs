@@ -1,4 +1,4 @@
-//! A process sleeps (SIGSTOP), and wakes up believing that nothing has happened.
+//! Pauses a node with SIGSTOP. It resumes with stale state.
 
 use async_trait::async_trait;
 
@@ -6,18 +6,18 @@ use super::kill::MOVE_LIMIT;
 use super::{Aim, Choice, Evidence, Fault, FaultTarget};
 use crate::world::World;
 
-/// How long it sleeps, in milliseconds: longer than its lease.
+/// The duration of the pause, which exceeds the lease.
 const ASLEEP_MS: u64 = 3000;
 
 pub(super) const CHOICE_LEADER: Choice = Choice::new(
-    ("pause-leader", "SIGSTOP of the leader, which owns the calls, and SIGCONT"),
+    ("pause-leader", "pause the leader, which owns the calls (SIGSTOP, then SIGCONT)"),
     Aim::Leader,
     &[],
     ASLEEP_MS,
     || Box::new(Pause),
 );
 pub(super) const CHOICE_FOLLOWER: Choice = Choice::new(
-    ("pause-follower", "SIGSTOP of a follower, which owns the calls, and SIGCONT"),
+    ("pause-follower", "pause a follower that owns the calls (SIGSTOP, then SIGCONT)"),
     Aim::Follower,
     &[],
     ASLEEP_MS,
@@ -40,7 +40,7 @@ impl Fault for Pause {
     ) -> anyhow::Result<Evidence> {
         let asleep = world.cluster.node(target.node)?.is_paused()?;
         let moved = super::slots_moved(world, target.node, MOVE_LIMIT).await;
-        let what = format!("process state T: {asleep}; {}", moved.what);
+        let what = format!("process stopped: {asleep}; {}", moved.what);
         Ok(Evidence::new(asleep && moved.took_effect, what))
     }
 

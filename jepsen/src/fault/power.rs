@@ -1,4 +1,4 @@
-//! Power goes out: what was not synced is gone, on one node or on all of them at once.
+//! Simulates a power failure on one node or on all nodes: unsynced writes are lost.
 
 use async_trait::async_trait;
 
@@ -7,14 +7,14 @@ use crate::world::{Needs, World};
 
 pub(super) const CHOICES: [Choice; 2] = [
     Choice::new(
-        ("power-cut", "the node that owns the calls loses its power, and what it had not synced"),
+        ("power-cut", "cut the call owner's power, discarding unsynced writes"),
         Aim::Any,
         &[Needs::Disk],
         4000,
         || Box::new(Power { all: false, cut: Vec::new() }),
     ),
     Choice::new(
-        ("power-cut-all", "all nodes lose their power at once, and what they had not synced"),
+        ("power-cut-all", "cut the power of all nodes at once, discarding unsynced writes"),
         Aim::Any,
         &[Needs::Disk],
         1000,
@@ -32,8 +32,9 @@ struct Power {
 impl Fault for Power {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         let struck: Vec<u64> = world.ids().filter(|id| self.all || *id == target.node).collect();
-        let tools = world.tools.clone().ok_or_else(|| anyhow::anyhow!("no tools"))?;
-        // First the disks: a process that is killed first would have its writes kept.
+        let tools = world.tools.clone().ok_or_else(|| anyhow::anyhow!("the C helpers were not built"))?;
+        // Shut down the file systems first. Otherwise the kernel could still flush a killed
+        // process's writes.
         for id in &struck {
             if let Some(disk) = world.disks.get(id) {
                 disk.cut_power(&tools)?;
@@ -41,7 +42,7 @@ impl Fault for Power {
             }
         }
         for id in struck {
-            // It may have died of its disk already.
+            // The node may already have exited on an I/O error.
             if !world.reap(id).await? {
                 world.cluster.kill(id)?;
             }
@@ -57,14 +58,14 @@ impl Fault for Power {
         let struck: Vec<u64> = world.ids().filter(|id| self.all || *id == target.node).collect();
         let mut dead = Vec::new();
         for id in &self.cut {
-            // A file system that was shut down refuses everything (EIO).
+            // A file system that was shut down fails every write with EIO.
             let refused =
                 world.disks.get(id).map(|disk| std::fs::write(disk.path().join("x"), "x"));
             if refused.is_some_and(|result| result.is_err()) {
                 dead.push(*id);
             }
         }
-        Ok(Evidence::new(dead == struck, format!("the disks of nodes {dead:?} refuse writes")))
+        Ok(Evidence::new(dead == struck, format!("the disks of nodes {dead:?} reject writes")))
     }
 
     async fn heal(&mut self, world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {

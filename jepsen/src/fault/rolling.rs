@@ -1,4 +1,4 @@
-//! Every node is stopped in order and started again, as for an update.
+//! Stops and restarts each node gracefully, as in a rolling upgrade.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use super::{Aim, Choice, Evidence, Fault, FaultTarget};
 use crate::world::World;
 
 pub(super) const CHOICE: Choice = Choice::new(
-    ("rolling-restart", "SIGTERM and restart of one node after the other"),
+    ("rolling-restart", "restart the nodes one at a time (SIGTERM)"),
     Aim::Any,
     &[],
     500,
     || Box::new(Rolling { restarted: Vec::new() }),
 );
 
-/// How long a node may take to stop in order, and to come back.
+/// Time limits for a graceful stop and for the recovery after it.
 const STOP_LIMIT: Duration = Duration::from_secs(15);
 const BACK_LIMIT: Duration = Duration::from_secs(30);
 
@@ -34,7 +34,7 @@ impl Fault for Rolling {
             node.terminate(STOP_LIMIT).await?;
             world.cluster.restart(id)?;
             let back = world.converge(BACK_LIMIT).await;
-            anyhow::ensure!(back.ok, "node {id} did not come back: {}", back.missing);
+            anyhow::ensure!(back.ok, "node {id} did not recover: {}", back.missing);
             self.restarted.push((id, before));
         }
         Ok(())
@@ -49,7 +49,7 @@ impl Fault for Rolling {
         for (id, before) in &self.restarted {
             new += u64::from(world.cluster.node(*id)?.pid() != Some(*before));
         }
-        Ok(Evidence::new(new == crate::world::NODES, format!("{new} nodes have new processes")))
+        Ok(Evidence::new(new == crate::world::NODES, format!("{new} nodes restarted")))
     }
 
     async fn heal(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {

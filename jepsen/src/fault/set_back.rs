@@ -1,5 +1,5 @@
-//! A machine is set back to a snapshot: a node's data folder is what it was some seconds ago. What it had acknowledged
-//! since counted towards majorities.
+//! Rolls a node's data directory back by a few seconds, as when a VM snapshot is restored. The node
+//! loses log entries that it acknowledged and that counted towards a quorum.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use crate::world::{World, run};
 pub(super) const CHOICES: [Choice; 2] = [
     choice(
         "set-back-to-snapshot",
-        "a follower, which owns the calls, is killed and gets the data folder of 3 s ago",
+        "kill a follower that owns the calls and roll its data directory back by 3 s",
         Aim::Follower,
     ),
     choice(
         "set-back-to-snapshot-leader",
-        "the leader, which owns the calls, is killed and gets the data folder of 3 s ago",
+        "kill the leader, which owns the calls, and roll its data directory back by 3 s",
         Aim::Leader,
     ),
 ];
@@ -30,14 +30,14 @@ const fn choice(name: &'static str, about: &'static str, aim: Aim) -> Choice {
 #[derive(Debug)]
 struct SetBack;
 
-/// How much is forgotten.
+/// The age of the snapshot when it is restored.
 const LATER: Duration = Duration::from_secs(3);
-/// How long the node may take to find out.
+/// Time limit for the node to detect the rollback.
 const NOTICED_WITHIN: Duration = Duration::from_secs(15);
-/// What it says then.
+/// The text that the node logs when it detects the rollback.
 const NOTICED: &str = "this node has lost acknowledged log entries";
 
-/// The node's data folder, and where its copy lies.
+/// Returns the paths of the node's data directory and of its snapshot.
 fn folders(world: &mut World, node: u64) -> anyhow::Result<(PathBuf, PathBuf)> {
     let copy = world.cluster.dir().join(format!("snapshot-{node}"));
     Ok((world.cluster.node(node)?.data_dir.clone(), copy))
@@ -47,7 +47,7 @@ fn folders(world: &mut World, node: u64) -> anyhow::Result<(PathBuf, PathBuf)> {
 impl Fault for SetBack {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         let (data, copy) = folders(world, target.node)?;
-        // As of one moment, like a hypervisor's.
+        // Pause the node so that the copy is atomic, like a hypervisor's snapshot.
         world.cluster.node(target.node)?.pause().await?;
         let copied = run(&format!("cp -a {} {}", data.display(), copy.display()));
         world.cluster.node(target.node)?.resume()?;
@@ -71,12 +71,12 @@ impl Fault for SetBack {
         let begun = Instant::now();
         while begun.elapsed() < NOTICED_WITHIN {
             if world.cluster.node(target.node)?.log_tail(400).contains(NOTICED) {
-                let what = format!("it knew after {:?} that its data was older", begun.elapsed());
+                let what = format!("the node detected the rollback after {:?}", begun.elapsed());
                 return Ok(Evidence::new(true, what));
             }
             sleep(Duration::from_millis(20)).await;
         }
-        Ok(Evidence::new(false, "it did not notice that its data was older"))
+        Ok(Evidence::new(false, "the node did not detect the rollback"))
     }
 
     async fn heal(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {

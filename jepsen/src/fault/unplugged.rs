@@ -1,5 +1,5 @@
-//! The cable of a node's SIP interface is pulled. The nodes' own network, which is another one, lives on: they hear each
-//! other, and nobody's phone hears the node.
+//! Takes down the link of a node's SIP interface. The cluster uses a separate network, so the node
+//! still reaches the other nodes but no user agent.
 
 use async_trait::async_trait;
 
@@ -10,19 +10,19 @@ use crate::world::{Lan, Needs, World};
 pub(super) const CHOICES: [Choice; 2] = [
     choice(
         "sip-interface-down",
-        "the SIP interface of a follower, which owns the calls, has no carrier",
+        "take down the SIP link of a follower that owns the calls",
         Aim::Follower,
     ),
     choice(
         "sip-interface-down-leader",
-        "the SIP interface of the leader, which owns the calls, has no carrier",
+        "take down the SIP link of the leader, which owns the calls",
         Aim::Leader,
     ),
 ];
 
 const fn choice(name: &'static str, about: &'static str, aim: Aim) -> Choice {
     let make = || -> Box<dyn Fault> { Box::new(Unplugged) };
-    // Other faults are to strike what the nodes say to each other.
+    // Other faults need cluster traffic on the SIP network, so this one cannot be mixed with them.
     Choice {
         alone: true,
         ..Choice::new((name, about), aim, &[Needs::Lan, Needs::Apart], 6_000, make)

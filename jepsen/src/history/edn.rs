@@ -1,7 +1,7 @@
-//! EDN, as far as histories need it: nil, booleans, integers, strings, keywords, vectors, maps.
-//! Lists and sets are read as vectors; floats, ratios, characters and tags are refused.
+//! The subset of EDN that histories need: nil, booleans, integers, strings, keywords, vectors and
+//! maps. Lists and sets are parsed as vectors; floats, ratios, characters and tags are rejected.
 //!
-//! Values of ours are structs that serde knows; field names have `-` where Rust has `_`.
+//! Structs are converted through serde, with `_` in field names written as `-`.
 
 mod parse;
 mod print;
@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value as Json};
 
-/// A value.
+/// An EDN value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// `nil`.
@@ -33,7 +33,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// The value of a keyword in a map.
+    /// Looks up a keyword in a map.
     #[must_use]
     pub fn field(&self, name: &str) -> Option<&Self> {
         let Self::Map(pairs) = self else { return None };
@@ -42,21 +42,21 @@ impl Value {
     }
 }
 
-/// A struct as a map of keywords. What serde cannot turn into JSON becomes `nil`.
+/// Converts a struct to a map with keyword keys. Returns `nil` if it cannot be serialized as JSON.
 #[must_use]
 pub fn to_value(value: &impl Serialize) -> Value {
     serde_json::to_value(value).map_or(Value::Nil, |json| from_json(&json))
 }
 
-/// Reads a struct back.
+/// Converts a value to a struct.
 ///
 /// # Errors
-/// What does not fit.
+/// Fails if the value does not match `T`.
 pub fn from_value<T: DeserializeOwned>(value: &Value) -> Result<T, serde_json::Error> {
     serde_json::from_value(to_json(value))
 }
 
-/// JSON as EDN. A number that is no integer becomes a string.
+/// Converts JSON to EDN. A number that is not an `i64` becomes a string.
 #[must_use]
 pub fn from_json(json: &Json) -> Value {
     match json {
@@ -76,7 +76,7 @@ pub fn from_json(json: &Json) -> Value {
     }
 }
 
-/// EDN as JSON; a keyword becomes a string.
+/// Converts EDN to JSON. A keyword becomes a string.
 #[must_use]
 pub fn to_json(value: &Value) -> Json {
     match value {

@@ -1,4 +1,4 @@
-//! Histories as files.
+//! Reads and writes history files.
 
 use std::fs;
 use std::io;
@@ -11,36 +11,32 @@ use super::op::{HistoryOp, NotAnOp};
 /// A history cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
-    /// The file.
+    /// An I/O error.
     #[error("{}: {cause}", .path.display())]
     File {
-        /// Which.
         path: PathBuf,
-        /// Why.
         cause: io::Error,
     },
-    /// A line that is no EDN.
+    /// A line is not valid EDN.
     #[error("line {line}: {fault}")]
     Edn {
-        /// From 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// What is wrong.
         fault: EdnFault,
     },
-    /// A line that is no operation.
+    /// A line is valid EDN but not an operation.
     #[error("line {line}: {fault}")]
     Op {
-        /// From 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// What is wrong.
         fault: NotAnOp,
     },
 }
 
-/// Writes a history, one operation a line.
+/// Writes a history with one operation per line.
 ///
 /// # Errors
-/// If the file cannot be written.
+/// Fails if the file cannot be written.
 pub fn write(path: &Path, history: &History) -> Result<(), HistoryError> {
     let mut text = String::new();
     for op in &history.ops {
@@ -100,7 +96,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_file_is_read_back_as_it_was(ops in prop::collection::vec(ops(), 0..20)) {
+        fn a_history_file_round_trips(ops in prop::collection::vec(ops(), 0..20)) {
             let folder = tempfile::tempdir().unwrap();
             let path = folder.path().join("history.edn");
             let history = History { ops };
@@ -110,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_line_is_named() {
+    fn an_error_names_the_line() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("history.edn");
         std::fs::write(&path, "\n{:type :ok}\n").unwrap();

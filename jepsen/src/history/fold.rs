@@ -1,27 +1,26 @@
-//! Operations as pairs of beginning and end.
+//! Pairs invocations with their completions.
 
 use std::collections::HashMap;
 
 use super::{History, HistoryOp, OpType, Process};
 
-/// An operation of a client.
+/// A client operation.
 #[derive(Clone, Copy, Debug)]
 pub struct Pair<'a> {
-    /// Its beginning.
     pub invoke: &'a HistoryOp,
-    /// Its end; `None` if the run ended first.
+    /// The completion; `None` if the run ended first.
     pub end: Option<&'a HistoryOp>,
 }
 
 impl Pair<'_> {
-    /// How it ended; what never ended is [`OpType::Info`].
+    /// Returns the completion's type, or [`OpType::Info`] if the operation never completed.
     #[must_use]
     pub fn outcome(&self) -> OpType {
         self.end.map_or(OpType::Info, |end| end.ty)
     }
 }
 
-/// All operations of clients named one of `fs`, in the order of their beginnings.
+/// Returns the client operations whose `:f` is in `fs`, in invocation order.
 #[must_use]
 pub fn pairs<'a>(history: &'a History, fs: &[&str]) -> Vec<Pair<'a>> {
     let mut pairs: Vec<Pair<'a>> = Vec::new();

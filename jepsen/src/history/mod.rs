@@ -1,11 +1,12 @@
-//! What was tried and what came of it, in Jepsen's format: one map a line, in the order of time.
+//! Histories in Jepsen's format: one EDN map per line, in time order.
 //!
-//! An operation begins with `:invoke` and ends with `:ok` (it happened), `:fail` (it certainly did
-//! not happen) or `:info` (nobody knows): an operation that timed out is `:info`, never `:fail`.
-//! What is no operation of a client (faults, observations, the ledgers of the user agents, the
-//! call detail records) is `:info` by a process with a name instead of a number, as Jepsen's
-//! nemesis is. The first line says what was run. Everything that a checker looks at is in here, so
-//! that a history can be judged again without the cluster.
+//! An operation starts with `:invoke` and completes with `:ok` (it took effect), `:fail` (it
+//! definitely did not) or `:info` (the outcome is unknown). A timeout is always `:info`. All other
+//! entries are called facts: faults, samples, user agent ledgers and CDRs. Like Jepsen's nemesis
+//! operations, they are `:info` entries of a named process.
+//!
+//! The first entry describes the run. A history holds everything that the checkers need, so it can
+//! be checked again without the cluster.
 
 pub mod edn;
 mod file;
@@ -27,12 +28,13 @@ use serde::de::DeserializeOwned;
 /// All operations of a run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct History {
-    /// In the order of their index.
+    /// Ordered by index.
     pub ops: Vec<HistoryOp>,
 }
 
 impl History {
-    /// The values of all operations named `f` by processes with a name, with their lines.
+    /// Returns the facts whose `:f` is `f`, with their decoded values. Skips values that do not
+    /// decode as `T`.
     pub fn facts<'a, T: DeserializeOwned>(
         &'a self,
         f: &'a str,

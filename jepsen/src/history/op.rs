@@ -1,58 +1,55 @@
-//! One line of a history.
+//! History entries.
 
 use super::edn::{self, Value};
 
-/// How far an operation is.
+/// The `:type` of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpType {
-    /// It begins.
+    /// The operation starts.
     Invoke,
-    /// It happened.
+    /// The operation took effect.
     Ok,
-    /// It certainly did not happen.
+    /// The operation definitely did not take effect.
     Fail,
-    /// Nobody knows; or it is a fact, not an operation.
+    /// The outcome is unknown, or the entry is a fact.
     Info,
 }
 
-/// Who did it.
+/// The `:process` of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Process {
-    /// A client. It does one thing after the other.
+    /// A client, which has at most one operation in progress.
     Client(u64),
     /// The nemesis, or an observer.
     Named(String),
 }
 
-/// One line of a history.
+/// One entry of a history.
 #[derive(Clone, Debug, PartialEq)]
 pub struct HistoryOp {
-    /// Its place.
+    /// The entry's position in the history.
     pub index: u64,
-    /// Nanoseconds since the run began.
+    /// Nanoseconds since the start of the run.
     pub time: u64,
-    /// How far it is.
     pub ty: OpType,
-    /// Who.
     pub process: Process,
-    /// What.
+    /// The name of the operation or fact.
     pub f: String,
-    /// With what.
     pub value: Value,
-    /// Why it did not happen, or why nobody knows.
+    /// The reason for a `:fail` or `:info` completion.
     pub error: Option<String>,
 }
 
-/// A line that is no operation.
+/// An entry lacks a required field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no operation: {0}")]
+#[error("not an operation: field :{0} is missing or invalid")]
 pub struct NotAnOp(&'static str);
 
 impl OpType {
     const ALL: [(Self, &'static str); 4] =
         [(Self::Invoke, "invoke"), (Self::Ok, "ok"), (Self::Fail, "fail"), (Self::Info, "info")];
 
-    /// Jepsen's word.
+    /// Returns the keyword that Jepsen uses for this type.
     #[must_use]
     pub fn word(self) -> &'static str {
         Self::ALL.iter().find(|(ty, _)| *ty == self).map_or("info", |(_, word)| word)
@@ -60,7 +57,7 @@ impl OpType {
 }
 
 impl Process {
-    /// A process with a name.
+    /// Returns a named process.
     #[must_use]
     pub fn named(name: &str) -> Self {
         Self::Named(name.to_owned())
@@ -68,7 +65,7 @@ impl Process {
 }
 
 impl HistoryOp {
-    /// As Jepsen writes it.
+    /// Converts the entry to Jepsen's format.
     #[must_use]
     pub fn to_edn(&self) -> Value {
         let key = |name: &str| Value::Keyword(name.into());
@@ -91,10 +88,10 @@ impl HistoryOp {
         Value::Map(map)
     }
 
-    /// Reads what [`HistoryOp::to_edn`] or Jepsen has written.
+    /// Parses an entry written by [`HistoryOp::to_edn`] or by Jepsen.
     ///
     /// # Errors
-    /// What is missing.
+    /// Fails if a required field is missing or invalid.
     pub fn from_edn(value: &Value) -> Result<Self, NotAnOp> {
         let field = |name: &'static str| value.field(name).ok_or(NotAnOp(name));
         let number = |name: &'static str| match field(name)? {

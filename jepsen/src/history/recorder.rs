@@ -1,4 +1,4 @@
-//! Where everybody writes the history down.
+//! Records a history from concurrent tasks.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::edn;
 use super::{History, HistoryOp, OpType, Process};
 
-/// A history that is being written. Clones write the same one.
+/// A handle for appending to a history. Clones share the history.
 #[derive(Clone, Debug)]
 pub struct Recorder {
     start: Instant,
@@ -23,24 +23,24 @@ impl Default for Recorder {
 }
 
 impl Recorder {
-    /// When the run began.
+    /// Returns the start of the run.
     #[must_use]
     pub const fn start(&self) -> Instant {
         self.start
     }
 
-    /// Nanoseconds from the beginning of the run to then.
+    /// Returns the nanoseconds from the start of the run to `at`.
     #[must_use]
     pub fn nanos(&self, at: Instant) -> u64 {
         u64::try_from(at.saturating_duration_since(self.start).as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// An operation of a client begins.
+    /// Records the invocation of a client operation.
     pub fn invoke(&self, process: u64, f: &str, value: &impl Serialize) {
         self.add(OpType::Invoke, Process::Client(process), f, edn::to_value(value), None);
     }
 
-    /// An operation of a client ends.
+    /// Records the completion of a client operation.
     pub fn end(
         &self,
         process: u64,
@@ -52,20 +52,20 @@ impl Recorder {
         self.add(ty, Process::Client(process), f, edn::to_value(value), error);
     }
 
-    /// A fact.
+    /// Records a fact.
     pub fn fact(&self, who: &str, f: &str, value: &impl Serialize) {
         self.add(OpType::Info, Process::named(who), f, edn::to_value(value), None);
     }
 
     fn add(&self, ty: OpType, process: Process, f: &str, value: edn::Value, error: Option<String>) {
         let mut ops = self.ops.lock();
-        // Under the lock, so that the order of the lines is that of their times.
+        // Read the clock under the lock, so that index order matches time order.
         let time = self.nanos(Instant::now());
         let index = u64::try_from(ops.len()).unwrap_or(u64::MAX);
         ops.push(HistoryOp { index, time, ty, process, f: f.to_owned(), value, error });
     }
 
-    /// What was written so far.
+    /// Returns a copy of the history so far.
     #[must_use]
     pub fn history(&self) -> History {
         History { ops: self.ops.lock().clone() }

@@ -1,4 +1,4 @@
-//! The ledgers of the user agents as facts of a history, and back.
+//! Converts between user agent ledgers and history facts.
 
 use holdline_cluster_tests::ua::{
     Anomaly, Entry, Kind, Ledger, LedgerEvent, UaMethod, UaRole, Way,
@@ -9,49 +9,48 @@ use tokio::time::Instant;
 
 use super::{History, Recorder};
 
-/// One call as one side saw it: a `:caller-call` or `:callee-call`.
+/// `:caller-call`, `:callee-call`: one call as one party observed it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntryRecord {
-    /// The number dialled.
+    /// The called number.
     pub number: String,
     /// The Call-ID of the leg.
     pub call_id: String,
-    /// Whether it ended for this side.
+    /// Whether the call ended for this party.
     pub over: bool,
-    /// What must not happen, in words of [`Anomaly`].
+    /// The protocol violations observed, as text forms of [`Anomaly`].
     pub anomalies: Vec<String>,
-    /// Every message.
+    /// All messages sent and received.
     pub events: Vec<EventRecord>,
 }
 
-/// One message.
+/// A SIP message that was sent or received.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRecord {
-    /// Nanoseconds since the run began.
+    /// Nanoseconds since the start of the run.
     pub at: u64,
     /// Whether it was sent; otherwise it was received.
     pub sent: bool,
     /// `INVITE`, or `200 INVITE`.
     pub kind: String,
-    /// Whether it repeats an earlier one.
+    /// Whether the message is a retransmission.
     pub again: bool,
 }
 
-/// A message that belonged to no call: a `:stray`.
+/// `:stray`: a message that belongs to no call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StrayRecord {
     /// `caller` or `callee`.
     pub side: String,
-    /// Nanoseconds since the run began.
+    /// Nanoseconds since the start of the run.
     pub at: u64,
-    /// What it was.
+    /// The kind of message, or its parse error.
     pub kind: String,
-    /// Its Call-ID.
     pub call_id: String,
 }
 
 impl EntryRecord {
-    /// A ledger's entry, with times from the beginning of the run.
+    /// Converts a ledger entry, making its times relative to the start of the run.
     #[must_use]
     pub fn new(entry: &Entry, recorder: &Recorder) -> Self {
         let event = |event: &LedgerEvent| EventRecord {
@@ -86,25 +85,25 @@ impl EntryRecord {
         }
     }
 
-    /// The first message of that kind and direction.
+    /// Returns the time of the first message of the given direction and kind.
     #[must_use]
     pub fn first(&self, sent: bool, kind: &str) -> Option<u64> {
         self.events.iter().find(|e| e.sent == sent && e.kind == kind).map(|event| event.at)
     }
 }
 
-/// All entries of one side.
+/// Returns the calls of one party.
 pub fn entries<'a>(history: &'a History, role: UaRole) -> impl Iterator<Item = EntryRecord> + 'a {
     history.facts(word(role)).map(|(_, record)| record)
 }
 
-/// One side's ledger, rebuilt. Times are counted from `start`.
+/// Rebuilds one party's ledger, with times relative to `start`.
 #[must_use]
 pub fn ledger(history: &History, role: UaRole, start: Instant) -> Ledger {
     entries(history, role).map(|record| record.entry(role, start)).collect()
 }
 
-/// The name of a side's facts.
+/// Returns the `:f` of a party's facts.
 #[must_use]
 pub const fn word(role: UaRole) -> &'static str {
     match role {
@@ -113,7 +112,7 @@ pub const fn word(role: UaRole) -> &'static str {
     }
 }
 
-/// `INVITE`, or `200 INVITE`.
+/// Formats a message kind as `INVITE` or `200 INVITE`.
 #[must_use]
 pub fn kind_text(kind: Kind) -> String {
     match kind {
@@ -142,7 +141,7 @@ fn kind(text: &str) -> Option<Kind> {
     }
 }
 
-/// An anomaly in a word, and the message that it is about.
+/// Formats an anomaly as its name, followed by the message that it concerns.
 #[must_use]
 fn anomaly_text(anomaly: &Anomaly) -> String {
     let with = |word: &str, kind: &Kind| format!("{word}: {}", kind_text(*kind));
@@ -186,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn anomalies_and_kinds_are_read_back() {
+    fn anomalies_and_message_kinds_round_trip() {
         let about = Kind::Response(200, UaMethod::Bye);
         let all = [
             Anomaly::Unexpected(about),

@@ -1,4 +1,4 @@
-//! A run as one HTML file, without anything from elsewhere.
+//! The self-contained HTML report.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -9,11 +9,11 @@ use crate::checker::{self, Opinion, Verdict};
 use crate::fact::{Effect, Inject, Run};
 use crate::history::{History, HistoryOp, edn};
 
-/// Lines of the history that are shown with a finding.
+/// Maximum history entries shown per finding.
 const LINES: usize = 12;
-/// Findings of one checker that are shown.
+/// Maximum findings shown per checker.
 const FINDINGS: usize = 50;
-/// Characters of a line that are shown.
+/// Maximum characters shown per history entry.
 const LINE_CHARS: usize = 1500;
 
 const STYLE: &str = "body{font:14px/1.45 system-ui,sans-serif;margin:24px auto;max-width:1160px;\
@@ -25,7 +25,7 @@ pre{background:#f6f6f6;padding:8px;overflow-x:auto;white-space:pre-wrap;word-bre
 .banner{padding:8px 14px;border-radius:6px;color:#fff;display:inline-block}\
 .ok{background:#1a7f37}.bad{background:#c00000}summary{cursor:pointer}td.lost{background:#ffd9d4}";
 
-/// The report.
+/// Renders the HTML report.
 #[must_use]
 pub fn html(history: &History, opinions: &[Opinion]) -> String {
     let mut out = String::new();
@@ -37,7 +37,7 @@ pub fn html(history: &History, opinions: &[Opinion]) -> String {
 fn write(out: &mut String, history: &History, opinions: &[Opinion]) -> std::fmt::Result {
     let run = Run::of(history).unwrap_or_default();
     let (class, verdict) =
-        if checker::passed(opinions) { ("ok", "passed") } else { ("bad", "not passed") };
+        if checker::passed(opinions) { ("ok", "passed") } else { ("bad", "failed") };
     writeln!(out, "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\">")?;
     writeln!(out, "<title>Jepsen run, seed {}</title><style>{STYLE}</style>", run.seed)?;
     writeln!(
@@ -48,7 +48,7 @@ fn write(out: &mut String, history: &History, opinions: &[Opinion]) -> std::fmt:
     )?;
     writeln!(
         out,
-        "<p>{}, commit <code>{}</code>, world {}, {}, {} nodes, {} lines of history<br><code>{}</code></p>",
+        "<p>{}, commit <code>{}</code>, network {}, {}, {} nodes, {} history entries<br><code>{}</code></p>",
         escape(&run.started),
         escape(&run.commit),
         escape(&run.world),
@@ -58,17 +58,19 @@ fn write(out: &mut String, history: &History, opinions: &[Opinion]) -> std::fmt:
         escape(&run.command)
     )?;
     if let Some(mutant) = &run.mutant {
-        writeln!(out, "<p class=\"invalid\">With a bug put in on purpose: {}</p>", escape(mutant))?;
+        writeln!(out, "<p class=\"invalid\">Deliberately injected bug: {}</p>", escape(mutant))?;
     }
     writeln!(
         out,
-        "<h2>Time line</h2><p>Red: a fault lasts; grey: the cluster comes back. Bars: who owns how many slots. Dots: when a call was placed, and how long its final answer took; red dots are calls that a checker names.</p>"
+        "<h2>Timeline</h2><p>Red bands are active faults and gray bands are recoveries. Bars \
+         show each node's share of the slots. Each dot is a call, plotted by start time and \
+         time to final response; red dots appear in a finding.</p>"
     )?;
     out.push_str(&timeline(history, opinions));
     faults(out, history)?;
     losses(out, history)?;
     verdicts(out, history, opinions)?;
-    writeln!(out, "<h2>Left out</h2><ul>")?;
+    writeln!(out, "<h2>Skipped</h2><ul>")?;
     for what in &run.left_out {
         writeln!(out, "<li>{}</li>", escape(what))?;
     }
@@ -88,7 +90,7 @@ fn faults(out: &mut String, history: &History) -> std::fmt::Result {
     for (op, inject) in history.facts::<Inject>("inject") {
         let effect = effects.get(&inject.id);
         let class = if effect.is_some_and(|it| it.took_effect) { "valid" } else { "invalid" };
-        let evidence = effect.map_or("nobody looked", |it| it.evidence.as_str());
+        let evidence = effect.map_or("not verified", |it| it.evidence.as_str());
         writeln!(
             out,
             "<tr><td class=\"n\">{}</td><td>{}</td><td>{:?}</td><td>{}</td><td class=\"n\">{} ms</td><td class=\"{class}\">{}</td></tr>",
@@ -106,14 +108,16 @@ fn faults(out: &mut String, history: &History) -> std::fmt::Result {
 fn losses(out: &mut String, history: &History) -> std::fmt::Result {
     writeln!(
         out,
-        "<h2>Losses by fault, phase and transport</h2><table><tr><th>fault</th><th>phase</th><th>transport</th><th>calls</th><th>lost</th><th>how</th></tr>"
+        "<h2>Lost calls by fault, phase and \
+         transport</h2><table><tr><th>fault</th><th>phase</th><th>transport</th><th>calls</th><th>lost</th><th>reason</th></tr>"
     )?;
     for ((fault, phase), cell) in checker::losses(history) {
         let why: Vec<String> = cell.why.iter().map(|(why, n)| format!("{n} × {why}")).collect();
         let class = if cell.lost > 0 { "n lost" } else { "n" };
         writeln!(
             out,
-            "<tr><td>{}</td><td>{}</td><td>udp</td><td class=\"n\">{}</td><td class=\"{class}\">{}</td><td>{}</td></tr>",
+            "<tr><td>{}</td><td>{}</td><td>{transport}</td><td class=\"n\">{}</td><td \
+             class=\"{class}\">{}</td><td>{}</td></tr>",
             escape(&fault),
             escape(&phase),
             cell.calls,

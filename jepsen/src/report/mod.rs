@@ -1,4 +1,4 @@
-//! What a history shows, for people and for programs.
+//! Reports of a run in text, JSON, HTML and Markdown.
 
 mod html;
 mod losses;
@@ -9,7 +9,7 @@ pub use html::html;
 pub use losses::losses;
 pub use summary::{json, text};
 
-/// Milliseconds of a time in a history.
+/// Converts a history timestamp to milliseconds.
 const fn ms(nanos: u64) -> u64 {
     nanos / 1_000_000
 }

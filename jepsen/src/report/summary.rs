@@ -1,4 +1,4 @@
-//! A run in a few lines, and as JSON.
+//! The text and JSON reports.
 
 use std::fmt::Write as _;
 
@@ -8,10 +8,10 @@ use crate::checker::{self, Opinion, Verdict};
 use crate::fact::Run;
 use crate::history::History;
 
-/// Findings of one checker that are shown.
+/// Maximum findings shown per checker.
 const SHOWN: usize = 8;
 
-/// A run in a few lines.
+/// Renders the text report.
 #[must_use]
 pub fn text(history: &History, opinions: &[Opinion]) -> String {
     let mut out = String::new();
@@ -33,13 +33,13 @@ fn write(out: &mut String, history: &History, opinions: &[Opinion]) -> std::fmt:
     }
     let run = Run::of(history).unwrap_or_default();
     for what in &run.left_out {
-        writeln!(out, "LEFT OUT {what}")?;
+        writeln!(out, "SKIPPED {what}")?;
     }
-    let passed = if checker::passed(opinions) { "PASSED" } else { "NOT PASSED" };
-    writeln!(out, "{passed}: {} lines, seed {}: {}", history.ops.len(), run.seed, run.command)
+    let passed = if checker::passed(opinions) { "PASSED" } else { "FAILED" };
+    writeln!(out, "{passed}: {} history entries, seed {}: {}", history.ops.len(), run.seed, run.command)
 }
 
-/// A verdict in a word.
+/// Returns the label of a verdict.
 pub(super) const fn word(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Valid => "valid",
@@ -49,7 +49,7 @@ pub(super) const fn word(verdict: Verdict) -> &'static str {
     }
 }
 
-/// A run for programs.
+/// Renders the JSON report.
 #[must_use]
 pub fn json(history: &History, opinions: &[Opinion]) -> String {
     let opinion = |opinion: &Opinion| {

@@ -1,4 +1,4 @@
-//! The time line: faults, ownership, and what each call took, over one axis.
+//! The SVG timeline of faults, slot ownership and call setup latency.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -19,15 +19,15 @@ const OWNER_HEIGHT: u64 = 18;
 const CALLS_TOP: u64 = 158;
 const CALLS_HEIGHT: u64 = 250;
 const HEIGHT: u64 = CALLS_TOP + CALLS_HEIGHT + 40;
-/// Times to answer are drawn from 1 ms to 100 s, by their logarithm.
+/// The latency axis is logarithmic, from 1 ms to 100 s.
 const DECADES: u64 = 5;
-/// Faults of which the names fit.
+/// With more faults than this, labels show numbers instead of names.
 const NAMED: usize = 7;
-/// Colours of nodes, light: their slots; of faults.
+/// Colors of the nodes' slot bars.
 const NODES: [&str; 5] = ["#4269d0", "#efb118", "#3ca951", "#a463f2", "#9c6b4e"];
 const FAULT: &str = "#ff725c";
 
-/// A fault in time, in ms.
+/// A fault's injection, healing and recovery times, in milliseconds.
 struct SvgSpan {
     name: String,
     from: u64,
@@ -35,7 +35,7 @@ struct SvgSpan {
     back: u64,
 }
 
-/// The whole picture.
+/// Renders the timeline.
 #[must_use]
 pub(super) fn timeline(history: &History, opinions: &[Opinion]) -> String {
     let end = history.ops.iter().map(|op| ms(op.time)).max().unwrap_or(1).max(1);
@@ -55,7 +55,7 @@ fn draw(out: &mut String, history: &History, opinions: &[Opinion], end: u64) -> 
     for (place, span) in spans.iter().enumerate() {
         let (from, to, back) = (x(span.from), x(span.to).max(x(span.from) + 2), x(span.back));
         let name = escape(&span.name);
-        // Names only if there is room for them; the table below has them all.
+        // The table below the timeline maps numbers to names.
         let label = if spans.len() > NAMED { (place + 1).to_string() } else { name.clone() };
         let y = FAULTS_TOP + 14 * (place as u64 % 2);
         writeln!(
@@ -66,7 +66,8 @@ fn draw(out: &mut String, history: &History, opinions: &[Opinion], end: u64) -> 
         )?;
         writeln!(
             out,
-            "<rect x=\"{to}\" y=\"{FAULTS_TOP}\" width=\"{}\" height=\"{}\" fill=\"#888\" opacity=\"0.10\"><title>{name}: coming back</title></rect>",
+            "<rect x=\"{to}\" y=\"{FAULTS_TOP}\" width=\"{}\" height=\"{}\" fill=\"#888\" \
+             opacity=\"0.10\"><title>{name}: recovery</title></rect>",
             back.saturating_sub(to),
             HEIGHT - FAULTS_TOP - 40
         )?;
@@ -107,7 +108,7 @@ fn spans(history: &History, end: u64) -> Vec<SvgSpan> {
     history.facts::<Inject>("inject").map(span).collect()
 }
 
-/// How many slots each node owns, as that node which says something new says.
+/// Draws the number of slots that each node owns over time.
 fn owners(
     out: &mut String,
     history: &History,
@@ -125,7 +126,7 @@ fn owners(
         let mut newest = 0;
         let mut steps: Vec<(u64, u64)> = Vec::new();
         for (at, it) in &seen {
-            // Epochs only rise: whoever shows lower ones lags behind.
+            // Epochs only increase, so a sample with a lower sum comes from a lagging node.
             let epochs: u64 = it.slots.iter().map(|(_, _, epoch)| epoch).sum();
             if epochs >= newest {
                 newest = epochs;
@@ -151,7 +152,7 @@ fn owners(
     Ok(())
 }
 
-/// A dot for each call: when it was placed, how long the final answer took.
+/// Draws a dot for each call, by start time and time to final response.
 fn calls(
     out: &mut String,
     history: &History,
@@ -199,16 +200,17 @@ fn calls(
     Ok(())
 }
 
-/// The height of a time of so many microseconds, from 1 ms up.
+/// Returns the height in pixels of a latency in microseconds.
 fn height(us: u64) -> u64 {
-    // The logarithm in integers: decades, and the way to the next one in 90 steps.
+    // An integer approximation of the logarithm: whole decades, plus 90 linear steps within a
+    // decade.
     let decade = u64::from((us / 1000).max(1).ilog10());
     let base = 1000 * 10_u64.pow(u32::try_from(decade).unwrap_or(0));
     let part = (us.saturating_sub(base)) * 90 / (base * 9);
     (CALLS_HEIGHT * (decade * 90 + part) / (DECADES * 90)).min(CALLS_HEIGHT)
 }
 
-/// Text in HTML.
+/// Escapes text for HTML.
 pub(super) fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
@@ -218,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_drawn_by_their_logarithm() {
+    fn the_latency_axis_is_logarithmic() {
         assert_eq!(height(1000), 0);
         assert_eq!(height(10_000), CALLS_HEIGHT / DECADES);
         assert_eq!(height(1_000_000), 3 * CALLS_HEIGHT / DECADES);

@@ -1,5 +1,5 @@
-//! A run: a plan, made from a seed; a world; workloads in it; one fault after the other; then
-//! everything is healed, and must come back.
+//! Executes a plan: starts the cluster and the workloads, injects and heals one fault at a time,
+//! and records the final state.
 
 mod peer;
 mod plan;
@@ -32,23 +32,23 @@ use crate::workload::{
 };
 use crate::world::{DRAINED, Needs, Place, World};
 
-/// How long the cluster may take to be as good as new.
+/// Time limit for the cluster to recover fully.
 const CONVERGE_LIMIT: Duration = Duration::from_secs(60);
-/// How long it may take to undo all drains.
+/// Time limit for undraining all nodes.
 const CLEAR_LIMIT: Duration = Duration::from_secs(30);
-/// How long calls may take to end once everything is healed: every timer of SIP has run out.
+/// Time limit for calls to end after the last fault. It exceeds the SIP transaction timeout.
 const END_LIMIT: Duration = Duration::from_secs(45);
-/// Traffic before anything is measured.
+/// How long traffic runs before the first resource sample.
 const WARM_UP: Duration = Duration::from_secs(3);
-/// Calls placed when everything is healed.
+/// The number of calls placed after the last fault is healed.
 const FRESH: usize = 12;
-/// How long all nodes may take to say the same.
+/// Time limit for all nodes to report the same final state.
 const SAME_LIMIT: Duration = Duration::from_secs(20);
 
-/// Where a run says how far it is.
+/// A callback for progress messages.
 pub type Say<'a> = &'a mut (dyn FnMut(&str) + Send);
 
-/// What a run consists of.
+/// The state of a run in progress.
 struct Run<'a> {
     plan: &'a Plan,
     world: World,
@@ -58,10 +58,11 @@ struct Run<'a> {
     say: Say<'a>,
 }
 
-/// Runs a plan. The calling thread must be on the client's host.
+/// Executes a plan. The calling thread must be in the client's network namespace.
 ///
 /// # Errors
-/// If the run could not be carried through; that is no verdict on the switch.
+/// Fails if the cluster or the user agents cannot be started. Later errors are recorded in the
+/// history.
 pub async fn run(place: Place, plan: &Plan, say: Say<'_>) -> anyhow::Result<History> {
     let recorder = Recorder::default();
     recorder.fact("run", "run", &plan.fact(place.word()));
@@ -75,16 +76,16 @@ pub async fn run(place: Place, plan: &Plan, say: Say<'_>) -> anyhow::Result<Hist
     let rng = SplitMix64::seed_from_u64(plan.seed);
     let mut run = Run { plan, world, calls, registers, rng, say };
     let outcome = run.carry_out().await;
-    // A history of a run that broke off is evidence, too.
+    // Keep the history of an aborted run for diagnosis.
     if let Err(error) = &outcome {
         let fact = Converged { after: None, ok: false, ms: 0, missing: format!("{error:#}") };
         recorder.fact("run", "converged", &fact);
         run.calls.give_up();
         run.calls.testify();
-        (run.say)(&format!("the run broke off: {error:#}"));
+        (run.say)(&format!("run aborted: {error:#}"));
     }
     let history = recorder.history();
-    // So are the nodes' logs.
+    // Show the nodes' logs unless the run passed.
     run.world.cluster.set_quiet(outcome.is_ok() && checker::passed(&checker::check_all(&history)));
     Ok(history)
 }
@@ -117,7 +118,7 @@ impl Run<'_> {
             let storm = storm(agents, to, self.rng.fork());
             traffic.spawn(async move {
                 if let Err(error) = storm.await {
-                    eprintln!("jepsen: the limited calls have ended: {error}");
+                    eprintln!("jepsen: the limits workload failed: {error}");
                 }
             });
         }
@@ -134,23 +135,24 @@ impl Run<'_> {
             self.strike(id, choice)
                 .await
                 .with_context(|| format!("fault {id}, {}", choice.name))?;
-            // A quarter of the time is quiet; the end is looked at while all is remembered.
+            // Leave a quarter of the time free of faults. Skip the pause after the last fault, so
+            // that the final state is read before tombstones expire.
             if id < self.plan.faults.len() as u64 {
                 tokio::time::sleep(began.elapsed() / 3).await;
             }
         }
 
-        (self.say)("healed: waiting for everything to end");
+        (self.say)("all faults healed; waiting for calls to end");
         traffic.abort_all();
         self.converged(None).await;
         self.fresh().await?;
         self.wait_over().await;
         self.calls.give_up();
-        // Nobody will hear anything more: let it be written down before the ledgers are closed.
+        // Stop the observers, and let the consumers finish before the ledgers are recorded.
         observers.abort_all();
         no_more.send_replace(true);
         if tokio::time::timeout(END_LIMIT, consumer.join_all()).await.is_err() {
-            (self.say)("a consumer of records or alarms has not come to an end");
+            (self.say)("the CDR or alarm consumer did not finish in time");
         }
         resources(&mut self.world, "after").await;
         final_states(&self.world, SAME_LIMIT).await?;
@@ -158,19 +160,19 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The workload of alarms, with its webhook on the callee's host.
+    /// Returns the alarms workload, whose webhook listens on the callee's address.
     fn pager(&mut self, last: watch::Receiver<bool>) -> impl Future<Output = ()> + use<> {
         let at = (self.world.cluster.site().callee().ip(), 8080).into();
         let paged =
             page(at, self.world.admins(), self.world.recorder.clone(), self.rng.fork(), last);
         async move {
             if let Err(error) = paged.await {
-                eprintln!("jepsen: the workload of alarms has ended: {error:#}");
+                eprintln!("jepsen: the alarms workload failed: {error:#}");
             }
         }
     }
 
-    /// The address of each node's calls.
+    /// Returns each node's SIP address.
     fn addresses(&self) -> Vec<(u64, std::net::SocketAddr)> {
         self.world.ids().map(|id| (id, self.world.cluster.sip(id))).collect()
     }
@@ -187,7 +189,7 @@ impl Run<'_> {
         }
         let ms = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
         if !back.ok {
-            (self.say)(&format!("not as good as new after {ms} ms: {}", back.missing));
+            (self.say)(&format!("not converged after {ms} ms: {}", back.missing));
         }
         let fact = Converged { after, ok: back.ok, ms, missing: back.missing };
         self.world.recorder.fact("nemesis", "converged", &fact);
@@ -208,7 +210,7 @@ impl Run<'_> {
     }
 }
 
-/// Calls that come and go, so many a second, until dropped.
+/// Places background calls at `rate` CPS until dropped.
 async fn background(
     calls: Arc<Calls>,
     to: Vec<(u64, std::net::SocketAddr)>,

@@ -1,10 +1,10 @@
-//! The peer's column: the same callers, callees, kills and ledgers against a cluster of three
-//! Kamailio nodes from Debian, with dialogs over DMQ.
+//! Runs the same calls, kills and checkers against three Kamailio nodes (the Debian package) that
+//! replicate dialogs over DMQ.
 //!
-//! The harness moves the floating address itself, [`MOVE_AFTER`] the kill, to a node that is alive,
-//! and makes every host forget where it was: sooner and more surely than an operator's keepalived
-//! would. Kamailio writes no records here, so that a call counts as kept if its two users were
-//! served; that is easier than what is asked of Holdline.
+//! The comparison favors Kamailio in two ways. The harness itself moves the virtual IP
+//! [`MOVE_AFTER`] the kill and flushes every host's ARP entry, which is faster and more reliable
+//! than keepalived. Kamailio also writes no CDRs here, so a call survives if the caller's and
+//! callee's ledgers are complete.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -27,40 +27,38 @@ use crate::history::{History, Recorder};
 use crate::workload::{Calls, Kind};
 use crate::world::{Agents, Lan, NODES, Place, has};
 
-/// How long after a kill the address moves.
+/// The delay between a kill and the move of the virtual IP.
 const MOVE_AFTER: Duration = Duration::from_millis(300);
-/// How long a node is dead.
+/// Downtime of a killed node.
 const DEAD: Duration = Duration::from_secs(4);
-/// How long a node is given to find the others again: DMQ pings once a minute, and announces a new
-/// node at once.
+/// Time for a started node to rejoin. DMQ pings only once a minute, but announces a new node
+/// immediately.
 const BACK: Duration = Duration::from_secs(3);
-/// The configuration.
+/// The Kamailio configuration template.
 const CONFIG: &str = include_str!("../../peers/kamailio.cfg");
 
-/// Why there is no peer's column.
+/// The reason why Kamailio cannot run on this machine.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerMissing {
-    /// It is not installed.
-    #[error("kamailio is missing: apt-get install kamailio kamailio-extra-modules")]
+    #[error("kamailio is not installed: apt-get install kamailio kamailio-extra-modules")]
     NotInstalled,
-    /// It needs hosts.
-    #[error("it needs hosts of its own (root and network namespaces)")]
+    #[error("requires root and network namespaces")]
     NoHosts,
 }
 
-/// Kamailio nodes on hosts; ended when dropped.
+/// The Kamailio nodes. They are killed on drop.
 struct Nodes {
-    // First, so that they end before their hosts go.
+    // Declared first, so that the processes are dropped before their namespaces.
     children: Vec<Option<Child>>,
     folder: tempfile::TempDir,
     site: Site,
     lan: Lan,
 }
 
-/// Kills each of the nodes so many times, with calls in every phase.
+/// Kills a random node `kills` times, each time with calls in every phase.
 ///
 /// # Errors
-/// [`PeerMissing`] if there is nothing to run; else if the run could not be carried through.
+/// Returns [`PeerMissing`] if Kamailio cannot run here, or the error that aborted the run.
 pub async fn run_peer(
     place: Place,
     kills: u64,
@@ -134,7 +132,7 @@ impl Nodes {
         for id in 1..=NODES {
             let host = Lan::host_name(id);
             let namespace = nodes.lan.namespace(&host);
-            // A node listens on addresses that it may get later.
+            // Each node binds all virtual IPs, including those that its host does not have yet.
             let allow = "sysctl -q -w net.ipv4.ip_nonlocal_bind=1";
             crate::world::run(&format!("ip netns exec {namespace} {allow}"))?;
             nodes.lan.ip(&host, &nodes.address("add", id))?;
@@ -177,7 +175,7 @@ impl Nodes {
         std::fs::create_dir_all(&run)?;
         let log = std::fs::File::options().create(true).append(true).open(run.join("log"))?;
         let wrapper = self.lan.wrapper(id);
-        let (program, args) = wrapper.split_first().context("no wrapper")?;
+        let (program, args) = wrapper.split_first().context("the wrapper command is empty")?;
         let child = Command::new(program)
             .args(args)
             .args(["kamailio", "-DD", "-f"])
@@ -196,16 +194,16 @@ impl Nodes {
         Ok(())
     }
 
-    /// Kills a node with all its processes.
+    /// Kills all processes of a node and returns their ids.
     fn kill(&mut self, id: u64) -> anyhow::Result<Vec<u32>> {
         let place = usize::try_from(id - 1)?;
         let Some(mut child) = self.children.get_mut(place).and_then(Option::take) else {
-            anyhow::bail!("kamailio {id} does not run");
+            anyhow::bail!("kamailio {id} is not running");
         };
         let family = family(child.id());
         for pid in &family {
             if let Some(pid) = i32::try_from(*pid).ok().and_then(rustix::process::Pid::from_raw) {
-                // A process that has gone already is as good.
+                // The process may already have exited.
                 let _gone = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
             }
         }
@@ -230,7 +228,7 @@ impl Nodes {
         recorder.fact("nemesis", "inject", &inject);
         let killed = self.kill(node)?;
         salvo.fire(Half::After).await?;
-        // A process that nobody has waited for yet has no command line any more (proc(5)).
+        // A zombie has an empty command line (proc(5)).
         let command = |pid: &u32| std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         let mut gone = false;
         for _ in 0..50 {
@@ -241,7 +239,7 @@ impl Nodes {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         let evidence =
-            format!("{} processes killed; the address moves to node {successor}", killed.len());
+            format!("{} processes killed; the virtual IP moves to node {successor}", killed.len());
         recorder.fact("nemesis", "effect", &Effect { id, took_effect: gone, evidence });
         tokio::time::sleep(MOVE_AFTER).await;
         self.move_address(node, node, successor)?;
@@ -256,7 +254,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// Moves the address that belongs to a node from one host to another.
+    /// Moves the virtual IP of node `of` between hosts.
     fn move_address(&self, of: u64, from: u64, to: u64) -> anyhow::Result<()> {
         let ip = self.site.node(of, SIP_PORT).ip();
         self.lan.ip(&Lan::host_name(from), &self.address("del", of))?;
@@ -271,13 +269,13 @@ impl Nodes {
 impl Drop for Nodes {
     fn drop(&mut self) {
         for id in 1..=NODES {
-            // Those that do not run need no end.
+            // This fails only for a node that has already stopped.
             let _ended = self.kill(id);
         }
     }
 }
 
-/// A process and its descendants.
+/// Returns the ids of a process and its descendants.
 fn family(parent: u32) -> Vec<u32> {
     let mut all = vec![parent];
     let mut next = 0;

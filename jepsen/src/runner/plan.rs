@@ -1,4 +1,4 @@
-//! What a run does, from a seed: which faults, in which order.
+//! Derives the fault schedule from a seed.
 
 use std::time::Duration;
 
@@ -11,76 +11,71 @@ use crate::fact;
 use crate::fault::{self, Choice};
 use crate::workload::Kind;
 
-/// What a fault takes besides its own time: calls are brought into their phases before it, and the
-/// cluster comes back after it.
+/// Estimated overhead per fault: call setup before it and recovery after it.
 const AROUND: Duration = Duration::from_secs(6);
 
-/// Calls a second, unless asked otherwise.
+/// The default background call rate, in CPS.
 pub const RATE: u64 = 6;
 
-/// What the cluster is asked to do meanwhile.
+/// The workload that runs during the faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Workload {
-    /// Calls, and a consumer of their records.
+    /// Calls, and a CDR consumer.
     Calls,
-    /// The same, and registers of the admin API, written and read while faults strike.
+    /// Calls, and concurrent writes and reads of drain flags through the admin API.
     Admin,
-    /// Calls, and besides them four times as many of a limited class as it may admit.
+    /// Calls, and a rate-limited class offered four times its limit.
     Limits,
-    /// Calls, and administrators who write and read the cluster's configuration all the time.
+    /// Calls, and concurrent writes and reads of the cluster configuration.
     Configuration,
-    /// Calls, and alarms that begin and end all the time, with a webhook.
+    /// Calls, and alarms that are raised, cleared and delivered to a webhook.
     Alarms,
 }
 
-/// What is asked of a run.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// The workload.
     pub workload: Workload,
-    /// Names of faults, each of which happens at least once; `mix`: any, at random; `all`: all.
+    /// Fault names, each injected at least once; `mix` for random faults; `all` for each in turn.
     pub faults: Vec<String>,
-    /// How long it may take, roughly.
+    /// Approximate duration.
     pub minutes: f64,
-    /// What picks everything that is random.
     pub seed: u64,
-    /// Calls a second that come and go meanwhile.
+    /// The background call rate, in CPS.
     pub rate: u64,
-    /// What callers call over.
+    /// The callers' SIP transport.
     pub transport: SipTransport,
 }
 
-/// A run to be.
+/// The schedule of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// What picks everything that is random.
     pub seed: u64,
-    /// The workload.
     pub workload: Workload,
     /// The faults, in order.
     pub faults: Vec<Choice>,
-    /// Faults that were asked for and cannot be had, and why.
+    /// Requested faults that are unavailable on this machine, each with the reason.
     pub left_out: Vec<String>,
-    /// What it was asked by.
+    /// The request that the plan was made from.
     pub request: Request,
 }
 
-/// A plan that cannot be made.
+/// The reason why no plan can be made.
 #[derive(Debug, thiserror::Error)]
 pub enum PlanError {
-    /// No such fault.
-    #[error("there is no fault \"{0}\": `jepsen list` names them all")]
+    /// A fault name is unknown.
+    #[error("unknown fault \"{0}\": run `jepsen list` to see all faults")]
     Unknown(String),
-    /// Nothing is left.
-    #[error("none of the faults can be had here: {0}")]
+    /// All requested faults are unavailable.
+    #[error("none of the requested faults is available on this machine: {0}")]
     Nothing(String),
 }
 
 impl Plan {
-    /// Makes a plan for a world of that kind (`lan`, `loopback`).
+    /// Makes a plan for the given network (`lan` or `loopback`).
     ///
     /// # Errors
-    /// If a fault is not known, or none can be had.
+    /// Fails if a fault is unknown or none is available.
     pub fn make(request: &Request, place: &str) -> Result<Self, PlanError> {
         let mut wanted = Vec::new();
         let (mut mix, mut once) = (false, false);
@@ -115,7 +110,7 @@ impl Plan {
         loop {
             let choice = if mix { wanted.choose(&mut rng) } else { wanted.get(next % wanted.len()) };
             let Some(choice) = choice else { break };
-            // The time around it, and a third of all that for quiet.
+            // The runner pauses for a further third of each fault's total time.
             takes += (choice.lasts + AROUND) * 4 / 3;
             let complete = mix || faults.len() >= wanted.len();
             if takes > budget && !faults.is_empty() && complete {
@@ -128,7 +123,7 @@ impl Plan {
         Ok(Self { seed, workload, faults, left_out, request: request.clone() })
     }
 
-    /// What the history says of it.
+    /// Returns the `:run` entry of the history.
     #[must_use]
     pub fn fact(&self, place: &str) -> fact::Run {
         let names = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();
@@ -176,7 +171,7 @@ impl Plan {
         }
     }
 
-    /// The command that does it again.
+    /// Returns the command that repeats the run.
     #[must_use]
     pub fn command(&self) -> String {
         let workload = match self.workload {
@@ -203,7 +198,7 @@ impl Plan {
     }
 }
 
-/// Checkers that every run is to satisfy.
+/// The checkers that every run requires.
 const CHECKERS: [&str; 14] = [
     "effect",
     "ledgers",
@@ -221,13 +216,13 @@ const CHECKERS: [&str; 14] = [
     "resources",
 ];
 
-/// The commit of the working copy, if it is one.
+/// Returns the commit of the working copy, or `unknown`.
 pub(crate) fn commit() -> String {
     let line = "git rev-parse --short=12 HEAD";
     crate::world::run(line).map_or_else(|_| "unknown".into(), |text| text.trim().to_owned())
 }
 
-/// The present time (RFC 3339).
+/// Returns the current time (RFC 3339).
 pub(crate) fn now() -> String {
     let now = time::OffsetDateTime::from(std::time::UNIX_EPOCH + unix());
     now.format(&time::format_description::well_known::Rfc3339).unwrap_or_default()
@@ -268,16 +263,16 @@ mod tests {
     }
 
     #[test]
-    fn all_means_each_at_least_once_and_what_is_missing_is_named() {
+    fn all_schedules_each_available_fault_and_lists_the_skipped_ones() {
         let plan = Plan::make(&request(&["all"], 0.1), "loopback").unwrap();
         assert!(names(&plan).contains(&"kill-leader") && names(&plan).contains(&"drain"));
-        assert!(plan.left_out.iter().any(|text| text.starts_with("isolate: needs hosts")));
+        assert!(plan.left_out.iter().any(|text| text.starts_with("isolate: requires root")));
         let alone = fault::all().iter().filter(|choice| choice.alone).count();
         assert_eq!(plan.faults.len() + plan.left_out.len() + alone, fault::all().len());
     }
 
     #[test]
-    fn unknown_faults_are_refused() {
+    fn unknown_and_unavailable_faults_are_rejected() {
         assert!(Plan::make(&request(&["thunder"], 1.0), "lan").is_err());
         assert!(Plan::make(&request(&["isolate"], 1.0), "loopback").is_err());
     }

@@ -1,5 +1,5 @@
-//! A cluster loses all disks and is made anew from its last backup, again and again, while callers call and a billing
-//! system reads the records, going on after the last one that it has.
+//! Repeatedly destroys all disks and restores the cluster from its last backup, while calls
+//! continue and a billing system reads CDRs from its cursor.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -23,15 +23,15 @@ use crate::history::{History, OpType, Recorder};
 use crate::workload::{Calls, Kind};
 use crate::world::{NODES, Place, World};
 
-/// Traffic before a backup, and between it and the loss of the disks.
+/// How long traffic runs before a backup, and between the backup and the loss of the disks.
 const TRAFFIC: Duration = Duration::from_secs(4);
-/// Pause between two looks of the billing system.
+/// Polling interval of the billing system.
 const PAUSE: Duration = Duration::from_millis(300);
 
-/// Loses and restores the cluster so many times.
+/// Destroys and restores the cluster `restores` times.
 ///
 /// # Errors
-/// If the run could not be carried through; that is no verdict on the switch.
+/// Fails if the run cannot be completed.
 pub async fn run_restore(
     place: Place,
     restores: u64,
@@ -41,7 +41,8 @@ pub async fn run_restore(
     let recorder = Recorder::default();
     recorder.fact("run", "run", &fact(restores, seed, place.word()));
     let mut world = World::open(place, &[], SipTransport::Udp, seed, recorder.clone()).await?;
-    // What is lost with the disks is no fault: the calls are judged by what this run writes down of them.
+    // A restore is expected to drop calls, so call operations go to a throwaway recorder. Only
+    // `:answered` and `:billed` facts are checked.
     let calls = Arc::new(Calls::new(Arc::clone(&world.agents), Recorder::default()).await?);
     let addresses: Vec<_> = world.ids().map(|id| (id, world.cluster.sip(id))).collect();
     let mut rng = SplitMix64::seed_from_u64(seed);
@@ -64,12 +65,12 @@ pub async fn run_restore(
         let took_effect = evidence.contains("calls ended");
         recorder.fact("nemesis", "effect", &Effect { id: number, took_effect, evidence });
         let back = world.converge(CONVERGE_LIMIT).await;
-        anyhow::ensure!(back.ok, "not as good as new after restore {number}: {}", back.missing);
+        anyhow::ensure!(back.ok, "not converged after restore {number}: {}", back.missing);
         let restored = recorder.nanos(Instant::now());
         recorder.end(OPERATOR, OpType::Ok, "restore", &number, None);
         recorder.fact("nemesis", "healed", &Heal { id: number });
         recorder.fact("nemesis", "restore", &RestoreFact { saving, restored });
-        say(&format!("restore {number} of {restores}: back after {:?}", back.took));
+        say(&format!("restore {number} of {restores}: converged after {:?}", back.took));
     }
     tokio::time::sleep(TRAFFIC).await;
     traffic.abort_all();
@@ -83,16 +84,16 @@ pub async fn run_restore(
     no_more.send_replace(true);
     tokio::time::timeout(END_LIMIT, billing.join_next())
         .await
-        .context("the billing system has not come to an end")?;
+        .context("the billing system did not finish in time")?;
     testify(&world, &recorder);
     world.cluster.set_quiet(true);
     Ok(recorder.history())
 }
 
-/// Calls a second.
+/// The background call rate, in CPS.
 const RATE: u64 = 12;
 const FAULT: &str = "disks-lost";
-/// The operator's number among the clients.
+/// The client process number of the operator.
 const OPERATOR: u64 = 1;
 
 fn fact(restores: u64, seed: u64, world: &str) -> Run {
@@ -121,7 +122,7 @@ fn key_file(folder: &Path) -> anyhow::Result<PathBuf> {
     Ok(path)
 }
 
-/// The command line, as whoever makes backups uses it.
+/// Runs a `holdline snapshot` command and returns its output on one line.
 fn operator(
     cluster: &Cluster,
     command: &[&str],
@@ -143,7 +144,8 @@ fn operator(
     Ok(String::from_utf8_lossy(&output.stdout).trim().replace('\n', "; "))
 }
 
-/// All nodes die at once, and their disks with them. What the last restore said.
+/// Kills all nodes, deletes their data and restores each from the backup. Returns the output of the
+/// last restore.
 fn lose_and_restore(world: &mut World, file: &Path, key: &Path) -> anyhow::Result<String> {
     for id in 1..=NODES {
         world.cluster.kill(id)?;
@@ -158,8 +160,8 @@ fn lose_and_restore(world: &mut World, file: &Path, key: &Path) -> anyhow::Resul
     Ok(said)
 }
 
-/// A billing system: it goes on after the last record that it has, at whichever node answers, and drops a call that it
-/// has billed.
+/// Simulates a billing system that reads CDRs from its cursor, from each node in turn, and
+/// deduplicates by call id.
 async fn bill(admins: Vec<(u64, Admin)>, recorder: Recorder, last: watch::Receiver<bool>) {
     let mut after: Option<String> = None;
     let mut billed = BTreeSet::new();
@@ -184,7 +186,7 @@ async fn bill(admins: Vec<(u64, Admin)>, recorder: Recorder, last: watch::Receiv
     }
 }
 
-/// Calls placed since the last restore that are not over.
+/// Counts the calls placed since the last restore that have not ended.
 fn open_since(world: &World, recorder: &Recorder) -> usize {
     let restored =
         recorder.history().facts::<RestoreFact>("restore").map(|(_, it)| it.restored).max();
@@ -196,7 +198,7 @@ fn open_since(world: &World, recorder: &Recorder) -> usize {
     ledger.entries().iter().filter(is_open).count()
 }
 
-/// Which calls were answered, and when, as those know who called.
+/// Records the answered calls from the caller's ledger.
 fn testify(world: &World, recorder: &Recorder) {
     for entry in world.agents.caller.ledger().entries() {
         let placed = entry.sent(MessageKind::Request(UaMethod::Invite));

@@ -1,5 +1,5 @@
-//! The calls that one fault strikes: brought into every phase before it, in flight when it begins,
-//! gone on with while it lasts, and ended after it.
+//! The calls that one fault targets. They are set up in every phase before the fault, have requests
+//! in flight when it is injected, progress while it lasts, and end after it.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use tokio::time::Instant;
 
 use crate::workload::{Calls, Kind};
 
-/// Calls in each phase.
+/// The number of calls per phase.
 const CALLS: usize = 6;
-/// How long calls may take to get into their phases.
+/// Time limit for the calls to reach their phases.
 const SETUP_LIMIT: Duration = Duration::from_secs(8);
 
-/// The calls that a fault strikes, by phase.
+/// The numbers of the targeted calls, by phase.
 #[derive(Debug)]
 pub(super) struct Salvo<'a> {
     calls: &'a Calls,
@@ -27,20 +27,20 @@ pub(super) struct Salvo<'a> {
     cancel: Vec<String>,
 }
 
-/// Which half of what is in flight.
+/// Selects half of the requests that race with the fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Half {
     /// Sent just before the fault.
     Before,
-    /// Sent as soon as it has begun.
+    /// Sent just after the fault is injected.
     After,
 }
 
 impl<'a> Salvo<'a> {
-    /// Brings calls into the phases that last, and those that are about to be left.
+    /// Places calls and waits until they are ringing or answered, as their phase requires.
     ///
     /// # Errors
-    /// If they do not get there.
+    /// Fails if they do not get there within [`SETUP_LIMIT`].
     pub(super) async fn load(
         calls: &'a Calls,
         under: u64,
@@ -61,16 +61,16 @@ impl<'a> Salvo<'a> {
         let ringing: Vec<String> = salvo.ringing.iter().chain(&salvo.cancel).cloned().collect();
         let up: Vec<String> = salvo.answered.iter().chain(&salvo.bye).cloned().collect();
         while !calls.ready(&ringing, &up) {
-            anyhow::ensure!(Instant::now() < deadline, "calls do not come up before the fault");
+            anyhow::ensure!(Instant::now() < deadline, "call setup timed out before the fault was injected");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         Ok(salvo)
     }
 
-    /// Half of what is in flight when the fault strikes.
+    /// Sends half of the INVITE, BYE and CANCEL requests that race with the fault.
     ///
     /// # Errors
-    /// If an agent has stopped.
+    /// Fails if a user agent has stopped.
     pub(super) async fn fire(&mut self, half: Half) -> Result<(), AgentError> {
         let of = |numbers: &[String]| {
             let (first, second) = numbers.split_at(numbers.len() / 2);
@@ -81,10 +81,10 @@ impl<'a> Salvo<'a> {
         self.calls.tell_caller(&of(&self.cancel), Trigger::Cancel).await
     }
 
-    /// What goes on while the fault lasts: calls are placed, answered, hung up.
+    /// Places, answers and hangs up calls while the fault is active.
     ///
     /// # Errors
-    /// If an agent has stopped.
+    /// Fails if a user agent has stopped.
     pub(super) async fn go_on(&mut self) -> Result<(), AgentError> {
         self.invite().await?;
         self.calls.tell_callee(&self.ringing, Trigger::Answer).await?;
@@ -92,10 +92,10 @@ impl<'a> Salvo<'a> {
         self.calls.tell_caller(now, Trigger::HangUp).await
     }
 
-    /// Everybody hangs up; nobody waits for the end, which is watched anyway.
+    /// Hangs up the remaining calls without waiting for them to end.
     ///
     /// # Errors
-    /// If an agent has stopped.
+    /// Fails if a user agent has stopped.
     pub(super) async fn finish(&self) -> Result<(), AgentError> {
         for numbers in [&self.invite, &self.ringing, &self.answered] {
             self.calls.tell_caller(numbers, Trigger::HangUp).await?;

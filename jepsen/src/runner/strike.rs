@@ -1,5 +1,5 @@
-//! One fault: calls are brought into every phase, the fault strikes, is looked at, ends, and the
-//! cluster comes back.
+//! The nemesis: sets up calls in every phase, injects one fault, verifies its effect, heals it, and
+//! waits for the cluster to converge.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,15 +17,15 @@ use crate::fault::{Aim, Choice, FaultTarget};
 use crate::runner::Workload;
 use crate::workload::{Kind, Registers};
 
-/// The fault strikes so long after the first half of what is in flight, at most.
+/// Maximum delay between the first half of the racing requests and the fault.
 const FLIGHT_US: u64 = 6000;
-/// Calls that a timer is about to end.
+/// The number of calls that reach their maximum duration during the fault.
 const EXPIRING: u32 = 10;
-/// How far apart they end.
+/// The interval between those calls.
 const EXPIRE_APART: Duration = Duration::from_millis(25);
-/// Clients of the admin API while a fault lasts.
+/// The number of admin API clients during a fault.
 const CLIENTS: u64 = 4;
-/// How long they work before it strikes.
+/// How long the admin API clients run before the fault is injected.
 const CLIENTS_FIRST: Duration = Duration::from_millis(400);
 
 impl Run<'_> {
@@ -40,7 +40,7 @@ impl Run<'_> {
         let mut clients = self.admin_clients(choice, target).await;
 
         if choice.name == crate::checker::TIMER_FAULT {
-            // One after the other, so that some end before the node notices that it is alone.
+            // Stagger the calls, so that some expire before the node detects the loss of quorum.
             for _ in 0..EXPIRING {
                 calls.place(Kind::EXPIRING, via, 1, Some(id)).await?;
                 tokio::time::sleep(EXPIRE_APART).await;
@@ -56,10 +56,10 @@ impl Run<'_> {
         let (name, targets) = (choice.name.to_owned(), vec![target.node]);
         let inject = Inject { id, fault: name, targets, leader: Some(target.leader) };
         recorder.fact("nemesis", "inject", &inject);
-        fault.inject(&mut self.world, target).await.context("it could not begin")?;
+        fault.inject(&mut self.world, target).await.context("cannot inject the fault")?;
         salvo.fire(Half::After).await?;
-        fault.go_on(&mut self.world, target).await.context("it could not go on")?;
-        let seen = fault.evidence(&mut self.world, target).await.context("nobody could look")?;
+        fault.go_on(&mut self.world, target).await.context("the fault's second step failed")?;
+        let seen = fault.evidence(&mut self.world, target).await.context("cannot verify the fault's effect")?;
         (self.say)(&format!("  {}", seen.what));
         let (took_effect, evidence) = (seen.took_effect, seen.what);
         recorder.fact("nemesis", "effect", &Effect { id, took_effect, evidence });
@@ -67,7 +67,7 @@ impl Run<'_> {
         salvo.go_on().await?;
         tokio::time::sleep_until(began + choice.lasts).await;
         recorder.fact("nemesis", "heal", &Heal { id });
-        fault.heal(&mut self.world, target).await.context("it could not be healed")?;
+        fault.heal(&mut self.world, target).await.context("cannot heal the fault")?;
         recorder.fact("nemesis", "healed", &Heal { id });
         clients.shutdown().await;
         if self.plan.workload == Workload::Admin {
@@ -79,8 +79,9 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Clients that write and read one register while the fault lasts. It is not that of a node that
-    /// may restart meanwhile: a restart undrains a node, which nobody would have written.
+    /// Starts clients that write and read one register during the fault. The register never belongs
+    /// to a node that the fault may restart, because a restart clears the drain flag without a
+    /// write in the history.
     async fn admin_clients(&mut self, choice: Choice, target: FaultTarget) -> JoinSet<()> {
         let mut clients = JoinSet::new();
         if self.plan.workload == Workload::Admin && choice.name != "rolling-restart" {
@@ -95,7 +96,7 @@ impl Run<'_> {
         clients
     }
 
-    /// Whom a fault strikes.
+    /// Selects the target of a fault.
     async fn target(&mut self, aim: Aim) -> anyhow::Result<FaultTarget> {
         let leader = self.world.leader().await?;
         let others: Vec<u64> = self.world.ids().filter(|id| *id != leader).collect();
@@ -108,7 +109,7 @@ impl Run<'_> {
         Ok(FaultTarget { node, leader })
     }
 
-    /// Starts the nodes that are dead.
+    /// Restarts the nodes that have exited.
     async fn start_dead(&mut self) -> anyhow::Result<()> {
         for id in self.world.ids() {
             self.world.reap(id).await?;

@@ -1,9 +1,8 @@
-//! Registers of the admin API: whether a node is drained. Written and read by several clients.
+//! The register workload: concurrent clients write and read the nodes' drain flags.
 //!
-//! A node answers reads from its own copy, which may lag. A read here is one that is as new as
-//! everything that any client has been told before: it waits until the node's copy has come so
-//! far. It counts only if two answers in a row are of the same entry of the log; then that entry is
-//! what was read, exactly.
+//! A node serves reads from its local state, which may lag. A read therefore waits until the node
+//! has applied the highest log index that any client has seen. It also needs two consecutive
+//! responses with the same applied index, which ties the value to exactly that index.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,32 +17,32 @@ use tokio::time::Instant;
 use crate::fact::RegisterFact;
 use crate::history::{OpType, Recorder};
 
-/// How long a read may wait for its node to catch up.
+/// Time limit for a node to catch up during a read.
 const READ_LIMIT: Duration = Duration::from_secs(3);
-/// Pause between two answers.
+/// Polling interval of a read.
 const POLL: Duration = Duration::from_millis(2);
-/// Longest pause between two operations of a client, in milliseconds.
+/// Maximum pause between a client's operations.
 const PAUSE_MS: u64 = 120;
 
-/// The registers.
+/// The state shared by all register clients.
 #[derive(Debug)]
 pub struct Registers {
     admins: Vec<(u64, Admin)>,
     recorder: Recorder,
-    /// The highest entry that any client has been told of.
+    /// The highest log index that any client has seen.
     known: AtomicU64,
     processes: AtomicU64,
 }
 
 impl Registers {
-    /// Registers over these nodes.
+    /// Creates one register per node.
     #[must_use]
     pub fn new(admins: Vec<(u64, Admin)>, recorder: Recorder) -> Arc<Self> {
         let (known, processes) = (AtomicU64::new(0), AtomicU64::new(1));
         Arc::new(Self { admins, recorder, known, processes })
     }
 
-    /// One client, until it is dropped. It works on the register `key`.
+    /// Runs one client on the register `key` until dropped.
     pub async fn client(self: Arc<Self>, key: u64, mut rng: SplitMix64) {
         let mut process = self.process();
         loop {
@@ -51,27 +50,27 @@ impl Registers {
             let value = write.then(|| rng.random_range(0..=1) == 1);
             let Some((via, admin)) = self.admins.choose(&mut rng).cloned() else { return };
             if self.operate(process, key, value, via, &admin).await == OpType::Info {
-                // A process of which nobody knows what it did does nothing more.
+                // As in Jepsen, a process is retired after an operation with an unknown outcome.
                 process = self.process();
             }
             tokio::time::sleep(Duration::from_millis(rng.random_range(5..=PAUSE_MS))).await;
         }
     }
 
-    /// Lets every node own slots again; tries until that is certain.
+    /// Undrains every node, retrying until each write is acknowledged.
     ///
     /// # Errors
-    /// What the last node said.
+    /// Fails if that takes longer than `limit`.
     pub async fn clear(&self, limit: Duration) -> Result<(), String> {
         let deadline = Instant::now() + limit;
         for (key, _) in &self.admins {
-            // Whoever answers will do.
+            // Any reachable node can accept the request.
             for (via, admin) in self.admins.iter().cycle() {
                 let process = self.process();
                 match self.operate(process, *key, Some(false), *via, admin).await {
                     OpType::Ok => break,
                     _ if Instant::now() >= deadline => {
-                        return Err(format!("node {key} cannot be undrained"));
+                        return Err(format!("cannot undrain node {key}"));
                     }
                     _ => tokio::time::sleep(Duration::from_millis(PAUSE_MS)).await,
                 }
@@ -122,7 +121,8 @@ impl Registers {
                 self.known.fetch_max(index.unwrap_or(0), Ordering::AcqRel);
                 Ok(index)
             }
-            // A refusal to take up the change: it was never proposed. Anything else may have been.
+            // A 4xx response means that the change was never proposed. After any other error it may
+            // have been.
             Err(AdminError::Rejected { status: status @ (400..=499), body, .. }) => {
                 Err((OpType::Fail, format!("{status}: {body}")))
             }
@@ -136,7 +136,7 @@ impl Registers {
         let deadline = Instant::now() + READ_LIMIT;
         let mut last = None;
         loop {
-            // A read has no effect, so that one that failed certainly did not happen.
+            // A read has no side effects, so every error is a definite failure.
             let health = admin.health().await.map_err(|error| fail(error.to_string()))?;
             let member = health.members.iter().find(|member| member.id == key);
             let value = member.map(|member| member.draining);
@@ -147,7 +147,7 @@ impl Registers {
                     return Ok((value, index));
                 }
                 _ if Instant::now() >= deadline => {
-                    return Err(fail(format!("the node is at entry {index}, not at {known}")));
+                    return Err(fail(format!("no stable read at index {known} or later: the node is at {index}")));
                 }
                 _ => last = Some(index),
             }

@@ -1,6 +1,8 @@
-//! Alarms that begin, are acknowledged and end all the time, and a webhook that refuses now and then.
+//! The alarms workload: alarms are continually raised, acknowledged and cleared, and the webhook
+//! sometimes rejects a delivery.
 //!
-//! A trunk never answers; its alarm ends whenever it is disabled. The faults add alarms of their own.
+//! One trunk never responds to OPTIONS; its alarm clears whenever the trunk is disabled. The faults
+//! raise further alarms.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,10 +18,10 @@ use tokio::sync::watch;
 
 use crate::history::Recorder;
 
-/// Works until `last` is true; then waits until nothing is owed, and writes the ledger down.
+/// Runs until `last` is true, then waits for all pending deliveries and records the ledger.
 ///
 /// # Errors
-/// Nothing can listen at `at`, or the configuration is refused.
+/// Fails if the webhook cannot listen on `at` or the configuration is rejected.
 pub async fn page(
     at: SocketAddr,
     admins: Vec<(u64, Admin)>,
@@ -35,7 +37,7 @@ pub async fn page(
         let is_over = *last.borrow();
         sink.reject(!is_over && rng.random_range(0..=4) == 0);
         if !is_over {
-            // What fails is passed over: the ledger has what was committed.
+            // Errors are ignored: the ledger records what was committed.
             let _outcome = operate(admin).await;
         } else if let Some(ledger) = sink.ledger(admin).await {
             recorder.fact("pager", "alarm-ledger", &ledger);
@@ -58,7 +60,7 @@ async fn configure(admin: &Admin, at: SocketAddr) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Takes the trunk's alarm one step further.
+/// Advances the trunk's alarm by one step: raise, acknowledge or clear.
 async fn operate(admin: &Admin) -> anyhow::Result<()> {
     let all = admin.document("/v1/alarms").await?;
     let alarm = all["items"].as_array().into_iter().flatten().find(|it| it["subject"] == "nobody");

@@ -1,4 +1,4 @@
-//! Calls: placed by one agent, taken by the other, written down as operations.
+//! The call workload: one user agent calls another, and each call is recorded as an operation.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,18 +16,18 @@ use crate::history::kind_text;
 use crate::history::{EntryRecord, OpType, Recorder, StrayRecord, witness_word};
 use crate::world::Agents;
 
-/// How long a call may be open before nobody waits for it any more; longer than any fault lasts
-/// and every timer of SIP runs.
+/// Time after which a call's outcome is recorded as unknown. It exceeds the longest fault plus the
+/// SIP timeouts.
 const PATIENCE: Duration = Duration::from_secs(150);
-/// Pause between two looks at the open calls.
+/// Polling interval for completed calls.
 const POLL: Duration = Duration::from_millis(50);
 
-/// A kind of call.
+/// A call scenario.
 #[derive(Clone, Copy, Debug)]
 pub struct Kind {
-    /// Its phase when a fault strikes.
+    /// The call's phase when the fault is injected.
     pub phase: &'static str,
-    /// What its numbers begin with, so that the callee knows what to do.
+    /// The number prefix that selects the callee's script.
     prefix: &'static str,
     script: fn() -> CalleeScript,
     hang_up: When,
@@ -41,23 +41,23 @@ impl Kind {
         Self { phase, prefix, script, hang_up, cancel, expect: "answered" }
     }
 
-    /// Answered, hung up by the caller after a while.
+    /// Answered, then hung up by the caller.
     pub const SHORT: Self = Self {
         hang_up: When::ms(700),
         ..Self::new("background", "101", || CalleeScript::answer_after_ms(50))
     };
-    /// Answered, hung up by the callee after a while.
+    /// Answered, then hung up by the callee.
     pub const CALLEE_ENDS: Self = Self::new("background", "11", || CalleeScript {
         hang_up: When::ms(900),
         ..CalleeScript::answer_after_ms(80)
     });
-    /// Taken back while it rings.
+    /// Canceled while ringing.
     pub const CANCELED: Self = Self {
         cancel: When::ms(250),
         expect: "canceled",
         ..Self::new("background", "12", CalleeScript::ring_only)
     };
-    /// With a session description in the ringing.
+    /// Answered after early media.
     pub const EARLY_MEDIA: Self = Self {
         hang_up: When::ms(400),
         ..Self::new("background", "13", || CalleeScript {
@@ -65,24 +65,24 @@ impl Kind {
             ..CalleeScript::answer_after_ms(150)
         })
     };
-    /// Just being placed.
+    /// The INVITE races with the fault.
     pub const INVITE: Self = Self::new("INVITE", "14", || CalleeScript::answer_after_ms(50));
-    /// Ringing; answered when told.
+    /// Rings until the runner answers it.
     pub const RINGING: Self = Self::new("ringing", "15", CalleeScript::ring_only);
-    /// Up; hung up when told.
+    /// Stays active until the runner hangs up.
     pub const ANSWERED: Self = Self::new("answered", "16", || CalleeScript::answer_after_ms(10));
-    /// Just being hung up.
+    /// The BYE races with the fault.
     pub const BYE: Self = Self::new("BYE", "17", || CalleeScript::answer_after_ms(10));
-    /// Just being taken back.
+    /// The CANCEL races with the fault.
     pub const CANCEL: Self =
         Self { expect: "canceled", ..Self::new("CANCEL", "18", CalleeScript::ring_only) };
-    /// Placed after everything was healed.
+    /// Placed after the last fault is healed.
     pub const FRESH: Self = Self {
         hang_up: When::ms(200),
         ..Self::new(crate::checker::FRESH, "19", || CalleeScript::answer_after_ms(20))
     };
 
-    /// Up; the switch ends it when it has lasted as long as it may.
+    /// Stays active until the switch ends it at the maximum call duration.
     pub const EXPIRING: Self =
         Self::new(crate::checker::EXPIRING, "100", || CalleeScript::answer_after_ms(10));
 
@@ -100,10 +100,10 @@ impl Kind {
         Self::EXPIRING,
     ];
 
-    /// Those in which a fault strikes.
+    /// The scenarios that every fault targets.
     pub const PHASES: [Self; 5] =
         [Self::INVITE, Self::RINGING, Self::ANSWERED, Self::BYE, Self::CANCEL];
-    /// Those that come and go meanwhile.
+    /// The scenarios of the background traffic.
     pub const BACKGROUND: [Self; 4] =
         [Self::SHORT, Self::CALLEE_ENDS, Self::CANCELED, Self::EARLY_MEDIA];
 }
@@ -125,20 +125,20 @@ struct Open {
 }
 
 impl Calls {
-    /// No calls yet; the callee learns what to do with each kind.
+    /// Installs the callee's script for each scenario.
     ///
     /// # Errors
-    /// If the callee's agent has stopped.
+    /// Fails if the callee's user agent has stopped.
     pub async fn new(agents: Arc<Agents>, recorder: Recorder) -> Result<Self, AgentError> {
         let script = |kind: &Kind| Order::Script(kind.prefix.into(), (kind.script)());
         agents.callee.order(Kind::ALL.iter().map(script).collect()).await?;
         Ok(Self { agents, recorder, open: Mutex::default(), placed: AtomicU64::new(0) })
     }
 
-    /// Places calls to a node's address; returns their numbers.
+    /// Places calls through a node and returns their numbers.
     ///
     /// # Errors
-    /// If the caller's agent has stopped.
+    /// Fails if the caller's user agent has stopped.
     pub async fn place(
         &self,
         kind: Kind,
@@ -158,7 +158,7 @@ impl Calls {
                 expect: kind.expect.into(),
                 under,
             };
-            // Every call is a process of its own: it does one thing, once.
+            // Each call is a separate Jepsen process with one operation.
             let process = CALLS_FROM + place;
             self.recorder.invoke(process, "call", &call);
             self.open.lock().push(Open { process, call, since: Instant::now() });
@@ -171,23 +171,24 @@ impl Calls {
         Ok(numbers)
     }
 
-    /// Tells the caller's side of calls something.
+    /// Sends a command to the caller of each call.
     ///
     /// # Errors
-    /// If the agent has stopped.
+    /// Fails if the user agent has stopped.
     pub async fn tell_caller(&self, numbers: &[String], tell: Trigger) -> Result<(), AgentError> {
         self.agents.caller.order(orders(numbers, tell)).await
     }
 
-    /// Tells the callee's side of calls something.
+    /// Sends a command to the callee of each call.
     ///
     /// # Errors
-    /// If the agent has stopped.
+    /// Fails if the user agent has stopped.
     pub async fn tell_callee(&self, numbers: &[String], tell: Trigger) -> Result<(), AgentError> {
         self.agents.callee.order(orders(numbers, tell)).await
     }
 
-    /// Whether every one of the calls has got so far: rings, or is up, on both sides.
+    /// Returns whether, in the caller's ledger, all of `ringing` have rung and all of `up` are
+    /// established.
     #[must_use]
     pub fn ready(&self, ringing: &[String], up: &[String]) -> bool {
         let caller = self.agents.caller.ledger();
@@ -196,7 +197,7 @@ impl Calls {
         ringing.iter().all(rings) && up.iter().all(is_up)
     }
 
-    /// Writes down the ends of calls, until everything is over.
+    /// Records call completions until dropped.
     pub async fn watch(&self) {
         loop {
             self.look();
@@ -204,22 +205,22 @@ impl Calls {
         }
     }
 
-    /// Calls that are not over.
+    /// Returns the number of calls that have not ended.
     #[must_use]
     pub fn still_open(&self) -> usize {
         self.look();
         self.open.lock().len()
     }
 
-    /// Gives up all calls that are not over: nobody knows what becomes of them.
+    /// Completes all open calls with `:info`.
     pub fn give_up(&self) {
         for open in self.open.lock().drain(..) {
-            let error = Some("not over at the end of the run".to_owned());
+            let error = Some("still open at the end of the run".to_owned());
             self.recorder.end(open.process, OpType::Info, "call", &open.call, error);
         }
     }
 
-    /// Writes down both ledgers, and what belonged to no call.
+    /// Records both parties' ledgers, including stray messages.
     pub fn testify(&self) {
         for (role, side, ledger) in [
             (UaRole::Caller, "caller", self.agents.caller.ledger()),
@@ -254,17 +255,17 @@ impl Calls {
     }
 }
 
-/// Numbers of processes that are calls begin here; below are clients of the admin API.
+/// The first process number for calls. Lower numbers are admin API clients.
 const CALLS_FROM: u64 = 1000;
 
 fn orders(numbers: &[String], tell: Trigger) -> Vec<Order> {
     numbers.iter().map(|number| Order::Trigger(number.clone(), tell)).collect()
 }
 
-/// How a call ended, if it has.
+/// Returns the completion of a call, or `None` while it is open.
 fn outcome(open: &Open, caller: &Ledger, callee: &Ledger) -> Option<(OpType, Option<String>)> {
     if open.since.elapsed() > PATIENCE {
-        return Some((OpType::Info, Some(format!("not over after {PATIENCE:?}"))));
+        return Some((OpType::Info, Some(format!("still open after {PATIENCE:?}"))));
     }
     let entry = caller.call(&open.call.number)?;
     let callee_over = callee.calls(&open.call.number).all(|entry| entry.over);
@@ -274,9 +275,9 @@ fn outcome(open: &Open, caller: &Ledger, callee: &Ledger) -> Option<(OpType, Opt
     let expected = if open.call.expect == "canceled" { 487 } else { 200 };
     match entry.final_status() {
         Some(status) if status == expected => Some((OpType::Ok, None)),
-        // Whoever was refused has no call.
+        // A rejected call was definitely not established.
         Some(status) if status >= 300 => Some((OpType::Fail, Some(format!("status {status}")))),
         Some(status) => Some((OpType::Info, Some(format!("status {status}")))),
-        None => Some((OpType::Info, Some("nobody answered".into()))),
+        None => Some((OpType::Info, Some("no final response".into()))),
     }
 }

@@ -1,4 +1,4 @@
-//! A consumer of call detail records: it remembers its cursor, and asks another node each time.
+//! A CDR consumer that keeps its cursor and reads each page from a different node.
 
 use std::time::Duration;
 
@@ -8,13 +8,12 @@ use serde_json::Value;
 use crate::fact::CdrPageFact;
 use crate::history::Recorder;
 
-/// Pause between two pages.
+/// Polling interval when there are no new CDRs.
 const PAUSE: Duration = Duration::from_millis(400);
-/// Records on a page.
+/// CDRs per page.
 const PAGE: usize = 50;
 
-/// Asks for new records until it is told that there are no more to come, and then until it has got
-/// all of them.
+/// Reads CDRs until `last` is true and no node has any more.
 pub async fn consume(
     admins: Vec<(u64, Admin)>,
     recorder: Recorder,
@@ -37,7 +36,7 @@ pub async fn consume(
                 continue;
             }
         }
-        // Every node has said that there is nothing more.
+        // Each node has returned an empty page.
         if empty_since_last >= admins.len() {
             return;
         }

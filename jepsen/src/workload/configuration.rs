@@ -1,7 +1,9 @@
-//! Administrators who write and read the cluster's configuration at the same time, through all nodes.
+//! The configuration workload: concurrent clients write and read the cluster configuration through
+//! all nodes.
 //!
-//! Each text has a mark of its own, in a trunk, in a limit and in the retention. The first is read beside apply, the
-//! others by it: a reader looks at all three where they act.
+//! Each document carries a unique mark in a trunk, a limit and the CDR retention. Trunks are
+//! activated outside the state machine, and the other two inside it, so a reader checks each one
+//! through its own endpoint.
 
 use std::time::Duration;
 
@@ -14,17 +16,18 @@ use serde_json::{Value, json};
 use crate::fact::ConfigFact;
 use crate::history::{OpType, Recorder};
 
-/// How many work at the same time.
+/// The number of concurrent clients.
 pub const ADMINISTRATORS: u64 = 3;
 
-/// Numbers of processes, and marks, of each; the first ones are those of calls.
+/// The size of each client's range of process numbers, which are also its marks. The first range
+/// belongs to calls.
 const EACH: u64 = 100_000_000;
-/// Where the marked part of a text begins.
+/// The start of the marked part of a document.
 const MARKED: &str = "\n# mark ";
 
 type Failure = (OpType, String);
 
-/// Administrator `number`, from 1, until dropped.
+/// Runs client `number` (starting at 1) until dropped.
 pub async fn administer(
     number: u64,
     admins: Vec<(u64, Admin)>,
@@ -32,7 +35,7 @@ pub async fn administer(
     mut rng: SplitMix64,
 ) {
     let (mut base, mut seen) = (String::new(), 0);
-    // Each operation is a process of its own.
+    // Each operation is a separate Jepsen process.
     for mark in number * EACH.. {
         let Some((via, admin)) = admins.choose(&mut rng) else { return };
         let writes = !base.is_empty() && rng.random_range(0..=2) == 0;
@@ -76,7 +79,8 @@ async fn write(
     fact.version = number(&set["version"]);
     let behind = set["nodes_behind"].as_array().cloned().unwrap_or_default();
     for (_, admin) in all.iter().filter(|(node, _)| !behind.contains(&json!(node))) {
-        // One that was started again meanwhile replays its log, and takes no calls without its lease.
+        // Skip a node without a lease: it may be replaying its log after a restart, and it accepts
+        // no calls.
         if let Ok(metrics) = admin.metrics().await
             && metrics.sum("holdline_lease_held", &[]) > 0.0
         {
@@ -98,7 +102,7 @@ async fn read(admin: &Admin, base: &mut String, fact: &mut ConfigFact) -> Result
             number(&admin.document("/v1/limits").await?["config"]["concurrent"][0]["name"]),
             number(&admin.document("/v1/cdrs/retention").await?["retention_s"]),
         ];
-        // They are of this version if there was no other meanwhile.
+        // The parts belong to this version only if the version has not changed in the meantime.
         if admin.document("/v1/config").await?["version"] == fact.version {
             fact.parts = parts;
         }
@@ -106,7 +110,7 @@ async fn read(admin: &Admin, base: &mut String, fact: &mut ConfigFact) -> Result
     Ok(())
 }
 
-/// 0 for what is none, which no write has.
+/// Parses a number or a numeric string. Returns 0 otherwise, which no write uses as its mark.
 fn number(value: &Value) -> u64 {
     value.as_u64().or_else(|| value.as_str()?.parse().ok()).unwrap_or(0)
 }

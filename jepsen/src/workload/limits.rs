@@ -1,4 +1,4 @@
-//! Calls of a class that is limited: four times as many as it may admit, over all nodes.
+//! The limits workload: offers a rate-limited class four times its limit, spread over all nodes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,20 +15,20 @@ use crate::fact::Limit;
 use crate::history::Recorder;
 use crate::world::Agents;
 
-/// What their numbers begin with: no other kind of call's do.
+/// The class's number prefix, which no other scenario uses.
 const PREFIX: &str = "102";
-/// Calls a second that are admitted.
+/// The limit in CPS.
 const RATE: u64 = 3;
-/// Calls that are admitted at once, when none came for long. So many that no takeover takes as long as
-/// the class needs to save them up.
+/// The token bucket's capacity. Refilling it takes longer than any takeover, so a refill caused by
+/// a takeover is detectable.
 const BURST: u64 = 24;
-/// How many times the rate comes.
+/// The offered load as a multiple of the limit.
 const TIMES: u64 = 4;
 
-/// Limits these calls, and writes down how.
+/// Sets the limit and records it.
 ///
 /// # Errors
-/// If the cluster does not take the limits.
+/// Fails if the cluster rejects the limit.
 pub fn limit(cluster: &Cluster, recorder: &Recorder) -> anyhow::Result<()> {
     let text = format!(
         "[[class]]\nname = \"limited\"\nmatch = {{ callee = [\"{PREFIX}\"] }}\n\
@@ -43,10 +43,10 @@ pub fn limit(cluster: &Cluster, recorder: &Recorder) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Places them, until dropped.
+/// Places calls of the limited class until dropped.
 ///
 /// # Errors
-/// If an agent has stopped.
+/// Fails if a user agent has stopped.
 pub async fn storm(
     agents: Arc<Agents>,
     to: Vec<(u64, SocketAddr)>,

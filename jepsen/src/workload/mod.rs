@@ -1,4 +1,4 @@
-//! What the cluster is asked to do meanwhile, and who watches it.
+//! Workloads, and the observers that sample the nodes.
 
 mod admin;
 mod alarms;

@@ -1,4 +1,4 @@
-//! Observers: who acts as owner, who owns what, what the processes use, how everything ends.
+//! Observers that sample leases, slot ownership, resource usage and the final state.
 
 use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -12,12 +12,12 @@ use crate::fact::{Acting, Final, Resources, Slots};
 use crate::history::Recorder;
 use crate::world::World;
 
-/// Pause between two looks at one node.
+/// The sampling interval.
 const PAUSE: Duration = Duration::from_millis(120);
-/// Of so many looks, one asks for the slots as well.
+/// Slot ownership is included in one of this many samples.
 const SLOTS_EVERY: u64 = 3;
 
-/// Watches one node.
+/// Samples one node.
 #[derive(Debug)]
 pub struct ProbeWorkload {
     node: u64,
@@ -26,13 +26,13 @@ pub struct ProbeWorkload {
 }
 
 impl ProbeWorkload {
-    /// A probe of that node.
+    /// Creates an observer for `node`.
     #[must_use]
     pub const fn new(node: u64, admin: Admin, recorder: Recorder) -> Self {
         Self { node, admin, recorder }
     }
 
-    /// Watches until dropped.
+    /// Records samples until dropped.
     pub async fn watch(self) {
         let mut seen = None;
         let mut acted = None;
@@ -66,7 +66,7 @@ impl ProbeWorkload {
     }
 }
 
-/// Writes down what each process uses.
+/// Records the resource usage of each node.
 pub async fn resources(world: &mut World, when: &str) {
     for (id, admin) in world.admins() {
         let Ok(node) = world.cluster.node(id) else { continue };
@@ -84,11 +84,11 @@ pub async fn resources(world: &mut World, when: &str) {
     }
 }
 
-/// Writes down the state of each node, and all records as the first node has them. Asks until all
-/// nodes say the same, or the time is over: what they say then is what counts.
+/// Records each node's final state and the CDRs. Polls until all nodes agree and have no active
+/// calls, or until `limit` expires, and records the last sample either way.
 ///
 /// # Errors
-/// If a node does not answer.
+/// Fails if a node does not respond.
 pub async fn final_states(world: &World, limit: Duration) -> anyhow::Result<()> {
     let deadline = Instant::now() + limit;
     loop {
@@ -119,7 +119,7 @@ pub async fn final_states(world: &World, limit: Duration) -> anyhow::Result<()> 
     }
 }
 
-/// The state of a node at one entry of the log: asked again if it has gone on meanwhile.
+/// Reads a node's state at a single log index, retrying if the index advances during the read.
 async fn state(id: u64, admin: &Admin) -> anyhow::Result<(Final, Vec<Value>)> {
     let mut before = admin.health().await?.applied_index;
     loop {
@@ -154,7 +154,7 @@ async fn ask(id: u64, admin: &Admin) -> anyhow::Result<(Final, Vec<Value>)> {
     Ok((fact, cdrs))
 }
 
-/// All pages of a list; the path ends where another parameter may follow.
+/// Fetches all pages of a list. `path` must already contain a `?`.
 async fn pages(admin: &Admin, path: &str) -> anyhow::Result<Vec<Value>> {
     let mut all = Vec::new();
     let mut cursor: Option<String> = None;

@@ -1,4 +1,4 @@
-//! Commands of the operating system: their output, or what they complained about.
+//! Runs external commands.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -11,18 +11,18 @@ pub struct CommandError {
     what: String,
 }
 
-/// Runs a line, split at spaces; returns what it printed.
+/// Runs a command line, split at whitespace, and returns its standard output.
 ///
 /// # Errors
-/// If it cannot be run, or fails.
+/// Fails if the command cannot be started or exits with an error.
 pub fn run(line: &str) -> Result<String, CommandError> {
     run_with(line, "")
 }
 
-/// The same with an input.
+/// Like [`run`], with `input` as standard input.
 ///
 /// # Errors
-/// As [`run`].
+/// As for [`run`].
 pub(super) fn run_with(line: &str, input: &str) -> Result<String, CommandError> {
     let failed = |what: String| CommandError { line: line.to_owned(), what };
     let mut words = line.split_whitespace();
@@ -35,7 +35,7 @@ pub(super) fn run_with(line: &str, input: &str) -> Result<String, CommandError> 
         .spawn()
         .map_err(|error| failed(error.to_string()))?;
     if let Some(mut stdin) = child.stdin.take() {
-        // A command that does not read its input says by its status whether that was wrong.
+        // If the command does not read its input, its exit status shows whether that is an error.
         let _read = stdin.write_all(input.as_bytes());
     }
     let output = child.wait_with_output().map_err(|error| failed(error.to_string()))?;
@@ -46,7 +46,7 @@ pub(super) fn run_with(line: &str, input: &str) -> Result<String, CommandError> 
     }
 }
 
-/// Whether there is a program of that name.
+/// Returns whether an executable is on `PATH` or in an `sbin` directory.
 #[must_use]
 pub fn has(program: &str) -> bool {
     let folders = std::env::var_os("PATH").unwrap_or_default();

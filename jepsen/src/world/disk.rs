@@ -1,15 +1,15 @@
-//! A node's data folder on a small ext4 file system of its own, in a file: it can be full, and it
-//! can lose its power.
+//! A small loop-mounted ext4 file system for a node's data directory, which faults can fill or shut
+//! down.
 
 use std::path::{Path, PathBuf};
 
 use super::command::{CommandError, run};
 use super::tools::Tools;
 
-/// Room on the disk: enough for a run, little enough to be filled.
+/// The disk size: enough for a run, but quick to fill.
 const MEGABYTES: u32 = 256;
 
-/// A file system at a node's data folder; taken away when dropped.
+/// A mounted file system. It is unmounted on drop.
 #[derive(Debug)]
 pub struct Disk {
     image: PathBuf,
@@ -17,10 +17,10 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Makes it and mounts it.
+    /// Creates and mounts the file system.
     ///
     /// # Errors
-    /// What the tools complain about; root is needed.
+    /// Fails if a command fails. Mounting requires root.
     pub fn mount(mount: &Path) -> Result<Self, CommandError> {
         let image = mount.with_extension("img");
         let (image_text, mount_text) = (image.display(), mount.display());
@@ -31,24 +31,24 @@ impl Disk {
         Ok(Self { image, mount: mount.to_owned() })
     }
 
-    /// Cuts the power: what was not synced is gone. The process must be dead, or dies of it.
+    /// Simulates a power failure: unsynced writes are discarded and further I/O fails.
     ///
     /// # Errors
-    /// If the kernel cannot.
+    /// Fails if the kernel rejects the shutdown ioctl.
     pub fn cut_power(&self, tools: &Tools) -> Result<(), CommandError> {
         run(&format!("{} {}", tools.ext4_shutdown.display(), self.mount.display())).map(drop)
     }
 
-    /// Gives power again, once nothing uses it.
+    /// Remounts the file system after a power failure.
     ///
     /// # Errors
-    /// If something does.
+    /// Fails if it is still in use.
     pub fn power_on(&self) -> Result<(), CommandError> {
         run(&format!("umount {}", self.mount.display()))?;
         run(&format!("mount -o loop {} {}", self.image.display(), self.mount.display())).map(drop)
     }
 
-    /// Where it is.
+    /// Returns the mount point.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.mount
@@ -57,7 +57,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // Lazily: the process on it may be about to end.
+        // Unmount lazily, because the node may still be exiting.
         let _gone = run(&format!("umount -l {}", self.mount.display()));
     }
 }

@@ -1,9 +1,9 @@
-//! Hosts as network namespaces on two bridges: one that faults strike, and one for control, so
-//! that a host that is cut off can still be asked what it thinks.
+//! Hosts as network namespaces on two bridges. Faults affect the data bridge. The control bridge
+//! carries the admin API, so that a partitioned node can still be observed.
 //!
-//! Nothing outside the namespaces is touched: the bridges are in a namespace of their own. Frames
-//! are dropped at the bridge, because a drop on the host itself makes `sendto` fail, which no
-//! network does.
+//! The bridges have their own namespace, so the machine's network is untouched. Frames are dropped
+//! at the bridge because a drop on the host would make `sendto` fail, which a real network never
+//! does.
 
 use std::fmt::Write as _;
 use std::fs::File;
@@ -12,19 +12,19 @@ use nix::sched::{CloneFlags, setns};
 
 use super::command::{CommandError, run, run_with};
 
-/// The network of nodes and agents.
+/// The data network of the nodes and user agents.
 pub(super) const NETWORK: [u8; 3] = [10, 77, 0];
-/// The network of the admin APIs.
+/// The control network of the admin API.
 pub(super) const CONTROL: [u8; 3] = [10, 78, 0];
 /// The interface of each host in [`NETWORK`].
 pub(super) const INTERFACE: &str = "eth0";
 
-/// A rule of the bridge.
+/// A filter rule on the data bridge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// Frames are dropped.
+    /// Drops all frames.
     Cut,
-    /// Five of a hundred frames are dropped.
+    /// Drops 5 % of the frames.
     Lossy,
 }
 
@@ -44,7 +44,7 @@ pub struct Lan {
     nodes: u64,
 }
 
-/// No such network here.
+/// The network cannot be set up or changed.
 #[derive(Debug, thiserror::Error)]
 pub enum LanError {
     /// A command failed.
@@ -53,18 +53,16 @@ pub enum LanError {
     /// A namespace could not be entered.
     #[error("cannot enter {path}: {cause}")]
     Enter {
-        /// Which.
         path: String,
-        /// Why.
         cause: std::io::Error,
     },
 }
 
 impl Lan {
-    /// Builds the hosts. Needs root, namespaces, veth, bridge and nft.
+    /// Creates the hosts. Requires root, network namespaces, veth, bridges and nftables.
     ///
     /// # Errors
-    /// What is missing.
+    /// Fails if any of these is unavailable.
     pub fn build(nodes: u64) -> Result<Self, LanError> {
         let lan = Self { prefix: format!("hj{}", std::process::id()), nodes };
         let bridge = lan.namespace("bridge");
@@ -82,35 +80,35 @@ impl Lan {
         Ok(lan)
     }
 
-    /// The network that faults strike, and that of the admin APIs.
+    /// Returns the data network and the control network.
     #[must_use]
     pub const fn networks() -> ([u8; 3], [u8; 3]) {
         (NETWORK, CONTROL)
     }
 
-    /// The name of a node's host, which is also its port's at the bridge.
+    /// Returns the name of a node's host, which is also the name of its bridge port.
     #[must_use]
     pub fn host_name(id: u64) -> String {
         format!("n{id}")
     }
 
-    /// The namespace of a host.
+    /// Returns the namespace of a host.
     #[must_use]
     pub fn namespace(&self, host: &str) -> String {
         format!("{}-{host}", self.prefix)
     }
 
-    /// A command in front of a program that runs on a node's host.
+    /// Returns the command prefix that runs a process on a node's host.
     #[must_use]
     pub fn wrapper(&self, id: u64) -> Vec<String> {
         let namespace = self.namespace(&Self::host_name(id));
         vec!["nsenter".into(), format!("--net=/run/netns/{namespace}"), "--".into()]
     }
 
-    /// Moves the calling thread to a host. Threads that it starts later are there, too.
+    /// Moves the calling thread to a host. Threads that it spawns later inherit the namespace.
     ///
     /// # Errors
-    /// If it may not.
+    /// Fails if the namespace cannot be entered.
     pub fn enter(&self, host: &str) -> Result<(), LanError> {
         let path = format!("/run/netns/{}", self.namespace(host));
         let failed = |cause| LanError::Enter { path: path.clone(), cause };
@@ -118,27 +116,27 @@ impl Lan {
         setns(file, CloneFlags::CLONE_NEWNET).map_err(|errno| failed(errno.into()))
     }
 
-    /// Puts a rule on frames from one host to another, one way.
+    /// Applies a rule to the frames from one host to another, in that direction only.
     ///
     /// # Errors
-    /// If nft refuses.
+    /// Fails if `nft` fails.
     pub fn set(&self, rule: Rule, from: &str, to: &str) -> Result<(), LanError> {
         let element = format!("{{ \"{from}\" . \"{to}\" }}");
         self.nft(&format!("add element bridge chaos {} {element}\n", rule.set()))
     }
 
-    /// Takes all rules of a kind away.
+    /// Removes a rule from all pairs of hosts.
     ///
     /// # Errors
-    /// If nft refuses.
+    /// Fails if `nft` fails.
     pub fn clear(&self, rule: Rule) -> Result<(), LanError> {
         self.nft(&format!("flush set bridge chaos {}\n", rule.set()))
     }
 
-    /// Frames that rules of a kind have dropped so far.
+    /// Returns the number of frames that a rule has dropped so far.
     ///
     /// # Errors
-    /// If nft cannot say.
+    /// Fails if `nft` fails.
     pub fn dropped(&self, rule: Rule) -> Result<u64, LanError> {
         let bridge = self.namespace("bridge");
         let line = format!("ip netns exec {bridge} nft list counter bridge chaos {}", rule.set());
@@ -147,10 +145,10 @@ impl Lan {
         Ok(words.nth(1).and_then(|number| number.parse().ok()).unwrap_or(0))
     }
 
-    /// Runs `tc` at the bridge.
+    /// Runs `tc` in the bridge's namespace.
     ///
     /// # Errors
-    /// What it complains about.
+    /// Fails if the command fails.
     pub fn tc(&self, args: &str) -> Result<String, LanError> {
         Ok(run(&format!("tc -n {} {args}", self.namespace("bridge")))?)
     }
@@ -158,12 +156,12 @@ impl Lan {
     /// Runs `ip` on a host.
     ///
     /// # Errors
-    /// What it complains about.
+    /// Fails if the command fails.
     pub fn ip(&self, host: &str, args: &str) -> Result<String, LanError> {
         Ok(run(&format!("ip -n {} {args}", self.namespace(host)))?)
     }
 
-    /// How many nodes there are.
+    /// Returns the number of nodes.
     #[must_use]
     pub const fn nodes(&self) -> u64 {
         self.nodes
@@ -204,7 +202,7 @@ impl Drop for Lan {
     fn drop(&mut self) {
         let hosts = (1..=self.nodes).map(Self::host_name);
         for host in hosts.chain(["client".to_owned(), "bridge".to_owned()]) {
-            // It may never have been made.
+            // The namespace may never have been created.
             let _gone = run(&format!("ip netns delete {}", self.namespace(&host)));
         }
     }

@@ -1,5 +1,4 @@
-//! Where a run takes place: the hosts, the processes on them, the agents, and the tools that faults
-//! need.
+//! The test environment: hosts, node processes, user agents, and the tools that faults need.
 
 mod command;
 mod disk;

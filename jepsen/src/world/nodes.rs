@@ -1,4 +1,4 @@
-//! The cluster and the two agents, in their place.
+//! Starts and supervises the cluster and the two user agents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,71 +17,67 @@ use super::place::{FAKETIME, Needs, Place};
 use super::tools::Tools;
 use crate::history::Recorder;
 
-/// Nodes of every run.
+/// The cluster size.
 pub const NODES: u64 = 3;
-/// Pause between two looks at the cluster.
+/// Polling interval for the cluster's health.
 const POLL: Duration = Duration::from_millis(50);
-/// How long nodes may take to be ready for the first time.
+/// Time limit for the cluster to become ready.
 const START_LIMIT: Duration = Duration::from_secs(60);
-/// What is said of a node that is drained.
+/// The suffix of [`Converge::missing`] for a drained node.
 pub const DRAINED: &str = "is drained";
-/// What is said of a node that was not running.
+/// The suffix of [`Converge::missing`] for a node that had to be started.
 const STARTED: &str = "was started";
-/// A node that is still drained after so long stays so.
+/// How long to wait for a drain flag to clear without intervention.
 const DRAIN_LIMIT: Duration = Duration::from_secs(2);
-/// Starts after which a node is given up.
+/// Maximum restarts while waiting for convergence.
 const STARTS: u32 = 12;
-/// Not a secret: every run has it, and only hosts of its own see it.
+/// The admin API token. It is not a secret: the nodes are reachable only inside the test's
+/// namespaces.
 const TOKEN: &str = "jepsen-0123456789-jepsen-0123456789";
-/// How long the switch lets calls last if a fault needs them to end by themselves.
+/// The maximum call duration under [`Needs::ShortCalls`].
 pub const SHORT_CALLS_MS: u64 = 3000;
-/// How far apart the monotonic clocks of two hosts begin, in seconds.
+/// The offset between two hosts' monotonic clocks, in seconds.
 const ORIGINS_APART_S: u64 = 100_000;
 
-/// The two sides of all calls.
+/// The user agents of both parties.
 #[derive(Debug)]
 pub struct Agents {
-    /// Who calls.
     pub caller: Agent,
-    /// Who is called.
     pub callee: Agent,
 }
 
-/// A cluster, its agents, and what strikes it.
+/// A cluster, its user agents, and the means to inject faults.
 #[derive(Debug)]
 pub struct World {
-    /// The processes.
     pub cluster: Cluster,
-    /// The agents.
     pub agents: Arc<Agents>,
-    /// Where everything is written down.
     pub recorder: Recorder,
-    /// Programs that faults use.
+    /// The C helpers, if a fault needs them.
     pub tools: Option<Tools>,
-    /// Data folders that are file systems.
+    /// Each node's dedicated file system, if a fault needs one.
     pub disks: BTreeMap<u64, Disk>,
-    /// Clocks that can be wrong, and stand still.
+    /// Each node's fake clocks, if a fault needs them.
     pub clocks: BTreeMap<u64, FakeClocks>,
-    // Last, so that it goes when the processes have ended.
+    // Declared last, so that the namespaces are dropped after the processes.
     place: Place,
 }
 
-/// How a cluster came back.
+/// The result of waiting for convergence.
 #[derive(Clone, Debug)]
 pub struct Converge {
-    /// Whether it did in time.
+    /// Whether the cluster converged in time.
     pub ok: bool,
-    /// How long it took.
     pub took: Duration,
-    /// What was still wrong.
+    /// The condition that was still unmet; empty on success.
     pub missing: String,
 }
 
 impl World {
-    /// Starts a cluster and the agents. The calling thread must be on the client's host already.
+    /// Starts the cluster and the user agents. The calling thread must be in the client's network
+    /// namespace.
     ///
     /// # Errors
-    /// If something cannot be had, or the cluster is not ready within a minute.
+    /// Fails if setup fails or the cluster is not ready within a minute.
     pub async fn open(
         place: Place,
         needs: &[Needs],
@@ -127,7 +123,8 @@ impl World {
         Ok(world)
     }
 
-    /// What stands between a node and its host.
+    /// Sets up the wrapper command, preloaded libraries and disk that the planned faults need on a
+    /// node.
     fn equip(&mut self, id: u64, needs: &[Needs]) -> anyhow::Result<()> {
         let folder = self.cluster.dir().to_owned();
         let mut wrapper = self.lan().map(|lan| lan.wrapper(id)).unwrap_or_default();
@@ -144,7 +141,7 @@ impl World {
             env.push(("JEPSEN_FSYNC_CONTROL".to_owned(), control));
         }
         if needs.contains(&Needs::Clocks) {
-            let clocks = FakeClocks::make(&folder, id).context("clocks cannot be made")?;
+            let clocks = FakeClocks::make(&folder, id).context("cannot set up fake clocks")?;
             let [(_, library), file] = clocks.env();
             preload.push(library);
             env.push(file);
@@ -167,14 +164,14 @@ impl World {
         let data_dir = node.data_dir.clone();
         if needs.contains(&Needs::Disk) {
             let disk = Disk::mount(&data_dir)?;
-            // The node's folder is to be empty, as on its first day.
+            // A new node's data directory must be empty.
             std::fs::remove_dir(data_dir.join("lost+found"))?;
             self.disks.insert(id, disk);
         }
         Ok(())
     }
 
-    /// The hosts, if there are any.
+    /// Returns the hosts, or `None` on loopback addresses.
     #[must_use]
     pub const fn lan(&self) -> Option<&Lan> {
         match &self.place {
@@ -183,35 +180,35 @@ impl World {
         }
     }
 
-    /// The hosts.
+    /// Returns the hosts.
     ///
     /// # Errors
-    /// If there are none: a fault that needs them was not to be chosen.
+    /// Fails on loopback addresses, where the plan excludes faults that need hosts.
     pub fn hosts(&self) -> anyhow::Result<&Lan> {
-        self.lan().context("this world has no hosts")
+        self.lan().context("this run has no network namespaces")
     }
 
-    /// `lan` or `loopback`.
+    /// Returns `lan` or `loopback`.
     #[must_use]
     pub const fn place(&self) -> &'static str {
         self.place.word()
     }
 
-    /// All nodes' numbers.
+    /// Returns the node ids.
     pub fn ids(&self) -> impl Iterator<Item = u64> + use<> {
         1..=NODES
     }
 
-    /// The admin API of each node.
+    /// Returns an admin API client for each node.
     #[must_use]
     pub fn admins(&self) -> Vec<(u64, Admin)> {
         self.ids().map(|id| (id, self.cluster.admin(id))).collect()
     }
 
-    /// The leader that the node with the newest term knows of.
+    /// Returns the leader according to the node with the highest term.
     ///
     /// # Errors
-    /// If nobody knows one within 20 s.
+    /// Fails if there is no leader within 20 s.
     pub async fn leader(&self) -> anyhow::Result<u64> {
         let deadline = Instant::now() + Duration::from_secs(20);
         loop {
@@ -225,12 +222,13 @@ impl World {
             if let Some(leader) = newest.and_then(|health| health.leader) {
                 return Ok(leader);
             }
-            anyhow::ensure!(Instant::now() < deadline, "no node knows a leader");
+            anyhow::ensure!(Instant::now() < deadline, "no leader was elected within 20 s");
             tokio::time::sleep(POLL).await;
         }
     }
 
-    /// Starts every node that does not run, and waits until all are up, agree, and have their slots.
+    /// Restarts stopped nodes, and waits until all nodes are healthy and ready and own their
+    /// preferred slots.
     pub async fn converge(&mut self, limit: Duration) -> Converge {
         let start = Instant::now();
         let mut starts = 0;
@@ -241,8 +239,8 @@ impl World {
             };
             let took = start.elapsed();
             starts += u32::from(missing.ends_with(STARTED));
-            // A node that ends again and again will not come back.
-            // Somebody has to undrain it.
+            // Stop early if a node is crash-looping, or is drained and needs the caller to undrain
+            // it.
             let drained = missing.ends_with(DRAINED) && took >= DRAIN_LIMIT;
             if missing.is_empty() || took >= limit || starts > STARTS || drained {
                 return Converge { ok: missing.is_empty(), took, missing };
@@ -251,7 +249,7 @@ impl World {
         }
     }
 
-    /// What is still wrong; empty if nothing is.
+    /// Describes the first unmet condition for convergence; empty if there is none.
     async fn missing(&mut self) -> anyhow::Result<String> {
         for id in self.ids() {
             self.reap(id).await?;
@@ -269,11 +267,11 @@ impl World {
                 return Ok(format!("node {} {DRAINED}", drained.id));
             }
             if health.status != "green" {
-                return Ok(format!("node {id} says {}", health.status));
+                return Ok(format!("node {id} reports health {}", health.status));
             }
             if let Some(away) = health.members.iter().find(|m| m.slots_owned != m.slots_preferred) {
                 let what = format!("node {} owns {} slots", away.id, away.slots_owned);
-                return Ok(format!("node {id} says: {what}, {} are its own", away.slots_preferred));
+                return Ok(format!("node {id} reports that {what} but is the preferred owner of {}", away.slots_preferred));
             }
             if !admin.ready().await {
                 return Ok(format!("node {id} is not ready"));
@@ -282,10 +280,10 @@ impl World {
         Ok(String::new())
     }
 
-    /// Forgets a process that has ended by itself; says whether it had.
+    /// Reaps the node's process if it has exited, and returns whether it had.
     ///
     /// # Errors
-    /// If there is no such node.
+    /// Fails if there is no such node.
     pub async fn reap(&mut self, id: u64) -> anyhow::Result<bool> {
         let node = self.cluster.node(id)?;
         if node.exited().is_none() {
@@ -296,7 +294,8 @@ impl World {
     }
 }
 
-/// How the nodes are configured: with snapshots so often that a node that was away needs one.
+/// Returns the node options. Snapshots are frequent, so that a node needs one to catch up after
+/// downtime.
 fn options(needs: &[Needs], caller_over: SipTransport) -> ClusterOptions {
     let short = needs.contains(&Needs::ShortCalls);
     ClusterOptions {

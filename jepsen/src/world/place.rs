@@ -1,52 +1,52 @@
-//! What kind of world can be had here, and what that leaves out.
+//! Detects which network setup and which faults are available on this machine.
 
 use super::command::{has, run};
 use super::lan::Lan;
 
-/// What a fault needs of its world.
+/// A requirement that a fault has of the environment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Needs {
-    /// Hosts on a bridge.
+    /// Network namespaces on a bridge.
     Lan,
-    /// Data folders on file systems of their own.
+    /// A dedicated file system for each data directory.
     Disk,
-    /// The library that makes `fsync` fail.
+    /// The preloaded library that intercepts `fsync`.
     Shim,
-    /// The library that fakes clocks.
+    /// libfaketime.
     FakeTime,
-    /// Clocks that can be wrong from the start, and stand still.
+    /// The preloaded library that offsets and freezes clocks.
     Clocks,
-    /// A monotonic clock of its own for each host.
+    /// A time namespace for each host.
     Origins,
-    /// Frames that go through a program of ours.
+    /// NFQUEUE, to delay packets in user space.
     Queue,
-    /// Calls that the switch ends after a few seconds.
+    /// A maximum call duration of a few seconds.
     ShortCalls,
-    /// Nodes that talk to each other over another network than SIP's.
+    /// Separate networks for cluster traffic and SIP.
     Apart,
 }
 
-/// Where the fake clock's library is, on Debian.
+/// The path of libfaketime on Debian.
 pub const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";
 
-/// Where the cluster runs.
+/// The network that the cluster runs on.
 #[derive(Debug)]
 pub enum Place {
-    /// On hosts of its own.
+    /// One network namespace per node.
     Lan(Lan),
-    /// On loopback addresses.
+    /// Loopback addresses.
     Loopback {
-        /// Why not on hosts.
+        /// The reason why namespaces are not used.
         why: String,
     },
 }
 
 impl Place {
-    /// Hosts if they can be had (and are wanted), else loopback addresses.
+    /// Uses network namespaces unless they are unavailable or `loopback` is set.
     #[must_use]
     pub fn choose(nodes: u64, loopback: bool) -> Self {
         if loopback {
-            return Self::Loopback { why: "asked for".into() };
+            return Self::Loopback { why: "requested".into() };
         }
         match Lan::build(nodes) {
             Ok(lan) => Self::Lan(lan),
@@ -54,7 +54,7 @@ impl Place {
         }
     }
 
-    /// `lan` or `loopback`.
+    /// Returns `lan` or `loopback`.
     #[must_use]
     pub const fn word(&self) -> &'static str {
         match self {
@@ -65,23 +65,23 @@ impl Place {
 }
 
 impl Needs {
-    /// Whether it can be had here.
+    /// Checks that this machine meets the requirement.
     ///
     /// # Errors
-    /// Why not, and how to get it.
+    /// Describes what is missing and how to install it.
     pub fn available(self, place: &str) -> Result<(), String> {
         let root = rustix::process::geteuid().is_root();
         let program = |name: &str, package: &str| {
             if has(name) {
                 Ok(())
             } else {
-                Err(format!("{name} is missing: apt-get install {package}"))
+                Err(format!("{name} is not installed: apt-get install {package}"))
             }
         };
-        let as_root = || if root { Ok(()) } else { Err("needs root".to_owned()) };
+        let as_root = || if root { Ok(()) } else { Err("requires root".to_owned()) };
         match self {
             Self::Lan if place == "lan" => program("nft", "nftables"),
-            Self::Lan => Err("needs hosts of its own (root and network namespaces)".into()),
+            Self::Lan => Err("requires root and network namespaces".into()),
             Self::Disk => {
                 as_root()?;
                 program("mkfs.ext4", "e2fsprogs")?;
@@ -89,7 +89,7 @@ impl Needs {
             }
             Self::Shim | Self::Clocks => super::tools::Tools::available(),
             Self::FakeTime if std::path::Path::new(FAKETIME).is_file() => Ok(()),
-            Self::FakeTime => Err("libfaketime is missing: apt-get install libfaketime".into()),
+            Self::FakeTime => Err("libfaketime is not installed: apt-get install libfaketime".into()),
             Self::ShortCalls | Self::Apart => Ok(()),
             Self::Queue => program("iptables", "iptables"),
             Self::Origins => {

@@ -1,5 +1,5 @@
-//! Small C programs of ours, compiled when a run needs them: Rust without unsafe code can neither
-//! replace `fsync` in another program nor make a file system forget.
+//! C helpers, compiled on demand. Safe Rust can neither intercept `fsync` in another process nor
+//! shut down a file system.
 
 use std::path::{Path, PathBuf};
 
@@ -8,44 +8,42 @@ use super::command::{CommandError, has, run};
 const SHIM: &str = include_str!("../../c/fsync_shim.c");
 const SHUTDOWN: &str = include_str!("../../c/ext4_shutdown.c");
 
-/// Where the compiled programs are.
+/// The paths of the compiled helpers.
 #[derive(Clone, Debug)]
 pub struct Tools {
-    /// A library to be preloaded: see `c/fsync_shim.c`.
+    /// The library to preload; see `c/fsync_shim.c`.
     pub fsync_shim: PathBuf,
-    /// A program: see `c/ext4_shutdown.c`.
+    /// The executable built from `c/ext4_shutdown.c`.
     pub ext4_shutdown: PathBuf,
 }
 
-/// They cannot be made.
+/// The helpers cannot be built.
 #[derive(Debug, thiserror::Error)]
 pub enum ToolsError {
-    /// A file.
+    /// A source file cannot be written.
     #[error("{}: {cause}", .path.display())]
     File {
-        /// Which.
         path: PathBuf,
-        /// Why.
         cause: std::io::Error,
     },
-    /// The compiler.
+    /// The compiler failed.
     #[error(transparent)]
     Compiler(#[from] CommandError),
 }
 
 impl Tools {
-    /// Whether they can be made here.
+    /// Checks that the helpers can be built on this machine.
     ///
     /// # Errors
-    /// What is missing.
+    /// Fails if gcc is not installed.
     pub fn available() -> Result<(), String> {
-        if has("gcc") { Ok(()) } else { Err("gcc is missing: apt-get install gcc".into()) }
+        if has("gcc") { Ok(()) } else { Err("gcc is not installed: apt-get install gcc".into()) }
     }
 
-    /// Compiles them into a folder.
+    /// Compiles the helpers into a directory.
     ///
     /// # Errors
-    /// If a file cannot be written, or the compiler fails.
+    /// Fails if a file cannot be written or the compiler fails.
     pub fn build(folder: &Path) -> Result<Self, ToolsError> {
         let source = |name: &str, text: &str| {
             let path = folder.join(name);

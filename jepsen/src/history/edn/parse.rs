@@ -1,29 +1,29 @@
-//! Text as a value.
+//! The EDN parser.
 
 use super::Value;
 
-/// Vectors and maps within each other at most.
+/// Maximum nesting depth of vectors and maps.
 const DEPTH: usize = 32;
 
-/// Text that is no EDN, or EDN that is not read here.
+/// The input is invalid or unsupported EDN.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("byte {at}: {what}")]
+#[error("byte {at}: expected {what}")]
 pub struct EdnFault {
-    /// Where.
+    /// The byte offset of the error.
     pub at: usize,
     /// What was expected.
     pub what: &'static str,
 }
 
-/// Reads one value; nothing but space may follow.
+/// Parses one value, which only whitespace may follow.
 ///
 /// # Errors
-/// Where it is not EDN.
+/// Fails on invalid or unsupported EDN.
 pub fn parse(text: &str) -> Result<Value, EdnFault> {
     let mut reader = Reader { text, at: 0 };
     let value = reader.value(0)?;
     reader.space();
-    if reader.at < text.len() { Err(reader.fault("the end")) } else { Ok(value) }
+    if reader.at < text.len() { Err(reader.fault("end of input")) } else { Ok(value) }
 }
 
 struct Reader<'a> {
@@ -46,7 +46,7 @@ impl Reader<'_> {
         Some(c)
     }
 
-    /// Commas are space in EDN.
+    /// Skips whitespace, commas and comments.
     fn space(&mut self) {
         while let Some(c) = self.peek() {
             if c == ';' {
@@ -82,7 +82,7 @@ impl Reader<'_> {
             '#' => {
                 self.next();
                 if self.peek() != Some('{') {
-                    return Err(self.fault("a set (tags are not read)"));
+                    return Err(self.fault("a set (tags are not supported)"));
                 }
                 self.items('}', depth).map(Value::Vector)
             }
@@ -99,7 +99,7 @@ impl Reader<'_> {
         }
     }
 
-    /// What is in brackets; the first character is the opening one.
+    /// Parses the items of a collection, starting at its opening bracket.
     fn items(&mut self, end: char, depth: usize) -> Result<Vec<Value>, EdnFault> {
         self.next();
         let mut items = Vec::new();
@@ -169,7 +169,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn reads_what_jepsen_writes() {
+    fn parses_a_jepsen_history_line() {
         let line = r#"{:type :invoke, :f :write, :value [1 nil], :process 0, :time 12, :index 3}"#;
         let value = parse(line).unwrap();
         assert_eq!(value.field("f"), Some(&Value::Keyword("write".into())));
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_it_cannot_read() {
+    fn rejects_invalid_and_unsupported_input() {
         for bad in ["", "{", "{:a}", "1.5", "\"a", "[1", "#inst \"x\"", "1 2", ":"] {
             assert!(parse(bad).is_err(), "{bad}");
         }
@@ -204,7 +204,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_back(value in values()) {
+        fn values_round_trip(value in values()) {
             prop_assert_eq!(parse(&text(&value)), Ok(value));
         }
     }

@@ -1,8 +1,8 @@
-//! Values as text.
+//! The EDN printer.
 
 use super::Value;
 
-/// A value on one line.
+/// Formats a value on one line.
 #[must_use]
 pub fn text(value: &Value) -> String {
     let mut out = String::new();
