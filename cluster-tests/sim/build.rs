@@ -1,5 +1,5 @@
-//! Lets the `getrandom` crates find this program's own `getrandom`: they look it up by name at run
-//! time, and only exported names are found (see `src/os.rs`).
+//! Exports this binary's `getrandom` symbol, which the `getrandom` crates look up by name at run
+//! time (see `src/os.rs`).
 
 fn main() {
     println!("cargo:rustc-link-arg=-Wl,--export-dynamic-symbol=getrandom");

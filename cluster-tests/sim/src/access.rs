@@ -1,4 +1,5 @@
-//! Tokens and audit events among the faults: the judge sees to it that all nodes come to the same state by them.
+//! Writes API tokens and audit events during faults, so that the state hash comparison covers those
+//! tables.
 
 use holdline_admin::ClusterApi;
 use holdline_admin::cluster_api::ClusterApiError;
@@ -8,7 +9,7 @@ use holdline_model::access::{
     IdempotencyRecord,
 };
 
-/// Who drains a node is audited, and has a token for as long.
+/// Audits a drain and creates a token for it. An undrain revokes the token.
 pub(crate) async fn leave_traces(
     api: &dyn ClusterApi,
     node: NodeId,

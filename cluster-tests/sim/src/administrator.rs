@@ -1,7 +1,8 @@
-//! Applies configurations while things go wrong: through any node, some of them never confirmed.
+//! Changes the configuration during faults, through any node. Some changes require a confirmation
+//! that never comes.
 //!
-//! Invariant: a version that was answered is there in the end, with its text, on every node; and the limits and the
-//! retention in force are those that the newest text says.
+//! Invariant: at the end, every acknowledged version is on every node with its text, and the active
+//! limits and retention match the newest version.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +14,12 @@ use parking_lot::Mutex;
 use crate::host::Host;
 use crate::invariants::alarms::Pager;
 
-/// Remembers what it was answered: versions with their marks.
+/// Records the acknowledged versions, each with its mark.
 #[derive(Debug, Default)]
 pub struct Administrator(Arc<Mutex<Vec<(u64, u64)>>>);
 
 impl Administrator {
-    /// Asks two nodes at once for a change each, if that is due.
+    /// Sends concurrent changes to two nodes, if a change is due.
     pub fn work(&self, now_ms: u64, hosts: &[Host]) {
         if !now_ms.is_multiple_of(EVERY_MS) {
             return;
@@ -43,10 +44,11 @@ impl Administrator {
         }
     }
 
-    /// What is wrong with a node's state in the end. `is_quiet`: nothing went wrong, so changes were made.
+    /// Returns the violations in a node's final state. `is_quiet` means that the run had no faults,
+    /// so at least one change must have succeeded.
     ///
     /// # Errors
-    /// The state cannot be read.
+    /// Fails if the state cannot be read.
     pub fn faults(&self, state: &StateReader, is_quiet: bool) -> anyhow::Result<Vec<String>> {
         let (kept, answered) =
             (state.configs(), self.0.lock());
@@ -56,7 +58,7 @@ impl Administrator {
                 && !kept.iter().any(|it| it.version == *version && it.text.contains(&marked(*mark)))
         });
         let mut faults: Vec<_> =
-            lost.map(|it| format!("configuration: version {} is lost", it.0)).collect();
+            lost.map(|it| format!("configuration: version {} was lost", it.0)).collect();
         let cap = state
             .limits(|table| table.settings().config.concurrent.first().map(|it| u64::from(it.calls)))?;
         let hours = state.cdr_retention().keep_ms / 3_600_000;
@@ -65,10 +67,10 @@ impl Administrator {
             .filter(|it| it.text.contains(MARKED))
             .map_or(cap.is_none(), |it| cap == Some(hours) && it.text.contains(&marked(hours)))
         {
-            faults.push(format!("configuration: half in force: a cap of {cap:?}, {hours} hours"));
+            faults.push(format!("configuration: partially applied: call limit {cap:?}, retention {hours} hours"));
         }
         if is_quiet && answered.is_empty() {
-            faults.push("configuration: no change was answered".to_owned());
+            faults.push("configuration: no change was acknowledged".to_owned());
         }
         Ok(faults)
     }

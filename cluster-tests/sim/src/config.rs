@@ -1,4 +1,4 @@
-//! The configuration of a simulated node, as an operator would write it.
+//! Generates the configuration files of the simulated nodes.
 
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -6,36 +6,34 @@ use std::path::Path;
 
 use holdline_config::Config;
 
-/// What the nodes of a run have in common.
+/// The settings that all nodes of a run share.
 #[derive(Clone, Copy, Debug)]
 pub struct Cluster {
-    /// How many nodes.
     pub nodes: usize,
-    /// How many slots.
     pub slots: u16,
-    /// A snapshot is built after so many entries.
+    /// Log entries between snapshots.
     pub snapshot_threshold: u64,
-    /// How long a node must be back before it gets its slots.
+    /// How long a node must be up before its slots fail back.
     pub hand_back_ms: u64,
 }
 
-/// Where calls come from.
+/// The caller's address.
 pub const CALLER: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::new(10, 2, 0, 1)), 5060);
-/// Where calls go to.
+/// The callee's address.
 pub const CALLEE: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::new(10, 3, 0, 1)), 5060);
-/// Where calls go to when the callee does not take them.
+/// The address of the failover trunk.
 pub const BACKUP: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::new(10, 3, 0, 2)), 5060);
 
-/// A node's SIP address: it moves.
+/// Returns a node's SIP address, which is a virtual IP.
 #[must_use]
 pub fn door(node: usize) -> SocketAddr {
     address(1, node, 5060)
 }
 
-/// A node's address for other nodes.
+/// Returns a node's RPC address.
 #[must_use]
 pub fn rpc(node: usize) -> SocketAddr {
     address(0, node, 7420)
@@ -47,10 +45,11 @@ fn address(net: u8, node: usize, port: u16) -> SocketAddr {
 }
 
 impl Cluster {
-    /// Returns the configuration of a node, and writes the initial cluster configuration next to its directory.
+    /// Returns the configuration of a node, and writes the initial cluster configuration next to
+    /// its directory.
     ///
     /// # Errors
-    /// It is invalid, or the file cannot be written.
+    /// Fails if the configuration is invalid or the file cannot be written.
     pub fn config(&self, node: usize, folder: &Path) -> anyhow::Result<Config> {
         let (mut text, mut initial) = (String::new(), String::new());
         self.write(&mut text, node, folder)?;

@@ -1,6 +1,7 @@
-//! An administrator who applies one rate deck after the other, at any node, while things go wrong.
+//! Applies rate decks during faults, through any node.
 //!
-//! Invariant: the rates that the configuration names are stored whole, and in the end every node routes by them.
+//! Invariant: the rates that the configuration refers to are stored completely, and at the end they
+//! are active on every node.
 
 use std::sync::Arc;
 
@@ -12,20 +13,20 @@ use holdline_model::deck::{RatesId, StoredRates};
 
 use crate::host::Host;
 
-/// Applies a deck if one is due. Old ones come again, and so meet their collection.
+/// Applies a deck if one is due. Earlier decks recur, which races with their garbage collection.
 pub(crate) fn apply(hosts: &[Host], now_ms: u64) {
     let round = usize::try_from(now_ms / EVERY_MS).unwrap_or(0);
     if now_ms.is_multiple_of(EVERY_MS)
         && let Some(host) = hosts.get(round % hosts.len())
         && let Some(started) = host.started()
     {
-        // Under faults any step may fail.
+        // Any step may fail during a fault.
         host.spawn(put(started.api, round % 5).map(drop));
     }
 }
 
 async fn put(api: Arc<dyn ClusterApi>, cents: usize) -> anyhow::Result<()> {
-    // Two chunks.
+    // Large enough for two chunks.
     let file = format!("prefix,rate\n1,0.0{cents}\n2,0.0{cents}\n1000000-1006999,0.1");
     let (file, (layout, before)) = (file.into_bytes(), Default::default());
     let rates = api.import_rates(DeckUpload { file, layout, before, now: Millis(0) }).await??;
@@ -36,7 +37,7 @@ async fn put(api: Arc<dyn ClusterApi>, cents: usize) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What a node lacks of the rates that its configuration names.
+/// Returns a description if the configured rates are not stored and active on the node.
 pub(crate) fn missing(host: &Host) -> Option<String> {
     let started = host.started()?;
     let state = started.raft.state();
@@ -48,7 +49,7 @@ pub(crate) fn missing(host: &Host) -> Option<String> {
     let is_active =
         decks.any(|deck| deck.config.rates == Some(id) && deck.table.prefixes() == 7_002);
     (!is_stored || !is_active)
-        .then(|| format!("{}: rates {id} stored: {is_stored}, in force: {is_active}", host.id))
+        .then(|| format!("{}: rates {id} stored: {is_stored}, active: {is_active}", host.id))
 }
 
 const EVERY_MS: u64 = 1_700;

@@ -1,6 +1,6 @@
-//! A node's disk: the memory engine, with a witness of what becomes durable and what is applied.
+//! A simulated disk: the memory engine, plus an observer of durable and applied entries.
 //!
-//! What a crash leaves is what the engine calls durable. How long a sync takes is up to the run.
+//! Only durable writes survive a crash. The run controls the sync latency.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,30 +16,31 @@ use parking_lot::Mutex;
 
 use crate::net::HostId;
 
-/// Hears of what nodes write, at the moment they do.
+/// Observes the nodes' writes as they happen.
 pub trait Witness: Send + Sync {
-    /// An entry of the log is durable on a node.
+    /// Called when a log entry becomes durable on a node.
     fn durable(&self, host: HostId, index: u64, entry: &Bytes);
 
-    /// Entries from `from` to `to`, exclusive, are gone from a node's log; `purged` says that it
-    /// was because the state holds them.
+    /// Called when the entries `from..to` are removed from a node's log. `purged` distinguishes
+    /// compaction from truncation.
     fn gone(&self, host: HostId, from: u64, to: u64, purged: bool);
 
-    /// A node's state is at the applied mark `mark`, and has that hash.
+    /// Called when a node's state, with the given hash, reaches the applied mark `mark`.
     fn applied(&self, host: HostId, mark: &[u8], hash: StateHash);
 }
 
-/// Hashes of the replicated state: the sums of those of its records.
+/// Hashes of the replicated state. Each is the sum of its records' hashes, so it can be updated
+/// incrementally.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StateHash {
-    /// Of all tables but that of call detail records.
+    /// The hash of all state tables except CDRs.
     pub living: u64,
-    /// Of call detail records; `None` if the node knows that it lacks some.
+    /// The hash of the CDRs; `None` while the node has gaps to backfill.
     pub cdrs: Option<u64>,
 }
 
 impl StateHash {
-    /// Whether both may be of the same state.
+    /// Returns whether the hashes are consistent with equal states.
     #[must_use]
     pub fn fits(self, other: Self) -> bool {
         let cdrs = self.cdrs.zip(other.cdrs);
@@ -47,7 +48,7 @@ impl StateHash {
     }
 }
 
-/// A disk. Clones are the same one.
+/// A handle to a disk. Clones share the disk.
 #[derive(Clone)]
 pub struct Disk {
     host: HostId,
@@ -58,24 +59,24 @@ pub struct Disk {
 
 #[derive(Debug, Default)]
 struct Shared {
-    /// Of the state's tables: the sums of the hashes of their records.
+    /// The running sums behind [`StateHash`].
     living: u64,
     cdrs: u64,
-    /// Written to the log since the last sync.
+    /// Log writes since the last sync.
     buffered: Vec<Op>,
     sync_ms: u64,
-    /// It says that it has synced, and has not.
+    /// Whether syncs are acknowledged without being performed.
     lies: bool,
 }
 
 impl Disk {
-    /// An empty disk.
+    /// Creates an empty disk.
     #[must_use]
     pub fn new(host: HostId, witness: Arc<dyn Witness>) -> Self {
         Self { host, engine: MemoryEngine::new(), witness, shared: Arc::default() }
     }
 
-    /// What is left when the machine loses power.
+    /// Returns the disk as it is after a power failure.
     #[must_use]
     pub fn crash(&self) -> Self {
         let engine = self.engine.crash();
@@ -91,23 +92,23 @@ impl Disk {
         Self { host: self.host, engine, witness, shared: Arc::new(Mutex::new(shared)) }
     }
 
-    /// From now on it only says that it has synced: a bug that the judge must find.
+    /// Acknowledges syncs without performing them from now on, to test the `committed` invariant.
     pub fn lie(&self) {
         self.shared.lock().lies = true;
     }
 
-    /// From now on a sync takes so long.
+    /// Sets the sync latency.
     pub fn set_sync(&self, ms: u64) {
         self.shared.lock().sync_ms = ms;
     }
 
-    /// How long a sync takes.
+    /// Returns the sync latency.
     #[must_use]
     pub fn sync_time(&self) -> Duration {
         Duration::from_millis(self.shared.lock().sync_ms)
     }
 
-    /// The hash of the replicated state.
+    /// Returns the hash of the replicated state.
     #[must_use]
     pub fn state_hash(&self) -> StateHash {
         let gaps = self.engine.get(Table::CdrIndex, &CDR_GAPS);
@@ -116,13 +117,13 @@ impl Disk {
         StateHash { living: shared.living, cdrs }
     }
 
-    /// Lets the next write fail.
+    /// Makes the next write fail.
     pub fn fail(&self, fault: DiskFault) {
         self.engine.inject(fault);
     }
 
-    /// What the state's hash changes by when `op` is carried out: nothing, if it is about what a
-    /// node makes for itself, such as its index of the call detail records.
+    /// Returns the amount by which `op` changes the state hash. It is 0 for node-local tables, such
+    /// as the CDR index.
     fn change(&self, op: &Op) -> u64 {
         let (Op::Put(table, ..) | Op::Delete(table, _) | Op::DeleteRange(table, ..)) = op;
         if !Table::STATE.contains(table) {
@@ -151,7 +152,7 @@ impl Disk {
                     self.witness.durable(self.host, index(key), entry);
                 }
                 Op::DeleteRange(Table::Log, from, to) => {
-                    // A purge writes its mark right after.
+                    // A purge writes its mark in the next operation.
                     let next = ops.get(place + 1);
                     let purged = matches!(next, Some(Op::Put(Table::Vote, key, _)) if key.last() == Some(&PURGE_MARK));
                     self.witness.gone(self.host, index(from), index(to), purged);
@@ -182,7 +183,7 @@ impl Engine for Disk {
     fn write(&self, batch: EngineBatch, durability: Durability) -> Result<(), EngineError> {
         let ops = batch.ops().to_vec();
         if durability == Durability::State {
-            // One after the other: later ones may be about the same keys.
+            // Apply the operations one at a time, because later ones may touch the same keys.
             let mut mark = None;
             for op in ops {
                 let change = self.change(&op);
@@ -242,7 +243,7 @@ impl fmt::Debug for Disk {
 
 fn sum(engine: &MemoryEngine, table: Table, range: KeyRange<'_>) -> u64 {
     let mut sum = 0_u64;
-    // The memory engine reads without faults.
+    // Reads from the memory engine cannot fail.
     let _read = engine.scan(table, range, ScanOrder::Forward, &mut |key, value| {
         sum = sum.wrapping_add(record(table, key, value));
         std::ops::ControlFlow::Continue(())
@@ -255,17 +256,17 @@ fn record(table: Table, key: &[u8], value: &[u8]) -> u64 {
     fnv1a_extend(fnv1a_extend(fnv1a_extend(hash, key), &[0xff]), value)
 }
 
-/// Keys of the log: group, index.
+/// Extracts the index from a log key, which consists of the group and the index.
 fn index(key: &[u8]) -> u64 {
     key.last_chunk::<8>().map_or(0, |index| u64::from_be_bytes(*index))
 }
 
 const EVERYTHING: KeyRange<'_> = KeyRange { from: &[], to: &[0xff; 32] };
 
-/// See `storage/store/src/tables/cdr_gaps`: of the first group.
+/// The first group's key in `storage/store/src/tables/cdr_gaps`.
 const CDR_GAPS: [u8; 4] = [0, 0, 0, 1];
 
-/// See `storage/store/src/tables/meta.rs`: of the first group.
+/// The first group's key in `storage/store/src/tables/meta.rs`.
 const APPLIED_MARK: [u8; 3] = [0; 3];
 
 /// See `storage/store/src/log/keys.rs`.

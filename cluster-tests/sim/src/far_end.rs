@@ -1,4 +1,4 @@
-//! A caller or a callee: a test agent's protocol machine on the simulated network.
+//! A caller or callee: the test user agent's state machine, attached to the simulated network.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,12 +9,11 @@ use tokio::time::Instant;
 
 use crate::net::Place;
 
-/// A far end. Its clock is the true one.
+/// A simulated user agent. Its clock is exact.
 #[derive(Debug)]
 pub struct FarEnd {
-    /// Its address.
     pub local: SocketAddr,
-    /// What happened to its calls.
+    /// The messages of its calls.
     pub ledger: Ledger,
     endpoint: Endpoint,
     place: Place,
@@ -22,7 +21,7 @@ pub struct FarEnd {
 }
 
 impl FarEnd {
-    /// A far end at an address; `base` is the beginning of the simulation.
+    /// Creates a user agent. `base` is the start of the simulation.
     #[must_use]
     pub fn new(local: SocketAddr, place: Place, seed: u64, base: Instant) -> Self {
         place.bind_far_end(local);
@@ -30,21 +29,21 @@ impl FarEnd {
         Self { local, ledger: Ledger::default(), endpoint, place, base }
     }
 
-    /// Carries out an order.
+    /// Executes a command.
     pub fn order(&mut self, now_ms: u64, order: Order) {
         let now = self.at(now_ms);
         self.endpoint.order(now, &mut self.ledger, order);
         self.flush();
     }
 
-    /// Takes a datagram.
+    /// Handles a datagram.
     pub fn receive(&mut self, now_ms: u64, from: SocketAddr, bytes: &Bytes) {
         let now = self.at(now_ms);
         self.endpoint.receive(now, &mut self.ledger, from, bytes);
         self.flush();
     }
 
-    /// Does what is due.
+    /// Fires the timers that are due.
     pub fn tick(&mut self, now_ms: u64) {
         let now = self.at(now_ms);
         if self.endpoint.next_deadline().is_some_and(|at| at <= now) {

@@ -1,61 +1,59 @@
-//! What goes wrong, and when: decided by the seed before the run begins.
+//! The fault schedule, which is derived from the seed before the run starts.
 
 use std::fmt;
 
 use crate::rng::SimRng;
 
-/// Something that goes wrong. Nodes are named by their place.
+/// An injected fault. Nodes are identified by their zero-based index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Nothing gets from one node to another; the other way is open.
+    /// Drops traffic from the first node to the second.
     CutOneWay(usize, usize),
-    /// Two nodes do not hear each other.
+    /// Drops traffic between two nodes in both directions.
     Cut(usize, usize),
-    /// A node hears no other node, but is heard.
+    /// Drops traffic from the other nodes to this one.
     Deaf(usize),
-    /// A node is not heard by any other node, but hears.
+    /// Drops traffic from this node to the others.
     Mute(usize),
-    /// A node and the others do not hear each other. The far ends reach all.
+    /// Partitions a node from the other nodes, but not from the user agents.
     Isolate(usize),
-    /// A node is cut off from everybody.
+    /// Partitions a node from the other nodes and the user agents.
     Unplug(usize),
-    /// So many of a thousand datagrams are lost, everywhere.
+    /// Drops this many datagrams per thousand on all links.
     Loss(u64),
-    /// Everything takes up to so many milliseconds longer.
+    /// Sets the jitter of all links to this many milliseconds.
     Delay(u64),
-    /// So many of a thousand datagrams arrive twice, and as many out of order.
+    /// Duplicates this many datagrams per thousand, and reorders as many.
     Disorder(u64),
-    /// The process is killed; it comes back at the end of the fault.
+    /// Kills the process. It restarts when the fault ends.
     Kill(usize),
-    /// The machine loses power; it comes back at the end of the fault.
+    /// Cuts the machine's power. It restarts when the fault ends.
     PowerCut(usize),
-    /// All machines lose power at once.
+    /// Cuts the power of all machines at once.
     Blackout,
-    /// The process is stopped where it stands, and goes on at the end of the fault: its clocks have not
-    /// waited.
+    /// Pauses the process until the fault ends. Its clocks keep running.
     Pause(usize),
-    /// The process is told to stop; it comes back at the end of the fault.
+    /// Stops the process gracefully. It restarts a second after it exits.
     Stop(usize),
-    /// A sync takes so many milliseconds.
+    /// Sets the sync latency to this many milliseconds.
     SlowDisk(usize, u64),
-    /// The next write fails, and the node stops.
+    /// Fails the next write, which stops the node.
     DiskFails(usize),
-    /// The wall clock jumps by so many milliseconds.
+    /// Steps the wall clock by this many milliseconds.
     WallJump(usize, i64),
-    /// The node is drained, and put back at the end of the fault.
+    /// Drains the node until the fault ends.
     Drain(usize),
-    /// An administrator hangs up a call.
+    /// Hangs up a call through the admin API.
     HangUp(usize),
 }
 
-/// A fault with its time.
+/// A scheduled fault.
 #[derive(Clone, Copy, Debug)]
 pub struct Planned {
-    /// What.
     pub fault: Fault,
-    /// From when.
+    /// When the fault is injected.
     pub from_ms: u64,
-    /// Until when.
+    /// When the fault is healed.
     pub to_ms: u64,
 }
 
@@ -65,7 +63,7 @@ impl fmt::Display for Planned {
     }
 }
 
-/// Faults between two times, for a cluster of so many nodes; a quarter of the time is quiet.
+/// Schedules faults between `from_ms` and `to_ms`. A quarter of the intervals have no fault.
 #[must_use]
 pub fn plan(rng: &mut SimRng, nodes: usize, from_ms: u64, to_ms: u64) -> Vec<Planned> {
     let mut planned = Vec::new();
@@ -77,16 +75,16 @@ pub fn plan(rng: &mut SimRng, nodes: usize, from_ms: u64, to_ms: u64) -> Vec<Pla
             let to = (at + lasts).min(to_ms);
             planned.push(Planned { fault, from_ms: at, to_ms: to });
         }
-        // Some overlap.
+        // Faults may overlap.
         at += rng.between(lasts / 2, lasts + 1_000);
     }
     planned
 }
 
-/// Lets wall clocks jump by a second at most.
+/// Limits wall clock steps to one second.
 ///
-/// A jump forward looks like a machine that stood still, and costs a lease. So most runs have clocks that are kept by
-/// NTP, and other faults are seen more often.
+/// A large forward step looks like a paused machine and costs the node its lease. Most runs
+/// therefore model clocks disciplined by NTP, so that they exercise the other faults more.
 #[must_use]
 pub fn tame(mut planned: Vec<Planned>) -> Vec<Planned> {
     for it in &mut planned {

@@ -1,6 +1,6 @@
-//! One node: its machine, its clocks, and a runtime of its own with a paused clock.
+//! A simulated host: one node with its own clocks and its own tokio runtime, whose time is paused.
 //!
-//! A crash drops the runtime with everything in it, as a kill drops a process.
+//! A crash drops the runtime with all its tasks.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -28,28 +28,25 @@ use crate::os::{self, Reading};
 /// A node and its machine.
 #[derive(Debug)]
 pub struct Host {
-    /// Which machine.
     pub id: HostId,
     config: Config,
     net: Net,
     hosts: Arc<BTreeMap<SocketAddr, HostId>>,
-    /// Its disk.
     pub disk: Disk,
-    /// How its clocks run.
     pub clocks: Clocks,
     metrics: PrometheusHandle,
     run: Option<Run>,
     paused: bool,
 }
 
-/// How the clocks of a machine differ from true time.
+/// The offset and drift of a machine's clocks from simulation time.
 #[derive(Clone, Copy, Debug)]
 pub struct Clocks {
-    /// What its monotonic clock showed at the beginning.
+    /// The monotonic clock's reading at simulation time 0.
     pub origin: Duration,
-    /// What its wall clock shows when true time is 0.
+    /// The wall clock's reading at simulation time 0.
     pub wall: Duration,
-    /// How many milliseconds it counts in a million.
+    /// The clock rate in parts per million; 1,000,000 is exact.
     pub rate: u64,
 }
 
@@ -64,7 +61,7 @@ impl Clocks {
     }
 }
 
-/// One run of the node's process.
+/// One incarnation of the node's process.
 #[derive(Debug)]
 struct Run {
     runtime: Runtime,
@@ -77,7 +74,7 @@ struct Run {
 }
 
 impl Host {
-    /// A machine that is off.
+    /// Creates a host that is powered off.
     #[must_use]
     pub fn new(
         id: HostId,
@@ -91,13 +88,13 @@ impl Host {
         Self { id, config, net, hosts, disk, clocks, metrics, run: None, paused: false }
     }
 
-    /// Whether its process runs.
+    /// Returns whether the process is running.
     #[must_use]
     pub const fn is_up(&self) -> bool {
         self.run.is_some()
     }
 
-    /// The node, if it runs and has started.
+    /// Returns the node, if it is running and has finished starting.
     #[must_use]
     pub fn started(&self) -> Option<Started> {
         let run = self.run.as_ref()?;
@@ -107,10 +104,10 @@ impl Host {
     /// Starts the process.
     ///
     /// # Errors
-    /// The runtime cannot be made.
+    /// Fails if it is already running or the runtime cannot be created.
     pub fn boot(&mut self, now_ms: u64, pager: Arc<Pager>) -> anyhow::Result<()> {
         if self.run.is_some() {
-            bail!("{} runs already", self.id);
+            bail!("{} is already running", self.id);
         }
         let at_base = self.clocks.reading(now_ms);
         let _still = os::still(at_base);
@@ -145,7 +142,7 @@ impl Host {
         Ok(())
     }
 
-    /// Lets the process run until a moment of true time. Returns how it ended, if it did.
+    /// Runs the process until simulation time `now_ms`. Returns its result if it exited.
     pub fn step(&mut self, now_ms: u64) -> Option<Result<(), String>> {
         if self.paused {
             return None;
@@ -158,7 +155,7 @@ impl Host {
         let passed = until.saturating_duration_since(tokio::time::Instant::now());
         run.runtime.block_on(async {
             if passed > AT_ONCE {
-                // It was paused: all of that time passes before anything else is done.
+                // After a pause, all the time elapses before any task runs.
                 tokio::time::advance(passed).await;
             }
             tokio::time::sleep_until(until).await;
@@ -175,26 +172,26 @@ impl Host {
         ended
     }
 
-    /// Stops the process where it stands, as SIGSTOP does, or lets it go on.
+    /// Pauses or resumes the process, like SIGSTOP and SIGCONT.
     pub fn pause(&mut self, paused: bool) {
         self.paused = paused;
     }
 
-    /// Whether the process stands still.
+    /// Returns whether the process is paused.
     #[must_use]
     pub const fn is_paused(&self) -> bool {
         self.paused
     }
 
-    /// Tells the process to stop, as SIGTERM does.
+    /// Requests a graceful stop, like SIGTERM.
     pub fn tell_to_stop(&self) {
         if let Some(run) = &self.run {
             run.stop.cancel();
         }
     }
 
-    /// Ends the process where it stands; of the disk only what was durable is left. A process that is
-    /// killed leaves a machine that resets its connections.
+    /// Ends the process immediately; only durable writes survive. `resets` resets its connections,
+    /// as after a kill but not after a power failure.
     pub fn crash(&mut self, resets: bool) {
         self.end(resets);
     }
@@ -209,7 +206,7 @@ impl Host {
         drop(run);
     }
 
-    /// Sets the wall clock forward or back.
+    /// Steps the wall clock forward or backward.
     pub fn jump_wall(&mut self, ms: i64) {
         let jump = Duration::from_millis(ms.unsigned_abs());
         let jumped = |wall: Duration| {
@@ -221,7 +218,7 @@ impl Host {
         }
     }
 
-    /// Calls `ask` as if within the process, with its clock.
+    /// Calls `ask` with the process's runtime and clocks.
     pub fn within<T>(&self, ask: impl FnOnce(&Started, Instant) -> T) -> Option<T> {
         let run = self.run.as_ref()?;
         let started = self.started()?;
@@ -230,7 +227,7 @@ impl Host {
         Some(ask(&started, now()))
     }
 
-    /// Runs `work` in the process.
+    /// Spawns a task in the process.
     pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         if let Some(run) = &self.run {
             let _task = run.runtime.spawn(work);
@@ -238,7 +235,7 @@ impl Host {
     }
 }
 
-/// More than a step, whatever the clock's rate.
+/// A gap longer than this means that the process was paused: it exceeds one step at any clock rate.
 const AT_ONCE: Duration = Duration::from_millis(10);
 
 #[expect(clippy::disallowed_methods, reason = "a simulated clock")]

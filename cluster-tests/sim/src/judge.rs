@@ -1,4 +1,5 @@
-//! Hears of everything at the moment it happens, and has each invariant look at it.
+//! Passes each disk write and SIP datagram to the invariants as it happens, and collects
+//! violations.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use crate::invariants::rule_one::RuleOne;
 use crate::invariants::sequence::Sequence;
 use crate::net::{HostId, Tap};
 
-/// The judge. Clones are the same one.
+/// A handle to the checker. Clones share its state.
 #[derive(Clone, Debug)]
 pub struct Judge(Arc<Mutex<JudgeState>>);
 
@@ -23,15 +24,15 @@ struct JudgeState {
     rule_one: RuleOne,
     sequence: Sequence,
     faults: Vec<String>,
-    /// Whether `rule_one` is not told what is committed.
+    /// Whether commits are hidden from `rule_one`.
     late: bool,
 }
 
 impl Judge {
-    /// A judge over a cluster of so many nodes.
+    /// Creates a checker for a cluster of `nodes` nodes.
     ///
     /// # Errors
-    /// Its own copy of the state cannot be made.
+    /// Fails if the reference state cannot be created.
     pub fn new(nodes: usize) -> anyhow::Result<Self> {
         let state = JudgeState {
             committed: Committed::new(nodes)?,
@@ -43,30 +44,30 @@ impl Judge {
         Ok(Self(Arc::new(Mutex::new(state))))
     }
 
-    /// From now on the checker of rule one does not learn what is committed, so that everything seems to
-    /// be said too soon: a bug that it must find.
+    /// Hides commits from the commit-first invariant, so that every message appears premature. This
+    /// tests the invariant itself.
     pub fn learn_late(&self) {
         self.0.lock().late = true;
     }
 
-    /// Notes a fault that was found elsewhere.
+    /// Records a violation that was detected elsewhere.
     pub fn fault(&self, fault: String) {
         self.0.lock().faults.push(fault);
     }
 
-    /// What was found so far.
+    /// Returns the violations so far.
     #[must_use]
     pub fn faults(&self) -> Vec<String> {
         self.0.lock().faults.clone()
     }
 
-    /// The state that the log says, as far as any node has applied it.
+    /// Returns the reference state, at the highest index that any node has applied.
     #[must_use]
     pub fn state(&self) -> StateReader {
         self.0.lock().committed.reader()
     }
 
-    /// Index of the last entry that any node has applied.
+    /// Returns the highest index that any node has applied.
     #[must_use]
     pub fn applied(&self) -> u64 {
         self.0.lock().committed.index()
@@ -95,7 +96,7 @@ impl Witness for Judge {
     }
 }
 
-/// The judge on the wire.
+/// Attaches the checker to the network.
 #[derive(Debug)]
 pub struct OnTheWire(pub Judge);
 

@@ -1,23 +1,24 @@
-//! Deterministic simulation: whole clusters of the real node in one process, on virtual time, with
-//! simulated callers, callees and networks, all of it decided by one seed.
+//! Deterministic simulation: whole clusters of real nodes run in one process on virtual time, with
+//! simulated user agents, disks and networks. One seed determines the entire run.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`os`] | time and randomness, beneath the standard library |
-//! | [`rng`], [`trace`] | the seed's numbers; what happened |
-//! | [`net`] | links, datagrams, streams |
-//! | [`disk`] | a disk with a witness |
-//! | [`machine`], [`host`] | what a node stands on; a node with its clocks |
-//! | [`far_end`], [`workload`] | callers and callees; what they do |
-//! | [`faults`] | what goes wrong |
-//! | [`judge`], [`invariants`] | what must be true |
-//! | [`world`], [`run`] | all of it together; one run from its seed to its verdict |
+//! | [`os`] | virtual time and seeded randomness below the standard library |
+//! | [`rng`], [`trace`] | the seeded RNG; the event trace |
+//! | [`net`] | links, datagrams and streams |
+//! | [`disk`] | the simulated disk |
+//! | [`machine`], [`host`] | a node's storage and network; its process and clocks |
+//! | [`far_end`], [`workload`] | callers and callees; call scenarios |
+//! | [`faults`] | the fault schedule |
+//! | [`judge`], [`invariants`] | invariant checking |
+//! | [`world`], [`run`] | the stepping loop; the phases of a run |
 //!
-//! A failing run says its seed and the command that replays it: `cargo run --profile test -p holdline-sim -- --seed N`.
+//! A failing run prints the command that replays it: `cargo run --profile test -p holdline-sim --
+//! --seed N`.
 //!
-//! What it does not see: more than a millisecond's order within a node, the kernel, RocksDB, TLS,
-//! the admin API's HTTP; the crash-point sweep (`node/call/tests/crash_points`), the storage tests and
-//! the tests on real processes look at those.
+//! The simulation does not cover sub-millisecond ordering within a node, the kernel, RocksDB, TLS
+//! or the admin API's HTTP layer. The crash-point tests (`node/call/tests/crash_points`), the
+//! storage tests and the cluster tests cover those.
 
 mod access;
 pub mod administrator;

@@ -1,4 +1,4 @@
-//! The machine beneath a simulated node: a disk in memory, a place in the simulated network.
+//! The [`Machine`] of a simulated node: an in-memory disk and a simulated network interface.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -24,27 +24,24 @@ use crate::disk::Disk;
 use crate::invariants::alarms::Pager;
 use crate::net::{Acceptor, HostId, Place, SimStream};
 
-/// What one run of a node stands on.
+/// The environment of one incarnation of a node.
 #[derive(Clone, Debug)]
 pub struct SimMachine {
-    /// Its network.
     pub place: Place,
-    /// Its disk.
     pub disk: Disk,
-    /// Who hears of its alarms.
+    /// The receiver of its alarms.
     pub pager: Arc<Pager>,
-    /// Which machine has which address for other nodes.
+    /// Hosts by RPC address.
     pub hosts: Arc<BTreeMap<SocketAddr, HostId>>,
     /// The node, once it has started.
     pub started: Arc<Mutex<Option<Started>>>,
 }
 
-/// What the simulation sees of a node that runs.
+/// The simulation's handles to a running node.
 #[derive(Clone)]
 pub struct Started {
-    /// Its Raft.
     pub raft: RaftHandle,
-    /// What its admin API would ask.
+    /// The interface behind the admin API.
     pub api: Arc<dyn ClusterApi>,
 }
 
@@ -69,7 +66,7 @@ impl Machine for SimMachine {
         let engine = Arc::new(self.disk.clone());
         let snapshots = SnapshotStore::open(&data_dir.snapshots_path())?;
         let state = StateStore::open(engine.clone(), group, &snapshots)?;
-        // The invariants look at the state after each commit.
+        // The invariants inspect the state after every commit, so writes must not be deferred.
         let state = state.writing_at_once();
         let queued = Arc::new(Notify::new());
         let wake = Arc::clone(&queued);
@@ -86,7 +83,7 @@ impl Machine for SimMachine {
     }
 
     fn simulated_links(&self) -> Option<Connect> {
-        // It must not know the node, which knows it.
+        // The closure must not capture `self`, which would form a reference cycle with the node.
         let (place, hosts) = (self.place.clone(), Arc::clone(&self.hosts));
         Some(Connect::new(move |to| {
             let (place, host) = (place.clone(), hosts.get(&to).copied());
@@ -117,12 +114,12 @@ impl Machine for SimMachine {
     fn started(&self, raft: &RaftHandle, api: &Arc<dyn ClusterApi>) -> bool {
         let started = Started { raft: raft.clone(), api: Arc::clone(api) };
         *self.started.lock() = Some(started);
-        // The admin API is driven without HTTP.
+        // The simulation calls the admin API directly, without HTTP.
         false
     }
 }
 
-/// The flusher: what was queued when a sync begins is durable when it has ended.
+/// Replaces the log's flusher thread: flushes queued writes after the disk's sync latency.
 async fn sync(log: LogStore, disk: Disk, queued: Arc<Notify>) {
     loop {
         queued.notified().await;

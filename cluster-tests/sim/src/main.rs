@@ -1,4 +1,4 @@
-//! `sim`: runs seeds.
+//! `sim`: runs the deterministic simulation.
 
 use std::process::{Command, ExitCode, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,40 +11,41 @@ use holdline_sim::os;
 use holdline_sim::run::{self, Mutant, Plan};
 use parking_lot::Mutex;
 
-/// Runs whole clusters on virtual time, each decided by a seed.
+/// Simulates Holdline clusters under faults on virtual time. A seed determines each run.
 #[derive(Debug, Parser)]
 struct Args {
-    /// The seed, or the first of several.
+    /// The seed, or the first seed of a batch.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// How many seeds; each in a process of its own.
+    /// Run this many seeds, each in its own process.
     #[arg(long)]
     seeds: Option<u64>,
-    /// As many seeds as fit into so many seconds.
+    /// Run seeds until this many seconds have passed.
     #[arg(long, conflicts_with = "seeds")]
     seconds: Option<u64>,
-    /// How many at a time.
+    /// Number of seeds to run in parallel.
     #[arg(long, default_value_t = 2)]
     jobs: u64,
-    /// How many nodes; the seed decides if it is not said.
+    /// Cluster size [default: 3 or 5, chosen by the seed].
     #[arg(long)]
     nodes: Option<usize>,
-    /// Nothing goes wrong.
+    /// Inject no faults.
     #[arg(long)]
     calm: bool,
-    /// Wall clocks jump by up to a minute, not by up to a second.
+    /// Step wall clocks by up to a minute instead of up to a second.
     #[arg(long)]
     wild_clocks: bool,
     /// How long calls are placed, in simulated milliseconds.
     #[arg(long, default_value_t = 15_000)]
     work_ms: u64,
-    /// Prints everything that happens.
+    /// Print the event trace.
     #[arg(long)]
     trace: bool,
-    /// Puts a known bug in, which the run must find: `lying-disks`, `slow-clock`, `speaks-too-soon`.
+    /// Inject a known bug that the run must detect: `lying-disks`, `slow-clock` or
+    /// `send-before-commit`.
     #[arg(long)]
     mutant: Option<Mutant>,
-    /// Prints the nodes' logs to the standard error: a level, or what `RUST_LOG` takes.
+    /// Print the nodes' logs to standard error, with this level or `RUST_LOG` filter.
     #[arg(long)]
     log: Option<String>,
 }
@@ -53,13 +54,12 @@ fn main() -> anyhow::Result<ExitCode> {
     let args = Args::parse();
     anyhow::ensure!(
         os::in_place(),
-        "this program was linked without its own clock and random source (src/os.rs); nothing \
-         that it found could be found again"
+        "runs would not be reproducible: this binary was linked without the clock and random source from src/os.rs"
     );
     if args.seeds.is_none() && args.seconds.is_none() { one(args) } else { many(&args) }
 }
 
-/// A panic in a node's task would only end that task.
+/// Set by the panic hook, because a panic in a node's task ends only that task.
 static PANICKED: AtomicBool = AtomicBool::new(false);
 
 fn one(args: Args) -> anyhow::Result<ExitCode> {
@@ -82,12 +82,12 @@ fn one(args: Args) -> anyhow::Result<ExitCode> {
         mutant: args.mutant,
     };
     let began = os::real_time();
-    // A thread of its own: what a thread has asked for before cannot be taken back.
+    // Use a new thread, because this one may already have cached unseeded randomness.
     let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
     let run = thread.spawn(move || run::run(&plan)).context("a thread")?.join();
     let mut outcome = run.map_err(|_| anyhow::anyhow!("the simulation itself panicked"))??;
     if PANICKED.load(Ordering::SeqCst) {
-        outcome.faults.push("panic: a task of a node panicked, see above".to_owned());
+        outcome.faults.push("panic: a node's task panicked (see above)".to_owned());
     }
     let took = os::real_time().saturating_sub(began);
     println!("seed {}: {outcome}; took {:.1} s", args.seed, took.as_secs_f64());
@@ -98,9 +98,9 @@ fn one(args: Args) -> anyhow::Result<ExitCode> {
         println!("  planned: {planned}");
     }
     for fault in outcome.faults.iter().take(SHOWN) {
-        println!("  FAULT: {fault}");
+        println!("  VIOLATION: {fault}");
     }
-    println!("  {} faults; replay with: {}", outcome.faults.len(), replay(&args));
+    println!("  {} violations; replay with: {}", outcome.faults.len(), replay(&args));
     Ok(ExitCode::FAILURE)
 }
 
@@ -115,7 +115,7 @@ fn replay(args: &Args) -> String {
     )
 }
 
-/// Runs many seeds, some at a time.
+/// Runs a batch of seeds in parallel child processes.
 fn many(args: &Args) -> anyhow::Result<ExitCode> {
     let began = os::real_time();
     let limit = args.seconds.map(Duration::from_secs);
@@ -170,8 +170,8 @@ fn many(args: &Args) -> anyhow::Result<ExitCode> {
     Ok(if runs > 0 && failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Faults that are printed.
+/// The maximum number of violations printed.
 const SHOWN: usize = 20;
 
-/// A whole cluster polls on this thread.
+/// The stack size of the simulation thread, which polls the whole cluster.
 const STACK_BYTES: usize = 64 << 20;

@@ -1,15 +1,15 @@
-//! Time and randomness, beneath the standard library.
+//! Virtual time and seeded randomness below the standard library.
 //!
-//! The node asks for both in many places, most of them in crates that we did not write: tokio
-//! picks the branch that `select!` looks at first, openraft an election time-out, chitchat a node to
-//! gossip with, every `HashMap` its order. All of them end in two functions of the C library.
-//! This program has its own two, which the linker prefers: on a thread that simulates they read a
-//! seed and a virtual clock, on every other thread they ask the kernel. So production code has no
-//! seam for either, and nothing that is added later can forget to use one
+//! Time and randomness are used in many places, mostly in dependencies: tokio's `select!` order,
+//! openraft's election timeouts, chitchat's choice of peers, and the iteration order of every
+//! `HashMap`. All of them end up in two libc functions, `clock_gettime` and `getrandom`. This
+//! module defines both, and the linker prefers these definitions. On a simulation thread they use
+//! the virtual clock and the seed; on any other thread they call the kernel. Production code
+//! therefore needs no abstraction for either, and new code cannot bypass the simulation
 //! (docs/adr/0008-simulation-beneath-the-standard-library.md).
 //!
-//! The one module of the project with `unsafe`: the C library's functions take pointers.
-#![expect(unsafe_code, reason = "functions of the C library are defined here")]
+//! The module needs `unsafe` because these functions take pointers.
+#![expect(unsafe_code, reason = "defines libc functions")]
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_long, c_uint, c_void};
@@ -19,28 +19,28 @@ use rustix::time::ClockId;
 
 use crate::rng::SimRng;
 
-/// What a thread's clocks show.
+/// The source of a thread's clocks.
 #[derive(Clone, Copy, Debug)]
 enum SimClock {
     /// The kernel's time.
     Real,
-    /// A time that stands still.
+    /// A fixed time.
     Still(Reading),
-    /// The time of a runtime whose clock is paused; entered by the thread.
+    /// The time of a paused tokio runtime that the thread has entered.
     Runtime { base: tokio::time::Instant, at_base: Reading },
 }
 
-/// Both clocks of a machine.
+/// A reading of a machine's two clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reading {
-    /// Since some moment before the machine was started.
+    /// Time since an arbitrary origin.
     pub monotonic: Duration,
-    /// Since 1970.
+    /// Time since the Unix epoch.
     pub wall: Duration,
 }
 
 impl Reading {
-    /// The clocks so much later.
+    /// Returns the reading after `elapsed` has passed.
     #[must_use]
     pub fn after(self, elapsed: Duration) -> Self {
         Self { monotonic: self.monotonic + elapsed, wall: self.wall + elapsed }
@@ -52,25 +52,25 @@ thread_local! {
     static RNG: Cell<Option<SimRng>> = const { Cell::new(None) };
 }
 
-/// From now on this thread's randomness comes from `seed`.
+/// Derives this thread's randomness from `seed` from now on.
 pub fn seed(seed: u64) {
     RNG.set(Some(SimRng::new(seed)));
 }
 
-/// Sets this thread's clocks until the returned value is dropped.
+/// Fixes this thread's clocks until the returned guard is dropped.
 #[must_use]
 pub fn still(reading: Reading) -> RestoredOs {
     RestoredOs(CLOCK.replace(SimClock::Still(reading)))
 }
 
-/// Lets this thread's clocks follow those of a paused runtime, which it must be in, until the
-/// returned value is dropped. They showed `at_base` when the runtime's clock showed `base`.
+/// Makes this thread's clocks follow the paused runtime that it has entered, until the returned
+/// guard is dropped. `at_base` is their reading at the runtime's instant `base`.
 #[must_use]
 pub fn follow(base: tokio::time::Instant, at_base: Reading) -> RestoredOs {
     RestoredOs(CLOCK.replace(SimClock::Runtime { base, at_base }))
 }
 
-/// Puts the clocks back when it is dropped.
+/// Restores the previous clock source on drop.
 #[derive(Debug)]
 pub struct RestoredOs(SimClock);
 
@@ -80,7 +80,7 @@ impl Drop for RestoredOs {
     }
 }
 
-/// The kernel's monotonic clock, whatever the thread simulates: for limits of the test itself.
+/// Returns the kernel's monotonic time, even on a simulation thread.
 #[must_use]
 pub fn real_time() -> Duration {
     kernel(ClockId::Monotonic)
@@ -97,7 +97,7 @@ fn reading() -> Option<Reading> {
         SimClock::Real => None,
         SimClock::Still(reading) => Some(reading),
         SimClock::Runtime { base, at_base } => {
-            // What is asked for the time now must not ask again.
+            // tokio may read the system clock here, so fix it to prevent infinite recursion.
             let _still = still(at_base);
             let elapsed = tokio::time::Instant::now().saturating_duration_since(base);
             Some(at_base.after(elapsed))
@@ -113,7 +113,7 @@ struct Timespec {
 
 const CLOCK_REALTIME: c_int = 0;
 
-/// The C library's `clock_gettime`, which `Instant::now` and `SystemTime::now` call.
+/// Replaces libc's `clock_gettime`, which `Instant::now` and `SystemTime::now` call.
 #[unsafe(no_mangle)]
 extern "C" fn clock_gettime(clock: c_int, to: *mut Timespec) -> c_int {
     let simulated = reading();
@@ -125,16 +125,16 @@ extern "C" fn clock_gettime(clock: c_int, to: *mut Timespec) -> c_int {
     };
     let seconds = c_long::try_from(time.as_secs()).unwrap_or(c_long::MAX);
     let time = Timespec { seconds, nanoseconds: c_long::from(time.subsec_nanos() as c_int) };
-    // SAFETY: the caller of `clock_gettime` gives a place for one `timespec`.
+    // SAFETY: the caller passes a pointer that is valid for writing one `timespec`.
     unsafe { to.write(time) };
     0
 }
 
-/// The C library's `getrandom`.
+/// Replaces libc's `getrandom`.
 #[unsafe(no_mangle)]
 extern "C" fn getrandom(to: *mut c_void, length: usize, _flags: c_uint) -> isize {
-    // SAFETY: the caller of `getrandom` gives `length` bytes to write to; they may hold nothing yet,
-    // so they are made to hold zeros before they are looked at as bytes.
+    // SAFETY: the caller passes `length` writable bytes. They may be uninitialized, so they are
+    // zeroed before the slice is created.
     let bytes = unsafe {
         to.cast::<u8>().write_bytes(0, length);
         std::slice::from_raw_parts_mut(to.cast::<u8>(), length)
@@ -150,12 +150,11 @@ extern "C" fn getrandom(to: *mut c_void, length: usize, _flags: c_uint) -> isize
     isize::try_from(filled).unwrap_or(isize::MAX)
 }
 
-/// Whether the linker chose the functions above, asked through the standard library and through the
-/// `getrandom` crate.
+/// Returns whether the standard library and the `getrandom` crate use the functions above.
 #[must_use]
 pub fn in_place() -> bool {
     use std::hash::BuildHasher as _;
-    // A thread of its own, whose first hash map asks for randomness.
+    // Use a new thread, because only a thread's first `RandomState` requests randomness.
     let ask = || {
         let asked = std::thread::spawn(|| {
             seed(1);
@@ -172,7 +171,7 @@ pub fn in_place() -> bool {
     first.is_some_and(|(_, clock)| clock) && first == second
 }
 
-#[expect(clippy::disallowed_methods, reason = "asks whether this is simulated")]
+#[expect(clippy::disallowed_methods, reason = "tests whether the clock is simulated")]
 fn shown() -> std::time::Instant {
     std::time::Instant::now()
 }
@@ -182,12 +181,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_standard_library_asks_here() {
+    fn the_standard_library_uses_the_replacements() {
         assert!(in_place());
     }
 
     #[test]
-    fn a_thread_that_simulates_nothing_gets_the_kernel_s() {
+    fn other_threads_use_the_kernel() {
         assert_ne!(std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap(), Duration::ZERO);
         let first = shown();
         while shown() == first {}

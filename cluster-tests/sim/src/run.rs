@@ -1,4 +1,5 @@
-//! One run: form, work under faults, heal, work again, judge.
+//! The phases of a run: form the cluster, place calls under faults, heal, place more calls, and
+//! check the result.
 
 use std::fmt;
 
@@ -15,35 +16,34 @@ use crate::trace::Trace;
 use crate::workload::{self, Workload};
 use crate::world::{SLOW, World};
 
-/// What is to be run.
+/// The parameters of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
-    /// Decides everything.
     pub seed: u64,
-    /// How many nodes; `None`: the seed decides between 3 and 5.
+    /// The cluster size; if `None`, the seed chooses 3 or 5.
     pub nodes: Option<usize>,
-    /// Whether anything goes wrong.
+    /// Whether to inject faults.
     pub faults: bool,
     /// How long calls are placed, in milliseconds.
     pub work_ms: u64,
-    /// Whether the trace is printed.
+    /// Whether to print the trace.
     pub trace: bool,
-    /// Wall clocks jump by up to a minute, not by up to a second: see [`faults::tame`].
+    /// Whether wall clocks step by up to a minute instead of up to a second; see [`faults::tame`].
     pub wild_clocks: bool,
-    /// A known bug that is to be found.
+    /// A known bug to inject.
     pub mutant: Option<Mutant>,
 }
 
-/// A known bug, put beneath the nodes: a run must find it.
+/// A known bug in the nodes' environment, which a run must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
-    /// Every disk says that it has synced, and has not. Found by `committed`.
+    /// Disks acknowledge syncs without performing them. Detected by `committed`.
     LyingDisks,
-    /// A node's clock runs at half speed, far beyond the margin of leases, and it is cut off again and
-    /// again. Found by `owner`.
+    /// One node's clock runs at half speed, far beyond the lease's safety margin, and the node is
+    /// repeatedly partitioned. Detected by `owner`.
     SlowClock,
-    /// What nodes have applied is not shown to the judge, as if they spoke before it was committed.
-    /// Found by `rule_one`.
+    /// Commits are hidden from the checker, so messages appear to precede them. Detected by
+    /// `commit_first`.
     SpeaksTooSoon,
 }
 
@@ -52,7 +52,7 @@ impl fmt::Display for Mutant {
         f.write_str(match self {
             Self::LyingDisks => "lying-disks",
             Self::SlowClock => "slow-clock",
-            Self::SpeaksTooSoon => "speaks-too-soon",
+            Self::SpeaksTooSoon => "send-before-commit",
         })
     }
 }
@@ -64,44 +64,41 @@ impl std::str::FromStr for Mutant {
         match text {
             "lying-disks" => Ok(Self::LyingDisks),
             "slow-clock" => Ok(Self::SlowClock),
-            "speaks-too-soon" => Ok(Self::SpeaksTooSoon),
-            _ => Err("there are lying-disks, slow-clock and speaks-too-soon".to_owned()),
+            "send-before-commit" => Ok(Self::SpeaksTooSoon),
+            _ => Err("expected lying-disks, slow-clock or send-before-commit".to_owned()),
         }
     }
 }
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// What must not be, in the order in which it was found.
+    /// Invariant violations, in the order detected.
     pub faults: Vec<String>,
-    /// Everything that was planned to go wrong.
+    /// The fault schedule.
     pub planned: Vec<Planned>,
-    /// How many nodes there were.
     pub nodes: usize,
-    /// How many calls were placed.
+    /// The number of calls placed.
     pub calls: u64,
-    /// How many of them were answered.
+    /// The number of calls answered.
     pub answered: usize,
-    /// How many leaders there were.
+    /// The number of elections.
     pub leaders: usize,
-    /// How many entries were applied.
+    /// The highest applied index.
     pub entries: u64,
-    /// How long it took in the simulation.
     pub simulated_ms: u64,
-    /// What became of datagrams.
     pub counts: Counts,
-    /// The hash of everything that happened, and how many lines it has.
+    /// The trace's hash and line count.
     pub trace: (u64, u64),
 }
 
-/// Carries out a run. The calling thread simulates from then on: give it one of its own.
+/// Performs a run. Call it on a dedicated thread, which stays seeded afterwards.
 ///
 /// # Errors
-/// The simulation itself cannot go on.
+/// Fails if the simulation itself breaks. Violations are returned in the [`Outcome`].
 pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
     os::seed(plan.seed);
-    // Made while time still passes: it measures how fast the processor's counter runs.
+    // Build this before time is frozen, because it calibrates against the CPU's cycle counter.
     let metrics = PrometheusBuilder::new().build_recorder().handle();
     let _still = os::still(Reading::default());
     let mut rng = SimRng::new(plan.seed);
@@ -112,7 +109,8 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
         snapshot_threshold: rng.pick(&[120, 400, 200_000]).unwrap_or(400),
         hand_back_ms: rng.between(300, 2_000),
     };
-    // A quarter of the runs has clocks that are a few per cent apart: within the margin of leases.
+    // In a quarter of the runs, clocks drift by up to 3 %, which is within the lease's safety
+    // margin.
     let skew = if plan.faults && rng.chance(250) { 30_000 } else { 200 };
     let mut world = World::new(cluster, skew, &mut rng, Trace::new(plan.trace), &metrics)?;
     let doors = (0..nodes).map(config::door).collect();
@@ -139,7 +137,7 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
     run.outcome(plan, nodes)
 }
 
-/// Isolates the node with the slow clock for a second, every two seconds.
+/// Partitions the node with the slow clock for one second in every two.
 fn cut_off_again_and_again(end: u64) -> Vec<Planned> {
     let times = (FORMED_MS..end).step_by(2_000);
     let fault = faults::Fault::Isolate(SLOW);
@@ -165,7 +163,7 @@ impl Run {
             self.world.boot(node)?;
         }
         self.converge("form")?;
-        // The plan's times begin here, whenever that is.
+        // The fault schedule starts at this time.
         self.until(FORMED_MS)?;
         self.work(plan)?;
         self.world.heal()?;
@@ -175,7 +173,7 @@ impl Run {
         self.settle_alarms()
     }
 
-    /// Waits until the alarms say what is so, and all is delivered.
+    /// Waits until the active alarms are correct and all events are delivered.
     fn settle_alarms(&mut self) -> anyhow::Result<()> {
         let deadline = self.world.now_ms() + CONVERGE_MS;
         while let Some(missing) = self.world.pager.missing()?.filter(|_| !self.failed()) {
@@ -198,7 +196,7 @@ impl Run {
         Ok(())
     }
 
-    /// Waits until the cluster is as it should be.
+    /// Waits until the cluster has converged.
     fn converge(&mut self, what: &str) -> anyhow::Result<()> {
         let deadline = self.world.now_ms() + CONVERGE_MS;
         loop {
@@ -210,7 +208,7 @@ impl Run {
                 return Ok(());
             }
             if self.world.now_ms() >= deadline {
-                let fault = format!("convergence: {what}: not within {CONVERGE_MS} ms: {missing}");
+                let fault = format!("convergence: {what}: not reached within {CONVERGE_MS} ms: {missing}");
                 self.world.judge.fault(fault);
                 return Ok(());
             }
@@ -220,7 +218,7 @@ impl Run {
         }
     }
 
-    /// Calls, while things go wrong.
+    /// Runs the workloads while injecting the scheduled faults.
     fn work(&mut self, plan: &Plan) -> anyhow::Result<()> {
         let until = self.world.now_ms() + plan.work_ms;
         let planned = self.planned.clone();
@@ -242,7 +240,7 @@ impl Run {
         Ok(())
     }
 
-    /// Calls after everything is healed.
+    /// Places calls after healing.
     fn fresh_calls(&mut self) -> anyhow::Result<()> {
         for _ in 0..FRESH_CALLS {
             let Some((number, order)) = self.workload.plain() else { continue };
@@ -253,7 +251,7 @@ impl Run {
         Ok(())
     }
 
-    /// Waits until every call has ended for everybody, or every far end has given up.
+    /// Waits until every call has ended for all parties, or [`SETTLE_MS`] has passed.
     fn settle(&mut self) -> anyhow::Result<()> {
         let deadline = self.world.now_ms() + SETTLE_MS;
         while self.world.now_ms() < deadline && !self.failed() && !self.settled() {
@@ -307,9 +305,9 @@ impl fmt::Display for Outcome {
         let (hash, lines) = self.trace;
         write!(
             f,
-            "{nodes} nodes, {simulated_ms} ms, {} faults, {calls} calls ({answered} answered), \
-             {entries} entries, {leaders} leaders, {} datagrams ({} lost, {} doubled), \
-             trace {hash:016x} of {lines} lines",
+            "{nodes} nodes, {simulated_ms} ms, {} faults, {calls} calls ({answered} \
+             answered), {entries} entries, {leaders} leaders, {} datagrams ({} lost, {} \
+             duplicated), trace {hash:016x} of {lines} lines",
             self.planned.len(),
             counts.sent,
             counts.lost,
@@ -318,14 +316,14 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// The cluster has formed by then, or the run has failed.
+/// The time at which the workloads and faults start.
 const FORMED_MS: u64 = 3_000;
 
-/// How long forming and healing may take.
+/// Time limit for forming the cluster and for recovering after healing.
 const CONVERGE_MS: u64 = 30_000;
 
-/// How many calls are placed after everything is healed.
+/// The number of calls placed after healing.
 const FRESH_CALLS: usize = 10;
 
-/// How long the last calls may take to end: a far end gives up after 32 s.
+/// Time limit for the last calls to end. It exceeds the SIP transaction timeout of 32 s.
 const SETTLE_MS: u64 = 50_000;

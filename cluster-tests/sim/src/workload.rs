@@ -1,4 +1,4 @@
-//! What the far ends do: calls of every kind, at a steady pace.
+//! The call workload: a mix of scenarios at a steady average rate.
 
 use std::net::SocketAddr;
 
@@ -6,20 +6,20 @@ use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, Last, Order, When};
 
 use crate::rng::SimRng;
 
-/// A kind of call: the prefix of its number, which chooses the callee's script.
+/// The call scenarios, each with the number prefix that selects the callee's script.
 const KINDS: [(&str, &str); 9] = [
-    ("10", "answered at once, hung up by the caller"),
+    ("10", "answered immediately, hung up by the caller"),
     ("11", "rings, then answered"),
-    ("12", "refused as busy"),
-    ("13", "rings, and is cancelled"),
+    ("12", "rejected as busy"),
+    ("13", "rings, then canceled"),
     ("14", "early media, then answered"),
     ("15", "hung up by the callee"),
-    ("16", "rings until the switch gives up"),
+    ("16", "rings until the no-answer timeout"),
     ("17", "late offer"),
     ("20", "fails at the first trunk, answered at the second"),
 ];
 
-/// Calls to be placed.
+/// Generates calls.
 #[derive(Debug)]
 pub struct Workload {
     rng: SimRng,
@@ -30,13 +30,14 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Calls to `doors`, the nodes' SIP addresses; one in `every_ms` milliseconds.
+    /// Creates a workload that calls one of the nodes' SIP addresses every `every_ms` milliseconds
+    /// on average.
     #[must_use]
     pub fn new(rng: SimRng, doors: Vec<SocketAddr>, every_ms: u64) -> Self {
         Self { rng, doors, placed: 0, next_ms: 0, every_ms }
     }
 
-    /// The calls that are due.
+    /// Returns the next call if it is due.
     pub fn due(&mut self, now_ms: u64) -> Option<Order> {
         if now_ms < self.next_ms {
             return None;
@@ -46,14 +47,14 @@ impl Workload {
         self.call(kind)
     }
 
-    /// A call that is answered at once and hung up after a moment. Returns its number, too.
+    /// Returns a call that is answered immediately and hung up by the caller, with its number.
     pub fn plain(&mut self) -> Option<(String, Order)> {
         let order = self.call("10")?;
         let Order::Place(plan) = &order else { return None };
         Some((plan.number.clone(), order))
     }
 
-    /// How many calls there were.
+    /// Returns the number of calls placed.
     #[must_use]
     pub const fn placed(&self) -> u64 {
         self.placed
@@ -79,7 +80,7 @@ impl Workload {
     }
 }
 
-/// What the first callee does.
+/// Returns the scripts of the first callee.
 #[must_use]
 pub fn scripts(rng: &mut SimRng) -> Vec<Order> {
     let answer = CalleeScript::answer_after_ms;

@@ -1,4 +1,4 @@
-//! A cluster, its far ends and the network between them, stepped by the millisecond.
+//! A cluster, its user agents and their network, advanced in steps of one millisecond.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,45 +25,40 @@ use crate::rng::SimRng;
 use crate::run::Mutant;
 use crate::trace::Trace;
 
-/// Everything that a run is made of.
+/// The complete state of a simulation.
 #[derive(Debug)]
 pub struct World {
-    /// The network.
     pub net: Net,
-    /// Who judges.
     pub judge: Judge,
-    /// Who hears of alarms.
+    /// The receiver of alarms.
     pub pager: Arc<Pager>,
-    /// The nodes.
     pub hosts: Vec<Host>,
-    /// Who calls.
     pub caller: FarEnd,
-    /// Who is called, and who is called when that fails.
+    /// The callee and the failover trunk.
     pub callees: [FarEnd; 2],
-    /// Who was elected.
     pub leaders: Leaders,
-    /// Whether clocks run so unevenly that leases may overlap: only the state is safe then.
+    /// Whether clock drift may make leases overlap, which disables the `owner` invariant.
     pub lease_unsafe: bool,
     now_ms: u64,
-    /// A node that has ended by itself comes back then.
+    /// The restart time of each node that has exited.
     back: BTreeMap<usize, u64>,
     _folder: TempDir,
 }
 
-/// The node with the slow clock: openraft's order of candidates seldom lets the first one lead.
+/// The node with the slow clock. It is rarely the leader, because openraft favors higher ids.
 pub const SLOW: usize = 0;
 
-/// 2026-01-01, in seconds since 1970.
+/// The simulation's start time, 2026-01-01, in Unix seconds.
 const TRUE_START_S: u64 = 1_767_225_600;
 
-/// How long a node stays down that has ended by itself.
+/// The restart delay of a node that has exited.
 const BACK_AFTER_MS: u64 = 1_000;
 
 impl World {
-    /// A cluster whose machines are all off.
+    /// Creates a cluster whose hosts are all powered off.
     ///
     /// # Errors
-    /// The temporary folder cannot be had.
+    /// Fails if the temporary directory or a node's configuration cannot be created.
     pub fn new(
         cluster: Cluster,
         skew: u64,
@@ -109,7 +104,7 @@ impl World {
         })
     }
 
-    /// Puts a known bug beneath the nodes.
+    /// Injects a known bug.
     pub fn put_in(&mut self, mutant: Option<Mutant>) {
         match mutant {
             Some(Mutant::LyingDisks) => self.hosts.iter().for_each(|host| host.disk.lie()),
@@ -119,16 +114,16 @@ impl World {
         }
     }
 
-    /// The time.
+    /// Returns the simulation time.
     #[must_use]
     pub const fn now_ms(&self) -> u64 {
         self.now_ms
     }
 
-    /// Lets a millisecond pass.
+    /// Advances the simulation by one millisecond.
     ///
     /// # Errors
-    /// A node cannot be started.
+    /// Fails if a node cannot be started.
     pub fn step(&mut self) -> anyhow::Result<()> {
         self.now_ms += 1;
         let now = self.now_ms;
@@ -147,8 +142,8 @@ impl World {
         }
         for (node, host) in self.hosts.iter_mut().enumerate() {
             if let Some(ended) = host.step(now) {
-                let how = ended.map_or_else(|error| error, |()| "stopped in order".to_owned());
-                self.net.note(format_args!("{} has ended: {how}", host.id));
+                let how = ended.map_or_else(|error| error, |()| "graceful stop".to_owned());
+                self.net.note(format_args!("{} exited: {how}", host.id));
                 self.back.entry(node).or_insert(now + BACK_AFTER_MS);
             }
         }
@@ -156,23 +151,23 @@ impl World {
         Ok(())
     }
 
-    /// Starts a node that is off.
+    /// Starts a node unless it is running.
     ///
     /// # Errors
-    /// It cannot be started.
+    /// Fails if the node cannot be started.
     pub fn boot(&mut self, node: usize) -> anyhow::Result<()> {
         self.back.remove(&node);
         let Some(host) = self.hosts.get_mut(node).filter(|host| !host.is_up()) else {
             return Ok(());
         };
-        self.net.note(format_args!("{} is started", host.id));
+        self.net.note(format_args!("{} started", host.id));
         host.boot(self.now_ms, Arc::clone(&self.pager))
     }
 
-    /// The invariants of every step.
+    /// Checks the invariants that apply at every step.
     fn look(&mut self) {
         let mut acting = Vec::new();
-        // A process that stands still acts for nothing, and its clock is not asked.
+        // A paused process serves no slots, and its clock is stale.
         for host in self.hosts.iter().filter(|host| !host.is_paused()) {
             let Some(started) = host.started() else { continue };
             let (leads, term) = {
@@ -203,12 +198,12 @@ impl World {
         }
     }
 
-    /// Places a call, or gives another order to the caller.
+    /// Sends a command to the caller.
     pub fn order(&mut self, order: Order) {
         self.caller.order(self.now_ms, order);
     }
 
-    /// Begins a fault.
+    /// Injects a fault.
     pub fn begin(&mut self, fault: Fault) {
         self.net.note(format_args!("fault: {fault:?}"));
         match fault {
@@ -241,12 +236,12 @@ impl World {
         }
     }
 
-    /// Ends a fault.
+    /// Heals a fault.
     ///
     /// # Errors
-    /// A node cannot be started.
+    /// Fails if a node cannot be started.
     pub fn end(&mut self, fault: Fault) -> anyhow::Result<()> {
-        self.net.note(format_args!("over: {fault:?}"));
+        self.net.note(format_args!("healed: {fault:?}"));
         let usual = Link::default();
         match fault {
             Fault::CutOneWay(one, other) => self.cut(one, other, false),
@@ -271,18 +266,18 @@ impl World {
             Fault::SlowDisk(node, _) => self.with(node, |host| host.disk.set_sync(1)),
             Fault::Pause(node) => self.with(node, |host| host.pause(false)),
             Fault::Drain(node) => self.drain(node, false),
-            // A node that stopped by itself, or was told to, comes back by itself.
+            // These need no healing: a node that exits is restarted by `step`.
             Fault::Stop(_) | Fault::DiskFails(_) | Fault::WallJump(..) | Fault::HangUp(_) => {}
         }
         Ok(())
     }
 
-    /// Everything works again from now on.
+    /// Heals all faults.
     ///
     /// # Errors
-    /// A node cannot be started.
+    /// Fails if a node cannot be started.
     pub fn heal(&mut self) -> anyhow::Result<()> {
-        self.net.note(format_args!("everything is healed"));
+        self.net.note(format_args!("all faults healed"));
         self.net.set_links(|link| *link = Link::default());
         for node in 0..self.hosts.len() {
             self.with(node, |host| {
@@ -310,7 +305,8 @@ impl World {
         self.net.set_link(HostId(from), HostId(to), |link| link.cut = cut);
     }
 
-    /// Cuts a node off: what it says, what it hears; from the far ends, too.
+    /// Cuts a node's outbound links, inbound links or both, optionally including those to the user
+    /// agents.
     fn cut_all(&self, node: usize, (says, hears): (bool, bool), far_ends: bool) {
         let others = if far_ends { self.hosts.len() + 3 } else { self.hosts.len() };
         for other in (0..others).filter(|other| *other != node) {
@@ -330,13 +326,13 @@ impl World {
         }
     }
 
-    /// Asks any node that runs.
+    /// Drains or undrains a node through any running node.
     fn drain(&self, node: usize, draining: bool) {
         let asked = self.hosts.iter().find_map(|host| Some((host, host.started()?)));
         let Some((host, started)) = asked else { return };
         let id = NodeId(u64::try_from(node).unwrap_or(u64::MAX) + 1);
         host.spawn(async move {
-            // A cluster without a majority refuses; the run goes on without.
+            // Both requests may fail without quorum, which the run tolerates.
             let _refused = started.api.set_draining(id, draining).await;
             let _refused = crate::access::leave_traces(&*started.api, id, draining).await;
         });
@@ -348,14 +344,15 @@ impl World {
         host.spawn(async move {
             let calls = started.raft.state().calls(None, 1);
             if let Some(call) = calls.ok().and_then(|page| page.calls.into_iter().next()) {
-                // It may have ended meanwhile.
+                // The call may already have ended.
                 let _over = started.api.hang_up(call.call).await;
             }
         });
     }
 }
 
-/// Memory rather than a disk, where there is such a folder: what is synced there is never needed again.
+/// Returns the directory for temporary files, in memory if possible because they need not be
+/// durable.
 fn scratch() -> std::path::PathBuf {
     let memory = std::path::Path::new("/dev/shm");
     if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() }

@@ -1,5 +1,5 @@
-//! The same seed gives the same trace, and the judge finds what it must. Each run is a process of its
-//! own, as in use.
+//! Checks that runs are deterministic and that the invariants detect known bugs. Each run is a
+//! separate process.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 use std::process::Command;
@@ -16,7 +16,7 @@ fn trace(text: &str) -> &str {
 }
 
 #[test]
-fn the_same_seed_twice_gives_the_same_trace_and_another_seed_another() {
+fn the_seed_determines_the_trace() {
     let of = |seed| {
         let args = ["--seed", seed, "--work-ms", "4000"];
         let (first, second) = (sim(&args), sim(&args));
@@ -26,10 +26,10 @@ fn the_same_seed_twice_gives_the_same_trace_and_another_seed_another() {
     assert_ne!(of("7"), of("16"));
 }
 
-/// The run that a bug was put into ends with a fault of that checker.
+/// Asserts that a run with the mutant fails, and that only the expected invariant reports it.
 fn finds(seed: &str, mutant: &str, checker: &str) {
     let (ok, text) = sim(&["--seed", seed, "--nodes", "3", "--calm", "--mutant", mutant]);
-    let found = text.lines().filter(|line| line.contains("FAULT: "));
+    let found = text.lines().filter(|line| line.contains("VIOLATION: "));
     let found: Vec<&str> = found.collect();
     assert!(!ok && !found.is_empty(), "{mutant}: {text}");
     assert!(found.iter().all(|line| line.contains(checker)), "{mutant}: {text}");
@@ -42,16 +42,16 @@ fn finds(seed: &str, mutant: &str, checker: &str) {
 }
 
 #[test]
-fn disks_that_only_say_that_they_sync_are_found() {
-    finds("3", "lying-disks", "FAULT: committed: ");
+fn detects_disks_that_do_not_sync() {
+    finds("3", "lying-disks", "VIOLATION: committed: ");
 }
 
 #[test]
-fn messages_without_their_entry_are_found() {
-    finds("3", "speaks-too-soon", ": rule one: spoke before ");
+fn detects_messages_sent_before_their_commit() {
+    finds("3", "send-before-commit", ": commit first: sent before committing ");
 }
 
 #[test]
-fn a_lease_that_lasts_too_long_is_found() {
+fn detects_a_lease_that_lasts_too_long() {
     finds("4", "slow-clock", " ms: owner: ");
 }

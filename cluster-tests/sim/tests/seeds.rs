@@ -1,11 +1,10 @@
-//! Four seeds, two at a time: whole clusters under faults, judged at every step. `make chaos` plays hundreds: the same
-//! four rarely find anything that they did not find before.
+//! Runs four fixed seeds as a regression test. `make chaos` runs hundreds of new ones.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 use std::process::Command;
 
 #[test]
-fn four_seeds_find_nothing() {
+fn four_seeds_violate_no_invariant() {
     let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(["--seeds", "4"]).output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     println!("{text}");
@@ -14,8 +13,8 @@ fn four_seeds_find_nothing() {
 }
 
 #[test]
-#[ignore = "two minutes; `make chaos` runs it, and `clocks::` has real nodes with wrong clocks"]
-fn wall_clocks_a_minute_apart_harm_no_call() {
+#[ignore = "takes two minutes; run by make chaos (`clocks::` covers wrong clocks on real processes)"]
+fn wall_clock_steps_of_a_minute_lose_no_call() {
     for seed in ["90034", "90051"] {
         let args = ["--seed", seed, "--work-ms", "30000", "--wild-clocks"];
         let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();

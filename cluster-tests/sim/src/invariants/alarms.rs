@@ -1,7 +1,7 @@
-//! The receiver of alarms, which refuses some notifications and loses its answer to others.
+//! A webhook for alarms that rejects some notifications and loses its response to others.
 //!
-//! Invariant: a notification is that of a committed event, byte for byte, and overtakes none.
-//! Invariant: after healing every event is delivered, and exactly those alarms last whose cause does.
+//! Invariants: every notification exactly matches a committed event, and no event is skipped. After
+//! healing, every event is delivered, and an alarm is active only while its cause persists.
 
 use std::io;
 use std::time::Duration;
@@ -16,22 +16,23 @@ use parking_lot::Mutex;
 
 use crate::judge::Judge;
 
-/// The one receiver of a run.
+/// The run's only alarm receiver.
 #[derive(Debug)]
 pub struct Pager {
     judge: Judge,
-    /// How many posts there were, and the newest event that was taken.
+    /// The number of posts, and the sequence number of the newest accepted event.
     heard: Mutex<(u64, u64)>,
 }
 
 impl Pager {
-    /// One that has heard nothing.
+    /// Creates the receiver.
     #[must_use]
     pub fn new(judge: Judge) -> Self {
         Self { judge, heard: Mutex::default() }
     }
 
-    /// Its part of a configuration, with a trunk that is down for as long as that version is in force.
+    /// Returns the receiver's configuration, plus a trunk that is down while that version is
+    /// active.
     #[must_use]
     pub fn config(mark: u64) -> String {
         format!(
@@ -41,10 +42,10 @@ impl Pager {
         )
     }
 
-    /// What is not yet as it must be in the end.
+    /// Describes the unmet final condition, if there is one.
     ///
     /// # Errors
-    /// The state cannot be read.
+    /// Fails if the state cannot be read.
     pub fn missing(&self) -> anyhow::Result<Option<String>> {
         let state = self.judge.state();
         let Some(config) = state.config().filter(|it| it.text.contains("[alarms]")) else {
@@ -52,7 +53,8 @@ impl Pager {
         };
         let table: AlarmTable = state.keyed(&[])?.unwrap_or_default();
         let (_, taken) = *self.heard.lock();
-        // Healing sets no clock, and only calls tell that a far end is back.
+        // These alarms may outlast healing: it does not reset clocks, and only a call shows that a
+        // user agent is reachable again.
         let keys = table.active.iter().map(|alarm| &alarm.finding.key);
         let keys =
             keys.filter(|it| it.kind != "clock_skew" && !["callee", "backup"].contains(&&*it.subject));
@@ -60,26 +62,26 @@ impl Pager {
         let is_right = matches!(lasting[..], [one] if config.text.contains(&format!("{:?}\naddress", one.subject)));
         Ok((!is_right || taken != table.last_event).then(|| {
             format!(
-                "alarms: {taken} of {} events are delivered, and {lasting:?} last",
+                "alarms: {taken} of {} events delivered; still active: {lasting:?}",
                 table.last_event
             )
         }))
     }
 
-    /// Whether it is answered well.
+    /// Checks a notification, and returns whether the sender receives a success response.
     fn hear(&self, to: &AlarmReceiver, notification: &Notification) -> bool {
         let id = &notification.id;
         let seq: u64 = id.rsplit('_').next().and_then(|it| it.parse().ok()).unwrap_or(0);
         let event = self.judge.state().keyed::<AlarmEvent>(&seq.to_be_bytes()).ok().flatten();
         if event.is_none_or(|it| Notification::of("sim", to.format, &it) != *notification) {
-            self.judge.fault(format!("alarms: this is not committed: {notification:?}"));
+            self.judge.fault(format!("alarms: uncommitted notification: {notification:?}"));
         }
         let (posts, taken) = &mut *self.heard.lock();
-        // It is not owed what had ended before it was configured.
+        // Events from before the receiver was configured are not delivered to it.
         let table = self.judge.state().keyed::<AlarmTable>(&[]).ok().flatten().unwrap_or_default();
         let added_after = table.receivers.get(&to.name).map_or(0, |it| it.added_after);
         if seq > added_after.max(*taken) + 1 {
-            self.judge.fault(format!("alarms: {id} follows event {taken}"));
+            self.judge.fault(format!("alarms: {id} is out of order: the last accepted event is {taken}"));
         }
         *posts += 1;
         if *posts % 7 != 3 {
@@ -98,7 +100,7 @@ impl AlarmSender for Pager {
         _now: Millis,
     ) -> io::Result<()> {
         let is_answered = self.hear(to, &notification);
-        // Time for the leader to die in.
+        // Leave a window in which the leader can fail before it receives the response.
         tokio::time::sleep(Duration::from_millis(80)).await;
         if is_answered { Ok(()) } else { Err(io::ErrorKind::TimedOut.into()) }
     }

@@ -1,9 +1,9 @@
-//! What is applied is durable on a majority and stays so; nodes that have applied the same have the
-//! same state.
+//! Invariants: an applied entry is durable on a majority and is never truncated, and nodes with the
+//! same applied index have the same state.
 //!
-//! The log is replayed beside the nodes, by the same apply, into a state of its own. What a node
-//! holds after entry `i` must hash to what the replay held after entry `i`. So no two nodes are
-//! compared with each other, and a node that skips, repeats or reorders is found at once.
+//! The checker replays the log into a reference state, using the production state machine. A node's
+//! state hash after entry `i` must equal the reference hash after entry `i`, so a node that skips,
+//! repeats or reorders an entry is detected immediately.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,25 +17,25 @@ use tempfile::TempDir;
 use crate::disk::{Disk, StateHash, Witness};
 use crate::net::HostId;
 
-/// The log as nodes have made it durable, and its replay.
+/// The durable log entries of all nodes, and the reference state.
 #[derive(Debug)]
 pub struct Committed {
     nodes: usize,
     replay: Replay,
     disk: Disk,
-    /// The last entry replayed.
+    /// The index of the last entry replayed.
     index: Option<u64>,
-    /// Who has what at an index.
+    /// For each index, the distinct entries and the nodes that store each.
     entries: BTreeMap<u64, BTreeMap<Bytes, BTreeSet<HostId>>>,
     /// The entries that were replayed.
     replayed: BTreeMap<u64, Bytes>,
-    /// The state's hash after each entry.
+    /// The reference state's hash after each entry.
     hashes: BTreeMap<u64, StateHash>,
-    /// Keeps the folder of snapshots that the state store wants to see.
+    /// The snapshot directory that the state store requires.
     _folder: TempDir,
 }
 
-/// Nobody looks at what the replay writes.
+/// Ignores the writes of the reference state.
 struct Nobody;
 
 impl Witness for Nobody {
@@ -45,10 +45,10 @@ impl Witness for Nobody {
 }
 
 impl Committed {
-    /// An empty log of a cluster of so many nodes.
+    /// Creates an empty log for a cluster of `nodes` nodes.
     ///
     /// # Errors
-    /// The replay's state cannot be made.
+    /// Fails if the reference state cannot be created.
     pub fn new(nodes: usize) -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
         let snapshots = SnapshotStore::open(folder.path())?;
@@ -67,25 +67,25 @@ impl Committed {
         })
     }
 
-    /// Reads the replay's state.
+    /// Returns a reader of the reference state.
     #[must_use]
     pub fn reader(&self) -> StateReader {
         self.replay.reader()
     }
 
-    /// Index of the last entry replayed.
+    /// Returns the index of the last entry replayed.
     #[must_use]
     pub fn index(&self) -> u64 {
         self.index.unwrap_or(0)
     }
 
-    /// A node has made an entry durable.
+    /// Records that an entry is durable on a node.
     pub fn durable(&mut self, host: HostId, index: u64, entry: &Bytes) {
         self.entries.entry(index).or_default().entry(entry.clone()).or_default().insert(host);
     }
 
-    /// Entries are gone from a node's log. That is a fault if they are what was applied; another
-    /// entry at that index, which no majority had, may go.
+    /// Records that entries were removed from a node's log. Truncating an applied entry is a
+    /// violation; truncating a conflicting entry or purging is not.
     pub fn gone(&mut self, host: HostId, from: u64, to: u64, purged: bool) -> Option<String> {
         let mut fault = None;
         for (index, versions) in self.entries.range_mut(from..to.max(from)) {
@@ -93,18 +93,18 @@ impl Committed {
                 let applied = self.replayed.get(index) == Some(entry);
                 if hosts.remove(&host) && applied && !purged && fault.is_none() {
                     fault =
-                        Some(format!("committed: {host} removed entry {index}, which is applied"));
+                        Some(format!("committed: {host} truncated entry {index}, which was applied"));
                 }
             }
         }
         fault
     }
 
-    /// A node has applied up to a mark. Returns the commands that took effect and that nobody had
+    /// Checks a node's state at an applied mark. Returns the accepted commands that no node had
     /// applied before.
     ///
     /// # Errors
-    /// What must not be.
+    /// Describes the violation.
     pub fn applied(
         &mut self,
         host: HostId,
@@ -116,7 +116,7 @@ impl Committed {
         while self.index.is_none_or(|applied| applied < index) {
             let next = self.index.map_or(0, |applied| applied + 1);
             let entry = self.majority(next).ok_or_else(|| {
-                format!("committed: {host} applied entry {next}, which is on no majority's disk")
+                format!("committed: {host} applied entry {next}, which is not durable on a majority")
             })?;
             let replayed = self.replay.apply(&entry);
             let replayed = replayed.map_err(|error| format!("committed: entry {next}: {error}"))?;
@@ -127,7 +127,7 @@ impl Committed {
         }
         match self.hashes.get(&index) {
             Some(expected) if !expected.fits(hash) => {
-                Err(format!("committed: the state of {host} after entry {index} is another"))
+                Err(format!("committed: the state of {host} diverged at entry {index}"))
             }
             Some(_) => Ok(accepted),
             None => {
@@ -155,7 +155,7 @@ mod tests {
         Committed::new(NODES.len()).unwrap()
     }
 
-    /// An empty entry: version, term 1, node 1, index, kind.
+    /// Returns an empty entry: version, term 1, node 1, index, kind.
     fn entry(index: u8) -> Bytes {
         Bytes::from(vec![2, 1, 1, index, 0])
     }
@@ -165,30 +165,30 @@ mod tests {
     }
 
     #[test]
-    fn what_no_majority_has_must_not_be_applied() {
+    fn detects_applying_an_entry_that_is_not_durable_on_a_majority() {
         let mut committed = committed();
         committed.durable(HostId(0), 0, &entry(0));
         assert!(
             committed
                 .applied(HostId(0), &mark(0), StateHash::default())
                 .unwrap_err()
-                .contains("no majority")
+                .contains("not durable on a majority")
         );
     }
 
     #[test]
-    fn another_state_is_a_fault_and_so_is_removing_what_is_applied() {
+    fn detects_a_diverged_state_and_a_truncated_applied_entry() {
         let mut committed = committed();
         for host in &NODES[..2] {
             committed.durable(*host, 0, &entry(0));
         }
         committed.durable(HostId(2), 0, &entry(1));
         let error = committed.applied(HostId(0), &mark(0), StateHash::default()).unwrap_err();
-        assert!(error.contains("is another"), "{error}");
+        assert!(error.contains("diverged"), "{error}");
         let hash = committed.hashes[&0];
         assert!(committed.applied(HostId(1), &mark(0), hash).unwrap().is_empty());
         assert_eq!(committed.gone(HostId(2), 0, 1, false), None, "it was never committed");
-        assert_eq!(committed.gone(HostId(1), 0, 1, true), None, "the state holds it");
+        assert_eq!(committed.gone(HostId(1), 0, 1, true), None, "purging is allowed");
         assert!(committed.gone(HostId(0), 0, 1, false).is_some());
     }
 }

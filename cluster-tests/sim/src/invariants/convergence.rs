@@ -1,11 +1,12 @@
-//! After healing: all nodes up, one leader, all at the end of the log and with all call detail records, every node
-//! with its lease, all slots at home; and calls that are placed then are answered and end.
+//! Invariants after healing: all nodes are up and hold their leases, there is one leader, every
+//! node has the whole log and all CDRs, every slot is on its preferred owner, and new calls
+//! succeed.
 
 use holdline_cluster_tests::ua::{Ledger, UaMethod};
 
 use crate::host::Host;
 
-/// What is not as it should be yet; `None` when all is well.
+/// Describes the first unmet condition; `None` if the cluster has converged.
 #[must_use]
 pub fn missing(hosts: &[Host], applied: u64) -> Option<String> {
     let mut leaders = 0;
@@ -18,10 +19,10 @@ pub fn missing(hosts: &[Host], applied: u64) -> Option<String> {
             return Some(format!("{} has applied {at} of {applied} entries", host.id));
         }
         if let Some(gap) = started.raft.state().cdr_gaps().first() {
-            return Some(format!("{} lacks call detail records {gap}", host.id));
+            return Some(format!("{} is missing CDRs {gap}", host.id));
         }
         if !started.raft.state().audit_spool().is_ok_and(|spool| spool.waiting().len() == 0) {
-            return Some(format!("{} has audit events that are not committed", host.id));
+            return Some(format!("{} has uncommitted audit events", host.id));
         }
         let local = host.within(|started, _| started.api.local());
         let Some(local) = local else { return Some(format!("{} is not up", host.id)) };
@@ -33,7 +34,7 @@ pub fn missing(hosts: &[Host], applied: u64) -> Option<String> {
         }
         let away = started.raft.state().slots().into_iter().find(|slot| slot.owner != slot.preferred_owner);
         if let Some(slot) = away {
-            return Some(format!("slot {} is not at home", slot.slot));
+            return Some(format!("slot {} is not on its preferred owner", slot.slot));
         }
         if started.raft.state().slots().is_empty() {
             return Some("the cluster is not formed".to_owned());
@@ -42,20 +43,20 @@ pub fn missing(hosts: &[Host], applied: u64) -> Option<String> {
     (leaders != 1).then(|| format!("there are {leaders} leaders"))
 }
 
-/// What was wrong with calls that met no fault.
+/// Returns the violations among the calls placed after healing.
 #[must_use]
 pub fn fresh(numbers: &[String], caller: &Ledger) -> Vec<String> {
     let mut faults = Vec::new();
     for number in numbers {
         let Some(entry) = caller.call(number) else {
-            faults.push(format!("fresh: {number} was not placed"));
+            faults.push(format!("liveness: {number} was not placed"));
             continue;
         };
         let method = UaMethod::Invite;
         if entry.final_status() != Some(200) || !entry.over {
             let (status, over) = (entry.final_status(), entry.over);
             faults
-                .push(format!("fresh: {number}: {} got {status:?}, over: {over}", method.as_str()));
+                .push(format!("liveness: {number}: {} got {status:?}, ended: {over}", method.as_str()));
         }
     }
     faults

@@ -1,20 +1,20 @@
-//! One leader at a time in a term.
+//! Invariant: election safety.
 //!
-//! openraft orders leaders by term and, within a term, by node: a candidate with a higher id may be
-//! elected in a term that had a leader already, as if its term were a little higher. So each
-//! election must have a higher (term, node) than all before; the same one is never won twice by two.
+//! openraft orders leaders by (term, node id), so a candidate with a higher id may be elected in a
+//! term that already had a leader. Within a term, each new leader must therefore have a higher id
+//! than all earlier ones.
 
 use crate::net::HostId;
 
-/// Who was elected.
+/// The elections observed so far.
 #[derive(Debug, Default)]
 pub struct Leaders {
-    /// All elections, in the order in which they were seen.
+    /// In the order observed.
     elected: Vec<(u64, HostId)>,
 }
 
 impl Leaders {
-    /// A node leads in a term.
+    /// Records that a node is the leader in a term. Returns the violation, if any.
     pub fn leads(&mut self, host: HostId, term: u64) -> Option<String> {
         if self.elected.contains(&(term, host)) {
             return None;
@@ -22,10 +22,10 @@ impl Leaders {
         let newest = self.elected.iter().filter(|(other, _)| *other == term).max().copied();
         self.elected.push((term, host));
         let (_, other) = newest.filter(|(_, other)| *other > host)?;
-        Some(format!("leader: {host} leads in term {term} after {other} was elected in it"))
+        Some(format!("leader: {host} became leader in term {term} after {other}, which has a higher id"))
     }
 
-    /// How many leaders there were.
+    /// Returns the number of elections.
     #[must_use]
     pub fn elections(&self) -> usize {
         self.elected.len()
@@ -37,11 +37,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn going_back_within_a_term_is_a_fault() {
+    fn detects_a_lower_id_elected_later_in_the_same_term() {
         let mut leaders = Leaders::default();
         assert_eq!(leaders.leads(HostId(1), 1), None);
         assert_eq!(leaders.leads(HostId(2), 1), None);
-        assert_eq!(leaders.leads(HostId(1), 1), None, "it has not heard of the other yet");
+        assert_eq!(leaders.leads(HostId(1), 1), None, "a deposed leader may not know it yet");
         assert_eq!(leaders.leads(HostId(0), 2), None);
         assert!(leaders.leads(HostId(0), 1).is_some());
     }

@@ -1,8 +1,9 @@
-//! Every call ends; one CDR per call that the switch took on; nothing acknowledged is lost.
+//! Invariants: every call ends, every admitted call has exactly one CDR, and nothing acknowledged
+//! is lost.
 //!
-//! Three witnesses: the caller's ledger, the callees' ledgers, the call detail records as the log
-//! says them. What the switch has said to the caller it must have kept: a provisional answer is the
-//! word that the call was admitted, a 2xx that it was answered.
+//! The checker compares the caller's ledger, the callees' ledgers and the CDRs in the reference
+//! state. A provisional response to the caller acknowledges that the call was admitted, and a 2xx
+//! that it was answered.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +11,11 @@ use holdline_cluster_tests::ua::{Anomaly, Entry, Kind, Ledger, UaMethod, Way};
 use holdline_model::{Cdr, Disposition};
 use holdline_storage::{CdrQuery, StateReader};
 
-/// Compares the witnesses when everything has ended. `rough` says that there were faults during
-/// which a far end may have given up.
+/// Compares the ledgers and CDRs at the end of a run. `rough` means that the run had faults, during
+/// which a user agent's transaction may have timed out.
 ///
 /// # Errors
-/// The state cannot be read.
+/// Fails if the state cannot be read.
 pub fn faults(
     caller: &Ledger,
     callees: &[&Ledger],
@@ -24,7 +25,7 @@ pub fn faults(
     let mut faults = Vec::new();
     for (slot, counts) in state.count_calls()? {
         if counts.up() > 0 {
-            faults.push(format!("ends: slot {slot} still has {} calls", counts.up()));
+            faults.push(format!("leak: slot {slot} still has {} active calls", counts.up()));
         }
     }
     let records = records(state)?;
@@ -44,7 +45,7 @@ pub fn faults(
     Ok(faults)
 }
 
-/// All call detail records, by the caller's Call-ID.
+/// Returns all CDRs by the caller's Call-ID.
 fn records(state: &StateReader) -> anyhow::Result<BTreeMap<String, Vec<Cdr>>> {
     let mut records: BTreeMap<String, Vec<Cdr>> = BTreeMap::new();
     let mut query = CdrQuery { limit: 1000, ..CdrQuery::default() };
@@ -65,33 +66,34 @@ fn against_record(entry: &Entry, record: Option<&Cdr>) -> Option<String> {
     let fault = |text: &str| Some(format!("CDRs: call {what}: {text}"));
     let answered = entry.received(Kind::Response(200, UaMethod::Invite)).is_some();
     match record {
-        None if answered => fault("was answered, and has no record"),
-        None if was_promised(entry) => fault("was admitted, and has no record"),
+        None if answered => fault("was answered but has no CDR"),
+        None if was_promised(entry) => fault("was admitted but has no CDR"),
         None => None,
         Some(record) if answered && record.disposition != Disposition::Answered => {
-            fault(&format!("was answered, but its record says {:?}", record.disposition))
+            fault(&format!("was answered but its disposition is {:?}", record.disposition))
         }
         Some(record) if answered && record.answered_at.is_none() => {
-            fault("was answered, but its record does not say when")
+            fault("was answered but its CDR has no answer time")
         }
         Some(_) => None,
     }
 }
 
-/// The switch said that it has the call.
+/// Returns whether the caller received a provisional response.
 fn was_promised(entry: &Entry) -> bool {
     let provisional = |kind| matches!(kind, Kind::Response(100..=199, UaMethod::Invite));
     entry.events.iter().any(|event| event.way == Way::Received && provisional(event.kind))
 }
 
-/// What must not happen to a call.
+/// Returns the violations in one party's view of a call.
 fn ended(entry: &Entry, rough: bool) -> Vec<String> {
     let mut faults = Vec::new();
     let role = entry.role;
     let gave_up = |anomaly: &&Anomaly| {
         matches!(anomaly, Anomaly::Unanswered(_) | Anomaly::NoAck | Anomaly::FailureNotAcked)
     };
-    // A late offer that is hung up before its ACK came: the 2xx is ACKed all the same, with no SDP.
+    // If a call with a late offer is hung up before the caller's ACK, the switch still acknowledges
+    // the callee's 2xx, without SDP.
     let unoffered = |anomaly: &&Anomaly| {
         let ack = Kind::Request(UaMethod::Ack);
         **anomaly == Anomaly::NoSdp(ack) && entry.received(Kind::Request(UaMethod::Bye)).is_some()
@@ -105,7 +107,7 @@ fn ended(entry: &Entry, rough: bool) -> Vec<String> {
     if !entry.over && !excused {
         let status = entry.final_status();
         faults.push(format!(
-            "ends: {role:?} of {}: never told the end (final answer {status:?})",
+            "leak: {role:?} of {}: the call never ended (final response {status:?})",
             entry.number
         ));
     }

@@ -1,17 +1,17 @@
-//! What must be true, one file each.
+//! The invariants, one module each.
 //!
-//! | file | what | when it is looked at |
+//! | module | invariant | checked |
 //! |---|---|---|
-//! | `leader` | one leader per term | every step |
-//! | `owner` | one acting owner per slot and epoch, and per slot outside planned moves | every step |
-//! | `committed` | what is applied is durable on a majority and stays; equal applied index, equal state | every write |
-//! | `rule_one` | nothing is said before what it rests on is committed; what is said again is the same | every datagram |
-//! | `sequence` | CSeq and SDP versions never go back | every datagram |
-//! | `alarms` | only what is committed is notified, in order; all of it in the end | every notification |
-//! | `ledgers` | every call ends; one CDR per answered call; nothing acknowledged is lost | at the end |
-//! | `convergence` | after healing: one leader, equal states, all slots owned, fresh calls | at the end |
+//! | `leader` | election safety | every step |
+//! | `owner` | one active owner per slot and epoch, and per slot outside planned moves | every step |
+//! | `committed` | applied entries are durable on a majority; equal applied index, equal state | every write |
+//! | `commit_first` | no message precedes the commit it depends on; retransmissions are identical | every datagram |
+//! | `sequence` | CSeq and SDP versions never decrease | every datagram |
+//! | `alarms` | exactly the committed events are delivered, in order | every notification |
+//! | `ledgers` | every call ends; one CDR per admitted call; nothing acknowledged is lost | at the end |
+//! | `convergence` | after healing: one leader, all nodes caught up, new calls succeed | at the end |
 //!
-//! Caps and buckets have no file: the switch has no limits yet. [`LEFT_OUT`] says so in every run.
+//! [`LEFT_OUT`] lists what is not checked.
 
 pub mod alarms;
 pub mod committed;
@@ -22,6 +22,6 @@ pub mod owner;
 pub mod rule_one;
 pub mod sequence;
 
-/// What a run does not check, and why.
-pub const LEFT_OUT: &str = "LEFT OUT: caps and buckets (the switch has no limits yet); wall clocks \
-    more than a second apart, unless --wild-clocks is given";
+/// What the simulation does not check. It is printed after a batch of seeds.
+pub const LEFT_OUT: &str = "SKIPPED: enforcement of rate limits (see `jepsen run --workload limits`) and concurrent \
+ call limits; wall clock steps of more than a second, unless --wild-clocks is given";

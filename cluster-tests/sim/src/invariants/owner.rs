@@ -1,8 +1,9 @@
-//! One acting owner per slot and epoch; and, outside a planned move, per slot.
+//! Invariant: a slot has one active owner per epoch and, outside a planned move, one active owner
+//! at all.
 //!
-//! A node acts for a slot while it holds its lease and its own copy of the table names it as the
-//! owner, in this run. In a planned move both nodes may act for the moment until the old owner has
-//! applied it (docs/architecture/ownership.md); a move for a failure has no such moment.
+//! A node is an active owner while it holds its lease and its local slot table assigns the slot to
+//! it. In a planned move, both nodes may be active until the old owner applies the move. A takeover
+//! after a failure allows no such overlap.
 
 use std::collections::BTreeMap;
 
@@ -10,20 +11,17 @@ use holdline_model::{Epoch, SlotId, TransferReason};
 
 use crate::net::HostId;
 
-/// A node acts for a slot.
+/// A node that is currently serving a slot.
 #[derive(Clone, Copy, Debug)]
 pub struct Acting {
-    /// Which node.
     pub host: HostId,
-    /// For which slot.
     pub slot: SlotId,
-    /// In which epoch.
     pub epoch: Epoch,
-    /// Why it was given the slot.
+    /// The reason for the slot's last transfer.
     pub reason: TransferReason,
 }
 
-/// Looks at all who act at one moment.
+/// Returns the violations among the active owners at one instant.
 #[must_use]
 pub fn faults(acting: &[Acting]) -> Vec<String> {
     let mut newest: BTreeMap<SlotId, Acting> = BTreeMap::new();
@@ -37,10 +35,10 @@ pub fn faults(acting: &[Acting]) -> Vec<String> {
         if one.epoch == other.epoch {
             let (slot, epoch) = (one.slot, one.epoch);
             let hosts = (other.host, one.host);
-            faults.push(format!("owner: {hosts:?} both act for slot {slot} in epoch {epoch}"));
+            faults.push(format!("owner: {hosts:?} both serve slot {slot} in epoch {epoch}"));
         } else if later.reason == TransferReason::Failure {
             let (slot, hosts) = (one.slot, (other.host, one.host));
-            faults.push(format!("owner: {hosts:?} act for slot {slot} after a takeover"));
+            faults.push(format!("owner: {hosts:?} both serve slot {slot} after a takeover"));
         }
         newest.insert(one.slot, later);
     }
@@ -56,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn two_owners_are_a_fault_but_for_the_moment_of_a_planned_move() {
+    fn two_owners_are_allowed_only_during_a_planned_move() {
         let formed = acting(0, 1, TransferReason::Formed);
         assert!(faults(&[formed]).is_empty());
         assert_eq!(faults(&[formed, acting(1, 1, TransferReason::Formed)]).len(), 1);

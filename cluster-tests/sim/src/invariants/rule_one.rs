@@ -1,9 +1,9 @@
-//! Commit before you speak, judged on the wire: for each message that a node sends, was the entry
-//! applied by somebody that must be committed before? And is what is sent again the very same bytes?
+//! Invariant: commit before you speak. A node sends a message only after some node has applied the
+//! entry that the message depends on, and retransmissions are identical to the original.
 //!
-//! It knows the table in docs/architecture/commit.md and the wire, which it reads with the test
-//! agents' own parser; it knows nothing of the engine. The sweep of `holdline-call` has one like it
-//! for a model of a cluster; this one judges the cluster.
+//! The checker sees only committed commands and the datagrams on the wire, which it parses with the
+//! test user agents' parser. It knows nothing of the call engine. The crash-point tests of
+//! `holdline-call` check the same rule against a model of the cluster.
 
 use std::collections::BTreeMap;
 
@@ -13,27 +13,27 @@ use holdline_model::hash::fnv1a;
 use holdline_model::{CallChange, CallCommand, Command};
 
 
-/// What is committed, and what was said.
+/// The committed state of each call, and the messages sent so far.
 #[derive(Debug, Default)]
 pub struct RuleOne {
     calls: BTreeMap<String, Committed>,
-    /// The call of a caller's Call-ID.
+    /// Call ids by the caller's Call-ID.
     by_caller: BTreeMap<String, String>,
-    /// Hashes of what was sent first, by what makes a message a repetition.
+    /// The hash of each message's first transmission, keyed by [`identity`].
     sent: BTreeMap<String, u64>,
 }
 
 #[derive(Debug, Default)]
 struct Committed {
     late_offer: bool,
-    /// Whether each target is tried together with the one before it.
+    /// For each target, whether it is tried in parallel with the previous one.
     parallel: Vec<bool>,
     attempt: u16,
-    /// Targets of several that have failed.
+    /// Parallel targets that have failed.
     over: Vec<u16>,
-    /// One has refused for all.
+    /// Whether a target responded with 6xx, which ends all branches.
     declined: bool,
-    /// Bodies of the provisional answers with SDP.
+    /// The committed provisional responses with SDP.
     early: Vec<Bytes>,
     cancelled: bool,
     answered: bool,
@@ -44,7 +44,7 @@ struct Committed {
 }
 
 impl Committed {
-    /// Whether a target is one of those that are, or were, tried.
+    /// Returns whether a target is being tried or has been tried.
     fn is_tried(&self, target: u16) -> bool {
         let after = usize::from(self.attempt) + 1..=usize::from(target);
         target <= self.attempt
@@ -53,7 +53,7 @@ impl Committed {
 }
 
 impl RuleOne {
-    /// A command took effect.
+    /// Records a committed command.
     pub fn commit(&mut self, command: &Command) {
         let Command::Call(CallCommand { call, change, .. }) = command else { return };
         let id = call.to_string();
@@ -85,7 +85,8 @@ impl RuleOne {
                 call.late_answer |= fail.late_answer.is_some();
             }
             CallChange::End(_) => call.ended = true,
-            // The agents here change no session; what they would do is an unknown request.
+            // The simulated user agents never modify a session. Such a request would be reported as
+            // unknown.
             CallChange::Reinviting(_)
             | CallChange::Reinvited(_)
             | CallChange::ReinviteAcked(_)
@@ -97,26 +98,25 @@ impl RuleOne {
         }
     }
 
-    /// A node sends a datagram.
+    /// Checks a datagram sent by a node, and returns the violation, if any.
     pub fn sent(&mut self, bytes: &Bytes) -> Option<String> {
         let message = match UaMessage::parse(bytes) {
             Ok(message) => message,
-            Err(error) => return Some(format!("rule one: garbage was sent: {error}")),
+            Err(error) => return Some(format!("commit first: sent a malformed message: {error}")),
         };
         if let Some(missing) = self.missing(&message) {
-            return Some(format!("rule one: spoke before {missing}: {}", brief(&message)));
+            return Some(format!("commit first: sent before committing {missing}: {}", brief(&message)));
         }
         let hash = fnv1a(bytes);
         let first = *self.sent.entry(identity(&message)).or_insert(hash);
-        (first != hash).then(|| format!("rule one: not resent the same: {}", brief(&message)))
+        (first != hash).then(|| format!("commit first: retransmission differs: {}", brief(&message)))
     }
 
     fn missing(&self, message: &UaMessage) -> Option<&'static str> {
         let id = call_of(message).or_else(|| self.by_caller.get(message.call_id()).cloned());
         let call = id.and_then(|id| self.calls.get(&id));
         match (&message.start, call) {
-            // A refusal before any call exists stops nothing that a call rests on: the caller is
-            // told so by a final answer of 400 or more, and nothing else may be said statelessly.
+            // Without an admitted call, a node may only reject a request or respond to OPTIONS.
             (UaStartLine::Response { status: 400.. }, None) => None,
             (UaStartLine::Response { status: 200..=299 }, None)
                 if message.cseq().1 == UaMethod::Options =>
@@ -135,16 +135,16 @@ fn for_response(call: &Committed, status: u16, message: &UaMessage) -> Option<&'
     let (allowed, entry) = match (status, message.cseq().1) {
         (100..=199, UaMethod::Invite) if message.has_sdp() => {
             let body = &message.body[..];
-            (call.early.iter().any(|early| early.ends_with(body)), "the provisional answer")
+            (call.early.iter().any(|early| early.ends_with(body)), "the provisional response")
         }
         (100..=199, UaMethod::Invite) => (true, ""),
         (200..=299, UaMethod::Invite) => (call.answered, "the answer"),
         (300..=699, UaMethod::Invite) => (call.failed, "the failure"),
         (200, UaMethod::Cancel) => (call.cancelled || over, "the cancellation"),
         (200, UaMethod::Bye) => (call.ended || call.cancelled || call.failed, "the end"),
-        // Within a call the switch refuses what it does not support; that changes nothing.
+        // Rejecting an in-dialog request changes no state.
         (400..=699, _) => (true, ""),
-        _ => (false, "anything (an unknown answer)"),
+        _ => (false, "anything (unknown response)"),
     };
     (!allowed).then_some(entry)
 }
@@ -157,14 +157,14 @@ fn for_request(call: &Committed, message: &UaMessage) -> Option<&'static str> {
     let is_fork = suffix.contains('.');
     let given_up =
         call.attempt > target || call.failed || call.declined || call.over.contains(&target);
-    // Of targets that are tried together, those that did not answer have lost.
+    // Once one parallel target answers, the others have lost.
     let has_lost = call.answered && call.is_tried(target);
     let (allowed, entry) = match (message.cseq().1, kind) {
         (UaMethod::Invite, 'i') => (call.is_tried(target), "the attempt"),
         (UaMethod::Cancel, 'i') => (call.cancelled || given_up || has_lost, "the cancellation"),
-        (UaMethod::Ack, 'i') => (given_up || has_lost, "what follows from the failure"),
+        (UaMethod::Ack, 'i') => (given_up || has_lost, "the outcome of the failed attempt"),
         (UaMethod::Ack | UaMethod::Bye, 'a' | 'y') if is_fork => {
-            (given_up || call.answered, "what the fork is given up for")
+            (given_up || call.answered, "the outcome that abandons the fork")
         }
         (UaMethod::Ack, 'a') => {
             let offered = !call.late_offer || call.ack_seen || call.ended;
@@ -172,12 +172,12 @@ fn for_request(call: &Committed, message: &UaMessage) -> Option<&'static str> {
         }
         (UaMethod::Options, 'q') => (call.answered, "the answer"),
         (UaMethod::Bye, 'y') => (call.ended || call.late_answer, "the end"),
-        _ => (false, "anything (an unknown request)"),
+        _ => (false, "anything (unknown request)"),
     };
     (!allowed).then_some(entry)
 }
 
-/// The call that a token of ours names.
+/// Extracts the call id from one of the switch's call identifiers (tag, Call-ID or branch).
 fn call_of(message: &UaMessage) -> Option<String> {
     let tags = [message.tag("to"), message.tag("from"), Some(message.call_id())];
     let tagged = tags.into_iter().flatten().filter_map(|token| token.strip_prefix("hl"));
@@ -186,19 +186,19 @@ fn call_of(message: &UaMessage) -> Option<String> {
     tokens.find(|id| id.bytes().all(|b| b.is_ascii_hexdigit())).map(str::to_owned)
 }
 
-/// Messages with the same identity are repetitions of one another.
+/// Returns a key that is equal for a message and its retransmissions.
 fn identity(message: &UaMessage) -> String {
     let (number, method) = message.cseq();
     let what = match &message.start {
         UaStartLine::Request { .. } => method.as_str().to_owned(),
         UaStartLine::Response { status } => status.to_string(),
     };
-    // Provisional answers with and without SDP are different things to say.
+    // Provisional responses with different SDP are different messages.
     let body = if message.has_sdp() { fnv1a(&message.body) } else { 0 };
     let provisional = matches!(message.start, UaStartLine::Response { status: 100..=199 });
     let body = if provisional { body } else { 0 };
     let (id, branch) = (message.call_id(), message.branch());
-    // Targets that are tried together have a tag each.
+    // Each parallel target has its own To tag.
     let tag = if provisional { message.tag("to").unwrap_or_default() } else { "" };
     format!("{what} {number} {} {id} {branch} {tag} {body:x}", method.as_str())
 }

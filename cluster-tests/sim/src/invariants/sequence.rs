@@ -1,4 +1,5 @@
-//! CSeq and SDP versions never go back, within what the switch says to one far end in one dialog.
+//! Invariant: the CSeq numbers and SDP versions that the switch sends never decrease within a
+//! dialog.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -6,17 +7,17 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use holdline_cluster_tests::ua::{UaMessage, UaMethod, UaStartLine};
 
-/// The highest that was said.
+/// The highest values sent so far.
 #[derive(Debug, Default)]
 pub struct Sequence {
-    /// By far end, Call-ID and our tag.
+    /// Keyed by destination, Call-ID and From tag.
     cseqs: BTreeMap<(SocketAddr, String, String), u32>,
-    /// By far end, Call-ID and origin.
+    /// Keyed by destination, Call-ID and SDP origin.
     versions: BTreeMap<(SocketAddr, String, String), u64>,
 }
 
 impl Sequence {
-    /// The switch sends a datagram.
+    /// Checks a datagram sent by a node, and returns the violation, if any.
     pub fn sent(&mut self, to: SocketAddr, bytes: &Bytes) -> Option<String> {
         let message = UaMessage::parse(bytes).ok()?;
         self.cseq(to, &message).or_else(|| self.version(to, &message))
@@ -24,13 +25,13 @@ impl Sequence {
 
     fn cseq(&mut self, to: SocketAddr, message: &UaMessage) -> Option<String> {
         let (number, method) = message.cseq();
-        // ACK and CANCEL have the number of what they belong to; a repetition has its own again.
+        // ACK and CANCEL reuse their INVITE's number. A retransmission repeats its own.
         let UaStartLine::Request { .. } = message.start else { return None };
         if matches!(method, UaMethod::Ack | UaMethod::Cancel) {
             return None;
         }
         let tag = message.tag("from").unwrap_or_default().to_owned();
-        // An INVITE to the next target is another attempt at another far end.
+        // The destination is part of the key because each failover target has its own dialog.
         let key = (to, message.call_id().to_owned(), tag);
         let highest = self.cseqs.entry(key).or_insert(number);
         let back = number < *highest;
@@ -73,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn going_back_is_a_fault() {
+    fn detects_a_decreasing_cseq_or_sdp_version() {
         let to = SocketAddr::from(([192, 0, 2, 2], 5060));
         let mut sequence = Sequence::default();
         assert_eq!(sequence.sent(to, &request("INVITE", 2, 5)), None);

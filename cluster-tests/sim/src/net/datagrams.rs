@@ -1,5 +1,5 @@
-//! UDP. An address may be bound on several machines: what is sent to it goes to the one that bound
-//! it last, as neighbours follow the last announcement.
+//! Simulated UDP. Several hosts may bind the same address. Datagrams go to the one that bound it
+//! last, as they do after a gratuitous ARP.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,20 +11,20 @@ use tokio::sync::mpsc;
 
 use super::{Arrived, HostId, Later, Net, NetEvent, NetState};
 
-/// Who takes what arrives at an address.
+/// The receiver of the datagrams sent to an address.
 #[derive(Clone, Debug)]
 pub enum SimInbox {
     /// A node's SIP sockets.
     Sip(mpsc::Sender<Vec<Datagram>>),
-    /// A node's gossip.
+    /// A node's gossip socket.
     Gossip(mpsc::Sender<(SocketAddr, Bytes)>),
-    /// A far end.
+    /// A user agent.
     FarEnd,
 }
 
-/// Is shown what nodes say to far ends.
+/// Observes the SIP datagrams that nodes send.
 pub trait Tap: std::fmt::Debug + Send {
-    /// A node sends a SIP datagram.
+    /// Called before a datagram enters the network.
     fn sent(&mut self, at_us: u64, host: HostId, from: SocketAddr, to: SocketAddr, bytes: &Bytes);
 }
 
@@ -36,7 +36,7 @@ pub(super) struct SimBinding {
 
 impl SimInbox {
     pub(super) fn give(self, local: SocketAddr, peer: SocketAddr, bytes: Bytes) {
-        // A full queue loses datagrams, as a kernel does.
+        // A full queue drops datagrams, like a socket buffer.
         match self {
             Self::Sip(queue) => {
                 let _lost = queue.try_send(vec![Datagram { local, peer, bytes }]);
@@ -87,7 +87,7 @@ impl Net {
         state.send(host, from, to, bytes, sip);
     }
 
-    /// Sends a SIP datagram that is not a node's.
+    /// Sends a user agent's SIP datagram, bypassing the tap.
     pub(super) fn send_untapped(
         &self,
         host: HostId,
@@ -105,7 +105,7 @@ impl NetState {
         let holder = self.bindings.get(&to).and_then(|all| all.last());
         let Some(holder) = holder.map(|binding| binding.host) else {
             self.counts.homeless += 1;
-            self.trace.note(self.now_us, format_args!("{host} {from} > {to}: nobody is there"));
+            self.trace.note(self.now_us, format_args!("{host} {from} > {to}: address not bound"));
             return;
         };
         let link = self.link(host, holder);
@@ -146,7 +146,8 @@ impl NetState {
             self.lose(from_host, from, to);
             return None;
         }
-        // Gossip is sealed with a nonce that comes from the kernel past every seam.
+        // Gossip is encrypted with a nonce that the seed does not control, so its contents stay out
+        // of the trace.
         let said = if sip { fnv1a(&bytes) } else { 0 };
         let length = bytes.len();
         let first = if sip { first_line(&bytes) } else { "gossip" };

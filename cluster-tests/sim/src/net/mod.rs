@@ -1,18 +1,10 @@
-//! The network between the machines: datagrams and streams, links with faults, one queue of what is
-//! on its way.
+//! The simulated network: datagrams and streams over faulty links, with a single event queue.
 //!
-//! | file | what |
-//! |---|---|
-//! | `link` | what a link does to what is sent over it |
-//! | `datagrams` | UDP: SIP and gossip |
-//! | `streams` | TCP |
-//! | `place` | what one run of a machine's software has of the network |
+//! Links are one-way, so partitions can be asymmetric. Datagrams can be lost, delayed, reordered
+//! and duplicated. Streams can only be delayed, because TCP retransmits.
 //!
-//! A link has a direction, so that it can be cut one way. Datagrams are lost, delayed, reordered and
-//! doubled by it; a stream only waits, as TCP does, which sends again what was lost.
-//!
-//! Invariant: nothing here is woken or dropped while the lock is held, because a task that is
-//! dropped may own streams.
+//! Invariant: no task is woken or dropped while the lock is held, because a dropped task may own
+//! streams, whose destructors take the lock.
 
 mod datagrams;
 mod link;
@@ -37,7 +29,7 @@ use crate::trace::Trace;
 use datagrams::SimBinding;
 use streams::SimStreams;
 
-/// A machine: the nodes first, then the far ends.
+/// Identifies a host. The nodes come first, then the user agents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostId(pub usize);
 
@@ -47,7 +39,7 @@ impl std::fmt::Display for HostId {
     }
 }
 
-/// The network. Clones are the same one.
+/// A handle to the network. Clones share its state.
 #[derive(Clone, Debug)]
 pub struct Net(Arc<Mutex<NetState>>);
 
@@ -60,56 +52,53 @@ struct NetState {
     sequence: u64,
     links: BTreeMap<(HostId, HostId), Link>,
     usual: Link,
-    /// Runs of machines that are up; what an earlier run opened is dead.
+    /// The current incarnation of each running host. Sockets of earlier incarnations are dead.
     runs: BTreeMap<HostId, u64>,
     bindings: BTreeMap<SocketAddr, Vec<SimBinding>>,
     streams: SimStreams,
     tap: Option<Box<dyn Tap>>,
-    /// What is to be done when the lock is released.
+    /// Actions deferred until the lock is released.
     later: Vec<Later>,
     counts: Counts,
 }
 
-/// What was sent and what became of it, for the run's summary.
+/// Datagram counters for the run's summary.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
     /// Datagrams sent.
     pub sent: u64,
-    /// Lost, or refused by a cut link.
+    /// Datagrams dropped by loss or by a cut link.
     pub lost: u64,
-    /// Arrived twice.
+    /// Datagrams duplicated.
     pub doubled: u64,
-    /// Sent to an address that nobody had.
+    /// Datagrams sent to an address that no host had bound.
     pub homeless: u64,
 }
 
-/// Something on its way.
+/// A datagram or segment in flight.
 #[derive(Debug)]
 enum NetEvent {
     Datagram { from_host: HostId, from: SocketAddr, to: SocketAddr, bytes: Bytes, sip: bool },
     Stream(streams::StreamEvent),
 }
 
-/// What must not be done while the lock is held.
+/// An action that must run without the lock.
 #[derive(Debug)]
 enum Later {
     Wake(Waker),
     Give(SimInbox, SocketAddr, SocketAddr, Bytes),
 }
 
-/// A datagram for a far end, which has no task that waits for it.
+/// A datagram for a user agent, which is polled instead of running a task.
 #[derive(Debug)]
 pub struct Arrived {
-    /// Where from.
     pub from: SocketAddr,
-    /// Where to.
     pub to: SocketAddr,
-    /// What.
     pub bytes: Bytes,
 }
 
 impl Net {
-    /// A network without faults.
+    /// Creates a network without faults.
     #[must_use]
     pub fn new(rng: SimRng, trace: Trace) -> Self {
         let state = NetState {
@@ -130,32 +119,32 @@ impl Net {
         Self(Arc::new(Mutex::new(state)))
     }
 
-    /// Shows every SIP datagram that a node sends to `tap`, before it leaves.
+    /// Passes every SIP datagram that a node sends to `tap`.
     pub fn tap(&self, tap: Box<dyn Tap>) {
         self.lock().tap = Some(tap);
     }
 
-    /// Notes something in the trace.
+    /// Adds a line to the trace.
     pub fn note(&self, what: std::fmt::Arguments<'_>) {
         let mut state = self.lock();
         let now = state.now_us;
         state.trace.note(now, what);
     }
 
-    /// The trace's hash and length.
+    /// Returns the trace's hash and line count.
     #[must_use]
     pub fn traced(&self) -> (u64, u64) {
         let state = self.lock();
         (state.trace.hash(), state.trace.lines())
     }
 
-    /// What was sent so far.
+    /// Returns the datagram counters.
     #[must_use]
     pub fn counts(&self) -> Counts {
         self.lock().counts
     }
 
-    /// Starts a run of a machine's software: what it opens belongs to this run.
+    /// Starts a new incarnation of a host and returns its network interface.
     #[must_use]
     pub fn boot(&self, host: HostId) -> Place {
         let mut state = self.lock();
@@ -166,8 +155,8 @@ impl Net {
         Place { net: self.clone(), host, run }
     }
 
-    /// Ends a run. A process that dies leaves a machine that resets its connections; a machine that
-    /// loses power says nothing.
+    /// Ends a host's incarnation. `resets` resets its connections, as after a kill but not after a
+    /// power failure.
     pub fn end(&self, host: HostId, resets: bool) {
         let mut state = self.lock();
         state.runs.remove(&host);
@@ -178,21 +167,21 @@ impl Net {
         self.release(state);
     }
 
-    /// Sets the link from one machine to another.
+    /// Changes the link from one host to another.
     pub fn set_link(&self, from: HostId, to: HostId, change: impl FnOnce(&mut Link)) {
         let mut state = self.lock();
         let usual = state.usual;
         change(state.links.entry((from, to)).or_insert(usual));
     }
 
-    /// Sets all links, those that were set one by one included.
+    /// Changes all links, including those changed individually.
     pub fn set_links(&self, change: impl Fn(&mut Link)) {
         let mut state = self.lock();
         change(&mut state.usual);
         state.links.values_mut().for_each(change);
     }
 
-    /// Goes on to a time; what arrives until then is handed over. Returns what is for far ends.
+    /// Advances time and delivers everything that is due. Returns the datagrams for user agents.
     pub fn advance(&self, now_us: u64) -> Vec<Arrived> {
         let mut state = self.lock();
         state.now_us = now_us;
@@ -211,13 +200,13 @@ impl Net {
         arrived
     }
 
-    /// The machine that has an address now.
+    /// Returns the host that currently receives an address's datagrams.
     #[must_use]
     pub fn holder(&self, addr: SocketAddr) -> Option<HostId> {
         self.lock().bindings.get(&addr)?.last().map(|binding| binding.host)
     }
 
-    /// The machines that have an address, and the address.
+    /// Returns all bound addresses with their hosts.
     #[must_use]
     pub fn bound(&self) -> BTreeSet<(SocketAddr, HostId)> {
         let state = self.lock();
@@ -229,7 +218,7 @@ impl Net {
         self.0.lock()
     }
 
-    /// Unlocks, then does what had to wait for that.
+    /// Releases the lock and runs the deferred actions.
     fn release(&self, mut state: MutexGuard<'_, NetState>) {
         let later = std::mem::take(&mut state.later);
         drop(state);

@@ -1,4 +1,4 @@
-//! What one run of a machine's software has of the network.
+//! A host's interface to the simulated network.
 
 use std::fmt;
 use std::io;
@@ -12,7 +12,7 @@ use tokio::sync::{Mutex, mpsc};
 
 use super::{HostId, Net, SimInbox};
 
-/// A machine's place in the network, during one run of its software.
+/// The network interface of one incarnation of a host.
 #[derive(Clone)]
 pub struct Place {
     pub(super) net: Net,
@@ -21,19 +21,19 @@ pub struct Place {
 }
 
 impl Place {
-    /// The network.
+    /// Returns the network.
     #[must_use]
     pub const fn net(&self) -> &Net {
         &self.net
     }
 
-    /// Has what arrives at `addr` returned by [`Net::advance`].
+    /// Binds `addr` for a user agent, whose datagrams [`Net::advance`] returns.
     pub fn bind_far_end(&self, addr: SocketAddr) {
-        // A simulated network refuses nobody.
+        // Binding cannot fail in the simulation.
         let _bound = self.net.bind(self.host, addr, SimInbox::FarEnd);
     }
 
-    /// Sends a SIP datagram of a far end.
+    /// Sends a user agent's SIP datagram.
     pub fn send_from_far_end(&self, from: SocketAddr, to: SocketAddr, bytes: Bytes) {
         self.net.send_untapped(self.host, from, to, bytes);
     }
@@ -68,7 +68,7 @@ impl Wire for Place {
     }
 }
 
-/// Gossip's socket.
+/// The gossip socket.
 #[derive(Debug)]
 struct Socket {
     place: Place,
@@ -105,5 +105,5 @@ impl GossipSocket for Socket {
     }
 }
 
-/// Datagrams that may wait for gossip.
+/// The capacity of the gossip socket's receive queue, in datagrams.
 const GOSSIP_QUEUE: usize = 1024;

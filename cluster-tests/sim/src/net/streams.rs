@@ -1,5 +1,5 @@
-//! TCP: ordered bytes both ways, a bounded window, connections that are refused, closed, reset, or
-//! hang while a link is cut.
+//! Simulated TCP: ordered byte streams with a bounded window. A connection can fail to open, be
+//! closed or reset, or stall while a link is cut.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -30,11 +30,11 @@ struct SimListener {
     waker: Option<Waker>,
 }
 
-/// The client's end is 0, the server's 1.
+/// Index 0 is the client and index 1 is the server.
 #[derive(Debug)]
 struct SimConnection {
     ends: [SimStreamEnd; 2],
-    /// From the end of that number to the other.
+    /// The segments in flight, indexed by the sending end.
     ways: [Way; 2],
 }
 
@@ -44,11 +44,11 @@ struct SimStreamEnd {
     run: u64,
     state: StreamEndState,
     received: VecDeque<Bytes>,
-    /// The other end has closed; what was received before can still be read.
+    /// The peer has closed the connection. Buffered data can still be read.
     ended: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
-    /// There is a [`SimStream`] for it.
+    /// A [`SimStream`] exists for this end.
     open: bool,
 }
 
@@ -63,7 +63,7 @@ enum StreamEndState {
 #[derive(Debug, Default)]
 struct Way {
     segments: VecDeque<Segment>,
-    /// Sent but not read yet.
+    /// Bytes sent but not yet read.
     bytes: usize,
     last_at_us: u64,
 }
@@ -83,7 +83,7 @@ enum What {
     Reset,
 }
 
-/// Something is due on the way from an end.
+/// A segment sent by end `from` is due.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StreamEvent {
     connection: u64,
@@ -99,7 +99,7 @@ pub struct SimStream {
     shut: bool,
 }
 
-/// Connections that others make to an address.
+/// The incoming connections of a listener.
 #[derive(Debug)]
 pub struct Acceptor {
     place: Place,
@@ -107,7 +107,7 @@ pub struct Acceptor {
 }
 
 impl NetState {
-    /// Puts something on the way from an end to the other.
+    /// Sends a segment from one end to the other.
     fn put(&mut self, connection: u64, from: usize, what: What) {
         let Some(it) = self.streams.connections.get_mut(&connection) else { return };
         let hosts = [it.ends[0].host, it.ends[1].host];
@@ -124,7 +124,7 @@ impl NetState {
         self.push(at_us, super::NetEvent::Stream(StreamEvent { connection, from }));
     }
 
-    /// Delivers what is due, or tries again later if the link is cut.
+    /// Delivers the segments that are due, or retries later if the link is cut.
     pub(super) fn stream_event(&mut self, event: StreamEvent) {
         let StreamEvent { connection, from } = event;
         loop {
@@ -177,7 +177,7 @@ impl NetState {
             What::Data(bytes) => {
                 let up = self.runs.clone();
                 let Some(end) = self.end(connection, to) else { return };
-                // Nobody reads it any more: the software that did has gone.
+                // The reader has closed the stream or crashed, so its host responds with a reset.
                 if !end.open || up.get(&end.host) != Some(&end.run) {
                     return self.put(connection, to, What::Reset);
                 }
@@ -215,7 +215,7 @@ impl NetState {
         self.streams.connections.get_mut(&connection)?.ends.get_mut(end)
     }
 
-    /// The software of a machine has ended.
+    /// Closes the listeners and connections of a host whose process has ended.
     pub(super) fn end_streams(&mut self, host: HostId, resets: bool) {
         self.streams.listeners.retain(|_, listener| listener.host != host);
         let mut ended = Vec::new();
@@ -239,7 +239,7 @@ impl NetState {
 }
 
 impl SimConnection {
-    /// Whether nothing more can be said to an end.
+    /// Returns whether an end can no longer receive.
     fn dead(&self, end: usize) -> bool {
         matches!(self.ends[end].state, StreamEndState::Reset | StreamEndState::Refused)
     }
@@ -277,7 +277,7 @@ impl What {
 }
 
 impl Place {
-    /// Listens at an address.
+    /// Listens on an address.
     #[must_use]
     pub fn listen(&self, address: SocketAddr) -> Acceptor {
         let listener =
@@ -286,10 +286,10 @@ impl Place {
         Acceptor { place: self.clone(), address }
     }
 
-    /// Connects to an address. Waits for as long as the link to it is cut.
+    /// Connects to an address, waiting for as long as the link is cut.
     ///
     /// # Errors
-    /// Nobody listens there.
+    /// Fails if there is no listener.
     pub async fn connect(self, to: SocketAddr, to_host: HostId) -> io::Result<SimStream> {
         let connection = self.open(to, to_host);
         let stream = SimStream { place: self, connection, end: 0, shut: false };
@@ -462,5 +462,5 @@ impl Drop for Acceptor {
     }
 }
 
-/// Bytes that may be sent before they are read.
+/// The maximum number of unread bytes in each direction.
 const WINDOW_BYTES: usize = 1 << 20;
