@@ -141,10 +141,10 @@ fn refuse_bad_files(cluster: &Cluster, file: &Path, key: &str, other: &str) {
         ))
     };
     for (text, what) in [
-        (restore(&spoilt("cut", &whole[..whole.len() - 1]), key), "ends too early"),
-        (restore(&spoilt("flipped", &damaged), key), "is damaged at byte"),
-        (restore(&spoilt("alien", b"PK\x03\x04 something else"), key), "not a backup of holdline"),
-        (restore(file, other), "is sealed with key"),
+        (restore(&spoilt("cut", &whole[..whole.len() - 1]), key), "is truncated at byte"),
+        (restore(&spoilt("flipped", &damaged), key), "is corrupt at byte"),
+        (restore(&spoilt("alien", b"PK\x03\x04 something else"), key), "not a Holdline backup"),
+        (restore(file, other), "is encrypted with key"),
         (restore(&dir.join("missing"), key), "missing: No such file"),
     ] {
         assert!(text.contains(what), "{what}: {text}");

@@ -41,7 +41,7 @@ fn flip(dir: &Path, ending: &str, percent: usize) -> String {
 
 fn note(cluster: &mut Cluster, id: u64) -> String {
     let data = cluster.node(id).unwrap().data_dir.clone();
-    fs::read_to_string(data.join("damaged/DAMAGED")).unwrap()
+    fs::read_to_string(data.join("quarantine/CORRUPT")).unwrap()
 }
 
 /// Waits until a node votes again and has its slots and records, and compares what it has with another.
@@ -75,7 +75,7 @@ async fn a_bit_of_the_write_ahead_log_is_missed_and_the_node_comes_back_as_a_lea
     stage.cluster.restart(2).unwrap();
     is_whole_again(&mut stage, 2, &over).await;
     let note = note(&mut stage.cluster, 2);
-    assert!(note.contains(&log) && note.contains("write-ahead log is damaged"), "{note}");
+    assert!(note.contains(&log) && note.contains("write-ahead log is corrupt"), "{note}");
     let said = fs::read_to_string(&stage.cluster.node(2).unwrap().log).unwrap();
     assert!(said.contains("was quarantined") && said.contains("requesting to rejoin"), "{said}");
     stage.hang_up(&held).await.unwrap();
@@ -169,7 +169,7 @@ async fn a_bit_of_a_snapshot_is_found_and_another_one_is_built() {
     stage.cluster.restart(1).unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let said = fs::read_to_string(&stage.cluster.node(1).unwrap().log).unwrap();
-    assert!(said.contains(&damaged) && said.contains("a checksum is wrong"), "{said}");
+    assert!(said.contains(&damaged) && said.contains("checksum mismatch"), "{said}");
     assert!(said.contains("building a new one"), "{said}");
     assert!(!snapshots.join(&damaged).exists(), "the damaged one is gone");
     let verdict = stage.verify_answered(over).await.unwrap();
@@ -193,6 +193,6 @@ async fn a_node_that_is_alone_does_not_throw_its_data_away() {
         let said = node.log_tail(3);
         assert!(said.contains("no other node has a copy: restore a backup"), "{said}");
     }
-    assert!(data.join("db").exists() && !data.join("damaged").exists());
+    assert!(data.join("db").exists() && !data.join("quarantine").exists());
     stage.cluster.set_quiet(true);
 }

@@ -118,7 +118,7 @@ async fn a_sealed_folder_holds_no_number_and_no_call_id() {
     let config = dir.join("node-1.toml");
     let (one, two) = (encryption(&[first]), encryption(&[second]));
     for (keys, what) in
-        [(two.clone(), "the keys that are configured are"), (String::new(), "no key is configured")]
+        [(two.clone(), "the configured keys are"), (String::new(), "no key is configured")]
     {
         rewrite(&config, &one, &keys_or_mark(&keys));
         stage.cluster.restart(1).unwrap();

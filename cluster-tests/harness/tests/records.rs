@@ -169,7 +169,7 @@ async fn nothing_is_read_for_a_dead_node_and_an_empty_one_gets_all_records() {
         // It has all after seconds, and answers nobody before it is a member.
         match cluster.admin(away).request("GET", "/v1/cdrs").await {
             Ok(answer) if answer.status == 200 => break,
-            Ok(answer) if answer.body.contains("still lacks call detail records") => {
+            Ok(answer) if answer.body.contains("is still fetching CDRs") => {
                 assert_eq!(answer.status, 503);
                 break;
             }

@@ -84,7 +84,7 @@ async fn a_data_folder_of_another_cluster() {
     let mut cluster = with_data().await;
     edit(&mut cluster, "name = \"test\"", "name = \"other\"");
     let said = refused(&mut cluster).await;
-    assert_says(&said, &["data folder", "\"test\"", "\"other\""]);
+    assert_says(&said, &["data directory", "\"test\"", "\"other\""]);
     cluster.pass().unwrap();
 }
 
@@ -97,7 +97,7 @@ async fn a_data_folder_of_another_node() {
     );
     edit(&mut cluster, &own, &other);
     let said = refused(&mut cluster).await;
-    assert_says(&said, &["data folder", &other, "node 2", "node 1"]);
+    assert_says(&said, &["data directory", &other, "node 2", "node 1"]);
     cluster.pass().unwrap();
 }
 
@@ -110,7 +110,7 @@ async fn a_data_folder_of_another_format_version() {
     let digits: String = line.chars().filter(char::is_ascii_digit).collect();
     fs::write(&path, text.replacen(&line, &line.replacen(&digits, "999", 1), 1)).unwrap();
     let said = refused(&mut cluster).await;
-    assert_says(&said, &["data folder", "format 999"]);
+    assert_says(&said, &["data directory", "format 999"]);
     cluster.pass().unwrap();
 }
 

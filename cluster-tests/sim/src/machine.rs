@@ -67,7 +67,7 @@ impl Machine for SimMachine {
         let snapshots = SnapshotStore::open(&data_dir.snapshots_path())?;
         let state = StateStore::open(engine.clone(), group, &snapshots)?;
         // The invariants inspect the state after every commit, so writes must not be deferred.
-        let state = state.writing_at_once();
+        let state = state.unbuffered();
         let queued = Arc::new(Notify::new());
         let wake = Arc::clone(&queued);
         let options = LogOptions::default();

@@ -266,7 +266,7 @@ impl Run {
         let World { caller, callees: [callee, backup], judge, .. } = &self.world;
         let far_ends = [caller, callee, backup];
         let over = far_ends.iter().flat_map(|it| it.ledger.entries()).all(|entry| entry.over);
-        let up = judge.state().count_calls().map(|all| all.values().map(|it| it.up()).sum::<u64>());
+        let up = judge.state().count_calls().map(|all| all.values().map(|it| it.active()).sum::<u64>());
         over && up.is_ok_and(|up| up == 0)
     }
 

@@ -167,7 +167,7 @@ impl Problem {
                 detail,
                 format!("they have been purged; to skip them, continue after {last}"),
             ),
-            CdrReadError::Lacking(_) | CdrReadError::State(_) => Unavailable::problem(
+            CdrReadError::Missing(_) | CdrReadError::State(_) => Unavailable::problem(
                 detail,
                 "try another node, or wait until holdline_cdr_backfill_active is 0 on this one",
             ),

@@ -10,7 +10,7 @@ use std::convert::Infallible;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
-use holdline_storage::seal::{NONCE, SealKey, Sealer};
+use holdline_storage::encryption::{NONCE, EncryptionKey, Cipher};
 
 use crate::cluster_key::ClusterKey;
 use crate::secret;
@@ -20,8 +20,8 @@ const PREFIX: &str = "encrypted:";
 /// Encrypts and decrypts the secrets in a document.
 #[derive(Clone, Debug)]
 pub struct SecretCipher {
-    key: SealKey,
-    nonce_key: SealKey,
+    key: EncryptionKey,
+    nonce_key: EncryptionKey,
 }
 
 /// The secret at this key path cannot be decrypted.
@@ -33,7 +33,7 @@ impl SecretCipher {
     /// Returns the cluster's cipher, which is the same before and after a key rotation.
     #[must_use]
     pub fn new(key: &ClusterKey) -> Self {
-        let derive = |label: &[u8]| SealKey::new(SealKey::new(*key.bytes()).derive(label));
+        let derive = |label: &[u8]| EncryptionKey::new(EncryptionKey::new(*key.bytes()).derive(label));
         Self { key: derive(b"holdline config key v1"), nonce_key: derive(b"holdline config nonce v1") }
     }
 
@@ -44,7 +44,7 @@ impl SecretCipher {
             let mac = self.nonce_key.derive(format!("{path}\0{secret}").as_bytes());
             let nonce: [u8; NONCE] = mac.first_chunk().copied().unwrap_or_default();
             let mut bytes = [&nonce, secret.as_bytes()].concat();
-            Sealer::new(&self.key).seal(&nonce, path.as_bytes(), &mut bytes, NONCE);
+            Cipher::new(&self.key).encrypt(&nonce, path.as_bytes(), &mut bytes, NONCE);
             Ok(format!("\"{PREFIX}{}\"", BASE64.encode(bytes)))
         });
         encrypted
@@ -59,7 +59,7 @@ impl SecretCipher {
             let bytes = BASE64.decode(value.trim_matches('"').strip_prefix(PREFIX)?).ok()?;
             let (nonce, ciphertext) = bytes.split_first_chunk()?;
             let mut secret = ciphertext.to_vec();
-            Sealer::new(&self.key).open(nonce, path.as_bytes(), &mut secret).ok()?;
+            Cipher::new(&self.key).decrypt(nonce, path.as_bytes(), &mut secret).ok()?;
             String::from_utf8(secret).ok()
         };
         secret::rewrite(text, |path, value| {

@@ -15,7 +15,7 @@ use std::path::PathBuf;
 
 use holdline_call::CallOptions;
 use holdline_model::{Name, NodeId, NodeRole};
-use holdline_storage::FolderIdentity;
+use holdline_storage::DataDirIdentity;
 
 use self::cluster::{ClusterConfig, ConfiguredMember, DEFAULT_POP};
 use crate::error::invalid;
@@ -59,8 +59,8 @@ impl Config {
 
     /// Returns the cluster and node that the data directory must belong to.
     #[must_use]
-    pub fn identity(&self) -> FolderIdentity {
-        FolderIdentity { cluster: self.cluster.name.clone(), node: self.node.id }
+    pub fn identity(&self) -> DataDirIdentity {
+        DataDirIdentity { cluster: self.cluster.name.clone(), node: self.node.id }
     }
 
     /// Returns this node's member entry.

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdline_model::NodeId;
-use holdline_storage::{CdrLot, CdrRange, LotError, StateReader};
+use holdline_storage::{CdrBatch, CdrRange, CdrBatchError, StateReader};
 
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -101,13 +101,13 @@ impl GapFiller {
                     *source = Some(node);
                     return Some(bytes);
                 }
-                Ok(Err(error @ LotError::Damaged(_))) => {
+                Ok(Err(error @ CdrBatchError::Corrupt(_))) => {
                     tracing::warn!(
                         event = "cdr.backfill_source_failed", %node, %error,
                         "received corrupt CDRs; trying another node"
                     );
                 }
-                Ok(Err(LotError::State(error))) => {
+                Ok(Err(CdrBatchError::State(error))) => {
                     tracing::error!(
                         event = "cdr.write_failed", %error,
                         "failed to write fetched CDRs"
@@ -134,7 +134,7 @@ pub(crate) async fn fetch(
     address: SocketAddr,
     gap: CdrRange,
     applied: u64,
-) -> Result<Option<CdrLot>, Status> {
+) -> Result<Option<CdrBatch>, Status> {
     if peers.is_cut(node) {
         return Err(Status::unavailable("the link is cut"));
     }
@@ -149,8 +149,8 @@ pub(crate) async fn read_batch(
     tasks: &TaskTracker,
     wanted: CdrRange,
     max_bytes: usize,
-) -> Result<Option<CdrLot>, Status> {
-    let batch = low_priority(tasks, move || state.cdr_lot(wanted, max_bytes)).await;
+) -> Result<Option<CdrBatch>, Status> {
+    let batch = low_priority(tasks, move || state.cdr_batch(wanted, max_bytes)).await;
     let batch = batch.map_err(|error| Status::unavailable(error.to_string()))?;
     batch.map_err(|error| Status::internal(error.to_string()))
 }

@@ -1,22 +1,22 @@
-//! What a node keeps on disk: the engines, the tables of a Raft group, the log, the
-//! snapshots and the data folder.
+//! A node's persistent storage: engines, replicated tables, the Raft log, snapshots, backups and
+//! the data directory.
 //!
-//! It does not know Raft: the log holds opaque bytes, votes and the applied mark are opaque bytes.
-//! Nor does it decide anything: commands are carried out by `raft/apply` over a [`StateBatch`].
+//! This crate does not depend on Raft: log entries, votes and the applied marker are opaque bytes.
+//! It contains no business logic either: `raft/apply` executes commands against a [`StateBatch`].
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`engine`] | ordered tables of bytes: RocksDB, or memory for simulation; alone names `rocksdb` |
-//! | [`tables`] | the records of one group: keys, values, reads, the batch that `apply` writes |
-//! | [`log`] | the Raft log and hard state behind one flusher thread (group commit) |
-//! | [`snapshot`] | a group's state as one file: built, verified, received, installed |
-//! | [`backup`] | a group's state as one stream, and into a new data folder |
-//! | [`seal`] | keys and ciphers; alone names `chacha20poly1305` here |
-//! | [`data_dir`] | the folder: whose it is, who uses it, how much room it has |
+//! | [`engine`] | ordered key-value tables on RocksDB, or in memory for simulation |
+//! | [`tables`] | the records of one group: key layouts, readers and the batch that apply writes |
+//! | [`log`] | the Raft log and hard state, written by one flusher thread (group commit) |
+//! | [`snapshot`] | builds, verifies, receives and installs snapshot files |
+//! | [`backup`] | streams a group's state and restores it into a new data directory |
+//! | [`encryption`] | keys and ciphers for encryption at rest |
+//! | [`data_dir`] | the data directory's identity, lock and free space |
 //!
-//! Invariant: only [`Table::Log`] and [`Table::Vote`] go through the write-ahead log. The state's
-//! tables are rebuilt from the log after a crash, from the applied mark that is flushed atomically
-//! with them; so the log is never purged beyond what the state has flushed.
+//! Invariant: only [`Table::Log`] and [`Table::Vote`] use the write-ahead log. After a crash, the
+//! state tables are rebuilt by replaying the Raft log from the applied marker, which is flushed
+//! atomically with them. The log is therefore never purged beyond the flushed state.
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic)]
 #![warn(clippy::iter_over_hash_type)]
 
@@ -26,21 +26,21 @@ pub mod engine;
 #[cfg(test)]
 mod formats;
 pub mod log;
-pub mod seal;
+pub mod encryption;
 pub mod snapshot;
 pub mod tables;
 
 pub use data_dir::{
-    DataDir, DataDirError, DiskRoom, FolderIdentity, NumberFile, Space, note_damage,
+    DataDir, DataDirError, DiskUsage, DataDirIdentity, NumberFile, Space, mark_corrupt,
 };
 pub use engine::{
-    Engine, EngineError, MemoryEngine, RocksEngine, RocksOptions, ScanOrder, SealedEngine,
+    Engine, EngineError, MemoryEngine, RocksEngine, RocksOptions, ScanOrder, EncryptedEngine,
     SortedEntries, StagedIndex, Table,
 };
 pub use log::{LogError, LogOptions, LogStore, OnDurable, SyncMark, SyncedWrites, WakeFlusher};
 pub use snapshot::{SnapshotError, SnapshotFile, SnapshotHeader, SnapshotReceiver, SnapshotStore};
 pub use tables::{
-    AuditSpool, CallCounts, CallPage, CdrLot, CdrPage, CdrQuery, CdrRange, CdrReadError,
-    IndexBacklog, IndexState, LotError, OldestCdrs, RollupTable, StateBatch, StateError,
+    AuditSpool, CallCounts, CallPage, CdrBatch, CdrPage, CdrQuery, CdrRange, CdrReadError,
+    IndexBacklog, IndexState, CdrBatchError, OldestCdrs, RollupTable, StateBatch, StateError,
     StateReader, StateStore,
 };

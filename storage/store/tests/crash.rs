@@ -1,9 +1,9 @@
-//! A process that writes the log and the state is killed with SIGKILL, again and again, and what it
-//! leaves is read: every acknowledged entry is there, and the state is one that once was.
+//! Repeatedly kills a process that writes the log and the state with SIGKILL. Afterwards every
+//! acknowledged entry must be present, and the state must match a prefix of the log.
 //!
-//! The child is this same test binary with another environment.
+//! The child process is this test binary, selected by an environment variable.
 
-#![allow(clippy::unwrap_used, reason = "a test: a failure is to end it")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -20,16 +20,16 @@ use holdline_storage::{
 };
 use tempfile::TempDir;
 
-const FOLDER: &str = "HOLDLINE_CRASH_TEST_FOLDER";
+const DIRECTORY: &str = "HOLDLINE_CRASH_TEST_DIR";
 const GROUP: GroupId = GroupId(1);
 const ROUNDS: usize = 4;
 const ENTRIES_PER_ROUND: u64 = 300;
 
-/// Memory so small that RocksDB flushes many times in a round, at moments of its own choice.
-fn open(folder: &Path) -> (LogStore, StateStore) {
+/// Opens the store with a write buffer so small that RocksDB flushes many times per round.
+fn open(dir: &Path) -> (LogStore, StateStore) {
     let options = RocksOptions { table_write_buffer_bytes: 64 << 10, ..RocksOptions::default() };
-    let engine = Arc::new(RocksEngine::open(&folder.join("db"), &options).unwrap());
-    let snapshots = SnapshotStore::open(&folder.join("snapshots")).unwrap();
+    let engine = Arc::new(RocksEngine::open(&dir.join("db"), &options).unwrap());
+    let snapshots = SnapshotStore::open(&dir.join("snapshots")).unwrap();
     let state = StateStore::open(engine.clone(), GROUP, &snapshots).unwrap();
     (LogStore::open(engine, GROUP, LogOptions::default()).unwrap(), state)
 }
@@ -77,9 +77,10 @@ fn apply(state: &StateStore, index: u64) {
     batch.commit(&index.to_be_bytes()).unwrap();
 }
 
-/// The child: appends, waits for the sync, says so, applies; until it is killed.
-fn run(folder: &Path) {
-    let (log, state) = open(folder);
+/// Runs the child: appends an entry, waits for the sync, prints the index and applies it, until
+/// killed.
+fn run(dir: &Path) {
+    let (log, state) = open(dir);
     let next = log.last_index().unwrap_or(0) + 1;
     for index in applied(&state) + 1..next {
         apply(&state, index);
@@ -95,23 +96,23 @@ fn run(folder: &Path) {
     }
 }
 
-fn spawn(folder: &Path) -> Child {
+fn spawn(dir: &Path) -> Child {
     Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "a_killed_process_loses_nothing_that_it_acknowledged", "--nocapture"])
-        .env(FOLDER, folder)
+        .env(DIRECTORY, dir)
         .stdout(Stdio::piped())
         .spawn()
         .unwrap()
 }
 
-/// Lets the child go on for a round, kills it, and returns the last entry that it acknowledged.
+/// Kills the child after one round and returns the last entry that it acknowledged.
 fn kill_after_a_round(mut child: Child) -> u64 {
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut acknowledged = 0;
     let mut seen = 0;
     while seen < ENTRIES_PER_ROUND {
-        let line = lines.next().expect("the child ended by itself").unwrap();
-        // The test harness writes its own words before the first of them, on the same line.
+        let line = lines.next().expect("the child exited before it was killed").unwrap();
+        // The test harness prints its own text before the first report, on the same line.
         if let Some((_, index)) = line.rsplit_once("durable ") {
             acknowledged = index.parse().unwrap();
             seen += 1;
@@ -126,15 +127,15 @@ fn kill_after_a_round(mut child: Child) -> u64 {
 
 #[test]
 fn a_killed_process_loses_nothing_that_it_acknowledged() {
-    if let Some(folder) = std::env::var_os(FOLDER) {
-        run(Path::new(&folder));
+    if let Some(dir) = std::env::var_os(DIRECTORY) {
+        run(Path::new(&dir));
         return;
     }
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     let mut flushed = 0;
     for round in 0..ROUNDS {
-        let acknowledged = kill_after_a_round(spawn(folder.path()));
-        let (log, state) = open(folder.path());
+        let acknowledged = kill_after_a_round(spawn(dir.path()));
+        let (log, state) = open(dir.path());
         let last = log.last_index().unwrap();
         assert!(last >= acknowledged, "round {round}: {last} of {acknowledged} entries");
         let entries = log.read(1..last + 1, usize::MAX).unwrap();
@@ -144,8 +145,8 @@ fn a_killed_process_loses_nothing_that_it_acknowledged() {
         let limit = usize::MAX;
         let query = CdrQuery { limit, scan_limit: limit, ..CdrQuery::default() };
         let cdrs = state.reader().cdrs(&query).unwrap().cdrs;
-        assert!(cdrs.into_iter().eq((1..=applied).map(cdr)), "round {round}: not what was applied");
+        assert!(cdrs.into_iter().eq((1..=applied).map(cdr)), "round {round}: the CDRs do not match the applied entries");
         flushed += u32::from(applied > 0);
     }
-    assert!(flushed > 0, "no flush came before a kill: the test has shown nothing of the state");
+    assert!(flushed > 0, "the state was never flushed before a kill, so its recovery was not tested");
 }

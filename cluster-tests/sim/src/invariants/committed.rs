@@ -54,7 +54,7 @@ impl Committed {
         let snapshots = SnapshotStore::open(folder.path())?;
         let disk = Disk::new(HostId(usize::MAX), Arc::new(Nobody));
         let state = StateStore::open(Arc::new(disk.clone()), GroupId(0), &snapshots)?;
-        let state = state.writing_at_once();
+        let state = state.unbuffered();
         Ok(Self {
             nodes,
             replay: Replay::new(state),

@@ -24,8 +24,8 @@ pub fn faults(
 ) -> anyhow::Result<Vec<String>> {
     let mut faults = Vec::new();
     for (slot, counts) in state.count_calls()? {
-        if counts.up() > 0 {
-            faults.push(format!("leak: slot {slot} still has {} active calls", counts.up()));
+        if counts.active() > 0 {
+            faults.push(format!("leak: slot {slot} still has {} active calls", counts.active()));
         }
     }
     let records = records(state)?;

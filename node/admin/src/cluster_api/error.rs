@@ -111,7 +111,7 @@ impl From<CdrReadError> for ClusterApiError {
     fn from(error: CdrReadError) -> Self {
         match error {
             CdrReadError::State(error) => error.into(),
-            CdrReadError::Lacking(_) | CdrReadError::Purged { .. } => Self::Records(error),
+            CdrReadError::Missing(_) | CdrReadError::Purged { .. } => Self::Records(error),
         }
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use holdline_admin::view::KeyView;
 use holdline_config::files;
 use holdline_config::read_secret;
-use holdline_storage::seal::SealKey;
+use holdline_storage::encryption::EncryptionKey;
 
 use crate::CliError;
 use crate::args::{ClusterTarget, KeyCommand};
@@ -114,7 +114,7 @@ fn generate() -> Result<String, CliError> {
 }
 
 fn id(key: &str) -> Result<String, CliError> {
-    let key = key.parse::<SealKey>();
+    let key = key.parse::<EncryptionKey>();
     Ok(key.map_err(|error| CliError::Output(io::Error::other(error)))?.id().to_string())
 }
 
@@ -125,7 +125,7 @@ fn read(file: &Path) -> Result<Vec<String>, CliError> {
     let text = read_secret(file).map_err(failed)?;
     let keys: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
     for key in &keys {
-        key.parse::<SealKey>().map_err(|error| failed(error.to_string()))?;
+        key.parse::<EncryptionKey>().map_err(|error| failed(error.to_string()))?;
     }
     Ok(keys)
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdline_storage::RocksOptions;
-use holdline_storage::seal::SealKey;
+use holdline_storage::encryption::EncryptionKey;
 
 use crate::error::{InvalidValue, invalid};
 use crate::reader::{Table, keys, ty};
@@ -20,7 +20,7 @@ pub struct StorageConfig {
     /// The interval between integrity checks of all stored data. `None` disables them.
     pub scrub_interval: Option<Duration>,
     /// The encryption keys. The first encrypts and all can decrypt. Empty means no encryption.
-    pub keys: Vec<SealKey>,
+    pub keys: Vec<EncryptionKey>,
     /// The size limit for trace files. 0 disables them.
     pub trace_bytes: u64,
     pub rocksdb: RocksOptions,
@@ -69,7 +69,7 @@ pub(super) fn read(table: &Table<'_>) -> Option<StorageConfig> {
     })
 }
 
-fn read_encryption(table: &Table<'_>) -> Option<Vec<SealKey>> {
+fn read_encryption(table: &Table<'_>) -> Option<Vec<EncryptionKey>> {
     keys! { table:
         /// Files with one 32-byte key per line. The first key encrypts, and all keys can decrypt.
         /// Generate a key with `openssl rand -hex 32`.
@@ -81,13 +81,13 @@ fn read_encryption(table: &Table<'_>) -> Option<Vec<SealKey>> {
     key_files.map(|files| files.concat()).or(key_env)
 }
 
-fn keys_from_environment(name: &str) -> Result<Vec<SealKey>, InvalidValue> {
+fn keys_from_environment(name: &str) -> Result<Vec<EncryptionKey>, InvalidValue> {
     let unset = |_| invalid(format!("the environment variable {name} is not set"), "set it, or use key_files");
     parse_keys(std::env::var(name).map_err(unset)?.split(','))
 }
 
-fn parse_keys<'a>(keys: impl Iterator<Item = &'a str>) -> Result<Vec<SealKey>, InvalidValue> {
-    keys.map(str::parse::<SealKey>).collect::<Result<_, _>>().map_err(|error| {
+fn parse_keys<'a>(keys: impl Iterator<Item = &'a str>) -> Result<Vec<EncryptionKey>, InvalidValue> {
+    keys.map(str::parse::<EncryptionKey>).collect::<Result<_, _>>().map_err(|error| {
         invalid(format!("invalid key: {error}"), "generate one with: openssl rand -hex 32")
     })
 }

@@ -122,7 +122,7 @@ impl ClusterApi for NodeApi {
         let (mut status, slots) = (self.status_without_calls(), self.state.slots());
         for member in &mut status.members {
             let owned = slots.iter().filter(|slot| slot.owner == member.node);
-            let up: u64 = owned.filter_map(|slot| Some(counts.get(&slot.slot)?.up())).sum();
+            let up: u64 = owned.filter_map(|slot| Some(counts.get(&slot.slot)?.active())).sum();
             member.calls = usize::try_from(up).unwrap_or(usize::MAX);
         }
         Ok(status)

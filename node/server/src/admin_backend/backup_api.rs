@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use axum::body::Bytes;
 use holdline_admin::cluster_api::{BackupApi, BackupStream, ClusterApiError};
 use holdline_storage::CdrReadError;
-use holdline_storage::backup::{BackupError, BackupFacts};
+use holdline_storage::backup::{BackupError, BackupMetadata};
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
@@ -16,13 +16,13 @@ use super::api::NodeApi;
 #[async_trait]
 impl BackupApi for NodeApi {
     async fn back_up(&self) -> Result<BackupStream, ClusterApiError> {
-        let metadata = BackupFacts {
+        let metadata = BackupMetadata {
             cluster: self.cluster.to_string(),
             applied_index: self.raft.applied_index().unwrap_or(0),
             at: self.clock.now(),
             node: self.me,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            about_bytes: 0,
+            estimated_bytes: 0,
         };
         let (send, chunks) = mpsc::channel(QUEUE);
         let (state, tasks) = (self.state.clone(), self.tasks.clone());
@@ -38,7 +38,7 @@ impl BackupApi for NodeApi {
                     tracing::info!(event = "backup.started", records, "backup started");
                     return;
                 }
-                Ok(Err(BackupError::Lacking(gap))) => CdrReadError::Lacking(gap).into(),
+                Ok(Err(BackupError::MissingCdrs(gap))) => CdrReadError::Missing(gap).into(),
                 Ok(Err(BackupError::NoState)) => ClusterApiError::NoQuorum,
                 Ok(Err(error)) => ClusterApiError::Unreadable(Box::new(error)),
                 Err(_) => ClusterApiError::Stopping,

@@ -67,7 +67,7 @@ pub enum NodeError {
     },
     /// The data folder's keys do not fit.
     #[error(transparent)]
-    Keys(#[from] holdline_storage::seal::KeyringError),
+    Keys(#[from] holdline_storage::encryption::KeyringError),
     /// The log cannot be opened.
     #[error("cannot open the Raft log in the data directory: {0}")]
     Log(#[from] LogError),

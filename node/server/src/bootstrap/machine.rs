@@ -21,10 +21,10 @@ use holdline_config::{Config, VirtualIpConfig};
 use holdline_model::{GroupId, Transport};
 use holdline_raft::{RaftHandle, Storage};
 use holdline_rpc::Connect;
-use holdline_storage::engine::ResealProgress;
-use holdline_storage::seal::Keyring;
+use holdline_storage::engine::ReencryptionProgress;
+use holdline_storage::encryption::Keyring;
 use holdline_storage::{
-    DataDir, DataDirError, Engine, RocksEngine, SealedEngine, SnapshotStore, Space,
+    DataDir, DataDirError, Engine, RocksEngine, EncryptedEngine, SnapshotStore, Space,
 };
 use holdline_transport::dns::{DnsOptions, NameServers, Resolver};
 use holdline_transport::{
@@ -141,25 +141,25 @@ pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, No
     getrandom::fill(&mut random)?;
     let keys = Keyring::open(directory, &config.storage.keys, !db.exists(), random)?;
     let rocks = RocksEngine::open(&db, &config.storage.rocksdb).map_err(DataDirError::from)?;
-    let rocks = rocks.telling(store::damage_handler(directory));
+    let rocks = rocks.on_corruption(store::damage_handler(directory));
     let Some(keys) = keys.map(Arc::new) else { return Ok((Arc::new(rocks), None)) };
-    let encrypted = SealedEngine::new(Arc::new(rocks), Arc::clone(&keys));
-    let encrypted = Arc::new(encrypted.telling(store::damage_handler(directory)));
+    let encrypted = EncryptedEngine::new(Arc::new(rocks), Arc::clone(&keys));
+    let encrypted = Arc::new(encrypted.on_corruption(store::damage_handler(directory)));
     if keys.len() > 1 {
-        SnapshotStore::seal_anew(&directory.join("snapshots"), &keys)?;
+        SnapshotStore::reencrypt(&directory.join("snapshots"), &keys)?;
         spawn_reencryption(&encrypted);
     }
     Ok((encrypted, Some(keys)))
 }
 
 /// Seals anew what older keys have sealed, beside everything else, until it is done or the node ends.
-fn spawn_reencryption(engine: &Arc<SealedEngine>) {
+fn spawn_reencryption(engine: &Arc<EncryptedEngine>) {
     let engine = Arc::downgrade(engine);
     let work = move || {
-        let mut at = ResealProgress::default();
+        let mut at = ReencryptionProgress::default();
         while !at.done {
             let Some(engine) = engine.upgrade() else { return };
-            if let Err(error) = engine.seal_anew(&mut at, REENCRYPT_BATCH) {
+            if let Err(error) = engine.reencrypt(&mut at, REENCRYPT_BATCH) {
                 tracing::error!(
                     event = "storage.reencryption_failed", %error,
                     "cannot start re-encrypting data that uses older keys"
@@ -171,7 +171,7 @@ fn spawn_reencryption(engine: &Arc<SealedEngine>) {
         }
         tracing::info!(
             event = "storage.reencrypted",
-            values = at.sealed,
+            values = at.reencrypted,
             "no data is encrypted with older keys any more; they can be removed from the configuration"
         );
     };

@@ -42,7 +42,7 @@ pub(super) fn raft_options(
         member: member(&config.this_member()),
         seeds: join_state.seeds.clone(),
         is_new: join_state.is_new,
-        quarantined: data_dir.was_set_aside(),
+        quarantined: data_dir.has_quarantined_store(),
         wall: WallClock::new(ClusterClock::new(context.clock.clone(), data_dir.path())),
         secret: rpc_token(&config.cluster.key)
             .parse::<ClusterSecret>()

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use holdline_model::{Command, NodeId, SetDraining};
 use holdline_raft::Eviction;
-use holdline_storage::note_damage;
+use holdline_storage::mark_corrupt;
 use holdline_transport::Streams;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -79,7 +79,7 @@ fn eviction_error(why: Eviction, data_dir: &Path) -> NodeError {
         Eviction::Rejected(why) => return NodeError::Rejected(why),
         Eviction::RolledBack(what) => what,
     };
-    match note_damage(data_dir, &what) {
+    match mark_corrupt(data_dir, &what) {
         Ok(()) => NodeError::RolledBack { path: data_dir.to_owned(), what },
         Err(cause) => NodeError::Write { path: data_dir.to_owned(), cause },
     }

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use holdline_config::Config;
 use holdline_model::GroupId;
 use holdline_raft::Storage;
-use holdline_storage::engine::OnDamage;
+use holdline_storage::engine::OnCorruption;
 use holdline_storage::{
     DataDir, DataDirError, EngineError, LogError, LogOptions, LogStore, SnapshotStore, StateStore,
-    SyncMark, note_damage,
+    SyncMark, mark_corrupt,
 };
 use tracing::{error, warn};
 
@@ -32,11 +32,11 @@ pub(super) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage)
     }
     // Opening writes, and the disk may have filled meanwhile. Its guard takes the reserve again if there is room.
     let space = data_dir.space();
-    if space.room().is_ok_and(|room| room.free_bytes < config.storage.watermarks.reserve_bytes) {
+    if space.usage().is_ok_and(|usage| usage.free_bytes < config.storage.watermarks.reserve_bytes) {
         let path = data_dir.path().to_owned();
         space.release_reserve().map_err(|cause| DataDirError::Io { path, cause })?;
     }
-    if let Some(what) = data_dir.damage()? {
+    if let Some(what) = data_dir.corruption()? {
         quarantine(&data_dir, config, &what)?;
     }
     let logs = write_ahead_logs(&data_dir.db_path());
@@ -46,7 +46,7 @@ pub(super) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage)
         quarantine(&data_dir, config, &what)?;
         open_without_recovery(&data_dir, config, group)
     })?;
-    let is_quarantined = data_dir.was_set_aside();
+    let is_quarantined = data_dir.has_quarantined_store();
     holdline_metrics::storage_quarantined().set(if is_quarantined { 1.0 } else { 0.0 });
     Ok((data_dir, opened))
 }
@@ -57,7 +57,7 @@ fn open_without_recovery(
     group: GroupId,
 ) -> Result<Storage, NodeError> {
     let (engine, keys) = open_engine(data_dir.path(), config)?;
-    let snapshots = SnapshotStore::open_sealed(&data_dir.snapshots_path(), keys)?;
+    let snapshots = SnapshotStore::open_encrypted(&data_dir.snapshots_path(), keys)?;
     let state = StateStore::open(Arc::clone(&engine), group, &snapshots)?;
     let path = data_dir.path().join("SYNCED");
     let mark = SyncMark::open(&path).map_err(|cause| DataDirError::Io { path, cause })?;
@@ -94,7 +94,7 @@ fn quarantine(data_dir: &DataDir, config: &Config, what: &str) -> Result<(), Nod
     if cluster.members.len() < 2 && cluster.join.is_empty() {
         return Err(NodeError::Corrupt { path: data_dir.path().to_owned(), what: what.to_owned() });
     }
-    let aside = data_dir.set_aside()?;
+    let aside = data_dir.quarantine()?;
     error!(
         event = "storage.quarantined",
         damage = what,
@@ -107,7 +107,7 @@ fn quarantine(data_dir: &DataDir, config: &Config, what: &str) -> Result<(), Nod
 }
 
 /// Notes damage that is found while the node runs.
-pub(super) fn damage_handler(directory: &Path) -> OnDamage {
+pub(super) fn damage_handler(directory: &Path) -> OnCorruption {
     let directory = directory.to_owned();
     Box::new(move |what| {
         error!(
@@ -125,5 +125,5 @@ pub(super) fn damage_handler(directory: &Path) -> OnDamage {
 }
 
 fn record_damage(directory: &Path, what: &str) -> Result<(), NodeError> {
-    note_damage(directory, what).map_err(|cause| NodeError::Write { path: directory.to_owned(), cause })
+    mark_corrupt(directory, what).map_err(|cause| NodeError::Write { path: directory.to_owned(), cause })
 }

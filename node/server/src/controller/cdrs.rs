@@ -30,7 +30,7 @@ pub(crate) async fn run(maintenance: CdrMaintenance, stop: CancellationToken) {
     let (mut purged_at, mut compacted_at) = (maintenance.clock.monotonic(), maintenance.clock.monotonic());
     let mut compacted = maintenance.state.cdr_retention().floor;
     let (mut steps, mut is_backlog, mut peak_bytes) =
-        (0_u32, false, maintenance.state.about_cdr_bytes());
+        (0_u32, false, maintenance.state.estimated_cdr_bytes());
     loop {
         if steps == 0 || is_backlog {
             stop.run_until_cancelled(tokio::time::sleep(INDEX_EVERY)).await;
@@ -43,7 +43,7 @@ pub(crate) async fn run(maintenance: CdrMaintenance, stop: CancellationToken) {
         let now = maintenance.clock.monotonic();
         if now.saturating_duration_since(purged_at) >= PURGE_EVERY {
             purged_at = now;
-            peak_bytes = peak_bytes.max(maintenance.state.about_cdr_bytes());
+            peak_bytes = peak_bytes.max(maintenance.state.estimated_cdr_bytes());
             if maintenance.clock.is_set() && maintenance.raft.leadership().borrow().is_me {
                 maintenance.purge_old().await;
             }
@@ -119,7 +119,7 @@ impl CdrMaintenance {
     /// records have been at most since the index was written anew; `None` if there is no room for that yet.
     async fn compact(&self, peak_bytes: u64) -> Option<u64> {
         self.compact_by(StateReader::compact_cdrs).await;
-        let bytes = self.state.about_cdr_bytes();
+        let bytes = self.state.estimated_cdr_bytes();
         match index_compaction_space(peak_bytes, bytes) {
             Some(space) if self.raft.has_free_space(space).await => {
                 self.compact_by(StateReader::compact_cdr_index).await;

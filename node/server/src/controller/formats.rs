@@ -100,7 +100,7 @@ fn record(data_dir: &DataDir, format: Format, has_warned: bool) -> bool {
     if format <= data_dir.format() {
         return true;
     }
-    match data_dir.raise_format(format) {
+    match data_dir.upgrade_format(format) {
         Ok(()) => {
             info!(
                 event = "format.recorded", %format,
@@ -125,7 +125,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[cfg(test)]
 mod tests {
-    use holdline_storage::FolderIdentity;
+    use holdline_storage::DataDirIdentity;
 
     use super::*;
 
@@ -137,7 +137,7 @@ mod tests {
     #[test]
     fn a_format_that_cannot_be_noted_now_is_noted_later() {
         let directory = tempfile::tempdir().unwrap();
-        let identity = FolderIdentity { cluster: "c".to_owned(), node: NodeId(1) };
+        let identity = DataDirIdentity { cluster: "c".to_owned(), node: NodeId(1) };
         let data_dir = DataDir::open(directory.path(), &identity).unwrap();
         let in_the_way = directory.path().join("IDENTITY.tmp");
         std::fs::create_dir(&in_the_way).unwrap();

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_config::Watermarks;
-use holdline_storage::{DiskRoom, Space};
+use holdline_storage::{DiskUsage, Space};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -89,8 +89,8 @@ impl DiskGuard {
     }
 
     /// Judges, and takes or gives back the reserve. Blocks on the disk.
-    fn check(&self, before: DiskFill) -> io::Result<(DiskFill, DiskRoom)> {
-        let usage = self.space.room()?;
+    fn check(&self, before: DiskFill) -> io::Result<(DiskFill, DiskUsage)> {
+        let usage = self.space.usage()?;
         let has = self.space.has_reserve();
         let now = classify(before, usage, has, &self.marks);
         if now == DiskFill::Last && has {
@@ -113,7 +113,7 @@ impl DiskGuard {
 
 /// Judges; a level is left only when the fill is clearly below it. A reserve that is not taken
 /// counts as used, because it is going to be.
-fn classify(before: DiskFill, usage: DiskRoom, has_reserve: bool, marks: &Watermarks) -> DiskFill {
+fn classify(before: DiskFill, usage: DiskUsage, has_reserve: bool, marks: &Watermarks) -> DiskFill {
     let owed = if has_reserve { 0 } else { marks.reserve_bytes };
     let used = usage.with(owed).used_percent();
     let from = |level: DiskFill, percent: u64| {
@@ -139,14 +139,14 @@ fn classify(before: DiskFill, usage: DiskRoom, has_reserve: bool, marks: &Waterm
     }
 }
 
-fn export_metrics(now: DiskFill, usage: DiskRoom) {
+fn export_metrics(now: DiskFill, usage: DiskUsage) {
     #[expect(clippy::cast_precision_loss, reason = "a gauge of percents")]
     holdline_metrics::disk_used_ratio().set(usage.used_percent() as f64 / 100.0);
     let protects = if now >= DiskFill::Protect { 1.0 } else { 0.0 };
     holdline_metrics::disk_protection_active().set(protects);
 }
 
-fn log_change(now: DiskFill, usage: DiskRoom) {
+fn log_change(now: DiskFill, usage: DiskUsage) {
     let (used_percent, free_bytes) = (usage.used_percent(), usage.free_bytes);
     match now {
         DiskFill::Enough => info!(
@@ -190,7 +190,7 @@ mod tests {
 
     fn classified(before: DiskFill, used_percent: u64) -> DiskFill {
         let used_bytes = used_percent * 1_000;
-        classify(before, DiskRoom { used_bytes, free_bytes: 100_000 - used_bytes }, true, &MARKS)
+        classify(before, DiskUsage { used_bytes, free_bytes: 100_000 - used_bytes }, true, &MARKS)
     }
 
     #[test]
@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn the_reserve_is_kept_released_until_there_is_room_for_twice_of_it() {
-        let usage = |free_bytes| DiskRoom { used_bytes: 100_000 - free_bytes, free_bytes };
+        let usage = |free_bytes| DiskUsage { used_bytes: 100_000 - free_bytes, free_bytes };
         assert_eq!(classify(DiskFill::Protect, usage(501), true, &MARKS), DiskFill::Protect);
         assert_eq!(classify(DiskFill::Protect, usage(500), true, &MARKS), DiskFill::Last);
         assert_eq!(classify(DiskFill::Last, usage(2_500), false, &MARKS), DiskFill::Last);
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn a_reserve_that_is_to_be_taken_again_counts_as_used() {
         let marks = Watermarks { reserve_bytes: 5_000, ..MARKS };
-        let usage = DiskRoom { used_bytes: 86_000, free_bytes: 14_000 };
+        let usage = DiskUsage { used_bytes: 86_000, free_bytes: 14_000 };
         assert_eq!(
             classify(DiskFill::Protect, usage, false, &marks),
             DiskFill::Protect,
@@ -233,14 +233,14 @@ mod tests {
     #[test]
     fn a_hundred_percent_never_protects() {
         let marks = Watermarks { reject_percent: 100, ..MARKS };
-        let full = DiskRoom { used_bytes: 100_000, free_bytes: 0 };
+        let full = DiskUsage { used_bytes: 100_000, free_bytes: 0 };
         assert_eq!(classify(DiskFill::Enough, full, true, &marks), DiskFill::Warn);
     }
 
     #[test]
     fn the_reserve_is_taken_when_there_is_room_and_given_back_when_there_is_none() {
         let directory = tempfile::TempDir::new().unwrap();
-        let identity = holdline_storage::FolderIdentity {
+        let identity = holdline_storage::DataDirIdentity {
             cluster: "test".to_owned(),
             node: holdline_model::NodeId(1),
         };

@@ -25,7 +25,7 @@ use holdline_cluster::forward::QueryRejection;
 use holdline_config::Config;
 use holdline_model::Millis;
 use holdline_storage::StateReader;
-use holdline_storage::seal::SealKey;
+use holdline_storage::encryption::EncryptionKey;
 use holdline_trace::{
     NodeTraces, Observation, TraceKeys, TraceLoss, TraceOptions, TraceRequest, TraceReader,
     count_dropped,
@@ -162,7 +162,7 @@ impl UnwrittenLoss {
 
 /// Sealed like the data folder; if that is in clear, by the root of the cluster's key, which outlives exchanges.
 fn keys(config: &Config) -> TraceKeys {
-    let root = SealKey::new(*config.cluster.key.bytes());
+    let root = EncryptionKey::new(*config.cluster.key.bytes());
     let hashing = root.derive(b"holdline trace hash v1").first_chunk().copied().unwrap_or_default();
     let keys = config.storage.keys.iter().chain([&root]);
     TraceKeys { hashing, encryption: keys.map(|key| key.derive(b"holdline trace ring v1")).collect() }

@@ -96,7 +96,7 @@ pub(super) async fn wanted(
 
 /// Fails if `bytes` exceeds the snapshot size limit or the free disk space.
 async fn check_free_space(snapshots: &Snapshots, bytes: u64) -> Result<(), Status> {
-    let checked = snapshots.blocking(move |store, _| store.has_room(bytes)).await;
+    let checked = snapshots.blocking(move |store, _| store.check_free_space(bytes)).await;
     checked.map_err(|error| {
         tracing::error!(
             event = "snapshot.no_space", %error, bytes,
@@ -266,7 +266,7 @@ mod tests {
             })
         });
         let error = self::file(&mut Box::pin(flipped), &receiver, &head(0)).await.unwrap_err();
-        assert!(error.message().contains("a checksum is wrong"), "{error}");
+        assert!(error.message().contains("checksum mismatch"), "{error}");
         let offered = SnapshotOffered { last: head(0).meta.last_log_id, bytes: file.bytes() };
         assert_eq!(wanted(&receiver, &offered).await.unwrap(), 0);
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdline_model::{ClusterId, GroupId, Millis, NodeId, Reply};
-use holdline_storage::{CdrLot, CdrRange};
+use holdline_storage::{CdrBatch, CdrRange};
 use openraft::raft;
 use serde::{Deserialize, Serialize};
 
@@ -38,7 +38,7 @@ pub(crate) type Probe = Envelope<()>;
 pub(crate) type MembershipRequest = Envelope<MemberChange>;
 pub(crate) type MembershipResponse = Result<ChangedMembership, ChangeError>;
 pub(crate) type CdrRequest = Envelope<CdrFetch>;
-pub(crate) type CdrResponse = Option<CdrLot>;
+pub(crate) type CdrResponse = Option<CdrBatch>;
 pub(crate) type CdrGaps = Vec<CdrRange>;
 pub(crate) type ReadIndex = Envelope<ReadIndexRequest>;
 

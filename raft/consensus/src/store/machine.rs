@@ -199,7 +199,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let current = self.snapshots.current().await?;
-        if current.is_some() || !self.snapshots.has_damaged() {
+        if current.is_some() || !self.snapshots.has_corrupt_snapshot() {
             return Ok(current);
         }
         // Rebuild now, or followers that need a snapshot would wait for the next scheduled one.

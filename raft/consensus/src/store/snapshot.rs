@@ -149,8 +149,8 @@ impl Snapshots {
     }
 
     /// Returns whether a corrupt snapshot was skipped.
-    pub(super) fn has_damaged(&self) -> bool {
-        self.store.has_damaged()
+    pub(super) fn has_corrupt_snapshot(&self) -> bool {
+        self.store.has_corrupt_snapshot()
     }
 
     pub(crate) fn missing_bytes(&self) -> u64 {
@@ -234,7 +234,7 @@ impl Snapshots {
         self.invalidate();
         let (store, group) = (self.store.clone(), self.group);
         let install = move || {
-            let own = file.path().parent() == Some(store.folder());
+            let own = file.path().parent() == Some(store.dir());
             let file = if own { file } else { adopt(&store, group, &file)? };
             state.install_snapshot(&store, &file)
         };
@@ -309,7 +309,7 @@ fn snapshot(file: SnapshotFile) -> io::Result<Snapshot> {
 /// Returns whether the error was caused by a lack of disk space.
 fn is_out_of_space(error: &io::Error) -> bool {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<SnapshotError>());
-    inner.is_some_and(SnapshotError::is_of_room)
+    inner.is_some_and(SnapshotError::is_out_of_space)
 }
 
 /// The delay before retrying a snapshot that did not fit on the disk.

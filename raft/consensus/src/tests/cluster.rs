@@ -73,7 +73,7 @@ impl Disk {
         let engine =
             RocksEngine::open(&self.directory.path().join("db"), &RocksOptions::default()).unwrap();
         // The callback, and with it `is_open`, is dropped when the database is closed.
-        engine.telling(Box::new(move |_| assert!(Arc::strong_count(&is_open) > 0)))
+        engine.on_corruption(Box::new(move |_| assert!(Arc::strong_count(&is_open) > 0)))
     }
 
     /// Waits for the database to close, and returns whether it did in time.

@@ -1,77 +1,60 @@
-//! Why a backup could not be written, read or put in place.
+//! Backup errors.
 
 use std::io;
 
 use holdline_codec::CodecError;
 
 use crate::engine::EngineError;
-use crate::seal::KeyId;
+use crate::encryption::KeyId;
 use crate::tables::CdrRange;
 
-/// A failure around a backup.
+/// An error while writing, reading or restoring a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// It cannot be read or written.
-    #[error("the backup cannot be read or written: {0}")]
+    #[error("cannot read or write the backup: {0}")]
     Io(#[from] io::Error),
-    /// It is no backup at all.
-    #[error("this is not a backup of holdline")]
+    #[error("the file is not a Holdline backup")]
     NotABackup,
-    /// It has a format that this version does not know.
     #[error(
-        "the backup has format {found}; this version reads formats up to {known}: restore it with the version that saved it"
+        "the backup has format {found}, but this version reads formats up to {known}: \
+         restore it with the version that created it"
     )]
     OtherFormat {
-        /// The format of the file.
+        /// The format of the backup.
         found: u32,
-        /// The one that is known.
+        /// The newest format that this binary supports.
         known: u32,
     },
-    /// It ends too early.
-    #[error("the backup ends too early, at byte {at}: it was cut off or is still being written")]
-    Short {
-        /// Where.
+    #[error("the backup is truncated at byte {at}: it is incomplete or still being written")]
+    Truncated {
         at: u64,
     },
-    /// It is not what was written.
-    #[error("the backup is damaged at byte {at}: {what}")]
-    Damaged {
-        /// Where the damaged frame begins.
+    #[error("the backup is corrupt at byte {at}: {what}")]
+    Corrupt {
+        /// The byte offset of the corrupt frame.
         at: u64,
-        /// What is wrong with it.
         what: &'static str,
     },
-    /// It is sealed, and no key was given.
-    #[error("the backup is sealed with key {id}: give that key")]
+    #[error("the backup is encrypted with key {id}: provide that key")]
     KeyNeeded {
-        /// Which.
         id: KeyId,
     },
-    /// It is sealed with another key.
-    #[error("the backup is sealed with key {needed}; the key that was given is {given}")]
+    #[error("the backup is encrypted with key {needed}, but key {given} was provided")]
     WrongKey {
-        /// The key it is sealed with.
         needed: KeyId,
-        /// The key that was given.
         given: KeyId,
     },
-    /// There is nothing to back up.
-    #[error("the cluster was not formed yet: there is nothing to back up")]
+    #[error("there is nothing to back up: the cluster has not been formed yet")]
     NoState,
-    /// The engine failed.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// This node lacks call detail records.
-    #[error("this node still lacks call detail records {0}: it fetches them from the others")]
-    Lacking(CdrRange),
-    /// The state cannot be read, or what was committed last cannot be written.
-    #[error("the state cannot be read or written")]
+    #[error("this node is still fetching CDRs {0} from its peers: retry later or use another node")]
+    MissingCdrs(CdrRange),
+    #[error("cannot read or write the replicated state")]
     State {
-        /// Why.
         #[source]
         cause: Box<crate::tables::StateError>,
     },
-    /// A value cannot be encoded or decoded.
     #[error(transparent)]
     Codec(#[from] CodecError),
 }

@@ -1,4 +1,4 @@
-//! Frames: written and read one after the other, each with its checksum, sealed or in clear.
+//! Reads and writes the checksummed, optionally encrypted frames of a backup.
 
 use std::fmt;
 use std::io::{self, Read, Write};
@@ -7,46 +7,46 @@ use holdline_codec as codec;
 use holdline_model::Format;
 use sha2::{Digest as _, Sha256};
 
-use super::header::{BackupHeader, BackupSeal};
-use super::{BackupError, BackupFacts};
-use crate::seal::{NONCE, SealKey, Sealer, TAG};
+use super::header::{BackupHeader, BackupEncryption};
+use super::{BackupError, BackupMetadata};
+use crate::encryption::{NONCE, EncryptionKey, Cipher, TAG};
 use crate::snapshot::MAX_BLOCK_BYTES;
 
-/// What a frame holds.
+/// A frame that follows the header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BackupFrame {
-    /// Records, one after the other.
+    /// A sequence of encoded records.
     Records(Vec<u8>),
-    /// The footer: nothing follows.
+    /// The record counts. This is the last frame.
     Footer(Vec<u8>),
 }
 
-/// Writes frames.
+/// Writes a backup frame by frame.
 pub struct FrameWriter<W> {
     out: W,
-    seal: Option<FrameCipher>,
+    cipher: Option<FrameCipher>,
     bytes: u64,
 }
 
-/// Reads frames.
+/// Reads a backup frame by frame.
 pub struct FrameReader<R> {
     input: R,
     header: BackupHeader,
-    seal: Option<FrameCipher>,
+    cipher: Option<FrameCipher>,
     at: u64,
 }
 
-/// What seals the frames of one backup.
+/// Encrypts or decrypts the frames of one backup.
 struct FrameCipher {
-    sealer: Sealer,
+    cipher: Cipher,
     nonce: [u8; 16],
-    /// Binds the frames to their header.
+    /// The SHA-256 digest of the header, authenticated with every frame.
     header: [u8; 32],
-    /// The place of the next frame.
+    /// The sequence number of the next frame, which is part of its nonce.
     next: u64,
 }
 
-/// The first bytes; the last one is the format's version.
+/// The file signature. Its last byte is the framing version.
 const MAGIC: [u8; 8] = *b"HLBKUP\0\x01";
 
 const HEAD: usize = 1 + 4 + 4;
@@ -54,25 +54,25 @@ const HEADER: u8 = 1;
 const RECORDS: u8 = 2;
 const FOOTER: u8 = 3;
 
-/// The longest header.
+/// The maximum size of the header frame, in bytes.
 const MAX_HEADER: usize = 64 << 10;
 
 impl<W: Write> FrameWriter<W> {
-    /// Begins a backup. If the header says that it is sealed, `key` is the key.
+    /// Writes the signature and the header. `key` is required if the header specifies encryption.
     ///
     /// # Errors
-    /// [`BackupError::Io`]; [`BackupError::KeyNeeded`], [`BackupError::WrongKey`].
+    /// [`BackupError::Io`], [`BackupError::KeyNeeded`] or [`BackupError::WrongKey`].
     pub fn begin(
         mut out: W,
         header: &BackupHeader,
-        key: Option<&SealKey>,
+        key: Option<&EncryptionKey>,
     ) -> Result<Self, BackupError> {
         let payload = codec::encode(header)?;
-        let seal = FrameCipher::new(header.sealed, key, &payload)?;
+        let cipher = FrameCipher::new(header.encryption, key, &payload)?;
         out.write_all(&MAGIC)?;
-        let mut writer = Self { out, seal: None, bytes: MAGIC.len() as u64 };
+        let mut writer = Self { out, cipher: None, bytes: MAGIC.len() as u64 };
         writer.write(HEADER, payload)?;
-        writer.seal = seal;
+        writer.cipher = cipher;
         Ok(writer)
     }
 
@@ -87,19 +87,19 @@ impl<W: Write> FrameWriter<W> {
         }
     }
 
-    /// Bytes written so far.
+    /// Returns the number of bytes written so far.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Gives back what was written to.
+    /// Returns the underlying writer.
     pub fn into_inner(self) -> W {
         self.out
     }
 
     fn write(&mut self, kind: u8, mut payload: Vec<u8>) -> Result<(), BackupError> {
-        if let Some(seal) = &mut self.seal {
-            seal.seal(kind, &mut payload);
+        if let Some(cipher) = &mut self.cipher {
+            cipher.encrypt(kind, &mut payload);
         }
         let length = u32::try_from(payload.len())
             .map_err(|_| io::Error::from(io::ErrorKind::InvalidData))?
@@ -114,10 +114,11 @@ impl<W: Write> FrameWriter<W> {
 }
 
 impl<R: Read> FrameReader<R> {
-    /// Begins to read: what is not a backup is refused, and a format that is not known.
+    /// Reads and validates the signature and the header.
     ///
     /// # Errors
-    /// As [`FrameReader::next_frame`], and [`BackupError::NotABackup`], [`BackupError::OtherFormat`].
+    /// [`BackupError::NotABackup`], [`BackupError::OtherFormat`] or any error of
+    /// [`FrameReader::next_frame`].
     pub fn begin(mut input: R) -> Result<Self, BackupError> {
         let mut magic = [0; MAGIC.len()];
         match input.read_exact(&mut magic) {
@@ -136,13 +137,13 @@ impl<R: Read> FrameReader<R> {
         if found != known {
             return Err(BackupError::OtherFormat { found, known });
         }
-        let mut reader = Self { input, header: no_header(), seal: None, at: MAGIC.len() as u64 };
+        let mut reader = Self { input, header: no_header(), cipher: None, at: MAGIC.len() as u64 };
         let (kind, payload) = reader.read(MAX_HEADER)?;
-        let damaged = |what| BackupError::Damaged { at: MAGIC.len() as u64, what };
+        let corrupt = |what| BackupError::Corrupt { at: MAGIC.len() as u64, what };
         if kind != HEADER {
-            return Err(damaged("it does not begin with a header"));
+            return Err(corrupt("the first frame is not a header"));
         }
-        let header = codec::decode(&payload).map_err(|_| damaged("its header is malformed"));
+        let header = codec::decode(&payload).map_err(|_| corrupt("malformed header"));
         reader.header = header?;
         let found = reader.header.format;
         if Format::known(found).is_none() {
@@ -151,52 +152,53 @@ impl<R: Read> FrameReader<R> {
         Ok(reader)
     }
 
-    /// What the backup says of itself.
+    /// Returns the backup's header.
     pub fn header(&self) -> &BackupHeader {
         &self.header
     }
 
-    /// Where the next frame begins, in bytes.
+    /// Returns the byte offset of the next frame.
     pub fn at(&self) -> u64 {
         self.at
     }
 
-    /// Whether what follows can be looked at.
+    /// Returns true if the backup is plaintext or has been unlocked.
     pub(super) fn is_readable(&self) -> bool {
-        self.header.sealed.is_none() || self.seal.is_some()
+        self.header.encryption.is_none() || self.cipher.is_some()
     }
 
-    /// Opens what follows with a key. A backup in clear needs none.
+    /// Sets the key that decrypts the remaining frames. A plaintext backup needs none.
     ///
     /// # Errors
-    /// [`BackupError::KeyNeeded`], [`BackupError::WrongKey`].
-    pub fn unlock(&mut self, key: Option<&SealKey>) -> Result<(), BackupError> {
+    /// [`BackupError::KeyNeeded`] or [`BackupError::WrongKey`].
+    pub fn unlock(&mut self, key: Option<&EncryptionKey>) -> Result<(), BackupError> {
         let payload = codec::encode(&self.header)?;
-        self.seal = FrameCipher::new(self.header.sealed, key, &payload)?;
+        self.cipher = FrameCipher::new(self.header.encryption, key, &payload)?;
         Ok(())
     }
 
-    /// The next frame; sealed as it is unless it was unlocked. Nothing follows a footer.
+    /// Reads the next frame. An encrypted payload is decrypted only if the reader has been
+    /// unlocked.
     ///
     /// # Errors
-    /// [`BackupError::Short`], [`BackupError::Damaged`], [`BackupError::Io`].
+    /// [`BackupError::Truncated`], [`BackupError::Corrupt`] or [`BackupError::Io`].
     pub fn next_frame(&mut self) -> Result<BackupFrame, BackupError> {
         let at = self.at;
         let (kind, mut payload) = self.read(MAX_BLOCK_BYTES + TAG)?;
-        if let Some(seal) = &mut self.seal {
-            let what = "it is not what was sealed";
-            seal.open(kind, &mut payload).map_err(|()| BackupError::Damaged { at, what })?;
+        if let Some(cipher) = &mut self.cipher {
+            let what = "frame authentication failed";
+            cipher.decrypt(kind, &mut payload).map_err(|()| BackupError::Corrupt { at, what })?;
         }
         match kind {
             RECORDS => Ok(BackupFrame::Records(payload)),
             FOOTER => {
                 let mut more = [0];
                 if self.input.read(&mut more)? != 0 {
-                    return Err(self.damaged("bytes follow its end"));
+                    return Err(self.corrupt("trailing data after the footer"));
                 }
                 Ok(BackupFrame::Footer(payload))
             }
-            _ => Err(BackupError::Damaged { at, what: "a frame is out of place" }),
+            _ => Err(BackupError::Corrupt { at, what: "unexpected frame type" }),
         }
     }
 
@@ -208,12 +210,12 @@ impl<R: Read> FrameReader<R> {
         let length = [a, b, c, d];
         let bytes = usize::try_from(u32::from_le_bytes(length)).unwrap_or(usize::MAX);
         if bytes > limit {
-            return Err(BackupError::Damaged { at, what: "a frame is too large" });
+            return Err(BackupError::Corrupt { at, what: "frame too large" });
         }
         let mut payload = vec![0; bytes];
         self.fill(&mut payload)?;
         if checksum(kind, length, &payload) != u32::from_le_bytes([e, f, g, h]) {
-            return Err(BackupError::Damaged { at, what: "a checksum is wrong" });
+            return Err(BackupError::Corrupt { at, what: "checksum mismatch" });
         }
         Ok((kind, payload))
     }
@@ -225,44 +227,44 @@ impl<R: Read> FrameReader<R> {
                 Ok(())
             }
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                Err(BackupError::Short { at: self.at })
+                Err(BackupError::Truncated { at: self.at })
             }
             Err(error) => Err(error.into()),
         }
     }
 
-    fn damaged(&self, what: &'static str) -> BackupError {
-        BackupError::Damaged { at: self.at, what }
+    fn corrupt(&self, what: &'static str) -> BackupError {
+        BackupError::Corrupt { at: self.at, what }
     }
 }
 
 impl FrameCipher {
     fn new(
-        sealed: Option<BackupSeal>,
-        key: Option<&SealKey>,
+        encryption: Option<BackupEncryption>,
+        key: Option<&EncryptionKey>,
         header: &[u8],
     ) -> Result<Option<Self>, BackupError> {
-        let Some(BackupSeal { key: needed, nonce }) = sealed else { return Ok(None) };
+        let Some(BackupEncryption { key: needed, nonce }) = encryption else { return Ok(None) };
         let key = key.ok_or(BackupError::KeyNeeded { id: needed })?;
         let given = key.id();
         if given != needed {
             return Err(BackupError::WrongKey { needed, given });
         }
         let header = Sha256::digest(header).into();
-        Ok(Some(Self { sealer: Sealer::new(key), nonce, header, next: 0 }))
+        Ok(Some(Self { cipher: Cipher::new(key), nonce, header, next: 0 }))
     }
 
-    fn seal(&mut self, kind: u8, payload: &mut Vec<u8>) {
-        let (nonce, context) = self.place(kind);
-        self.sealer.seal(&nonce, &context, payload, 0);
+    fn encrypt(&mut self, kind: u8, payload: &mut Vec<u8>) {
+        let (nonce, context) = self.next_nonce(kind);
+        self.cipher.encrypt(&nonce, &context, payload, 0);
     }
 
-    fn open(&mut self, kind: u8, payload: &mut Vec<u8>) -> Result<(), ()> {
-        let (nonce, context) = self.place(kind);
-        self.sealer.open(&nonce, &context, payload).map_err(|_| ())
+    fn decrypt(&mut self, kind: u8, payload: &mut Vec<u8>) -> Result<(), ()> {
+        let (nonce, context) = self.next_nonce(kind);
+        self.cipher.decrypt(&nonce, &context, payload).map_err(|_| ())
     }
 
-    fn place(&mut self, kind: u8) -> ([u8; NONCE], [u8; 33]) {
+    fn next_nonce(&mut self, kind: u8) -> ([u8; NONCE], [u8; 33]) {
         let (mut nonce, mut context) = ([0; NONCE], [kind; 33]);
         let (random, counter) = nonce.split_at_mut(16);
         random.copy_from_slice(&self.nonce);
@@ -281,18 +283,18 @@ fn checksum(kind: u8, length: [u8; 4], payload: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Stands in until the header was read.
+/// Returns a placeholder that is used until the header has been read.
 fn no_header() -> BackupHeader {
     use holdline_model::{ClusterId, GroupId, Millis, NodeId};
     let (cluster, at, node) = (String::new(), Millis(0), NodeId(0));
-    let (applied_index, version, about_bytes) = (0, String::new(), 0);
+    let (applied_index, version, estimated_bytes) = (0, String::new(), 0);
     BackupHeader {
         format: 0,
         cluster: ClusterId(0),
         group: GroupId(0),
-        facts: BackupFacts { cluster, applied_index, at, node, version, about_bytes },
+        metadata: BackupMetadata { cluster, applied_index, at, node, version, estimated_bytes },
         applied: bytes::Bytes::new(),
-        sealed: None,
+        encryption: None,
     }
 }
 

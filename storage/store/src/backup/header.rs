@@ -1,50 +1,47 @@
-//! What a backup says of itself, in clear.
+//! The header of a backup, which is never encrypted.
 
 use bytes::Bytes;
 use holdline_model::{ClusterId, GroupId, Millis, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::seal::KeyId;
+use crate::encryption::KeyId;
 
-/// The header of a backup.
+/// The first frame of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupHeader {
-    /// The format of the records: the cluster's when it was written.
+    /// The cluster's storage format when the backup was taken.
     pub format: u32,
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The group.
     pub group: GroupId,
-    /// What the node knew besides.
-    pub facts: BackupFacts,
-    /// The applied mark: bytes of the Raft glue.
+    /// Descriptive information for operators.
+    pub metadata: BackupMetadata,
+    /// The applied marker, as encoded by the Raft layer.
     pub applied: Bytes,
-    /// With which key the frames after this one are sealed; `None`: they are in clear.
-    pub sealed: Option<BackupSeal>,
+    /// How the remaining frames are encrypted, or `None` if they are plaintext.
+    pub encryption: Option<BackupEncryption>,
 }
 
-/// What the tables do not say.
+/// Information about a backup that is not part of the replicated tables.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BackupFacts {
-    /// The cluster's name.
+pub struct BackupMetadata {
+    /// The cluster name.
     pub cluster: String,
-    /// Index of the last entry in it, as the node knew it when the view was taken or before.
+    /// The node's applied index, read just before the backup's view was taken.
     pub applied_index: u64,
-    /// When the view was taken.
+    /// The time at which the view was taken.
     pub at: Millis,
-    /// The node that was asked.
+    /// The node that produced the backup.
     pub node: NodeId,
-    /// Its software.
+    /// That node's Holdline version.
     pub version: String,
-    /// How many bytes the node expects it to have, about.
-    pub about_bytes: u64,
+    /// The estimated size of the backup, in bytes.
+    pub estimated_bytes: u64,
 }
 
-/// How a backup is sealed.
+/// The encryption parameters of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BackupSeal {
-    /// The key.
+pub struct BackupEncryption {
     pub key: KeyId,
-    /// What all nonces begin with: random, for each backup another.
+    /// The prefix of every frame's nonce, chosen at random for each backup.
     pub nonce: [u8; 16],
 }

@@ -1,4 +1,4 @@
-//! Reads a backup: through it, to see that it is whole, and into an engine.
+//! Verifies a backup, or loads it into an engine.
 
 use std::io::Read;
 
@@ -9,34 +9,34 @@ use super::{BackupError, BackupFrame, FrameReader};
 use crate::engine::{Durability, Engine, EngineBatch, Table};
 use crate::snapshot::pop_record;
 
-/// Records by table ordinal.
+/// Record counts, indexed by table ordinal.
 pub(super) type BackupCounts = [u64; Table::ALL.len()];
 
-/// What a backup holds.
+/// A summary of a backup's contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupContents {
-    /// Its size in bytes.
+    /// The total size in bytes.
     pub bytes: u64,
-    /// Frames of records.
+    /// The number of record frames.
     pub frames: u64,
-    /// Records of each table, in the order of writing; empty if it is sealed and was not unlocked.
+    /// The record count of each table. Empty if the backup is encrypted and was not unlocked.
     pub tables: Vec<(Table, u64)>,
 }
 
-/// Reads to the end, and checks every byte. What is sealed and was not unlocked is checked as far as
-/// that goes without the key: checksums and length.
+/// Reads the backup to its end and verifies it. If it is encrypted and was not unlocked, only the
+/// checksums and lengths are verified.
 ///
 /// # Errors
-/// As [`FrameReader::next_frame`].
-pub fn read_through<R: Read>(reader: &mut FrameReader<R>) -> Result<BackupContents, BackupError> {
+/// Any error of [`FrameReader::next_frame`].
+pub fn verify_backup<R: Read>(reader: &mut FrameReader<R>) -> Result<BackupContents, BackupError> {
     let is_readable = reader.is_readable();
     walk(reader, is_readable, |_, _, _| Ok(()))
 }
 
-/// Writes all records into an engine that holds nothing of the group, and makes them durable.
+/// Writes all records to an engine that holds no data for the group, and flushes them.
 ///
 /// # Errors
-/// As [`FrameReader::next_frame`], and the engine's.
+/// Any error of [`FrameReader::next_frame`] or of the engine.
 pub fn load<R: Read>(
     reader: &mut FrameReader<R>,
     engine: &dyn Engine,
@@ -64,14 +64,14 @@ fn walk<R: Read>(
     let mut contents = BackupContents::default();
     loop {
         let at = reader.at();
-        let damaged = |what| BackupError::Damaged { at, what };
+        let corrupt = |what| BackupError::Corrupt { at, what };
         match reader.next_frame()? {
             BackupFrame::Records(payload) => {
                 contents.frames += 1;
                 let mut rest = payload.as_slice();
                 while is_readable && !rest.is_empty() {
                     let record = pop_record(&mut rest).filter(|it| it.key.starts_with(&group));
-                    let record = record.ok_or_else(|| damaged("a record is malformed"))?;
+                    let record = record.ok_or_else(|| corrupt("malformed record"))?;
                     if let Some(count) = counts.get_mut(usize::from(record.table.ordinal())) {
                         *count += 1;
                     }
@@ -80,7 +80,7 @@ fn walk<R: Read>(
             }
             BackupFrame::Footer(payload) => {
                 if is_readable && codec::decode::<BackupCounts>(&payload).ok() != Some(counts) {
-                    return Err(damaged("its end counts other records"));
+                    return Err(corrupt("the record counts do not match the footer"));
                 }
                 contents.bytes = reader.at();
                 let count = |table: Table| counts.get(usize::from(table.ordinal())).copied();
@@ -92,5 +92,5 @@ fn walk<R: Read>(
     }
 }
 
-/// Bytes of records written at once.
+/// The size at which a write batch is submitted to the engine, in bytes.
 const BATCH_BYTES: usize = 1 << 20;

@@ -1,20 +1,21 @@
-//! A backup: the replicated state of a group as one stream, taken from a consistent view of a live
-//! node, and put into a new data folder.
+//! Backups: the replicated state of a group as a single stream, taken from a consistent view of a
+//! running node and restored into a new data directory.
 //!
-//! | bytes | what |
+//! | bytes | content |
 //! |---|---|
-//! | 8 | `HLBKUP`, zero, the format's version |
+//! | 8 | `HLBKUP`, a zero byte, the framing version |
 //! | frames | kind (u8), length (u32), CRC-32 of kind, length and payload (u32), payload; little endian |
 //!
-//! The first frame is the header ([`BackupHeader`]), in clear: it says of what cluster, as of when,
-//! and with which key the rest is sealed, if it is. Records follow as they lie in snapshots, and a
-//! footer that counts them. Sealed payloads are bound to the header and to their place: a frame that
-//! was changed, left out, exchanged or taken from another backup is refused.
+//! The first frame is the plaintext [`BackupHeader`], which identifies the cluster, the point in
+//! time and the encryption key, if any. The records follow in the same encoding as in snapshots,
+//! and then a footer with the record counts. Each encrypted payload is bound to the header and to
+//! its position, so a frame that was modified, dropped, reordered or copied from another backup is
+//! rejected.
 //!
-//! A node streams it in clear, over its admin API, and whoever asked seals it: nodes do not know the
-//! keys of backups.
+//! A node streams the backup over its admin API without encrypting it. The client encrypts it, so
+//! nodes never hold backup keys.
 //!
-//! Invariant: a stream without its footer is no backup, whatever else it holds.
+//! Invariant: a stream without a footer is not a valid backup.
 
 mod error;
 mod frame;
@@ -26,6 +27,6 @@ mod tests;
 
 pub use error::BackupError;
 pub use frame::{BackupFrame, FrameReader, FrameWriter};
-pub use header::{BackupFacts, BackupHeader, BackupSeal};
-pub use load::{BackupContents, load, read_through};
+pub use header::{BackupMetadata, BackupHeader, BackupEncryption};
+pub use load::{BackupContents, load, verify_backup};
 pub(crate) use save::save;

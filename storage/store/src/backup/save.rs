@@ -1,4 +1,4 @@
-//! Writes a group's state as a stream, in clear, from a view.
+//! Writes a group's state as a plaintext backup stream.
 
 use std::io::Write;
 use std::ops::ControlFlow;
@@ -8,22 +8,22 @@ use holdline_codec as codec;
 use holdline_model::{ClusterRecord, Format, GroupId};
 
 use super::load::BackupCounts;
-use super::{BackupError, BackupFacts, BackupFrame, BackupHeader, FrameWriter};
+use super::{BackupError, BackupMetadata, BackupFrame, BackupHeader, FrameWriter};
 use crate::engine::{Engine, KeyRange, ScanOrder, Table};
 use crate::snapshot::{BLOCK_BYTES, push_record};
 use crate::tables::{applied_key, cluster_key, first_gap, format_key, group_range};
 
-/// Writes the state as it is now, while it goes on changing. How many records there were.
+/// Writes a consistent view of the state without blocking apply, and returns the number of records.
 pub(crate) fn save(
     engine: &dyn Engine,
     group: GroupId,
-    facts: BackupFacts,
+    metadata: BackupMetadata,
     out: &mut dyn Write,
 ) -> Result<u64, BackupError> {
     let view = engine.view();
     let gap = first_gap(view.as_ref(), group);
     if let Some(gap) = gap.map_err(|cause| BackupError::State { cause: Box::new(cause) })? {
-        return Err(BackupError::Lacking(gap));
+        return Err(BackupError::MissingCdrs(gap));
     }
     let applied = view.get(Table::Meta, &applied_key(group))?.ok_or(BackupError::NoState)?;
     let cluster = view.get(Table::Meta, &cluster_key(group))?.ok_or(BackupError::NoState)?;
@@ -31,9 +31,9 @@ pub(crate) fn save(
         format: format(view.get(Table::Meta, &format_key(group))?)?,
         cluster: codec::decode::<ClusterRecord>(&cluster)?.cluster,
         group,
-        facts,
+        metadata,
         applied: Bytes::from(applied),
-        sealed: None,
+        encryption: None,
     };
     let mut writer = FrameWriter::begin(out, &header, None)?;
     let mut counts: BackupCounts = [0; Table::ALL.len()];
@@ -44,8 +44,8 @@ pub(crate) fn save(
         let range = KeyRange { from: &from, to: &to };
         view.scan(table, range, ScanOrder::Forward, &mut |key, value| {
             if push_record(&mut block, table, key, value).is_none() {
-                let what = "a record of the state is too large";
-                failed = Some(BackupError::Damaged { at: writer.bytes(), what });
+                let what = "record too large";
+                failed = Some(BackupError::Corrupt { at: writer.bytes(), what });
                 return ControlFlow::Break(());
             }
             if let Some(count) = counts.get_mut(usize::from(table.ordinal())) {
@@ -73,7 +73,7 @@ pub(crate) fn save(
     Ok(counts.iter().sum())
 }
 
-/// The format of the state in a view.
+/// Decodes the stored format number. If none is stored, the format is the oldest one.
 fn format(stored: Option<Vec<u8>>) -> Result<u32, BackupError> {
     let format = stored.map(|bytes| codec::decode::<Format>(&bytes)).transpose()?;
     Ok(format.unwrap_or_default().0.into())

@@ -1,4 +1,4 @@
-//! A backup is read back as it was written, and nothing else is.
+//! Tests that backups round-trip and that invalid ones are rejected.
 
 use std::sync::Arc;
 
@@ -8,30 +8,30 @@ use tempfile::TempDir;
 use super::*;
 use crate::engine::MemoryEngine;
 use crate::formats::samples::{call, call_id, cdr, cluster, location, node, slot, user};
-use crate::seal::SealKey;
+use crate::encryption::EncryptionKey;
 use crate::snapshot::SnapshotStore;
 use crate::tables::{CdrQuery, StateStore};
 
 const GROUP: GroupId = GroupId(0);
 
 fn open(engine: &MemoryEngine) -> StateStore {
-    let folder = TempDir::new().unwrap();
-    let snapshots = SnapshotStore::open(folder.path()).unwrap();
+    let dir = TempDir::new().unwrap();
+    let snapshots = SnapshotStore::open(dir.path()).unwrap();
     StateStore::open(Arc::new(engine.clone()), GROUP, &snapshots).unwrap()
 }
 
-fn facts() -> BackupFacts {
-    BackupFacts {
+fn metadata() -> BackupMetadata {
+    BackupMetadata {
         cluster: "test".to_owned(),
         applied_index: 7,
         at: Millis(1_000),
         node: NodeId(2),
         version: "0.1.0".to_owned(),
-        about_bytes: 0,
+        estimated_bytes: 0,
     }
 }
 
-/// A state with something in each table, and a stream of it in clear.
+/// Returns a store with sample records, and its plaintext backup.
 fn populated() -> (StateStore, Vec<u8>) {
     let store = open(&MemoryEngine::new());
     let mut batch = store.batch();
@@ -46,19 +46,19 @@ fn populated() -> (StateStore, Vec<u8>) {
     }
     batch.commit(b"mark").unwrap();
     let mut stream = Vec::new();
-    store.reader().back_up(facts(), &mut stream).unwrap();
+    store.reader().back_up(metadata(), &mut stream).unwrap();
     (store, stream)
 }
 
-fn key(byte: u8) -> SealKey {
-    SealKey::new([byte; 32])
+fn key(byte: u8) -> EncryptionKey {
+    EncryptionKey::new([byte; 32])
 }
 
-/// Seals a stream that is in clear, as the command line does.
-fn sealed(stream: &[u8], key: &SealKey) -> Vec<u8> {
+/// Encrypts a plaintext backup, as the CLI does.
+fn encrypt(stream: &[u8], key: &EncryptionKey) -> Vec<u8> {
     let mut reader = FrameReader::begin(stream).unwrap();
     let header = BackupHeader {
-        sealed: Some(BackupSeal { key: key.id(), nonce: [5; 16] }),
+        encryption: Some(BackupEncryption { key: key.id(), nonce: [5; 16] }),
         ..reader.header().clone()
     };
     let mut writer = FrameWriter::begin(Vec::new(), &header, Some(key)).unwrap();
@@ -72,28 +72,30 @@ fn sealed(stream: &[u8], key: &SealKey) -> Vec<u8> {
     }
 }
 
-fn check(bytes: &[u8], key: Option<&SealKey>) -> Result<BackupContents, BackupError> {
+fn check(bytes: &[u8], key: Option<&EncryptionKey>) -> Result<BackupContents, BackupError> {
     let mut reader = FrameReader::begin(bytes)?;
     if key.is_some() {
         reader.unlock(key)?;
     }
-    read_through(&mut reader)
+    verify_backup(&mut reader)
 }
 
 #[test]
-fn what_is_loaded_is_what_was_saved() {
+fn an_encrypted_backup_round_trips() {
     let (store, stream) = populated();
-    let backup = sealed(&stream, &key(1));
-    assert!(!backup.windows(8).any(|bytes| bytes == b"sip:a@h\x07"), "it is sealed");
+    let backup = encrypt(&stream, &key(1));
+    let has_plaintext = |bytes: &[u8]| bytes.windows(7).any(|it| it == b"sip:a@h");
+    assert!(has_plaintext(&stream));
+    assert!(!has_plaintext(&backup));
     let mut reader = FrameReader::begin(backup.as_slice()).unwrap();
-    assert_eq!(reader.header().facts.cluster, "test");
+    assert_eq!(reader.header().metadata.cluster, "test");
     assert_eq!(reader.header().cluster, cluster().cluster);
     assert_eq!(reader.header().applied.as_ref(), b"mark");
     reader.unlock(Some(&key(1))).unwrap();
     let engine = MemoryEngine::new();
     let contents = load(&mut reader, &engine).unwrap();
     assert_eq!(contents.bytes, backup.len() as u64);
-    assert!(contents.frames > 1, "more than one frame of records");
+    assert!(contents.frames > 1, "the test needs several record frames");
     let cdrs = contents.tables.iter().find(|(table, _)| *table == crate::Table::Cdrs);
     assert_eq!(cdrs.map(|(_, count)| *count), Some(3_000));
     let (loaded, saved) = (open(&engine.crash()).reader(), store.reader());
@@ -108,7 +110,7 @@ fn what_is_loaded_is_what_was_saved() {
 }
 
 #[test]
-fn it_is_of_one_moment_whatever_is_written_meanwhile() {
+fn a_backup_is_consistent_despite_concurrent_writes() {
     struct Slow<'a>(&'a StateStore, Vec<u8>, u64);
     impl std::io::Write for Slow<'_> {
         fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
@@ -116,6 +118,8 @@ fn it_is_of_one_moment_whatever_is_written_meanwhile() {
             let mut batch = self.0.batch();
             batch.put_cdr(&cdr(10_000 + self.2, 0)).unwrap();
             batch.commit(b"later").unwrap();
+            // A buffered commit would not reach the engine that the backup reads.
+            self.0.write_out().unwrap();
             self.1.extend_from_slice(bytes);
             Ok(bytes.len())
         }
@@ -125,7 +129,7 @@ fn it_is_of_one_moment_whatever_is_written_meanwhile() {
     }
     let (store, still) = populated();
     let mut slow = Slow(&store, Vec::new(), 0);
-    store.reader().back_up(facts(), &mut slow).unwrap();
+    store.reader().back_up(metadata(), &mut slow).unwrap();
     let later =
         CdrQuery { after: Some(CdrId { index: 10_000, position: 0 }), ..CdrQuery::default() };
     assert!(!store.reader().cdrs(&later).unwrap().cdrs.is_empty());
@@ -133,8 +137,8 @@ fn it_is_of_one_moment_whatever_is_written_meanwhile() {
 }
 
 #[test]
-fn another_key_and_no_key_are_refused_by_name() {
-    let backup = sealed(&populated().1, &key(1));
+fn a_wrong_or_missing_key_is_rejected() {
+    let backup = encrypt(&populated().1, &key(1));
     let wrong = check(&backup, Some(&key(2))).unwrap_err();
     assert!(matches!(wrong, BackupError::WrongKey { needed, given }
         if needed == key(1).id() && given == key(2).id()));
@@ -142,38 +146,38 @@ fn another_key_and_no_key_are_refused_by_name() {
     assert!(text.contains(&key(1).id().to_string()) && text.contains(&key(2).id().to_string()));
     let mut reader = FrameReader::begin(backup.as_slice()).unwrap();
     assert!(matches!(reader.unlock(None), Err(BackupError::KeyNeeded { .. })));
-    assert_eq!(check(&backup, None).unwrap().tables, [], "checksums need no key");
+    assert_eq!(check(&backup, None).unwrap().tables, [], "checksums can be verified without the key");
     assert!(check(&backup, Some(&key(1))).is_ok());
 }
 
 #[test]
-fn damage_and_loss_are_named_with_and_without_the_key() {
-    let backup = sealed(&populated().1, &key(1));
+fn corruption_and_truncation_are_detected_with_and_without_the_key() {
+    let backup = encrypt(&populated().1, &key(1));
     for length in (0..backup.len()).step_by(997).chain([backup.len() - 1]) {
         let outcome = check(&backup[..length], None);
         assert!(
-            matches!(outcome, Err(BackupError::Short { .. } | BackupError::NotABackup)),
+            matches!(outcome, Err(BackupError::Truncated { .. } | BackupError::NotABackup)),
             "{length}: {outcome:?}"
         );
     }
     for at in (0..backup.len()).step_by(613) {
-        let mut damaged = backup.clone();
-        damaged[at] ^= 0x40;
-        assert!(check(&damaged, None).is_err(), "byte {at}");
-        assert!(check(&damaged, Some(&key(1))).is_err(), "byte {at}");
+        let mut corrupt = backup.clone();
+        corrupt[at] ^= 0x40;
+        assert!(check(&corrupt, None).is_err(), "byte {at}");
+        assert!(check(&corrupt, Some(&key(1))).is_err(), "byte {at}");
     }
     let mut longer = backup;
     longer.push(0);
-    assert!(matches!(check(&longer, None), Err(BackupError::Damaged { .. })));
+    assert!(matches!(check(&longer, None), Err(BackupError::Corrupt { .. })));
     let other = check(b"HLBKUP\0\x02...", None).unwrap_err();
     assert!(matches!(other, BackupError::OtherFormat { found: 2, known: 1 }), "{other}");
-    assert!(matches!(check(b"PK\x03\x04 not at all", None), Err(BackupError::NotABackup)));
+    assert!(matches!(check(b"PK\x03\x04 a zip file", None), Err(BackupError::NotABackup)));
 }
 
-/// Somebody who can write the file, but has no key, cannot exchange frames without being noticed.
+/// The checksums stay valid when whole frames are moved, so only authentication can detect this.
 #[test]
-fn frames_out_of_their_place_are_refused() {
-    let backup = sealed(&populated().1, &key(1));
+fn reordered_or_dropped_frames_are_rejected() {
+    let backup = encrypt(&populated().1, &key(1));
     let mut frames = Vec::new();
     let mut at = 8;
     while at < backup.len() {
@@ -196,6 +200,6 @@ fn frames_out_of_their_place_are_refused() {
     without.remove(1);
     for order in [swapped, without] {
         let outcome = check(&build(&order), Some(&key(1)));
-        assert!(matches!(outcome, Err(BackupError::Damaged { .. })), "{order:?}: {outcome:?}");
+        assert!(matches!(outcome, Err(BackupError::Corrupt { .. })), "{order:?}: {outcome:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! Whose data a folder holds: a small text file that an operator can read.
+//! The `IDENTITY` file: a short, human-readable record of which node owns a data directory.
 
 use std::path::Path;
 
@@ -6,23 +6,23 @@ use holdline_model::{Format, NodeId};
 
 use crate::data_dir::DataDirError;
 
-/// The longest name of a cluster, in bytes.
+/// The maximum length of a cluster name, in bytes.
 const MAX_NAME_BYTES: usize = 255;
 
-/// Whose data a folder holds.
+/// The cluster and node to which a data directory belongs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FolderIdentity {
-    /// The cluster's name in the configuration.
+pub struct DataDirIdentity {
+    /// The cluster name from the configuration.
     pub cluster: String,
-    /// The node.
     pub node: NodeId,
 }
 
-impl FolderIdentity {
-    /// The text of the file of a folder that holds what this format has.
+impl DataDirIdentity {
+    /// Renders the identity file for a directory with the given format.
     ///
     /// # Errors
-    /// [`DataDirError::BadName`] if the cluster's name cannot be a line.
+    /// [`DataDirError::BadName`] if the cluster name is empty, too long or contains control
+    /// characters.
     pub(super) fn to_text(&self, format: Format) -> Result<String, DataDirError> {
         let name = &self.cluster;
         if name.is_empty() || name.len() > MAX_NAME_BYTES || name.contains(char::is_control) {
@@ -31,13 +31,13 @@ impl FolderIdentity {
         Ok(format!("format {format}\nnode {}\ncluster {name}\n", self.node))
     }
 
-    /// Reads the text of the file at `path`, in the folder `folder`, and the format.
+    /// Parses an identity file. `dir` and `path` are used only in errors.
     ///
     /// # Errors
-    /// [`DataDirError::OtherFormat`], [`DataDirError::Malformed`].
+    /// [`DataDirError::OtherFormat`] or [`DataDirError::Malformed`].
     pub(super) fn from_text(
         text: &str,
-        folder: &Path,
+        dir: &Path,
         path: &Path,
     ) -> Result<(Self, Format), DataDirError> {
         let mut lines = text.lines();
@@ -52,7 +52,7 @@ impl FolderIdentity {
         let format = field("format")?;
         let found = format.parse::<u32>().map_err(|_| malformed(format))?;
         let Some(format) = Format::known(found) else {
-            return Err(DataDirError::OtherFormat { path: folder.to_owned(), found });
+            return Err(DataDirError::OtherFormat { path: dir.to_owned(), found });
         };
         let node = field("node")?;
         let node = node.parse().map_err(|_| malformed(node))?;
@@ -63,9 +63,9 @@ impl FolderIdentity {
         }
     }
 
-    /// Checks that the folder is that of `expected`.
-    pub(super) fn check(&self, expected: &Self, folder: &Path) -> Result<(), DataDirError> {
-        let path = folder.to_owned();
+    /// Checks that this identity matches `expected`.
+    pub(super) fn check(&self, expected: &Self, dir: &Path) -> Result<(), DataDirError> {
+        let path = dir.to_owned();
         if self.cluster != expected.cluster {
             let (found, expected) = (self.cluster.clone(), expected.cluster.clone());
             return Err(DataDirError::OtherCluster { path, found, expected });

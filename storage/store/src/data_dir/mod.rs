@@ -1,36 +1,38 @@
-//! The data folder: whose it is, that only one process uses it, how much room it has.
+//! The data directory: its identity, its lock and its free space.
 //!
-//! | name | what |
+//! | name | content |
 //! |---|---|
-//! | `IDENTITY` | format, cluster, node: written once, and again when the cluster's format is raised |
-//! | `RESTORING` | a backup is being put in place: there is no identity yet |
-//! | `LOCK` | locked by the process that uses the folder |
-//! | `db/` | the engine |
+//! | `IDENTITY` | format, cluster and node; rewritten only by a format upgrade |
+//! | `RESTORING` | marks a restore in progress, until the identity is written |
+//! | `LOCK` | locked by the process that uses the directory |
+//! | `db/` | the database |
 //! | `snapshots/` | snapshot files |
-//! | `SYNCED` | how many writes of the log were synced ([`crate::log`]) |
-//! | `LEASE` | the longest lease that may still be held of this node or a leader it followed, in ms ([`NumberFile`]) |
-//! | `ROUND_TRIP` | the round trip that the times of the next start are to fit, in ms |
-//! | `RESERVE` | room that is given back when the disk is full |
-//! | `DAMAGED` | what was found to be damaged; the store is set aside before anything is opened |
-//! | `damaged/` | a store that was set aside |
+//! | `HASH_KEY` | the encrypted key for keyed hashes, if encryption at rest is enabled ([`crate::encryption`]) |
+//! | `SYNCED` | the number of synced log writes ([`crate::log`]) |
+//! | `LEASE` | the longest lease of this node or its leader that may still be held, in ms ([`NumberFile`]) |
+//! | `ROUND_TRIP` | the round-trip time for which the next start tunes its timeouts, in ms |
+//! | `RESERVE` | reserved space that is released when the disk is full |
+//! | `CORRUPT` | describes detected corruption; the store is quarantined before it is opened again |
+//! | `quarantine/` | a quarantined store |
 //!
-//! Invariant: nothing in the folder is touched before identity and lock are known to be right.
+//! Invariant: no stored data is touched before the identity has been verified and the lock
+//! acquired.
 
-mod damage;
+mod quarantine;
 mod error;
-mod folder;
+mod open;
 mod identity;
-mod kept;
-mod new_folder;
+mod number_file;
+mod restore;
 mod space;
 
-pub use damage::note_damage;
+pub use quarantine::mark_corrupt;
 pub use error::DataDirError;
-pub use folder::DataDir;
-pub use identity::FolderIdentity;
-pub use kept::NumberFile;
-pub use new_folder::NewFolder;
-pub use space::{DiskRoom, Space};
+pub use open::DataDir;
+pub use identity::DataDirIdentity;
+pub use number_file::NumberFile;
+pub use restore::NewDataDir;
+pub use space::{DiskUsage, Space};
 
 #[cfg(test)]
 mod tests;

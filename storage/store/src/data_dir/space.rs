@@ -1,5 +1,7 @@
-//! The room on the data folder's file system, and a reserve of it: a file that takes room while there
-//! is enough, and gives it back when there is none, so that what has begun can end.
+//! Disk usage of the data directory's file system, and the space reserve.
+//!
+//! The reserve is a file that is allocated while space is plentiful and deleted when the disk is
+//! full, so that active calls can still complete.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -8,24 +10,24 @@ use std::path::{Path, PathBuf};
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
-/// The file system of a data folder. Its methods block on the disk.
+/// The file system of a data directory. All methods block on disk I/O.
 #[derive(Clone, Debug)]
 pub struct Space {
-    folder: PathBuf,
+    dir: PathBuf,
     reserve: PathBuf,
 }
 
-/// How full it is.
+/// The usage of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DiskRoom {
-    /// Bytes that this process may still write.
+pub struct DiskUsage {
+    /// Bytes available to this process.
     pub free_bytes: u64,
-    /// Bytes that are used, of those that there are for it.
+    /// Bytes in use.
     pub used_bytes: u64,
 }
 
-impl DiskRoom {
-    /// How it would be if so many more bytes were used.
+impl DiskUsage {
+    /// Returns the usage after writing `bytes` more bytes.
     #[must_use]
     pub fn with(self, bytes: u64) -> Self {
         Self {
@@ -34,7 +36,7 @@ impl DiskRoom {
         }
     }
 
-    /// How much is used, in percent, rounded down.
+    /// Returns the percentage in use, rounded down.
     #[must_use]
     pub fn used_percent(&self) -> u64 {
         let all = self.used_bytes.saturating_add(self.free_bytes).max(1);
@@ -44,35 +46,35 @@ impl DiskRoom {
 }
 
 impl Space {
-    pub(super) fn new(folder: &Path) -> Self {
-        Self { folder: folder.to_owned(), reserve: folder.join("RESERVE") }
+    pub(super) fn new(dir: &Path) -> Self {
+        Self { dir: dir.to_owned(), reserve: dir.join("RESERVE") }
     }
 
-    /// How full it is.
+    /// Returns the current usage.
     ///
     /// # Errors
-    /// The file system does not say.
-    pub fn room(&self) -> io::Result<DiskRoom> {
-        let space = rustix::fs::statvfs(&self.folder)?;
+    /// Fails if `statvfs` fails.
+    pub fn usage(&self) -> io::Result<DiskUsage> {
+        let space = rustix::fs::statvfs(&self.dir)?;
         let blocks = |count: u64| count.saturating_mul(space.f_frsize);
         let used_bytes = blocks(space.f_blocks.saturating_sub(space.f_bfree));
-        Ok(DiskRoom { free_bytes: blocks(space.f_bavail), used_bytes })
+        Ok(DiskUsage { free_bytes: blocks(space.f_bavail), used_bytes })
     }
 
-    /// Whether the reserve is taken.
+    /// Returns true if the reserve file exists.
     #[must_use]
     pub fn has_reserve(&self) -> bool {
         self.reserve.exists()
     }
 
-    /// Takes so many bytes, so that nobody else can have them.
+    /// Allocates a reserve of `bytes` bytes.
     ///
     /// # Errors
-    /// There is no such room; then none of it is taken.
+    /// Fails if there is not enough free space. No partial reserve is left behind.
     pub fn take_reserve(&self, bytes: u64) -> io::Result<()> {
         let taken = File::create(&self.reserve).and_then(|mut file| {
             match rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes) {
-                // File systems that cannot promise room get it written.
+                // Fall back to writing zeros on file systems without `fallocate`.
                 Err(Errno::OPNOTSUPP | Errno::NOSYS) => fill(&mut file, bytes)?,
                 allocated => allocated?,
             }
@@ -84,10 +86,10 @@ impl Space {
         taken
     }
 
-    /// Gives it back.
+    /// Deletes the reserve file, if there is one.
     ///
     /// # Errors
-    /// The file cannot be removed.
+    /// Fails if the file cannot be deleted.
     pub fn release_reserve(&self) -> io::Result<()> {
         match fs::remove_file(&self.reserve) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -105,32 +107,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn says_how_full_it_is() {
-        let room = |used_bytes, free_bytes| DiskRoom { free_bytes, used_bytes }.used_percent();
-        assert_eq!(room(0, 100), 0);
-        assert_eq!(room(79, 21), 79);
-        assert_eq!(room(999, 1), 99);
-        assert_eq!(room(u64::MAX / 2, 0), 100);
-        assert_eq!(room(0, 0), 0);
-        let more = DiskRoom { free_bytes: 30, used_bytes: 70 }.with(20);
-        assert_eq!(more, DiskRoom { free_bytes: 10, used_bytes: 90 });
-        assert_eq!(more.with(20), DiskRoom { free_bytes: 0, used_bytes: 100 });
+    fn computes_the_used_percentage() {
+        let usage = |used_bytes, free_bytes| DiskUsage { free_bytes, used_bytes }.used_percent();
+        assert_eq!(usage(0, 100), 0);
+        assert_eq!(usage(79, 21), 79);
+        assert_eq!(usage(999, 1), 99);
+        assert_eq!(usage(u64::MAX / 2, 0), 100);
+        assert_eq!(usage(0, 0), 0);
+        let more = DiskUsage { free_bytes: 30, used_bytes: 70 }.with(20);
+        assert_eq!(more, DiskUsage { free_bytes: 10, used_bytes: 90 });
+        assert_eq!(more.with(20), DiskUsage { free_bytes: 0, used_bytes: 100 });
     }
 
     #[test]
-    fn a_reserve_takes_room_until_it_is_released() {
-        let folder = tempfile::TempDir::new().unwrap();
-        let space = Space::new(folder.path());
-        assert!(space.room().unwrap().free_bytes > 0);
+    fn a_reserve_occupies_space_until_it_is_released() {
+        let dir = tempfile::TempDir::new().unwrap();
+        let space = Space::new(dir.path());
+        assert!(space.usage().unwrap().free_bytes > 0);
         space.take_reserve(1 << 20).unwrap();
         assert!(space.has_reserve());
-        assert_eq!(fs::metadata(folder.path().join("RESERVE")).unwrap().len(), 1 << 20);
+        assert_eq!(fs::metadata(dir.path().join("RESERVE")).unwrap().len(), 1 << 20);
         space.release_reserve().unwrap();
         space.release_reserve().unwrap();
         assert!(!space.has_reserve());
         assert!(space.take_reserve(1 << 60).is_err());
-        assert!(!space.has_reserve(), "nothing is left of one that there is no room for");
-        let mut written = File::create(folder.path().join("written")).unwrap();
+        assert!(!space.has_reserve(), "a failed allocation must leave no file");
+        let mut written = File::create(dir.path().join("written")).unwrap();
         fill(&mut written, 100_000).unwrap();
         assert_eq!(written.metadata().unwrap().len(), 100_000);
     }

@@ -1,41 +1,40 @@
-//! A batch of writes: collected in order, carried out as one.
+//! Atomic write batches.
 
 use bytes::Bytes;
 
 use crate::engine::{Durability, EngineError, Table};
 
-/// Writes that take effect together, in the order in which they were added.
+/// Writes that are applied atomically, in the order in which they were added.
 #[derive(Clone, Debug, Default)]
 pub struct EngineBatch {
     ops: Vec<Op>,
     bytes: usize,
 }
 
-/// One write of a batch.
+/// One write in a batch.
 #[derive(Clone, Debug)]
 pub enum Op {
     /// Sets a key's value.
     Put(Table, Vec<u8>, Bytes),
     /// Removes a key.
     Delete(Table, Vec<u8>),
-    /// Removes the keys from the first, inclusive, to the second, exclusive.
+    /// Removes a range of keys. The start is inclusive and the end exclusive.
     DeleteRange(Table, Vec<u8>, Vec<u8>),
 }
 
 impl EngineBatch {
-    /// An empty batch.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// An empty batch with room for some writes.
+    /// Creates an empty batch with capacity for `writes` writes.
     #[must_use]
     pub fn with_capacity(writes: usize) -> Self {
         Self { ops: Vec::with_capacity(writes), bytes: 0 }
     }
 
-    /// A batch that sets these values.
+    /// Creates a batch that puts the given entries.
     pub(crate) fn of<'a>(
         table: Table,
         entries: impl Iterator<Item = (&'a [u8], &'a [u8])>,
@@ -45,7 +44,7 @@ impl EngineBatch {
         batch
     }
 
-    /// Makes room for some writes more.
+    /// Reserves capacity for `writes` more writes.
     pub fn reserve(&mut self, writes: usize) {
         self.ops.reserve(writes);
     }
@@ -55,7 +54,7 @@ impl EngineBatch {
         self.push(Op::Put(table, key.into(), value.into()));
     }
 
-    /// Removes a key; it need not exist.
+    /// Removes a key, which need not exist.
     pub fn delete(&mut self, table: Table, key: impl Into<Vec<u8>>) {
         self.push(Op::Delete(table, key.into()));
     }
@@ -65,25 +64,25 @@ impl EngineBatch {
         self.push(Op::DeleteRange(table, from.into(), to.into()));
     }
 
-    /// The writes, in order.
+    /// Returns the writes in order.
     #[must_use]
     pub fn ops(&self) -> &[Op] {
         &self.ops
     }
 
-    /// Takes the writes, in order.
+    /// Consumes the batch and returns the writes in order.
     #[must_use]
     pub fn into_ops(self) -> Vec<Op> {
         self.ops
     }
 
-    /// Whether there is nothing to write.
+    /// Returns true if the batch contains no writes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.ops.is_empty()
     }
 
-    /// Bytes of keys and values.
+    /// Returns the total size of the keys and values, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
@@ -103,7 +102,6 @@ impl EngineBatch {
 }
 
 impl Op {
-    /// The table written to.
     #[must_use]
     pub const fn table(&self) -> Table {
         match self {

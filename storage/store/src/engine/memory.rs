@@ -1,7 +1,8 @@
-//! The engine for simulation: maps in memory that know what a crash would leave.
+//! An in-memory engine for tests and simulation that tracks what would survive a crash.
 //!
-//! Not for production: it keeps everything twice. Same meaning as [`crate::engine::RocksEngine`],
-//! except that a crash loses *all* that is not yet durable, which a real one need not.
+//! It stores everything twice and is not meant for production. It behaves like
+//! [`crate::engine::RocksEngine`], except that a crash always loses *all* data that is not yet
+//! durable.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +16,7 @@ use parking_lot::Mutex;
 use crate::engine::batch::{EngineBatch, Op};
 use crate::engine::{Durability, Engine, EngineError, KeyRange, Read, ScanOrder, Table, Visit};
 
-/// Tables in memory. Clones share one database.
+/// An in-memory database. Clones share the same data.
 #[derive(Clone, Default)]
 pub struct MemoryEngine {
     shared: Arc<Mutex<MemoryState>>,
@@ -25,7 +26,7 @@ pub struct MemoryEngine {
 struct MemoryState {
     live: MemoryTables,
     durable: MemoryTables,
-    /// Written to the log's tables since the last sync, in order.
+    /// Writes to the log tables since the last sync, in order.
     unsynced: Vec<Op>,
     syncs: u64,
     fault: Option<DiskFault>,
@@ -35,27 +36,26 @@ struct MemoryState {
 /// A disk fault to simulate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskFault {
-    /// The next write finds no room.
+    /// The next write fails because the disk is full.
     DiskFull,
-    /// The next write fails.
+    /// The next write fails with an I/O error.
     Io,
 }
 
 type TableMap = BTreeMap<Vec<u8>, Bytes>;
 
-/// One map per table; a view shares the maps, and the first write after it copies them.
+/// One copy-on-write map per table, so that views are cheap.
 #[derive(Clone, Default)]
 struct MemoryTables([Arc<TableMap>; Table::ALL.len()]);
 
 impl MemoryEngine {
-    /// An empty database.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// What is left after a power cut: another database that holds only what was durable. This
-    /// one refuses writes from now on, as a dead process would make none.
+    /// Simulates a power failure and returns a new database that contains only the durable data.
+    /// This instance rejects all further writes.
     #[must_use]
     pub fn crash(&self) -> Self {
         let mut shared = self.shared.lock();
@@ -65,12 +65,12 @@ impl MemoryEngine {
         Self { shared: Arc::new(Mutex::new(left)) }
     }
 
-    /// Lets the next write fail.
+    /// Makes the next write or flush fail.
     pub fn inject(&self, fault: DiskFault) {
         self.shared.lock().fault = Some(fault);
     }
 
-    /// How many synced writes there were.
+    /// Returns the number of syncs so far.
     #[must_use]
     pub fn syncs(&self) -> u64 {
         self.shared.lock().syncs
@@ -89,7 +89,7 @@ impl Read for MemoryEngine {
         direction: ScanOrder,
         visit: Visit<'_>,
     ) -> Result<(), EngineError> {
-        // The visitor runs without the lock: it may read other tables.
+        // Run the visitor without holding the lock, because it may read other tables.
         let tables = self.shared.lock().live.clone();
         tables.scan(table, range, direction, visit)
     }

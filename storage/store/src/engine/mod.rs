@@ -1,11 +1,12 @@
-//! Ordered tables of bytes with atomic batches: what the rest of the crate asks of a database.
+//! The storage engine interface: ordered key-value tables with atomic batches.
 //!
-//! Two implementations with the same meaning: [`RocksEngine`] for nodes, [`MemoryEngine`] for
-//! simulation; one test suite runs on both. An engine knows neither records nor Raft.
+//! [`RocksEngine`] is used in production and [`MemoryEngine`] in simulation. One test suite runs
+//! against both. Engines know nothing about records or Raft.
 //!
-//! Invariant: a batch takes effect as a whole or not at all, across a crash too.
-//! Invariant: [`Durability::State`] writes are lost by a crash as a whole back to the last
-//! flush of the state, never in part: all state tables flush atomically.
+//! Invariant: a batch is atomic, even across a crash.
+//!
+//! Invariant: a crash rolls all state tables back to the same flush, because [`Durability::State`]
+//! writes are flushed atomically across tables.
 
 mod batch;
 mod error;
@@ -13,7 +14,7 @@ mod memory;
 mod rocks;
 mod rocks_floors;
 mod rocks_options;
-mod sealed;
+mod encrypted;
 mod table;
 
 use std::fmt;
@@ -24,28 +25,28 @@ use holdline_model::GroupId;
 pub use batch::{EngineBatch, Op};
 pub use error::{EngineCause, EngineError};
 pub use memory::{DiskFault, MemoryEngine};
-pub use rocks::{OnDamage, RocksEngine};
+pub use rocks::{OnCorruption, RocksEngine};
 pub use rocks_options::RocksOptions;
-pub use sealed::{ResealProgress, SealedEngine};
+pub use encrypted::{ReencryptionProgress, EncryptedEngine};
 pub use table::Table;
 
-/// What a scan calls for each key and value, in order, until it breaks.
+/// A scan callback. It receives each key and value in order until it returns `Break`.
 pub type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
 
-/// Keys with their values, each key greater than the one before.
+/// Key-value pairs in strictly ascending key order.
 pub type SortedEntries<'a, 'b> = &'a mut dyn Iterator<Item = (&'b [u8], &'b [u8])>;
 
-/// What [`Engine::stage_index`] has made: the entries, unless the engine keeps them in a file.
+/// Entries prepared by [`Engine::stage_index`]. Empty if the engine staged them in a file.
 #[derive(Debug)]
 pub struct StagedIndex(EngineBatch);
 
-/// Reads: of the newest state through an [`Engine`], of a fixed one through its view.
+/// Read access, either to the current state of an [`Engine`] or to a fixed view of it.
 pub trait Read {
-    /// The value of one key.
+    /// Returns the value of a key.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError>;
 
-    /// Calls `visit` for every key with `from <= key < to`, in the order of `direction`, until it
-    /// breaks. One scan sees one state of the table, whatever is written meanwhile.
+    /// Calls `visit` for every key in `range`, in the given order, until it breaks. A scan is not
+    /// affected by concurrent writes.
     fn scan(
         &self,
         table: Table,
@@ -55,88 +56,90 @@ pub trait Read {
     ) -> Result<(), EngineError>;
 }
 
-/// A database with the tables of [`Table`].
+/// A database with the tables listed in [`Table`].
 ///
-/// Every call may block on the disk. After a failed write the engine's contents are unknown until
-/// it is opened again; callers stop.
+/// Every method may block on disk I/O. After a failed write the contents are unknown until the
+/// engine is reopened, so callers must stop.
 pub trait Engine: Read + fmt::Debug + Send + Sync {
-    /// Writes a batch.
+    /// Writes a batch atomically.
     ///
     /// # Errors
-    /// [`EngineError::WrongTable`] if the batch has a table that the durability is not for; nothing
-    /// is written then. Any other error: the outcome is unknown.
+    /// [`EngineError::WrongTable`] if `durability` is not valid for one of the batch's tables, in
+    /// which case nothing is written. After any other error the outcome is unknown.
     fn write(&self, batch: EngineBatch, durability: Durability) -> Result<(), EngineError>;
 
-    /// A consistent view of all tables as they are now. Holds back the reclaiming of what is
-    /// overwritten meanwhile: do not keep it for long.
+    /// Returns a consistent view of all tables. Drop it promptly: it prevents overwritten data from
+    /// being reclaimed.
     fn view(&self) -> Box<dyn Read + '_>;
 
-    /// Makes all state written so far durable, in one atomic step, and the log with it.
+    /// Atomically makes all state written so far durable, together with the log.
     fn flush_state(&self) -> Result<(), EngineError>;
 
-    /// The key of the hashes in [`Table::CdrIndex`]; zeros where nothing is to be hidden.
+    /// Returns the key for the hashes in [`Table::CdrIndex`]. It is all zeros without encryption at
+    /// rest.
     fn index_key(&self) -> [u8; 16] {
         [0; 16]
     }
 
-    /// How many bytes a table has, about; 0 if that is not known.
-    fn about_bytes(&self, _table: Table) -> u64 {
+    /// Returns the estimated size of a table in bytes, or 0 if it is unknown.
+    fn estimated_bytes(&self, _table: Table) -> u64 {
         0
     }
 
-    /// Prepares entries of [`Table::CdrIndex`], at least one, without holding up a writer. What was staged before is
-    /// void.
+    /// Prepares one or more entries for [`Table::CdrIndex`] without blocking writers. Invalidates
+    /// any previously staged entries.
     fn stage_index(&self, entries: SortedEntries<'_, '_>) -> Result<StagedIndex, EngineError> {
         Ok(StagedIndex(EngineBatch::of(Table::CdrIndex, entries)))
     }
 
-    /// Sets what was staged, all or none. It may outlast a crash that takes earlier state.
+    /// Atomically adds the staged entries. They may survive a crash that loses earlier state
+    /// writes.
     fn ingest_index(&self, staged: StagedIndex) -> Result<(), EngineError> {
         self.write(staged.0, Durability::State)
     }
 
-    /// Whether what was ingested is merged far enough for more.
+    /// Returns true if compaction has caught up enough for another ingestion.
     fn may_ingest_index(&self) -> bool {
         true
     }
 
-    /// Entries of [`Table::CdrIndex`] about records of log entries before `index` may be dropped,
-    /// whenever it suits the engine.
+    /// Allows the engine to drop [`Table::CdrIndex`] entries for CDRs from log entries before
+    /// `index`.
     fn set_cdr_floor(&self, _group: GroupId, _index: u64) {}
 
-    /// Gives back the room of what was removed from a range. Takes as long as the range is large.
+    /// Reclaims the space of deleted keys in a range. The duration is proportional to the size of
+    /// the range.
     fn compact(&self, _table: Table, _range: KeyRange<'_>) -> Result<(), EngineError> {
         Ok(())
     }
 }
 
-/// How safe a written batch is when `write` returns.
+/// The durability of a batch when `write` returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// Survives a power cut, and so does everything written [`Durability::Buffered`] before. For
-    /// the log's tables.
+    /// Survives a power failure, as do all earlier [`Durability::Buffered`] writes. For log tables
+    /// only.
     Synced,
-    /// Survives the process; survives a power cut after the next synced write. For the log's tables.
+    /// Survives a process crash, and a power failure after the next synced write. For log tables
+    /// only.
     Buffered,
-    /// Survives after the next [`Engine::flush_state`]. For the state's tables.
+    /// Durable after the next [`Engine::flush_state`]. For state tables only.
     State,
 }
 
 /// The keys with `from <= key < to`.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyRange<'a> {
-    /// The first key.
+    /// The inclusive lower bound.
     pub from: &'a [u8],
-    /// The key after the last.
+    /// The exclusive upper bound.
     pub to: &'a [u8],
 }
 
-/// The order of a scan.
+/// The direction of a scan, by key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScanOrder {
-    /// Ascending.
     Forward,
-    /// Descending.
     Backward,
 }
 

@@ -1,9 +1,11 @@
-//! The engine for nodes: one RocksDB, one column family per table. The only file that names it.
+//! The production engine: one RocksDB database with one column family per table.
 //!
-//! - `atomic_flush`: all column families flush together, so what survives a crash is one state of
-//!   all tables with its applied mark. Log and vote are in the write-ahead log besides.
-//! - The write-ahead log is *not* recycled, since RocksDB refuses writes without it otherwise.
-//! - Recovery stops at the first damaged record (point in time): what follows was never synced.
+//! - `atomic_flush` flushes all column families together, so the state that survives a crash is
+//!   consistent with its applied marker. The log and the vote also go through the write-ahead log.
+//! - Write-ahead log files are *not* recycled, because RocksDB would then reject writes that bypass
+//!   the write-ahead log.
+//! - Recovery stops at the first corrupt record (point-in-time mode), which is normally an unsynced
+//!   tail. [`crate::log::SyncMark`] detects the loss of synced writes.
 
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
@@ -27,30 +29,30 @@ use crate::engine::{
 
 /// A RocksDB database.
 pub struct RocksEngine {
-    /// Before the others, because it is to be closed when `told` is dropped.
+    /// Declared first so that the database is closed before `on_corruption` is dropped.
     db: DB,
     path: PathBuf,
-    /// Set by the first failed write. RocksDB may come back from some failures by itself, but
-    /// what a failed sync has left on disk is unknown until the log is read again.
+    /// Set by the first failed write. RocksDB can recover from some failures on its own, but the
+    /// result of a failed sync is unknown until the log is read again.
     failed: AtomicBool,
     floors: Arc<CdrFloors>,
-    /// For the files that are ingested.
+    /// Options for the SST files that are ingested.
     index_options: Options,
-    /// Is told, once, what is damaged.
-    told: Option<OnDamage>,
-    damaged: AtomicBool,
+    /// Called once, when corruption is first detected.
+    on_corruption: Option<OnCorruption>,
+    corrupt: AtomicBool,
 }
 
-/// Is told what is damaged, in the words of the database, which name the file. It must not use the
-/// database.
-pub type OnDamage = Box<dyn Fn(&str) + Send + Sync>;
+/// A callback that receives a description of detected corruption, including the affected file or
+/// table. It must not use the database.
+pub type OnCorruption = Box<dyn Fn(&str) + Send + Sync>;
 
 impl RocksEngine {
-    /// Opens the database in the folder `path`, or makes it.
+    /// Opens or creates the database in the directory `path`.
     ///
     /// # Errors
-    /// [`EngineError::InUse`] if another process has it open, [`EngineError::Corrupt`] if it is
-    /// damaged, else [`EngineError::DiskFull`] or [`EngineError::Io`].
+    /// [`EngineError::InUse`] if another process has it open, [`EngineError::Corrupt`],
+    /// [`EngineError::DiskFull`] or [`EngineError::Io`].
     pub fn open(path: &Path, options: &RocksOptions) -> Result<Self, EngineError> {
         let cache = Cache::new_lru_cache(options.block_cache_bytes);
         let floors = Arc::new(CdrFloors::default());
@@ -63,28 +65,28 @@ impl RocksEngine {
         });
         let db = DB::open_cf_descriptors(&database_options(options), path, tables)
             .map_err(|cause| describe(path, cause))?;
-        let (failed, damaged) = (AtomicBool::new(false), AtomicBool::new(false));
+        let (failed, corrupt) = (AtomicBool::new(false), AtomicBool::new(false));
         let index_options = table_options(Table::CdrIndex, options, &cache);
-        Ok(Self { db, path: path.to_owned(), failed, floors, index_options, told: None, damaged })
+        Ok(Self { db, path: path.to_owned(), failed, floors, index_options, on_corruption: None, corrupt })
     }
 
-    /// Has `told` called, once, when stored bytes are found not to be what was written: nothing is
-    /// written any more then. It is dropped when the database is closed.
+    /// Registers a callback that is called once when corruption is detected, after which all writes
+    /// fail. The callback is dropped after the database is closed.
     #[must_use]
-    pub fn telling(mut self, told: OnDamage) -> Self {
-        self.told = Some(told);
+    pub fn on_corruption(mut self, on_corruption: OnCorruption) -> Self {
+        self.on_corruption = Some(on_corruption);
         self
     }
 
-    /// Turns RocksDB's text into a fact, and tells of damage.
+    /// Classifies a RocksDB error and reports the first corruption.
     fn describe(&self, cause: rocksdb::Error) -> EngineError {
         let error = describe(&self.path, cause);
         if let EngineError::Corrupt { cause, .. } = &error
-            && !self.damaged.swap(true, Ordering::AcqRel)
+            && !self.corrupt.swap(true, Ordering::AcqRel)
         {
             self.failed.store(true, Ordering::Release);
-            if let Some(told) = &self.told {
-                told(&cause.to_string());
+            if let Some(on_corruption) = &self.on_corruption {
+                on_corruption(&cause.to_string());
             }
         }
         error
@@ -104,7 +106,7 @@ impl RocksEngine {
             match op {
                 Op::Put(_, key, value) => out.put_cf(table, key, value),
                 Op::Delete(_, key) => out.delete_cf(table, key),
-                // RocksDB takes an inverted range for an error of the whole batch.
+                // RocksDB fails the whole batch if a range is inverted.
                 Op::DeleteRange(_, from, to) if from < to => out.delete_range_cf(table, from, to),
                 Op::DeleteRange(..) => {}
             }
@@ -156,8 +158,8 @@ impl Engine for RocksEngine {
         options.disable_wal(durability == Durability::State);
         self.db.write_opt(batch, &options).map_err(|cause| self.fail(cause))?;
         if durability == Durability::Synced && !mutant::is("ack-before-sync") {
-            // Not `set_sync`: that syncs at the head of the one queue of all writers, and apply's
-            // writes, which need no sync, would wait there for the log's.
+            // `set_sync` would sync at the head of RocksDB's single writer queue, which would make
+            // apply's unsynced writes wait for the log.
             self.db.flush_wal(true).map_err(|cause| self.fail(cause))?;
         }
         Ok(())
@@ -173,21 +175,21 @@ impl Engine for RocksEngine {
             Table::ALL.into_iter().map(|table| self.table(table)).collect::<Result<Vec<_>, _>>()?;
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        // An atomic flush covers the families with data; the unsynced tail of the write-ahead
-        // log matters only for those without any, and so for nothing. It is synced all the same:
-        // "durable" then has one meaning.
+        // The atomic flush already persists every column family that has data. The write-ahead log
+        // is synced as well, so that durability does not depend on that detail.
         self.db.flush_cfs_opt(&tables, &options).map_err(|cause| self.fail(cause))?;
         self.db.flush_wal(true).map_err(|cause| self.fail(cause))
     }
 
-    fn about_bytes(&self, table: Table) -> u64 {
+    fn estimated_bytes(&self, table: Table) -> u64 {
         let files = self.property(table, LIVE_BYTES).saturating_mul(COMPRESSION);
         files.saturating_add(self.property(table, MEMORY_BYTES))
     }
 
     fn stage_index(&self, entries: SortedEntries<'_, '_>) -> Result<StagedIndex, EngineError> {
         let file = self.path.join(STAGED);
-        // After a crash it may be a second name of a file of the database: it must not be written over.
+        // After a crash this may be a hard link to a live SST file, so unlink it instead of
+        // overwriting it.
         if let Err(cause) = fs::remove_file(&file)
             && cause.kind() != io::ErrorKind::NotFound
         {
@@ -204,7 +206,8 @@ impl Engine for RocksEngine {
         self.check()?;
         let mut options = IngestExternalFileOptions::default();
         options.set_move_files(true);
-        // Keys in memory between the file's must be flushed first; RocksDB would hold up all writers for that.
+        // Memtable keys that overlap the file must be flushed first. RocksDB would block all
+        // writers to do that, so flush explicitly and retry instead.
         options.set_allow_blocking_flush(false);
         let (table, file) = (self.table(Table::CdrIndex)?, self.path.join(STAGED));
         let ingest = || self.db.ingest_external_file_cf_opts(table, &options, vec![&file]);
@@ -218,7 +221,7 @@ impl Engine for RocksEngine {
     }
 
     fn may_ingest_index(&self) -> bool {
-        self.property(Table::CdrIndex, UNMERGED_FILES) < MOST_UNMERGED
+        self.property(Table::CdrIndex, LEVEL0_FILES) < MAX_LEVEL0_FILES
     }
 
     fn set_cdr_floor(&self, group: GroupId, index: u64) {
@@ -253,7 +256,7 @@ impl Read for RocksView<'_> {
     ) -> Result<(), EngineError> {
         let table = self.engine.table(table)?;
         let mut options = read_options(range);
-        // A view reads whole tables once: that must not push the hot blocks out of the cache.
+        // A view scans whole tables once, which must not evict hot blocks from the cache.
         options.fill_cache(false);
         let iterator = self.snapshot.raw_iterator_cf_opt(table, options);
         walk(self.engine, iterator, range, direction, visit)
@@ -326,7 +329,7 @@ fn database_options(options: &RocksOptions) -> Options {
     out.set_max_total_wal_size(options.max_wal_bytes);
     out.set_max_open_files(options.max_open_files);
     out.set_max_background_jobs(options.background_jobs);
-    // Spreads the writing back of flushes and compactions, which would otherwise delay a sync.
+    // Write back flushes and compactions incrementally, so that they do not delay log syncs.
     out.set_bytes_per_sync(1 << 20);
     out.set_keep_log_file_num(4);
     out.set_max_log_file_size(4 << 20);
@@ -344,37 +347,39 @@ fn table_options(table: Table, options: &RocksOptions, cache: &Cache) -> Options
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     blocks.set_format_version(5);
     if matches!(table, Table::Cdrs | Table::CdrIndex) {
-        // Written once, read seldom, and most of what is on disk.
+        // These tables are written once, rarely read, and make up most of the data.
         blocks.set_block_size(32 << 10);
     }
     if table == Table::Calls {
-        // Each admission asks for a call that does not exist.
+        // Every admission looks up a call that does not exist yet.
         blocks.set_bloom_filter(10.0, false);
     }
     let mut out = Options::default();
     if table == Table::Calls {
-        // The same for what is not in a file yet. A call takes some KiB of the memtable, and some ten bits of this.
+        // Use a Bloom filter for the memtable too. A call takes a few KiB, so this ratio leaves
+        // enough bits per key.
         out.set_memtable_whole_key_filtering(true);
         out.set_memtable_prefix_bloom_ratio(0.005);
     }
     out.set_block_based_table_factory(&blocks);
     out.set_write_buffer_size(options.table_write_buffer_bytes);
     out.set_max_write_buffer_number(4);
-    let is_kept_long = matches!(table, Table::Cdrs | Table::CdrIndex);
-    let compression = if is_kept_long { DBCompressionType::Zstd } else { DBCompressionType::Lz4 };
+    let is_archival = matches!(table, Table::Cdrs | Table::CdrIndex);
+    let compression = if is_archival { DBCompressionType::Zstd } else { DBCompressionType::Lz4 };
     out.set_compression_type(compression);
     out.set_level_compaction_dynamic_level_bytes(true);
     if table == Table::CdrIndex {
-        // Each new file overlaps all older ones, so each merge writes a whole level anew.
+        // Every new file overlaps all older ones, so each compaction rewrites a whole level.
         out.set_level_zero_file_num_compaction_trigger(8);
     }
-    // Writes slow down and stop far later than by default: a stall stops the whole node.
+    // A write stall stops the whole node, so throttle much later than by default.
     out.set_level_zero_slowdown_writes_trigger(40);
     out.set_level_zero_stop_writes_trigger(80);
     out
 }
 
-/// Turns RocksDB's text into a fact. It has no code for a full disk or a taken lock.
+/// Classifies a RocksDB error. A full disk and a held lock have no error code and are recognized by
+/// their message.
 fn describe(path: &Path, error: rocksdb::Error) -> EngineError {
     let path = path.to_owned();
     let text: &str = error.as_ref();
@@ -393,20 +398,19 @@ fn describe(path: &Path, error: rocksdb::Error) -> EngineError {
     }
 }
 
-/// A column family is not there although the database was opened with it.
 #[derive(Debug, thiserror::Error)]
-#[error("there is no table {0:?}")]
+#[error("column family {0:?} is missing")]
 struct MissingTable(Table);
 
 const LIVE_BYTES: &str = "rocksdb.estimate-live-data-size";
 const MEMORY_BYTES: &str = "rocksdb.cur-size-all-mem-tables";
-const UNMERGED_FILES: &str = "rocksdb.num-files-at-level0";
+const LEVEL0_FILES: &str = "rocksdb.num-files-at-level0";
 
-/// Half of those at which all writes slow down.
-const MOST_UNMERGED: u64 = 20;
+/// The number of level-0 files at which ingestion pauses: half the write slowdown trigger.
+const MAX_LEVEL0_FILES: u64 = 20;
 
-/// The file of [`Engine::stage_index`].
+/// The file written by [`Engine::stage_index`].
 const STAGED: &str = "index.new";
 
-/// How much longer records are than what is on disk, about.
+/// The assumed compression ratio, for size estimates.
 const COMPRESSION: u64 = 2;

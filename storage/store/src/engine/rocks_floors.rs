@@ -1,5 +1,5 @@
-//! Drops entries of the index of call detail records when their records are purged: by a filter of
-//! RocksDB's compaction, since removing them one by one would cost as much as making them.
+//! A compaction filter that drops the index entries of purged CDRs. Deleting the entries
+//! individually would cost as much as creating them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,19 +10,19 @@ use rocksdb::{CompactionDecision, Options};
 
 use crate::tables::is_index_entry_below;
 
-/// For each group: the log index below which there are no records any more.
+/// For each group, the log index below which all CDRs have been purged.
 #[derive(Debug, Default)]
 pub(super) struct CdrFloors(RwLock<BTreeMap<GroupId, u64>>);
 
 impl CdrFloors {
-    /// Records of entries before `index` are purged.
+    /// Records that the CDRs of log entries before `index` have been purged.
     pub(super) fn raise(&self, group: GroupId, index: u64) {
         let mut floors = self.0.write();
         floors.insert(group, index);
     }
 
-    /// Sets up a table so that what lies below goes when it is compacted; a file that nobody touches
-    /// is compacted within [`PERIOD_S`].
+    /// Installs the filter on a table. Files that are not compacted for other reasons are compacted
+    /// every [`PERIOD_S`] seconds.
     pub(super) fn drop_below(floors: &Arc<Self>, options: &mut Options) {
         let floors = Arc::clone(floors);
         options.set_compaction_filter("cdr-floor", move |_level, key: &[u8], _value: &[u8]| {

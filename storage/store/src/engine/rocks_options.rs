@@ -1,20 +1,21 @@
-//! The settings of a RocksDB engine, with defaults for a node with 2 GiB of memory.
+//! RocksDB settings. The defaults suit a node with 2 GiB of memory.
 
 
-/// How much memory and how many files the database may use.
+/// Memory and file limits of the database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RocksOptions {
-    /// Cache of blocks read, in bytes.
+    /// Size of the block cache, in bytes.
     pub block_cache_bytes: usize,
-    /// Memory for writes not yet flushed, in bytes, of all tables together. Reaching it flushes.
+    /// Total size of all write buffers, in bytes. Reaching it triggers a flush.
     pub write_buffer_bytes: usize,
-    /// Memory for writes not yet flushed, in bytes, of one table. Reaching it flushes all tables.
+    /// Size of one table's write buffer, in bytes. Reaching it flushes all tables.
     pub table_write_buffer_bytes: usize,
-    /// Write-ahead log files, in bytes, at which all tables are flushed so that old files can go.
+    /// Total size of the write-ahead log, in bytes, at which all tables are flushed so that old
+    /// files can be deleted.
     pub max_wal_bytes: u64,
-    /// Files kept open at most.
+    /// Maximum number of open files.
     pub max_open_files: i32,
-    /// Threads that flush and compact.
+    /// Number of background threads for flushes and compactions.
     pub background_jobs: i32,
 }
 

@@ -1,4 +1,4 @@
-//! One suite for all engines, and the engines against each other.
+//! A conformance suite that runs against both engines, and a differential test between them.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -17,7 +17,7 @@ use crate::engine::{
 trait Subject: Sized {
     fn create() -> Self;
     fn engine(&self) -> &dyn Engine;
-    /// What a process that is killed now finds when it is started again.
+    /// Returns the engine as it would be found after killing the process and restarting it.
     fn killed(self) -> Self;
 }
 
@@ -37,13 +37,13 @@ impl Subject for MemoryEngine {
 
 struct Rocks {
     engine: RocksEngine,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Rocks {
-    fn open(folder: TempDir) -> Self {
+    fn open(dir: TempDir) -> Self {
         let options = RocksOptions { block_cache_bytes: 1 << 20, ..RocksOptions::default() };
-        Self { engine: RocksEngine::open(folder.path(), &options).unwrap(), folder }
+        Self { engine: RocksEngine::open(dir.path(), &options).unwrap(), dir }
     }
 }
 
@@ -56,25 +56,23 @@ impl Subject for Rocks {
         &self.engine
     }
 
-    /// The files of the running database are what its process would leave; closing it first
-    /// would flush it.
+    /// Copies the files of the open database, because closing it would flush it.
     fn killed(self) -> Self {
-        Self::open(copy_of(self.folder.path()))
+        Self::open(copy_of(self.dir.path()))
     }
 }
 
-/// A copy of a database that runs: made again when a file went away meanwhile, as those do that a flush
-/// has made needless.
-fn copy_of(folder: &Path) -> TempDir {
+/// Copies an open database. Retries if a background flush adds or removes files during the copy.
+fn copy_of(dir: &Path) -> TempDir {
     let names = || {
-        let entries = std::fs::read_dir(folder).unwrap();
+        let entries = std::fs::read_dir(dir).unwrap();
         entries.map(|entry| entry.unwrap().file_name()).collect::<BTreeSet<_>>()
     };
     loop {
         let (copy, before) = (TempDir::new().unwrap(), names());
         let copied: Result<Vec<_>, _> = before
             .iter()
-            .map(|name| std::fs::copy(folder.join(name), copy.path().join(name)))
+            .map(|name| std::fs::copy(dir.join(name), copy.path().join(name)))
             .collect();
         match copied {
             Ok(_) if names() == before => return copy,
@@ -131,7 +129,7 @@ fn reads_in_order<S: Subject>() {
     assert_eq!(seen, 1);
 }
 
-fn batches_keep_their_order<S: Subject>() {
+fn batch_writes_apply_in_order<S: Subject>() {
     let subject = S::create();
     let engine = subject.engine();
     put(engine, Table::Log, &[(1, 1), (2, 2), (3, 3)], Durability::Synced);
@@ -146,7 +144,7 @@ fn batches_keep_their_order<S: Subject>() {
     assert_eq!(left, [(vec![2], vec![9]), (vec![3], vec![3])]);
 }
 
-fn a_view_stands_still<S: Subject>() {
+fn a_view_is_unaffected_by_later_writes<S: Subject>() {
     let subject = S::create();
     let engine = subject.engine();
     put(engine, Table::Calls, &[(1, 1)], Durability::State);
@@ -158,7 +156,7 @@ fn a_view_stands_still<S: Subject>() {
     assert_eq!(view.get(Table::Meta, &[1]).unwrap(), None);
 }
 
-fn a_batch_of_the_wrong_table_is_refused<S: Subject>() {
+fn a_batch_with_the_wrong_durability_is_rejected<S: Subject>() {
     let subject = S::create();
     for (table, durability) in [
         (Table::Log, Durability::State),
@@ -167,13 +165,13 @@ fn a_batch_of_the_wrong_table_is_refused<S: Subject>() {
     ] {
         let mut batch = EngineBatch::new();
         batch.put(table, [1], vec![1]);
-        let refused = subject.engine().write(batch, durability);
-        assert!(matches!(refused, Err(EngineError::WrongTable { .. })));
+        let rejected = subject.engine().write(batch, durability);
+        assert!(matches!(rejected, Err(EngineError::WrongTable { .. })));
         assert_eq!(subject.engine().get(table, &[1]).unwrap(), None);
     }
 }
 
-fn a_crash_takes_the_state_back_to_its_last_flush_and_no_synced_entry<S: Subject>() {
+fn a_crash_preserves_flushed_state_and_synced_entries<S: Subject>() {
     let subject = S::create();
     put(subject.engine(), Table::Calls, &[(1, 1)], Durability::State);
     put(subject.engine(), Table::Meta, &[(0, 1)], Durability::State);
@@ -190,7 +188,7 @@ fn a_crash_takes_the_state_back_to_its_last_flush_and_no_synced_entry<S: Subject
     assert_eq!(all(engine, Table::Vote, ScanOrder::Forward), [(vec![1], vec![1])]);
 }
 
-fn what_is_ingested_is_newer_than_what_was_written_before<S: Subject>() {
+fn ingested_entries_override_earlier_writes<S: Subject>() {
     let subject = S::create();
     let engine = subject.engine();
     let mut batch = EngineBatch::new();
@@ -208,15 +206,15 @@ fn ingest(engine: &dyn Engine, keys: &[u8]) -> Result<(), EngineError> {
 }
 
 #[test]
-fn an_ingestion_that_broke_off_harms_nothing() {
+fn an_interrupted_ingestion_does_not_corrupt_the_database() {
     let rocks = Rocks::create();
     ingest(rocks.engine(), &[1, 3]).unwrap();
-    let mut files = std::fs::read_dir(rocks.folder.path()).unwrap().map(|it| it.unwrap().path());
+    let mut files = std::fs::read_dir(rocks.dir.path()).unwrap().map(|it| it.unwrap().path());
     let taken = files.find(|path| path.extension().is_some_and(|it| it == "sst")).unwrap();
-    // As after a crash between linking the file and removing its first name.
-    let left = rocks.folder.path().join("index.new");
+    // Simulate a crash between linking the file into the database and removing the staged name.
+    let left = rocks.dir.path().join("index.new");
     std::fs::hard_link(taken, &left).unwrap();
-    assert!(ingest(rocks.engine(), &[5, 4]).is_err(), "not in order");
+    assert!(ingest(rocks.engine(), &[5, 4]).is_err(), "unsorted keys must be rejected");
     assert!(!left.exists());
     ingest(rocks.engine(), &[2]).unwrap();
     assert_eq!(all(rocks.killed().engine(), Table::CdrIndex, ScanOrder::Forward).len(), 3);
@@ -235,26 +233,26 @@ macro_rules! suite {
 
 suite!(
     reads_in_order,
-    batches_keep_their_order,
-    a_view_stands_still,
-    what_is_ingested_is_newer_than_what_was_written_before,
-    a_batch_of_the_wrong_table_is_refused,
-    a_crash_takes_the_state_back_to_its_last_flush_and_no_synced_entry,
+    batch_writes_apply_in_order,
+    a_view_is_unaffected_by_later_writes,
+    ingested_entries_override_earlier_writes,
+    a_batch_with_the_wrong_durability_is_rejected,
+    a_crash_preserves_flushed_state_and_synced_entries,
 );
 
 #[test]
-fn a_second_open_says_that_the_database_is_in_use() {
+fn opening_a_database_twice_fails_with_in_use() {
     let rocks = Rocks::create();
-    let second = RocksEngine::open(rocks.folder.path(), &RocksOptions::default());
+    let second = RocksEngine::open(rocks.dir.path(), &RocksOptions::default());
     assert!(matches!(second, Err(EngineError::InUse { .. })), "{second:?}");
 }
 
 #[test]
-fn a_damaged_database_is_refused() {
+fn a_corrupt_database_is_rejected() {
     let rocks = Rocks::create();
     put(rocks.engine(), Table::Calls, &[(1, 1)], Durability::State);
     rocks.engine().flush_state().unwrap();
-    let copy = copy_of(rocks.folder.path());
+    let copy = copy_of(rocks.dir.path());
     let manifest = std::fs::read_dir(copy.path())
         .unwrap()
         .map(|entry| entry.unwrap().path())

@@ -1,33 +1,30 @@
-//! The tables of an engine. The name of each is part of the persisted format.
+//! The tables of an engine. Their names and ordinals are part of the storage format.
 
-/// A table: a column family in RocksDB.
+/// A table, stored as a column family in RocksDB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Table {
-    /// Raft log entries.
     Log,
-    /// Hard state: vote, committed mark, purge mark, the mark of a running installation.
+    /// Raft hard state, log markers and node-local data. See [`crate::log`].
     Vote,
-    /// Applied mark, membership, cluster record.
+    /// The applied marker, the membership and other per-group records.
     Meta,
-    /// Nodes.
     Nodes,
-    /// Slots.
     Slots,
-    /// Calls, tombstones included.
+    /// Calls, including tombstones.
     Calls,
     /// Call detail records.
     Cdrs,
-    /// When tombstones are due.
+    /// Tombstone expiry times.
     Expiry,
     /// Users of local domains.
     Users,
-    /// Bindings by address of record.
+    /// Registration bindings by address of record.
     Locations,
-    /// When bindings end.
+    /// Binding expiry times.
     BindingEnds,
     /// Limits and the state of their buckets.
     Limits,
-    /// Where to find call detail records; made by each node from its own.
+    /// The CDR search index, which each node builds locally.
     CdrIndex,
 }
 
@@ -49,8 +46,8 @@ impl Table {
         Self::CdrIndex,
     ];
 
-    /// The tables that a snapshot holds. [`Self::Meta`] is last: the applied mark is written
-    /// after what it vouches for. [`Self::CdrIndex`] is not in it: each node makes its own.
+    /// The replicated tables. [`Self::Meta`] comes last, so that the applied marker is written
+    /// after the data that it covers. [`Self::CdrIndex`] is node-local and not included.
     pub const STATE: [Self; 10] = [
         Self::Nodes,
         Self::Slots,
@@ -64,7 +61,7 @@ impl Table {
         Self::Meta,
     ];
 
-    /// The table's name on disk.
+    /// Returns the table's name on disk.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -84,20 +81,20 @@ impl Table {
         }
     }
 
-    /// Whether it belongs to the replicated state, or follows from it: it is rebuilt from the log
-    /// after a crash.
+    /// Returns true if the table is part of the replicated state or derived from it. Such tables
+    /// are rebuilt from the log after a crash.
     #[must_use]
     pub const fn is_state(self) -> bool {
         !matches!(self, Self::Log | Self::Vote)
     }
 
-    /// The table's number: its place in [`Self::ALL`], and its ordinal in snapshots.
+    /// Returns the table's position in [`Self::ALL`], which identifies it in snapshots and backups.
     #[must_use]
     pub const fn ordinal(self) -> u8 {
         self as u8
     }
 
-    /// The table with that number.
+    /// Returns the table with the given ordinal.
     #[must_use]
     pub fn from_ordinal(ordinal: u8) -> Option<Self> {
         Self::ALL.get(usize::from(ordinal)).copied()

@@ -1,5 +1,5 @@
-//! Bytes that nobody encoded: they are refused, or mean something, but never do harm.
-#![allow(clippy::indexing_slicing, reason = "a test: a failure is to end it")]
+//! Tests that decoding arbitrary bytes never panics or allocates without bound.
+#![allow(clippy::indexing_slicing, reason = "tests fail by panicking")]
 
 use holdline_codec::{
     AMPLIFICATION, CodecError, decode, decode_command, decode_message, encode, encode_command,
@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use crate::formats::samples::{call, call_id, commands};
 
-/// The encoding of a number of eight bytes in the format.
+/// Returns the codec's encoding of a 64-bit number.
 fn long(number: u64) -> Vec<u8> {
     let mut bytes = vec![253];
     bytes.extend_from_slice(&number.to_le_bytes());
@@ -17,7 +17,7 @@ fn long(number: u64) -> Vec<u8> {
 }
 
 #[test]
-fn a_length_that_the_input_cannot_hold_is_refused_before_it_is_allocated() {
+fn an_impossible_length_is_rejected_before_allocation() {
     for claimed in
         [AMPLIFICATION as u64 * (4 << 10) + 1, u64::from(u32::MAX), u64::MAX / 2, u64::MAX]
     {
@@ -29,7 +29,7 @@ fn a_length_that_the_input_cannot_hold_is_refused_before_it_is_allocated() {
 }
 
 #[test]
-fn large_values_are_read_back_in_every_size_class() {
+fn large_values_round_trip_in_every_size_class() {
     for len in [0, 1, 4 << 10, (4 << 10) + 1, 64 << 10, 1 << 20, (4 << 20) - 8] {
         let numbers = vec![1_u64; len / 2];
         assert_eq!(decode::<Vec<u64>>(&encode(&numbers).unwrap()).unwrap(), numbers);
@@ -40,7 +40,7 @@ fn large_values_are_read_back_in_every_size_class() {
 
 proptest! {
     #[test]
-    fn noise_never_panics(mut bytes in proptest::collection::vec(any::<u8>(), 0..2048), versioned: bool) {
+    fn random_input_never_panics(mut bytes in proptest::collection::vec(any::<u8>(), 0..2048), versioned: bool) {
         if let (true, Some(first)) = (versioned, bytes.first_mut()) {
             *first = holdline_codec::FORMAT_VERSION;
         }
@@ -53,7 +53,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_encodings_never_panic_and_are_canonical(at: prop::sample::Index, value: u8, which: prop::sample::Index) {
+    fn corrupt_input_never_panics_and_round_trips_if_accepted(at: prop::sample::Index, value: u8, which: prop::sample::Index) {
         let commands = commands();
         let mut bytes = encode_command(&which.get(&commands).1).unwrap();
         let at = at.index(bytes.len());
@@ -65,7 +65,7 @@ proptest! {
     }
 
     #[test]
-    fn cut_encodings_are_refused(cut: prop::sample::Index) {
+    fn truncated_input_is_rejected(cut: prop::sample::Index) {
         let bytes = encode(&call(call_id(1, 2), Phase::Answered)).unwrap();
         let cut = cut.index(bytes.len());
         prop_assert!(decode::<CallRecord>(&bytes[..cut]).is_err());

@@ -1,5 +1,5 @@
-//! One value of every persisted record and command variant, with every field set to something
-//! that tells it from its neighbours.
+//! A sample of every persisted record and command variant. Fields have distinct values, so that a
+//! mix-up is detected.
 
 pub(crate) mod access;
 pub(crate) mod alarm;
@@ -340,7 +340,7 @@ fn lease_tokens(at: Millis) -> LeaseTokens {
     }
 }
 
-/// Limits with every field set.
+/// Returns a limit configuration with every field set.
 pub(crate) fn limits() -> LimitConfig {
     let matches = || Match {
         operation: vec![Operation::Invite, Operation::Api],
@@ -402,7 +402,7 @@ pub(crate) fn limits() -> LimitConfig {
     }
 }
 
-/// Every kind of record that limits write: made as they are, by using them.
+/// Returns one of each kind of limit record, produced by exercising a limit table.
 pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
     let mut table = LimitTable::default();
     let mut config = limits();
@@ -411,8 +411,8 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
     table.tick(NodeId(2), Millis(1000));
     table.lease(&LeaseTokens { class: "all".into(), ..lease_tokens(Millis(1001)) }).unwrap();
     let (_, command) = commands().swap_remove(0);
-    let Command::Call(command) = command else { panic!("the first command is of a call") };
-    let CallChange::Admit(admit) = command.change else { panic!("it is an admission") };
+    let Command::Call(command) = command else { panic!("the first sample must be a call command") };
+    let CallChange::Admit(admit) = command.change else { panic!("the first sample must be an admission") };
     for cseq in 0..3 {
         let admit = Admit { cseq, ..(*admit).clone() };
         table.admit(NodeId(2), Millis(1002), command.call, &admit);
@@ -422,7 +422,7 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
         TableChange::Levels(..) => "levels",
         TableChange::Bucket(..) => "bucket",
         TableChange::Lease(..) => "lease",
-        TableChange::Rejection(..) => "refusal",
+        TableChange::Rejection(..) => "rejection",
     };
     let changes = table.take_changes().into_iter().filter_map(|(_, change)| change);
     changes.map(|change| (name(&change), change)).collect()
@@ -432,7 +432,7 @@ pub(crate) fn identifier_key() -> IdentifierKey {
     IdentifierKey::new(std::array::from_fn(|at| u8::try_from(at).unwrap()))
 }
 
-/// Every command variant, and every change of a call.
+/// Returns every command variant, including every call change.
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let at = Millis(1000);
     let mut all: Vec<_> = changes()

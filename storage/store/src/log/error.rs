@@ -1,63 +1,51 @@
-//! Why the log did not do what it was asked.
+//! Raft log errors.
 
 use crate::engine::EngineError;
 
-/// A failure of the log. Cheap to clone: one failed sync is reported to everybody who waited.
+/// A log error. It is cheap to clone, because one failed sync is reported to every waiter.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum LogError {
-    /// A write or sync failed, now or earlier. Fatal: the log takes no more changes.
-    #[error("the log could not be written and takes no more entries")]
+    /// This or an earlier write failed. The log accepts no further changes.
+    #[error("a write to the Raft log failed, so it accepts no more entries")]
     Failed {
-        /// The first failure.
         #[source]
         cause: EngineError,
     },
-    /// Entries could not be read.
-    #[error("the log could not be read")]
+    #[error("cannot read the Raft log")]
     Read {
-        /// Why.
         #[source]
         cause: EngineError,
     },
-    /// An entry does not follow the last one.
-    #[error("entry {index} does not follow: the next entry is {next}")]
+    #[error("cannot append log entry {index}: expected entry {next}")]
     Gap {
-        /// The entry's index.
         index: u64,
-        /// The index that would follow.
         next: u64,
     },
-    /// Entries are to be removed that the state has not made durable yet: flush it first.
-    #[error("cannot purge up to entry {asked}: the state is durable up to {flushed} only")]
+    /// The state must be flushed before these entries can be purged.
+    #[error("cannot purge the log up to entry {requested}: the state is only durable up to entry {flushed}")]
     PurgeBeyondState {
-        /// The last entry to be removed.
-        asked: u64,
-        /// The last entry whose effect is durable.
+        /// The last entry to be purged.
+        requested: u64,
+        /// The last entry whose effects are durable.
         flushed: u64,
     },
-    /// The purge mark cannot be read or written.
-    #[error("the purge mark of the log is damaged: {text}")]
+    #[error("the purge marker of the Raft log is corrupt: {text}")]
     PurgeMark {
-        /// What is wrong with it.
         text: String,
     },
-    /// The database has lost what was synced: a part of its write-ahead log is damaged.
     #[error(
-        "the log ends at synced write {found}, and {marked} were made: its write-ahead log is damaged"
+        "the Raft log contains only {found} of {marked} synced writes: the write-ahead log is corrupt"
     )]
     Lost {
-        /// The last one that is there.
+        /// The number of synced writes found in the database.
         found: u64,
-        /// The last one that was made.
+        /// The number recorded in the sync marker file.
         marked: u64,
     },
-    /// The flusher thread could not be started.
-    #[error("the log's thread could not be started: {text}")]
+    #[error("cannot start the log flusher thread: {text}")]
     NoThread {
-        /// What the system said.
         text: String,
     },
-    /// The log was closed.
-    #[error("the log is closed")]
+    #[error("the Raft log is closed")]
     Closed,
 }

@@ -1,4 +1,4 @@
-//! The one thread that writes the log, and the queue before it.
+//! The flusher thread, which performs all log writes, and its queue.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,32 +17,33 @@ use crate::log::keys::{PurgedMark, store_key, synced_key};
 use crate::log::window::LogWindow;
 use crate::log::{LogError, LogOptions, SyncMark, SyncedWrites};
 
-/// Called when something is queued in a log without a thread: whoever is woken calls
-/// [`LogStore::flush_queued`](crate::LogStore::flush_queued). It must not call the log itself.
+/// Called when a change is queued on a log that has no flusher thread. It must arrange for
+/// [`LogStore::flush_queued`](crate::LogStore::flush_queued) to be called later, and must not call
+/// the log itself.
 pub type WakeFlusher = Box<dyn Fn() + Send + Sync>;
 
-/// What the log's users and its flusher share.
+/// State shared between the log's handles and the flusher.
 pub(super) struct LogShared {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) group: GroupId,
     options: LogOptions,
     inner: Mutex<LogState>,
-    /// Something was queued, or the log was closed.
+    /// Signaled when a job is queued or the log is closed.
     work: Condvar,
-    /// The queue was emptied, or the log failed.
-    room: Condvar,
-    /// Whom to wake in place of the thread.
+    /// Signaled when the queue is drained, or the log fails or is closed.
+    not_full: Condvar,
+    /// Replaces the flusher thread in simulation.
     wake: Option<WakeFlusher>,
-    /// Tells this store from others of the same node.
+    /// The store ID, which distinguishes this store from others that the node has had.
     store: u64,
-    /// How many writes were synced.
+    /// The number of synced writes.
     synced: AtomicU64,
-    /// Where that is noted beside the database.
+    /// The file outside the database that also records `synced`.
     mark: Option<SyncMark>,
     meters: LogMeters,
 }
 
-/// The metrics of each write: looking one up costs more than recording.
+/// Cached metric handles. Looking up a metric costs more than recording a value.
 struct LogMeters {
     bytes: Counter,
     seconds: Histogram,
@@ -50,24 +51,24 @@ struct LogMeters {
     jobs: Histogram,
 }
 
-/// What the lock guards: the log as its users see it, and the queue.
+/// The log as its readers see it, and the write queue.
 pub(super) struct LogState {
     pub(super) window: LogWindow,
     pub(super) vote: Option<Bytes>,
     pub(super) committed: Option<Bytes>,
-    /// The committed mark is newer than the stored one. It is written with whatever is next.
+    /// True if the committed marker is newer than the stored one. It is saved with the next write.
     pub(super) committed_unsaved: bool,
     pub(super) purged: Option<PurgedMark>,
     pub(super) state_flushed: Option<u64>,
     queue: VecDeque<LogJob>,
     queued_bytes: usize,
-    /// How many wait for room in the queue.
-    waiting: usize,
+    /// The number of callers blocked on a full queue.
+    pub(super) waiting: usize,
     failed: Option<EngineError>,
     closed: bool,
 }
 
-/// The running thread. Dropping it lets the thread write what is queued and end.
+/// The flusher thread. Dropping this writes the remaining queue and stops the thread.
 pub(super) struct Flusher {
     shared: Arc<LogShared>,
     thread: Option<JoinHandle<()>>,
@@ -88,13 +89,13 @@ impl Drop for Flusher {
     fn drop(&mut self) {
         self.shared.lock().closed = true;
         self.shared.work.notify_all();
-        self.shared.room.notify_all();
+        self.shared.not_full.notify_all();
         let Some(thread) = self.thread.take() else { return };
-        // A callback may hold the last clone of the log: the thread cannot wait for itself.
+        // A callback may drop the last handle on the flusher thread, which cannot join itself.
         if thread.thread().id() != thread::current().id() && thread.join().is_err() {
             tracing::error!(
                 event = "log.flusher_panicked",
-                "the log's flusher thread had panicked"
+                "the log flusher thread panicked"
             );
         }
     }
@@ -130,8 +131,7 @@ impl LogState {
         }
     }
 
-    /// Everything that is queued, and the committed mark if it is to be written; empty if nothing is
-    /// queued.
+    /// Drains the queue. If it was not empty, also includes an unsaved committed marker.
     fn take_queued(&mut self) -> VecDeque<LogJob> {
         self.queued_bytes = 0;
         let mut jobs = std::mem::take(&mut self.queue);
@@ -141,7 +141,7 @@ impl LogState {
         jobs
     }
 
-    /// The committed mark, if it is to be written.
+    /// Returns a job that saves the committed marker, if it has changed.
     fn unsaved_mark(&mut self) -> Option<LogJob> {
         let unsaved = std::mem::take(&mut self.committed_unsaved);
         let mark = self.committed.clone().filter(|_| unsaved)?;
@@ -158,7 +158,7 @@ impl LogShared {
         synced: SyncedWrites,
         wake: Option<WakeFlusher>,
     ) -> Self {
-        let (work, room) = (Condvar::new(), Condvar::new());
+        let (work, not_full) = (Condvar::new(), Condvar::new());
         let inner = Mutex::new(inner);
         let SyncedWrites { store, count } = synced;
         let synced = AtomicU64::new(count);
@@ -168,11 +168,11 @@ impl LogShared {
             entries: holdline_metrics::log_batch_entries(),
             jobs: holdline_metrics::log_batch_writes(),
         };
-        Self { engine, group, options, inner, work, room, wake, store, synced, mark: None, meters }
+        Self { engine, group, options, inner, work, not_full, wake, store, synced, mark: None, meters }
     }
 
-    /// Notes synced writes from now on.
-    pub(super) fn keep(&mut self, mark: SyncMark) {
+    /// Records all further synced writes in `mark`.
+    pub(super) fn set_mark(&mut self, mark: SyncMark) {
         self.mark = Some(mark);
     }
 
@@ -184,15 +184,15 @@ impl LogShared {
         self.inner.lock()
     }
 
-    /// Locks, unless nothing can be written any more.
+    /// Locks the state, or fails if the log has failed or is closed.
     pub(super) fn usable(&self) -> Result<MutexGuard<'_, LogState>, LogError> {
         let inner = self.lock();
         inner.check()?;
         Ok(inner)
     }
 
-    /// Locks, with room for one more job in the queue.
-    pub(super) fn wait_for_room(&self) -> Result<MutexGuard<'_, LogState>, LogError> {
+    /// Locks the state once the queue has capacity for another job.
+    pub(super) fn wait_for_capacity(&self) -> Result<MutexGuard<'_, LogState>, LogError> {
         let mut inner = self.lock();
         let mut counted = false;
         loop {
@@ -207,14 +207,14 @@ impl LogShared {
                 counted = true;
             }
             if self.wake.is_some() {
-                // Nobody else makes room: the caller is on the only thread.
+                // There is no flusher thread, so the caller must drain the queue itself.
                 drop(inner);
                 self.flush_queued();
                 inner = self.lock();
                 continue;
             }
             inner.waiting += 1;
-            self.room.wait(&mut inner);
+            self.not_full.wait(&mut inner);
             inner.waiting -= 1;
         }
     }
@@ -229,24 +229,24 @@ impl LogShared {
         }
     }
 
-    /// Writes what is queued, as the thread would.
+    /// Writes all queued jobs on the calling thread.
     pub(super) fn flush_queued(&self) {
         let jobs = self.lock().take_queued();
         if !jobs.is_empty() {
-            self.carry_out(jobs);
+            self.process(jobs);
         }
     }
 
     fn run(&self) {
         while let Some(jobs) = self.take() {
-            if !self.carry_out(jobs) {
+            if !self.process(jobs) {
                 return;
             }
         }
     }
 
-    /// Writes jobs and tells those who wait; false if the log has failed.
-    fn carry_out(&self, jobs: VecDeque<LogJob>) -> bool {
+    /// Writes the jobs and runs their callbacks. Returns false if the write failed.
+    fn process(&self, jobs: VecDeque<LogJob>) -> bool {
         match self.write(&jobs) {
             Ok(()) => {
                 self.report_written(jobs);
@@ -259,7 +259,8 @@ impl LogShared {
         }
     }
 
-    /// Waits for jobs and takes all there are; `None` when the log is closed and all is written.
+    /// Waits for jobs and drains the queue. Returns `None` once the log is closed and fully
+    /// written.
     fn take(&self) -> Option<VecDeque<LogJob>> {
         let mut inner = self.lock();
         while inner.queue.is_empty() {
@@ -269,11 +270,11 @@ impl LogShared {
             self.work.wait(&mut inner);
         }
         let jobs = inner.take_queued();
-        // To wake nobody is a system call, too.
+        // Skip the notification if no caller is waiting.
         let awaited = inner.waiting > 0;
         drop(inner);
         if awaited {
-            self.room.notify_all();
+            self.not_full.notify_all();
         }
         Some(jobs)
     }
@@ -302,7 +303,7 @@ impl LogShared {
         self.engine.write(batch, Durability::Synced)?;
         self.synced.store(number, Ordering::Release);
         if let Some(mark) = &self.mark {
-            mark.note(number);
+            mark.record(number);
         }
         self.meters.seconds.record(started.elapsed());
         self.meters.entries.record(count(entries));
@@ -333,14 +334,14 @@ impl LogShared {
         inner.queued_bytes = 0;
         let waiting = std::mem::take(&mut inner.queue);
         drop(inner);
-        self.room.notify_all();
+        self.not_full.notify_all();
         for on_durable in jobs.into_iter().chain(waiting).filter_map(|job| job.on_durable) {
             on_durable(Err(LogError::Failed { cause: cause.clone() }));
         }
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "measures a metric; nothing is decided by it")]
+#[expect(clippy::disallowed_methods, reason = "used only for a metric")]
 fn now() -> Instant {
     Instant::now()
 }

@@ -1,4 +1,4 @@
-//! A change waiting for the flusher.
+//! Changes queued for the flusher.
 
 use bytes::Bytes;
 use holdline_model::GroupId;
@@ -7,33 +7,31 @@ use crate::engine::{EngineBatch, Table};
 use crate::log::LogError;
 use crate::log::keys::{committed_key, entry_key, purged_key, vote_key};
 
-/// Called once, on the flusher thread, when a change is durable or was lost. It must not block,
-/// nor call the log.
+/// Called once, on the flusher thread, when a change is durable or has failed. It must not block or
+/// call the log.
 pub type OnDurable = Box<dyn FnOnce(Result<(), LogError>) + Send>;
 
-/// A change, and who wants to know.
+/// A queued change and its completion callback.
 pub(super) struct LogJob {
     pub(super) change: LogChange,
     pub(super) on_durable: Option<OnDurable>,
 }
 
-/// What changes.
+/// A change to the log or the hard state.
 pub(super) enum LogChange {
-    /// Entries with consecutive indices, not empty, and the window's generation.
+    /// Appends consecutive entries. `generation` is the window's generation at that time.
     Append { entries: Vec<(u64, Bytes)>, generation: u64 },
-    /// Entries from this index to the end of the log, exclusive, go.
+    /// Removes the entries in `from..to` from the end of the log.
     Truncate { from: u64, to: u64 },
-    /// Entries from one index to another, exclusive, go; the purge mark.
+    /// Removes the entries in `from..to` from the start of the log and saves the purge marker.
     Purge { from: u64, to: u64, mark: Bytes },
-    /// The vote.
     Vote(Bytes),
-    /// The committed mark.
     Committed(Bytes),
 }
 
 impl LogChange {
-    /// Whether somebody relies on it when it is reported: purges and committed marks are only
-    /// hints, and a crash that takes them back does no harm.
+    /// Returns true if the change must be synced. Purges and committed markers are only hints, so
+    /// losing them in a crash is harmless.
     pub(super) const fn needs_sync(&self) -> bool {
         match self {
             Self::Append { .. } | Self::Truncate { .. } | Self::Vote(_) => true,

@@ -1,4 +1,4 @@
-//! Keys of the log and of the hard state, and the purge mark.
+//! Keys of log entries and hard state, and the purge marker.
 
 use bytes::Bytes;
 use holdline_model::GroupId;
@@ -6,56 +6,52 @@ use serde::{Deserialize, Serialize};
 
 use crate::tables::TableKey;
 
-/// What was purged last.
+/// Identifies the last purged entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PurgedMark {
-    /// The last entry removed.
+    /// The entry's index.
     pub index: u64,
-    /// What the Raft glue keeps of that entry (its log id).
+    /// The entry's log ID, as encoded by the Raft layer.
     pub mark: Bytes,
 }
 
-/// An entry's key.
 pub(super) fn entry_key(group: GroupId, index: u64) -> TableKey {
     TableKey::new(group).u64(index)
 }
 
-/// The key of the vote.
 pub(super) fn vote_key(group: GroupId) -> TableKey {
     TableKey::new(group).u8(0)
 }
 
-/// The key of the committed mark.
 pub(super) fn committed_key(group: GroupId) -> TableKey {
     TableKey::new(group).u8(1)
 }
 
-/// The key of the purge mark.
 pub(super) fn purged_key(group: GroupId) -> TableKey {
     TableKey::new(group).u8(2)
 }
 
-/// The key of the mark of a running installation.
+/// Returns the key of the marker for a snapshot installation in progress.
 pub(crate) fn installing_key(group: GroupId) -> TableKey {
     TableKey::new(group).u8(3)
 }
 
-/// The key of the number of the last synced write.
+/// Returns the key of the synced write counter.
 pub(super) fn synced_key(group: GroupId) -> TableKey {
     TableKey::new(group).u8(4)
 }
 
-/// The key of the number by which this store is told from others of the same node.
+/// Returns the key of the store ID.
 pub(super) fn store_key(group: GroupId) -> TableKey {
     TableKey::new(group).u8(5)
 }
 
-/// The key of an event in the spool of the audit log.
+/// Returns the key of an event in the audit spool.
 pub(crate) fn spool_key(group: GroupId, number: u64) -> TableKey {
     TableKey::new(group).u8(6).u64(number)
 }
 
-/// The key of a rollup of call detail records.
+/// Returns the key of a CDR rollup.
 pub(crate) fn rollup_key(group: GroupId, tier: u8, at_ms: u64) -> TableKey {
     TableKey::new(group).u8(7).u8(tier).u64(at_ms)
 }
@@ -77,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn the_purge_mark_round_trips() {
+    fn the_purge_marker_round_trips() {
         let purged = PurgedMark { index: 300, mark: Bytes::from_static(b"ab") };
         let bytes = holdline_codec::encode(&purged).unwrap();
         assert_eq!(holdline_codec::decode::<PurgedMark>(&bytes).unwrap(), purged);

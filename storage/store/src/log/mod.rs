@@ -1,18 +1,28 @@
-//! The Raft log and hard state of one group, behind one flusher thread.
+//! The Raft log and hard state of one group.
 //!
-//! It knows indices and bytes; what the bytes mean is up to the Raft glue. Every change is queued
-//! in order and written by the flusher, which takes everything that waits at once: one batch, one
-//! sync, then all callbacks in order (group commit). Reads see a change as soon as it is queued.
+//! Entries are opaque bytes, identified by index. Changes are queued in order. The flusher thread
+//! drains the queue, writes one batch, syncs once and then runs the callbacks in order (group
+//! commit). Reads see a change as soon as it is queued.
 //!
-//! Keys: table `log`: group, index (u64); table `vote`: group and `0x00` vote, `0x01` committed
-//! mark, `0x02` purge mark ([`PurgedMark`]), `0x03` the mark of a running installation (`snapshot`), `0x04`
-//! the number of the last synced write (u64, big endian; `synced`), `0x05` the store's own number ([`SyncedWrites`]).
+//! Keys in table `log` are the group and the index (u64). Keys in table `vote` are the group and:
 //!
-//! Invariant: callbacks run in the order of the calls, each after its change is durable.
-//! Invariant: after a failed write nothing is written any more: what a failed sync left behind is
-//! unknown, and a second sync that succeeds proves nothing.
-//! Invariant: a log that knows of fewer synced writes than its [`SyncMark`] is not opened.
-//! Invariant: the log is not purged beyond what the state has flushed.
+//! | suffix | value |
+//! |---|---|
+//! | `0x00` | vote |
+//! | `0x01` | committed marker |
+//! | `0x02` | purge marker ([`PurgedMark`]) |
+//! | `0x03` | marker of a snapshot installation in progress |
+//! | `0x04` | number of synced writes (u64, big endian) |
+//! | `0x05` | store ID ([`SyncedWrites`]) |
+//! | `0x06`, number (u64) | spooled audit event |
+//! | `0x07`, tier (u8), time (u64) | CDR rollup |
+//!
+//! Invariants:
+//! - Callbacks run in call order, each after its change is durable.
+//! - Nothing is written after a failed write. The result of a failed sync is unknown, and a later
+//!   successful sync does not prove otherwise.
+//! - A log with fewer synced writes than its [`SyncMark`] cannot be opened.
+//! - The log is never purged beyond the flushed state.
 
 mod error;
 mod flusher;

@@ -1,20 +1,20 @@
-//! The bounds of the log's memory.
+//! Memory limits of the log.
 
 use std::num::NonZeroUsize;
 
 use serde::{Deserialize, Serialize};
 
-/// How much the log keeps in memory.
+/// Limits on the log's entry cache and write queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LogOptions {
-    /// Written entries kept for replication, at most.
+    /// Maximum number of written entries cached for replication.
     pub tail_entries: usize,
-    /// Written entries kept for replication, in bytes at most.
+    /// Maximum size of the written entries cached for replication, in bytes.
     pub tail_bytes: usize,
-    /// Changes waiting for the flusher, at most. A caller beyond that waits.
+    /// Maximum number of queued changes. Callers block while the queue is full.
     pub queue_jobs: NonZeroUsize,
-    /// Bytes waiting for the flusher, at most. A caller beyond that waits.
+    /// Maximum size of the queued changes, in bytes. Callers block while the queue is full.
     pub queue_bytes: NonZeroUsize,
 }
 

@@ -1,4 +1,4 @@
-//! The log as the Raft glue uses it.
+//! The log interface used by the Raft layer.
 
 use std::fmt;
 use std::hash::{BuildHasher as _, RandomState};
@@ -20,20 +20,20 @@ use crate::log::window::LogWindow;
 use crate::log::{LogError, LogOptions, SyncMark, SyncedWrites};
 use crate::tables::group_range;
 
-/// The log and hard state of one group. Clones share it; when the last is dropped, what is queued
-/// is written and the flusher thread ends.
+/// A shared handle to the log and hard state of one group. Dropping the last clone writes the
+/// remaining queue and stops the flusher thread.
 #[derive(Clone)]
 pub struct LogStore {
     shared: Arc<LogShared>,
-    /// Ends the thread, if there is one, when the last clone goes.
+    /// Stops the flusher thread, if there is one, when the last clone is dropped.
     _flusher: Option<Arc<Flusher>>,
 }
 
 impl LogStore {
-    /// Opens the log of a group and starts its flusher thread. Blocks on the disk.
+    /// Opens a group's log and starts its flusher thread. Blocks on disk I/O.
     ///
     /// # Errors
-    /// [`LogError::Read`], [`LogError::PurgeMark`], [`LogError::NoThread`].
+    /// [`LogError::Read`], [`LogError::PurgeMark`] or [`LogError::NoThread`].
     pub fn open(
         engine: Arc<dyn Engine>,
         group: GroupId,
@@ -42,10 +42,10 @@ impl LogStore {
         Self::start(Self::load(engine, group, options, None)?)
     }
 
-    /// As [`LogStore::open`]; the mark tells whether anything is lost, and is kept from now on.
+    /// Like [`LogStore::open`], but checks `mark` for lost writes and keeps it up to date.
     ///
     /// # Errors
-    /// [`LogError::Lost`], and those of [`LogStore::open`].
+    /// [`LogError::Lost`] or any error of [`LogStore::open`].
     pub fn open_marked(
         engine: Arc<dyn Engine>,
         group: GroupId,
@@ -58,7 +58,7 @@ impl LogStore {
             return Err(LogError::Lost { found, marked: mark.known() });
         }
         if let Some(shared) = Arc::get_mut(&mut shared) {
-            shared.keep(mark);
+            shared.set_mark(mark);
         }
         Self::start(shared)
     }
@@ -68,12 +68,13 @@ impl LogStore {
         Ok(Self { shared, _flusher: Some(Arc::new(flusher)) })
     }
 
-    /// As [`LogStore::open`], but without a thread: `wake` is called whenever something is queued,
-    /// and nothing is written before somebody calls [`LogStore::flush_queued`]. For simulation,
-    /// which decides how long a sync takes. What is queued when the last clone goes is lost.
+    /// Opens the log without a flusher thread, so that a simulation can control the timing of
+    /// syncs. `wake` is called whenever a change is queued. Changes are written by
+    /// [`LogStore::flush_queued`] or when the queue is full, and are lost if the last clone is
+    /// dropped first.
     ///
     /// # Errors
-    /// [`LogError::Read`], [`LogError::PurgeMark`].
+    /// [`LogError::Read`] or [`LogError::PurgeMark`].
     pub fn open_without_thread(
         engine: Arc<dyn Engine>,
         group: GroupId,
@@ -84,7 +85,8 @@ impl LogStore {
         Ok(Self { shared, _flusher: None })
     }
 
-    /// Writes everything that is queued, with one sync, and reports it. For a log without a thread.
+    /// Writes all queued changes with one sync and runs their callbacks. For logs without a flusher
+    /// thread.
     pub fn flush_queued(&self) {
         self.shared.flush_queued();
     }
@@ -107,24 +109,24 @@ impl LogStore {
         Ok(Arc::new(LogShared::new(engine, group, options, inner, synced, wake)))
     }
 
-    /// How many writes of this store are durable.
+    /// Returns the store ID and the number of synced writes.
     #[must_use]
     pub fn synced(&self) -> SyncedWrites {
         self.shared.synced()
     }
 
-    /// Appends entries with consecutive indices, the first following the last entry of the log (an
-    /// empty log may go on further up). Waits only while the flusher's queue is full.
+    /// Appends consecutive entries. The first must follow the last entry of the log, but an empty
+    /// log may continue at a higher index. Blocks only while the queue is full.
     ///
     /// # Errors
-    /// Nothing is appended, and `on_durable` is dropped without a call:
-    /// [`LogError::Gap`], [`LogError::Failed`], [`LogError::Closed`].
+    /// [`LogError::Gap`], [`LogError::Failed`] or [`LogError::Closed`]. Nothing is appended and
+    /// `on_durable` is not called.
     pub fn append(
         &self,
         entries: Vec<(u64, Bytes)>,
         on_durable: OnDurable,
     ) -> Result<(), LogError> {
-        let mut inner = self.room()?;
+        let mut inner = self.lock_for_write()?;
         check_order(&inner.window, &entries)?;
         inner.window.append(&entries);
         let generation = inner.window.generation();
@@ -133,16 +135,16 @@ impl LogStore {
         Ok(())
     }
 
-    /// Removes the entries after `last_kept`; all of them if `None`.
+    /// Removes all entries after `last_kept`, or the whole log if it is `None`.
     ///
     /// # Errors
-    /// [`LogError::Failed`], [`LogError::Closed`]; `on_durable` is then dropped without a call.
+    /// [`LogError::Failed`] or [`LogError::Closed`]. `on_durable` is not called.
     pub fn truncate_after(
         &self,
         last_kept: Option<u64>,
         on_durable: OnDurable,
     ) -> Result<(), LogError> {
-        let mut inner = self.room()?;
+        let mut inner = self.lock_for_write()?;
         let from = last_kept.map_or(0, |index| index.saturating_add(1)).max(inner.window.first());
         let to = inner.window.next();
         inner.window.truncate(from);
@@ -150,18 +152,18 @@ impl LogStore {
         Ok(())
     }
 
-    /// Removes the entries up to `index`, inclusive, and keeps `mark` (the log id of that entry).
-    /// The log may end before `index`, after the installation of a snapshot. Not synced: a crash may
-    /// bring entries back together with the old mark.
+    /// Removes the entries up to and including `index`, and saves `mark`, the log ID of that entry.
+    /// After a snapshot installation, `index` may be beyond the end of the log. The purge is not
+    /// synced, so a crash may restore the entries and the old marker.
     ///
     /// # Errors
-    /// [`LogError::PurgeBeyondState`] beyond [`LogStore::note_state_flushed`];
-    /// [`LogError::Failed`], [`LogError::Closed`].
+    /// [`LogError::PurgeBeyondState`] if `index` is beyond [`LogStore::note_state_flushed`],
+    /// [`LogError::Failed`] or [`LogError::Closed`].
     pub fn purge_to(&self, index: u64, mark: Bytes) -> Result<(), LogError> {
-        let mut inner = self.room()?;
+        let mut inner = self.lock_for_write()?;
         if inner.state_flushed.is_none_or(|flushed| index > flushed) {
             let flushed = inner.state_flushed.unwrap_or(0);
-            return Err(LogError::PurgeBeyondState { asked: index, flushed });
+            return Err(LogError::PurgeBeyondState { requested: index, flushed });
         }
         if inner.purged.as_ref().is_some_and(|purged| purged.index >= index) {
             return Ok(());
@@ -177,35 +179,35 @@ impl LogStore {
         Ok(())
     }
 
-    /// Whether the log may be purged up to `index`.
+    /// Returns true if the log may be purged up to `index`.
     #[must_use]
     pub fn is_state_flushed(&self, index: u64) -> bool {
         self.shared.lock().state_flushed.is_some_and(|flushed| index <= flushed)
     }
 
-    /// Says that the effects of all entries up to `index` are durable in the state: they were
-    /// applied before a [`crate::StateStore::flush`] that has returned, or read when it was opened.
+    /// Records that the effects of all entries up to `index` are durable, because they were applied
+    /// before a completed [`crate::StateStore::flush`] or were present when the state was opened.
     pub fn note_state_flushed(&self, index: u64) {
         let mut inner = self.shared.lock();
         inner.state_flushed = inner.state_flushed.max(Some(index));
     }
 
-    /// Saves the vote (bytes of the Raft glue), synced.
+    /// Saves and syncs the encoded vote.
     ///
     /// # Errors
-    /// [`LogError::Failed`], [`LogError::Closed`]; `on_durable` is then dropped without a call.
+    /// [`LogError::Failed`] or [`LogError::Closed`]. `on_durable` is not called.
     pub fn save_vote(&self, vote: Bytes, on_durable: OnDurable) -> Result<(), LogError> {
-        let mut inner = self.room()?;
+        let mut inner = self.lock_for_write()?;
         inner.vote = Some(vote.clone());
         self.push(inner, LogChange::Vote(vote), Some(on_durable));
         Ok(())
     }
 
-    /// Saves the committed mark (bytes of the Raft glue), with the next change that is written, or
-    /// when the log is closed: it only shortens a restart, and is not worth a write of its own.
+    /// Saves the encoded committed marker with the next write, or when the log is closed. The
+    /// marker only speeds up restarts, so it does not justify a write of its own.
     ///
     /// # Errors
-    /// [`LogError::Failed`], [`LogError::Closed`].
+    /// [`LogError::Failed`] or [`LogError::Closed`].
     pub fn save_committed(&self, committed: Bytes) -> Result<(), LogError> {
         let mut inner = self.shared.usable()?;
         inner.committed = Some(committed);
@@ -213,40 +215,41 @@ impl LogStore {
         Ok(())
     }
 
-    /// The vote that was saved last.
+    /// Returns the most recently saved vote.
     #[must_use]
     pub fn vote(&self) -> Option<Bytes> {
         self.shared.lock().vote.clone()
     }
 
-    /// The committed mark that was saved last.
+    /// Returns the most recently saved committed marker.
     #[must_use]
     pub fn committed(&self) -> Option<Bytes> {
         self.shared.lock().committed.clone()
     }
 
-    /// What was purged last.
+    /// Returns the marker of the last purged entry.
     #[must_use]
     pub fn purged(&self) -> Option<PurgedMark> {
         self.shared.lock().purged.clone()
     }
 
-    /// The first entry; `None` if the log is empty.
+    /// Returns the index of the first entry, or `None` if the log is empty.
     #[must_use]
     pub fn first_index(&self) -> Option<u64> {
         let inner = self.shared.lock();
         (!inner.window.is_empty()).then(|| inner.window.first())
     }
 
-    /// The last entry; `None` if the log is empty.
+    /// Returns the index of the last entry, or `None` if the log is empty.
     #[must_use]
     pub fn last_index(&self) -> Option<u64> {
         let inner = self.shared.lock();
         (!inner.window.is_empty()).then(|| inner.window.next() - 1)
     }
 
-    /// The entries of `range` that exist, in order, until `max_bytes` are reached; at least one
-    /// if there is one. Blocks on the disk for entries that are no longer in memory.
+    /// Returns the existing entries in `range`, in order, up to a total of `max_bytes`. The first
+    /// entry is returned even if it is larger. Blocks on disk I/O for entries that are no longer
+    /// cached.
     ///
     /// # Errors
     /// [`LogError::Read`].
@@ -264,7 +267,7 @@ impl LogStore {
             let taken = entries.take_while(|(_, bytes)| budget.take(bytes.len()));
             return Ok(taken.map(|(index, bytes)| (index, bytes.clone())).collect());
         }
-        // What is in memory is taken now: it may have left it when the disk has answered.
+        // Copy the cached entries now, because they may be evicted during the disk read.
         let tail: Vec<_> = (split..to)
             .map_while(|index| Some((index, inner.window.entry(index)?.clone())))
             .collect();
@@ -274,6 +277,12 @@ impl LogStore {
             entries.extend(tail.into_iter().take_while(|(_, bytes)| budget.take(bytes.len())));
         }
         Ok(entries)
+    }
+
+    /// Returns the number of callers that are blocked on a full queue.
+    #[cfg(test)]
+    pub(super) fn blocked_callers(&self) -> usize {
+        self.shared.lock().waiting
     }
 
     fn read_stored(
@@ -288,7 +297,7 @@ impl LogStore {
         let engine = self.shared.engine.as_ref();
         engine
             .scan(Table::Log, range, ScanOrder::Forward, &mut |key, bytes| {
-                // An entry may have been truncated or purged meanwhile: the answer ends before it.
+                // Stop at an entry that was truncated or purged concurrently.
                 if *key != *self.key(expected) || !budget.take(bytes.len()) {
                     return ControlFlow::Break(());
                 }
@@ -304,8 +313,8 @@ impl LogStore {
         entry_key(self.shared.group, index)
     }
 
-    fn room(&self) -> Result<MutexGuard<'_, LogState>, LogError> {
-        self.shared.wait_for_room()
+    fn lock_for_write(&self) -> Result<MutexGuard<'_, LogState>, LogError> {
+        self.shared.wait_for_capacity()
     }
 
     fn push(
@@ -318,7 +327,7 @@ impl LogStore {
     }
 }
 
-/// How many bytes may still be returned. The first entry always may.
+/// The remaining size limit of a read. The first entry always fits.
 struct ReadBudget {
     left: usize,
     first: bool,
@@ -360,7 +369,8 @@ fn read(engine: &dyn Engine, key: &[u8]) -> Result<Option<Bytes>, LogError> {
     Ok(bytes.map(Bytes::from))
 }
 
-/// What is synced so far. A new store gets a number, which its first synced write keeps.
+/// Reads the store ID and the synced write counter. A new store gets a random ID, which its first
+/// synced write persists.
 fn synced(engine: &dyn Engine, group: GroupId) -> Result<SyncedWrites, LogError> {
     let number = |key: &[u8]| -> Result<Option<u64>, LogError> {
         let bytes = read(engine, key)?;
@@ -371,7 +381,7 @@ fn synced(engine: &dyn Engine, group: GroupId) -> Result<SyncedWrites, LogError>
     Ok(SyncedWrites { store: known.unwrap_or_else(new), count: count.unwrap_or(0) })
 }
 
-/// Finds the first and the last entry.
+/// Finds the first and last stored entries.
 fn bounds(
     engine: &dyn Engine,
     group: GroupId,

@@ -1,14 +1,14 @@
-//! How many writes of the log were synced, in a file beside the database.
+//! Detects the loss of synced log writes by counting them in a file outside the database.
 //!
-//! RocksDB cannot tell a torn end of its write-ahead log, which a power cut leaves and which nobody
-//! relies on, from a damaged place in what was synced: it takes what comes before either. So each
-//! synced write of the log has a number, in the database and, after the sync, here. If the
-//! database knows of fewer, it has lost what this node had promised to keep.
+//! RocksDB cannot distinguish a torn tail of its write-ahead log, which is normal after a power
+//! failure, from corruption of synced data. In both cases it silently recovers the preceding
+//! records. Each synced log write is therefore numbered in the database and, after the sync, in
+//! this file. If the database has a lower number, it has lost writes that this node acknowledged.
 //!
-//! The file is not synced itself: after a power cut it may be behind, and then proves less. File:
-//! the number (u64), its CRC-32; little endian.
+//! The file itself is not synced, so after a power failure it may lag and detect less. It contains
+//! the number (u64) and its CRC-32, both little endian.
 //!
-//! Invariant: the number in the file is never above that of the last write that was synced.
+//! Invariant: the number in the file never exceeds that of the last synced write.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -17,62 +17,62 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-/// How much a store has made durable. It only grows: one that has fewer writes than it had is older than it was.
+/// A store's count of durable writes. It only increases, so a lower count reveals a rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncedWrites {
-    /// Tells it from other stores that the node has had.
+    /// The store ID, which distinguishes this store from others that the node has had.
     pub store: u64,
-    /// Writes of the log that were synced.
+    /// The number of synced log writes.
     pub count: u64,
 }
 
-/// The file of one group's log.
+/// The sync marker file of one group's log.
 #[derive(Debug)]
 pub struct SyncMark {
     file: File,
     path: PathBuf,
-    /// What it said when it was opened.
+    /// The number read when the file was opened, or `None` if it was corrupt.
     known: Option<u64>,
 }
 
 const BYTES: usize = 12;
 
 impl SyncMark {
-    /// Opens the file, or makes it. One that is damaged itself says nothing. Blocks on the disk.
+    /// Opens or creates the file. A corrupt file is treated as zero. Blocks on disk I/O.
     ///
     /// # Errors
-    /// It cannot be read or made.
+    /// Fails if the file cannot be read or created.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
         let mut bytes = [0; BYTES];
         let known = match file.read_exact_at(&mut bytes, 0) {
             Ok(()) => decoded(bytes),
-            // New, or never written.
+            // The file is new or was never written.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Some(0),
             Err(error) => return Err(error),
         };
         if known.is_none() {
             tracing::warn!(
                 event = "log.sync_marker_damaged", path = %path.display(),
-                "the mark of synced writes is damaged, and written anew"
+                "the sync marker file is corrupt and will be rewritten"
             );
         }
         Ok(Self { file, path: path.to_owned(), known })
     }
 
-    /// The write that it knew of when it was opened.
+    /// Returns the number that the file contained when it was opened.
     pub(super) fn known(&self) -> u64 {
         self.known.unwrap_or(0)
     }
 
-    /// Notes that this write was synced.
-    pub(super) fn note(&self, number: u64) {
+    /// Records that write `number` has been synced.
+    pub(super) fn record(&self, number: u64) {
         if let Err(error) = self.file.write_all_at(&encoded(number), 0) {
-            // It is behind then, and proves less; the database is what counts.
+            // Not fatal: a lagging marker only weakens the check.
             tracing::warn!(
                 event = "log.sync_marker_failed", path = %self.path.display(), %error,
-                "the mark of synced writes is not written"
+                "cannot write the sync marker file"
             );
         }
     }
@@ -96,19 +96,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_mark_has_golden_bytes_and_is_read_back() {
-        let folder = tempfile::TempDir::new().unwrap();
-        let path = folder.path().join("SYNCED");
+    fn the_marker_has_a_pinned_layout_and_round_trips() {
+        let dir = tempfile::TempDir::new().unwrap();
+        let path = dir.path().join("SYNCED");
         let mark = SyncMark::open(&path).unwrap();
         assert_eq!(mark.known(), 0);
-        mark.note(7);
-        mark.note(0x0102);
+        mark.record(7);
+        mark.record(0x0102);
         let mut bytes = std::fs::read(&path).unwrap();
         let crc = crc32fast::hash(&[2, 1, 0, 0, 0, 0, 0, 0]).to_le_bytes();
         assert_eq!(bytes, [&[2, 1, 0, 0, 0, 0, 0, 0][..], &crc].concat());
         assert_eq!(SyncMark::open(&path).unwrap().known(), 0x0102);
         bytes[1] ^= 0x40;
         std::fs::write(&path, bytes).unwrap();
-        assert_eq!(SyncMark::open(&path).unwrap().known(), 0, "a damaged one says nothing");
+        assert_eq!(SyncMark::open(&path).unwrap().known(), 0, "a corrupt marker counts as zero");
     }
 }

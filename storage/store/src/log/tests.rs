@@ -1,4 +1,5 @@
-//! The log on the memory engine: order, group commit, failure, crash, and against a model.
+//! Tests of ordering, group commit, failures and crashes on the memory engine, and a model-based
+//! test.
 
 use std::ops::Range;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -17,7 +18,7 @@ use crate::engine::{
 use crate::log::{LogError, LogOptions, LogStore, OnDurable};
 
 const GROUP: GroupId = GroupId(3);
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 type Report = (u64, Result<(), LogError>);
 
@@ -41,16 +42,16 @@ fn reports() -> (SyncSender<Report>, Receiver<Report>) {
 fn append(log: &LogStore, range: Range<u64>, term: u8) {
     let (to, from) = reports();
     log.append(entries(range, term), report(&to, 0)).unwrap();
-    from.recv_timeout(PATIENCE).unwrap().1.unwrap();
+    from.recv_timeout(TIMEOUT).unwrap().1.unwrap();
 }
 
 fn ok(from: &Receiver<Report>) -> u64 {
-    let (number, result) = from.recv_timeout(PATIENCE).unwrap();
+    let (number, result) = from.recv_timeout(TIMEOUT).unwrap();
     result.unwrap();
     number
 }
 
-/// An engine whose writes wait until they are let through.
+/// An engine whose writes block until it is released.
 #[derive(Debug)]
 struct Gate {
     engine: MemoryEngine,
@@ -105,19 +106,19 @@ impl Engine for Gate {
 }
 
 #[test]
-fn appends_that_wait_share_one_sync_and_are_reported_in_order() {
+fn queued_appends_share_one_sync_and_complete_in_order() {
     let engine = MemoryEngine::new();
     let (gate, arrivals) = Gate::new(&engine);
     let log = LogStore::open(gate.clone(), GROUP, LogOptions::default()).unwrap();
     let (to, from) = reports();
     log.append(entries(1..2, 1), report(&to, 0)).unwrap();
-    arrivals.recv_timeout(PATIENCE).unwrap();
+    arrivals.recv_timeout(TIMEOUT).unwrap();
     for number in 1..100 {
         log.append(entries(number + 1..number + 2, 1), report(&to, number)).unwrap();
     }
     log.save_vote(Bytes::from_static(b"v"), report(&to, 100)).unwrap();
     assert!(from.try_recv().is_err(), "nothing is durable yet");
-    assert_eq!(log.read(1..200, usize::MAX).unwrap().len(), 100, "but all can be read");
+    assert_eq!(log.read(1..200, usize::MAX).unwrap().len(), 100, "queued entries must be readable");
     gate.release();
     for number in 0..=100 {
         assert_eq!(ok(&from), number);
@@ -126,28 +127,33 @@ fn appends_that_wait_share_one_sync_and_are_reported_in_order() {
 }
 
 #[test]
-fn a_full_queue_makes_the_caller_wait() {
+fn a_full_queue_blocks_the_caller() {
     let engine = MemoryEngine::new();
     let (gate, arrivals) = Gate::new(&engine);
     let options = LogOptions { queue_jobs: 2.try_into().unwrap(), ..LogOptions::default() };
     let log = LogStore::open(gate.clone(), GROUP, options).unwrap();
     let (to, from) = reports();
     log.append(entries(1..2, 1), report(&to, 1)).unwrap();
-    arrivals.recv_timeout(PATIENCE).unwrap();
+    arrivals.recv_timeout(TIMEOUT).unwrap();
     for number in 2..4 {
         log.append(entries(number..number + 1, 1), report(&to, number)).unwrap();
     }
     let other = log.clone();
     let waiting = std::thread::spawn(move || other.append(entries(4..5, 1), report(&to, 4)));
-    assert_eq!(log.last_index(), Some(3));
+    while log.blocked_callers() == 0 && !waiting.is_finished() {
+        std::thread::yield_now();
+    }
+    let while_full = (log.blocked_callers(), log.last_index());
+    // Release before asserting: a panic drops the log, which waits for the flusher.
     gate.release();
+    assert_eq!(while_full, (1, Some(3)));
     waiting.join().unwrap().unwrap();
     assert_eq!((1..5).map(|_| ok(&from)).collect::<Vec<_>>(), [1, 2, 3, 4]);
     assert_eq!(log.last_index(), Some(4));
 }
 
 #[test]
-fn what_was_reported_survives_a_crash() {
+fn acknowledged_changes_survive_a_crash() {
     let engine = MemoryEngine::new();
     let log = open(&engine);
     append(&log, 1..11, 1);
@@ -164,7 +170,7 @@ fn what_was_reported_survives_a_crash() {
 }
 
 #[test]
-fn reads_join_disk_and_memory_within_the_budget() {
+fn reads_combine_disk_and_cache_within_the_size_limit() {
     let engine = MemoryEngine::new();
     let options = LogOptions { tail_entries: 3, ..LogOptions::default() };
     let log = LogStore::open(Arc::new(engine), GROUP, options).unwrap();
@@ -176,14 +182,14 @@ fn reads_join_disk_and_memory_within_the_budget() {
     assert_eq!(indices(6..10, usize::MAX), [6, 7, 8, 9]);
     assert_eq!(indices(9..11, usize::MAX), [9, 10]);
     assert_eq!(indices(6..10, 35), [6, 7, 8]);
-    assert_eq!(indices(9..11, 5), [9], "one entry always");
+    assert_eq!(indices(9..11, 5), [9], "the first entry always fits");
     assert_eq!(indices(2..11, 0), [2]);
     assert_eq!(indices(11..20, 100), [] as [u64; 0]);
     assert_eq!(indices(5..5, 100), [] as [u64; 0]);
 }
 
 #[test]
-fn entries_that_do_not_follow_are_refused() {
+fn non_consecutive_entries_are_rejected() {
     let log = open(&MemoryEngine::new());
     append(&log, 5..7, 1);
     let (to, _from) = reports();
@@ -200,16 +206,16 @@ fn entries_that_do_not_follow_are_refused() {
 }
 
 #[test]
-fn the_log_is_not_purged_beyond_what_the_state_has_flushed() {
+fn the_log_is_not_purged_beyond_the_flushed_state() {
     let engine = MemoryEngine::new();
     let log = open(&engine);
     append(&log, 1..11, 1);
     let mark = Bytes::from_static(b"mark");
-    let refused = log.purge_to(0, mark.clone());
-    assert!(matches!(refused, Err(LogError::PurgeBeyondState { asked: 0, flushed: 0 })));
+    let rejected = log.purge_to(0, mark.clone());
+    assert!(matches!(rejected, Err(LogError::PurgeBeyondState { requested: 0, flushed: 0 })));
     log.note_state_flushed(5);
-    let refused = log.purge_to(6, mark.clone());
-    assert!(matches!(refused, Err(LogError::PurgeBeyondState { asked: 6, flushed: 5 })));
+    let rejected = log.purge_to(6, mark.clone());
+    assert!(matches!(rejected, Err(LogError::PurgeBeyondState { requested: 6, flushed: 5 })));
     log.purge_to(5, mark.clone()).unwrap();
     log.purge_to(3, Bytes::from_static(b"old")).unwrap();
     assert_eq!((log.first_index(), log.last_index()), (Some(6), Some(10)));
@@ -221,7 +227,7 @@ fn the_log_is_not_purged_beyond_what_the_state_has_flushed() {
 }
 
 #[test]
-fn purging_beyond_the_end_empties_the_log_and_it_goes_on_there() {
+fn purging_beyond_the_end_empties_the_log_and_appends_continue_there() {
     let engine = MemoryEngine::new();
     let log = open(&engine);
     append(&log, 1..4, 1);
@@ -235,20 +241,20 @@ fn purging_beyond_the_end_empties_the_log_and_it_goes_on_there() {
 }
 
 #[test]
-fn a_failed_write_is_reported_to_all_and_nothing_is_written_after_it() {
+fn a_failed_write_fails_all_waiters_and_all_later_writes() {
     for (fault, full) in [(DiskFault::Io, false), (DiskFault::DiskFull, true)] {
         let engine = MemoryEngine::new();
         let (gate, arrivals) = Gate::new(&engine);
         let log = LogStore::open(gate.clone(), GROUP, LogOptions::default()).unwrap();
         let (to, from) = reports();
         log.append(entries(1..2, 1), report(&to, 1)).unwrap();
-        arrivals.recv_timeout(PATIENCE).unwrap();
+        arrivals.recv_timeout(TIMEOUT).unwrap();
         log.append(entries(2..3, 1), report(&to, 2)).unwrap();
         log.save_vote(Bytes::new(), report(&to, 3)).unwrap();
         engine.inject(fault);
         gate.release();
         for expected in 1..4 {
-            let (number, result) = from.recv_timeout(PATIENCE).unwrap();
+            let (number, result) = from.recv_timeout(TIMEOUT).unwrap();
             assert_eq!(number, expected);
             let Err(LogError::Failed { cause }) = result else { panic!("{result:?}") };
             assert_eq!(matches!(cause, EngineError::DiskFull { .. }), full, "{cause:?}");
@@ -256,12 +262,12 @@ fn a_failed_write_is_reported_to_all_and_nothing_is_written_after_it() {
         let after = log.append(entries(3..4, 1), report(&to, 4));
         assert!(matches!(after, Err(LogError::Failed { .. })));
         assert!(matches!(log.save_committed(Bytes::new()), Err(LogError::Failed { .. })));
-        assert_eq!(open(&engine.crash()).last_index(), None, "nothing half written");
+        assert_eq!(open(&engine.crash()).last_index(), None, "no partial write may survive");
     }
 }
 
 #[test]
-fn dropping_the_log_writes_what_is_queued() {
+fn dropping_the_log_writes_the_queue() {
     let engine = MemoryEngine::new();
     let log = open(&engine);
     let (to, from) = reports();
@@ -274,7 +280,7 @@ fn dropping_the_log_writes_what_is_queued() {
 }
 
 #[test]
-fn groups_do_not_see_each_other() {
+fn groups_are_isolated() {
     let engine = MemoryEngine::new();
     let other = LogStore::open(Arc::new(engine.clone()), GroupId(4), LogOptions::default());
     append(&open(&engine), 1..4, 1);
@@ -304,7 +310,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The log as a list.
+/// A reference model of the log.
 #[derive(Default)]
 struct Model {
     first: u64,
@@ -337,7 +343,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn the_log_behaves_as_a_list(steps in proptest::collection::vec(step(), 1..60)) {
+    fn the_log_matches_the_model(steps in proptest::collection::vec(step(), 1..60)) {
         let options = LogOptions { tail_entries: 7, tail_bytes: 100, ..LogOptions::default() };
         let mut engine = MemoryEngine::new();
         let reopen = |engine: &MemoryEngine| {
@@ -357,7 +363,7 @@ proptest! {
                 Step::Truncate { back } => {
                     let kept = model.entries.len().saturating_sub(back as usize);
                     model.entries.truncate(kept);
-                    // Not waited for: what is appended next must still come after it.
+                    // Do not wait: the next append must be ordered after the truncation anyway.
                     log.truncate_after(model.next().checked_sub(1), Box::new(|_| {})).unwrap();
                 }
                 Step::Purge { ahead } => {
@@ -377,8 +383,7 @@ proptest! {
                     log = reopen(&engine);
                 }
                 Step::Crash => {
-                    // A purge and a truncation may be taken back by a crash, until something is
-                    // synced after them.
+                    // A crash may undo a queued purge or truncation, so sync another change first.
                     log.save_vote(Bytes::new(), report(&to, 0)).unwrap();
                     ok(&from);
                     engine = engine.crash();
@@ -393,7 +398,7 @@ proptest! {
 }
 
 #[test]
-fn without_a_thread_nothing_is_written_before_it_is_flushed() {
+fn without_a_thread_nothing_is_written_until_flushed() {
     let engine = MemoryEngine::new();
     let woken = Arc::new(Mutex::new(0));
     let count = Arc::clone(&woken);
@@ -406,13 +411,13 @@ fn without_a_thread_nothing_is_written_before_it_is_flushed() {
     log.append(entries(1..2, 1), report(&to, 2)).unwrap();
     assert_eq!((engine.syncs(), *woken.lock()), (0, 2));
     assert!(from.try_recv().is_err());
-    // The queue is full, and there is no thread to wait for.
+    // The queue is full and there is no thread, so this append flushes it.
     log.append(entries(2..3, 1), report(&to, 3)).unwrap();
     assert_eq!((engine.syncs(), ok(&from), ok(&from)), (1, 1, 2));
     log.flush_queued();
     assert_eq!((engine.syncs(), ok(&from)), (2, 3));
     log.flush_queued();
-    assert_eq!(engine.syncs(), 2, "there was nothing to write");
+    assert_eq!(engine.syncs(), 2, "an empty queue must not cause a sync");
     engine.inject(DiskFault::Io);
     log.append(entries(3..4, 1), report(&to, 4)).unwrap();
     log.flush_queued();
@@ -421,7 +426,7 @@ fn without_a_thread_nothing_is_written_before_it_is_flushed() {
 }
 
 #[test]
-fn synced_writes_are_counted_and_a_store_is_known_again() {
+fn synced_writes_are_counted_and_the_store_id_persists() {
     let engine = MemoryEngine::new();
     let log = open(&engine);
     append(&log, 1..4, 1);

@@ -1,26 +1,26 @@
-//! Which entries there are, and the last of them in memory.
+//! The bounds of the log and the cache of its most recent entries.
 //!
-//! Invariant: entries that are not yet in the engine are in the window, however many they are;
-//! how many that can be is bounded by the flusher's queue.
+//! Invariant: entries that have not reached the engine are never evicted. Their number is bounded
+//! by the flusher's queue.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-/// The log's bounds and its last entries.
+/// The log's bounds and cached tail.
 #[derive(Debug)]
 pub(super) struct LogWindow {
-    /// The first entry that was not purged.
+    /// The index of the first entry that has not been purged.
     first: u64,
-    /// The entry to come.
+    /// The index of the next entry to be appended.
     next: u64,
-    /// The last entries, up to `next`, exclusive.
+    /// The cached entries, ending just before `next`.
     tail: VecDeque<Bytes>,
     tail_bytes: usize,
-    /// Entries before this one are in the engine.
+    /// Entries before this index have been written to the engine.
     written: u64,
-    /// Counts truncations, so that the report of an old write does not vouch for new entries
-    /// with the same indices.
+    /// Incremented by every truncation, so that the completion of an old write is not attributed to
+    /// new entries with the same indices.
     generation: u64,
 }
 
@@ -46,19 +46,18 @@ impl LogWindow {
         self.first == self.next
     }
 
-    /// The first entry in memory, or `next`.
+    /// Returns the index of the first cached entry, or `next` if there is none.
     pub(super) fn tail_first(&self) -> u64 {
         self.next - self.tail.len() as u64
     }
 
-    /// An entry in memory.
+    /// Returns a cached entry.
     pub(super) fn entry(&self, index: u64) -> Option<&Bytes> {
         let at = index.checked_sub(self.tail_first())?;
         self.tail.get(usize::try_from(at).ok()?)
     }
 
-    /// Whether entries from `index` on may be appended: they follow the last one; an empty log
-    /// may also go on further up.
+    /// Returns true if an append may start at `index`. An empty log may skip ahead.
     pub(super) fn follows(&self, index: u64) -> bool {
         index == self.next || (self.is_empty() && index > self.next)
     }
@@ -76,7 +75,7 @@ impl LogWindow {
         }
     }
 
-    /// Removes the entries from `from` on.
+    /// Removes the entries at and after `from`.
     pub(super) fn truncate(&mut self, from: u64) {
         let from = from.max(self.first);
         while self.next > from && !self.tail.is_empty() {
@@ -100,7 +99,8 @@ impl LogWindow {
         self.first = self.first.max(to);
     }
 
-    /// The entries before `to` of a generation are in the engine: what is above the bounds goes.
+    /// Records that the entries before `to` have been written, and evicts written entries until the
+    /// cache is within its limits.
     pub(super) fn written(&mut self, to: u64, generation: u64, entries: usize, bytes: usize) {
         if generation != self.generation {
             return;

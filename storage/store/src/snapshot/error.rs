@@ -1,4 +1,4 @@
-//! Why a snapshot could not be built, read, received or installed.
+//! Snapshot errors.
 
 use std::io;
 use std::path::PathBuf;
@@ -9,128 +9,99 @@ use holdline_model::GroupId;
 use crate::engine::EngineError;
 use crate::tables::StateError;
 
-/// A failure around a snapshot.
+/// An error while building, reading, receiving or installing a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// The file system failed.
-    #[error("snapshot file {} cannot be read or written", path.display())]
+    #[error("cannot read or write snapshot file {}", path.display())]
     Io {
-        /// The file or folder.
         path: PathBuf,
-        /// What the system said.
         #[source]
         cause: io::Error,
     },
-    /// No room was left. The unfinished file is removed.
-    #[error("there is no room for snapshot file {}: free some space", path.display())]
+    /// The disk is full. The incomplete file is removed.
+    #[error("cannot write snapshot file {}: the disk is full; free some space", path.display())]
     DiskFull {
-        /// The file.
         path: PathBuf,
-        /// What the system said.
         #[source]
         cause: io::Error,
     },
-    /// The engine failed.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// The file is not what was written.
-    #[error("snapshot file {} is damaged at byte {at}: {what}", path.display())]
-    Damaged {
-        /// The file.
+    #[error("snapshot file {} is corrupt at byte {at}: {what}", path.display())]
+    Corrupt {
         path: PathBuf,
-        /// Where.
+        /// The byte offset at which the corruption was detected.
         at: u64,
-        /// What is wrong.
-        what: SnapshotDamage,
+        what: SnapshotCorruption,
     },
-    /// The snapshot is of another group.
-    #[error("snapshot file {} is of group {found}, not of group {expected}", path.display())]
+    #[error("snapshot file {} belongs to group {found}, not to group {expected}", path.display())]
     OtherGroup {
-        /// The file.
         path: PathBuf,
-        /// The group in its header.
+        /// The group in the snapshot's header.
         found: GroupId,
-        /// The group that it was to be installed in.
+        /// The group into which it was to be installed.
         expected: GroupId,
     },
-    /// A received piece does not follow the one before.
-    #[error("a piece of a snapshot is for byte {offset}, but byte {expected} is next")]
+    #[error("received a snapshot chunk at offset {offset}, but expected offset {expected}")]
     WrongOffset {
-        /// Where the piece belongs.
+        /// The offset of the received chunk.
         offset: u64,
-        /// Where the next one must begin.
+        /// The number of bytes received before it.
         expected: u64,
     },
-    /// A received snapshot is larger than allowed.
-    #[error("a snapshot has more than the {limit} bytes that may come, or that there is room for")]
+    #[error("the snapshot exceeds {limit} bytes, the most that the size limit and free disk space allow")]
     TooLarge {
-        /// The limit.
         limit: u64,
     },
-    /// What was committed last cannot be written.
-    #[error("the newest part of the state cannot be written")]
+    #[error("cannot write buffered state changes")]
     Unwritten {
-        /// Why.
         #[source]
         cause: Box<crate::tables::StateError>,
     },
-    /// A snapshot was installed while this one was built: the newest one is the installed one.
-    #[error("a snapshot of group {group} was installed while this one was built")]
+    /// A snapshot was installed during the build and supersedes the new one.
+    #[error("another snapshot of group {group} was installed while this one was being built")]
     Superseded {
-        /// The group.
         group: GroupId,
     },
-    /// There is nothing to build a snapshot of: no entry was applied yet.
-    #[error("group {group} has no state yet")]
+    #[error("cannot build a snapshot: group {group} has not applied any entry yet")]
     NoState {
-        /// The group.
         group: GroupId,
     },
-    /// The header or the mark of an installation cannot be encoded or decoded.
-    #[error("the header of a snapshot, or the mark of its installation, is malformed")]
+    #[error("malformed snapshot header or installation marker")]
     Codec(#[from] CodecError),
-    /// The state cannot be read.
-    #[error("the state cannot be read")]
+    #[error("cannot read the replicated state")]
     Reload {
-        /// Why.
         #[source]
         cause: Box<StateError>,
     },
 }
 
-/// What is wrong with a snapshot file.
+/// The way in which a snapshot file is corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SnapshotDamage {
-    /// It does not begin as a snapshot does.
-    #[error("it is not a snapshot of a known format")]
+pub enum SnapshotCorruption {
+    #[error("unknown file signature or version")]
     Magic,
-    /// It ends too early.
-    #[error("it ends too early")]
-    Short,
-    /// A block's checksum is wrong.
-    #[error("a checksum is wrong")]
+    #[error("unexpected end of file")]
+    Truncated,
+    #[error("checksum mismatch")]
     Checksum,
-    /// A block is larger than any that is written.
-    #[error("a block is too large")]
+    #[error("block too large")]
     BlockSize,
-    /// A block is of another kind than belongs there.
-    #[error("a block is out of place")]
+    #[error("unexpected block type")]
     Order,
-    /// A record is malformed or does not belong to the group.
-    #[error("a record is malformed")]
+    /// A record is malformed or belongs to another group.
+    #[error("malformed record")]
     Record,
-    /// The footer counts other records than there are.
-    #[error("the footer counts other records")]
+    #[error("the record counts do not match the footer")]
     Counts,
-    /// Bytes follow the footer.
-    #[error("bytes follow the footer")]
+    #[error("trailing data after the footer")]
     Trailing,
 }
 
 impl SnapshotError {
-    /// Whether all that is missing is room on the disk.
+    /// Returns true if the error is caused by insufficient disk space or the size limit.
     #[must_use]
-    pub const fn is_of_room(&self) -> bool {
+    pub const fn is_out_of_space(&self) -> bool {
         matches!(self, Self::TooLarge { .. } | Self::DiskFull { .. })
     }
 

@@ -1,4 +1,4 @@
-//! A whole snapshot file: its header, its check, its records, its bytes for sending.
+//! Reads and verifies snapshot files.
 
 use std::io::{self, BufReader, Read as _};
 use std::path::{Path, PathBuf};
@@ -9,32 +9,33 @@ use holdline_model::{ClusterId, GroupId};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::Table;
-use crate::seal::{FileReader, Keyring};
+use crate::encryption::{FileReader, Keyring};
 use crate::snapshot::format::{
     BLOCK_HEAD, BLOCK_TAIL, BlockKind, MAGIC, MAX_BLOCK_BYTES, RecordCounts, SnapshotRecord,
     pop_record,
 };
-use crate::snapshot::{SnapshotDamage, SnapshotError};
+use crate::snapshot::{SnapshotCorruption, SnapshotError};
 use crate::tables::CdrRange;
 
-/// What a snapshot is of.
+/// Identifies the state that a snapshot contains.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotHeader {
-    /// The cluster; `None` before it was formed.
+    /// The cluster ID, or `None` if the cluster had not been formed yet.
     pub cluster: Option<ClusterId>,
-    /// The group.
     pub group: GroupId,
-    /// The applied mark: bytes of the Raft glue.
+    /// The applied marker, as encoded by the Raft layer.
     pub applied: Bytes,
-    /// The membership as of the applied mark: bytes of the Raft glue; empty if never written.
+    /// The membership as of the applied marker, as encoded by the Raft layer. Empty if none was
+    /// written.
     pub membership: Bytes,
-    /// The CDRs that existed. A snapshot contains no CDRs: the receiver fetches those that it lacks.
-    pub left_out: CdrRange,
+    /// The range of CDRs that existed. A snapshot contains no CDRs: the receiver fetches the
+    /// missing ones.
+    pub omitted_cdrs: CdrRange,
 }
 
 
-/// A snapshot file that was checked whole. Kept open: it can be sent to its end even if a newer
-/// snapshot takes its place meanwhile.
+/// A complete snapshot file. It is held open, so that a transfer can finish even if a newer
+/// snapshot replaces it.
 #[derive(Clone, Debug)]
 pub struct SnapshotFile {
     pub(super) file: FileReader,
@@ -58,38 +59,37 @@ impl SnapshotFile {
         Ok(Self { file, path, sequence, header, bytes, records })
     }
 
-    /// Where it lies.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Its number: later snapshots of this node have higher ones.
+    /// Returns the sequence number, which increases with each snapshot on this node.
     #[must_use]
     pub fn sequence(&self) -> u64 {
         self.sequence
     }
 
-    /// What it is of.
+    /// Returns the snapshot's header.
     #[must_use]
     pub fn header(&self) -> &SnapshotHeader {
         &self.header
     }
 
-    /// Its size in bytes.
+    /// Returns the size in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// How many records it holds.
+    /// Returns the number of records.
     #[must_use]
     pub fn records(&self) -> u64 {
         self.records
     }
 
-    /// Reads a piece for sending: at most `max` bytes from `offset`; empty at the end. Blocks on
-    /// the disk.
+    /// Reads up to `max` bytes at `offset`. The result is empty at the end of the file. Blocks on
+    /// disk I/O.
     pub fn read_chunk(&self, offset: u64, max: usize) -> Result<Bytes, SnapshotError> {
         let left = usize::try_from(self.bytes.saturating_sub(offset)).unwrap_or(usize::MAX);
         let mut chunk = vec![0; max.min(left)];
@@ -98,10 +98,10 @@ impl SnapshotFile {
         Ok(chunk.into())
     }
 
-    /// Reads a file whole and checks every byte of it. Blocks on the disk.
+    /// Opens a file and verifies all of it. Blocks on disk I/O.
     ///
     /// # Errors
-    /// [`SnapshotError::Damaged`], [`SnapshotError::Io`].
+    /// [`SnapshotError::Corrupt`] or [`SnapshotError::Io`].
     pub(super) fn verify(
         path: &Path,
         sequence: u64,
@@ -113,7 +113,7 @@ impl SnapshotFile {
         Ok(Self { file, path: path.to_owned(), sequence, header, bytes, records })
     }
 
-    /// Calls `visit` with every record, in the order of writing.
+    /// Calls `visit` for every record, in file order.
     pub(super) fn for_each_record(
         &self,
         visit: impl FnMut(SnapshotRecord<'_>) -> Result<(), SnapshotError>,
@@ -131,7 +131,7 @@ impl PartialEq for SnapshotFile {
 
 impl Eq for SnapshotFile {}
 
-/// Reads and checks a file from its first to its last byte.
+/// Reads and verifies a whole file. Returns its header, size and record count.
 fn walk(
     path: &Path,
     file: &FileReader,
@@ -140,7 +140,7 @@ fn walk(
     let mut blocks = BlockReader::open(path, file)?;
     let (kind, payload) = blocks.next()?;
     if kind != BlockKind::Header {
-        return Err(blocks.damaged(SnapshotDamage::Order));
+        return Err(blocks.corrupt(SnapshotCorruption::Order));
     }
     let header = codec::decode::<SnapshotHeader>(&payload)?;
     let group = header.group.0.to_be_bytes();
@@ -148,10 +148,10 @@ fn walk(
     loop {
         let (kind, payload) = blocks.next()?;
         match kind {
-            BlockKind::Header => return Err(blocks.damaged(SnapshotDamage::Order)),
+            BlockKind::Header => return Err(blocks.corrupt(SnapshotCorruption::Order)),
             BlockKind::Footer => {
                 if codec::decode::<RecordCounts>(&payload)? != counts {
-                    return Err(blocks.damaged(SnapshotDamage::Counts));
+                    return Err(blocks.corrupt(SnapshotCorruption::Counts));
                 }
                 break;
             }
@@ -160,7 +160,7 @@ fn walk(
                 while !rest.is_empty() {
                     let record = pop_record(&mut rest).filter(|it| it.key.starts_with(&group));
                     let Some(record) = record else {
-                        return Err(blocks.damaged(SnapshotDamage::Record));
+                        return Err(blocks.corrupt(SnapshotCorruption::Record));
                     };
                     if let Some(count) = counts.get_mut(usize::from(record.table.ordinal())) {
                         *count += 1;
@@ -174,7 +174,7 @@ fn walk(
     Ok((header, blocks.at, counts.iter().sum()))
 }
 
-/// Reads blocks one after the other.
+/// Reads a file block by block.
 struct BlockReader<'a> {
     path: &'a Path,
     file: BufReader<FileReader>,
@@ -187,7 +187,7 @@ impl<'a> BlockReader<'a> {
         let mut blocks = Self { path, file, at: 0 };
         if blocks.bytes(MAGIC.len())? != MAGIC {
             blocks.at = 0;
-            return Err(blocks.damaged(SnapshotDamage::Magic));
+            return Err(blocks.corrupt(SnapshotCorruption::Magic));
         }
         Ok(blocks)
     }
@@ -202,7 +202,7 @@ impl<'a> BlockReader<'a> {
         };
         let len = usize::try_from(len).unwrap_or(usize::MAX);
         if len > MAX_BLOCK_BYTES {
-            return Err(self.damaged(SnapshotDamage::BlockSize));
+            return Err(self.corrupt(SnapshotCorruption::BlockSize));
         }
         let payload = self.bytes(len)?;
         let checksum = self.bytes(BLOCK_TAIL)?;
@@ -210,10 +210,10 @@ impl<'a> BlockReader<'a> {
         hasher.update(&head);
         hasher.update(&payload);
         if checksum != hasher.finalize().to_le_bytes() {
-            return Err(self.damaged(SnapshotDamage::Checksum));
+            return Err(self.corrupt(SnapshotCorruption::Checksum));
         }
         let kind =
-            BlockKind::from_ordinal(kind).ok_or_else(|| self.damaged(SnapshotDamage::Order))?;
+            BlockKind::from_ordinal(kind).ok_or_else(|| self.corrupt(SnapshotCorruption::Order))?;
         Ok((kind, payload))
     }
 
@@ -221,7 +221,7 @@ impl<'a> BlockReader<'a> {
         let mut one = [0];
         match self.file.read(&mut one) {
             Ok(0) => Ok(()),
-            Ok(_) => Err(self.damaged(SnapshotDamage::Trailing)),
+            Ok(_) => Err(self.corrupt(SnapshotCorruption::Trailing)),
             Err(cause) => Err(SnapshotError::io(self.path, cause)),
         }
     }
@@ -234,13 +234,13 @@ impl<'a> BlockReader<'a> {
                 Ok(bytes)
             }
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                Err(self.damaged(SnapshotDamage::Short))
+                Err(self.corrupt(SnapshotCorruption::Truncated))
             }
             Err(cause) => Err(SnapshotError::io(self.path, cause)),
         }
     }
 
-    fn damaged(&self, what: SnapshotDamage) -> SnapshotError {
-        SnapshotError::Damaged { path: self.path.to_owned(), at: self.at, what }
+    fn corrupt(&self, what: SnapshotCorruption) -> SnapshotError {
+        SnapshotError::Corrupt { path: self.path.to_owned(), at: self.at, what }
     }
 }

@@ -1,33 +1,32 @@
-//! Blocks and records as bytes. See the module's documentation for the layout.
+//! The encoding of blocks and records. The parent module documents the layout.
 
 use crate::engine::Table;
 
-/// The first bytes of a file; the last one is the format's version.
+/// The file signature. Its last byte is the framing version.
 pub(super) const MAGIC: &[u8; 8] = b"HLSNAP\0\x01";
 
-/// A block is closed when it has reached this size.
+/// The size at which a block is written out.
 pub(crate) const BLOCK_BYTES: usize = 256 << 10;
 
-/// The largest block: a full one and one more record.
+/// The maximum block size: a full block plus one record.
 pub(crate) const MAX_BLOCK_BYTES: usize =
     BLOCK_BYTES + holdline_codec::MAX_RECORD_BYTES + RECORD_OVERHEAD + u16::MAX as usize;
 
-/// Kind and length before a payload.
+/// The size of the kind and length fields before a payload.
 pub(super) const BLOCK_HEAD: usize = 5;
 
-/// The checksum after a payload.
+/// The size of the checksum after a payload.
 pub(super) const BLOCK_TAIL: usize = 4;
 
 const RECORD_OVERHEAD: usize = 1 + 2 + 4;
 
-/// What a block holds.
+/// The type of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BlockKind {
-    /// The header, once, first.
+    /// The first block.
     Header,
-    /// Records.
     Records,
-    /// The footer, once, last.
+    /// The last block.
     Footer,
 }
 
@@ -50,10 +49,10 @@ impl BlockKind {
     }
 }
 
-/// Counts of records by table ordinal; the footer is their encoding.
+/// Record counts, indexed by table ordinal. The footer contains their encoding.
 pub(super) type RecordCounts = [u64; Table::ALL.len()];
 
-/// Appends a record; `None` if its key or value is longer than the format allows.
+/// Appends a record. Returns `None` if its key or value is too long.
 pub(crate) fn push_record(out: &mut Vec<u8>, table: Table, key: &[u8], value: &[u8]) -> Option<()> {
     let key_len = u16::try_from(key.len()).ok()?;
     let value_len = u32::try_from(value.len()).ok()?;
@@ -68,14 +67,14 @@ pub(crate) fn push_record(out: &mut Vec<u8>, table: Table, key: &[u8], value: &[
     Some(())
 }
 
-/// A record of a block.
+/// A record within a block.
 pub(crate) struct SnapshotRecord<'a> {
     pub(crate) table: Table,
     pub(crate) key: &'a [u8],
     pub(crate) value: &'a [u8],
 }
 
-/// Takes the first record off a block; `None` if it is malformed.
+/// Removes and returns the first record of a block, or `None` if it is malformed.
 pub(crate) fn pop_record<'a>(block: &mut &'a [u8]) -> Option<SnapshotRecord<'a>> {
     let (table, rest) = block.split_first()?;
     let table = Table::from_ordinal(*table).filter(|table| Table::STATE.contains(table))?;

@@ -1,13 +1,13 @@
-//! Replaces a group's state by a snapshot's, safe against a crash at any point.
+//! Replaces a group's state with a snapshot, safely across a crash at any point.
 //!
-//! 1. a synced mark names the file;
-//! 2. the old state is removed and the new one written, without the write-ahead log; the call detail records that
-//!    the snapshot leaves out stay, and what is missing of them is noted in the first batch;
-//! 3. the state is flushed;
-//! 4. the mark is removed, synced.
+//! 1. Write and sync a marker that names the file.
+//! 2. Delete the old state and write the new one, bypassing the write-ahead log. Existing CDRs are
+//!    retained, and the first batch records the missing ones as a gap.
+//! 3. Flush the state.
+//! 4. Remove the marker and sync.
 //!
-//! With the mark there, whatever lies in the state's tables counts for nothing: opening the state
-//! runs it again.
+//! While the marker exists the state tables are invalid, and opening the state repeats the
+//! installation.
 
 use bytes::Bytes;
 use holdline_codec as codec;
@@ -16,12 +16,12 @@ use holdline_model::GroupId;
 use crate::engine::{Durability, Engine, EngineBatch, EngineError, Table};
 use crate::log::installing_key;
 use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotStore};
-use crate::tables::{StateError, group_range, take_over};
+use crate::tables::{StateError, group_range, reconcile_cdrs};
 
-/// Bytes of records written at once.
+/// The size at which a write batch is submitted to the engine, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Installs a checked file.
+/// Installs a verified snapshot file.
 pub(crate) fn install(
     engine: &dyn Engine,
     group: GroupId,
@@ -33,20 +33,21 @@ pub(crate) fn install(
         return Err(SnapshotError::OtherGroup { path, found, expected: group });
     }
     let mut registry = snapshots.lock();
-    // Checked again, by its number: after the mark is written, this file is all there is. While
-    // the registry is locked no other task can remove it; afterwards, only an older file goes.
+    // Verify the file again, because it is the only copy of the state once the marker is written.
+    // No other task can remove it while the registry is locked, and later builds remove only older
+    // files.
     let file = snapshots.load(group, file.sequence)?;
     let mut mark = EngineBatch::new();
     mark.put(Table::Vote, installing_key(group), codec::encode(&file.sequence)?);
     engine.write(mark, Durability::Synced)?;
     registry.installs += 1;
-    // A snapshot built meanwhile has a higher number, but may be of an older state.
+    // A snapshot that was built concurrently has a higher number but may contain an older state.
     snapshots.remove_where(group, |other| other != file.sequence)?;
     drop(registry);
     replace(engine, group, &file)
 }
 
-/// Finishes an installation that a crash interrupted, if there was one.
+/// Completes an installation that was interrupted by a crash, if there is one.
 pub(crate) fn resume(
     engine: &dyn Engine,
     group: GroupId,
@@ -60,7 +61,7 @@ pub(crate) fn resume(
     })?;
     tracing::info!(
         event = "snapshot.reinstalling", %group, sequence,
-        "the installation of a snapshot is run again"
+        "resuming an interrupted snapshot installation"
     );
     snapshots.load(group, sequence).and_then(|file| replace(engine, group, &file)).map_err(
         |cause| StateError::HalfInstalled {
@@ -76,7 +77,7 @@ fn replace(engine: &dyn Engine, group: GroupId, file: &SnapshotFile) -> Result<(
     for table in Table::STATE.into_iter().filter(|it| *it != Table::Cdrs ) {
         batch.delete_range(table, from.as_slice(), to.as_slice());
     }
-    take_over(engine, group, file.header.left_out, &mut batch)
+    reconcile_cdrs(engine, group, file.header.omitted_cdrs, &mut batch)
         .map_err(|cause| SnapshotError::Reload { cause: Box::new(cause) })?;
     file.for_each_record(|record| {
         batch.put(record.table, record.key, Bytes::copy_from_slice(record.value));

@@ -1,15 +1,18 @@
-//! A group's state as one file: built from a view, verified, sent in pieces, received, installed.
+//! Snapshots: a group's state as one file, which is built from a view, verified, transferred in
+//! chunks and installed.
 //!
-//! It does not know Raft: the header carries the applied mark and the membership as they lie in
-//! the same view as the records, opaque.
+//! The header carries the applied marker and the membership as opaque bytes, read from the same
+//! view as the records.
 //!
-//! File: 8 bytes (`HLSNAP`, zero, the format's version), then blocks: kind (u8), length (u32),
-//! payload, CRC-32 of the three (u32); little endian. The first block is the header, the last the
-//! footer with the number of records of each table; between them records: table (u8), length of
-//! the key (u16), key, length of the value (u32), value.
+//! A file starts with 8 bytes (`HLSNAP`, a zero byte, the framing version). Blocks follow, each
+//! with a kind (u8), a length (u32), the payload and a CRC-32 of those three (u32), all little
+//! endian. The first block is the header, and the last is the footer with each table's record
+//! count. The blocks in between contain records: table (u8), key length (u16), key, value length
+//! (u32), value.
 //!
-//! Invariant: a file under its final name is whole and was synced; everything else ends in `.tmp`.
-//! Invariant: an interrupted installation is run again before the state is read.
+//! Invariant: a file with its final name is complete and synced. All other files end in `.tmp`.
+//!
+//! Invariant: an interrupted installation is repeated before the state is read.
 
 mod error;
 mod file;
@@ -21,7 +24,7 @@ mod writer;
 
 pub(crate) use format::{BLOCK_BYTES, MAX_BLOCK_BYTES, pop_record, push_record};
 
-pub use error::{SnapshotDamage, SnapshotError};
+pub use error::{SnapshotCorruption, SnapshotError};
 pub use file::{SnapshotFile, SnapshotHeader};
 pub use receiver::SnapshotReceiver;
 pub use store::SnapshotStore;

@@ -1,14 +1,15 @@
-//! Receives a snapshot piece by piece into a temporary file.
+//! Receives a snapshot in chunks into a temporary file.
 
 use std::io::Write as _;
 use std::path::PathBuf;
 
 use holdline_model::GroupId;
 
-use crate::seal::FileWriter;
+use crate::encryption::FileWriter;
 use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotStore};
 
-/// A snapshot being received. Dropped before [`SnapshotReceiver::finish`], it leaves no file.
+/// A snapshot that is being received. Dropping it before [`SnapshotReceiver::finish`] removes the
+/// file.
 #[derive(Debug)]
 pub struct SnapshotReceiver {
     store: SnapshotStore,
@@ -33,17 +34,17 @@ impl SnapshotReceiver {
         Ok(Self { store, group, sequence, path, file: Some(file), received: 0, limit })
     }
 
-    /// How many bytes have come: where the next piece must begin.
+    /// Returns the number of bytes received, which is the offset of the next chunk.
     #[must_use]
     pub fn received(&self) -> u64 {
         self.received
     }
 
-    /// Writes a piece. Blocks on the disk.
+    /// Writes a chunk. Blocks on disk I/O.
     ///
     /// # Errors
-    /// [`SnapshotError::WrongOffset`]: nothing is written, the right piece may still follow.
-    /// [`SnapshotError::TooLarge`], [`SnapshotError::DiskFull`], [`SnapshotError::Io`]: give up.
+    /// After [`SnapshotError::WrongOffset`] nothing was written and the transfer can continue.
+    /// After any other error it must be aborted.
     pub fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), SnapshotError> {
         if offset != self.received {
             return Err(SnapshotError::WrongOffset { offset, expected: self.received });
@@ -59,11 +60,11 @@ impl SnapshotReceiver {
         Ok(())
     }
 
-    /// Syncs and checks the whole file, and gives it its final name. Blocks on the disk. Older
-    /// snapshots stay until the next one is built or installed.
+    /// Syncs and verifies the file and renames it to its final name. Older snapshots remain until
+    /// the next build or installation. Blocks on disk I/O.
     ///
     /// # Errors
-    /// [`SnapshotError::Damaged`] or [`SnapshotError::OtherGroup`]: the file is removed.
+    /// [`SnapshotError::Corrupt`] or [`SnapshotError::OtherGroup`]. The file is removed.
     pub fn finish(mut self) -> Result<SnapshotFile, SnapshotError> {
         if let Some(file) = &self.file {
             file.sync_all().map_err(|cause| SnapshotError::io(&self.path, cause))?;
@@ -86,7 +87,7 @@ impl Drop for SnapshotReceiver {
         {
             tracing::warn!(
                 event = "snapshot.remove_failed", path = %self.path.display(), %error,
-                "an unfinished snapshot stays"
+                "cannot remove an incomplete snapshot file"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! The folder of snapshots: names, the newest, building, receiving, cleaning up.
+//! The snapshot directory: builds, receives, lists and removes snapshot files.
 
 use std::fs::{self, File};
 use std::io::BufWriter;
@@ -12,89 +12,90 @@ use holdline_model::{CallRecord, ClusterRecord, GroupId, Phase, mutant};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::engine::{Engine, KeyRange, Read, ScanOrder, Table};
-use crate::seal::{FileReader, FileWriter, Keyring};
+use crate::encryption::{FileReader, FileWriter, Keyring};
 use crate::snapshot::writer::SnapshotWriter;
 use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotHeader, SnapshotReceiver};
-use crate::tables::{applied_key, cluster_key, group_range, left_out, membership_key};
+use crate::tables::{applied_key, cluster_key, group_range, omitted_cdrs, membership_key};
 
-/// The largest snapshot that is received, in bytes.
+/// The maximum size of a snapshot, in bytes.
 const MAX_RECEIVED_BYTES: u64 = 64 << 30;
 
-/// What a snapshot leaves of the disk for the log: a sixteenth, or so many bytes.
-const KEPT_PART: u64 = 16;
-const KEPT_BYTES: u64 = 256 << 20;
+/// Snapshots leave free space for the log: one sixteenth of the disk, but at most `HEADROOM_BYTES`.
+const HEADROOM_DIVISOR: u64 = 16;
+const HEADROOM_BYTES: u64 = 256 << 20;
 
-/// How often it is looked, in bytes, whether there is still room for one that is written.
-const LOOK_EVERY: u64 = 4 << 20;
+/// The number of bytes written between free space checks.
+const SPACE_CHECK_BYTES: u64 = 4 << 20;
 
-/// A folder with the snapshots of a node's groups.
+/// The directory that contains the snapshots of a node's groups.
 ///
-/// Clones share it; there is one such store per folder. Building, receiving and installing may go
-/// on at the same time.
+/// Open each directory once and clone the store to share it. Building, receiving and installing may
+/// run concurrently.
 ///
-/// Invariant: the file of a running installation is not removed.
-/// Invariant: the newest snapshot is never of an older state than one that was installed.
+/// Invariant: the file of an installation in progress is never removed.
+///
+/// Invariant: the newest snapshot is never older than one that was installed.
 #[derive(Clone, Debug)]
 pub struct SnapshotStore {
-    folder: PathBuf,
+    dir: PathBuf,
     keys: Option<Arc<Keyring>>,
     registry: Arc<Mutex<SnapshotRegistry>>,
 }
 
-/// What orders the users of a folder.
+/// Coordinates concurrent users of the directory.
 #[derive(Debug, Default)]
 pub(super) struct SnapshotRegistry {
-    /// The last number given to a file, of whatever group.
+    /// The last sequence number assigned, across all groups.
     last_sequence: u64,
-    /// Installations begun.
+    /// The number of installations started.
     pub(super) installs: u64,
-    /// A damaged snapshot was passed over, and none was built since.
-    damaged: bool,
-    /// Bytes that the last one would have needed at least, if there was no room for it.
+    /// True if a corrupt snapshot was skipped and none has been built since.
+    corrupt: bool,
+    /// If the last build ran out of space, a lower bound on the bytes that it needed.
     pub(super) needed: u64,
 }
 
 impl SnapshotStore {
-    /// Opens the folder, or makes it, and removes unfinished files.
+    /// Opens or creates the directory and removes incomplete files.
     ///
     /// # Errors
     /// [`SnapshotError::Io`].
-    pub fn open(folder: &Path) -> Result<Self, SnapshotError> {
-        Self::open_sealed(folder, None)
+    pub fn open(dir: &Path) -> Result<Self, SnapshotError> {
+        Self::open_encrypted(dir, None)
     }
 
-    /// The same with files that are sealed, if there are keys.
+    /// Like [`SnapshotStore::open`], but encrypts files if `keys` is set.
     ///
     /// # Errors
     /// [`SnapshotError::Io`].
-    pub fn open_sealed(folder: &Path, keys: Option<Arc<Keyring>>) -> Result<Self, SnapshotError> {
-        let io = |cause| SnapshotError::io(folder, cause);
-        fs::create_dir_all(folder).map_err(io)?;
-        for entry in fs::read_dir(folder).map_err(io)? {
+    pub fn open_encrypted(dir: &Path, keys: Option<Arc<Keyring>>) -> Result<Self, SnapshotError> {
+        let io = |cause| SnapshotError::io(dir, cause);
+        fs::create_dir_all(dir).map_err(io)?;
+        for entry in fs::read_dir(dir).map_err(io)? {
             let path = entry.map_err(io)?.path();
             if path.extension().is_some_and(|extension| extension == "tmp") {
                 fs::remove_file(&path).map_err(|cause| SnapshotError::io(&path, cause))?;
             }
         }
-        let store = Self { folder: folder.to_owned(), keys, registry: Arc::default() };
+        let store = Self { dir: dir.to_owned(), keys, registry: Arc::default() };
         store.lock().last_sequence = store.sequences("")?.last().copied().unwrap_or(0);
         Ok(store)
     }
 
-    /// Seals the files in a folder anew that another key than the first has sealed. An installation that is interrupted
-    /// needs its file at the next start, when the older keys may be gone. Called before the folder is used; blocks on
-    /// the disk.
+    /// Re-encrypts all files that do not use the current key. An interrupted installation needs its
+    /// file at the next start, when the old keys may have been removed. Call this before the
+    /// directory is used. Blocks on disk I/O.
     ///
     /// # Errors
     /// [`SnapshotError::Io`].
-    pub fn seal_anew(folder: &Path, keys: &Arc<Keyring>) -> Result<(), SnapshotError> {
-        let store = Self::open_sealed(folder, Some(Arc::clone(keys)))?;
+    pub fn reencrypt(dir: &Path, keys: &Arc<Keyring>) -> Result<(), SnapshotError> {
+        let store = Self::open_encrypted(dir, Some(Arc::clone(keys)))?;
         for path in store.files()? {
             let io = |cause| SnapshotError::io(&path, cause);
             let mut old = match FileReader::open(&path, Some(keys)) {
                 Ok(file) if file.key == Some(keys.current()) => continue,
                 Ok(file) => file,
-                // The key is gone, and what it has sealed is passed over.
+                // The file's key is no longer configured, so the file is unusable anyway.
                 Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => continue,
                 Err(error) => return Err(io(error)),
             };
@@ -105,37 +106,37 @@ impl SnapshotStore {
             let new = new.into_inner().map_err(|error| io(error.into_error()))?;
             new.sync_all().and_then(|()| fs::rename(&temporary, &path)).map_err(io)?;
         }
-        let folder = File::open(&store.folder).and_then(|folder| folder.sync_all());
-        folder.map_err(|cause| SnapshotError::io(&store.folder, cause))
+        let dir = File::open(&store.dir).and_then(|dir| dir.sync_all());
+        dir.map_err(|cause| SnapshotError::io(&store.dir, cause))
     }
 
-    /// The folder.
     #[must_use]
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
-    /// Writes a snapshot of a group from a consistent view, and removes older ones. Blocks on the disk.
+    /// Builds a snapshot of a group from a consistent view and removes older ones. Blocks on disk
+    /// I/O.
     ///
     /// # Errors
-    /// [`SnapshotError::NoState`] before the first entry was applied. [`SnapshotError::is_of_room`] if the disk would be
-    /// full by it, on which the log is to go on. Else the disk's or the engine's failures. No unfinished file is left
-    /// under a final name.
+    /// [`SnapshotError::NoState`] before the first entry is applied, an error for which
+    /// [`SnapshotError::is_out_of_space`] is true if the log would be left without space, or a disk
+    /// or engine error. An incomplete file never gets a final name.
     pub fn build(
         &self,
         engine: &dyn Engine,
         group: GroupId,
     ) -> Result<SnapshotFile, SnapshotError> {
         let SnapshotRegistry { installs, needed, .. } = *self.lock();
-        // What is purged meanwhile makes it smaller.
-        self.has_room(needed.max(1)).inspect_err(|_| self.lock().needed = needed / 2)?;
+        // Halve the estimate after each failure, because purges may have shrunk the state.
+        self.check_free_space(needed.max(1)).inspect_err(|_| self.lock().needed = needed / 2)?;
         let view = engine.view();
         let header = header(view.as_ref(), group)?;
         let sequence = self.next_sequence();
         let temporary = self.temporary(group, sequence);
         let mut writer = SnapshotWriter::create(&temporary, &header, self.keys())?;
         let (from, to) = group_range(group);
-        let mut looked_at = 0;
+        let mut checked_at = 0;
         for table in Table::STATE {
             if table == Table::Cdrs  {
                 continue;
@@ -151,7 +152,7 @@ impl SnapshotStore {
                 key,
                 value,
             )
-            .and_then(|()| self.goes_on(&writer, &mut looked_at))
+            .and_then(|()| self.recheck_free_space(&writer, &mut checked_at))
             {
                 Ok(()) => ControlFlow::Continue(()),
                 Err(error) => {
@@ -170,75 +171,76 @@ impl SnapshotStore {
         }
         let path = self.publish(&temporary, group, sequence)?;
         self.remove_where(group, |other| other < sequence)?;
-        (registry.damaged, registry.needed) = (false, 0);
+        (registry.corrupt, registry.needed) = (false, 0);
         drop(registry);
         SnapshotFile::open(path, sequence, header, (bytes, records), self.keys())
     }
 
-    /// Whether there is still room for one that is being written.
-    fn goes_on(&self, writer: &SnapshotWriter, looked_at: &mut u64) -> Result<(), SnapshotError> {
-        if writer.bytes() < *looked_at + LOOK_EVERY {
+    /// Periodically checks that there is enough free space to continue writing.
+    fn recheck_free_space(&self, writer: &SnapshotWriter, checked_at: &mut u64) -> Result<(), SnapshotError> {
+        if writer.bytes() < *checked_at + SPACE_CHECK_BYTES {
             return Ok(());
         }
-        *looked_at = writer.bytes();
-        self.has_room(LOOK_EVERY)
-            .inspect_err(|_| self.lock().needed = writer.bytes().saturating_add(LOOK_EVERY))
+        *checked_at = writer.bytes();
+        self.check_free_space(SPACE_CHECK_BYTES)
+            .inspect_err(|_| self.lock().needed = writer.bytes().saturating_add(SPACE_CHECK_BYTES))
     }
 
-    /// Whether a snapshot of so many bytes may come, and leave the log some room. Blocks on the disk.
+    /// Checks that a snapshot of `bytes` bytes would leave enough free space for the log. Blocks on
+    /// disk I/O.
     ///
     /// # Errors
-    /// [`SnapshotError::TooLarge`] beyond what is received at all or beyond the room on the disk.
-    pub fn has_room(&self, bytes: u64) -> Result<(), SnapshotError> {
-        let (room, kept) = self.room()?;
-        let limit = MAX_RECEIVED_BYTES.min(room.saturating_sub(kept));
+    /// [`SnapshotError::TooLarge`] if it would not, or if it exceeds the maximum snapshot size.
+    pub fn check_free_space(&self, bytes: u64) -> Result<(), SnapshotError> {
+        let (free, headroom) = self.free_space()?;
+        let limit = MAX_RECEIVED_BYTES.min(free.saturating_sub(headroom));
         if bytes > limit { Err(SnapshotError::TooLarge { limit }) } else { Ok(()) }
     }
 
-    /// How many bytes have to be freed at least for the next snapshot, if the last one had `last_bytes`. Blocks on the
-    /// disk.
+    /// Returns the minimum number of bytes that must be freed for the next snapshot, given the size
+    /// of the last one. Blocks on disk I/O.
     pub fn missing_bytes(&self, last_bytes: u64) -> Result<u64, SnapshotError> {
-        let (room, kept) = self.room()?;
-        Ok(self.lock().needed.max(last_bytes).saturating_add(kept).saturating_sub(room))
+        let (free, headroom) = self.free_space()?;
+        Ok(self.lock().needed.max(last_bytes).saturating_add(headroom).saturating_sub(free))
     }
 
-    /// Bytes that are free, and how many are to stay so.
-    fn room(&self) -> Result<(u64, u64), SnapshotError> {
-        let space = rustix::fs::statvfs(&self.folder);
-        let space = space.map_err(|error| SnapshotError::io(&self.folder, error.into()))?;
-        let kept = (space.f_blocks / KEPT_PART).saturating_mul(space.f_frsize).min(KEPT_BYTES);
-        Ok((space.f_bavail.saturating_mul(space.f_frsize), kept))
+    /// Returns the free bytes and the headroom reserved for the log.
+    fn free_space(&self) -> Result<(u64, u64), SnapshotError> {
+        let space = rustix::fs::statvfs(&self.dir);
+        let space = space.map_err(|error| SnapshotError::io(&self.dir, error.into()))?;
+        let headroom = (space.f_blocks / HEADROOM_DIVISOR).saturating_mul(space.f_frsize).min(HEADROOM_BYTES);
+        Ok((space.f_bavail.saturating_mul(space.f_frsize), headroom))
     }
 
-    /// Begins to receive a snapshot of a group.
+    /// Starts receiving a snapshot of a group.
     pub fn receive(&self, group: GroupId) -> Result<SnapshotReceiver, SnapshotError> {
         let sequence = self.next_sequence();
         let path = self.temporary(group, sequence);
         SnapshotReceiver::create(self.clone(), group, sequence, path, MAX_RECEIVED_BYTES)
     }
 
-    /// The newest snapshot of a group, checked whole; `None` if there is none. A damaged one is
-    /// passed over, with a warning. Blocks on the disk.
+    /// Returns the newest snapshot of a group that passes verification, if any. Corrupt files are
+    /// logged and skipped. Blocks on disk I/O.
     pub fn newest(&self, group: GroupId) -> Result<Option<SnapshotFile>, SnapshotError> {
         let mut sequences = self.sequences(&prefix(group))?;
         while let Some(sequence) = sequences.pop() {
             match SnapshotFile::verify(&self.path(group, sequence), sequence, self.keys()) {
                 Ok(file) => return Ok(Some(file)),
-                Err(error @ (SnapshotError::Damaged { .. } | SnapshotError::Codec(_))) => {
+                Err(error @ (SnapshotError::Corrupt { .. } | SnapshotError::Codec(_))) => {
                     tracing::error!(
                         event = "snapshot.damaged", %error,
-                        "a damaged snapshot is passed over, and replaced"
+                        "skipped a corrupt snapshot; a new one will replace it"
                     );
                     holdline_metrics::snapshots_damaged_total().increment(1);
-                    self.lock().damaged = true;
+                    self.lock().corrupt = true;
                 }
-                // Sealed with a key that is no longer configured: the next one is built soon.
+                // The file's key is no longer configured. A new snapshot will be built soon.
                 Err(SnapshotError::Io { path, cause })
                     if cause.kind() == std::io::ErrorKind::PermissionDenied =>
                 {
                     tracing::warn!(
                         event = "snapshot.skipped", path = %path.display(), %cause,
-                        "a snapshot is passed over"
+                        "skipped an unreadable snapshot"
                     );
                 }
                 Err(error) => return Err(error),
@@ -247,13 +249,13 @@ impl SnapshotStore {
         Ok(None)
     }
 
-    /// Whether a damaged snapshot was passed over, and none was built since.
+    /// Returns true if a corrupt snapshot was skipped and none has been built since.
     #[must_use]
-    pub fn has_damaged(&self) -> bool {
-        self.lock().damaged
+    pub fn has_corrupt_snapshot(&self) -> bool {
+        self.lock().corrupt
     }
 
-    /// The snapshot with that number, checked whole.
+    /// Opens and verifies the snapshot with the given sequence number.
     pub(super) fn load(
         &self,
         group: GroupId,
@@ -262,12 +264,12 @@ impl SnapshotStore {
         SnapshotFile::verify(&self.path(group, sequence), sequence, self.keys())
     }
 
-    /// The file of a number.
+    /// Returns the path of the snapshot with the given sequence number.
     pub(super) fn path(&self, group: GroupId, sequence: u64) -> PathBuf {
-        self.folder.join(format!("{}{sequence:020}.snap", prefix(group)))
+        self.dir.join(format!("{}{sequence:020}.snap", prefix(group)))
     }
 
-    /// Gives a finished file its final name, durably.
+    /// Durably renames a complete file to its final name.
     pub(super) fn publish(
         &self,
         temporary: &Path,
@@ -276,13 +278,13 @@ impl SnapshotStore {
     ) -> Result<PathBuf, SnapshotError> {
         let path = self.path(group, sequence);
         fs::rename(temporary, &path).map_err(|cause| SnapshotError::io(&path, cause))?;
-        let folder = File::open(&self.folder).and_then(|folder| folder.sync_all());
-        folder.map_err(|cause| SnapshotError::io(&self.folder, cause))?;
+        let dir = File::open(&self.dir).and_then(|dir| dir.sync_all());
+        dir.map_err(|cause| SnapshotError::io(&self.dir, cause))?;
         Ok(path)
     }
 
-    /// Removes the snapshots of a group that `unwanted` chooses by their number. Called with the
-    /// registry locked.
+    /// Removes the group's snapshots whose sequence number matches `unwanted`. The registry must be
+    /// locked.
     pub(super) fn remove_where(
         &self,
         group: GroupId,
@@ -313,16 +315,17 @@ impl SnapshotStore {
         registry.last_sequence
     }
 
-    /// The finished snapshots of all groups.
+    /// Returns the complete snapshot files of all groups.
     fn files(&self) -> Result<Vec<PathBuf>, SnapshotError> {
-        let all = fs::read_dir(&self.folder);
+        let all = fs::read_dir(&self.dir);
         let all = all.and_then(|all| all.map(|entry| entry.map(|it| it.path())).collect());
-        let mut all: Vec<PathBuf> = all.map_err(|cause| SnapshotError::io(&self.folder, cause))?;
+        let mut all: Vec<PathBuf> = all.map_err(|cause| SnapshotError::io(&self.dir, cause))?;
         all.retain(|path| path.extension().is_some_and(|extension| extension == "snap"));
         Ok(all)
     }
 
-    /// The numbers of the snapshots whose names begin with `prefix`, ascending.
+    /// Returns the sequence numbers of the files whose names start with `prefix`, in ascending
+    /// order.
     fn sequences(&self, prefix: &str) -> Result<Vec<u64>, SnapshotError> {
         let mut sequences = Vec::new();
         for path in self.files()? {
@@ -336,7 +339,7 @@ impl SnapshotStore {
     }
 }
 
-/// What the names of a group's files begin with.
+/// Returns the file name prefix of a group.
 fn prefix(group: GroupId) -> String {
     format!("{:05}-", group.0)
 }
@@ -350,9 +353,9 @@ fn header(view: &dyn Read, group: GroupId) -> Result<SnapshotHeader, SnapshotErr
         None => None,
     };
     let (applied, membership) = (Bytes::from(applied), Bytes::from(membership));
-    let left_out =
-        left_out(view, group).map_err(|cause| SnapshotError::Reload { cause: Box::new(cause) })?;
-    Ok(SnapshotHeader { cluster, group, applied, membership, left_out })
+    let omitted_cdrs =
+        omitted_cdrs(view, group).map_err(|cause| SnapshotError::Reload { cause: Box::new(cause) })?;
+    Ok(SnapshotHeader { cluster, group, applied, membership, omitted_cdrs })
 }
 
 /// Writes one record of the state.
@@ -368,7 +371,7 @@ fn push(
     writer.push(table, key, value)
 }
 
-/// Whether a record is a call that is over.
+/// Returns true if the record is a finished call.
 fn is_tombstone(table: Table, value: &[u8]) -> bool {
     let call = || codec::decode_prefix::<CallRecord>(value).ok();
     table == Table::Calls && call().is_some_and(|call| call.phase == Phase::Finished)

@@ -1,4 +1,4 @@
-//! Snapshots: whole, damaged, received, installed, and interrupted at every write.
+//! Tests for building, verifying, transferring and installing snapshots.
 
 use std::fs;
 use std::sync::Arc;
@@ -12,30 +12,30 @@ use crate::engine::{
     ScanOrder, Table, Visit,
 };
 use crate::formats::samples::{call, call_id, cdr, cluster, node, slot};
-use crate::seal::{Keyring, SealKey};
+use crate::encryption::{Keyring, EncryptionKey};
 use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotStore};
 use crate::tables::{StateError, StateStore};
 
 const GROUP: GroupId = GroupId(5);
 
 #[derive(Debug)]
-struct Place {
+struct Fixture {
     engine: MemoryEngine,
-    folder: TempDir,
+    dir: TempDir,
     snapshots: SnapshotStore,
     state: StateStore,
 }
 
-impl Place {
+impl Fixture {
     fn new() -> Self {
-        let folder = TempDir::new().unwrap();
+        let dir = TempDir::new().unwrap();
         let (engine, snapshots) =
-            (MemoryEngine::new(), SnapshotStore::open(folder.path()).unwrap());
+            (MemoryEngine::new(), SnapshotStore::open(dir.path()).unwrap());
         let state = StateStore::open(Arc::new(engine.clone()), GROUP, &snapshots).unwrap();
-        Self { engine, folder, snapshots, state }
+        Self { engine, dir, snapshots, state }
     }
 
-    /// A state that differs from others with another `salt` in every table.
+    /// Writes sample records that depend on `salt`.
     fn fill(&self, salt: u64, calls: u64) {
         let mut batch = self.state.batch();
         batch.put_cluster(&cluster()).unwrap();
@@ -55,7 +55,7 @@ impl Place {
     }
 
     fn files(&self) -> usize {
-        fs::read_dir(self.folder.path()).unwrap().count()
+        fs::read_dir(self.dir.path()).unwrap().count()
     }
 }
 
@@ -79,24 +79,24 @@ fn contents(engine: &dyn Read) -> Vec<Record> {
 fn send(
     file: &SnapshotFile,
     to: &SnapshotStore,
-    chunk: usize,
+    chunk_size: usize,
 ) -> Result<SnapshotFile, SnapshotError> {
     let mut receiver = to.receive(GROUP)?;
     loop {
-        let piece = file.read_chunk(receiver.received(), chunk)?;
-        if piece.is_empty() {
+        let chunk = file.read_chunk(receiver.received(), chunk_size)?;
+        if chunk.is_empty() {
             return receiver.finish();
         }
-        receiver.write(receiver.received(), &piece)?;
+        receiver.write(receiver.received(), &chunk)?;
     }
 }
 
 #[test]
 fn a_snapshot_is_built_sent_and_installed() {
-    let (source, sink) = (Place::new(), Place::new());
+    let (source, sink) = (Fixture::new(), Fixture::new());
     source.fill(1, 1000);
     sink.fill(2, 10);
-    // The sink has looked for what is due, and knows that nothing is before its own note.
+    // Advance the sink's expiry floor past the source's entry. The installation must reset it.
     let batch = sink.state.batch();
     assert_eq!(batch.expired(Millis(9), 9).unwrap(), [(Millis(2), call_id(1, 2))]);
     batch.commit(b"looked").unwrap();
@@ -105,7 +105,7 @@ fn a_snapshot_is_built_sent_and_installed() {
     assert_eq!(&*built.header().applied, b"applied 1");
     assert_eq!(&*built.header().membership, b"members 1");
     assert_eq!(built.records(), 1000 + 6);
-    assert!(built.header().left_out.to > cdr(1, 0).id);
+    assert!(built.header().omitted_cdrs.to > cdr(1, 0).id);
     assert_eq!(built.bytes(), fs::metadata(built.path()).unwrap().len());
     let received = send(&built, &sink.snapshots, 10_000).unwrap();
     sink.state.install_snapshot(&sink.snapshots, &received).unwrap();
@@ -115,64 +115,69 @@ fn a_snapshot_is_built_sent_and_installed() {
     assert_eq!(
         sink.state.batch().call(call_id(1, 20_000)).unwrap(),
         None,
-        "not from memory either"
+        "the cached call must be gone too"
     );
     assert_eq!(sink.state.batch().expired(Millis(9), 9).unwrap(), [(Millis(1), call_id(1, 1))]);
-    // Installed means durable.
+    // An installed snapshot is durable.
     assert_eq!(contents(&sink.engine.crash()), contents(&source.engine));
 }
 
 #[test]
-fn a_snapshot_shows_one_moment_while_applying_goes_on() {
-    let place = Place::new();
-    place.fill(1, 10);
-    let (engine, before) = (place.engine.clone(), contents(&place.engine));
-    let view = engine.view();
-    place.fill(2, 10);
-    assert_eq!(contents(view.as_ref()), before);
-    let built = place.build();
-    assert_eq!(&*built.header().applied, b"applied 2");
+fn a_snapshot_is_consistent_despite_concurrent_commits() {
+    let fixture = Fixture::new();
+    fixture.fill(1, 10);
+    let (before, unused) = (contents(&fixture.engine), fixture.build());
+    let act = |it: &Interrupted<'_>| it.fixture.fill(2, 10);
+    let engine = Interrupted { engine: &fixture.engine, act, fixture: &fixture, received: &unused };
+    let built = fixture.snapshots.build(&engine, GROUP).unwrap();
+    assert_ne!(contents(&fixture.engine), before, "the commit must have reached the engine");
+
+    let sink = Fixture::new();
+    let received = send(&built, &sink.snapshots, 10_000).unwrap();
+    sink.state.install_snapshot(&sink.snapshots, &received).unwrap();
+    assert_eq!(&*built.header().applied, b"applied 1");
+    assert_eq!(contents(&sink.engine), before);
 }
 
 #[test]
-fn only_the_newest_is_kept_and_unfinished_files_go() {
-    let place = Place::new();
-    let nothing = place.state.build_snapshot(&place.snapshots);
+fn older_snapshots_and_incomplete_files_are_removed() {
+    let fixture = Fixture::new();
+    let nothing = fixture.state.build_snapshot(&fixture.snapshots);
     assert!(matches!(nothing, Err(SnapshotError::NoState { group: GROUP })));
-    assert_eq!(place.snapshots.newest(GROUP).unwrap(), None);
-    place.fill(1, 1);
-    place.build();
-    place.fill(2, 1);
-    let second = place.build();
-    assert_eq!(place.files(), 1);
-    assert_eq!(place.snapshots.newest(GROUP).unwrap(), Some(second.clone()));
-    assert_eq!(place.snapshots.newest(GroupId(6)).unwrap(), None);
-    fs::write(place.folder.path().join("00005-x.tmp"), "half").unwrap();
-    let again = SnapshotStore::open(place.folder.path()).unwrap();
-    assert_eq!((place.files(), again.newest(GROUP).unwrap()), (1, Some(second)));
+    assert_eq!(fixture.snapshots.newest(GROUP).unwrap(), None);
+    fixture.fill(1, 1);
+    fixture.build();
+    fixture.fill(2, 1);
+    let second = fixture.build();
+    assert_eq!(fixture.files(), 1);
+    assert_eq!(fixture.snapshots.newest(GROUP).unwrap(), Some(second.clone()));
+    assert_eq!(fixture.snapshots.newest(GroupId(6)).unwrap(), None);
+    fs::write(fixture.dir.path().join("00005-x.tmp"), "half").unwrap();
+    let again = SnapshotStore::open(fixture.dir.path()).unwrap();
+    assert_eq!((fixture.files(), again.newest(GROUP).unwrap()), (1, Some(second)));
 }
 
 #[test]
-fn one_without_room_waits_until_there_is_some_or_it_is_smaller() {
-    let place = Place::new();
-    place.fill(1, 10);
-    let old = place.build();
-    place.snapshots.lock().needed = u64::MAX;
-    let build = || place.state.build_snapshot(&place.snapshots);
-    let refused =
-        (0..100).map_while(|_| build().err()).inspect(|error| assert!(error.is_of_room()));
-    assert!((1..64).contains(&refused.count()));
-    assert_eq!((place.files(), place.snapshots.lock().needed), (1, 0));
+fn a_build_that_ran_out_of_space_is_retried_with_a_shrinking_estimate() {
+    let fixture = Fixture::new();
+    fixture.fill(1, 10);
+    let old = fixture.build();
+    fixture.snapshots.lock().needed = u64::MAX;
+    let build = || fixture.state.build_snapshot(&fixture.snapshots);
+    let rejected =
+        (0..100).map_while(|_| build().err()).inspect(|error| assert!(error.is_out_of_space()));
+    assert!((1..64).contains(&rejected.count()));
+    assert_eq!((fixture.files(), fixture.snapshots.lock().needed), (1, 0));
     assert!(!old.path().exists());
 }
 
 #[test]
-fn every_flipped_byte_and_every_cut_is_noticed() {
-    let place = Place::new();
-    place.fill(1, 1);
-    let built = place.build();
+fn every_corrupted_byte_and_every_truncation_is_detected() {
+    let fixture = Fixture::new();
+    fixture.fill(1, 1);
+    let built = fixture.build();
     let good = fs::read(built.path()).unwrap();
-    let copy = place.folder.path().join("copy");
+    let copy = fixture.dir.path().join("copy");
     let check = |bytes: &[u8]| {
         fs::write(&copy, bytes).unwrap();
         SnapshotFile::verify(&copy, 1, None)
@@ -181,21 +186,21 @@ fn every_flipped_byte_and_every_cut_is_noticed() {
     for at in 0..good.len() {
         let mut bad = good.clone();
         bad[at] ^= 0x55;
-        let refused = check(&bad);
-        assert!(matches!(refused, Err(SnapshotError::Damaged { .. })), "byte {at}: {refused:?}");
-        let refused = check(&good[..at]);
-        assert!(matches!(refused, Err(SnapshotError::Damaged { .. })), "cut at {at}: {refused:?}");
+        let rejected = check(&bad);
+        assert!(matches!(rejected, Err(SnapshotError::Corrupt { .. })), "byte {at}: {rejected:?}");
+        let rejected = check(&good[..at]);
+        assert!(matches!(rejected, Err(SnapshotError::Corrupt { .. })), "truncated at {at}: {rejected:?}");
     }
-    let refused = check(&[good.as_slice(), &[0]].concat());
-    assert!(matches!(refused, Err(SnapshotError::Damaged { .. })));
+    let rejected = check(&[good.as_slice(), &[0]].concat());
+    assert!(matches!(rejected, Err(SnapshotError::Corrupt { .. })));
 }
 
-/// A view that lets somebody act in the middle of a build.
+/// An engine that runs `act` in the middle of a build, right after the view is taken.
 #[derive(Debug)]
 struct Interrupted<'a> {
     engine: &'a MemoryEngine,
     act: fn(&Self),
-    place: &'a Place,
+    fixture: &'a Fixture,
     received: &'a SnapshotFile,
 }
 
@@ -232,24 +237,24 @@ impl Engine for Interrupted<'_> {
 }
 
 #[test]
-fn a_snapshot_built_while_another_is_installed_gives_way_to_it() {
-    let (source, sink) = (Place::new(), Place::new());
+fn an_installation_supersedes_a_concurrent_build() {
+    let (source, sink) = (Fixture::new(), Fixture::new());
     source.fill(1, 3);
     sink.fill(2, 3);
     let received = send(&source.build(), &sink.snapshots, 1000).unwrap();
     let act = |it: &Interrupted<'_>| {
-        it.place.state.install_snapshot(&it.place.snapshots, it.received).unwrap();
+        it.fixture.state.install_snapshot(&it.fixture.snapshots, it.received).unwrap();
     };
-    let (engine, place, received) = (&sink.engine, &sink, &received);
-    let built = sink.snapshots.build(&Interrupted { engine, act, place, received }, GROUP);
+    let (engine, fixture, received) = (&sink.engine, &sink, &received);
+    let built = sink.snapshots.build(&Interrupted { engine, act, fixture, received }, GROUP);
     assert!(matches!(built, Err(SnapshotError::Superseded { group: GROUP })), "{built:?}");
     assert_eq!(sink.snapshots.newest(GROUP).unwrap().as_ref(), Some(received));
     assert_eq!(sink.files(), 1);
 }
 
 #[test]
-fn a_snapshot_received_while_another_is_built_is_not_mixed_with_it() {
-    let (source, sink) = (Place::new(), Place::new());
+fn a_transfer_and_a_concurrent_build_do_not_interfere() {
+    let (source, sink) = (Fixture::new(), Fixture::new());
     source.fill(1, 3);
     sink.fill(2, 3);
     let sent = source.build();
@@ -265,46 +270,46 @@ fn a_snapshot_received_while_another_is_built_is_not_mixed_with_it() {
     );
     sink.state.install_snapshot(&sink.snapshots, &received).unwrap();
     assert_eq!(sink.snapshots.newest(GROUP).unwrap(), Some(received));
-    // Removed, but being sent: it can still be read.
+    // A removed file remains readable through its open handle.
     assert_eq!(built.read_chunk(0, usize::MAX).unwrap().len() as u64, built.bytes());
 }
 
 #[test]
-fn a_damaged_newest_snapshot_is_passed_over() {
-    let place = Place::new();
-    place.fill(1, 1);
-    let good = place.build();
-    let bad = place.snapshots.path(GROUP, good.sequence() + 1);
+fn a_corrupt_newest_snapshot_is_skipped() {
+    let fixture = Fixture::new();
+    fixture.fill(1, 1);
+    let good = fixture.build();
+    let bad = fixture.snapshots.path(GROUP, good.sequence() + 1);
     fs::write(bad, b"HLSNAP\0\x01").unwrap();
-    assert_eq!(place.snapshots.newest(GROUP).unwrap(), Some(good));
+    assert_eq!(fixture.snapshots.newest(GROUP).unwrap(), Some(good));
 }
 
 #[test]
-fn pieces_must_follow_each_other_and_a_bad_file_is_not_kept() {
-    let (source, sink) = (Place::new(), Place::new());
+fn out_of_order_chunks_and_invalid_files_are_rejected() {
+    let (source, sink) = (Fixture::new(), Fixture::new());
     source.fill(1, 3);
     let built = source.build();
     let mut receiver = sink.snapshots.receive(GROUP).unwrap();
-    let piece = built.read_chunk(0, 100).unwrap();
-    receiver.write(0, &piece).unwrap();
+    let chunk = built.read_chunk(0, 100).unwrap();
+    receiver.write(0, &chunk).unwrap();
     for offset in [0, 99, 101] {
-        let refused = receiver.write(offset, &piece);
-        let Err(SnapshotError::WrongOffset { offset: at, expected: 100 }) = refused else {
-            panic!("{refused:?}");
+        let rejected = receiver.write(offset, &chunk);
+        let Err(SnapshotError::WrongOffset { offset: at, expected: 100 }) = rejected else {
+            panic!("{rejected:?}");
         };
         assert_eq!(at, offset);
     }
-    assert!(matches!(receiver.finish(), Err(SnapshotError::Damaged { .. })));
+    assert!(matches!(receiver.finish(), Err(SnapshotError::Corrupt { .. })));
     assert_eq!(sink.files(), 0);
     drop(sink.snapshots.receive(GROUP).unwrap());
-    assert_eq!(sink.files(), 0, "a receiver that is given up leaves nothing");
+    assert_eq!(sink.files(), 0, "an aborted transfer must leave no file");
     let mut other = sink.snapshots.receive(GroupId(6)).unwrap();
     other.write(0, &fs::read(built.path()).unwrap()).unwrap();
     assert!(matches!(other.finish(), Err(SnapshotError::OtherGroup { found: GROUP, .. })));
     assert_eq!(sink.files(), 0);
 }
 
-/// An engine that loses power at a write: that one and all after it fail.
+/// An engine that simulates a power failure: all writes fail after a given number have succeeded.
 #[derive(Debug)]
 pub(crate) struct PowerCut {
     engine: MemoryEngine,
@@ -343,7 +348,7 @@ impl Engine for PowerCut {
     fn write(&self, batch: EngineBatch, durability: Durability) -> Result<(), EngineError> {
         self.count();
         self.engine.write(batch, durability)?;
-        // The worst case for state writes: a flush comes right after each of them.
+        // Simulate the worst case, in which every state write is flushed immediately.
         if durability == Durability::State { self.engine.flush_state() } else { Ok(()) }
     }
 
@@ -358,13 +363,13 @@ impl Engine for PowerCut {
 }
 
 #[test]
-fn an_installation_cut_off_at_any_write_leaves_the_old_state_or_the_new() {
-    let source = Place::new();
+fn an_interrupted_installation_leaves_the_old_or_the_new_state() {
+    let source = Fixture::new();
     source.fill(1, 3000);
     let (built, wanted) = (source.build(), contents(&source.engine));
     let (mut old, mut new, mut done) = (0, 0, false);
     for cut in 0..20 {
-        let sink = Place::new();
+        let sink = Fixture::new();
         sink.fill(2, 10);
         sink.state.flush().unwrap();
         let before = contents(&sink.engine);
@@ -373,10 +378,10 @@ fn an_installation_cut_off_at_any_write_leaves_the_old_state_or_the_new() {
         let state = StateStore::open(engine, GROUP, &sink.snapshots).unwrap();
         let installed = state.install_snapshot(&sink.snapshots, &received);
         let left = sink.engine.crash();
-        let again = SnapshotStore::open(sink.folder.path()).unwrap();
+        let again = SnapshotStore::open(sink.dir.path()).unwrap();
         let state = StateStore::open(Arc::new(left.clone()), GROUP, &again).unwrap();
         let found = contents(&left);
-        assert!(found == before || found == wanted, "neither state after a cut at write {cut}");
+        assert!(found == before || found == wanted, "mixed state after a power failure at write {cut}");
         if found == before {
             old += 1
         } else {
@@ -393,32 +398,32 @@ fn an_installation_cut_off_at_any_write_leaves_the_old_state_or_the_new() {
 }
 
 #[test]
-fn an_interrupted_installation_without_its_file_is_refused() {
-    let source = Place::new();
+fn an_interrupted_installation_without_its_file_fails_to_open() {
+    let source = Fixture::new();
     source.fill(1, 3);
     let built = source.build();
     let engine = PowerCut::after(2, &source.engine);
     let state = StateStore::open(engine, GROUP, &source.snapshots).unwrap();
     assert!(state.install_snapshot(&source.snapshots, &built).is_err());
     fs::remove_file(built.path()).unwrap();
-    let refused = StateStore::open(Arc::new(source.engine.crash()), GROUP, &source.snapshots);
-    let Err(StateError::HalfInstalled { path, .. }) = refused else { panic!("it was opened") };
+    let rejected = StateStore::open(Arc::new(source.engine.crash()), GROUP, &source.snapshots);
+    let Err(StateError::HalfInstalled { path, .. }) = rejected else { panic!("expected HalfInstalled") };
     assert_eq!(path, built.path());
 }
 
 #[test]
-fn a_snapshot_is_read_with_the_new_key_alone_once_it_was_sealed_anew() {
-    let (place, folder) = (Place::new(), TempDir::new().unwrap());
-    place.fill(1, 3);
-    let (old, new) = (SealKey::new([1; 32]), SealKey::new([2; 32]));
-    let keys = |keys: &[SealKey]| Arc::new(Keyring::of(keys, 1));
-    let open = |keys| SnapshotStore::open_sealed(folder.path(), Some(keys)).unwrap();
-    let built = place.state.build_snapshot(&open(keys(std::slice::from_ref(&old)))).unwrap();
+fn a_reencrypted_snapshot_needs_only_the_new_key() {
+    let (fixture, dir) = (Fixture::new(), TempDir::new().unwrap());
+    fixture.fill(1, 3);
+    let (old, new) = (EncryptionKey::new([1; 32]), EncryptionKey::new([2; 32]));
+    let keys = |keys: &[EncryptionKey]| Arc::new(Keyring::of(keys, 1));
+    let open = |keys| SnapshotStore::open_encrypted(dir.path(), Some(keys)).unwrap();
+    let built = fixture.state.build_snapshot(&open(keys(std::slice::from_ref(&old)))).unwrap();
     let both = keys(&[new.clone(), old]);
-    SnapshotStore::seal_anew(folder.path(), &both).unwrap();
+    SnapshotStore::reencrypt(dir.path(), &both).unwrap();
     let found = open(keys(&[new])).newest(GROUP).unwrap().unwrap();
     assert_eq!(found, built);
     let stored = fs::read(found.path()).unwrap();
-    SnapshotStore::seal_anew(folder.path(), &both).unwrap();
-    assert_eq!(fs::read(found.path()).unwrap(), stored, "it is not written again");
+    SnapshotStore::reencrypt(dir.path(), &both).unwrap();
+    assert_eq!(fs::read(found.path()).unwrap(), stored, "the file must not be rewritten twice");
 }

@@ -1,4 +1,4 @@
-//! Writes a snapshot file under a temporary name, block by block.
+//! Writes a snapshot to a temporary file, block by block.
 
 use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use holdline_codec as codec;
 
 use crate::engine::Table;
-use crate::seal::{FileWriter, Keyring};
+use crate::encryption::{FileWriter, Keyring};
 use crate::snapshot::format::{BLOCK_BYTES, BlockKind, MAGIC, RecordCounts, push_record};
-use crate::snapshot::{SnapshotDamage, SnapshotError, SnapshotHeader};
+use crate::snapshot::{SnapshotCorruption, SnapshotError, SnapshotHeader};
 
-/// A file being written. Dropped before [`SnapshotWriter::finish`], it removes the file.
+/// A snapshot file that is being written. Dropping it before [`SnapshotWriter::finish`] removes the
+/// file.
 pub(super) struct SnapshotWriter {
     path: PathBuf,
     file: Option<BufWriter<FileWriter>>,
@@ -45,10 +46,10 @@ impl SnapshotWriter {
         key: &[u8],
         value: &[u8],
     ) -> Result<(), SnapshotError> {
-        push_record(&mut self.block, table, key, value).ok_or_else(|| SnapshotError::Damaged {
+        push_record(&mut self.block, table, key, value).ok_or_else(|| SnapshotError::Corrupt {
             path: self.path.clone(),
             at: self.bytes,
-            what: SnapshotDamage::Record,
+            what: SnapshotCorruption::Record,
         })?;
         if let Some(count) = self.counts.get_mut(usize::from(table.ordinal())) {
             *count += 1;
@@ -59,12 +60,12 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    /// Bytes written so far.
+    /// Returns the number of bytes written so far.
     pub(super) const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Writes the footer and syncs the file. Returns its bytes and records.
+    /// Writes the footer and syncs the file. Returns its size and record count.
     pub(super) fn finish(mut self) -> Result<(u64, u64), SnapshotError> {
         self.flush_block()?;
         let footer = codec::encode(&self.counts)?;
@@ -117,7 +118,7 @@ impl Drop for SnapshotWriter {
         {
             tracing::warn!(
                 event = "snapshot.remove_failed", path = %self.path.display(), %error,
-                "an unfinished snapshot stays"
+                "cannot remove an incomplete snapshot file"
             );
         }
     }

@@ -1,7 +1,7 @@
-//! The tables as `apply` sees them: the committed state under the writes of one batch.
+//! The tables as apply sees them: the committed state overlaid with the writes of one batch.
 //!
-//! A batch carries the writes of many commands. Records are kept decoded until the end, so that
-//! one written several times is encoded once.
+//! A batch holds the writes of many commands. Records stay decoded until they are written, so a
+//! record that changes several times is encoded only once.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -25,8 +25,8 @@ use crate::tables::store::StateShared;
 use crate::tables::unwritten::BatchWrites;
 use crate::tables::{StateError, cdrs, expiry, group_range, membership_key, meta, nodes, slots};
 
-/// Writes not yet committed, over the committed state. Dropped without [`StateBatch::commit`], it
-/// leaves no trace.
+/// Uncommitted writes on top of the committed state. Dropping the batch without
+/// [`StateBatch::commit`] discards them.
 #[derive(Debug)]
 pub struct StateBatch {
     shared: Arc<StateShared>,
@@ -35,19 +35,19 @@ pub struct StateBatch {
     membership: Option<Bytes>,
     nodes: BTreeMap<NodeId, NodeRecord>,
     slots: BTreeMap<SlotId, SlotRecord>,
-    /// What need not be written with the commit.
+    /// Writes that may be buffered after the commit.
     writes: BatchWrites,
     retention: Option<CdrRetention>,
     format: Option<Format>,
-    /// Written or removed, by version.
+    /// Configuration versions that were written (`Some`) or deleted (`None`).
     configs: BTreeMap<u64, Option<Arc<ConfigVersion>>>,
     keyed: KeyedWrites,
-    /// Stored records before this one go.
+    /// Stored CDRs before this ID are to be purged.
     purge: Option<CdrId>,
-    /// No stored note sorts before this one, as the first scan has found.
-    first_note: OnceLock<(Millis, CallId)>,
+    /// A lower bound for the stored expiry entries, found by the first scan.
+    first_expiry: OnceLock<(Millis, CallId)>,
     registrar: RegistrarWrites,
-    /// The limits were changed, or looked at, and not yet written.
+    /// True if this batch has accessed the limits and may have changed them.
     limits_touched: bool,
 }
 
@@ -66,22 +66,23 @@ impl StateBatch {
             configs: BTreeMap::new(),
             keyed: KeyedWrites::default(),
             purge: None,
-            first_note: OnceLock::new(),
+            first_expiry: OnceLock::new(),
             registrar: RegistrarWrites::default(),
             limits_touched: false,
         }
     }
 
-    /// Writes the membership: bytes of the Raft glue.
+    /// Writes the membership, as encoded by the Raft layer.
     pub fn put_membership(&mut self, membership: &[u8]) {
         self.membership = Some(Bytes::copy_from_slice(membership));
     }
 
-    /// Commits everything in the batch and the applied mark (bytes of the Raft glue) as one. It is
-    /// durable after the next flush of the state; readers see it when this returns.
+    /// Atomically commits the batch together with the encoded applied marker. Readers see the
+    /// result when this returns, and it becomes durable with the next state flush.
     ///
     /// # Errors
-    /// All are fatal: after [`StateError::Engine`] it is unknown whether the batch was written.
+    /// All errors are fatal. After [`StateError::Engine`] it is unknown whether the batch was
+    /// written.
     pub fn commit(mut self, applied: &[u8]) -> Result<(), StateError> {
         if self.limits_touched {
             self.writes.limits =
@@ -117,7 +118,7 @@ impl StateBatch {
         Ok(())
     }
 
-    /// Takes what was written into the memory of it.
+    /// Updates the record cache with the committed writes.
     fn cache(&mut self) {
         let mut cache = self.shared.cache_mut();
         cache.totals = self.registrar.totals.unwrap_or(cache.totals);
@@ -141,15 +142,16 @@ impl StateBatch {
         cache.slots.append(&mut self.slots);
     }
 
-    /// Before the write: a reader that looks meanwhile must not begin after a note that it brings.
+    /// Updates the expiry floor. This must precede the write, so that a concurrent reader cannot
+    /// skip a new entry.
     fn move_floor(&self) {
         let added =
-            self.writes.expiry.iter().filter(|(_, present)| **present).map(|(note, _)| *note).min();
-        if self.first_note.get().is_none() && added.is_none() {
+            self.writes.expiry.iter().filter(|(_, present)| **present).map(|(entry, _)| *entry).min();
+        if self.first_expiry.get().is_none() && added.is_none() {
             return;
         }
         let mut floor = self.shared.floor();
-        if let Some(first) = self.first_note.get() {
+        if let Some(first) = self.first_expiry.get() {
             floor.raise(*first);
         }
         if let Some(added) = added {
@@ -157,7 +159,8 @@ impl StateBatch {
         }
     }
 
-    /// What is written at once: readers look for it in memory, or in the engine as it is.
+    /// Encodes the writes that cannot be buffered, because readers get them from the cache or
+    /// directly from the engine.
     fn urgent(&self) -> Result<EngineBatch, StateError> {
         let group = self.shared.group;
         let mut batch = EngineBatch::new();
@@ -358,11 +361,11 @@ impl State for StateBatch {
         let stored = self.stored_expiry(up_to, limit)?;
         let added =
             self.writes.expiry.iter().filter(|((at, _), present)| **present && *at <= up_to);
-        let mut notes: Vec<_> = stored.into_iter().chain(added.map(|(note, _)| *note)).collect();
-        notes.sort_unstable();
-        notes.dedup();
-        notes.truncate(limit);
-        Ok(notes)
+        let mut entries: Vec<_> = stored.into_iter().chain(added.map(|(entry, _)| *entry)).collect();
+        entries.sort_unstable();
+        entries.dedup();
+        entries.truncate(limit);
+        Ok(entries)
     }
 
     fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, StateError> {
@@ -437,7 +440,7 @@ impl Drop for StateBatch {
 }
 
 impl StateBatch {
-    /// The first `limit` stored notes that this batch does not remove.
+    /// Returns the first `limit` stored expiry entries that this batch does not delete.
     fn stored_expiry(
         &self,
         up_to: Millis,
@@ -448,30 +451,30 @@ impl StateBatch {
         if *from >= *to {
             return Ok(Vec::new());
         }
-        let mut notes = Vec::new();
-        let mut foreign = None;
+        let mut entries = Vec::new();
+        let mut malformed = None;
         let mut first = None;
         let range = KeyRange { from: &from, to: &to };
         let engine = self.shared.engine()?;
         engine.scan(Table::Expiry, range, ScanOrder::Forward, &mut |key, _| {
-            let Some(note) = expiry::parse(key) else {
-                foreign = Some(key.to_vec());
+            let Some(entry) = expiry::parse(key) else {
+                malformed = Some(key.to_vec());
                 return ControlFlow::Break(());
             };
-            first.get_or_insert(note);
-            if notes.len() == limit {
+            first.get_or_insert(entry);
+            if entries.len() == limit {
                 return ControlFlow::Break(());
             }
-            if self.writes.expiry.get(&note) != Some(&false) {
-                notes.push(note);
+            if self.writes.expiry.get(&entry) != Some(&false) {
+                entries.push(entry);
             }
             ControlFlow::Continue(())
         })?;
-        if foreign.is_none() {
-            self.first_note.get_or_init(|| first.unwrap_or_else(|| expiry::after(up_to)));
+        if malformed.is_none() {
+            self.first_expiry.get_or_init(|| first.unwrap_or_else(|| expiry::after(up_to)));
         }
         let table = Table::Expiry;
-        foreign.map_or(Ok(notes), |key| Err(StateError::ForeignKey { table, key }))
+        malformed.map_or(Ok(entries), |key| Err(StateError::MalformedKey { table, key }))
     }
 }
 
@@ -489,7 +492,7 @@ pub(super) fn encode<T: Serialize>(table: Table, record: &T) -> Result<Vec<u8>, 
     codec::encode(record).map_err(|cause| StateError::Encode { table, cause })
 }
 
-/// The values of both maps in the order of the keys; those of `over` win.
+/// Returns the values of both maps in key order. Values in `over` take precedence.
 fn merge<K: Ord, V: Clone>(under: &BTreeMap<K, V>, over: &BTreeMap<K, V>) -> Vec<V> {
     if over.is_empty() {
         return under.values().cloned().collect();

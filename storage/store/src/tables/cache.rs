@@ -1,8 +1,8 @@
-//! The tables that every command reads, decoded and whole: cluster, nodes, slots, the registrar's
-//! totals, how call detail records are kept, the configuration, and what administrators want of the trunks. They are small
-//! (at most [`holdline_model::limits::MAX_SLOTS`] slots), so nothing is ever evicted.
+//! A decoded in-memory copy of the records that most commands read: the cluster, nodes, slots,
+//! registrar totals, CDR retention, configuration versions and disabled trunks. They are small (at
+//! most [`holdline_model::limits::MAX_SLOTS`] slots), so nothing is evicted.
 //!
-//! Invariant: it equals the stored tables as of the last written batch.
+//! Invariant: the cache equals the stored tables as of the last written batch.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -17,7 +17,6 @@ use serde::de::DeserializeOwned;
 use crate::engine::{KeyRange, Read, ScanOrder, Table};
 use crate::tables::{StateError, group_range, meta};
 
-/// The decoded tables.
 #[derive(Debug, Default)]
 pub(super) struct RecordCache {
     pub(super) cluster: Option<ClusterRecord>,
@@ -27,12 +26,12 @@ pub(super) struct RecordCache {
     pub(super) totals: RegistrarTotals,
     pub(super) retention: CdrRetention,
     pub(super) format: Format,
-    /// By version.
+    /// Configurations by version number.
     pub(super) configs: BTreeMap<u64, Arc<ConfigVersion>>,
 }
 
 impl RecordCache {
-    /// Reads the tables of a group.
+    /// Loads the cached records of a group.
     pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<Self, StateError> {
         let mut cache = Self::default();
         let key = meta::cluster_key(group);
@@ -82,7 +81,7 @@ pub(super) fn decode<T: DeserializeOwned>(
     codec::decode(value).map_err(|cause| StateError::Corrupt { table, key: key.to_vec(), cause })
 }
 
-/// Calls `visit` with every record of a range, in the order of the keys, until it breaks.
+/// Calls `visit` for every record in a range, in key order, until it breaks.
 pub(super) fn scan<T: DeserializeOwned>(
     engine: &dyn Read,
     table: Table,
@@ -93,7 +92,7 @@ pub(super) fn scan<T: DeserializeOwned>(
     scan_by(engine, table, KeyRange { from, to }, |key, value| decode(table, key, value), visit)
 }
 
-/// The same, for records that are decoded in their own way.
+/// Like [`scan`], with a custom decoder.
 pub(super) fn scan_by<T>(
     engine: &dyn Read,
     table: Table,

@@ -1,5 +1,6 @@
-//! Table `calls`: key group, slot (u16), nonce (u64); value [`holdline_model::CallRecord`]. The calls
-//! of a slot are adjacent, because a takeover reads all of them.
+//! Table `calls`. The key is the group, the slot (u16) and the nonce (u64). The value is a
+//! [`holdline_model::CallRecord`]. A slot's calls are adjacent, because a takeover reads all of
+//! them.
 
 use std::ops::ControlFlow;
 
@@ -12,29 +13,26 @@ use crate::tables::cache::{self, scan_by};
 use crate::tables::key::after_prefix;
 use crate::tables::{StateError, TableKey};
 
-/// A call's key.
 pub(super) fn key(group: GroupId, call: CallId) -> TableKey {
     TableKey::new(group).u16(call.slot.0).u64(call.nonce)
 }
 
-/// The keys of a slot's calls: from the first, inclusive, to the second, exclusive.
+/// Returns the half-open key range of a slot's calls.
 pub(super) fn slot_range(group: GroupId, slot: SlotId) -> (Vec<u8>, Vec<u8>) {
     let from = TableKey::new(group).u16(slot.0).to_vec();
     let to = after_prefix(&from);
     (from, to)
 }
 
-/// The value of a call.
 pub(crate) fn encode(record: &CallRecord) -> Result<Vec<u8>, StateError> {
     batch::encode(Table::Calls, record)
 }
 
-/// Reads it back.
 pub(crate) fn decode(key: &[u8], bytes: &[u8]) -> Result<CallRecord, StateError> {
     cache::decode(Table::Calls, key, bytes)
 }
 
-/// Calls `visit` with every call of a range, by id, until it breaks.
+/// Calls `visit` for every call in a range, in ID order, until it breaks.
 pub(super) fn scan(
     engine: &dyn Read,
     from: &[u8],
@@ -44,10 +42,10 @@ pub(super) fn scan(
     scan_by(engine, Table::Calls, KeyRange { from, to }, decode, visit)
 }
 
-/// How many calls a slot has.
+/// The number of calls in a slot, by phase.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CallCounts {
-    /// Calls that nobody has answered yet.
+    /// Calls that have not been answered yet.
     pub inviting: u64,
     /// Answered calls.
     pub answered: u64,
@@ -56,9 +54,9 @@ pub struct CallCounts {
 }
 
 impl CallCounts {
-    /// Calls that are up: all but tombstones.
+    /// Returns the number of active calls, which excludes tombstones.
     #[must_use]
-    pub const fn up(&self) -> u64 {
+    pub const fn active(&self) -> u64 {
         self.inviting + self.answered
     }
 
@@ -71,15 +69,16 @@ impl CallCounts {
     }
 }
 
-/// The first fields of a `CallRecord`: enough to count calls, at a tenth of the price.
+/// The leading fields of a `CallRecord`. They suffice for counting calls and decode about ten times
+/// faster.
 #[derive(Deserialize)]
 pub(super) struct CallHead {
     pub(super) call: CallId,
-    #[expect(dead_code, reason = "lies between the fields that are wanted")]
+    #[expect(dead_code, reason = "must be decoded to reach `phase`")]
     step: Step,
-    #[expect(dead_code, reason = "lies between the fields that are wanted")]
+    #[expect(dead_code, reason = "must be decoded to reach `phase`")]
     epoch: Epoch,
-    #[expect(dead_code, reason = "lies between the fields that are wanted")]
+    #[expect(dead_code, reason = "must be decoded to reach `phase`")]
     admit_epoch: Epoch,
     pub(super) phase: Phase,
 }

@@ -1,5 +1,5 @@
-//! Table `cdrs`: key group, index (u64), position (u32); value [`holdline_model::Cdr`]. They lie in
-//! the order of the log, so that a cursor is an id.
+//! Table `cdrs`. The key is the group, the log index (u64) and the position (u32). The value is a
+//! [`holdline_model::Cdr`]. CDRs sort in log order, so an ID can serve as a cursor.
 
 use std::ops::ControlFlow;
 
@@ -10,7 +10,6 @@ use crate::engine::{KeyRange, Read, Table};
 use crate::tables::cache::scan_by;
 use crate::tables::{StateError, TableKey};
 
-/// A call detail record's key.
 pub(super) fn key(group: GroupId, id: CdrId) -> TableKey {
     TableKey::new(group).u64(id.index).u32(id.position)
 }
@@ -27,7 +26,7 @@ pub(super) fn decode(key: &[u8], bytes: &[u8]) -> Result<Cdr, StateError> {
     })
 }
 
-/// Calls `visit` with every record of a range, in order, until it breaks.
+/// Calls `visit` for every CDR in a range, in order, until it breaks.
 pub(super) fn scan(
     engine: &dyn Read,
     from: &[u8],

@@ -1,13 +1,13 @@
-//! Keys: short, on the stack, each starting with the group.
+//! Stack-allocated table keys. Every key starts with the group.
 
 use std::ops::Deref;
 
 use holdline_model::GroupId;
 
-/// The longest key: group, time, slot, nonce.
+/// The length of the longest key: group, time, slot and nonce.
 const CAPACITY: usize = 2 + 8 + 2 + 8;
 
-/// A key under construction, then a slice of bytes.
+/// A key builder that dereferences to the key's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TableKey {
     bytes: [u8; CAPACITY],
@@ -15,7 +15,7 @@ pub(crate) struct TableKey {
 }
 
 impl TableKey {
-    /// The key that sorts before all others of the group.
+    /// Returns the group's prefix, which sorts before all of its other keys.
     pub(crate) fn new(group: GroupId) -> Self {
         Self { bytes: [0; CAPACITY], len: 0 }.u16(group.0)
     }
@@ -37,11 +37,11 @@ impl TableKey {
     }
 
     fn push<const N: usize>(mut self, part: [u8; N]) -> Self {
-        if let Some(room) = self.bytes.get_mut(self.len..self.len + N) {
-            room.copy_from_slice(&part);
+        if let Some(target) = self.bytes.get_mut(self.len..self.len + N) {
+            target.copy_from_slice(&part);
             self.len += N;
         } else {
-            debug_assert!(false, "CAPACITY is the longest key of all tables");
+            debug_assert!(false, "the key exceeds CAPACITY");
         }
         self
     }
@@ -61,14 +61,14 @@ impl From<TableKey> for Vec<u8> {
     }
 }
 
-/// The keys of a group: from the first, inclusive, to the second, exclusive.
+/// Returns the half-open key range of a group.
 pub(crate) fn group_range(group: GroupId) -> (Vec<u8>, Vec<u8>) {
     let from = TableKey::new(group).to_vec();
     let to = after_prefix(&from);
     (from, to)
 }
 
-/// The first key after all those that begin with `prefix`.
+/// Returns the first key after all keys that start with `prefix`.
 pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
     let mut to = prefix.to_vec();
     while let Some(last) = to.pop() {
@@ -77,17 +77,17 @@ pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
             return to;
         }
     }
-    // Only a prefix of 0xff bytes has no successor of its own length; no key is longer than this.
+    // The prefix consists only of 0xff bytes, so return a key that is longer than any `TableKey`.
     vec![0xff; CAPACITY + 1]
 }
 
-/// Reads a key from its end to its beginning: the opposite of building one.
+/// Splits a trailing u64 off a key.
 pub(crate) fn split_u64(key: &[u8]) -> Option<(&[u8], u64)> {
     let (rest, last) = key.split_last_chunk::<8>()?;
     Some((rest, u64::from_be_bytes(*last)))
 }
 
-/// As [`split_u64`], for a slot.
+/// Splits a trailing u16 off a key.
 pub(crate) fn split_u16(key: &[u8]) -> Option<(&[u8], u16)> {
     let (rest, last) = key.split_last_chunk::<2>()?;
     Some((rest, u16::from_be_bytes(*last)))

@@ -1,6 +1,7 @@
-//! [`Keyed`] records: in table `meta` under group, `0x09`, the keyspace's number and their own key.
+//! [`Keyed`] records, stored in table `meta` under the group, `0x09`, the keyspace number and their
+//! own key.
 //!
-//! They are written with each commit and not cached.
+//! They are neither buffered nor cached.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -14,7 +15,7 @@ use crate::tables::cache::decode;
 use crate::tables::store::StateShared;
 use crate::tables::{StateError, meta};
 
-/// What a batch has written or removed, by the whole key.
+/// A batch's writes (`Some`) and deletions (`None`), by full key.
 #[derive(Debug, Default)]
 pub(super) struct KeyedWrites(BTreeMap<Vec<u8>, Option<Bytes>>);
 
@@ -38,12 +39,12 @@ impl KeyedWrites {
         let key = whole::<R>(shared.group, key);
         let value = match self.0.get(&key) {
             Some(written) => written.clone(),
-            None => shared.engine_as_is().get(Table::Meta, &key)?.map(Bytes::from),
+            None => shared.raw_engine().get(Table::Meta, &key)?.map(Bytes::from),
         };
         value.map(|value| decode(Table::Meta, &key, &value)).transpose()
     }
 
-    /// Forward: from `bound` on. Backward: what is before it, the nearest first.
+    /// Scans forward from `bound` inclusive, or backward from `bound` exclusive.
     pub(super) fn scan<R: Keyed>(
         &self,
         shared: &StateShared,
@@ -60,7 +61,7 @@ impl KeyedWrites {
         };
         let mut found = Vec::new();
         let range = KeyRange { from: &from, to: &to };
-        shared.engine_as_is().scan(Table::Meta, range, order, &mut |key, value| {
+        shared.raw_engine().scan(Table::Meta, range, order, &mut |key, value| {
             if !self.0.contains_key(key) {
                 found.push((key.to_vec(), Bytes::copy_from_slice(value)));
             }

@@ -1,16 +1,16 @@
-//! Table `limits`: key group, kind, name; value [`holdline_limit::TableChange`], which holds the name
-//! again.
+//! Table `limits`. The key is the group, a kind and a name. The value is a
+//! [`holdline_limit::TableChange`], which repeats the name.
 //!
-//! | kind | name | what |
+//! | kind | name | record |
 //! |---|---|---|
-//! | `0x00` | | the configuration in force |
-//! | `0x01` | | the limits' clock and the classes' levels |
-//! | `0x02` | length (u8) and name of the set, value | a bucket made on demand |
+//! | `0x00` | | the active configuration |
+//! | `0x01` | | the limiter's clock and the token level of each class |
+//! | `0x02` | length (u8) and name of the limit, key value | a per-key bucket, created on demand |
 //! | `0x03` | node (u64), class | a lease |
-//! | `0x04` | transaction (u128) | a refusal |
+//! | `0x04` | transaction (u128) | a rejection |
 //!
-//! All of it lies decoded in memory, too: each admission looks at it. The calls that are up, which
-//! caps count, follow from the calls' own records when it is loaded.
+//! The whole table is also held decoded in memory, because every admission reads it. The counts for
+//! concurrent call limits are rebuilt from the call records when the table is loaded.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -23,7 +23,6 @@ use crate::tables::batch::encode;
 use crate::tables::cache::scan;
 use crate::tables::{StateError, TableKey, calls, group_range};
 
-/// The key of a record.
 pub(super) fn key(group: GroupId, record: &LimitRecord) -> Vec<u8> {
     let key = TableKey::new(group);
     match record {
@@ -46,7 +45,7 @@ pub(super) fn key(group: GroupId, record: &LimitRecord) -> Vec<u8> {
     }
 }
 
-/// Reads the limits, and the calls that are up.
+/// Loads the limits and counts the active calls.
 pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<LimitTable, StateError> {
     let (from, to) = group_range(group);
     let mut stored = Vec::new();
@@ -63,7 +62,7 @@ pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<LimitTable, Stat
     Ok(table)
 }
 
-/// Puts what has changed into a batch.
+/// Adds the changed limit records to a batch.
 pub(super) fn write(
     batch: &mut EngineBatch,
     group: GroupId,

@@ -1,4 +1,4 @@
-//! Table `locations`: key group, address of record as text; value
+//! Table `locations`. The key is the group and an address of record. The value is a
 //! [`holdline_model::LocationRecord`].
 
 use holdline_model::{Aor, GroupId, LocationRecord};

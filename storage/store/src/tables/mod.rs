@@ -1,12 +1,12 @@
-//! The replicated records of one Raft group as keys and values of an engine.
+//! Maps the replicated records of one Raft group to the keys and values of an engine.
 //!
-//! One file per record, with its key layout and golden bytes. Every key starts with the group's id
-//! (two bytes, big endian, as all numbers in keys), so that keys sort as their ids do and groups
-//! can share an engine. Values are written by [`holdline_codec`].
+//! Each table has a file that documents its key layout. Every key starts with the two-byte group
+//! ID, so groups can share an engine. Numbers in keys are big endian, so keys sort numerically.
+//! Values are encoded by [`holdline_codec`].
 //!
-//! It is not where commands are carried out: `raft/apply` does that, through [`StateBatch`].
+//! Commands are executed by `raft/apply`, which writes through a [`StateBatch`].
 //!
-//! Invariant: a batch and the applied mark that it brings are written as one.
+//! Invariant: a batch and its applied marker are written atomically.
 
 mod audit_spool;
 mod batch;
@@ -37,8 +37,8 @@ mod users;
 pub use audit_spool::AuditSpool;
 pub use batch::StateBatch;
 pub use calls::CallCounts;
-pub use cdr_gaps::{CdrLot, CdrRange, LotError};
-pub(crate) use cdr_gaps::{first_gap, left_out, take_over};
+pub use cdr_gaps::{CdrBatch, CdrRange, CdrBatchError};
+pub(crate) use cdr_gaps::{first_gap, omitted_cdrs, reconcile_cdrs};
 pub(crate) use cdr_index::is_index_entry_below;
 pub use cdr_index::{IndexBacklog, IndexState, OldestCdrs};
 pub use error::{CdrReadError, StateError};

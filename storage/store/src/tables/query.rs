@@ -1,40 +1,37 @@
-//! Pages: how long lists are read in pieces, from a cursor.
+//! Queries and pages for cursor-based pagination.
 
 use holdline_model::{
     Aor, CallId, CallRecord, Cdr, CdrId, LocationRecord, Millis, Name, NumberPattern, UserRecord,
 };
 
-/// A piece of the list of calls, ordered by id.
+/// A page of calls, ordered by ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CallPage {
-    /// The calls.
     pub calls: Vec<CallRecord>,
-    /// Where the next page begins (after this id); `None` if this was the last.
+    /// The cursor for the next page, or `None` on the last page.
     pub next: Option<CallId>,
 }
 
-/// A piece of the list of users, ordered by address of record.
+/// A page of users, ordered by address of record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserPage {
-    /// The users.
     pub users: Vec<UserRecord>,
-    /// Where the next page begins (after this address); `None` if this was the last.
+    /// The cursor for the next page, or `None` on the last page.
     pub next: Option<Aor>,
 }
 
-/// A piece of the list of bindings, ordered by address of record.
+/// A page of bindings, ordered by address of record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LocationPage {
-    /// The bindings, by address.
     pub locations: Vec<LocationRecord>,
-    /// Where the next page begins (after this address); `None` if this was the last.
+    /// The cursor for the next page, or `None` on the last page.
     pub next: Option<Aor>,
 }
 
-/// Which call detail records are wanted.
+/// The filters and page limits of a CDR search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CdrQuery {
-    /// Only records after this one: the cursor.
+    /// The cursor: only CDRs after this ID are returned.
     pub after: Option<CdrId>,
     /// Only calls that ended at this time or later.
     pub ended_from: Option<Millis>,
@@ -46,21 +43,21 @@ pub struct CdrQuery {
     pub caller: Option<NumberPattern>,
     /// Only calls to these numbers.
     pub callee: Option<NumberPattern>,
-    /// Only the call with this Call-ID, on either side.
+    /// Only calls with this Call-ID on either leg.
     pub call_id: Option<String>,
-    /// Records in a page at most.
+    /// The maximum number of CDRs per page.
     pub limit: usize,
-    /// Records looked at for a page at most: a filter that matches little ends a page early
-    /// instead of reading the whole table. The page then still has a cursor.
+    /// The maximum number of CDRs examined per page. A selective filter ends the page early, with a
+    /// cursor, instead of scanning the whole table.
     pub scan_limit: usize,
 }
 
-/// A piece of the list of call detail records, in the order of the log.
+/// A page of CDRs, in log order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CdrPage {
-    /// The records; may be fewer than the limit, or none, although there is a next page.
+    /// The matching CDRs. The page may be short or empty even if another page follows.
     pub cdrs: Vec<Cdr>,
-    /// Where the next page begins (after this id); `None` if this was the last.
+    /// The cursor for the next page, or `None` on the last page.
     pub next: Option<CdrId>,
 }
 
@@ -81,7 +78,7 @@ impl Default for CdrQuery {
 }
 
 impl CdrQuery {
-    /// Whether a record is asked for; paging aside.
+    /// Returns true if a CDR matches the filters. Ignores the cursor and the limits.
     #[must_use]
     pub fn matches(&self, cdr: &Cdr) -> bool {
         self.ended_from.is_none_or(|from| cdr.ended_at >= from)

@@ -1,4 +1,4 @@
-//! Reads of the state outside apply: for takeovers, the API and health.
+//! Read access to the state outside apply, for takeovers, the API and health checks.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -13,11 +13,11 @@ use holdline_model::{
     RegistrarTotals, SlotId, SlotRecord, State as _, IdentifierKey, UserRecord,
 };
 
-use crate::backup::{self, BackupError, BackupFacts};
+use crate::backup::{self, BackupError, BackupMetadata};
 use crate::engine::{KeyRange, ScanOrder, Table};
 use crate::tables::cache::scan_by;
 use crate::tables::calls::CallHead;
-use crate::tables::cdr_gaps::{self, CdrLot, CdrRange, LotError};
+use crate::tables::cdr_gaps::{self, CdrBatch, CdrRange, CdrBatchError};
 use crate::tables::keyed::KeyedWrites;
 use crate::tables::query::{CallPage, CdrPage, CdrQuery, LocationPage, UserPage};
 use crate::tables::registrar::{read_location, read_user};
@@ -27,10 +27,10 @@ use crate::tables::{
     StateBatch, StateError, calls, cdr_index, cdrs, group_range, locations, users,
 };
 
-/// Reads one group's state as it was last committed. Cheap to clone.
+/// Reads the last committed state of one group. Cheap to clone.
 ///
-/// Each call sees one state of one table. Cluster, nodes and slots come from memory; what reads
-/// calls or call detail records may block on the disk.
+/// Each method sees a consistent state of one table. The cluster, nodes and slots are cached in
+/// memory. Methods that read calls or CDRs may block on disk I/O.
 #[derive(Clone, Debug)]
 pub struct StateReader {
     shared: Arc<StateShared>,
@@ -41,54 +41,53 @@ impl StateReader {
         Self { shared }
     }
 
-    /// The mark up to which everything that was applied is seen here; `None` before the first entry.
+    /// Returns the applied marker, or `None` before the first entry. All entries up to it are
+    /// visible to this reader.
     #[must_use]
     pub fn applied(&self) -> Option<Vec<u8>> {
         self.shared.applied().clone()
     }
 
-    /// What the cluster was formed with; `None` before it was formed.
+    /// Returns the cluster record, or `None` before the cluster is formed.
     #[must_use]
     pub fn cluster(&self) -> Option<ClusterRecord> {
         self.shared.cache().cluster.clone()
     }
 
-    /// The trunks that are not to be called.
+    /// Returns the trunks that an operator has disabled.
     #[must_use]
     pub fn disabled_trunks(&self) -> DisabledTrunks {
         self.shared.cache().disabled_trunks.clone()
     }
 
-    /// One node.
     #[must_use]
     pub fn node(&self, node: NodeId) -> Option<NodeRecord> {
         self.shared.cache().nodes.get(&node).cloned()
     }
 
-    /// All nodes, by id.
+    /// Returns all nodes, ordered by ID.
     #[must_use]
     pub fn nodes(&self) -> Vec<NodeRecord> {
         self.shared.cache().nodes.values().cloned().collect()
     }
 
-    /// One slot.
     #[must_use]
     pub fn slot(&self, slot: SlotId) -> Option<SlotRecord> {
         self.shared.cache().slots.get(&slot).cloned()
     }
 
-    /// All slots, by id.
+    /// Returns all slots, ordered by ID.
     #[must_use]
     pub fn slots(&self) -> Vec<SlotRecord> {
         self.shared.cache().slots.values().cloned().collect()
     }
 
-    /// Looks at the limits and the calls that are up. Apply waits meanwhile: be quick.
+    /// Runs `look` on the limit table. It must be brief, because it blocks apply.
     pub fn limits<T>(&self, look: impl FnOnce(&LimitTable) -> T) -> Result<T, StateError> {
         self.shared.limits(|table| look(table))
     }
 
-    /// One call, up or finished and not yet swept.
+    /// Returns an active call, or a finished call that has not been swept yet.
     pub fn call(&self, call: CallId) -> Result<Option<CallRecord>, StateError> {
         if let Some(unwritten) = self.shared.unwritten().call(call) {
             return Ok(unwritten.cloned());
@@ -96,7 +95,7 @@ impl StateReader {
         read_written_call(&self.shared, call)
     }
 
-    /// Calls `visit` with each call of a slot, tombstones included, by id, until it breaks.
+    /// Calls `visit` for each call in a slot, including tombstones, in ID order, until it breaks.
     pub fn for_each_call(
         &self,
         slot: SlotId,
@@ -106,7 +105,7 @@ impl StateReader {
         calls::scan(self.shared.engine()?, &from, &to, visit)
     }
 
-    /// All calls of a slot, tombstones included, by id.
+    /// Returns all calls in a slot, including tombstones, ordered by ID.
     pub fn calls_of_slot(&self, slot: SlotId) -> Result<Vec<CallRecord>, StateError> {
         let mut calls = Vec::new();
         self.for_each_call(slot, |call| {
@@ -116,7 +115,7 @@ impl StateReader {
         Ok(calls)
     }
 
-    /// Up to `limit` calls after the id `after`, tombstones included, by id.
+    /// Returns up to `limit` calls after the ID `after`, including tombstones, ordered by ID.
     pub fn calls(&self, after: Option<CallId>, limit: usize) -> Result<CallPage, StateError> {
         let (from, to) = group_range(self.shared.group);
         let from = after.map_or(from, |call| successor(&calls::key(self.shared.group, call)));
@@ -132,75 +131,75 @@ impl StateReader {
         Ok(page)
     }
 
-    /// A page of call detail records, in the order of the log.
+    /// Returns a page of CDRs in log order.
     ///
     /// # Errors
-    /// See [`CdrReadError`]: the page would begin with a hole.
+    /// [`CdrReadError`] if the page would start with missing or purged CDRs.
     pub fn cdrs(&self, query: &CdrQuery) -> Result<CdrPage, CdrReadError> {
         cdr_index::search(&self.shared, query)
     }
 
-    /// The call detail records that this node lacks, in order.
+    /// Returns the ranges of CDRs that are missing on this node, in order.
     #[must_use]
     pub fn cdr_gaps(&self) -> Vec<CdrRange> {
         self.shared.holdings().gaps()
     }
 
-    /// Whether this node has a state, and has fetched and indexed the call detail records of it.
+    /// Returns true if this node has applied an entry and has fetched and indexed its CDRs.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         let has_state = self.shared.applied().is_some();
         has_state && self.shared.holdings().is_indexed
     }
 
-    /// The first records of a range for a node that lacks them, of some `max_bytes`; `None` if this node cannot
-    /// vouch for the first of them: it lacks it, has purged it, or has not come so far.
-    pub fn cdr_lot(
+    /// Reads about `max_bytes` of CDRs from the start of a range, for a node that is missing them.
+    /// Returns `None` if the first one is missing, purged or not yet applied here.
+    pub fn cdr_batch(
         &self,
         wanted: CdrRange,
         max_bytes: usize,
-    ) -> Result<Option<CdrLot>, StateError> {
+    ) -> Result<Option<CdrBatch>, StateError> {
         cdr_gaps::read(&self.shared, wanted, max_bytes)
     }
 
-    /// Fills a gap, or the first part of one, with what another node has sent: for one task beside apply.
+    /// Fills the start of a gap with CDRs from another node. Intended for a single background task.
     ///
     /// # Errors
-    /// [`LotError::Damaged`]: nothing was written.
-    pub fn fill_cdr_gap(&self, lot: &CdrLot) -> Result<(), LotError> {
-        cdr_gaps::fill(&self.shared, lot)
+    /// After [`CdrBatchError::Corrupt`] nothing was written.
+    pub fn fill_cdr_gap(&self, batch: &CdrBatch) -> Result<(), CdrBatchError> {
+        cdr_gaps::fill(&self.shared, batch)
     }
 
-    /// The cluster's format.
+    /// Returns the cluster's storage format.
     #[must_use]
     pub fn format(&self) -> Format {
         self.shared.cache().format
     }
 
-    /// The key of the tokens of calls; `None` if none was set.
+    /// Returns the key that signs call identifiers, or `None` before the cluster is formed.
     #[must_use]
     pub fn identifier_key(&self) -> Option<IdentifierKey> {
         self.shared.cache().cluster.as_ref().map(|cluster| cluster.identifier_key)
     }
 
-    /// The newest version of the configuration that all nodes share; `None` if there is none.
+    /// Returns the newest version of the cluster configuration, if there is one.
     #[must_use]
     pub fn config(&self) -> Option<Arc<ConfigVersion>> {
         self.shared.cache().configs.values().next_back().cloned()
     }
 
-    /// The versions of it that are kept, the oldest first.
+    /// Returns the retained configuration versions, oldest first.
     #[must_use]
     pub fn configs(&self) -> Vec<Arc<ConfigVersion>> {
         self.shared.cache().configs.values().cloned().collect()
     }
 
-    /// The record of this type under a key. May block on the disk, as scans do.
+    /// Returns the record of type `R` with the given key. Like the scans, it may block on disk I/O.
     pub fn keyed<R: Keyed>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
         KeyedWrites::default().get(&self.shared, key)
     }
 
-    /// The first `limit` records of this type with the key `from` or a later one.
+    /// Returns the first `limit` records of type `R` with keys at or after `from`.
     pub fn scan_keyed<R: Keyed>(
         &self,
         from: &[u8],
@@ -209,7 +208,7 @@ impl StateReader {
         KeyedWrites::default().scan(&self.shared, from, ScanOrder::Forward, limit)
     }
 
-    /// The last `limit` records of this type with a key before `to`, the last first.
+    /// Returns the last `limit` records of type `R` with keys before `to`, in descending order.
     pub fn scan_keyed_back<R: Keyed>(
         &self,
         to: &[u8],
@@ -218,25 +217,25 @@ impl StateReader {
         KeyedWrites::default().scan(&self.shared, to, ScanOrder::Backward, limit)
     }
 
-    /// Opens this node's spool of audit events: once. Blocks on the disk.
+    /// Opens this node's audit spool. Only one may be open at a time. Blocks on disk I/O.
     pub fn audit_spool(&self) -> Result<AuditSpool, StateError> {
         AuditSpool::open(Arc::clone(&self.shared))
     }
 
-    /// This node's rollups of call detail records.
+    /// Returns this node's CDR rollups.
     #[must_use]
     pub fn rollups(&self) -> RollupTable {
         RollupTable { shared: Arc::clone(&self.shared) }
     }
 
-    /// How call detail records are kept.
+    /// Returns the CDR retention state.
     #[must_use]
     pub fn cdr_retention(&self) -> CdrRetention {
         self.shared.cache().retention.clone()
     }
 
-    /// Up to `limit` of the oldest call detail records that are still there: of calls that ended
-    /// before `cutoff`, none after `last`, and none after a gap, unless `over_gaps`.
+    /// Finds up to `limit` of the oldest CDRs whose calls ended before `cutoff`. Stops after
+    /// `last`, and at the first gap unless `over_gaps` is set.
     pub fn oldest_cdrs(
         &self,
         cutoff: Millis,
@@ -247,69 +246,72 @@ impl StateReader {
         cdr_index::oldest(&self.shared, cutoff, last, limit, over_gaps)
     }
 
-    /// Makes the index of call detail records, by up to `limit` of them: for one task beside apply,
-    /// again and again. Queries find what is not indexed yet by looking at it.
+    /// Indexes up to `limit` more CDRs. A single background task calls this repeatedly. Queries
+    /// scan the CDRs that are not indexed yet.
     pub fn index_cdrs(&self, limit: usize) -> Result<IndexState, StateError> {
         cdr_index::index(&self.shared, limit)
     }
 
-    /// For the same task: sorts the entries of up to `limit` records into a file; of none while the engine is behind
-    /// with merging such files. Nobody waits for it. Takes some 250 bytes of memory for each record.
+    /// Stages the sorted index entries of up to `limit` CDRs without blocking apply, or none while
+    /// the engine is behind on compaction. Uses about 250 bytes of memory per CDR. Must run on the
+    /// indexing task.
     pub fn sort_cdr_backlog(&self, limit: usize) -> Result<IndexBacklog, StateError> {
         cdr_index::sort_backlog(&self.shared, limit)
     }
 
-    /// Takes what was sorted last into the index, unless the records were replaced meanwhile. Commits wait for one
-    /// sync of it.
+    /// Ingests the most recently staged backlog, unless its CDRs have been purged or replaced
+    /// since. Commits wait for one sync.
     pub fn index_cdr_backlog(&self, backlog: IndexBacklog) -> Result<IndexState, StateError> {
         cdr_index::ingest(&self.shared, backlog)
     }
 
-    /// Gives back the room of purged call detail records. Blocks on the disk; reads and writes go on.
+    /// Reclaims the disk space of purged CDRs. Blocks on disk I/O, but does not block other reads
+    /// or writes.
     pub fn compact_cdrs(&self) -> Result<(), StateError> {
         let (from, _) = group_range(self.shared.group);
         let to = cdrs::key(self.shared.group, self.cdr_retention().floor);
-        Ok(self.shared.engine_as_is().compact(Table::Cdrs, KeyRange { from: &from, to: &to })?)
+        Ok(self.shared.raw_engine().compact(Table::Cdrs, KeyRange { from: &from, to: &to })?)
     }
 
-    /// The same for their entries in the index, which lie among all others: all of it is written anew.
+    /// Reclaims the index entries of purged CDRs. They are spread over the whole index, so all of
+    /// it is rewritten.
     pub fn compact_cdr_index(&self) -> Result<(), StateError> {
-        let (engine, group) = (self.shared.engine_as_is(), self.shared.group);
+        let (engine, group) = (self.shared.raw_engine(), self.shared.group);
         let (from, to) = group_range(group);
         engine.set_cdr_floor(group, self.cdr_retention().floor.index);
         Ok(engine.compact(Table::CdrIndex, KeyRange { from: &from, to: &to })?)
     }
 
-    /// How large the call detail records are, roughly, in bytes; without the index.
+    /// Returns the estimated size of the CDRs in bytes, excluding the index.
     #[must_use]
-    pub fn about_cdr_bytes(&self) -> u64 {
-        self.shared.engine_as_is().about_bytes(Table::Cdrs)
+    pub fn estimated_cdr_bytes(&self) -> u64 {
+        self.shared.raw_engine().estimated_bytes(Table::Cdrs)
     }
 
-    /// Writes the whole state as a backup, in clear, as it is now; applying goes on meanwhile. Blocks
-    /// on the disk and on `out`. How many records there were.
+    /// Writes a consistent plaintext backup to `out` without blocking apply, and returns the number
+    /// of records. Blocks on disk I/O and on `out`.
     ///
     /// # Errors
-    /// [`BackupError::NoState`] before the cluster was formed; else what failed.
-    pub fn back_up(&self, facts: BackupFacts, out: &mut dyn Write) -> Result<u64, BackupError> {
-        let bytes = Table::STATE.map(|table| self.shared.engine_as_is().about_bytes(table));
-        let facts = BackupFacts { about_bytes: bytes.iter().sum(), ..facts };
+    /// [`BackupError::NoState`] before the cluster is formed, [`BackupError::MissingCdrs`], or an
+    /// I/O error.
+    pub fn back_up(&self, metadata: BackupMetadata, out: &mut dyn Write) -> Result<u64, BackupError> {
+        let bytes = Table::STATE.map(|table| self.shared.raw_engine().estimated_bytes(table));
+        let metadata = BackupMetadata { estimated_bytes: bytes.iter().sum(), ..metadata };
         let engine = self.shared.engine();
         let engine = engine.map_err(|cause| BackupError::State { cause: Box::new(cause) })?;
-        backup::save(engine, self.shared.group, facts, out)
+        backup::save(engine, self.shared.group, metadata, out)
     }
 
-    /// One user.
     pub fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, StateError> {
         read_user(&self.shared, aor)
     }
 
-    /// Up to `limit` users after `after`, by address of record.
+    /// Returns up to `limit` users after `after`, ordered by address of record.
     pub fn users(&self, after: Option<&Aor>, limit: usize) -> Result<UserPage, StateError> {
         let (from, to) = group_range(self.shared.group);
         let from = after.map_or(from, |aor| successor(&users::key(self.shared.group, aor)));
         let mut page = UserPage::default();
-        let (engine, range) = (self.shared.engine_as_is(), KeyRange { from: &from, to: &to });
+        let (engine, range) = (self.shared.raw_engine(), KeyRange { from: &from, to: &to });
         scan_by(engine, Table::Users, range, users::decode, |user| {
             if page.users.len() == limit {
                 page.next = page.users.last().map(|last| last.aor.clone());
@@ -321,17 +323,18 @@ impl StateReader {
         Ok(page)
     }
 
-    /// The bindings of one address of record, those that have ended and are not swept included.
+    /// Returns the bindings of an address of record, including expired ones that have not been
+    /// swept.
     pub fn location(&self, aor: &Aor) -> Result<Option<LocationRecord>, StateError> {
         read_location(&self.shared, aor)
     }
 
-    /// The bindings of up to `limit` addresses of record after `after`.
+    /// Returns the bindings of up to `limit` addresses of record after `after`.
     pub fn locations(&self, after: Option<&Aor>, limit: usize) -> Result<LocationPage, StateError> {
         let (from, to) = group_range(self.shared.group);
         let from = after.map_or(from, |aor| successor(&locations::key(self.shared.group, aor)));
         let mut page = LocationPage::default();
-        let engine = self.shared.engine_as_is();
+        let engine = self.shared.raw_engine();
         let range = KeyRange { from: &from, to: &to };
         scan_by(engine, Table::Locations, range, locations::decode, |location: LocationRecord| {
             if page.locations.len() == limit {
@@ -344,24 +347,24 @@ impl StateReader {
         Ok(page)
     }
 
-    /// How many users and bindings there are.
+    /// Returns the number of users and bindings.
     #[must_use]
     pub fn registrar_totals(&self) -> RegistrarTotals {
         self.shared.cache().totals
     }
 
-    /// Whether any binding that has ended by `now` is still there.
+    /// Returns true if any binding that has expired by `now` has not been swept.
     pub fn has_ended_bindings(&self, now: Millis) -> Result<bool, StateError> {
         Ok(!StateBatch::new(Arc::clone(&self.shared)).ended_bindings(now, 1)?.is_empty())
     }
 
-    /// Whether any tombstone is due to be swept at `now`.
+    /// Returns true if any tombstone is due to be swept at `now`.
     pub fn has_expired(&self, now: Millis) -> Result<bool, StateError> {
         Ok(!StateBatch::new(Arc::clone(&self.shared)).expired(now, 1)?.is_empty())
     }
 
-    /// How many calls each slot has. Reads the first bytes of every call: some 50 ms for 100,000
-    /// calls, so not for every request.
+    /// Counts the calls in each slot. This scans every call (about 50 ms per 100,000), so avoid
+    /// calling it for each request.
     pub fn count_calls(&self) -> Result<BTreeMap<SlotId, CallCounts>, StateError> {
         let (from, to) = group_range(self.shared.group);
         let range = KeyRange { from: &from, to: &to };
@@ -383,30 +386,30 @@ impl StateReader {
     }
 }
 
-/// Reads a call that is not among what is unwritten.
+/// Reads a call from the engine, bypassing the write buffer.
 pub(super) fn read_written_call(
     shared: &StateShared,
     call: CallId,
 ) -> Result<Option<CallRecord>, StateError> {
     let key = calls::key(shared.group, call);
-    let bytes = shared.engine_as_is().get(Table::Calls, &key)?;
+    let bytes = shared.raw_engine().get(Table::Calls, &key)?;
     bytes.map(|bytes| calls::decode(&key, &bytes)).transpose()
 }
 
-/// How far a call has come, as last committed: what follows in the record is not decoded.
+/// Reads the committed phase of a call without decoding the rest of its record.
 pub(super) fn read_phase(shared: &StateShared, call: CallId) -> Result<Option<Phase>, StateError> {
     if let Some(unwritten) = shared.unwritten().phase(call) {
         return Ok(unwritten);
     }
     let key = calls::key(shared.group, call);
-    let Some(bytes) = shared.engine_as_is().get(Table::Calls, &key)? else { return Ok(None) };
+    let Some(bytes) = shared.raw_engine().get(Table::Calls, &key)? else { return Ok(None) };
     match decode_prefix::<CallHead>(&bytes) {
         Ok(head) => Ok(Some(head.phase)),
         Err(cause) => Err(StateError::Corrupt { table: Table::Calls, key: key.to_vec(), cause }),
     }
 }
 
-/// The smallest key after `key`.
+/// Returns the smallest key after `key`.
 fn successor(key: &[u8]) -> Vec<u8> {
     let mut next = Vec::with_capacity(key.len() + 1);
     next.extend_from_slice(key);

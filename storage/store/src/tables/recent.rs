@@ -1,21 +1,21 @@
-//! The calls that were written last, decoded: a call's commands come close together, and each of
-//! them begins with the record that the one before has left.
+//! A cache of recently written calls. A call's commands arrive close together, and each starts by
+//! reading the record that the previous one wrote.
 //!
-//! Two generations: what is written goes into the young one; when that is full it becomes the old
-//! one, and what the old one still held is let go. A call that is asked for is taken out, because
-//! whoever asks is about to write it again.
+//! The cache has two generations. Writes go to the young one. When it is full, it replaces the old
+//! one. A lookup removes the record, because the caller is about to write it again.
 //!
-//! Invariant: what it holds equals the stored record as of the last written batch.
+//! Invariant: each cached record equals the stored record as of the last written batch.
 
 use std::collections::HashMap;
 use std::mem;
 
 use holdline_model::{CallId, CallRecord, Phase};
 
-/// Calls of one generation, at most: with both, some 16,000 calls of two to three KiB.
+/// The maximum number of calls per generation. The cache holds up to about 16,000 records of 2 to 3
+/// KiB.
 const GENERATION: usize = 8_192;
 
-/// Records by call.
+/// Decoded call records by ID.
 #[derive(Debug, Default)]
 pub(super) struct RecentCalls {
     young: HashMap<CallId, Box<CallRecord>>,
@@ -23,13 +23,13 @@ pub(super) struct RecentCalls {
 }
 
 impl RecentCalls {
-    /// Takes a call's record out, if it is here.
+    /// Removes and returns a call's record, if it is cached.
     pub(super) fn take(&mut self, call: CallId) -> Option<Box<CallRecord>> {
         self.young.remove(&call).or_else(|| self.old.remove(&call))
     }
 
-    /// Notes what was written for a call; `None` if it was deleted. A finished call is not kept:
-    /// nothing but its sweep asks for it, half a minute later.
+    /// Caches a written record, or evicts it if `record` is `None`. Finished calls are not cached,
+    /// because only the sweep reads them again.
     pub(super) fn written(&mut self, call: CallId, record: Option<Box<CallRecord>>) {
         self.old.remove(&call);
         let Some(record) = record.filter(|record| record.phase != Phase::Finished) else {
@@ -42,7 +42,7 @@ impl RecentCalls {
         self.young.insert(call, record);
     }
 
-    /// Forgets all: the state was replaced.
+    /// Empties the cache after the state has been replaced.
     pub(super) fn clear(&mut self) {
         *self = Self::default();
     }
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_there_once() {
+    fn a_lookup_removes_the_record() {
         let (mut recent, id) = (RecentCalls::default(), call_id(1, 7));
         recent.written(id, record(7, Phase::Answered));
         assert_eq!(recent.take(id), record(7, Phase::Answered));
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finished_or_deleted_call_is_gone() {
+    fn a_finished_or_deleted_call_is_evicted() {
         let (mut recent, id) = (RecentCalls::default(), call_id(1, 7));
         recent.written(id, record(7, Phase::Answered));
         recent.written(id, record(7, Phase::Finished));
@@ -83,19 +83,19 @@ mod tests {
         for nonce in 100..100 + GENERATION as u64 {
             recent.written(call_id(1, nonce), record(nonce, Phase::Inviting));
         }
-        assert!(recent.old.contains_key(&id), "it has become old");
+        assert!(recent.old.contains_key(&id), "the record must have moved to the old generation");
         recent.written(id, record(7, Phase::Confirmed));
         assert_eq!(recent.take(id), record(7, Phase::Confirmed));
         assert_eq!(recent.take(id), None);
     }
 
     #[test]
-    fn it_is_bounded() {
+    fn the_cache_is_bounded() {
         let mut recent = RecentCalls::default();
         for nonce in 0..3 * GENERATION as u64 {
             recent.written(call_id(1, nonce), record(nonce, Phase::Inviting));
             assert!(recent.young.len() <= GENERATION && recent.old.len() <= GENERATION);
         }
-        assert_eq!(recent.take(call_id(1, 0)), None, "the oldest are gone");
+        assert_eq!(recent.take(call_id(1, 0)), None, "the oldest records must be evicted");
     }
 }

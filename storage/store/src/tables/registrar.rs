@@ -1,4 +1,5 @@
-//! Users and bindings in a batch: the committed tables under the writes of the batch.
+//! The registrar's tables as a batch sees them: committed users and bindings overlaid with its
+//! writes.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -11,12 +12,12 @@ use crate::tables::batch::put;
 use crate::tables::store::StateShared;
 use crate::tables::{StateError, binding_ends, group_range, locations, meta, users};
 
-/// Writes of a batch to the registrar's tables.
+/// A batch's writes to the registrar's tables.
 #[derive(Debug, Default)]
 pub(super) struct RegistrarWrites {
     pub(super) users: BTreeMap<Aor, Option<UserRecord>>,
     pub(super) locations: BTreeMap<Aor, Option<LocationRecord>>,
-    /// Notes written (true) and removed (false).
+    /// Binding expiry entries that were added (true) or deleted (false).
     pub(super) ends: BTreeMap<(Millis, Aor), bool>,
     pub(super) totals: Option<RegistrarTotals>,
 }
@@ -75,7 +76,7 @@ impl RegistrarWrites {
         written.map_or_else(|| read_location(shared, aor), |written| Ok(written.clone()))
     }
 
-    /// The first `limit` notes of `up_to` or before, in order of time.
+    /// Returns the first `limit` binding expiry entries at or before `up_to`, ordered by time.
     pub(super) fn ended(
         &self,
         shared: &StateShared,
@@ -84,38 +85,38 @@ impl RegistrarWrites {
     ) -> Result<Vec<(Millis, Aor)>, StateError> {
         let (from, _) = group_range(shared.group);
         let to = binding_ends::end(shared.group, up_to);
-        let (mut notes, mut foreign) = (Vec::new(), None);
+        let (mut entries, mut malformed) = (Vec::new(), None);
         let range = KeyRange { from: &from, to: &to };
         let table = Table::BindingEnds;
-        shared.engine_as_is().scan(table, range, ScanOrder::Forward, &mut |key, _| {
-            let Some(note) = binding_ends::parse(key) else {
-                foreign = Some(key.to_vec());
+        shared.raw_engine().scan(table, range, ScanOrder::Forward, &mut |key, _| {
+            let Some(entry) = binding_ends::parse(key) else {
+                malformed = Some(key.to_vec());
                 return ControlFlow::Break(());
             };
-            if notes.len() == limit {
+            if entries.len() == limit {
                 return ControlFlow::Break(());
             }
-            if self.ends.get(&note) != Some(&false) {
-                notes.push(note);
+            if self.ends.get(&entry) != Some(&false) {
+                entries.push(entry);
             }
             ControlFlow::Continue(())
         })?;
-        if let Some(key) = foreign {
-            return Err(StateError::ForeignKey { table, key });
+        if let Some(key) = malformed {
+            return Err(StateError::MalformedKey { table, key });
         }
         let added = self.ends.iter().filter(|((at, _), present)| **present && *at <= up_to);
-        notes.extend(added.map(|(note, _)| note.clone()));
-        notes.sort_unstable();
-        notes.dedup();
-        notes.truncate(limit);
-        Ok(notes)
+        entries.extend(added.map(|(entry, _)| entry.clone()));
+        entries.sort_unstable();
+        entries.dedup();
+        entries.truncate(limit);
+        Ok(entries)
     }
 }
 
 /// Reads a user as last committed.
 pub(super) fn read_user(shared: &StateShared, aor: &Aor) -> Result<Option<UserRecord>, StateError> {
     let key = users::key(shared.group, aor);
-    let bytes = shared.engine_as_is().get(Table::Users, &key)?;
+    let bytes = shared.raw_engine().get(Table::Users, &key)?;
     bytes.map(|bytes| users::decode(&key, &bytes)).transpose()
 }
 
@@ -125,6 +126,6 @@ pub(super) fn read_location(
     aor: &Aor,
 ) -> Result<Option<LocationRecord>, StateError> {
     let key = locations::key(shared.group, aor);
-    let bytes = shared.engine_as_is().get(Table::Locations, &key)?;
+    let bytes = shared.raw_engine().get(Table::Locations, &key)?;
     bytes.map(|bytes| locations::decode(&key, &bytes)).transpose()
 }

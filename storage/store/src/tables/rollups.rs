@@ -1,7 +1,8 @@
-//! Rollups of call detail records: a node's own affair, in no snapshot and no backup.
+//! CDR rollups. They are node-local and not part of snapshots or backups.
 //!
-//! In table `vote`, under group, `0x07`, a tier (u8) and a time (u64). So they are sealed, outlive the installation of
-//! a snapshot, and a crash loses only the writes that came last.
+//! They are stored in table `vote` under the group, `0x07`, a tier (u8) and a time (u64). There
+//! they are covered by encryption at rest and survive snapshot installations, and a crash loses
+//! only the latest writes.
 
 use std::sync::Arc;
 
@@ -16,34 +17,34 @@ use crate::tables::StateError;
 use crate::tables::cache::decode;
 use crate::tables::store::StateShared;
 
-/// Values by tier and time. Everything blocks on the disk.
+/// Rollups by tier and time. All methods block on disk I/O.
 #[derive(Debug)]
 pub struct RollupTable {
     pub(super) shared: Arc<StateShared>,
 }
 
 impl RollupTable {
-    /// One value.
+    /// Returns a rollup.
     pub fn read<T: DeserializeOwned>(&self, tier: u8, at: Millis) -> Result<Option<T>, StateError> {
         let key = rollup_key(self.shared.group, tier, at.0);
-        let bytes = self.shared.engine_as_is().get(Table::Vote, &key)?;
+        let bytes = self.shared.raw_engine().get(Table::Vote, &key)?;
         bytes.map(|bytes| decode(Table::Vote, &key, &bytes)).transpose()
     }
 
-    /// Sets one.
+    /// Writes a rollup.
     pub fn write<T: Serialize>(&self, tier: u8, at: Millis, value: &T) -> Result<(), StateError> {
         let table = Table::Vote;
         let bytes = codec::encode(value).map_err(|cause| StateError::Encode { table, cause })?;
         let mut batch = EngineBatch::new();
         batch.put(table, rollup_key(self.shared.group, tier, at.0), bytes);
-        Ok(self.shared.engine_as_is().write(batch, Durability::Buffered)?)
+        Ok(self.shared.raw_engine().write(batch, Durability::Buffered)?)
     }
 
-    /// Removes those of a tier before a time.
+    /// Removes a tier's rollups before `at`.
     pub fn remove_before(&self, tier: u8, at: Millis) -> Result<(), StateError> {
         let key = |at| rollup_key(self.shared.group, tier, at);
         let mut batch = EngineBatch::new();
         batch.delete_range(Table::Vote, key(0), key(at.0));
-        Ok(self.shared.engine_as_is().write(batch, Durability::Buffered)?)
+        Ok(self.shared.raw_engine().write(batch, Durability::Buffered)?)
     }
 }

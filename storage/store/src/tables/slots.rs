@@ -1,10 +1,10 @@
-//! Table `slots`: key group, slot (u16); value [`holdline_model::SlotRecord`].
+//! Table `slots`. The key is the group and the slot (u16). The value is a
+//! [`holdline_model::SlotRecord`].
 
 use holdline_model::{GroupId, SlotId};
 
 use crate::tables::TableKey;
 
-/// A slot's key.
 pub(super) fn key(group: GroupId, slot: SlotId) -> TableKey {
     TableKey::new(group).u16(slot.0)
 }

@@ -1,4 +1,4 @@
-//! The state of one group: hands out readers, and the batches that `apply` writes.
+//! The state store of one group, which creates readers and the batches that apply writes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,36 +19,38 @@ use crate::tables::{StateBatch, StateError, StateReader, applied_key, membership
 
 /// The replicated state of one group.
 ///
-/// Invariant: one task at a time makes batches or installs snapshots (the one that applies).
-/// Readers may be used by anybody, at any time.
+/// Invariant: only the apply task commits batches and installs snapshots. Any task may use a reader
+/// at any time.
 pub struct StateStore {
     shared: Arc<StateShared>,
 }
 
-/// What store, readers and batches share.
+/// State shared by the store, its readers and its batches.
 pub(super) struct StateShared {
     engine: Arc<dyn Engine>,
     pub(super) group: GroupId,
     unwritten: Mutex<UnwrittenState>,
-    /// The mark up to which readers see everything.
+    /// The applied marker up to which all writes are visible to readers.
     applied: Mutex<Option<Vec<u8>>>,
     cache: RwLock<RecordCache>,
     recent: Mutex<RecentCalls>,
     floor: Mutex<ExpiryFloor>,
-    /// `None` after a batch that had changed them was dropped: they are read again.
+    /// `None` after a batch that accessed the limits was dropped. They are reloaded on the next
+    /// access.
     limits: Mutex<Option<LimitTable>>,
-    /// Held while records are purged or a gap is filled. Taken before `unwritten`.
+    /// Held while CDRs are purged or a gap is filled. Lock it before `unwritten`.
     holdings: Mutex<CdrHoldings>,
-    /// Held by whoever writes call detail records or their index beside apply, or throws them away.
+    /// Held while indexing CDRs, filling a gap or installing a snapshot.
     indexing: Mutex<()>,
 }
 
 impl StateStore {
-    /// Opens the state of a group. If the installation of a snapshot was interrupted, it is run
-    /// again first, from its file in `snapshots`. Blocks on the disk.
+    /// Opens a group's state. First completes any interrupted snapshot installation from its file
+    /// in `snapshots`. Blocks on disk I/O.
     ///
     /// # Errors
-    /// [`StateError::HalfInstalled`] if that cannot be done; else as the variants say.
+    /// [`StateError::HalfInstalled`] if that installation cannot be completed, or an engine or
+    /// decoding error.
     pub fn open(
         engine: Arc<dyn Engine>,
         group: GroupId,
@@ -74,82 +76,82 @@ impl StateStore {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// Has each commit written when it is made, for a test that looks at what the engine is given. Before
-    /// the first commit.
+    /// Disables write buffering, for tests that inspect the engine. Call this before the first
+    /// commit.
     #[must_use]
-    pub fn writing_at_once(self) -> Self {
-        self.shared.unwritten().hold_nothing();
+    pub fn unbuffered(self) -> Self {
+        self.shared.unwritten().disable_buffering();
         self
     }
 
-    /// The group.
     #[must_use]
     pub fn group(&self) -> GroupId {
         self.shared.group
     }
 
-    /// A reader: cheap to make and to clone.
+    /// Returns a reader, which is cheap to create and to clone.
     #[must_use]
     pub fn reader(&self) -> StateReader {
         StateReader::new(Arc::clone(&self.shared))
     }
 
-    /// An empty batch over the present state.
+    /// Returns an empty batch on top of the current state.
     #[must_use]
     pub fn batch(&self) -> StateBatch {
         StateBatch::new(Arc::clone(&self.shared))
     }
 
-    /// The applied mark that the last batch brought; `None` before the first.
+    /// Returns the applied marker of the last commit, or `None` before the first.
     #[must_use]
     pub fn applied(&self) -> Option<Vec<u8>> {
         self.shared.applied().clone()
     }
 
-    /// The membership that was last written; `None` before the first.
+    /// Returns the last written membership, if any.
     pub fn membership(&self) -> Result<Option<Vec<u8>>, StateError> {
-        Ok(self.shared.engine_as_is().get(Table::Meta, &membership_key(self.shared.group))?)
+        Ok(self.shared.raw_engine().get(Table::Meta, &membership_key(self.shared.group))?)
     }
 
-    /// Hands what was gathered of the last commits to the engine. Takes a millisecond; for one who goes on
-    /// to read on a thread that yields to others, for which apply would have to wait.
+    /// Writes the buffered commits to the engine, which takes about a millisecond. Call this before
+    /// reading on a low-priority thread, so that apply does not have to wait for that thread to
+    /// write them.
     pub fn write_out(&self) -> Result<(), StateError> {
         self.shared.engine().map(drop)
     }
 
-    /// Makes everything committed so far durable. Blocks on the disk. The log may then be purged
-    /// up to what had been applied before this was called
-    /// ([`crate::LogStore::note_state_flushed`]).
+    /// Makes all commits durable. Blocks on disk I/O. Afterwards the log may be purged up to the
+    /// entry that was applied before the call ([`crate::LogStore::note_state_flushed`]).
     pub fn flush(&self) -> Result<(), StateError> {
         Ok(self.shared.engine()?.flush_state()?)
     }
 
-    /// Writes a snapshot of the present state to a new file. Blocks on the disk; applying goes on
-    /// meanwhile, since the snapshot is read from a view. Older snapshots are removed.
+    /// Builds a snapshot of the current state and removes older ones. It reads from a view, so
+    /// apply continues. Blocks on disk I/O.
     ///
     /// # Errors
-    /// [`SnapshotError::Superseded`] if one was installed meanwhile: use the newest then.
-    /// [`SnapshotError::NoState`] before the first commit; else the disk's failures.
+    /// [`SnapshotError::Superseded`] if a snapshot was installed concurrently (use that one
+    /// instead), [`SnapshotError::NoState`] before the first commit, or a disk error.
     pub fn build_snapshot(&self, snapshots: &SnapshotStore) -> Result<SnapshotFile, SnapshotError> {
         snapshots.build(self.shared.newest()?, self.shared.group)
     }
 
-    /// Replaces the state by a snapshot's and makes it durable. Blocks on the disk. A crash
-    /// meanwhile leaves a mark, by which [`StateStore::open`] runs it again. Readers may see parts
-    /// of either state until it returns.
+    /// Durably replaces the state with a snapshot. After a crash, [`StateStore::open`] completes
+    /// the installation. Readers may see a mix of both states until this returns. Blocks on disk
+    /// I/O.
     ///
     /// # Errors
-    /// Before anything is changed: [`SnapshotError::Damaged`], [`SnapshotError::OtherGroup`].
-    /// All others are fatal to the node: the state may be half replaced until it is opened again.
+    /// [`SnapshotError::OtherGroup`] and a failed initial verification ([`SnapshotError::Corrupt`])
+    /// leave the state unchanged. All other errors are fatal, because the state may be partly
+    /// replaced until it is reopened.
     pub fn install_snapshot(
         &self,
         snapshots: &SnapshotStore,
         file: &SnapshotFile,
     ) -> Result<(), SnapshotError> {
         let shared = &self.shared;
-        let _turn = shared.indexing();
-        // Written to the old state, which stays if the snapshot is refused. Nobody applies meanwhile, so
-        // nothing is gathered again.
+        let _guard = shared.indexing();
+        // Write out the buffer first, because the old state remains if the snapshot is rejected.
+        // Apply is not running, so the buffer stays empty.
         let engine = shared.newest()?;
         shared.holdings().begin_to_replace();
         let installed = install::install(engine, shared.group, snapshots, file);
@@ -173,8 +175,8 @@ impl StateStore {
 }
 
 impl StateShared {
-    /// The engine with everything in it that was committed. Those who read tables that a commit may
-    /// leave behind ([`BatchWrites`](crate::tables::unwritten::BatchWrites)) ask here.
+    /// Writes out the buffered commits and returns the engine. Use this to read any table covered
+    /// by [`BatchWrites`](crate::tables::unwritten::BatchWrites).
     pub(super) fn engine(&self) -> Result<&dyn Engine, StateError> {
         let mut unwritten = self.unwritten();
         if !unwritten.is_empty() {
@@ -183,27 +185,27 @@ impl StateShared {
         Ok(self.engine.as_ref())
     }
 
-    /// The same for snapshots.
+    /// Like [`Self::engine`], with a snapshot error type.
     fn newest(&self) -> Result<&dyn Engine, SnapshotError> {
         self.engine().map_err(|cause| SnapshotError::Unwritten { cause: Box::new(cause) })
     }
 
-    /// The mark up to which readers see everything; set after all that it stands for.
+    /// Locks the applied marker, which is set only after the writes that it covers are visible.
     pub(super) fn applied(&self) -> MutexGuard<'_, Option<Vec<u8>>> {
         self.applied.lock()
     }
 
-    /// The engine as it is, for tables that every commit writes.
-    pub(super) fn engine_as_is(&self) -> &dyn Engine {
+    /// Returns the engine without writing out buffered commits.
+    pub(super) fn raw_engine(&self) -> &dyn Engine {
         self.engine.as_ref()
     }
 
-    /// What is committed and not in the engine.
+    /// Locks the buffer of commits that have not reached the engine.
     pub(super) fn unwritten(&self) -> MutexGuard<'_, UnwrittenState> {
         self.unwritten.lock()
     }
 
-    /// Writes what was gathered after the writes of `batch`, as one.
+    /// Atomically writes `batch` followed by the buffered commits.
     pub(super) fn write(
         &self,
         unwritten: &mut UnwrittenState,
@@ -223,27 +225,27 @@ impl StateShared {
         self.cache.read()
     }
 
-    /// Calls as last written. For whoever applies: what it takes out it writes again.
+    /// Locks the cache of recent calls. Only apply uses it.
     pub(super) fn recent(&self) -> MutexGuard<'_, RecentCalls> {
         self.recent.lock()
     }
 
-    /// What there is of the call detail records.
+    /// Locks the record of which CDRs are available.
     pub(super) fn holdings(&self) -> MutexGuard<'_, CdrHoldings> {
         self.holdings.lock()
     }
 
-    /// The turn to write the index of call detail records.
+    /// Acquires the lock for writing the CDR index.
     pub(super) fn indexing(&self) -> MutexGuard<'_, ()> {
         self.indexing.lock()
     }
 
-    /// Where the notes of tombstones begin.
+    /// Locks the lower bound of the tombstone expiry entries.
     pub(super) fn floor(&self) -> MutexGuard<'_, ExpiryFloor> {
         self.floor.lock()
     }
 
-    /// Looks at the limits, or changes them. Whoever changes them is the one who applies.
+    /// Runs `act` on the limit table, loading it if necessary. Only apply may modify it.
     pub(super) fn limits<T>(
         &self,
         act: impl FnOnce(&mut LimitTable) -> T,
@@ -258,7 +260,7 @@ impl StateShared {
         }
     }
 
-    /// What was changed is not going to be written.
+    /// Discards the in-memory limit table, because it contains uncommitted changes.
     pub(super) fn forget_limits(&self) {
         *self.limits_slot() = None;
     }

@@ -1,4 +1,5 @@
-//! The tables on the memory engine, for they ask nothing of an engine that its suite does not.
+//! Tests of the tables. They run on the memory engine only, since the engine suite covers
+//! everything that they rely on.
 
 mod keyed;
 
@@ -31,12 +32,12 @@ fn open(engine: &MemoryEngine) -> (StateStore, TempDir) {
 }
 
 fn open_group(engine: &MemoryEngine, group: GroupId) -> (StateStore, TempDir) {
-    let folder = TempDir::new().unwrap();
-    let snapshots = SnapshotStore::open(folder.path()).unwrap();
-    (StateStore::open(Arc::new(engine.clone()), group, &snapshots).unwrap(), folder)
+    let dir = TempDir::new().unwrap();
+    let snapshots = SnapshotStore::open(dir.path()).unwrap();
+    (StateStore::open(Arc::new(engine.clone()), group, &snapshots).unwrap(), dir)
 }
 
-/// The call as the engine has it, and the engine's mark.
+/// Returns the call and the applied marker as stored in the engine.
 fn written(engine: &MemoryEngine, id: CallId) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
     let get = |table, key: TableKey| engine.get(table, &key).unwrap();
     (get(Table::Calls, calls::key(GROUP, id)), get(Table::Meta, meta::applied_key(GROUP)))
@@ -49,20 +50,20 @@ fn put(store: &StateStore, id: CallId, phase: Phase, mark: &[u8]) -> Result<(), 
 }
 
 #[test]
-fn commits_are_gathered_and_written_with_their_mark_when_somebody_looks() {
+fn commits_are_buffered_until_a_scan_or_an_unbuffered_write() {
     let engine = MemoryEngine::new();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     let (reader, id) = (store.reader(), call_id(7, 1));
     put(&store, id, Phase::Inviting, b"1").unwrap();
     put(&store, id, Phase::Answered, b"2").unwrap();
-    assert_eq!(written(&engine, id), (None, None), "nobody has asked");
+    assert_eq!(written(&engine, id), (None, None), "the commits must still be buffered");
     assert_eq!(reader.call(id).unwrap().map(|call| call.phase), Some(Phase::Answered));
     assert_eq!(reader.applied().as_deref(), Some(&b"2"[..]));
-    assert_eq!(written(&engine, id), (None, None), "it was in memory");
+    assert_eq!(written(&engine, id), (None, None), "a point read must not write out the buffer");
     assert_eq!(reader.calls(None, 9).unwrap().calls, [call(id, Phase::Answered)]);
     let newest = holdline_codec::encode(&call(id, Phase::Answered)).unwrap();
     assert_eq!(written(&engine, id), (Some(newest), Some(b"2".to_vec())));
-    // What is not gathered takes along what is.
+    // An unbuffered write also writes out the buffer.
     put(&store, id, Phase::Confirmed, b"3").unwrap();
     let mut batch = store.batch();
     batch.put_slot(&slot(7)).unwrap();
@@ -71,15 +72,15 @@ fn commits_are_gathered_and_written_with_their_mark_when_somebody_looks() {
     assert_eq!(written(&engine, id), (Some(newest), Some(b"4".to_vec())));
 }
 
-/// What happens to calls and to those who look at them.
+/// An operation on calls.
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// The call is read, as apply does, and goes to this phase; committed by itself.
+    /// Reads the call, as apply does, and commits it with this phase.
     Change(u64, Phase),
     Delete(u64),
-    /// Reads, commits nothing.
+    /// Reads the call without committing.
     Look(u64),
-    /// Somebody lists all calls.
+    /// Lists all calls.
     List,
 }
 
@@ -96,10 +97,10 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn a_call_is_what_was_committed_last_wherever_it_is(
+    fn reads_return_the_last_commit_from_buffer_cache_or_engine(
         steps in proptest::collection::vec(step(), 1..120),
     ) {
-        let (store, _folder) = open(&MemoryEngine::new());
+        let (store, _dir) = open(&MemoryEngine::new());
         let reader = store.reader();
         let mut expected: BTreeMap<u64, Phase> = BTreeMap::new();
         for step in steps {
@@ -134,9 +135,9 @@ proptest! {
 }
 
 #[test]
-fn no_more_is_gathered_than_is_quickly_written() {
+fn the_write_buffer_is_bounded() {
     let engine = MemoryEngine::new();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     let id = call_id(7, 1);
     let mut commits = 0_u64;
     while written(&engine, id).0.is_none() {
@@ -155,26 +156,26 @@ fn no_more_is_gathered_than_is_quickly_written() {
 }
 
 #[test]
-fn a_crash_loses_what_was_gathered_and_its_mark_together() {
+fn a_crash_loses_buffered_commits_together_with_their_marker() {
     let engine = MemoryEngine::new();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     let id = call_id(7, 1);
     put(&store, id, Phase::Inviting, b"1").unwrap();
     store.flush().unwrap();
     put(&store, id, Phase::Answered, b"2").unwrap();
-    let (after, _folder) = open(&engine.crash());
+    let (after, _dir) = open(&engine.crash());
     assert_eq!(after.reader().call(id).unwrap(), Some(call(id, Phase::Inviting)), "flushed");
     assert_eq!(after.applied().as_deref(), Some(&b"1"[..]));
 }
 
 #[test]
-fn a_snapshot_that_is_refused_leaves_what_was_gathered() {
-    let folder = TempDir::new().unwrap();
-    let snapshots = SnapshotStore::open(folder.path()).unwrap();
-    let (other, _folder) = open_group(&MemoryEngine::new(), GroupId(9));
+fn a_rejected_snapshot_preserves_buffered_commits() {
+    let dir = TempDir::new().unwrap();
+    let snapshots = SnapshotStore::open(dir.path()).unwrap();
+    let (other, _dir) = open_group(&MemoryEngine::new(), GroupId(9));
     put(&other, call_id(7, 2), Phase::Inviting, b"9").unwrap();
     let foreign = other.build_snapshot(&snapshots).unwrap();
-    let (store, _folder) = open(&MemoryEngine::new());
+    let (store, _dir) = open(&MemoryEngine::new());
     let id = call_id(7, 1);
     put(&store, id, Phase::Answered, b"1").unwrap();
     assert!(store.install_snapshot(&snapshots, &foreign).is_err());
@@ -183,14 +184,14 @@ fn a_snapshot_that_is_refused_leaves_what_was_gathered() {
 }
 
 #[test]
-fn nothing_is_committed_after_a_write_that_failed_whoever_made_it() {
+fn commits_fail_after_a_write_triggered_by_a_reader_has_failed() {
     let engine = MemoryEngine::new();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     let id = call_id(7, 1);
     put(&store, id, Phase::Inviting, b"1").unwrap();
     engine.inject(DiskFault::DiskFull);
     assert!(matches!(store.reader().calls(None, 9), Err(StateError::Engine(_))));
-    // The engine would take it; but it would be without the commit before.
+    // The failed write lost the previous commit, so this one must not reach the engine.
     assert!(matches!(put(&store, id, Phase::Answered, b"2"), Err(StateError::Abandoned)));
     assert_eq!(written(&engine, id), (None, None));
 }
@@ -209,16 +210,16 @@ fn keys_are_pinned() {
     assert_eq!(hex(calls::key(GROUP, id)), "01020007000000000000feed");
     let id_of_cdr = CdrId { index: 4711, position: 3 };
     assert_eq!(hex(cdrs::key(GROUP, id_of_cdr)), "0102000000000000126700000003");
-    let note = expiry::key(GROUP, Millis(5), id);
-    assert_eq!(hex(note), "010200000000000000050007000000000000feed");
-    assert_eq!(expiry::parse(&note), Some((Millis(5), id)));
-    assert_eq!(expiry::parse(&note[1..]), None);
-    assert_eq!(expiry::VALUE, [2]);
+    let entry = expiry::key(GROUP, Millis(5), id);
+    assert_eq!(hex(entry), "010200000000000000050007000000000000feed");
+    assert_eq!(expiry::parse(&entry), Some((Millis(5), id)));
+    assert_eq!(expiry::parse(&entry[1..]), None);
+    assert_eq!(expiry::VALUE, [1]);
 }
 
 #[test]
-fn who_sees_a_mark_sees_all_that_was_committed_with_it() {
-    let (store, _folder) = open(&MemoryEngine::new());
+fn a_visible_applied_marker_implies_that_its_writes_are_visible() {
+    let (store, _dir) = open(&MemoryEngine::new());
     let reader = store.reader();
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -233,15 +234,15 @@ fn who_sees_a_mark_sees_all_that_was_committed_with_it() {
             let mark = reader.applied();
             applied = mark.map_or(0, |mark| u64::from_be_bytes(mark.try_into().unwrap()));
             let seen = reader.slot(SlotId(7)).map_or(0, |slot| slot.epoch.0);
-            assert!(seen >= applied, "{applied} is applied, {seen} is seen");
+            assert!(seen >= applied, "applied {applied}, but only {seen} is visible");
         }
     });
 }
 
 #[test]
-fn versions_of_the_configuration_are_kept_until_they_are_removed() {
+fn configuration_versions_are_retained_until_deleted() {
     let engine = MemoryEngine::new();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     let versions = |store: &StateStore| {
         let kept = store.reader().configs();
         kept.iter().map(|config| config.version).collect::<Vec<_>>()
@@ -258,7 +259,7 @@ fn versions_of_the_configuration_are_kept_until_they_are_removed() {
         batch.commit(b"applied").unwrap();
     }
     assert_eq!(versions(&store), [6, 7]);
-    let (reopened, _folder) = open(&engine);
+    let (reopened, _dir) = open(&engine);
     assert_eq!(versions(&reopened), [6, 7], "after a restart");
     assert_eq!(reopened.reader().config().unwrap().text, config_version().text);
 }
@@ -266,7 +267,7 @@ fn versions_of_the_configuration_are_kept_until_they_are_removed() {
 #[test]
 fn a_batch_reads_its_own_writes_and_readers_only_committed_ones() {
     let engine = MemoryEngine::new();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     let (reader, id) = (store.reader(), call_id(7, 1));
     let mut batch = store.batch();
     batch.put_cluster(&cluster()).unwrap();
@@ -288,7 +289,7 @@ fn a_batch_reads_its_own_writes_and_readers_only_committed_ones() {
     batch.commit(b"one").unwrap();
     assert_eq!(reader.cluster(), Some(cluster()));
     assert_eq!(reader.disabled_trunks(), disabled_trunks());
-    let (reopened, _folder) = open(&engine);
+    let (reopened, _dir) = open(&engine);
     assert_eq!(reopened.reader().disabled_trunks(), disabled_trunks(), "after a restart");
     assert_eq!((reader.nodes(), reader.slots()), (vec![node(2)], vec![slot(7)]));
     assert_eq!(reader.call(id).unwrap(), Some(call(id, Phase::Inviting)));
@@ -305,13 +306,13 @@ fn a_batch_reads_its_own_writes_and_readers_only_committed_ones() {
     assert_eq!(batch.nodes().unwrap(), [node(1), node(2)]);
     assert_eq!(batch.call(id).unwrap(), None);
     drop(batch);
-    assert_eq!(reader.slots(), [slot(7)], "a batch that is dropped leaves no trace");
+    assert_eq!(reader.slots(), [slot(7)], "a dropped batch must have no effect");
     assert!(reader.call(id).unwrap().is_some());
 }
 
 #[test]
-fn what_is_due_comes_in_order_of_time_through_the_batch() {
-    let (store, _folder) = open(&MemoryEngine::new());
+fn expiry_entries_merge_with_the_batch_in_time_order() {
+    let (store, _dir) = open(&MemoryEngine::new());
     let (first, second, third) = (call_id(1, 1), call_id(2, 2), call_id(3, 3));
     let mut batch = store.batch();
     for (at, call) in [(30, third), (10, first), (20, second), (40, first)] {
@@ -319,14 +320,14 @@ fn what_is_due_comes_in_order_of_time_through_the_batch() {
     }
     batch.commit(b"1").unwrap();
     let mut batch = store.batch();
-    let note = |at: u64, call: CallId| (Millis(at), call);
-    let stored = [note(10, first), note(20, second), note(30, third)];
+    let entry = |at: u64, call: CallId| (Millis(at), call);
+    let stored = [entry(10, first), entry(20, second), entry(30, third)];
     assert_eq!(batch.expired(Millis(30), 10).unwrap(), stored);
     assert_eq!(batch.expired(Millis(9), 10).unwrap(), []);
     batch.delete_expiry(Millis(10), first).unwrap();
     batch.put_expiry(Millis(15), third).unwrap();
     batch.put_expiry(Millis(31), third).unwrap();
-    let merged = [note(15, third), note(20, second), note(30, third)];
+    let merged = [entry(15, third), entry(20, second), entry(30, third)];
     assert_eq!(batch.expired(Millis(30), 10).unwrap(), merged);
     assert_eq!(batch.expired(Millis(30), 2).unwrap(), merged[..2]);
     batch.commit(b"2").unwrap();
@@ -334,9 +335,9 @@ fn what_is_due_comes_in_order_of_time_through_the_batch() {
 }
 
 #[test]
-fn what_is_due_is_found_wherever_earlier_scans_ended() {
+fn expiry_entries_are_found_regardless_of_earlier_scans() {
     let engine = MemoryEngine::new();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     let id = call_id(1, 1);
     let add = |at: u64| {
         let mut batch = store.batch();
@@ -353,7 +354,7 @@ fn what_is_due_is_found_wherever_earlier_scans_ended() {
         due.iter().map(|(at, _)| at.0).collect::<Vec<_>>()
     };
     assert_eq!(sweep(100), [0; 0]);
-    // Written after a scan that found nothing so far, and by a proposer whose clock is behind.
+    // Add entries behind the previous scan, as a proposer with a slow clock would.
     [40, 100, 101, 30, 7].into_iter().for_each(add);
     assert!(store.reader().has_expired(Millis(7)).unwrap());
     assert_eq!((sweep(50), sweep(50)), (vec![7, 30], vec![40]));
@@ -362,7 +363,7 @@ fn what_is_due_is_found_wherever_earlier_scans_ended() {
     assert!(!store.reader().has_expired(Millis(100)).unwrap());
     assert_eq!((sweep(u64::MAX), sweep(u64::MAX)), (vec![101], vec![]));
     add(3);
-    // A scan that removes nothing, and one that is never committed, leave everything to be found.
+    // Scans that are never committed must not hide any entry.
     assert_eq!(store.batch().expired(Millis(9), 0).unwrap(), []);
     assert_eq!(store.batch().expired(Millis(9), 1).unwrap(), [(Millis(3), id)]);
     assert_eq!((sweep(2), sweep(9)), (vec![], vec![3]));
@@ -371,9 +372,9 @@ fn what_is_due_is_found_wherever_earlier_scans_ended() {
 }
 
 #[test]
-fn a_crash_loses_records_and_applied_mark_together() {
+fn a_crash_loses_records_and_the_applied_marker_together() {
     let engine = MemoryEngine::new();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     let mut batch = store.batch();
     batch.put_slot(&slot(7)).unwrap();
     batch.commit(b"1").unwrap();
@@ -383,16 +384,16 @@ fn a_crash_loses_records_and_applied_mark_together() {
     batch.put_membership(b"members");
     batch.commit(b"2").unwrap();
     assert_eq!(store.membership().unwrap().as_deref(), Some(&b"members"[..]));
-    let (store, _folder) = open(&engine.crash());
+    let (store, _dir) = open(&engine.crash());
     assert_eq!(store.reader().slots(), [slot(7)]);
     assert_eq!(store.applied().as_deref(), Some(&b"1"[..]));
     assert_eq!(store.membership().unwrap(), None);
 }
 
 #[test]
-fn a_failed_write_changes_nothing_that_readers_see() {
+fn a_failed_write_is_invisible_to_readers() {
     let engine = MemoryEngine::new();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     let mut batch = store.batch();
     batch.put_slot(&slot(7)).unwrap();
     engine.inject(DiskFault::DiskFull);
@@ -403,7 +404,7 @@ fn a_failed_write_changes_nothing_that_readers_see() {
 
 #[test]
 fn calls_are_listed_by_page_and_by_slot_and_counted() {
-    let (store, _folder) = open(&MemoryEngine::new());
+    let (store, _dir) = open(&MemoryEngine::new());
     let mut batch = store.batch();
     let ids: Vec<_> =
         (0..7).map(|n| call_id(n / 3, 0xffff_ffff_ffff_fff0 + u64::from(n))).collect();
@@ -434,12 +435,12 @@ fn calls_are_listed_by_page_and_by_slot_and_counted() {
         CallCounts { inviting: 0, answered: 1, finished: 0 },
     ];
     assert_eq!(counts.into_values().collect::<Vec<_>>(), expected);
-    assert_eq!(expected[1].up(), 2);
+    assert_eq!(expected[1].active(), 2);
 }
 
 #[test]
 fn cdrs_are_filtered_and_read_by_cursor() {
-    let (store, _folder) = open(&MemoryEngine::new());
+    let (store, _dir) = open(&MemoryEngine::new());
     let mut batch = store.batch();
     for index in 1..=20_u32 {
         let mut record = cdr(u64::from(index / 2), index % 2);
@@ -472,10 +473,10 @@ fn cdrs_are_filtered_and_read_by_cursor() {
 }
 
 #[test]
-fn groups_do_not_see_each_other() {
+fn groups_are_isolated() {
     let engine = MemoryEngine::new();
-    let (store, _folder) = open(&engine);
-    let (other, _other_folder) = open_group(&engine, GroupId(GROUP.0 + 1));
+    let (store, _dir) = open(&engine);
+    let (other, _other_dir) = open_group(&engine, GroupId(GROUP.0 + 1));
     let mut batch = other.batch();
     batch.put_call(call(call_id(1, 1), Phase::Answered)).unwrap();
     batch.put_slot(&slot(1)).unwrap();
@@ -491,18 +492,18 @@ fn groups_do_not_see_each_other() {
 }
 
 #[test]
-fn a_call_is_the_same_from_memory_and_from_the_disk() {
+fn a_call_is_identical_in_memory_and_on_disk() {
     let engine = MemoryEngine::new();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     let id = call_id(7, 1);
     for phase in [Phase::Inviting, Phase::Answered, Phase::Confirmed, Phase::Finished] {
         let mut batch = store.batch();
         batch.put_call(call(id, phase)).unwrap();
         batch.commit(b"1").unwrap();
-        assert_eq!(store.batch().call(id).unwrap(), Some(call(id, phase)), "before it is written");
+        assert_eq!(store.batch().call(id).unwrap(), Some(call(id, phase)), "while buffered");
         assert_eq!(store.batch().phase(id).unwrap(), Some(phase));
         store.write_out().unwrap();
-        // The first read may come from memory; the batch is given up, and the next reads the disk.
+        // The first read may take the record from the cache. Later reads go to the engine.
         let abandoned = store.batch();
         assert_eq!(abandoned.call(id).unwrap(), Some(call(id, phase)));
         assert_eq!(abandoned.call(id).unwrap(), Some(call(id, phase)));
@@ -519,9 +520,9 @@ fn a_call_is_the_same_from_memory_and_from_the_disk() {
 }
 
 #[test]
-fn a_damaged_record_is_named() {
+fn a_corrupt_record_is_reported_with_its_table_and_key() {
     let engine = MemoryEngine::new();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     let key = calls::key(GROUP, call_id(7, 1));
     let mut batch = EngineBatch::new();
     batch.put(Table::Calls, key, vec![1, 2, 3]);
@@ -535,8 +536,8 @@ fn a_damaged_record_is_named() {
 }
 
 #[test]
-fn users_and_bindings_are_read_under_the_writes_of_a_batch() {
-    let (store, _folder) = open(&MemoryEngine::new());
+fn a_batch_reads_its_own_user_and_binding_writes() {
+    let (store, _dir) = open(&MemoryEngine::new());
     let reader = store.reader();
     let other = holdline_model::Aor::new("bob", "example.com").unwrap();
     let totals = holdline_model::RegistrarTotals { users: 1, bindings: 1 };
@@ -574,8 +575,8 @@ fn the_keys_of_users_and_bindings_are_pinned() {
     let aor = aor();
     assert_eq!(users::key(GROUP, &aor), b"\x01\x02alice@example.com");
     assert_eq!(locations::key(GROUP, &aor), b"\x01\x02alice@example.com");
-    let note = binding_ends::key(GROUP, Millis(5), &aor);
-    assert_eq!(note, b"\x01\x02\0\0\0\0\0\0\0\x05alice@example.com");
-    assert_eq!(binding_ends::parse(&note), Some((Millis(5), aor)));
-    assert_eq!(binding_ends::parse(&note[..9]), None);
+    let entry = binding_ends::key(GROUP, Millis(5), &aor);
+    assert_eq!(entry, b"\x01\x02\0\0\0\0\0\0\0\x05alice@example.com");
+    assert_eq!(binding_ends::parse(&entry), Some((Millis(5), aor)));
+    assert_eq!(binding_ends::parse(&entry[..9]), None);
 }

@@ -1,14 +1,14 @@
-//! What is committed but not yet handed to the engine: calls, call detail records, notes of
-//! tombstones and limits, of the last commits together.
+//! The write buffer: committed calls, CDRs, expiry entries and limits that have not reached the
+//! engine yet.
 //!
-//! A call's record changes several times within a second, and each write would cost an encoding, a copy
-//! of some KiB and a place in the engine's memory; only the newest is worth it. So commits are
-//! gathered until there are [`COMMITS`] of them or [`RECORDS`] records, until somebody reads a table
-//! of which something is here, or until something else is committed. Nothing is less durable for it:
-//! what the engine holds of the state is lost in a crash just so, back to the last flush.
+//! A call's record changes several times per second during setup. Each engine write would cost an
+//! encoding, a copy of a few KiB and memtable space, although only the last version matters.
+//! Commits are therefore buffered until there are [`COMMITS`] commits or [`RECORDS`] records, until
+//! a buffered table is scanned, or until a commit writes to another table. This does not reduce
+//! durability, because a crash also loses the engine's state back to its last flush.
 //!
-//! Invariant: the engine's tables with this on top are the state as of the last commit; both it and
-//! the engine's tables alone are a state with the applied mark that belongs to it.
+//! Invariant: the engine overlaid with this buffer is the state as of the last commit. The engine
+//! alone is an earlier state with a matching applied marker.
 
 use std::collections::BTreeMap;
 
@@ -19,35 +19,35 @@ use holdline_model::{CallId, CallRecord, CdrId, GroupId, Millis, Phase};
 use crate::engine::{EngineBatch, Table};
 use crate::tables::{StateError, applied_key, calls, cdrs, expiry, limits};
 
-/// Commits gathered at most.
+/// The maximum number of buffered commits.
 const COMMITS: usize = 128;
 
-/// Records gathered, after which they are written: so much takes a millisecond, and stays in the
-/// processor's caches.
+/// The number of records at which the buffer is written out. This many take about a millisecond and
+/// fit in the CPU cache.
 const RECORDS: usize = 128;
 
-/// Writes of one batch, or of several, by record.
+/// The bufferable writes of one or more batches, by record.
 #[derive(Debug, Default)]
 pub(super) struct BatchWrites {
-    /// Boxed: the map moves its entries about.
+    /// Records are boxed because the map moves its entries.
     pub(super) calls: BTreeMap<CallId, Option<Box<CallRecord>>>,
     pub(super) cdrs: BTreeMap<CdrId, Bytes>,
-    /// Notes written (true) and removed (false).
+    /// Expiry entries that were added (true) or deleted (false).
     pub(super) expiry: BTreeMap<(Millis, CallId), bool>,
     pub(super) limits: BTreeMap<LimitRecord, Option<TableChange>>,
 }
 
-/// See the module's page.
+/// The write buffer. See the module documentation.
 #[derive(Debug, Default)]
 pub(super) struct UnwrittenState {
     writes: BatchWrites,
-    /// The mark of the last commit; `None` if there is nothing here.
+    /// The applied marker of the last commit, or `None` if the buffer is empty.
     applied: Option<Bytes>,
     commits: usize,
-    /// A write has failed: what was gathered is gone, and nothing may be committed after it.
+    /// True after a failed write. The buffered commits are lost, so no further commit is accepted.
     failed: bool,
-    /// Nothing is gathered.
-    holds_nothing: bool,
+    /// True if buffering is disabled.
+    is_unbuffered: bool,
 }
 
 impl BatchWrites {
@@ -55,7 +55,7 @@ impl BatchWrites {
         self.calls.len() + self.cdrs.len() + self.expiry.len() + self.limits.len()
     }
 
-    /// Puts newer writes on top.
+    /// Merges newer writes into these.
     fn add(&mut self, newer: Self) {
         self.calls.extend(newer.calls);
         self.cdrs.extend(newer.cdrs);
@@ -87,17 +87,17 @@ impl BatchWrites {
 }
 
 impl UnwrittenState {
-    /// From now on every commit is written by itself.
-    pub(super) const fn hold_nothing(&mut self) {
-        self.holds_nothing = true;
+    /// Disables buffering, so that every commit is written immediately.
+    pub(super) const fn disable_buffering(&mut self) {
+        self.is_unbuffered = true;
     }
 
-    /// An error if nothing may be committed any more.
+    /// Fails if an earlier write has failed.
     pub(super) fn check(&self) -> Result<(), StateError> {
         if self.failed { Err(StateError::Abandoned) } else { Ok(()) }
     }
 
-    /// Takes the writes of a commit in.
+    /// Buffers the writes of a commit.
     pub(super) fn add(&mut self, writes: BatchWrites, applied: &[u8]) {
         if self.writes.len() == 0 {
             self.writes = writes;
@@ -108,21 +108,21 @@ impl UnwrittenState {
         self.commits += 1;
     }
 
-    /// Call detail records before this one are not to be written any more.
+    /// Drops the buffered CDRs before `before`.
     pub(super) fn purge(&mut self, before: CdrId) {
         self.writes.cdrs = self.writes.cdrs.split_off(&before);
     }
 
-    /// Whether there is enough to be written.
+    /// Returns true if the buffer must be written out.
     pub(super) fn is_full(&self) -> bool {
-        self.holds_nothing || self.commits >= COMMITS || self.writes.len() >= RECORDS
+        self.is_unbuffered || self.commits >= COMMITS || self.writes.len() >= RECORDS
     }
 
     pub(super) const fn is_empty(&self) -> bool {
         self.applied.is_none()
     }
 
-    /// Adds all of it to a batch, with the mark.
+    /// Adds the buffered writes and the applied marker to a batch.
     pub(super) fn encode(&self, group: GroupId, batch: &mut EngineBatch) -> Result<(), StateError> {
         batch.reserve(self.writes.len() + 1);
         self.writes.encode(group, batch)?;
@@ -132,26 +132,26 @@ impl UnwrittenState {
         Ok(())
     }
 
-    /// All of it was written: the calls, as they were.
+    /// Empties the buffer after a successful write and returns the calls that it contained.
     pub(super) fn written(&mut self) -> BTreeMap<CallId, Option<Box<CallRecord>>> {
         std::mem::replace(self, self.emptied()).writes.calls
     }
 
-    /// It could not be written.
+    /// Empties the buffer after a failed write and rejects all further commits.
     pub(super) fn fail(&mut self) {
         *self = Self { failed: true, ..self.emptied() };
     }
 
     fn emptied(&self) -> Self {
-        Self { failed: self.failed, holds_nothing: self.holds_nothing, ..Self::default() }
+        Self { failed: self.failed, is_unbuffered: self.is_unbuffered, ..Self::default() }
     }
 
-    /// A call, if it is here; `Some(None)` if it was deleted.
+    /// Returns a buffered call, or `Some(None)` if its deletion is buffered.
     pub(super) fn call(&self, call: CallId) -> Option<Option<&CallRecord>> {
         self.writes.calls.get(&call).map(Option::as_deref)
     }
 
-    /// How far a call has come, if it is here.
+    /// Returns the phase of a buffered call, or `Some(None)` if its deletion is buffered.
     pub(super) fn phase(&self, call: CallId) -> Option<Option<Phase>> {
         self.call(call).map(|record| record.map(|record| record.phase))
     }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::engine::Table;
 use crate::tables::{StateError, TableKey};
 
-/// A user's key. A group's keys sort as the addresses do, as texts.
+/// Returns a user's key. Within a group, keys sort by address of record.
 pub(super) fn key(group: GroupId, aor: &Aor) -> Vec<u8> {
     let mut key = TableKey::new(group).to_vec();
     key.extend_from_slice(aor.as_str().as_bytes());

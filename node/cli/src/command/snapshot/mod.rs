@@ -12,11 +12,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use holdline_admin::view::time;
-use holdline_storage::backup::{BackupContents, read_through};
+use holdline_storage::backup::{BackupContents, verify_backup};
 use holdline_storage::backup::{
-    BackupError, BackupFrame, BackupHeader, BackupSeal, FrameReader, FrameWriter,
+    BackupError, BackupFrame, BackupHeader, BackupEncryption, FrameReader, FrameWriter,
 };
-use holdline_storage::seal::SealKey;
+use holdline_storage::encryption::EncryptionKey;
 
 use self::progress::ProgressBar;
 use crate::CliError;
@@ -106,9 +106,9 @@ fn save(
     let mut reader = FrameReader::begin(BufReader::new(stream)).map_err(broken)?;
     let mut nonce = [0; 16];
     getrandom::fill(&mut nonce).map_err(|error| BackupCommandError::Restore(error.to_string()))?;
-    let sealed = Some(BackupSeal { key: key.id(), nonce });
-    let header = BackupHeader { sealed, ..reader.header().clone() };
-    let mut progress = ProgressBar::new(header.facts.about_bytes);
+    let encryption = Some(BackupEncryption { key: key.id(), nonce });
+    let header = BackupHeader { encryption, ..reader.header().clone() };
+    let mut progress = ProgressBar::new(header.metadata.estimated_bytes);
     let bytes = if is_standard_output {
         let sink = StandardOutput(output);
         copy_encrypted(&mut reader, sink, &header, &key, &mut progress).map_err(broken)?.1
@@ -132,9 +132,9 @@ fn save(
         "saved {} bytes, encrypted with key {}: cluster {} at log index {}, {}",
         bytes,
         key.id(),
-        header.facts.cluster,
-        header.facts.applied_index,
-        time::format(header.facts.at),
+        header.metadata.cluster,
+        header.metadata.applied_index,
+        time::format(header.metadata.at),
     ));
     Ok(())
 }
@@ -145,7 +145,7 @@ fn copy_encrypted<W: Write>(
     reader: &mut FrameReader<impl io::Read>,
     sink: W,
     header: &BackupHeader,
-    key: &SealKey,
+    key: &EncryptionKey,
     progress: &mut ProgressBar,
 ) -> Result<(W, u64), BackupError> {
     let mut writer = FrameWriter::begin(sink, header, Some(key))?;
@@ -170,7 +170,7 @@ fn inspect(file: &Path, key: &KeyArgs, output: &mut Console) -> Result<(), CliEr
         reader.unlock(key.as_ref()).map_err(|cause| invalid(file, cause))?;
     }
     let header = reader.header().clone();
-    let contents = read_through(&mut reader).map_err(|cause| invalid(file, cause))?;
+    let contents = verify_backup(&mut reader).map_err(|cause| invalid(file, cause))?;
     for (label, value) in fields(&header, &contents) {
         output.line(&format!("{label:<10} {value}"))?;
     }
@@ -184,8 +184,8 @@ fn inspect(file: &Path, key: &KeyArgs, output: &mut Console) -> Result<(), CliEr
 }
 
 fn fields(header: &BackupHeader, contents: &BackupContents) -> Vec<(&'static str, String)> {
-    let fields = &header.facts;
-    let sealed = header.sealed.map_or("no".to_owned(), |sealed| format!("with key {}", sealed.key));
+    let fields = &header.metadata;
+    let encryption = header.encryption.map_or("no".to_owned(), |encryption| format!("with key {}", encryption.key));
     vec![
         ("cluster", fields.cluster.clone()),
         ("cluster id", header.cluster.to_string()),
@@ -193,7 +193,7 @@ fn fields(header: &BackupHeader, contents: &BackupContents) -> Vec<(&'static str
         ("log index", fields.applied_index.to_string()),
         ("taken at", time::format(fields.at).to_string()),
         ("taken by", format!("node {}, holdline {}", fields.node, fields.version)),
-        ("encrypted", sealed),
+        ("encrypted", encryption),
         ("bytes", contents.bytes.to_string()),
     ]
 }
@@ -210,12 +210,12 @@ fn invalid(file: &Path, cause: BackupError) -> BackupCommandError {
     BackupCommandError::Backup { from: file.display().to_string(), cause }
 }
 
-fn required_key(key: &KeyArgs) -> Result<SealKey, CliError> {
+fn required_key(key: &KeyArgs) -> Result<EncryptionKey, CliError> {
     optional_key(key)?.ok_or_else(|| BackupCommandError::NoKey.into())
 }
 
 /// Reads the key from `--key-file` or the environment, if either is set.
-fn optional_key(args: &KeyArgs) -> Result<Option<SealKey>, CliError> {
+fn optional_key(args: &KeyArgs) -> Result<Option<EncryptionKey>, CliError> {
     let (from, text) = match (&args.key_file, &args.key) {
         (Some(file), _) => {
             let text = holdline_config::read_secret(file);
@@ -227,8 +227,8 @@ fn optional_key(args: &KeyArgs) -> Result<Option<SealKey>, CliError> {
         (None, Some(key)) => ("in HOLDLINE_BACKUP_KEY".to_owned(), key.clone()),
         (None, None) => return Ok(None),
     };
-    let key = text.parse::<SealKey>();
-    let invalid = |cause: holdline_storage::seal::BadKey| {
+    let key = text.parse::<EncryptionKey>();
+    let invalid = |cause: holdline_storage::encryption::BadKey| {
         let cause = cause.to_string();
         BackupCommandError::Key { from, cause }
     };

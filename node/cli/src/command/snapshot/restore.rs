@@ -9,9 +9,9 @@ use holdline_config::{ClusterKey, Config, SecretCipher, read_secret};
 use holdline_model::{ConfigVersion, Format, GroupId};
 use holdline_raft::{Member, Restore, Restored, generation_of};
 use holdline_server::bootstrap;
-use holdline_storage::backup::{BackupHeader, load, read_through};
-use holdline_storage::data_dir::NewFolder;
-use holdline_storage::seal::SealKey;
+use holdline_storage::backup::{BackupHeader, load, verify_backup};
+use holdline_storage::data_dir::NewDataDir;
+use holdline_storage::encryption::EncryptionKey;
 use holdline_storage::{Engine, SnapshotStore, StateStore};
 
 use super::{BackupCommandError, invalid, open};
@@ -57,7 +57,7 @@ impl SavedSecrets {
 pub(super) fn run(
     file: &Path,
     config: &Path,
-    key: &SealKey,
+    key: &EncryptionKey,
     secrets: &SavedSecrets,
     generation: Option<u16>,
     output: &mut Console,
@@ -66,14 +66,14 @@ pub(super) fn run(
     // Verify the whole file before touching the data directory.
     let mut reader = open(file)?;
     reader.unlock(Some(key)).map_err(|cause| invalid(file, cause))?;
-    let contents = read_through(&mut reader).map_err(|cause| invalid(file, cause))?;
+    let contents = verify_backup(&mut reader).map_err(|cause| invalid(file, cause))?;
     let header = reader.header().clone();
     if header.group != GROUP {
         let cause = format!("the backup belongs to Raft group {}", header.group);
         return Err(BackupCommandError::Restore(cause).into());
     }
     let format = Format(u8::try_from(header.format).unwrap_or(u8::MAX));
-    let data_dir = NewFolder::begin(&config.node.data_dir, &config.identity(), format);
+    let data_dir = NewDataDir::begin(&config.node.data_dir, &config.identity(), format);
     let data_dir = data_dir.map_err(BackupCommandError::DataDir)?;
     let mut reader = open(file)?;
     reader.unlock(Some(key)).map_err(|cause| invalid(file, cause))?;
@@ -88,8 +88,8 @@ pub(super) fn run(
         "restored {} from the backup of cluster {} taken at {}: {records} records, \
          {calls_ended} calls ended, {slots_reassigned} slots reassigned",
         config.node.data_dir.display(),
-        header.facts.cluster,
-        time::format(header.facts.at),
+        header.metadata.cluster,
+        time::format(header.metadata.at),
     ))?;
     output.line(&format!(
         "New CDR IDs have generation {}. If an earlier restore used this generation, IDs \
@@ -106,7 +106,7 @@ pub(super) fn run(
 
 fn install(
     engine: Arc<dyn Engine>,
-    data_dir: &NewFolder,
+    data_dir: &NewDataDir,
     header: &BackupHeader,
     config: &Config,
     secrets: &SavedSecrets,
@@ -133,7 +133,7 @@ fn install(
         group: GROUP,
         cluster: config.cluster.id(),
         members,
-        at: header.facts.at,
+        at: header.metadata.at,
         generation,
     };
     restore.run().map_err(|error| failed(&error))

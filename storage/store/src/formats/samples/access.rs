@@ -1,4 +1,4 @@
-//! Tokens and the audit log.
+//! Samples of API tokens and the audit log.
 
 use holdline_model::access::*;
 use holdline_model::{Command, Millis, NodeId};

@@ -1,4 +1,4 @@
-//! Alarms.
+//! Samples of alarms.
 
 use holdline_model::alarm::*;
 use holdline_model::{Command, Millis};

@@ -1,4 +1,4 @@
-//! One value of every change of a call.
+//! A sample of every call change.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! The rates of rate decks. The commands hold both records.
+//! Samples of rate deck commands, which contain both rate deck records.
 
 use holdline_model::deck::*;
 use holdline_model::{Command, Millis};

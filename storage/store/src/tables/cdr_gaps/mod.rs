@@ -1,17 +1,17 @@
-//! Which call detail records this node lacks: its *gaps*.
+//! Tracks *gaps*: ranges of CDRs that are missing on this node.
 //!
-//! A snapshot holds no records, only from which id to which there are any ([`left_out`]).
-//! Whoever installs it keeps what it has and notes the rest as a gap ([`take_over`]), which is filled from
-//! other nodes, a lot at a time ([`lot`]). Gaps are no part of the replicated state: they lie in the table of
-//! the index, beside which nothing else is a node's own.
+//! A snapshot contains no CDRs, only the range of their IDs ([`omitted_cdrs`]). A node that
+//! installs it retains the CDRs that it has and records the rest as a gap ([`reconcile_cdrs`]),
+//! which it then fills from other nodes in batches ([`transfer`]). Gaps are not replicated, so they
+//! are stored in the node-local index table.
 //!
 //! | key in [`Table::CdrIndex`] | value |
 //! |---|---|
-//! | group, `0x00`, `0x01` | the gaps: [`CdrRange`]s in order, without overlap; not there: none |
+//! | group, `0x00`, `0x01` | sorted, disjoint [`CdrRange`]s; absent if there are no gaps |
 //!
-//! Invariant: gaps change in the same batch as the records that they are about.
+//! Invariant: gaps are updated in the same write batch as the CDRs that they describe.
 
-mod lot;
+mod transfer;
 #[cfg(test)]
 mod tests;
 
@@ -27,23 +27,21 @@ use crate::tables::cache::decode;
 use crate::tables::cdr_index::{FIRST, id_from, successor};
 use crate::tables::{StateError, TableKey, cdrs, group_range, meta};
 
-pub use lot::{CdrLot, LotError};
-pub(super) use lot::{fill, read};
+pub use transfer::{CdrBatch, CdrBatchError};
+pub(super) use transfer::{fill, read};
 
-/// The ids from one, inclusive, to another, exclusive.
+/// The half-open range of CDR IDs `from..to`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CdrRange {
-    /// The first.
     pub from: CdrId,
-    /// The one after the last.
     pub to: CdrId,
 }
 
 impl CdrRange {
-    /// All ids.
+    /// The range of all IDs.
     pub const ALL: Self = Self { from: FIRST, to: END };
 
-    /// What is in both of two lists, each in order and without overlap.
+    /// Returns the intersection of two sorted lists of disjoint ranges.
     #[must_use]
     pub fn common(some: &[Self], others: &[Self]) -> Vec<Self> {
         some.iter().flat_map(|bounds| cut(others, *bounds)).collect()
@@ -53,24 +51,24 @@ impl CdrRange {
 impl fmt::Display for CdrRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.to {
-            END => write!(f, "from {} on", self.from),
-            to => write!(f, "from {} to before {to}", self.from),
+            END => write!(f, "from {} onward", self.from),
+            to => write!(f, "from {} up to but excluding {to}", self.from),
         }
     }
 }
 
-/// What this node has of the records, as far as its readers must know.
+/// Which CDRs are available on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct CdrHoldings {
-    /// In order, without overlap.
+    /// Sorted and disjoint.
     gaps: Vec<CdrRange>,
-    /// A gap that is filled, and not yet flushed.
+    /// A gap that has been filled but not flushed yet.
     unflushed: Option<CdrRange>,
-    /// Records before this one are purged, or are about to be.
+    /// CDRs before this ID are purged or about to be.
     floor: CdrId,
-    /// How often the records were replaced as a whole.
+    /// Incremented whenever a snapshot installation starts or ends.
     replaced: u64,
-    /// The index has reached the newest record since then.
+    /// True once the index has caught up with the newest CDR since the last installation.
     pub(super) is_indexed: bool,
 }
 
@@ -80,18 +78,18 @@ impl CdrHoldings {
         Ok(Self { gaps: load(engine, group)?, floor, ..Self::default() })
     }
 
-    /// From now on nobody takes what is read for complete.
+    /// Marks all CDRs as missing for the duration of a snapshot installation.
     pub(super) fn begin_to_replace(&mut self) {
         self.gaps = vec![CdrRange::ALL];
         self.replaced += 1;
     }
 
-    /// What was read anew after the records were replaced.
+    /// Replaces the holdings with those loaded after an installation.
     pub(super) fn replace(&mut self, fresh: Self) {
         *self = Self { replaced: self.replaced + 1, ..fresh };
     }
 
-    /// Called before the records go; adds to their batch what becomes of the gaps.
+    /// Raises the floor before a purge, and adds the updated gaps to the purge's batch.
     pub(super) fn purge(
         &mut self,
         group: GroupId,
@@ -110,12 +108,12 @@ impl CdrHoldings {
         self.floor
     }
 
-    /// The first gap that ends after `id`.
+    /// Returns the first gap that ends after `id`.
     pub(super) fn next_gap(&self, id: CdrId) -> Option<CdrRange> {
         self.gaps.iter().find(|gap| gap.to > id).copied()
     }
 
-    /// The gaps, those included that are filled and not yet flushed.
+    /// Returns the gaps, including one that is filled but not flushed yet.
     pub(super) fn gaps(&self) -> Vec<CdrRange> {
         let mut gaps = self.gaps.clone();
         gaps.extend(self.unflushed);
@@ -123,47 +121,49 @@ impl CdrHoldings {
         gaps
     }
 
-    /// Whether what was read since `before`, from `begin` on, may lack what has gone meanwhile.
+    /// Returns true if CDRs at or after `begin` may have been purged or replaced since `before` was
+    /// captured.
     pub(super) fn has_lost_since(&self, before: &Self, begin: CdrId) -> bool {
         self.replaced != before.replaced || self.floor > before.floor.max(begin)
     }
 }
 
 /// Returns the range of CDRs that a snapshot of this view refers to but does not contain.
-pub(crate) fn left_out(view: &dyn Read, group: GroupId) -> Result<CdrRange, StateError> {
+pub(crate) fn omitted_cdrs(view: &dyn Read, group: GroupId) -> Result<CdrRange, StateError> {
     let from = retention(view, group)?.floor;
     Ok(CdrRange { from, to: end(view, group)?.max(from) })
 }
 
-/// Whether anything is missing in this view, of which a backup would lack it.
+/// Returns the first gap in this view. A backup requires that there is none.
 pub(crate) fn first_gap(view: &dyn Read, group: GroupId) -> Result<Option<CdrRange>, StateError> {
     Ok(load(view, group)?.first().copied())
 }
 
-/// Adds to the first batch of an installation what becomes of the records: those that are there stay, what
-/// is missing of `left_out` becomes a gap. Done again after a crash, it comes to the same.
-pub(crate) fn take_over(
+/// Adds the CDR changes of a snapshot installation to its first batch. Existing CDRs within
+/// `omitted_cdrs` are retained, and the rest of that range becomes a gap. This is idempotent, so it
+/// can be repeated after a crash.
+pub(crate) fn reconcile_cdrs(
     engine: &dyn Read,
     group: GroupId,
-    left_out: CdrRange,
+    omitted_cdrs: CdrRange,
     batch: &mut EngineBatch,
 ) -> Result<(), StateError> {
-    let CdrRange { from, to } = left_out;
+    let CdrRange { from, to } = omitted_cdrs;
     let (first, last) = group_range(group);
     let known = end(engine, group)?;
     batch.delete_range(Table::Cdrs, first.as_slice(), cdrs::key(group, from));
     let mut gaps = load(engine, group)?;
     if known > to {
-        // The snapshot is of an older state: what came after it comes again from the log.
+        // The snapshot is older than the local state. Later CDRs will be replayed from the log.
         batch.delete_range(Table::Cdrs, cdrs::key(group, to), last.as_slice());
         batch.delete_range(Table::CdrIndex, first.as_slice(), last.as_slice());
     } else {
         gaps.push(CdrRange { from: known, to });
     }
-    save(batch, group, &cut(&gaps, left_out))
+    save(batch, group, &cut(&gaps, omitted_cdrs))
 }
 
-/// The id after the last record that there was, here or in a gap; what was purged does not count.
+/// Returns the ID after the last CDR that is either stored or in a gap.
 fn end(view: &dyn Read, group: GroupId) -> Result<CdrId, StateError> {
     let (from, to) = group_range(group);
     let range = KeyRange { from: &from, to: &to };
@@ -205,7 +205,7 @@ fn save(batch: &mut EngineBatch, group: GroupId, gaps: &[CdrRange]) -> Result<()
     Ok(())
 }
 
-/// What lies within `bounds`; neighbours become one.
+/// Clips the ranges to `bounds` and merges adjacent ones.
 fn cut(gaps: &[CdrRange], bounds: CdrRange) -> Vec<CdrRange> {
     let mut out: Vec<CdrRange> = Vec::new();
     for gap in gaps {
@@ -219,5 +219,5 @@ fn cut(gaps: &[CdrRange], bounds: CdrRange) -> Vec<CdrRange> {
     out
 }
 
-/// After all ids.
+/// An ID that sorts after all others.
 const END: CdrId = CdrId { index: u64::MAX, position: u32::MAX };

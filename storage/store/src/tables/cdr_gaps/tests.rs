@@ -1,5 +1,5 @@
-//! Nodes that come back by snapshots, fetch what they lack from each other and lose power on the way: none ever
-//! shows a list with a hole, and in the end all have the same records.
+//! Tests in which nodes install snapshots, fetch missing CDRs from each other and lose power. No
+//! node may return a list with a hole, and all must end up with the same CDRs.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use holdline_model::{Cdr, CdrId, CdrRetention, GroupId, Millis, State as _};
 use proptest::prelude::*;
 use tempfile::TempDir;
 
-use super::{CdrLot, LotError};
+use super::{CdrBatch, CdrBatchError};
 use crate::engine::{KeyRange, MemoryEngine, Read as _, ScanOrder, Table};
 use crate::formats::samples::cdr;
 use crate::snapshot::tests::PowerCut;
@@ -16,18 +16,18 @@ use crate::tables::{CdrQuery, CdrReadError, StateReader, StateStore};
 
 const GROUP: GroupId = GroupId(5);
 
-/// An entry of the log.
+/// A simplified log entry.
 #[derive(Clone, Copy, Debug)]
 enum Entry {
-    /// So many records.
+    /// Writes this many CDRs.
     Records(u32),
-    /// Records before this one go.
+    /// Purges the CDRs before this ID.
     Purge(CdrId),
 }
 
 struct GapsNode {
     engine: MemoryEngine,
-    folder: Arc<TempDir>,
+    dir: Arc<TempDir>,
     snapshots: SnapshotStore,
     state: StateStore,
 }
@@ -37,22 +37,22 @@ impl GapsNode {
         Self::open(MemoryEngine::new(), Arc::new(TempDir::new().unwrap()))
     }
 
-    fn open(engine: MemoryEngine, folder: Arc<TempDir>) -> Self {
-        let snapshots = SnapshotStore::open(folder.path()).unwrap();
+    fn open(engine: MemoryEngine, dir: Arc<TempDir>) -> Self {
+        let snapshots = SnapshotStore::open(dir.path()).unwrap();
         let state = StateStore::open(Arc::new(engine.clone()), GROUP, &snapshots).unwrap();
-        Self { engine, folder, snapshots, state }
+        Self { engine, dir, snapshots, state }
     }
 
-    /// The power fails: what was not flushed is gone.
+    /// Simulates a power failure, which loses all unflushed data.
     fn crash(&self) -> Self {
-        Self::open(self.engine.crash(), Arc::clone(&self.folder))
+        Self::open(self.engine.crash(), Arc::clone(&self.dir))
     }
 
     fn reader(&self) -> StateReader {
         self.state.reader()
     }
 
-    /// Entries applied.
+    /// Returns the number of applied entries.
     fn applied(&self) -> usize {
         self.state
             .applied()
@@ -80,7 +80,7 @@ impl GapsNode {
         self.state.install_snapshot(&self.snapshots, &received).unwrap();
     }
 
-    /// The same; the power fails after so many writes.
+    /// Installs a snapshot, with a power failure after `writes` writes.
     fn half_install_from(&self, other: &Self, writes: usize) -> Self {
         let received = self.receive_from(other);
         self.state.write_out().unwrap();
@@ -98,21 +98,21 @@ impl GapsNode {
         receiver.finish().unwrap()
     }
 
-    /// The next lot of the first gap.
-    fn lot_from(&self, other: &Self, max_bytes: usize) -> Option<CdrLot> {
+    /// Fetches the next batch for the first gap from `other`.
+    fn batch_from(&self, other: &Self, max_bytes: usize) -> Option<CdrBatch> {
         let gap = *self.reader().cdr_gaps().first()?;
         other.state.write_out().unwrap();
-        other.reader().cdr_lot(gap, max_bytes).unwrap()
+        other.reader().cdr_batch(gap, max_bytes).unwrap()
     }
 
-    /// All records that it shows, page by page, and why it shows no more.
+    /// Pages through all CDRs. Also returns the error that ended the listing, if any.
     fn list(&self) -> (Vec<Cdr>, Option<CdrReadError>) {
         let (mut all, mut query) = (Vec::new(), CdrQuery { limit: 3, ..CdrQuery::default() });
         loop {
             match self.reader().cdrs(&query) {
                 Ok(page) => {
                     all.extend(page.cdrs);
-                    assert!(page.next.is_none() || page.next > query.after, "a page gets on");
+                    assert!(page.next.is_none() || page.next > query.after, "the cursor must advance");
                     query.after = page.next;
                     if page.next.is_none() {
                         return (all, None);
@@ -136,7 +136,7 @@ impl GapsNode {
     }
 }
 
-/// What a log says there is.
+/// Returns the CDRs that result from applying `log`.
 fn records(log: &[Entry]) -> Vec<Cdr> {
     let mut all = Vec::new();
     for (at, entry) in log.iter().enumerate() {
@@ -150,10 +150,10 @@ fn records(log: &[Entry]) -> Vec<Cdr> {
 
 fn check(node: &GapsNode, log: &[Entry]) {
     let wanted = records(&log[..node.applied()]);
-    let (shown, refused) = node.list();
-    match refused {
+    let (shown, rejected) = node.list();
+    match rejected {
         None => assert_eq!(shown, wanted),
-        Some(CdrReadError::Lacking(gap)) => {
+        Some(CdrReadError::Missing(gap)) => {
             let before = wanted.iter().filter(|cdr| cdr.id < gap.from);
             assert!(before.eq(&shown), "{gap}");
             assert!(node.reader().cdr_gaps().contains(&gap));
@@ -165,13 +165,13 @@ fn check(node: &GapsNode, log: &[Entry]) {
 #[derive(Clone, Debug)]
 enum Step {
     Write(u32),
-    /// This part of what there is, in percent.
+    /// Purges this percentage of the existing CDRs.
     Purge(usize),
     Apply(usize),
     Install {
         node: usize,
         from: usize,
-        /// The power fails after so many writes.
+        /// The number of writes before a power failure.
         cut: Option<usize>,
     },
     Fill {
@@ -218,8 +218,8 @@ fn take(step: &Step, nodes: &mut [GapsNode], log: &mut Vec<Entry>) {
         }
         Step::Install { .. } => {}
         Step::Fill { node, from, max_bytes } => {
-            if let Some(lot) = nodes[node].lot_from(&nodes[from], max_bytes) {
-                nodes[node].reader().fill_cdr_gap(&lot).unwrap();
+            if let Some(batch) = nodes[node].batch_from(&nodes[from], max_bytes) {
+                nodes[node].reader().fill_cdr_gap(&batch).unwrap();
             }
         }
         Step::Index(node) => {
@@ -235,7 +235,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
 
     #[test]
-    fn no_node_shows_a_hole_and_all_get_everything(steps in prop::collection::vec(any_step(), 1..60)) {
+    fn no_node_returns_a_hole_and_all_converge(steps in prop::collection::vec(any_step(), 1..60)) {
         let (mut nodes, mut log) = (vec![GapsNode::new(), GapsNode::new(), GapsNode::new()], Vec::new());
         for step in &steps {
             take(step, &mut nodes, &mut log);
@@ -243,8 +243,8 @@ proptest! {
         }
         nodes.iter().for_each(|node| node.apply(&log));
         for node in &nodes[1..] {
-            while let Some(lot) = node.lot_from(&nodes[0], 500) {
-                node.reader().fill_cdr_gap(&lot).unwrap();
+            while let Some(batch) = node.batch_from(&nodes[0], 500) {
+                node.reader().fill_cdr_gap(&batch).unwrap();
             }
             prop_assert_eq!(node.reader().cdr_gaps(), []);
             prop_assert_eq!(node.list().0, records(&log));
@@ -253,7 +253,7 @@ proptest! {
     }
 }
 
-/// A node with 40 records, and one that has installed its snapshot and lacks them.
+/// Returns a node with 40 CDRs, and a node that has installed its snapshot and is missing them.
 fn pair() -> (GapsNode, GapsNode, Vec<Entry>) {
     let (full, empty) = (GapsNode::new(), GapsNode::new());
     let log = vec![Entry::Records(4); 10];
@@ -263,7 +263,7 @@ fn pair() -> (GapsNode, GapsNode, Vec<Entry>) {
 }
 
 #[test]
-fn a_gap_that_is_filled_while_the_power_fails_is_filled_again_or_durable() {
+fn filling_a_gap_is_safe_across_a_power_failure_at_any_write() {
     let (full, lacking, log) = pair();
     lacking.state.flush().unwrap();
     let mut cuts = 0;
@@ -273,13 +273,13 @@ fn a_gap_that_is_filled_while_the_power_fails_is_filled_again_or_durable() {
         let reader = cutting.unwrap().reader();
         let mut failed = false;
         while let Some(gap) = reader.cdr_gaps().first().filter(|_| !failed) {
-            let lot = full.reader().cdr_lot(*gap, 700).unwrap().unwrap();
-            failed = reader.fill_cdr_gap(&lot).is_err();
+            let batch = full.reader().cdr_batch(*gap, 700).unwrap().unwrap();
+            failed = reader.fill_cdr_gap(&batch).is_err();
         }
         let left = left.crash();
         check(&left, &log);
         if !failed {
-            assert_eq!(left.reader().cdr_gaps(), [], "what is filled is durable");
+            assert_eq!(left.reader().cdr_gaps(), [], "a filled gap must be durable");
             assert_eq!(left.stored(), full.stored());
             break;
         }
@@ -289,58 +289,58 @@ fn a_gap_that_is_filled_while_the_power_fails_is_filled_again_or_durable() {
 }
 
 #[test]
-fn a_lot_that_was_changed_on_the_way_is_refused() {
+fn a_modified_batch_is_rejected() {
     let (full, lacking, _) = pair();
-    let lot = lacking.lot_from(&full, 2_000).unwrap();
-    let change = |change: fn(&mut CdrLot)| {
-        let mut changed = lot.clone();
+    let batch = lacking.batch_from(&full, 2_000).unwrap();
+    let change = |change: fn(&mut CdrBatch)| {
+        let mut changed = batch.clone();
         change(&mut changed);
         changed
     };
-    let sealed_again = |changed: CdrLot| CdrLot::new(changed.range, changed.records);
+    let with_new_checksum = |changed: CdrBatch| CdrBatch::new(changed.range, changed.records);
     for changed in [
-        change(|lot| lot.checksum ^= 1),
-        change(|lot| drop(lot.records.remove(1))),
-        change(|lot| lot.range.to.index += 1),
-        sealed_again(change(|lot| lot.records.swap(0, 1))),
-        sealed_again(change(|lot| lot.records[1].1 = lot.records[0].1.clone())),
-        sealed_again(change(|lot| lot.range.from = lot.records[1].0)),
+        change(|batch| batch.checksum ^= 1),
+        change(|batch| drop(batch.records.remove(1))),
+        change(|batch| batch.range.to.index += 1),
+        with_new_checksum(change(|batch| batch.records.swap(0, 1))),
+        with_new_checksum(change(|batch| batch.records[1].1 = batch.records[0].1.clone())),
+        with_new_checksum(change(|batch| batch.range.from = batch.records[1].0)),
     ] {
-        let refused = lacking.reader().fill_cdr_gap(&changed);
-        assert!(matches!(refused, Err(LotError::Damaged(_))), "{changed:?}");
+        let rejected = lacking.reader().fill_cdr_gap(&changed);
+        assert!(matches!(rejected, Err(CdrBatchError::Corrupt(_))), "{changed:?}");
     }
     assert_eq!(lacking.stored(), []);
 }
 
 #[test]
-fn nobody_sends_what_it_lacks_has_purged_or_has_not_reached() {
+fn missing_purged_and_unapplied_cdrs_are_not_served() {
     let (full, lacking, mut log) = pair();
     let gap = lacking.reader().cdr_gaps()[0];
-    assert_eq!(lacking.reader().cdr_lot(gap, 9).unwrap(), None, "it lacks it, too");
-    assert_eq!(GapsNode::new().reader().cdr_lot(gap, 9).unwrap(), None, "it has not come so far");
+    assert_eq!(lacking.reader().cdr_batch(gap, 9).unwrap(), None, "missing on the source too");
+    assert_eq!(GapsNode::new().reader().cdr_batch(gap, 9).unwrap(), None, "not applied on the source yet");
     log.push(Entry::Purge(CdrId { index: 3, position: 2 }));
     full.apply(&log);
-    assert_eq!(lacking.lot_from(&full, 9), None, "purged: the purge will come here, too");
+    assert_eq!(lacking.batch_from(&full, 9), None, "purged on the source");
     lacking.apply(&log);
-    let lot = lacking.lot_from(&full, usize::MAX).unwrap();
-    assert_eq!((lot.range.from, lot.records.len()), (CdrId { index: 3, position: 2 }, 26));
+    let batch = lacking.batch_from(&full, usize::MAX).unwrap();
+    assert_eq!((batch.range.from, batch.records.len()), (CdrId { index: 3, position: 2 }, 26));
 }
 
 #[test]
-fn whoever_goes_on_behind_a_purge_is_told_what_is_gone() {
+fn a_cursor_behind_a_purge_reports_the_purged_range() {
     let node = GapsNode::new();
     node.apply(&[Entry::Records(9), Entry::Purge(CdrId { index: 0, position: 5 })]);
     let after = |position| {
         let after = Some(CdrId { index: 0, position });
         node.reader().cdrs(&CdrQuery { after, ..CdrQuery::default() })
     };
-    assert_eq!(after(4).unwrap().cdrs.len(), 4, "the last one that went was known");
+    assert_eq!(after(4).unwrap().cdrs.len(), 4, "a cursor at the last purged CDR has missed nothing");
     let error = after(3).unwrap_err().to_string();
-    assert_eq!(error, "call detail records after 0.3 were purged, up to 0.4");
+    assert_eq!(error, "CDRs after 0.3 were purged, up to 0.4");
 }
 
 #[test]
-fn retention_stops_before_a_gap_unless_it_is_given_up() {
+fn retention_stops_at_a_gap_unless_forced() {
     let (_, lacking, mut log) = pair();
     log.push(Entry::Records(2));
     lacking.apply(&log);
@@ -349,10 +349,10 @@ fn retention_stops_before_a_gap_unless_it_is_given_up() {
 }
 
 #[test]
-fn what_was_filled_is_there_after_a_power_cut() {
+fn a_filled_gap_survives_a_power_failure() {
     let (full, lacking, _) = pair();
-    while let Some(lot) = lacking.lot_from(&full, 2_000) {
-        lacking.reader().fill_cdr_gap(&lot).unwrap();
+    while let Some(batch) = lacking.batch_from(&full, 2_000) {
+        lacking.reader().fill_cdr_gap(&batch).unwrap();
     }
     let left = lacking.crash();
     assert_eq!((left.reader().cdr_gaps(), left.stored()), (Vec::new(), full.stored()));

@@ -1,4 +1,4 @@
-//! Makes the index, a lot of records at a time, beside apply.
+//! Builds the index in batches, concurrently with apply.
 
 use std::ops::ControlFlow;
 
@@ -12,91 +12,93 @@ use crate::tables::cdr_gaps::CdrHoldings;
 use crate::tables::store::StateShared;
 use crate::tables::{StateError, TableKey, cdrs, group_range};
 
-/// Records whose entries are written together. Each has some eleven: a batch of many records outgrows what
-/// the allocator keeps, and finding memory for it anew costs more than what is in it.
-const WRITTEN_TOGETHER: usize = 32;
+/// The number of CDRs indexed per write batch. Each has about eleven entries. Larger batches
+/// outgrow the allocator's caches, and the allocation then costs more than the indexing.
+const CDRS_PER_WRITE: usize = 32;
 
-/// How the index stands after a lot.
+/// The result of one indexing step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexState {
-    /// Records that were indexed.
+    /// The number of CDRs indexed.
     pub indexed: usize,
-    /// Whether there may be more to index.
+    /// True if more CDRs may remain to be indexed.
     pub more: bool,
 }
 
-/// The oldest records that are old enough to go.
+/// The oldest CDRs that are eligible for purging.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OldestCdrs {
-    /// The first that stays.
+    /// The ID after the last eligible CDR.
     pub before: CdrId,
-    /// How many go.
+    /// The number of eligible CDRs.
     pub records: u32,
 }
 
-/// Indexes up to `limit` records that are not indexed yet.
+/// Indexes up to `limit` more CDRs.
 pub(crate) fn index(shared: &StateShared, limit: usize) -> Result<IndexState, StateError> {
-    // Neither another lot nor the installation of a snapshot meanwhile.
-    let _turn = shared.indexing();
+    // Exclude other indexing steps and snapshot installations.
+    let _guard = shared.indexing();
     let mut all = IndexState { indexed: 0, more: true };
     while all.more && all.indexed < limit {
-        let lot =
-            IndexLot::read(shared, resume(shared)?, (limit - all.indexed).min(WRITTEN_TOGETHER))?;
-        let batch = EngineBatch::of(Table::CdrIndex, lot.entries());
-        let lot = finish(shared, lot.at, lot.state, batch)?;
-        all = IndexState { indexed: all.indexed + lot.indexed, more: lot.more };
+        let step =
+            IndexBatch::read(shared, resume(shared)?, (limit - all.indexed).min(CDRS_PER_WRITE))?;
+        let batch = EngineBatch::of(Table::CdrIndex, step.entries());
+        let step = finish(shared, step.at, step.state, batch)?;
+        all = IndexState { indexed: all.indexed + step.indexed, more: step.more };
     }
     Ok(all)
 }
 
-/// The entries of many records, sorted and ready to be ingested.
+/// The index entries of many CDRs, sorted and ready for ingestion.
 #[derive(Debug)]
 pub struct IndexBacklog {
     staged: Option<StagedIndex>,
     at: IndexProgress,
     state: IndexState,
-    /// As it was before they were read.
+    /// The holdings before the CDRs were read.
     held: CdrHoldings,
 }
 
 /// See [`crate::StateReader::sort_cdr_backlog`].
 pub(crate) fn sort_backlog(shared: &StateShared, limit: usize) -> Result<IndexBacklog, StateError> {
-    let engine = shared.engine_as_is();
-    let turn = shared.indexing();
+    let engine = shared.raw_engine();
+    let guard = shared.indexing();
     let (at, held) = (resume(shared)?, shared.holdings().clone());
-    drop(turn);
-    let lot = IndexLot::read(shared, at, if engine.may_ingest_index() { limit } else { 0 })?;
-    let staged = (lot.state.indexed > 0).then(|| engine.stage_index(&mut lot.entries()));
-    Ok(IndexBacklog { staged: staged.transpose()?, at: lot.at, state: lot.state, held })
+    drop(guard);
+    let step = IndexBatch::read(shared, at, if engine.may_ingest_index() { limit } else { 0 })?;
+    let staged = (step.state.indexed > 0).then(|| engine.stage_index(&mut step.entries()));
+    Ok(IndexBacklog { staged: staged.transpose()?, at: step.at, state: step.state, held })
 }
 
-/// After a crash the entries may be there without their progress: they are true, and are written again.
+/// Ingests a staged backlog. A crash may preserve the entries but lose the progress record, which
+/// is harmless: the entries are correct and are simply written again.
 pub(crate) fn ingest(
     shared: &StateShared,
     backlog: IndexBacklog,
 ) -> Result<IndexState, StateError> {
     let IndexBacklog { staged, at, state, held } = backlog;
-    let _turn = shared.indexing();
+    let _guard = shared.indexing();
     if shared.holdings().has_lost_since(&held, at.next) {
         return Ok(IndexState { indexed: 0, more: true });
     }
-    staged.map_or(Ok(()), |staged| shared.engine_as_is().ingest_index(staged))?;
+    staged.map_or(Ok(()), |staged| shared.raw_engine().ingest_index(staged))?;
     finish(shared, at, state, EngineBatch::new())
 }
 
-/// The entries of the next records.
-struct IndexLot {
+/// The index entries for the next batch of CDRs.
+struct IndexBatch {
     state: IndexState,
     at: IndexProgress,
     times: Vec<(TableKey, [u8; 12])>,
-    /// Key, hints, and how many of them count.
+    /// Each entry's key, its hint bytes and the number of valid hints.
     terms: Vec<([u8; ENTRY], [u8; HINTS], u8)>,
 }
 
-impl IndexLot {
+impl IndexBatch {
     fn read(shared: &StateShared, mut at: IndexProgress, limit: usize) -> Result<Self, StateError> {
-        // What is not written yet is for the next time: apply would wait for this thread, which yields to all.
-        let (engine, group) = (shared.engine_as_is(), shared.group);
+        // Leave buffered CDRs for the next step. Writing them out would make apply wait for this
+        // low-priority thread.
+        let (engine, group) = (shared.raw_engine(), shared.group);
         let hash = TermHasher::new(group, engine.index_key());
         let floor = shared.cache().retention.floor;
         engine.set_cdr_floor(group, floor.index);
@@ -109,7 +111,7 @@ impl IndexLot {
                 return ControlFlow::Break(());
             }
             state.indexed += 1;
-            times.extend(at.note(&cdr).map(|bucket| (time_key(group, bucket), id_bytes(cdr.id))));
+            times.extend(at.advance(&cdr).map(|bucket| (time_key(group, bucket), id_bytes(cdr.id))));
             hash.of(&cdr, |term, hints| {
                 let (mut all, mut known) = ([0; HINTS], 0);
                 for (place, hint) in all.iter_mut().zip(hints) {
@@ -119,13 +121,13 @@ impl IndexLot {
             });
             ControlFlow::Continue(())
         })?;
-        // As numbers, which are compared faster than bytes.
+        // Compare the keys as integers, which is faster than comparing bytes.
         terms.sort_unstable_by_key(|([first, rest @ ..], ..)| (*first, u128::from_be_bytes(*rest)));
         terms.dedup_by_key(|(key, ..)| *key);
         Ok(Self { state, at, times, terms })
     }
 
-    /// In the order of their keys.
+    /// Returns the entries in key order.
     fn entries(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         let times = self.times.iter().map(|(key, id)| (&**key, id.as_slice()));
         let terms = self.terms.iter();
@@ -134,7 +136,7 @@ impl IndexLot {
     }
 }
 
-/// Writes `batch` with the progress.
+/// Writes `batch` together with the progress record.
 fn finish(
     shared: &StateShared,
     at: IndexProgress,
@@ -151,21 +153,21 @@ fn finish(
     Ok(state)
 }
 
-/// How far the index has come. What another key or program has made is thrown away.
+/// Returns the indexing progress. Discards an index that was built with another key or layout.
 fn resume(shared: &StateShared) -> Result<IndexProgress, StateError> {
-    let engine = shared.engine_as_is();
+    let engine = shared.raw_engine();
     let fingerprint = TermHasher::new(shared.group, engine.index_key()).fingerprint();
     if let Some(at) = progress(engine, shared.group, fingerprint)? {
         return Ok(at);
     }
     let mut batch = EngineBatch::new();
-    // The gaps lie before that.
+    // Start at the time entries, to preserve the gaps, which sort before them.
     batch.delete_range(Table::CdrIndex, time_key(shared.group, 0), group_range(shared.group).1);
     let begun = IndexProgress { fingerprint, next: FIRST, latest: Millis(0), disorder_ms: 0 };
     begun.write(shared, batch).map(|()| begun)
 }
 
-/// The key before which all records are there that were not purged.
+/// Returns the key of the first missing CDR, or the end of the group if there is no gap.
 fn first_missing(shared: &StateShared) -> Vec<u8> {
     let gap = shared.holdings().next_gap(FIRST);
     gap.map_or_else(
@@ -174,8 +176,7 @@ fn first_missing(shared: &StateShared) -> Vec<u8> {
     )
 }
 
-/// Up to `limit` of the oldest records, all of calls that ended before `cutoff`, none after `last`; see
-/// [`crate::StateReader::oldest_cdrs`].
+/// Implements [`crate::StateReader::oldest_cdrs`].
 pub(crate) fn oldest(
     shared: &StateShared,
     cutoff: Millis,
@@ -204,11 +205,11 @@ impl IndexProgress {
         let table = Table::CdrIndex;
         let record = codec::encode(self).map_err(|cause| StateError::Encode { table, cause })?;
         batch.put(table, progress_key(shared.group), record);
-        Ok(shared.engine_as_is().write(batch, Durability::State)?)
+        Ok(shared.raw_engine().write(batch, Durability::State)?)
     }
 
-    /// Takes a record in; the stretch of time that begins with it, if one does.
-    fn note(&mut self, cdr: &Cdr) -> Option<u64> {
+    /// Advances the progress past `cdr`. Returns the time bucket that it starts, if any.
+    fn advance(&mut self, cdr: &Cdr) -> Option<u64> {
         let is_first = self.latest == Millis(0);
         let before = self.latest.0 / super::BUCKET_MS;
         self.next = successor(cdr.id);

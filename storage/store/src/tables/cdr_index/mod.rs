@@ -1,19 +1,19 @@
-//! Table `cdr_index`: where to find call detail records by time, tenant, number and Call-ID.
+//! Table `cdr_index`: finds CDRs by time, tenant, number and Call-ID.
 //!
-//! It is no part of the replicated state: each node makes it from its own records, beside apply, a
-//! lot at a time ([`build`]). What is not indexed yet is found by looking at it ([`search`]), so an
-//! index that is behind, or was thrown away, costs time and nothing else.
+//! The index is not replicated. Each node builds it from its own CDRs in the background
+//! ([`build`]). Queries scan the CDRs that are not indexed yet ([`search`]), so a lagging or
+//! discarded index affects only performance.
 //!
 //! | key | value |
 //! |---|---|
 //! | group, `0x00` | [`IndexProgress`] |
 //! | group, `0x00`, `0x01` | see [`crate::tables::cdr_gaps`] |
-//! | group, `0x01`, ten seconds (u64) | the first record from which on calls end so late (index u64, position u32) |
-//! | group, kind (u8), hash (6 bytes), index (6 bytes), position (u16) | a byte of the hash of each longer beginning |
+//! | group, `0x01`, 10-second bucket (u64) | ID of the first CDR that ended in or after the bucket (index u64, position u32) |
+//! | group, kind (u8), hash (6 bytes), index (6 bytes), position (u16) | one hash byte for each longer prefix |
 //!
-//! Numbers, names and Call-IDs are in it as keyed hashes only ([`terms`]). The entries of one term
-//! lie in the order of the log, so a page is read from where the last one ended, and several terms
-//! are intersected by leaping from one to the other.
+//! Numbers, names and Call-IDs appear only as keyed hashes ([`terms`]). The entries of a term are
+//! in log order, so a page continues where the previous one ended, and several terms are
+//! intersected with a leapfrog join.
 
 mod build;
 mod search;
@@ -32,20 +32,21 @@ pub use build::{IndexBacklog, IndexState, OldestCdrs};
 pub(super) use build::{index, ingest, oldest, sort_backlog};
 pub(super) use search::search;
 
-/// How far the index has come.
+/// The indexing progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct IndexProgress {
-    /// Tells whether the hashes were made with the present key, and as they are made today.
+    /// Identifies the hash key and the index layout.
     fingerprint: u64,
-    /// The first record that is not indexed.
+    /// The ID of the first CDR that is not indexed.
     next: CdrId,
-    /// The latest end of a call that was indexed.
+    /// The latest end time of any indexed call.
     latest: Millis,
-    /// By how much a call ended before an earlier record's, at most: clocks differ. In milliseconds.
+    /// The most by which a CDR's end time precedes that of an earlier CDR, in milliseconds. Node
+    /// clocks differ, so end times are not monotonic.
     disorder_ms: u64,
 }
 
-/// What the index calls a stretch of time, in milliseconds.
+/// The width of a time bucket, in milliseconds.
 const BUCKET_MS: u64 = 10_000;
 
 const PROGRESS: u8 = 0;
@@ -55,7 +56,7 @@ fn progress_key(group: GroupId) -> TableKey {
     TableKey::new(group).u8(PROGRESS)
 }
 
-/// The progress; `None` if nothing is indexed, or with another key.
+/// Returns the stored progress, or `None` if there is none or its fingerprint differs.
 fn progress(
     engine: &dyn Read,
     group: GroupId,
@@ -63,7 +64,7 @@ fn progress(
 ) -> Result<Option<IndexProgress>, StateError> {
     let key = progress_key(group);
     let Some(bytes) = engine.get(Table::CdrIndex, &key)? else { return Ok(None) };
-    // What cannot be read was written by another version of the software: it is made anew.
+    // An undecodable record was written by another version, so the index is rebuilt.
     Ok(codec::decode::<IndexProgress>(&bytes).ok().filter(|it| it.fingerprint == fingerprint))
 }
 
@@ -71,7 +72,7 @@ fn time_key(group: GroupId, bucket: u64) -> TableKey {
     TableKey::new(group).u8(TIME).u64(bucket)
 }
 
-/// An id as it stands in values and keys of this table.
+/// Encodes an ID for the value of a time entry.
 fn id_bytes(id: CdrId) -> [u8; 12] {
     let mut bytes = [0; 12];
     let (index, position) = bytes.split_at_mut(8);
@@ -86,7 +87,7 @@ pub(super) fn id_from(bytes: &[u8]) -> Option<CdrId> {
     Some(CdrId { index: u64::from_be_bytes(*index), position: u32::from_be_bytes(*position) })
 }
 
-/// The first id after one.
+/// Returns the ID that follows `id`.
 pub(super) const fn successor(id: CdrId) -> CdrId {
     CdrId { index: id.index, position: id.position.saturating_add(1) }
 }
@@ -94,10 +95,10 @@ pub(super) const fn successor(id: CdrId) -> CdrId {
 /// An id that sorts before all others.
 pub(super) const FIRST: CdrId = CdrId { index: 0, position: 0 };
 
-/// An id that sorts after all others, and fits into a posting's key.
+/// The largest ID that fits into the key of an index entry.
 const LAST: CdrId = CdrId { index: (1 << 48) - 1, position: u16::MAX as u32 };
 
-/// Whether a key is that of an entry about a record of a log entry before `index`.
+/// Returns true if `key` is a term entry for a CDR from a log entry before `index`.
 pub(crate) fn is_index_entry_below(key: &[u8], index: u64) -> bool {
     key.get(2).is_some_and(|kind| *kind > TIME)
         && terms::id_of(key).is_some_and(|id| id.index < index)

@@ -1,8 +1,8 @@
-//! Finds call detail records: by the index as far as it has come, then by looking at the rest.
+//! Searches CDRs, using the index as far as it goes and scanning the rest.
 //!
-//! Times bound the ids that are looked at. Before an entry `(stretch, id)` of the time index no call
-//! ended in that stretch or later, so `from` has a first id. Nor does any record from there on end
-//! earlier than the stretch by more than the disorder, so `to` has a last one.
+//! A time filter is translated into ID bounds. No CDR before a time entry `(bucket, id)` ended in
+//! or after that bucket, which gives the lower bound. No CDR from `id` onward ended more than
+//! `disorder_ms` before the bucket, which gives the upper bound.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -17,7 +17,7 @@ use crate::tables::query::{CdrPage, CdrQuery};
 use crate::tables::store::StateShared;
 use crate::tables::{CdrRange, CdrReadError, StateError, cdrs, group_range};
 
-/// A page of the records that are asked for, in the order of the log, without a hole.
+/// Returns a page of matching CDRs in log order. A page never skips missing or purged CDRs.
 pub(crate) fn search(shared: &StateShared, query: &CdrQuery) -> Result<CdrPage, CdrReadError> {
     loop {
         let held = shared.holdings().clone();
@@ -27,14 +27,15 @@ pub(crate) fn search(shared: &StateShared, query: &CdrQuery) -> Result<CdrPage, 
         }
         let begin = query.after.map_or(FIRST, successor).max(floor);
         let page = read(shared, query, begin, held.next_gap(begin));
-        // Otherwise it may lack what was purged while it was read.
+        // Retry if a concurrent purge or installation may have removed CDRs from the page.
         if !shared.holdings().has_lost_since(&held, begin) {
             return page;
         }
     }
 }
 
-/// The same from `begin` on; it ends before `gap`, and does not begin there.
+/// Reads a page that starts at `begin` and stops before `gap`. Fails if it would start inside the
+/// gap.
 fn read(
     shared: &StateShared,
     query: &CdrQuery,
@@ -53,35 +54,35 @@ fn read(
         page.scanned(shared, gap.map(|gap| gap.from))?;
     }
     match gap {
-        Some(gap) if !page.is_full && page.seen == 0 => return Err(CdrReadError::Lacking(gap)),
+        Some(gap) if !page.is_full && page.seen == 0 => return Err(CdrReadError::Missing(gap)),
         Some(gap) if !page.is_full => page.page.next = Some(before(gap.from)),
         _ => {}
     }
     Ok(page.page)
 }
 
-/// A page on its way.
+/// A page under construction.
 struct PageWalk<'a> {
     query: &'a CdrQuery,
-    /// Nothing before this record is of interest.
+    /// The lowest ID that can still match.
     begin: CdrId,
     page: CdrPage,
-    /// Records looked at.
+    /// The number of CDRs examined.
     seen: usize,
-    /// The record looked at last.
+    /// The last CDR examined.
     last: Option<CdrId>,
     is_full: bool,
 }
 
 impl PageWalk<'_> {
-    /// What the index knows of.
+    /// Searches the indexed CDRs.
     fn indexed(
         &mut self,
         shared: &StateShared,
         hash: &TermHasher,
         at: IndexProgress,
     ) -> Result<(), StateError> {
-        let engine = shared.engine_as_is();
+        let engine = shared.raw_engine();
         if let Some(from) = self.query.ended_from {
             self.begin = self.begin.max(first_of(shared, from)?);
         }
@@ -94,21 +95,21 @@ impl PageWalk<'_> {
         if lists.is_empty() {
             return self.scanned(shared, Some(end));
         }
-        let (mut looked_at, bound) = (0, ENTRIES_PER_RECORD * self.query.scan_limit);
+        let (mut examined, bound) = (0, ENTRIES_PER_RECORD * self.query.scan_limit);
         let mut candidate = self.begin;
-        rarest_first(&mut lists, engine, candidate, end, &mut looked_at)?;
+        rarest_first(&mut lists, engine, candidate, end, &mut examined)?;
         'candidates: while candidate < end {
-            for (place, list) in lists.iter_mut().enumerate() {
-                if place > 0 && list.has(engine, candidate, &mut looked_at)? {
+            for (position, list) in lists.iter_mut().enumerate() {
+                if position > 0 && list.has(engine, candidate, &mut examined)? {
                     continue;
                 }
-                match list.seek(engine, candidate, end, &mut looked_at)? {
+                match list.seek(engine, candidate, end, &mut examined)? {
                     None => return Ok(()),
                     Some(id) if id > candidate => {
                         candidate = id;
-                        // All before the candidate was looked at.
+                        // Everything before the candidate has been ruled out.
                         let seen = Some(before(candidate));
-                        if looked_at > bound && seen > self.query.after {
+                        if examined > bound && seen > self.query.after {
                             self.page.next = seen;
                             self.is_full = true;
                             return Ok(());
@@ -129,15 +130,15 @@ impl PageWalk<'_> {
         Ok(())
     }
 
-    /// Looks at each record from `begin` on, up to `end` if there is one.
+    /// Scans the CDRs from `begin` up to `end`, or to the end of the table.
     fn scanned(&mut self, shared: &StateShared, end: Option<CdrId>) -> Result<(), StateError> {
         let (_, last) = group_range(shared.group);
         let to = end.map_or(last, |end| cdrs::key(shared.group, end).to_vec());
         let from = cdrs::key(shared.group, self.begin);
-        cdrs::scan(shared.engine_as_is(), &from, &to, |cdr: Cdr| self.take(cdr))
+        cdrs::scan(shared.raw_engine(), &from, &to, |cdr: Cdr| self.take(cdr))
     }
 
-    /// Takes a record into the page if it is asked for.
+    /// Adds a CDR to the page if it matches. Breaks when the page or the scan limit is reached.
     fn take(&mut self, cdr: Cdr) -> ControlFlow<()> {
         if self.page.cdrs.len() == self.query.limit || self.seen == self.query.scan_limit {
             self.page.next = self.last;
@@ -167,78 +168,79 @@ impl PageWalk<'_> {
     }
 }
 
-/// What is rare goes first: it leaps furthest, and the others are only asked whether they have what it
-/// has. How rare a term is shows in its first piece.
+/// Sorts the rarest term first, estimating frequency from each term's first chunk. The rarest term
+/// skips furthest, and the others then need only point lookups.
 fn rarest_first(
     lists: &mut [TermEntries],
     engine: &dyn Read,
     from: CdrId,
     end: CdrId,
-    looked_at: &mut usize,
+    examined: &mut usize,
 ) -> Result<(), StateError> {
     if lists.len() < 2 {
         return Ok(());
     }
     for list in lists.iter_mut() {
         list.next = from;
-        list.read(engine, end, looked_at)?;
+        list.read(engine, end, examined)?;
     }
     lists.sort_by_key(|list| Reverse(list.gap(from, end)));
     Ok(())
 }
 
-/// The entries of a term, read in pieces.
+/// The entries of one term, read in chunks.
 struct TermEntries {
     term: IndexTerm,
     hint: Option<TermHint>,
-    piece: VecDeque<CdrId>,
-    /// Where the next piece begins.
+    chunk: VecDeque<CdrId>,
+    /// The ID at which the next chunk starts.
     next: CdrId,
     ended: bool,
 }
 
 impl TermEntries {
     fn new(term: IndexTerm, hint: Option<TermHint>) -> Self {
-        Self { term, hint, piece: VecDeque::new(), next: FIRST, ended: false }
+        Self { term, hint, chunk: VecDeque::new(), next: FIRST, ended: false }
     }
 
-    /// How many entries of the log there are to one of this term, in the piece that is read.
+    /// Returns the average number of log entries per match in the current chunk.
     fn gap(&self, from: CdrId, end: CdrId) -> u64 {
         let to = if self.ended { end } else { self.next };
-        to.index.saturating_sub(from.index) / u64::try_from(self.piece.len()).unwrap_or(1).max(1)
+        to.index.saturating_sub(from.index) / u64::try_from(self.chunk.len()).unwrap_or(1).max(1)
     }
 
-    /// Whether the record `id` is known to have this term, though no piece reaches so far: that of a
-    /// frequent term need not be read from one record of a rare one to the next.
-    fn has(&self, engine: &dyn Read, id: CdrId, looked_at: &mut usize) -> Result<bool, StateError> {
-        if self.ended || self.piece.back().is_some_and(|last| *last >= id) {
+    /// Checks with a point lookup whether `id` has this term, which avoids reading a frequent
+    /// term's entries between two matches of a rare one. Returns false if the current chunk can
+    /// decide instead.
+    fn has(&self, engine: &dyn Read, id: CdrId, examined: &mut usize) -> Result<bool, StateError> {
+        if self.ended || self.chunk.back().is_some_and(|last| *last >= id) {
             return Ok(false);
         }
-        *looked_at += 1;
+        *examined += 1;
         let value = engine.get(Table::CdrIndex, &self.term.entry(id))?;
         Ok(value.is_some_and(|value| passes(self.hint, &value)))
     }
 
-    /// The first entry from `from` on and before `end`.
+    /// Returns the first entry in `from..end`.
     fn seek(
         &mut self,
         engine: &dyn Read,
         from: CdrId,
         end: CdrId,
-        looked_at: &mut usize,
+        examined: &mut usize,
     ) -> Result<Option<CdrId>, StateError> {
         loop {
-            while let Some(id) = self.piece.front() {
+            while let Some(id) = self.chunk.front() {
                 if *id >= from {
                     return Ok(Some(*id));
                 }
-                self.piece.pop_front();
+                self.chunk.pop_front();
             }
             if self.ended {
                 return Ok(None);
             }
             self.next = self.next.max(from);
-            self.read(engine, end, looked_at)?;
+            self.read(engine, end, examined)?;
         }
     }
 
@@ -246,10 +248,10 @@ impl TermEntries {
         &mut self,
         engine: &dyn Read,
         end: CdrId,
-        looked_at: &mut usize,
+        examined: &mut usize,
     ) -> Result<(), StateError> {
         let (from, to) = (self.term.entry(self.next), self.term.entry(end.min(LAST)));
-        let mut left = PIECE;
+        let mut left = CHUNK_ENTRIES;
         let (mut last, hint) = (None, self.hint);
         let range = KeyRange { from: &from, to: &to };
         engine.scan(Table::CdrIndex, range, ScanOrder::Forward, &mut |key, value| {
@@ -257,25 +259,25 @@ impl TermEntries {
             if let Some(id) = id_of(key) {
                 last = Some(id);
                 if passes(hint, value) {
-                    self.piece.push_back(id);
+                    self.chunk.push_back(id);
                 }
             }
-            let is_enough = left == 0 || self.piece.len() == ENOUGH;
+            let is_enough = left == 0 || self.chunk.len() == CHUNK_MATCHES;
             if is_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
-        *looked_at += PIECE - left;
-        self.ended = left > 0 && self.piece.len() < ENOUGH;
+        *examined += CHUNK_ENTRIES - left;
+        self.ended = left > 0 && self.chunk.len() < CHUNK_MATCHES;
         self.next = last.map_or(self.next, successor);
         Ok(())
     }
 }
 
-/// Whether an entry may be of the longer beginning that is asked for.
+/// Returns true if an entry may match the longer prefix that the query specifies.
 fn passes(hint: Option<TermHint>, value: &[u8]) -> bool {
-    hint.is_none_or(|(place, byte)| value.get(place) == Some(&byte))
+    hint.is_none_or(|(position, byte)| value.get(position) == Some(&byte))
 }
 
-/// The id just before one, for a cursor: there need not be a record of that id.
+/// Returns the ID just before `id`, for use as a cursor. No CDR needs to have that ID.
 fn before(id: CdrId) -> CdrId {
     match (id.index, id.position) {
         (0, 0) => FIRST,
@@ -284,14 +286,14 @@ fn before(id: CdrId) -> CdrId {
     }
 }
 
-/// No call that ended at `from` or later has a record before this one.
+/// Returns a lower bound for the IDs of calls that ended at or after `from`.
 fn first_of(shared: &StateShared, from: Millis) -> Result<CdrId, StateError> {
     let (group, bucket) = (shared.group, from.0 / BUCKET_MS);
     let range = (time_key(group, 0), time_key(group, bucket.saturating_add(1)));
     Ok(first_in(shared, &range.0, &range.1, ScanOrder::Backward)?.unwrap_or(FIRST))
 }
 
-/// No call that ended before `to` has a record from this one on; `None` if that is not known.
+/// Returns an exclusive upper bound for the IDs of calls that ended before `to`, if one is known.
 fn first_beyond(shared: &StateShared, to: Millis) -> Result<Option<CdrId>, StateError> {
     let (group, bucket) = (shared.group, to.0.div_ceil(BUCKET_MS));
     let range = (time_key(group, bucket), time_key(group, u64::MAX));
@@ -305,7 +307,7 @@ fn first_in(
     direction: ScanOrder,
 ) -> Result<Option<CdrId>, StateError> {
     let mut found = None;
-    shared.engine_as_is().scan(
+    shared.raw_engine().scan(
         Table::CdrIndex,
         KeyRange { from, to },
         direction,
@@ -317,11 +319,11 @@ fn first_in(
     Ok(found)
 }
 
-/// Entries read at a time, at most.
-const PIECE: usize = 4_096;
+/// The maximum number of entries read per chunk.
+const CHUNK_ENTRIES: usize = 4_096;
 
-/// Entries that pass the hint in a piece, at most.
-const ENOUGH: usize = 128;
+/// The maximum number of matching entries per chunk.
+const CHUNK_MATCHES: usize = 128;
 
-/// Entries of the index that are looked at instead of one record.
+/// The number of index entries that count as one CDR against the scan limit.
 const ENTRIES_PER_RECORD: usize = 10;

@@ -1,54 +1,54 @@
-//! The terms by which a record is found, as keyed hashes: SipHash-2-4, a pseudo-random function.
-//! Without its key nobody can tell from the index whose numbers are in it.
+//! Index terms, as keyed hashes (SipHash-2-4). Without the key, the index does not reveal which
+//! numbers it contains.
 //!
-//! A number has a term for each of [`LENGTHS`] of its beginnings and one for the whole. Each entry of
-//! a beginning brings a byte of the hashes of the beginnings up to the next length, so that a prefix
-//! between two lengths is found without looking at every record of the shorter one.
+//! A number has one term for its full text and one for each prefix length in [`LENGTHS`]. A prefix
+//! entry also stores one hash byte (a *hint*) for each longer prefix up to the next indexed length.
+//! A query for such a prefix can then skip most CDRs without reading them.
 
 use std::hash::Hasher as _;
 
 use holdline_model::{Cdr, CdrId, GroupId, NumberPattern};
 
-/// Lengths, in bytes, of the beginnings of numbers that have a term.
+/// The prefix lengths that have their own term, in bytes.
 const LENGTHS: [usize; 3] = [2, 5, 8];
 
-/// The longest beginning that entries tell something of.
+/// The longest prefix for which entries carry a hint.
 const LONGEST: usize = 11;
 
-/// What a term is of.
+/// The field that a term indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TermKind {
     Tenant = 2,
     CallId = 3,
     Caller = 4,
     Callee = 5,
-    /// With the place of the length in [`LENGTHS`] added.
+    /// The position of the prefix length in [`LENGTHS`] is added to this value.
     CallerPrefix = 6,
     CalleePrefix = 9,
 }
 
-/// A term: what its entries' keys begin with.
+/// A term: the common key prefix of its entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct IndexTerm([u8; PREFIX]);
 
-/// What an entry must say to be looked at: this byte at this place of its value.
+/// A filter on an entry's value: an offset and the byte required there.
 pub(super) type TermHint = (usize, u8);
 
-/// Makes terms.
+/// Computes terms.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TermHasher {
     group: GroupId,
     key: (u64, u64),
 }
 
-/// The longest value of an entry.
+/// The maximum number of hint bytes in an entry's value.
 pub(super) const HINTS: usize = 3;
 
-/// Group, kind, hash.
+/// The length of a term: group, kind and hash.
 const PREFIX: usize = 2 + 1 + HASH;
 const HASH: usize = 6;
 
-/// Group, kind, hash, index, position.
+/// The length of an entry's key: term, index and position.
 pub(super) const ENTRY: usize = PREFIX + 6 + 2;
 
 impl TermHasher {
@@ -60,12 +60,12 @@ impl TermHasher {
         Self { group, key: (half(0), half(8)) }
     }
 
-    /// Changes with the key, and with the way in which terms are made.
+    /// Returns a value that changes with the key and with the index layout.
     pub(super) fn fingerprint(&self) -> u64 {
         self.hash(0, FORMAT)
     }
 
-    /// The record's terms, each with what stands in its entry's value.
+    /// Calls `add` with each term of a CDR and the value of its entry.
     pub(super) fn of(&self, cdr: &Cdr, mut add: impl FnMut(IndexTerm, &[u8])) {
         add(self.term(TermKind::Tenant as u8, cdr.tenant.as_bytes()), &[]);
         add(self.term(TermKind::CallId as u8, cdr.caller_call_id.as_bytes()), &[]);
@@ -77,15 +77,15 @@ impl TermHasher {
             let number = number.as_bytes();
             add(self.term(whole as u8, number), &[]);
             for ((length, kind), next) in prefixes(prefix).zip(after()) {
-                let Some(begins) = number.get(..length) else { break };
+                let Some(leading) = number.get(..length) else { break };
                 let mut hints = [0; HINTS];
                 let mut known = 0;
                 for (hint, longer) in hints.iter_mut().zip(length + 1..next) {
-                    let Some(begins) = number.get(..longer) else { break };
-                    *hint = self.hint(begins);
+                    let Some(leading) = number.get(..longer) else { break };
+                    *hint = self.hint(leading);
                     known += 1;
                 }
-                add(self.term(kind, begins), hints.get(..known).unwrap_or(&[]));
+                add(self.term(kind, leading), hints.get(..known).unwrap_or(&[]));
             }
         }
     }
@@ -106,7 +106,7 @@ impl TermHasher {
         self.number(pattern, TermKind::Callee, TermKind::CalleePrefix)
     }
 
-    /// `None` for a beginning that is shorter than any that has a term.
+    /// Returns the term and hint for a pattern, or `None` if the prefix is too short to be indexed.
     fn number(
         &self,
         pattern: &NumberPattern,
@@ -123,7 +123,7 @@ impl TermHasher {
             .min(LONGEST)
             .min(LENGTHS.into_iter().find(|next| *next > length).map_or(LONGEST, |next| next - 1));
         let hint = (longest > length)
-            .then(|| text.get(..longest).map(|begins| (longest - length - 1, self.hint(begins))));
+            .then(|| text.get(..longest).map(|leading| (longest - length - 1, self.hint(leading))));
         Some((self.term(kind, text.get(..length)?), hint.flatten()))
     }
 
@@ -146,7 +146,7 @@ impl TermHasher {
 
     #[expect(
         deprecated,
-        reason = "the standard library's only hash with a key and a fixed meaning"
+        reason = "the only keyed hash in the standard library with a stable output"
     )]
     fn hash(&self, kind: u8, text: &[u8]) -> u64 {
         let mut hasher = std::hash::SipHasher::new_with_keys(self.key.0, self.key.1);
@@ -157,21 +157,21 @@ impl TermHasher {
 }
 
 impl IndexTerm {
-    /// The key of its entry for a record.
+    /// Returns the key of this term's entry for a CDR.
     pub(super) fn entry(&self, id: CdrId) -> [u8; ENTRY] {
         let mut key = [0; ENTRY];
         let (prefix, rest) = key.split_at_mut(PREFIX);
         prefix.copy_from_slice(&self.0);
         let (index, position) = rest.split_at_mut(6);
         index.copy_from_slice(id.index.to_be_bytes().get(2..).unwrap_or(&[0; 6]));
-        // An entry of the log has at most 1,024 commands.
+        // A log entry contains at most 1,024 commands.
         let place = u16::try_from(id.position).unwrap_or(u16::MAX);
         position.copy_from_slice(&place.to_be_bytes());
         key
     }
 }
 
-/// The record that an entry's key names.
+/// Returns the CDR ID in an entry's key.
 pub(super) fn id_of(key: &[u8]) -> Option<CdrId> {
     let rest = key.get(PREFIX..).filter(|rest| rest.len() == ENTRY - PREFIX)?;
     let (index, position) = rest.split_first_chunk::<6>()?;
@@ -181,17 +181,17 @@ pub(super) fn id_of(key: &[u8]) -> Option<CdrId> {
     Some(CdrId { index: u64::from_be_bytes(wide), position: u32::from(position) })
 }
 
-/// Lengths of beginnings, each with its kind.
+/// Returns the indexed prefix lengths with their term kinds.
 fn prefixes(kind: TermKind) -> impl Iterator<Item = (usize, u8)> {
     LENGTHS.into_iter().zip(kind as u8..)
 }
 
-/// For each length: where the next one begins.
+/// Returns, for each indexed length, the first length that its hints do not cover.
 fn after() -> impl Iterator<Item = usize> {
     LENGTHS.into_iter().skip(1).chain([LONGEST + 1])
 }
 
-/// Changed whenever terms are made in another way.
+/// Change this whenever the computation of terms changes.
 const FORMAT: &[u8] = b"cdr index 1";
 
 #[cfg(test)]
@@ -211,7 +211,7 @@ mod tests {
         terms
     }
 
-    /// Whether the entries of a number are looked at for a pattern.
+    /// Returns true if the index yields `number` as a candidate for `pattern`.
     fn finds(number: &str, pattern: &str) -> bool {
         let (term, hint) = hash().caller(&pattern.parse().unwrap()).expect("a term");
         let found = terms(number).into_iter().find(|(other, _)| *other == term);
@@ -221,32 +221,33 @@ mod tests {
     }
 
     #[test]
-    fn a_number_is_found_by_itself_and_by_each_beginning() {
+    fn a_number_is_found_by_its_full_text_and_by_every_prefix() {
         let number = "+4930123456789";
         assert!(finds(number, number));
         for length in 2..=number.len() {
-            let begins = number.get(..length).unwrap();
-            assert!(finds(number, &format!("{begins}*")), "{begins}");
+            let leading = number.get(..length).unwrap();
+            assert!(finds(number, &format!("{leading}*")), "{leading}");
         }
         for other in ["+4931*", "+48*", "+4930123456780", "+49301234567890", "+493012345679"] {
-            let is_longer_than_hints = other == "+493012345679*";
-            assert_eq!(finds(number, other), is_longer_than_hints, "{other}");
+            assert!(!finds(number, other), "{other}");
         }
+        // Hints cover only `LONGEST` bytes, so a later difference is left to the query's filter.
+        assert!(finds(number, "+493012345679*"));
     }
 
     #[test]
-    fn a_beginning_of_one_digit_has_no_term() {
+    fn a_one_character_prefix_has_no_term() {
         assert!(hash().caller(&"+*".parse().unwrap()).is_none());
     }
 
     #[test]
-    fn short_numbers_have_the_terms_that_they_are_long_enough_for() {
+    fn short_numbers_have_only_the_terms_that_fit() {
         assert!(finds("112", "112") && finds("112", "11*") && !finds("112", "1120*"));
         assert_eq!(terms("1").len() + 1, terms("11").len());
     }
 
     #[test]
-    fn keys_hold_the_id_and_another_key_makes_other_hashes() {
+    fn keys_contain_the_id_and_hashes_depend_on_the_key() {
         let id = CdrId { index: 0x0102_0304_0506, position: 0x0708 };
         let key = hash().tenant("acme").entry(id);
         assert_eq!((key.len(), id_of(&key)), (17, Some(id)));

@@ -1,4 +1,4 @@
-//! The index against looking at every record.
+//! Compares index searches with full scans.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::tables::{CdrQuery, IndexState, StateReader, StateStore};
 
 const GROUP: GroupId = GroupId(3);
 
-/// Records of few tenants and numbers, by clocks that differ.
+/// Returns a CDR with one of a few tenants and numbers. Some end times are out of order.
 fn record(n: u64) -> Cdr {
     let mut record = cdr(10 + n / 3, u32::try_from(n % 3).unwrap());
     record.tenant = ["acme", "globex", "initech"][usize::try_from(n * n % 3).unwrap()].into();
@@ -36,20 +36,20 @@ fn put(store: &StateStore, records: impl IntoIterator<Item = Cdr>) {
         batch.put_cdr(&record).unwrap();
     }
     batch.commit(b"mark").unwrap();
-    // What is not written yet is not indexed.
+    // Buffered CDRs are not indexed.
     store.write_out().unwrap();
 }
 
 fn open(engine: &MemoryEngine) -> (StateStore, TempDir) {
-    let folder = TempDir::new().unwrap();
-    let snapshots = SnapshotStore::open(folder.path()).unwrap();
-    (StateStore::open(Arc::new(engine.clone()), GROUP, &snapshots).unwrap(), folder)
+    let dir = TempDir::new().unwrap();
+    let snapshots = SnapshotStore::open(dir.path()).unwrap();
+    (StateStore::open(Arc::new(engine.clone()), GROUP, &snapshots).unwrap(), dir)
 }
 
-fn open_rocks(folder: &TempDir) -> (Arc<dyn crate::Engine>, StateStore) {
-    let engine = RocksEngine::open(&folder.path().join("db"), &RocksOptions::default()).unwrap();
+fn open_rocks(dir: &TempDir) -> (Arc<dyn crate::Engine>, StateStore) {
+    let engine = RocksEngine::open(&dir.path().join("db"), &RocksOptions::default()).unwrap();
     let engine: Arc<dyn crate::Engine> = Arc::new(engine);
-    let snapshots = SnapshotStore::open(&folder.path().join("snapshots")).unwrap();
+    let snapshots = SnapshotStore::open(&dir.path().join("snapshots")).unwrap();
     (Arc::clone(&engine), StateStore::open(engine, GROUP, &snapshots).unwrap())
 }
 
@@ -63,7 +63,7 @@ fn ids(reader: &StateReader, mut query: CdrQuery) -> Vec<CdrId> {
         let page = reader.cdrs(&query).unwrap();
         assert!(page.cdrs.len() <= query.limit);
         ids.extend(page.cdrs.iter().map(|cdr| cdr.id));
-        assert!(page.next.is_none() || page.next > query.after, "a page gets on");
+        assert!(page.next.is_none() || page.next > query.after, "the cursor must advance");
         query.after = page.next;
         if page.next.is_none() {
             return ids;
@@ -77,7 +77,7 @@ fn any_query() -> impl Strategy<Value = CdrQuery> {
     (
         proptest::option::of(990_000_u64..1_150_000),
         proptest::option::of(990_000_u64..1_150_000),
-        one_of(&["acme", "globex", "nobody"]),
+        one_of(&["acme", "globex", "unknown"]),
         one_of(&["+4930*", "+49303*", "+49301001", "+4930*", "+*", "+493010010*", "7*"]),
         one_of(&["+44*", "+440*", "+4400123*", "+440012345", "+44012*", "+1*"]),
         one_of(&["call-42@there", "hl0000000000000000002ac", "call-x"]),
@@ -100,12 +100,12 @@ fn any_query() -> impl Strategy<Value = CdrQuery> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
     #[test]
-    fn finds_what_looking_at_every_record_finds(
+    fn the_index_returns_the_same_cdrs_as_a_full_scan(
         queries in prop::collection::vec(any_query(), 12),
         indexed in 0_usize..220,
         floor in 0_u64..60,
     ) {
-        let (store, _folder) = open(&MemoryEngine::new());
+        let (store, _dir) = open(&MemoryEngine::new());
         let records: Vec<_> = (0..200).map(record).collect();
         put(&store, records.clone());
         let reader = store.reader();
@@ -127,22 +127,22 @@ proptest! {
 }
 
 #[test]
-fn it_is_made_in_lots_and_goes_on_where_it_was() {
+fn indexing_runs_in_batches_and_resumes_after_a_restart() {
     let engine = MemoryEngine::new();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     put(&store, (0..10).map(record));
     let reader = store.reader();
-    let lots: Vec<_> = (0..4).map(|_| reader.index_cdrs(4).unwrap()).collect();
-    let counts: Vec<_> = lots.iter().map(|lot| (lot.indexed, lot.more)).collect();
+    let steps: Vec<_> = (0..4).map(|_| reader.index_cdrs(4).unwrap()).collect();
+    let counts: Vec<_> = steps.iter().map(|step| (step.indexed, step.more)).collect();
     assert_eq!(counts, [(4, true), (4, true), (2, false), (0, false)]);
     store.flush().unwrap();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     put(&store, (10..12).map(record));
     assert_eq!(store.reader().index_cdrs(100).unwrap().indexed, 2);
 }
 
 #[test]
-fn a_backlog_makes_the_same_index_though_a_crash_takes_its_progress() {
+fn backlog_ingestion_builds_the_same_index_even_if_a_crash_loses_its_progress() {
     let entries = |engine: &dyn crate::Engine| {
         let mut all = Vec::new();
         let range = KeyRange { from: &[], to: &[0xff] };
@@ -153,16 +153,16 @@ fn a_backlog_makes_the_same_index_though_a_crash_takes_its_progress() {
         engine.scan(Table::CdrIndex, range, ScanOrder::Forward, visit).unwrap();
         all
     };
-    // A proxy in front may give both legs one Call-ID.
+    // A proxy may give both legs the same Call-ID.
     let looped = Cdr { callee_call_id: record(200).caller_call_id, ..record(200) };
     let records = || (0..200).map(record).chain([looped.clone()]);
     let memory = MemoryEngine::new();
-    let (store, _folder) = open(&memory);
+    let (store, _dir) = open(&memory);
     put(&store, records());
     store.reader().index_cdrs(300).unwrap();
 
-    let folder = TempDir::new().unwrap();
-    let (engine, store) = open_rocks(&folder);
+    let dir = TempDir::new().unwrap();
+    let (engine, store) = open_rocks(&dir);
     put(&store, records());
     let reader = store.reader();
     reader.index_cdrs(20).unwrap();
@@ -184,27 +184,27 @@ fn a_backlog_makes_the_same_index_though_a_crash_takes_its_progress() {
 }
 
 #[test]
-fn it_is_thrown_away_when_a_snapshot_is_installed() {
+fn installing_an_older_snapshot_discards_the_index() {
     let engine = MemoryEngine::new();
-    let (store, folder) = open(&engine);
+    let (store, dir) = open(&engine);
     put(&store, (0..9).map(record));
-    let snapshots = SnapshotStore::open(folder.path()).unwrap();
+    let snapshots = SnapshotStore::open(dir.path()).unwrap();
     let file = store.build_snapshot(&snapshots).unwrap();
     put(&store, (9..20).map(record));
     assert_eq!(store.reader().index_cdrs(15).unwrap().indexed, 15);
     let sorted = store.reader().sort_cdr_backlog(100).unwrap();
     store.install_snapshot(&snapshots, &file).unwrap();
-    assert_eq!(store.reader().index_cdr_backlog(sorted).unwrap().indexed, 0, "of the old records");
+    assert_eq!(store.reader().index_cdr_backlog(sorted).unwrap().indexed, 0, "the staged backlog is stale");
     let acme = CdrQuery { tenant: Some("acme".into()), ..CdrQuery::default() };
     let before = ids(&store.reader(), acme.clone());
-    assert_eq!(store.reader().index_cdrs(100).unwrap().indexed, 9, "made anew");
+    assert_eq!(store.reader().index_cdrs(100).unwrap().indexed, 9, "the index must be rebuilt");
     assert_eq!(ids(&store.reader(), acme), before);
 }
 
 #[test]
-fn it_holds_no_number_and_no_call_id() {
+fn the_index_contains_no_plaintext() {
     let engine = MemoryEngine::new();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     put(&store, (0..50).map(record));
     store.reader().index_cdrs(100).unwrap();
     let mut all = Vec::new();
@@ -217,15 +217,15 @@ fn it_holds_no_number_and_no_call_id() {
     })
     .unwrap();
     assert!(all.len() > 50 * 17);
-    for clear in ["4930", "acme", "call-", "there"] {
-        assert!(!all.windows(clear.len()).any(|bytes| bytes == clear.as_bytes()), "{clear}");
+    for plaintext in ["4930", "acme", "call-", "there"] {
+        assert!(!all.windows(plaintext.len()).any(|bytes| bytes == plaintext.as_bytes()), "{plaintext}");
     }
 }
 
 #[test]
-fn entries_of_purged_records_go_when_the_table_is_compacted() {
-    let folder = TempDir::new().unwrap();
-    let (engine, store) = open_rocks(&folder);
+fn compaction_drops_the_entries_of_purged_cdrs() {
+    let dir = TempDir::new().unwrap();
+    let (engine, store) = open_rocks(&dir);
     put(&store, (0..90).map(record));
     let reader = store.reader();
     reader.index_cdrs(100).unwrap();
@@ -249,16 +249,16 @@ fn entries_of_purged_records_go_when_the_table_is_compacted() {
     batch.commit(b"purged").unwrap();
     store.flush().unwrap();
     reader.compact_cdrs().unwrap();
-    assert_eq!(entries(), before, "what is done every hour leaves the index alone");
-    // Nothing was indexed since the purge, as on a disk without room.
+    assert_eq!(entries(), before, "the periodic compaction must not rewrite the index");
+    // No indexing has run since the purge, as happens on a full disk.
     reader.compact_cdr_index().unwrap();
     assert_eq!(entries() * 3, before);
     assert_eq!(ids(&reader, CdrQuery::default()).len(), 30);
 }
 
 #[test]
-fn the_oldest_are_those_that_ended_before_and_that_sinks_have() {
-    let (store, _folder) = open(&MemoryEngine::new());
+fn the_oldest_cdrs_respect_the_cutoff_the_limit_and_the_sink_cursor() {
+    let (store, _dir) = open(&MemoryEngine::new());
     let records: Vec<_> = (0..20).map(record).collect();
     put(&store, records.clone());
     let reader = store.reader();
@@ -266,38 +266,38 @@ fn the_oldest_are_those_that_ended_before_and_that_sinks_have() {
     let oldest = reader.oldest_cdrs(cutoff, None, 100, false).unwrap();
     assert_eq!((oldest.records, oldest.before > records[3].id), (4, true));
     assert!(oldest.before <= records[4].id);
-    assert_eq!(reader.oldest_cdrs(cutoff, None, 2, false).unwrap().records, 2, "a lot at a time");
+    assert_eq!(reader.oldest_cdrs(cutoff, None, 2, false).unwrap().records, 2, "the limit applies");
     assert_eq!(reader.oldest_cdrs(cutoff, Some(records[1].id), 9, false).unwrap().records, 2);
     assert_eq!(reader.oldest_cdrs(Millis(0), None, 9, false).unwrap().records, 0);
 }
 
-/// What a million records take on disk, and how long a page of them takes.
+/// Measures the disk usage and query latency of a million CDRs.
 #[test]
-#[ignore = "measures: run it with --run-ignored in the release profile, alone on the machine"]
+#[ignore = "benchmark: run with --run-ignored in the release profile on an idle machine"]
 fn measure_a_million_records() {
     const MILLION: u64 = 1_000_000;
-    let folder = TempDir::new().unwrap();
-    let db = folder.path().join("db");
-    let (_, store) = open_rocks(&folder);
+    let dir = TempDir::new().unwrap();
+    let db = dir.path().join("db");
+    let (_, store) = open_rocks(&dir);
     let reader = store.reader();
-    let clock = StoppedClock::start();
+    let clock = Stopwatch::start();
     for first in (0..MILLION).step_by(1_000) {
-        put(&store, (first..first + 1_000).map(usual));
+        put(&store, (first..first + 1_000).map(typical));
     }
-    eprintln!("written: {:?} a record", clock.each(MILLION));
-    let clock = StoppedClock::start();
+    eprintln!("write: {:?} per CDR", clock.each(MILLION));
+    let clock = Stopwatch::start();
     while backlog(&reader, 100_000).more {}
-    eprintln!("indexed: {:?} a record", clock.each(MILLION));
+    eprintln!("index: {:?} per CDR", clock.each(MILLION));
     store.flush().unwrap();
     let mebibytes = size_of(&db) >> 20;
     eprintln!("on disk: {mebibytes} MiB");
-    let middle = Millis(usual(MILLION / 2).ended_at.0);
+    let middle = Millis(typical(MILLION / 2).ended_at.0);
     let mut slowest = std::time::Duration::ZERO;
-    for (name, query) in questions(middle) {
-        let cold = StoppedClock::start();
+    for (name, query) in queries(middle) {
+        let cold = Stopwatch::start();
         let found = reader.cdrs(&query).unwrap();
         let cold = cold.each(1);
-        let warm = StoppedClock::start();
+        let warm = Stopwatch::start();
         assert_eq!(reader.cdrs(&query).unwrap(), found);
         let warm = warm.each(1);
         slowest = slowest.max(warm);
@@ -308,8 +308,8 @@ fn measure_a_million_records() {
     assert!(slowest < std::time::Duration::from_millis(10), "{slowest:?}");
 }
 
-/// What operators ask of many records.
-fn questions(middle: Millis) -> Vec<(&'static str, CdrQuery)> {
+/// Returns typical operator queries.
+fn queries(middle: Millis) -> Vec<(&'static str, CdrQuery)> {
     vec![
         ("all", CdrQuery::default()),
         ("time", CdrQuery { ended_from: Some(middle), ..CdrQuery::default() }),
@@ -325,7 +325,7 @@ fn questions(middle: Millis) -> Vec<(&'static str, CdrQuery)> {
         (
             "caller",
             CdrQuery {
-                caller: Some(usual(4_711).caller().parse().unwrap()),
+                caller: Some(typical(4_711).caller().parse().unwrap()),
                 ..CdrQuery::default()
             },
         ),
@@ -352,13 +352,13 @@ fn questions(middle: Millis) -> Vec<(&'static str, CdrQuery)> {
         ),
         (
             "Call-ID",
-            CdrQuery { call_id: Some(usual(777_777).caller_call_id), ..CdrQuery::default() },
+            CdrQuery { call_id: Some(typical(777_777).caller_call_id), ..CdrQuery::default() },
         ),
     ]
 }
 
-/// A record as calls leave them: 50 tenants, 200,000 callers, 2,000,000 callees.
-fn usual(n: u64) -> Cdr {
+/// Returns a realistic CDR, drawn from 50 tenants, 200,000 callers and 2,000,000 callees.
+fn typical(n: u64) -> Cdr {
     let mixed = n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20;
     let mut record = cdr(1_000 + n / 8, u32::try_from(n % 8).unwrap());
     record.tenant = format!("tenant-{}", mixed % 50).as_str().into();
@@ -376,10 +376,10 @@ fn usual(n: u64) -> Cdr {
     record
 }
 
-struct StoppedClock(std::time::Instant);
+struct Stopwatch(std::time::Instant);
 
-impl StoppedClock {
-    #[expect(clippy::disallowed_methods, reason = "it measures")]
+impl Stopwatch {
+    #[expect(clippy::disallowed_methods, reason = "a benchmark needs the real clock")]
     fn start() -> Self {
         Self(std::time::Instant::now())
     }
@@ -389,15 +389,15 @@ impl StoppedClock {
     }
 }
 
-fn size_of(folder: &std::path::Path) -> u64 {
-    let files = std::fs::read_dir(folder).unwrap();
+fn size_of(dir: &std::path::Path) -> u64 {
+    let files = std::fs::read_dir(dir).unwrap();
     files.map(|file| file.unwrap().metadata().unwrap().len()).sum()
 }
 
 #[test]
-fn a_batch_that_purges_keeps_only_its_own_later_records() {
+fn a_purge_also_removes_earlier_cdrs_of_the_same_batch() {
     let engine = MemoryEngine::new();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     put(&store, (0..4).map(record));
     let mut batch = store.batch();
     batch.put_cdr(&record(4)).unwrap();
@@ -406,5 +406,4 @@ fn a_batch_that_purges_keeps_only_its_own_later_records() {
     batch.put_cdr(&record(6)).unwrap();
     batch.commit(b"mark").unwrap();
     assert_eq!(ids(&store.reader(), CdrQuery::default()), [record(5).id, record(6).id]);
-    engine.write(crate::engine::EngineBatch::new(), Durability::State).unwrap();
 }

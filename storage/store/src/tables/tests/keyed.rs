@@ -8,9 +8,9 @@ fn keys(found: Result<Vec<(Vec<u8>, ApiToken)>, StateError>) -> Vec<u8> {
 }
 
 #[test]
-fn a_scan_sees_its_own_batch_over_what_is_stored_and_no_other_keyspace() {
+fn a_scan_merges_the_batch_and_stays_within_its_keyspace() {
     let engine = MemoryEngine::default();
-    let (store, _folder) = open(&engine);
+    let (store, _dir) = open(&engine);
     let (reader, mut batch) = (store.reader(), store.batch());
     [1, 3, 5, 255].iter().for_each(|key| batch.put_keyed(&[*key], &token()).unwrap());
     batch.put_keyed(&[], &AuditLog::default()).unwrap();
@@ -29,8 +29,8 @@ fn a_scan_sees_its_own_batch_over_what_is_stored_and_no_other_keyspace() {
 }
 
 #[test]
-fn the_spool_is_found_again_in_order() {
-    let (store, _folder) = open(&MemoryEngine::default());
+fn the_spool_is_reloaded_in_order() {
+    let (store, _dir) = open(&MemoryEngine::default());
     let spool = || store.reader().audit_spool().unwrap();
     let push = |request| spool().push(AuditEvent { request, ..AuditEvent::default() }).unwrap();
     [7, 5, 9].into_iter().for_each(push);

@@ -1,9 +1,10 @@
-//! Whole files that are sealed against whoever steals the disk: XChaCha20 over the bytes, so that a
-//! piece can be read from anywhere. What is in them has checksums of its own; they are not
+//! File encryption that protects against theft of the disk. It uses the XChaCha20 stream cipher, so
+//! that any part of a file can be read on its own. The content has its own checksums but is not
 //! authenticated.
 //!
-//! A sealed file begins with `HLSEAL`, zero, version; id of the key; nonce. What follows has the length
-//! of what is in it. A file that does not begin so is in clear.
+//! An encrypted file starts with `HLCRYP`, a zero byte, the version, the key ID and the nonce. The
+//! ciphertext follows and has the same length as the plaintext. A file without that signature is
+//! plaintext.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -17,22 +18,22 @@ use chacha20::cipher::{KeyIvInit as _, StreamCipher as _, StreamCipherSeek as _}
 
 use super::{KeyId, Keyring, NONCE};
 
-/// A file being written.
+/// Writes a file, encrypting it if keys are configured.
 #[derive(Debug)]
 pub(crate) struct FileWriter {
     file: File,
     cipher: Option<FileCipher>,
     at: u64,
-    /// Up to where it is on the disk for certain.
+    /// The offset up to which the file has been synced.
     synced: u64,
 }
 
-/// A file being read from its beginning, or from anywhere.
+/// Reads a plaintext or encrypted file, sequentially or at any offset.
 #[derive(Clone, Debug)]
 pub(crate) struct FileReader {
     file: Arc<File>,
     cipher: Option<FileCipher>,
-    /// The key that it is sealed with.
+    /// The key with which the file is encrypted, if any.
     pub(crate) key: Option<KeyId>,
     at: u64,
 }
@@ -44,7 +45,7 @@ struct FileCipher {
 }
 
 impl FileWriter {
-    /// Makes a file, sealed if there are keys.
+    /// Creates a file that is encrypted with the current key, or plaintext if `keys` is `None`.
     pub(crate) fn create(path: &Path, keys: Option<&Keyring>) -> io::Result<Self> {
         let mut file = File::create(path)?;
         let cipher = keys.and_then(|keys| {
@@ -64,8 +65,8 @@ impl FileWriter {
     }
 }
 
-/// So many bytes are synced at a time: the syncs of others, such as the log's, do not have to wait until a
-/// large file is on the disk.
+/// The number of bytes between syncs. Syncing incrementally prevents a large file from delaying the
+/// log's syncs.
 const SYNC_EVERY: u64 = 4 << 20;
 
 impl Write for FileWriter {
@@ -73,9 +74,9 @@ impl Write for FileWriter {
         match &self.cipher {
             None => self.file.write_all(bytes)?,
             Some(cipher) => {
-                let mut sealed = bytes.to_vec();
-                cipher.apply(self.at, &mut sealed);
-                self.file.write_all(&sealed)?;
+                let mut ciphertext = bytes.to_vec();
+                cipher.apply(self.at, &mut ciphertext);
+                self.file.write_all(&ciphertext)?;
             }
         }
         self.at += bytes.len() as u64;
@@ -92,14 +93,14 @@ impl Write for FileWriter {
 }
 
 impl FileReader {
-    /// Opens a file, sealed or in clear.
+    /// Opens a plaintext or encrypted file.
     ///
     /// # Errors
-    /// [`io::ErrorKind::PermissionDenied`] if it is sealed with a key that is not among `keys`.
+    /// [`io::ErrorKind::PermissionDenied`] if the file's key is not in `keys`.
     pub(crate) fn open(path: &Path, keys: Option<&Keyring>) -> io::Result<Self> {
         let file = File::open(path)?;
         let mut head = [0; HEAD];
-        let mut sealed_with = None;
+        let mut key_id = None;
         let cipher = match file.read_exact_at(&mut head, 0) {
             Ok(()) if head.starts_with(MAGIC) => {
                 let (_, rest) = head.split_at(MAGIC.len());
@@ -107,27 +108,27 @@ impl FileReader {
                 let id = KeyId(*id.first_chunk().unwrap_or(&[0; 4]));
                 let key = keys.and_then(|keys| keys.file_key(id)).ok_or_else(|| {
                     let text = format!(
-                        "{} is sealed with key {id}, which is not configured",
+                        "{} is encrypted with key {id}, which is not configured",
                         path.display()
                     );
                     io::Error::new(io::ErrorKind::PermissionDenied, text)
                 })?;
-                sealed_with = Some(id);
+                key_id = Some(id);
                 Some(FileCipher { key: *key, nonce: *nonce.first_chunk().unwrap_or(&[0; NONCE]) })
             }
             Ok(()) => None,
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
             Err(error) => return Err(error),
         };
-        Ok(Self { file: Arc::new(file), cipher, key: sealed_with, at: 0 })
+        Ok(Self { file: Arc::new(file), cipher, key: key_id, at: 0 })
     }
 
-    /// The same file, to be read from its beginning.
+    /// Returns another reader for the same file, positioned at the start.
     pub(crate) fn rewound(&self) -> Self {
         Self { at: 0, ..self.clone() }
     }
 
-    /// Fills `bytes` with what begins at `offset`.
+    /// Fills `bytes` with the plaintext at `offset`.
     pub(crate) fn read_exact_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
         self.file.read_exact_at(bytes, self.start() + offset)?;
         if let Some(cipher) = &self.cipher {
@@ -167,7 +168,7 @@ impl std::fmt::Debug for FileCipher {
     }
 }
 
-const MAGIC: &[u8; 8] = b"HLSEAL\0\x01";
+const MAGIC: &[u8; 8] = b"HLCRYP\0\x01";
 const HEAD: usize = MAGIC.len() + 4 + NONCE;
 
 #[cfg(test)]
@@ -175,34 +176,34 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::seal::SealKey;
+    use crate::encryption::EncryptionKey;
 
     #[test]
-    fn a_sealed_file_is_read_from_anywhere_with_its_key_only() {
-        let folder = TempDir::new().unwrap();
-        let path = folder.path().join("file");
+    fn an_encrypted_file_supports_random_access_and_requires_its_key() {
+        let dir = TempDir::new().unwrap();
+        let path = dir.path().join("file");
         let text: Vec<u8> =
             (0..2_000_u32).flat_map(|n| format!("+49301{n:05}").into_bytes()).collect();
-        let keys = Keyring::of(&[SealKey::new([1; 32])], 1);
+        let keys = Keyring::of(&[EncryptionKey::new([1; 32])], 1);
         let mut writer = FileWriter::create(&path, Some(&keys)).unwrap();
-        for piece in text.chunks(777) {
-            writer.write_all(piece).unwrap();
+        for chunk in text.chunks(777) {
+            writer.write_all(chunk).unwrap();
         }
         writer.sync_all().unwrap();
         let stored = std::fs::read(&path).unwrap();
         assert_eq!(stored.len(), text.len() + HEAD);
         assert!(!stored.windows(5).any(|bytes| bytes == b"49301"));
-        let later = Keyring::of(&[SealKey::new([2; 32]), SealKey::new([1; 32])], 2);
+        let later = Keyring::of(&[EncryptionKey::new([2; 32]), EncryptionKey::new([1; 32])], 2);
         let mut reader = FileReader::open(&path, Some(&later)).unwrap();
-        let mut piece = [0; 100];
-        reader.read_exact_at(&mut piece, 12_345).unwrap();
-        assert_eq!(piece.as_slice(), &text[12_345..12_445]);
+        let mut chunk = [0; 100];
+        reader.read_exact_at(&mut chunk, 12_345).unwrap();
+        assert_eq!(chunk.as_slice(), &text[12_345..12_445]);
         let mut all = Vec::new();
         reader.read_to_end(&mut all).unwrap();
         assert_eq!(all, text);
-        let other = Keyring::of(&[SealKey::new([2; 32])], 3);
-        let refused = FileReader::open(&path, Some(&other)).unwrap_err().to_string();
-        assert!(refused.contains(&SealKey::new([1; 32]).id().to_string()), "{refused}");
+        let other = Keyring::of(&[EncryptionKey::new([2; 32])], 3);
+        let rejected = FileReader::open(&path, Some(&other)).unwrap_err().to_string();
+        assert!(rejected.contains(&EncryptionKey::new([1; 32]).id().to_string()), "{rejected}");
         assert!(FileReader::open(&path, None).is_err());
     }
 }

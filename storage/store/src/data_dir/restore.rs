@@ -1,9 +1,9 @@
-//! A new data folder that a backup is put into.
+//! Creates a data directory from a backup.
 //!
-//! The identity is written last: it is what makes a folder a node's. Until then a file says that a
-//! restoration is under way, by which an interrupted one is known and begun anew.
+//! The identity file is written last, because it makes the directory usable by a node. Until then a
+//! `RESTORING` marker identifies an interrupted restore, which can be started again.
 //!
-//! Invariant: a folder that holds anything else is left as it is.
+//! Invariant: any other non-empty directory is left untouched.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -11,27 +11,27 @@ use std::path::{Path, PathBuf};
 
 use holdline_model::Format;
 
-use super::folder::{IDENTITY, close, io, lock, write_identity};
-use super::{DataDirError, FolderIdentity};
+use super::open::{IDENTITY, restrict_permissions, io, lock, write_identity};
+use super::{DataDirError, DataDirIdentity};
 
-/// A folder that is being filled. Dropped before [`NewFolder::finish`], it is no data folder.
+/// A data directory that is being restored. It is not usable until [`NewDataDir::finish`] returns.
 #[derive(Debug)]
-pub struct NewFolder {
+pub struct NewDataDir {
     path: PathBuf,
     identity: String,
     _lock: File,
 }
 
-impl NewFolder {
-    /// Begins: makes the folder if there is none, and clears what an interrupted restoration left. `format`:
-    /// that of what will be in it.
+impl NewDataDir {
+    /// Creates the directory if necessary and removes the leftovers of an interrupted restore.
+    /// `format` is the format of the backup.
     ///
     /// # Errors
-    /// [`DataDirError::NotEmpty`] if the folder holds anything else; [`DataDirError::InUse`],
-    /// [`DataDirError::Io`].
+    /// [`DataDirError::NotEmpty`] if the directory contains anything else, [`DataDirError::InUse`]
+    /// or [`DataDirError::Io`].
     pub fn begin(
         path: &Path,
-        identity: &FolderIdentity,
+        identity: &DataDirIdentity,
         format: Format,
     ) -> Result<Self, DataDirError> {
         let text = identity.to_text(format)?;
@@ -47,15 +47,15 @@ impl NewFolder {
                 }
             }
         }
-        close(path)?;
+        restrict_permissions(path)?;
         let written = File::create(&marker)
             .and_then(|mut file| file.write_all(b"restoring\n").and_then(|()| file.sync_all()));
         written.map_err(|cause| io(&marker, cause))?;
         let lock = lock(path)?;
-        let folder = Self { path: path.to_owned(), identity: text, _lock: lock };
-        let seal = path.join(crate::seal::SEAL);
+        let dir = Self { path: path.to_owned(), identity: text, _lock: lock };
+        let hash_key = path.join(crate::encryption::HASH_KEY_FILE);
         for (left, is_file) in
-            [(path.join("db"), false), (folder.snapshots_path(), false), (seal, true)]
+            [(path.join("db"), false), (dir.snapshots_path(), false), (hash_key, true)]
         {
             let removed = if is_file { fs::remove_file(&left) } else { fs::remove_dir_all(&left) };
             match removed {
@@ -65,25 +65,24 @@ impl NewFolder {
                 Ok(()) | Err(_) => {}
             }
         }
-        Ok(folder)
+        Ok(dir)
     }
 
-    /// The folder.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The folder of snapshots.
+    /// Returns the path of the snapshot directory.
     #[must_use]
     pub fn snapshots_path(&self) -> PathBuf {
         self.path.join("snapshots")
     }
 
-    /// Makes it a data folder, durably. What is in it must be closed and durable.
+    /// Completes the restore by writing the identity file. The store must be flushed and closed.
     ///
     /// # Errors
-    /// [`DataDirError::Io`]: it is none then.
+    /// [`DataDirError::Io`].
     pub fn finish(self) -> Result<(), DataDirError> {
         write_identity(&self.path, &self.identity)?;
         let marker = self.path.join(RESTORING);
@@ -91,10 +90,10 @@ impl NewFolder {
     }
 }
 
-/// Whether a restoration into the folder was begun and not finished.
+/// Returns true if a restore into the directory was started but not completed.
 pub(super) fn is_unfinished(path: &Path) -> bool {
     path.join(RESTORING).exists() && !path.join(IDENTITY).exists()
 }
 
-/// What the folder holds beside the identity when the last step of a restoration was cut off.
+/// The marker of a restore in progress. It is ignored once the identity file exists.
 pub(super) const RESTORING: &str = "RESTORING";

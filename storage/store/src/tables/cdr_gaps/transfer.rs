@@ -1,4 +1,4 @@
-//! Records on their way from a node that has them to one that lacks them.
+//! Batches of CDRs that one node sends to another to fill a gap.
 
 use std::ops::ControlFlow;
 
@@ -13,42 +13,43 @@ use crate::tables::cdr_index::{id_from, successor};
 use crate::tables::store::StateShared;
 use crate::tables::{StateError, cdrs};
 
-/// All records of a range, as they lie in the tables.
+/// All CDRs in a range, in their stored encoding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CdrLot {
-    /// Which. It begins where it was asked for, and may end earlier.
+pub struct CdrBatch {
+    /// The range covered. It starts at the requested ID and may end earlier than requested.
     pub range: CdrRange,
-    /// The records, in order.
+    /// The records, in ID order.
     pub records: Vec<(CdrId, Bytes)>,
-    /// CRC-32 of range, ids and records.
+    /// A CRC-32 of the range, the IDs and the records.
     pub checksum: u32,
 }
 
-/// Why a lot was not taken.
+/// The reason why a batch of CDRs was not stored.
 #[derive(Debug, thiserror::Error)]
-pub enum LotError {
-    /// It is not what was sent, or was not made as it must be.
-    #[error("the call detail records from {0} on are damaged, or not those of that range")]
-    Damaged(CdrId),
-    /// It could not be written: fatal to the node.
+pub enum CdrBatchError {
+    /// The checksum is wrong, or the records do not match the range.
+    #[error("the batch of CDRs starting at {0} is corrupt or does not match its range")]
+    Corrupt(CdrId),
+    /// The write failed, which is fatal to the node.
     #[error(transparent)]
     State(#[from] StateError),
 }
 
-impl CdrLot {
+impl CdrBatch {
     pub(super) fn new(range: CdrRange, records: Vec<(CdrId, Bytes)>) -> Self {
         let checksum = checksum(range, &records);
         Self { range, records, checksum }
     }
 
-    /// How much there is of it, in bytes.
+    /// Returns the total size of the records, in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.records.iter().map(|(_, bytes)| bytes.len() as u64).sum()
     }
 
-    /// Whether it is whole, and each record stands in its place.
-    fn is_sound(&self) -> bool {
+    /// Returns true if the checksum matches and the records are valid, ordered and within the
+    /// range.
+    fn is_valid(&self) -> bool {
         let CdrRange { from, to } = self.range;
         let mut next = from;
         let mut in_place = |id: CdrId| {
@@ -76,15 +77,16 @@ fn checksum(range: CdrRange, records: &[(CdrId, Bytes)]) -> u32 {
     hasher.finalize()
 }
 
-/// The first records of a range, of some `max_bytes`; `None` if this node cannot vouch for the first of
-/// them: it lacks it, has purged it, or has not come so far.
+/// Reads about `max_bytes` of CDRs from the start of a range. Returns `None` if this node cannot
+/// provide the first one because it is missing, purged or not yet applied.
 pub(crate) fn read(
     shared: &StateShared,
     wanted: CdrRange,
     max_bytes: usize,
-) -> Result<Option<CdrLot>, StateError> {
-    // What is not written yet is not sent yet: apply would have to wait for this thread.
-    let (engine, group) = (shared.engine_as_is(), shared.group);
+) -> Result<Option<CdrBatch>, StateError> {
+    // Leave buffered CDRs for a later request. Writing them out here would make apply wait for this
+    // thread.
+    let (engine, group) = (shared.raw_engine(), shared.group);
     let held = shared.holdings().clone();
     let mut to = wanted.to.min(end(engine, group)?);
     if let Some(gap) = held.next_gap(wanted.from) {
@@ -109,36 +111,36 @@ pub(crate) fn read(
     if shared.holdings().has_lost_since(&held, wanted.from) {
         return Ok(None);
     }
-    Ok(Some(CdrLot::new(CdrRange { from: wanted.from, to }, records)))
+    Ok(Some(CdrBatch::new(CdrRange { from: wanted.from, to }, records)))
 }
 
-/// Takes a lot into the tables, and off its gap. What is no gap any more is left as it is. A gap that is
-/// filled by it is gone when all is flushed.
-pub(crate) fn fill(shared: &StateShared, lot: &CdrLot) -> Result<(), LotError> {
-    if !lot.is_sound() {
-        return Err(LotError::Damaged(lot.range.from));
+/// Stores a batch and shrinks the gap that it covers. A batch that matches no gap is ignored. A
+/// completely filled gap is reported as closed only after a flush.
+pub(crate) fn fill(shared: &StateShared, received: &CdrBatch) -> Result<(), CdrBatchError> {
+    if !received.is_valid() {
+        return Err(CdrBatchError::Corrupt(received.range.from));
     }
     let group = shared.group;
-    // Neither the installation of a snapshot meanwhile nor a purge.
-    let _turn = shared.indexing();
+    // Exclude concurrent snapshot installations and purges.
+    let _guard = shared.indexing();
     let mut held = shared.holdings();
-    let of_lot = |gap: &CdrRange| {
-        (lot.range.from..lot.range.to).contains(&gap.from) && lot.range.to <= gap.to
+    let is_covered = |gap: &CdrRange| {
+        (received.range.from..received.range.to).contains(&gap.from) && received.range.to <= gap.to
     };
-    let Some(place) = held.gaps.iter().position(of_lot) else { return Ok(()) };
+    let Some(position) = held.gaps.iter().position(is_covered) else { return Ok(()) };
     let mut gaps = held.gaps.clone();
-    let gap = gaps.remove(place);
-    let rest = CdrRange { from: lot.range.to, to: gap.to };
+    let gap = gaps.remove(position);
+    let rest = CdrRange { from: received.range.to, to: gap.to };
     let is_filled = rest.from == rest.to;
     if !is_filled {
-        gaps.insert(place, rest);
+        gaps.insert(position, rest);
     }
-    let mut batch = EngineBatch::with_capacity(lot.records.len() + 1);
-    for (id, bytes) in lot.records.iter().filter(|(id, _)| *id >= gap.from) {
+    let mut batch = EngineBatch::with_capacity(received.records.len() + 1);
+    for (id, bytes) in received.records.iter().filter(|(id, _)| *id >= gap.from) {
         batch.put(Table::Cdrs, cdrs::key(group, *id), bytes.clone());
     }
     save(&mut batch, group, &gaps)?;
-    let engine = shared.engine_as_is();
+    let engine = shared.raw_engine();
     engine.write(batch, Durability::State).map_err(StateError::from)?;
     held.gaps = gaps;
     if is_filled {

@@ -1,4 +1,4 @@
-//! What sealing costs: a value written and read, in clear and sealed.
+//! Measures the cost of encryption at rest per value written and read.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -6,35 +6,35 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdline_storage::engine::{Durability, EngineBatch};
-use holdline_storage::seal::{Keyring, SealKey};
-use holdline_storage::{Engine, RocksEngine, RocksOptions, SealedEngine, Table};
+use holdline_storage::encryption::{Keyring, EncryptionKey};
+use holdline_storage::{Engine, RocksEngine, RocksOptions, EncryptedEngine, Table};
 use tempfile::TempDir;
 
-/// Values of a batch, batches, bytes of a value: as apply writes calls.
+/// The workload, modeled on call records: values per batch, number of batches and bytes per value.
 const VALUES: u32 = 100;
 const BATCHES: u32 = 1_000;
 const BYTES: usize = 500;
 
 #[test]
-#[ignore = "a measurement, not a test: run it alone on the machine"]
-fn measures_what_sealing_costs() {
-    // The first round warms up.
+#[ignore = "benchmark: run it on an idle machine"]
+fn measures_the_cost_of_encryption() {
+    // The first round is a warm-up.
     for round in 0..3 {
-        let (clear, sealed) = (write_and_read(false), write_and_read(true));
+        let (plaintext, encrypted) = (write_and_read(false), write_and_read(true));
         if round > 0 {
-            eprintln!("in clear: {clear:?}; sealed: {sealed:?} (a value: written, read)");
+            eprintln!("(write, read) per value: plaintext {plaintext:?}, encrypted {encrypted:?}");
         }
     }
 }
 
-/// How long writing and reading a value takes.
-fn write_and_read(sealed: bool) -> (Duration, Duration) {
-    let folder = TempDir::new().unwrap();
-    let rocks = RocksEngine::open(&folder.path().join("db"), &RocksOptions::default()).unwrap();
+/// Returns the average time to write a value and to read it.
+fn write_and_read(encrypted: bool) -> (Duration, Duration) {
+    let dir = TempDir::new().unwrap();
+    let rocks = RocksEngine::open(&dir.path().join("db"), &RocksOptions::default()).unwrap();
     let mut engine: Arc<dyn Engine> = Arc::new(rocks);
-    if sealed {
-        let keys = Keyring::open(folder.path(), &[SealKey::new([7; 32])], true, [9; 72]);
-        engine = Arc::new(SealedEngine::new(engine, Arc::new(keys.unwrap().unwrap())));
+    if encrypted {
+        let keys = Keyring::open(dir.path(), &[EncryptionKey::new([7; 32])], true, [9; 72]);
+        engine = Arc::new(EncryptedEngine::new(engine, Arc::new(keys.unwrap().unwrap())));
     }
     let key = |batch: u32, value: u32| (u64::from(batch) << 32 | u64::from(value)).to_be_bytes();
     let text = |n: u32| vec![u8::try_from(n % 251).unwrap(); BYTES];
@@ -58,7 +58,7 @@ fn write_and_read(sealed: bool) -> (Duration, Duration) {
     (written / count, start.elapsed() / count)
 }
 
-#[expect(clippy::disallowed_methods, reason = "it measures")]
+#[expect(clippy::disallowed_methods, reason = "a benchmark needs the real clock")]
 fn now() -> Instant {
     Instant::now()
 }

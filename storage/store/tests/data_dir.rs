@@ -1,5 +1,5 @@
-//! Everything together as a node uses it: data folder, RocksDB, log, state, snapshots, restarts.
-#![allow(clippy::unwrap_used, reason = "a test: a failure is to end it")]
+//! Tests the data directory, RocksDB, the log, the state and snapshots together, across restarts.
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,29 +9,29 @@ use bytes::Bytes;
 use holdline_model::{ClusterId, ClusterRecord, Epoch, GroupId, Millis, NodeId, Roster, SlotId};
 use holdline_model::{SlotRecord, State};
 use holdline_storage::{
-    DataDir, FolderIdentity, LogError, LogOptions, LogStore, RocksOptions, SnapshotStore,
+    DataDir, DataDirIdentity, LogError, LogOptions, LogStore, RocksOptions, SnapshotStore,
     StateStore,
 };
 use tempfile::TempDir;
 
 const GROUP: GroupId = GroupId(0);
 
-struct FolderNode {
+struct TestNode {
     log: LogStore,
     state: StateStore,
     snapshots: SnapshotStore,
-    _folder: DataDir,
+    _dir: DataDir,
 }
 
-impl FolderNode {
+impl TestNode {
     fn open(path: &Path) -> Self {
-        let identity = FolderIdentity { cluster: "test".to_owned(), node: NodeId(1) };
-        let folder = DataDir::open(path, &identity).unwrap();
-        let engine = Arc::new(folder.open_engine(&RocksOptions::default()).unwrap());
-        let snapshots = SnapshotStore::open(&folder.snapshots_path()).unwrap();
+        let identity = DataDirIdentity { cluster: "test".to_owned(), node: NodeId(1) };
+        let dir = DataDir::open(path, &identity).unwrap();
+        let engine = Arc::new(dir.open_engine(&RocksOptions::default()).unwrap());
+        let snapshots = SnapshotStore::open(&dir.snapshots_path()).unwrap();
         let state = StateStore::open(engine.clone(), GROUP, &snapshots).unwrap();
         let log = LogStore::open(engine, GROUP, LogOptions::default()).unwrap();
-        Self { log, state, snapshots, _folder: folder }
+        Self { log, state, snapshots, _dir: dir }
     }
 
     fn append(&self, first: u64, last: u64) {
@@ -66,9 +66,9 @@ fn slot(number: u16) -> SlotRecord {
 }
 
 #[test]
-fn log_and_state_are_found_again_and_the_log_is_purged_behind_the_state() {
-    let folder = TempDir::new().unwrap();
-    let node = FolderNode::open(folder.path());
+fn log_and_state_survive_a_restart_and_purging_waits_for_a_flush() {
+    let dir = TempDir::new().unwrap();
+    let node = TestNode::open(dir.path());
     assert_eq!((node.bounds(), node.log.vote()), ((None, None), None));
     node.append(1, 500);
     node.log.save_committed(Bytes::from_static(b"c")).unwrap();
@@ -86,7 +86,7 @@ fn log_and_state_are_found_again_and_the_log_is_purged_behind_the_state() {
     node.append(451, 452);
     drop(node);
 
-    let node = FolderNode::open(folder.path());
+    let node = TestNode::open(dir.path());
     assert_eq!(node.bounds(), (Some(301), Some(452)));
     assert_eq!(node.log.purged().unwrap().mark, mark);
     assert_eq!(node.log.committed(), Some(Bytes::from_static(b"c")));
@@ -98,16 +98,16 @@ fn log_and_state_are_found_again_and_the_log_is_purged_behind_the_state() {
 }
 
 #[test]
-fn a_node_takes_over_the_state_of_another() {
+fn a_node_installs_the_snapshot_of_another() {
     let (here, there) = (TempDir::new().unwrap(), TempDir::new().unwrap());
-    let (source, sink) = (FolderNode::open(here.path()), FolderNode::open(there.path()));
+    let (source, sink) = (TestNode::open(here.path()), TestNode::open(there.path()));
     source.apply(64, b"new");
     sink.apply(100, b"old");
     let built = source.state.build_snapshot(&source.snapshots).unwrap();
     let mut receiver = sink.snapshots.receive(GROUP).unwrap();
     while receiver.received() < built.bytes() {
-        let piece = built.read_chunk(receiver.received(), 1000).unwrap();
-        receiver.write(receiver.received(), &piece).unwrap();
+        let chunk = built.read_chunk(receiver.received(), 1000).unwrap();
+        receiver.write(receiver.received(), &chunk).unwrap();
     }
     let received = receiver.finish().unwrap();
     assert_eq!(received.header(), built.header());
@@ -115,7 +115,7 @@ fn a_node_takes_over_the_state_of_another() {
     sink.append(1, 3);
     drop(sink);
 
-    let sink = FolderNode::open(there.path());
+    let sink = TestNode::open(there.path());
     assert_eq!(sink.state.applied().as_deref(), Some(&b"new"[..]));
     assert_eq!(sink.state.membership().unwrap().as_deref(), Some(&b"members"[..]));
     assert_eq!(sink.state.reader().slots(), (0..64).map(slot).collect::<Vec<_>>());

@@ -1,4 +1,4 @@
-//! A key of 32 bytes, and the id by which it is known.
+//! 256-bit encryption keys and their IDs.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,24 +9,23 @@ use hmac::{Hmac, Mac as _};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-/// A key. Its debug form hides it.
+/// An encryption key. Its `Debug` output shows only the ID.
 #[derive(Clone, PartialEq, Eq)]
-pub struct SealKey {
+pub struct EncryptionKey {
     bytes: [u8; 32],
     id: KeyId,
 }
 
-/// Which key: the first bytes of a hash of it.
+/// Identifies a key by the first four bytes of its hash.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyId(pub [u8; 4]);
 
-/// The text is not a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a key is 32 bytes, as 64 hexadecimal digits or in base64 (openssl rand -hex 32): {0}")]
+#[error("invalid key ({0}): expected 32 bytes as 64 hexadecimal digits or in base64; generate one \
+ with `openssl rand -hex 32`")]
 pub struct BadKey(String);
 
-impl SealKey {
-    /// A key of these bytes.
+impl EncryptionKey {
     #[must_use]
     pub fn new(bytes: [u8; 32]) -> Self {
         let digest =
@@ -36,13 +35,12 @@ impl SealKey {
         Self { bytes, id: KeyId(id) }
     }
 
-    /// Its id.
     #[must_use]
     pub const fn id(&self) -> KeyId {
         self.id
     }
 
-    /// Bytes that follow from the key and a label, and tell nothing of it.
+    /// Derives a subkey for `label` with HMAC-SHA-256.
     #[must_use]
     pub fn derive(&self, label: &[u8]) -> [u8; 32] {
         Hmac::<Sha256>::new_from_slice(&self.bytes)
@@ -54,7 +52,7 @@ impl SealKey {
     }
 }
 
-impl FromStr for SealKey {
+impl FromStr for EncryptionKey {
     type Err = BadKey;
 
     fn from_str(text: &str) -> Result<Self, BadKey> {
@@ -65,13 +63,13 @@ impl FromStr for SealKey {
         };
         let length = bytes.len();
         let bytes = <[u8; 32]>::try_from(bytes);
-        bytes.map(Self::new).map_err(|_| BadKey(format!("this has {length} bytes")))
+        bytes.map(Self::new).map_err(|_| BadKey(format!("{length} bytes long")))
     }
 }
 
-impl fmt::Debug for SealKey {
+impl fmt::Debug for EncryptionKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SealKey({})", self.id)
+        write!(f, "EncryptionKey({})", self.id)
     }
 }
 
@@ -92,15 +90,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_read_in_both_forms_and_hidden() {
-        let hex: SealKey = "07".repeat(32).parse().unwrap();
-        let base64: SealKey = format!("{}\n", BASE64.encode([7; 32])).parse().unwrap();
-        assert_eq!((&hex, &hex), (&base64, &SealKey::new([7; 32])));
-        assert_eq!(format!("{hex:?}"), format!("SealKey({})", hex.id()));
-        assert_ne!(hex.id(), SealKey::new([8; 32]).id());
+    fn a_key_parses_from_hex_and_base64_and_is_redacted() {
+        let hex: EncryptionKey = "07".repeat(32).parse().unwrap();
+        let base64: EncryptionKey = format!("{}\n", BASE64.encode([7; 32])).parse().unwrap();
+        assert_eq!((&hex, &hex), (&base64, &EncryptionKey::new([7; 32])));
+        assert_eq!(format!("{hex:?}"), format!("EncryptionKey({})", hex.id()));
+        assert_ne!(hex.id(), EncryptionKey::new([8; 32]).id());
         assert_ne!(hex.derive(b"a"), hex.derive(b"b"));
         for text in ["", "07", "zz", &"0".repeat(63), &BASE64.encode([7; 31])] {
-            assert!(text.parse::<SealKey>().is_err(), "{text}");
+            assert!(text.parse::<EncryptionKey>().is_err(), "{text}");
         }
     }
 }

@@ -1,16 +1,19 @@
-//! An engine whose values are sealed, and whose keys tell nothing of whom they are about.
+//! Encryption at rest: an engine wrapper that encrypts values and hashes keys that contain personal
+//! data.
 //!
-//! Every value is `0xe1`, id of the key, nonce, sealed bytes; table and key are authenticated with it,
-//! so that no value can be moved to another key. Keys of records are numbers, but for the tables of
-//! [`clear_bytes`], whose keys end in names and numbers: there the rest is replaced by a keyed hash, and
-//! stands in the value. Their records then lie in the order of the hashes, which is as good as any
-//! for pages, because a page's cursor is hashed in the same way. [`Table::CdrIndex`] holds nothing but
-//! hashes already, with a key that comes from here, and is left as it is.
+//! A stored value consists of `0xe1`, the key ID, the nonce and the ciphertext. The table and key
+//! are authenticated with it, so a value cannot be moved to another key.
 //!
-//! Keys are changed by sealing anew what an old one has sealed ([`SealedEngine::seal_anew`]), a lot at a
-//! time, between writes.
+//! Most keys are plain numbers. In the tables listed in [`plaintext_prefix`], keys end in names or
+//! phone numbers. That suffix is replaced by a keyed hash and stored inside the encrypted value.
+//! Such records sort by hash, which still supports pagination because cursors are hashed in the
+//! same way. [`Table::CdrIndex`] is already hashed with a key from this engine and is passed
+//! through.
 //!
-//! Invariant: nothing that an engine beneath is given holds a byte of a value in clear.
+//! After a key rotation, [`EncryptedEngine::reencrypt`] rewrites old values in batches between
+//! regular writes.
+//!
+//! Invariant: outside [`Table::CdrIndex`], the inner engine never receives a plaintext value.
 
 use std::fmt;
 use std::ops::ControlFlow;
@@ -24,60 +27,59 @@ use parking_lot::RwLock;
 
 use crate::engine::batch::{EngineBatch, Op};
 use crate::engine::{
-    Durability, Engine, EngineError, KeyRange, OnDamage, Read, ScanOrder, SortedEntries,
+    Durability, Engine, EngineError, KeyRange, OnCorruption, Read, ScanOrder, SortedEntries,
     StagedIndex, Table, Visit,
 };
-use crate::seal::{KeyId, Keyring, NONCE, NotAuthentic};
+use crate::encryption::{KeyId, Keyring, NONCE, NotAuthentic};
 
-/// An engine that seals.
-pub struct SealedEngine {
+/// An engine that encrypts all data before passing it to another engine.
+pub struct EncryptedEngine {
     inner: Arc<dyn Engine>,
     keys: Arc<Keyring>,
     watch: TamperWatch,
-    /// Read by whoever writes, written by whoever seals anew: what it reads must not change before it
-    /// has written it.
-    turn: RwLock<()>,
+    /// Held shared by writers and exclusively by re-encryption, so that its read-modify-write
+    /// cannot overwrite a newer value.
+    rewrite_lock: RwLock<()>,
 }
 
-/// Where sealing anew has come to.
+/// The progress of a re-encryption pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ResealProgress {
-    /// The table by its place in [`Table::ALL`].
+pub struct ReencryptionProgress {
+    /// The current table, as an index into [`Table::ALL`].
     table: usize,
-    /// The key beneath that comes next.
+    /// The next key to examine in the inner engine.
     from: Vec<u8>,
-    /// Values that were sealed anew.
-    pub sealed: u64,
-    /// Whether all tables were gone through.
+    /// The number of values re-encrypted so far.
+    pub reencrypted: u64,
+    /// True once all tables have been processed.
     pub done: bool,
 }
 
-impl SealedEngine {
-    /// Over an engine that holds nothing but what was sealed so.
+impl EncryptedEngine {
+    /// Wraps an engine that is empty or contains only encrypted data.
     #[must_use]
     pub fn new(inner: Arc<dyn Engine>, keys: Arc<Keyring>) -> Self {
-        Self { inner, keys, watch: TamperWatch::default(), turn: RwLock::new(()) }
+        Self { inner, keys, watch: TamperWatch::default(), rewrite_lock: RwLock::new(()) }
     }
 
-    /// Has `told` called, once, when a value is found that was not sealed here so: nothing is written any
-    /// more then. A key that is not configured is no such thing.
+    /// Registers a callback that is called once when a value fails authentication, after which all
+    /// writes fail. A missing key does not count as corruption.
     #[must_use]
-    pub fn telling(mut self, told: OnDamage) -> Self {
-        self.watch.told = Some(told);
+    pub fn on_corruption(mut self, on_corruption: OnCorruption) -> Self {
+        self.watch.on_corruption = Some(on_corruption);
         self
     }
 
-    /// Goes through up to `limit` more values, and seals those anew that another key than the
-    /// first has sealed.
+    /// Examines up to `limit` more values and re-encrypts those that do not use the current key.
     ///
     /// # Errors
-    /// The engine's, or a value that cannot be opened.
-    pub fn seal_anew(&self, at: &mut ResealProgress, limit: usize) -> Result<(), EngineError> {
+    /// Fails if the inner engine fails or a value cannot be decrypted.
+    pub fn reencrypt(&self, at: &mut ReencryptionProgress, limit: usize) -> Result<(), EngineError> {
         let Some(table) = Table::ALL.get(at.table).copied() else {
             at.done = true;
             return Ok(());
         };
-        let _turn = self.turn.write();
+        let _guard = self.rewrite_lock.write();
         let (mut old, mut left, mut last) = (Vec::new(), limit, None);
         let range = KeyRange { from: &at.from, to: &END };
         if table != Table::CdrIndex {
@@ -95,10 +97,10 @@ impl SealedEngine {
         }
         let mut batch = EngineBatch::new();
         for (key, value) in old {
-            let opened = self.keys.opened(table, &key, &value);
-            let plain = opened.map_err(|error| self.watch.look(error))?;
-            batch.put(table, key.clone(), self.keys.sealed(table, &key, &plain));
-            at.sealed += 1;
+            let decrypted = self.keys.decrypt_value(table, &key, &value);
+            let plain = decrypted.map_err(|error| self.watch.report(error))?;
+            batch.put(table, key.clone(), self.keys.encrypt_value(table, &key, &plain));
+            at.reencrypted += 1;
         }
         let durability = if table.is_state() { Durability::State } else { Durability::Buffered };
         self.inner.write(batch, durability)?;
@@ -110,7 +112,7 @@ impl SealedEngine {
             Some(_) | None => {
                 (at.table, at.from) = (at.table + 1, Vec::new());
                 if at.table == Table::ALL.len() {
-                    // Otherwise a crash would bring back what the old key has sealed.
+                    // Without a flush, a crash could bring back values that need the old key.
                     self.inner.flush_state()?;
                     at.done = true;
                 }
@@ -119,7 +121,7 @@ impl SealedEngine {
         Ok(())
     }
 
-    fn sealed(&self, batch: EngineBatch) -> EngineBatch {
+    fn encrypt_batch(&self, batch: EngineBatch) -> EngineBatch {
         let mut out = EngineBatch::with_capacity(batch.ops().len());
         for op in batch.into_ops() {
             match op {
@@ -127,11 +129,11 @@ impl SealedEngine {
                     out.put(table, key, value)
                 }
                 Op::Put(table, key, value) => {
-                    let (key, value) = self.keys.veiled(table, key, value);
-                    let sealed = self.keys.sealed(table, &key, &value);
-                    out.put(table, key, sealed);
+                    let (key, value) = self.keys.hash_entry(table, key, value);
+                    let ciphertext = self.keys.encrypt_value(table, &key, &value);
+                    out.put(table, key, ciphertext);
                 }
-                Op::Delete(table, key) => out.delete(table, self.keys.hidden(table, &key)),
+                Op::Delete(table, key) => out.delete(table, self.keys.stored_key(table, &key)),
                 Op::DeleteRange(table, from, to) => {
                     let (from, to) = (self.keys.bound(table, &from), self.keys.bound(table, &to));
                     out.delete_range(table, from, to);
@@ -142,7 +144,7 @@ impl SealedEngine {
     }
 }
 
-impl Read for SealedEngine {
+impl Read for EncryptedEngine {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
         get(self.inner.as_ref(), (&self.keys, &self.watch), table, key)
     }
@@ -158,17 +160,17 @@ impl Read for SealedEngine {
     }
 }
 
-impl Engine for SealedEngine {
+impl Engine for EncryptedEngine {
     fn write(&self, batch: EngineBatch, durability: Durability) -> Result<(), EngineError> {
         batch.check(durability)?;
         self.watch.check()?;
-        let batch = self.sealed(batch);
-        let _turn = self.turn.read();
+        let batch = self.encrypt_batch(batch);
+        let _guard = self.rewrite_lock.read();
         self.inner.write(batch, durability)
     }
 
     fn view(&self) -> Box<dyn Read + '_> {
-        Box::new(SealedView { inner: self.inner.view(), keys: &self.keys, watch: &self.watch })
+        Box::new(EncryptedView { inner: self.inner.view(), keys: &self.keys, watch: &self.watch })
     }
 
     fn flush_state(&self) -> Result<(), EngineError> {
@@ -179,8 +181,8 @@ impl Engine for SealedEngine {
         self.keys.hash(Table::CdrIndex.ordinal(), b"index")
     }
 
-    fn about_bytes(&self, table: Table) -> u64 {
-        self.inner.about_bytes(table)
+    fn estimated_bytes(&self, table: Table) -> u64 {
+        self.inner.estimated_bytes(table)
     }
 
     fn stage_index(&self, entries: SortedEntries<'_, '_>) -> Result<StagedIndex, EngineError> {
@@ -206,41 +208,41 @@ impl Engine for SealedEngine {
     }
 }
 
-/// Tells of the first value that is not authentic.
+/// Reports the first value that fails authentication.
 #[derive(Default)]
 struct TamperWatch {
-    told: Option<OnDamage>,
-    damaged: AtomicBool,
+    on_corruption: Option<OnCorruption>,
+    corrupt: AtomicBool,
 }
 
 impl TamperWatch {
-    fn look(&self, error: EngineError) -> EngineError {
+    fn report(&self, error: EngineError) -> EngineError {
         if let EngineError::Corrupt { path, cause } = &error
             && cause.is::<NotAuthentic>()
-            && !self.damaged.swap(true, Ordering::AcqRel)
-            && let Some(told) = &self.told
+            && !self.corrupt.swap(true, Ordering::AcqRel)
+            && let Some(on_corruption) = &self.on_corruption
         {
-            told(&format!("{cause}, in {}", path.display()));
+            on_corruption(&format!("{cause} in {}", path.display()));
         }
         error
     }
 
     fn check(&self) -> Result<(), EngineError> {
-        if self.damaged.load(Ordering::Acquire) {
-            return Err(EngineError::Failed { path: PathBuf::from("sealed values") });
+        if self.corrupt.load(Ordering::Acquire) {
+            return Err(EngineError::Failed { path: PathBuf::from("(encrypted)") });
         }
         Ok(())
     }
 }
 
-/// A view of what is beneath.
-struct SealedView<'a> {
+/// A decrypting view of the inner engine.
+struct EncryptedView<'a> {
     inner: Box<dyn Read + 'a>,
     keys: &'a Keyring,
     watch: &'a TamperWatch,
 }
 
-impl Read for SealedView<'_> {
+impl Read for EncryptedView<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
         get(self.inner.as_ref(), (self.keys, self.watch), table, key)
     }
@@ -265,11 +267,11 @@ fn get(
     if table == Table::CdrIndex {
         return inner.get(table, key);
     }
-    let hidden = keys.hidden(table, key);
-    let Some(value) = inner.get(table, &hidden)? else { return Ok(None) };
-    let opened = keys.opened(table, &hidden, &value);
-    let opened = opened.and_then(|plain| keys.unveiled(table, &hidden, plain));
-    opened.map(|(_, value)| Some(value)).map_err(|error| watch.look(error))
+    let stored_key = keys.stored_key(table, key);
+    let Some(value) = inner.get(table, &stored_key)? else { return Ok(None) };
+    let decrypted = keys.decrypt_value(table, &stored_key, &value);
+    let decrypted = decrypted.and_then(|plain| keys.restore_entry(table, &stored_key, plain));
+    decrypted.map(|(_, value)| Some(value)).map_err(|error| watch.report(error))
 }
 
 fn scan(
@@ -287,8 +289,8 @@ fn scan(
     let mut failed = None;
     let range = KeyRange { from: &from, to: &to };
     inner.scan(table, range, direction, &mut |key, value| {
-        let opened = keys.opened(table, key, value);
-        match opened.and_then(|plain| keys.unveiled(table, key, plain)) {
+        let decrypted = keys.decrypt_value(table, key, value);
+        match decrypted.and_then(|plain| keys.restore_entry(table, key, plain)) {
             Ok((key, value)) => visit(&key, &value),
             Err(error) => {
                 failed = Some(error);
@@ -296,17 +298,18 @@ fn scan(
             }
         }
     })?;
-    failed.map_or(Ok(()), |error| Err(watch.look(error)))
+    failed.map_or(Ok(()), |error| Err(watch.report(error)))
 }
 
-/// How many bytes of a table's keys stay as they are; `None`: all of them.
-const fn clear_bytes(table: Table) -> Option<usize> {
+/// Returns the length of the key prefix that is not hashed, or `None` if the table's keys are not
+/// hashed at all.
+const fn plaintext_prefix(table: Table) -> Option<usize> {
     match table {
-        // Group; an address of record.
+        // The group, followed by an address of record.
         Table::Users | Table::Locations => Some(2),
-        // Group, time; an address of record.
+        // The group and a time, followed by an address of record.
         Table::BindingEnds => Some(10),
-        // Group, kind; names, numbers, addresses.
+        // The group and a kind, followed by names, numbers or addresses.
         Table::Limits => Some(3),
         Table::Log
         | Table::Vote
@@ -321,81 +324,82 @@ const fn clear_bytes(table: Table) -> Option<usize> {
 }
 
 impl Keyring {
-    /// The key beneath.
-    fn hidden(&self, table: Table, key: &[u8]) -> Vec<u8> {
-        match clear_bytes(table).and_then(|clear| key.split_at_checked(clear)) {
-            Some((clear, rest)) if !rest.is_empty() => {
-                [clear, &self.hash(table.ordinal(), rest)].concat()
+    /// Returns the key under which a record is stored in the inner engine.
+    fn stored_key(&self, table: Table, key: &[u8]) -> Vec<u8> {
+        match plaintext_prefix(table).and_then(|prefix| key.split_at_checked(prefix)) {
+            Some((prefix, rest)) if !rest.is_empty() => {
+                [prefix, &self.hash(table.ordinal(), rest)].concat()
             }
             Some(_) | None => key.to_vec(),
         }
     }
 
-    /// A bound of a range beneath: of the clear part, of a whole key, or just after a whole key.
+    /// Translates a range bound, which must be a plaintext prefix, a full key, or a full key
+    /// followed by a zero byte.
     fn bound(&self, table: Table, key: &[u8]) -> Vec<u8> {
-        let is_hidden = clear_bytes(table).is_some_and(|clear| key.len() > clear);
+        let is_hashed = plaintext_prefix(table).is_some_and(|prefix| key.len() > prefix);
         match key.split_last() {
-            Some((0, key)) if is_hidden => {
-                let mut after = self.hidden(table, key);
+            Some((0, key)) if is_hashed => {
+                let mut after = self.stored_key(table, key);
                 after.push(0);
                 after
             }
-            Some(_) | None => self.hidden(table, key),
+            Some(_) | None => self.stored_key(table, key),
         }
     }
 
-    /// Key and value beneath: what the key does not say any more, the value does.
-    fn veiled(&self, table: Table, key: Vec<u8>, value: Bytes) -> (Vec<u8>, Bytes) {
-        let Some(clear) = clear_bytes(table) else { return (key, value) };
-        let rest = key.get(clear..).unwrap_or(&[]);
+    /// Hashes the key's suffix and prepends the original suffix to the value.
+    fn hash_entry(&self, table: Table, key: Vec<u8>, value: Bytes) -> (Vec<u8>, Bytes) {
+        let Some(prefix) = plaintext_prefix(table) else { return (key, value) };
+        let rest = key.get(prefix..).unwrap_or(&[]);
         let length = u16::try_from(rest.len()).unwrap_or(u16::MAX).to_be_bytes();
         let value = [&length, rest, &value].concat();
-        (self.hidden(table, &key), value.into())
+        (self.stored_key(table, &key), value.into())
     }
 
-    /// The opposite.
-    fn unveiled(
+    /// Reverses `hash_entry`.
+    fn restore_entry(
         &self,
         table: Table,
-        hidden: &[u8],
+        stored_key: &[u8],
         mut value: Vec<u8>,
     ) -> Result<(Vec<u8>, Vec<u8>), EngineError> {
-        let Some(clear) = clear_bytes(table) else { return Ok((hidden.to_vec(), value)) };
+        let Some(prefix) = plaintext_prefix(table) else { return Ok((stored_key.to_vec(), value)) };
         let length =
             value.first_chunk::<2>().map(|length| usize::from(u16::from_be_bytes(*length)));
         let rest =
             length.and_then(|length| value.get(2..2 + length)).ok_or_else(|| corrupt(table))?;
-        let key = [hidden.get(..clear).unwrap_or(hidden), rest].concat();
+        let key = [stored_key.get(..prefix).unwrap_or(stored_key), rest].concat();
         let head = 2 + rest.len();
         value.drain(..head);
         Ok((key, value))
     }
 
-    fn sealed(&self, table: Table, key: &[u8], plain: &[u8]) -> Vec<u8> {
+    fn encrypt_value(&self, table: Table, key: &[u8], plain: &[u8]) -> Vec<u8> {
         let nonce = self.nonce();
-        let mut bytes = Vec::with_capacity(HEAD + plain.len() + crate::seal::TAG);
+        let mut bytes = Vec::with_capacity(HEAD + plain.len() + crate::encryption::TAG);
         bytes.push(MARK);
         bytes.extend_from_slice(&self.current().0);
         bytes.extend_from_slice(&nonce);
         bytes.extend_from_slice(plain);
-        if let Some(sealer) = self.sealer() {
-            sealer.seal(&nonce, &context(table, key), &mut bytes, HEAD);
+        if let Some(cipher) = self.cipher() {
+            cipher.encrypt(&nonce, &context(table, key), &mut bytes, HEAD);
         }
         bytes
     }
 
-    fn opened(&self, table: Table, key: &[u8], value: &[u8]) -> Result<Vec<u8>, EngineError> {
+    fn decrypt_value(&self, table: Table, key: &[u8], value: &[u8]) -> Result<Vec<u8>, EngineError> {
         let id = key_of(value).ok_or_else(|| corrupt(table))?;
-        let sealer = self.opener(id).ok_or_else(|| missing(table, id))?;
-        let (head, sealed) = value.split_at_checked(HEAD).ok_or_else(|| corrupt(table))?;
+        let cipher = self.cipher_for(id).ok_or_else(|| missing(table, id))?;
+        let (head, ciphertext) = value.split_at_checked(HEAD).ok_or_else(|| corrupt(table))?;
         let nonce = head.last_chunk::<NONCE>().ok_or_else(|| corrupt(table))?;
-        let mut plain = sealed.to_vec();
-        let opened = sealer.open(nonce, &context(table, key), &mut plain);
-        opened.map_err(|_| corrupt(table)).map(|()| plain)
+        let mut plain = ciphertext.to_vec();
+        let decrypted = cipher.decrypt(nonce, &context(table, key), &mut plain);
+        decrypted.map_err(|_| corrupt(table)).map(|()| plain)
     }
 }
 
-/// The key that a value is sealed with.
+/// Returns the ID of the key with which a value is encrypted.
 fn key_of(value: &[u8]) -> Option<KeyId> {
     let (mark, rest) = value.split_first()?;
     let id = rest.first_chunk::<4>().filter(|_| *mark == MARK)?;
@@ -416,30 +420,28 @@ fn corrupt(table: Table) -> EngineError {
 
 fn missing(table: Table, id: KeyId) -> EngineError {
     let path = PathBuf::from(format!("table {}", table.as_str()));
-    EngineError::Corrupt { path, cause: Arc::new(KeyGone(id)) }
+    EngineError::Corrupt { path, cause: Arc::new(MissingKey(id)) }
 }
 
-/// A value is sealed with a key that is not configured any more.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "a value is sealed with key {0}, which is not configured: put its file back behind the others in \
-     storage.encryption.key_files"
+    "a value is encrypted with key {0}, which is not configured: append its file to storage.encryption.key_files"
 )]
-struct KeyGone(KeyId);
+struct MissingKey(KeyId);
 
-impl fmt::Debug for SealedEngine {
+impl fmt::Debug for EncryptedEngine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SealedEngine").field("keys", &self.keys).finish_non_exhaustive()
+        f.debug_struct("EncryptedEngine").field("keys", &self.keys).finish_non_exhaustive()
     }
 }
 
-/// What sealed values begin with; those in clear begin with the codec's version.
+/// The first byte of an encrypted value. Plaintext values start with the codec version.
 const MARK: u8 = 0xe1;
 
-/// Mark, key, nonce.
+/// The length of the marker, key ID and nonce.
 const HEAD: usize = 1 + 4 + NONCE;
 
-/// No key is longer, or sorts after it.
+/// An upper bound for all keys.
 const END: [u8; 64] = [0xff; 64];
 
 #[cfg(test)]
