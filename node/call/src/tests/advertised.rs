@@ -1,4 +1,4 @@
-//! Listeners that peers reach at another address than the one they are bound to.
+//! Listeners whose advertised address differs from their bound address.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ fn listeners(advertised: Option<SocketAddr>) -> Arc<Listeners> {
     Arc::new(Listeners::new(vec![vec![listener]]))
 }
 
-/// Nothing that was sent names the address that the listener is bound to, and all leaves from it.
+/// Asserts that every message is sent from the bound address but does not contain it.
 fn hidden(sent: &[Sent]) {
     let bound = switch().to_string();
     for sent in sent {
@@ -36,7 +36,7 @@ fn hidden(sent: &[Sent]) {
 }
 
 #[test]
-fn via_and_contact_name_the_advertised_address_on_both_sides_whoever_owns_the_call() {
+fn via_and_contact_use_the_advertised_address_on_both_legs_and_after_takeover() {
     let mut world = world();
     world.receive(caller(), invite("1"));
     let sent = world.sent();
@@ -50,7 +50,7 @@ fn via_and_contact_name_the_advertised_address_on_both_sides_whoever_owns_the_ca
     let ok = sent.iter().find(|sent| sent.summary() == "200 INVITE > caller").unwrap().message();
     assert_eq!(ok.contact_uri(), Some(format!("sip:{PUBLIC}").as_str()));
 
-    // The next owner is configured otherwise, and says the same.
+    // The new owner has no advertised address configured, but retransmits the same bytes.
     world.take_over();
     world.engine.set_listeners(listeners(None));
     world.pass(5);
@@ -67,7 +67,7 @@ fn via_and_contact_name_the_advertised_address_on_both_sides_whoever_owns_the_ca
 }
 
 #[test]
-fn without_one_the_bound_address_is_named() {
+fn the_bound_address_is_used_when_none_is_advertised() {
     let mut world = World::new();
     world.engine.set_listeners(listeners(None));
     world.receive(caller(), invite("1"));

@@ -1,4 +1,4 @@
-//! Far ends that are asked whether they are still there.
+//! In-dialog keepalive with OPTIONS.
 
 use std::num::NonZeroU16;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use holdline_sip::message::Message;
 use super::driver::*;
 use holdline_routing::{DialogKeepalive, Routing, Trunk, TrunkPolicy};
 
-/// The carriers' ends are asked every minute; two that they miss end the call.
+/// Returns routing that pings carriers every 60 s and ends the call after two missed responses.
 fn asking() -> Arc<Routing> {
     asking_as(DialogKeepalive {
         interval: Duration::from_secs(60),
@@ -35,7 +35,7 @@ fn up() -> (World, Message, Message) {
 }
 
 #[test]
-fn after_an_outage_in_which_a_bye_may_have_been_given_up_each_end_is_asked_soon() {
+fn keepalive_is_sent_early_after_an_outage_longer_than_the_bye_timeout() {
     let alive = DialogKeepalive { interval: Duration::from_secs(900), failures: NonZeroU16::MIN };
     for (outage_ms, asked) in [(31_000, 0), (33_000, 1)] {
         let mut world = World::new();
@@ -51,7 +51,7 @@ fn after_an_outage_in_which_a_bye_may_have_been_given_up_each_end_is_asked_soon(
 }
 
 #[test]
-fn an_end_is_asked_once_an_interval_while_it_answers_whatever_it_answers() {
+fn keepalive_repeats_every_interval_on_200_405_and_501() {
     let (mut world, invite, _) = up();
     for (number, status) in [(2, 200), (3, 405), (4, 501)] {
         world.pass(59_999);
@@ -66,7 +66,7 @@ fn an_end_is_asked_once_an_interval_while_it_answers_whatever_it_answers() {
 }
 
 #[test]
-fn nothing_is_asked_before_its_number_is_committed_and_later_requests_have_higher_ones() {
+fn keepalive_waits_for_its_cseq_to_commit_and_later_requests_use_higher_numbers() {
     let (mut world, _, ok) = up();
     world.receive(caller(), request_from_caller("INFO", 2, &ok, ""));
     let first = world.the("INFO > target0").message();
@@ -90,7 +90,7 @@ fn nothing_is_asked_before_its_number_is_committed_and_later_requests_have_highe
 }
 
 #[test]
-fn what_comes_while_a_number_is_being_committed_waits_and_goes_out_with_a_higher_one() {
+fn a_request_received_during_a_keepalive_commit_is_queued_and_gets_a_higher_cseq() {
     let (mut world, _, ok) = up();
     world.decide = Decide::Withhold;
     world.pass(60_000);
@@ -106,7 +106,7 @@ fn what_comes_while_a_number_is_being_committed_waits_and_goes_out_with_a_higher
 }
 
 #[test]
-fn an_end_that_knows_the_call_no_longer_ends_it_at_once() {
+fn a_481_or_408_to_a_keepalive_ends_the_call_immediately() {
     for status in [481, 408] {
         let (mut world, _, _) = up();
         world.pass(60_000);
@@ -122,11 +122,11 @@ fn an_end_that_knows_the_call_no_longer_ends_it_at_once() {
 }
 
 #[test]
-fn an_end_that_misses_so_many_in_a_row_is_gone() {
+fn consecutive_keepalive_timeouts_end_the_call() {
     let (mut world, _, _) = up();
     world.pass(60_000 + 32_000);
     assert!(world.summaries().iter().all(|line| line == "OPTIONS > target0"));
-    assert_eq!(world.engine.live_calls(), 1, "one may be lost");
+    assert_eq!(world.engine.live_calls(), 1, "one timeout is tolerated");
     world.pass(60_000);
     world.sent();
     world.pass(31_999);
@@ -137,7 +137,7 @@ fn an_end_that_misses_so_many_in_a_row_is_gone() {
 }
 
 #[test]
-fn a_new_owner_asks_within_an_interval_after_all_repetitions_are_over() {
+fn a_new_owner_resumes_keepalives_within_an_interval_after_64_t1() {
     let (mut world, _, _) = up();
     world.take_over_with(asking());
     world.pass(32_000);

@@ -1,4 +1,4 @@
-//! Requests that spend leased tokens: REGISTER, OPTIONS, MESSAGE, SUBSCRIBE outside of dialogs.
+//! Rate limiting with leased tokens: out-of-dialog REGISTER, OPTIONS, MESSAGE and SUBSCRIBE.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::registrar_world::{Decide, Device, World};
 use super::was_refused;
 use crate::{Allowance, Allowed, Event, Refusal, Registration, Throttled};
 
-/// Says what it was told to say, then lets everything in; remembers what it was asked.
+/// A fake limiter that returns scripted verdicts, then allows everything. It records each request.
 #[derive(Debug, Default)]
 struct Script {
     says: Mutex<VecDeque<Allowed>>,
@@ -60,7 +60,7 @@ fn world(script: &Arc<Script>) -> World {
     world
 }
 
-/// A device that has its challenge, and its next REGISTER.
+/// Returns a challenged device and its next, authenticated REGISTER.
 fn proved(world: &mut World) -> (Device, String) {
     let mut device = Device::new();
     let text = device.register();
@@ -81,19 +81,19 @@ fn request(method: &str, from: &str) -> String {
 const REGISTER: Operation = Operation::Register;
 
 #[test]
-fn a_register_costs_its_users_tenant_a_token_once_its_password_is_proved() {
+fn an_authenticated_register_costs_the_tenant_one_token() {
     let script = Script::saying([]);
     let mut world = world(&script);
     let (_, text) = proved(&mut world);
-    assert_eq!(script.asked(), [], "a challenge costs nothing");
+    assert_eq!(script.asked(), [], "a challenge costs no token");
     assert_eq!(world.answer(&text).status(), Some(200));
     assert_eq!(script.asked(), [(REGISTER, "acme".into(), "users".into(), false)]);
     assert_eq!(world.answer(&text).status(), Some(200), "a retransmission");
-    assert_eq!(script.asked(), [], "costs nothing more");
+    assert_eq!(script.asked(), [], "a retransmission costs no token");
 }
 
 #[test]
-fn without_tokens_a_register_is_refused_with_retry_after_and_leaves_no_state() {
+fn a_throttled_register_is_rejected_with_retry_after_and_leaves_no_state() {
     let script = Script::saying([Allowed::Refused(throttled())]);
     let mut world = world(&script);
     let (_, text) = proved(&mut world);
@@ -103,16 +103,16 @@ fn without_tokens_a_register_is_refused_with_retry_after_and_leaves_no_state() {
     assert_eq!((world.commits, world.contacts()), (0, vec![]));
     let event = Event::Throttled { class: "phones".into(), operation: REGISTER, status: 429 };
     assert!(world.events.contains(&event) && was_refused(&world.events, Refusal::Limited));
-    // The device comes again, as it was told.
+    // The device retries, and tokens are now available.
     assert_eq!(world.answer(&text).status(), Some(200));
 }
 
 #[test]
-fn a_register_waits_in_silence_for_tokens_that_are_being_leased() {
+fn a_register_is_queued_while_tokens_are_being_leased() {
     let script = Script::saying([waiting(), waiting()]);
     let mut world = world(&script);
     let (_, text) = proved(&mut world);
-    assert!(world.receive(&text).is_empty(), "it waits");
+    assert!(world.receive(&text).is_empty(), "the request is queued");
     for (pass_ms, answers) in [(10, 0), (10, 1), (10, 0)] {
         world.now += pass_ms;
         world.sent.clear();
@@ -120,12 +120,12 @@ fn a_register_waits_in_silence_for_tokens_that_are_being_leased() {
         assert_eq!(world.sent.len(), answers, "after {} ms", world.now);
     }
     let again: Vec<bool> = script.asked().iter().map(|asked| asked.3).collect();
-    assert_eq!(again, [false, true, true], "it is one demand");
+    assert_eq!(again, [false, true, true], "retries count as one request");
     assert_eq!(world.commits, 1);
 }
 
 #[test]
-fn what_waits_in_vain_is_refused_before_it_would_be_repeated() {
+fn a_queued_request_is_rejected_before_its_first_retransmission_is_due() {
     let script = Script::saying(std::iter::repeat_n(waiting(), 100));
     let mut world = world(&script);
     let (_, text) = proved(&mut world);
@@ -136,7 +136,7 @@ fn what_waits_in_vain_is_refused_before_it_would_be_repeated() {
         engine.handle(at, crate::Input::Tick);
         world.now = at.0;
         ticks += 1;
-        assert!(ticks < 100, "it waits for ever");
+        assert!(ticks < 100, "the request never times out");
     }
     assert_eq!(world.now, super::registrar_world::START + 300);
     let mut sent = std::iter::from_fn(|| engine.poll());
@@ -145,7 +145,7 @@ fn what_waits_in_vain_is_refused_before_it_would_be_repeated() {
 }
 
 #[test]
-fn a_repetition_of_a_register_that_waits_is_committed_once() {
+fn a_queued_register_and_its_retransmission_are_committed_once() {
     let script = Script::saying([waiting(), waiting()]);
     let mut world = world(&script);
     let (_, text) = proved(&mut world);
@@ -163,7 +163,7 @@ fn a_repetition_of_a_register_that_waits_is_committed_once() {
 }
 
 #[test]
-fn what_waits_is_forgotten_with_its_slot() {
+fn queued_requests_are_dropped_when_their_slot_is_lost() {
     let script = Script::saying([waiting()]);
     let mut world = world(&script);
     let (_, text) = proved(&mut world);
@@ -173,18 +173,18 @@ fn what_waits_is_forgotten_with_its_slot() {
 }
 
 #[test]
-fn what_waits_is_bounded() {
+fn the_queue_of_requests_awaiting_tokens_is_bounded() {
     let script = Script::saying(std::iter::repeat_n(waiting(), 2_000));
     let mut world = world(&script);
     let trunk = "198.51.100.1:5060";
     let text = request("MESSAGE", trunk);
     let silent = (0..1_024).all(|_| world.receive_at(0, trunk, &text).is_empty());
-    assert!(silent, "they wait");
+    assert!(silent, "the requests are queued");
     assert_eq!(world.receive_at(0, trunk, &text)[0].status(), Some(429));
 }
 
 #[test]
-fn options_message_subscribe_and_publish_cost_tokens_and_nothing_else_outside_of_a_dialog_does() {
+fn only_options_message_subscribe_and_publish_cost_tokens_outside_a_dialog() {
     let trunk = "198.51.100.1:5060";
     for (method, operation, status) in [
         ("OPTIONS", Some(Operation::Options), 200),
@@ -210,13 +210,13 @@ fn options_message_subscribe_and_publish_cost_tokens_and_nothing_else_outside_of
             let stranger = "203.0.113.5:5062";
             let refused = world.receive_at(0, stranger, &request(method, stranger))[0].status();
             assert!(matches!(refused, Some(403 | 405)), "{method}");
-            assert_eq!(script.asked().len(), 0, "a stranger spends nothing");
+            assert_eq!(script.asked().len(), 0, "an unknown source spends no token");
         }
     }
 }
 
 #[test]
-fn calls_and_what_belongs_to_them_ask_for_no_leased_token() {
+fn calls_and_in_dialog_requests_use_no_leased_tokens() {
     let script = Script::saying([]);
     let mut world = driver::World::new();
     let engine = std::mem::replace(

@@ -11,14 +11,14 @@ fn a_2xx_is_relayed_and_acknowledged_after_its_commit() {
     world.receive(target(0), response(&invite, 200, SDP));
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.receive(target(0), response(&invite, 200, SDP));
-    assert_eq!(world.held.len(), 1, "a repeated 2xx proposes nothing more");
+    assert_eq!(world.held.len(), 1, "a retransmitted 2xx causes no second proposal");
     world.commit_held();
     assert_eq!(world.summaries(), ["200 INVITE > caller", "ACK > target0"]);
     assert_eq!(world.record().phase, Phase::Answered);
 }
 
 #[test]
-fn the_200_is_resent_until_its_ack() {
+fn the_200_is_retransmitted_until_acknowledged() {
     let mut world = World::new();
     let (_, ok) = world.answered();
     world.pass(1_500);
@@ -26,14 +26,14 @@ fn the_200_is_resent_until_its_ack() {
     world.decide = Decide::Withhold;
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
     world.pass(20_000);
-    assert_eq!(world.summaries(), Vec::<String>::new(), "stopped before the commit already");
+    assert_eq!(world.summaries(), Vec::<String>::new(), "retransmission stops before the commit");
     world.commit_held();
     assert_eq!(world.record().phase, Phase::Confirmed);
     assert!(world.record().invite.is_empty());
 }
 
 #[test]
-fn every_repeated_2xx_is_acknowledged_again_with_the_same_ack() {
+fn a_retransmitted_2xx_gets_an_identical_ack() {
     let mut world = World::new();
     let invite = world.ringing();
     world.receive(target(0), response(&invite, 200, SDP));
@@ -48,7 +48,7 @@ fn every_repeated_2xx_is_acknowledged_again_with_the_same_ack() {
 }
 
 #[test]
-fn with_a_late_offer_the_callee_is_acknowledged_with_the_callers_sdp() {
+fn with_a_late_offer_the_ack_to_the_callee_carries_the_callers_sdp() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+1555", ""));
     let invite = world.the("INVITE > target0").message();
@@ -78,14 +78,14 @@ fn without_an_ack_both_sides_get_a_bye_after_64_t1() {
     let cdr = world.cdr();
     assert_eq!(cdr.disposition, Disposition::Answered);
     assert_eq!(cdr.hangup_by, HangupBy::Timer);
-    assert_eq!((cdr.duration_ms, cdr.cause.status), (0, 408), "nobody has talked");
+    assert_eq!((cdr.duration_ms, cdr.cause.status), (0, 408), "an unconfirmed call has no billable duration");
     assert_eq!(cdr.ended_at.since(cdr.answered_at.unwrap()), 32_000);
     let what = Unconfirmed::Answer;
     assert!(world.events.contains(&Event::GaveUp { call: world.call(), what }));
 }
 
 #[test]
-fn a_caller_whose_ack_only_a_former_owner_has_seen_is_not_cut_off_if_it_speaks() {
+fn an_in_dialog_request_confirms_a_call_whose_ack_was_lost_in_a_takeover() {
     for method in ["INFO", "OPTIONS", "UPDATE", "INVITE"] {
         let mut world = World::with(|options| {
             options.note_every = std::time::Duration::from_millis(250);
@@ -93,7 +93,7 @@ fn a_caller_whose_ack_only_a_former_owner_has_seen_is_not_cut_off_if_it_speaks()
         let (_, ok) = world.answered();
         world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
         world.take_over();
-        assert_eq!(world.record().phase, Phase::Answered, "the note was lost with the owner");
+        assert_eq!(world.record().phase, Phase::Answered, "the ACK was not committed before the takeover");
         world.pass(9_000);
         world.receive(caller(), request_from_caller(method, 2, &ok, ""));
         world.pass(24_000);
@@ -104,7 +104,7 @@ fn a_caller_whose_ack_only_a_former_owner_has_seen_is_not_cut_off_if_it_speaks()
 }
 
 #[test]
-fn a_request_of_the_early_dialog_does_not_confirm_the_answer() {
+fn an_early_dialog_request_does_not_confirm_the_call() {
     let mut world = World::new();
     let (_, ok) = world.answered();
     world.receive(caller(), request_from_caller("PRACK", 2, &ok, ""));
@@ -113,7 +113,7 @@ fn a_request_of_the_early_dialog_does_not_confirm_the_answer() {
 }
 
 #[test]
-fn a_caller_that_hangs_up_without_an_ack_pays_for_its_call() {
+fn a_call_is_billed_if_the_caller_sends_bye_without_an_ack() {
     let mut world = World::new();
     let (_, ok) = world.answered();
     world.pass(5_000);
@@ -122,7 +122,7 @@ fn a_caller_that_hangs_up_without_an_ack_pays_for_its_call() {
 }
 
 #[test]
-fn another_forks_2xx_is_hung_up_and_then_acknowledged() {
+fn a_2xx_from_another_fork_gets_a_bye_and_then_an_ack() {
     let mut world = World::new();
     let (invite, _) = world.up();
     let other = response_tagged(&invite, 200, SDP, "other");
@@ -130,7 +130,7 @@ fn another_forks_2xx_is_hung_up_and_then_acknowledged() {
     let bye = world.the("BYE > target0").message();
     assert_eq!(bye.to().tag, Some("other"));
     world.receive(target(0), other.clone());
-    assert_eq!(world.summaries(), Vec::<String>::new(), "its 2xx is all the next owner has");
+    assert_eq!(world.summaries(), Vec::<String>::new(), "no ACK yet: a new owner would need the retransmitted 2xx");
     world.receive(target(0), response(&bye, 200, ""));
     let ack = world.the("ACK > target0");
     assert_eq!(ack.message().to().tag, Some("other"));
@@ -138,11 +138,11 @@ fn another_forks_2xx_is_hung_up_and_then_acknowledged() {
     assert_eq!(world.sent(), [ack]);
     world.pass(60_000);
     assert_eq!(world.summaries(), Vec::<String>::new());
-    assert_eq!(world.record().phase, Phase::Confirmed, "the call goes on");
+    assert_eq!(world.record().phase, Phase::Confirmed, "the call continues");
 }
 
 #[test]
-fn both_dialogs_are_recorded_as_rfc_3261_section_12_says() {
+fn both_dialogs_are_recorded_per_rfc_3261_section_12() {
     let mut world = World::new();
     let (invite, ok) = world.up();
     let record = world.record();
@@ -164,7 +164,7 @@ fn both_dialogs_are_recorded_as_rfc_3261_section_12_says() {
 }
 
 #[test]
-fn the_maximum_duration_ends_the_call_from_both_sides() {
+fn the_maximum_duration_ends_both_legs() {
     let mut world = World::with(|options| {
         options.max_call_duration = Some(std::time::Duration::from_secs(60));
     });
@@ -173,7 +173,7 @@ fn the_maximum_duration_ends_the_call_from_both_sides() {
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.decide = Decide::Withhold;
     world.pass(5);
-    assert_eq!(world.summaries(), Vec::<String>::new(), "a timer acts once it is committed");
+    assert_eq!(world.summaries(), Vec::<String>::new(), "the timeout takes effect only after its commit");
     assert_eq!(world.held.len(), 1);
     world.commit_held();
     assert_eq!(world.summaries(), ["BYE > target0", "BYE > caller"]);

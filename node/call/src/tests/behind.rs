@@ -1,5 +1,5 @@
-//! Calls to users who are nowhere, and credentials that prove nothing, as far as this node knows: it catches
-//! up first.
+//! The read barrier: a node catches up with the log before it rejects a call to an unregistered
+//! user or a request with invalid credentials.
 
 use holdline_model::{Command, Epoch, Millis, PutUser, UserRecord};
 use holdline_sip::digest::ha1;
@@ -20,7 +20,7 @@ fn request(method: &str, to: &str, id: &str) -> String {
     )
 }
 
-/// A world whose nodes have not applied the newest entries.
+/// Returns a world whose nodes have not applied the latest log entries.
 fn behind() -> World {
     let mut world = World::new();
     world.decide = Decide::Hold;
@@ -38,9 +38,9 @@ fn caught_up(world: &mut World, is_current: bool) -> Vec<Message> {
 }
 
 #[test]
-fn a_call_right_after_a_register_elsewhere_waits_for_it() {
+fn a_call_waits_for_a_registration_committed_on_another_node() {
     let mut world = behind();
-    assert!(call(&mut world, "alice", "c1").is_empty(), "she is nowhere, as far as is known");
+    assert!(call(&mut world, "alice", "c1").is_empty(), "the local state has no binding yet");
     let mut device = Device::new();
     let challenge = world.answer(&device.register());
     device.challenged(&challenge);
@@ -49,13 +49,13 @@ fn a_call_right_after_a_register_elsewhere_waits_for_it() {
     world.decide_held(0);
     let sent = caught_up(&mut world, true);
     let statuses: Vec<Option<u16>> = sent.iter().map(Message::status).collect();
-    assert_eq!(statuses, [Some(100), None], "it is admitted");
+    assert_eq!(statuses, [Some(100), None], "the call is admitted");
     assert_eq!(sent[1].request_uri(), Some("sip:alice@203.0.113.5:5062"));
     assert_eq!(world.nodes[0].read_barrier.len(), 0);
 }
 
 #[test]
-fn what_is_current_is_answered_with() {
+fn rejections_are_sent_after_the_node_has_caught_up() {
     let mut world = behind();
     assert!(call(&mut world, "bob", "c1").is_empty());
     assert!(call(&mut world, "nobody", "c2").is_empty());
@@ -65,20 +65,20 @@ fn what_is_current_is_answered_with() {
 }
 
 #[test]
-fn repetitions_and_a_cancel_are_passed_over_meanwhile() {
+fn retransmissions_and_cancel_are_dropped_during_the_read_barrier() {
     let mut world = behind();
     assert!(call(&mut world, "bob", "c1").is_empty());
     assert!(call(&mut world, "bob", "c1").is_empty());
     assert!(world.receive_at(0, TRUNK, &request("CANCEL", "bob", "c1")).is_empty());
     let waits = |event: &&Event| **event == Event::Dropped { reason: DropReason::Waiting };
     assert_eq!(world.events.iter().filter(waits).count(), 2);
-    assert_eq!(world.behind.len(), 1, "it is asked once");
+    assert_eq!(world.behind.len(), 1, "only one read barrier is requested");
     let stranger = world.receive_at(0, TRUNK, &request("CANCEL", "bob", "c2"));
     assert_eq!(stranger[0].status(), Some(481));
 }
 
 #[test]
-fn without_a_majority_nobody_is_said_to_be_absent() {
+fn without_quorum_an_unregistered_user_gets_503_rather_than_480() {
     let mut world = behind();
     assert!(call(&mut world, "bob", "c1").is_empty());
     let sent = caught_up(&mut world, false);
@@ -86,11 +86,11 @@ fn without_a_majority_nobody_is_said_to_be_absent() {
     assert!(sent[0].header(HeaderName::RetryAfter).is_some());
     assert!(was_refused(&world.events, Refusal::NotCurrent));
     let again = call(&mut world, "bob", "c1");
-    assert_eq!(again[0].status(), Some(503), "the same INVITE gets the same answer");
+    assert_eq!(again[0].status(), Some(503), "a retransmission gets the same response");
 }
 
 #[test]
-fn a_slot_that_is_lost_takes_its_waiting_calls_with_it() {
+fn waiting_calls_are_dropped_when_their_slot_is_lost() {
     for told in [Input::Lost { slot: SLOT }, gained_anew()] {
         let mut world = behind();
         assert!(call(&mut world, "bob", "c1").is_empty());
@@ -102,19 +102,19 @@ fn a_slot_that_is_lost_takes_its_waiting_calls_with_it() {
 }
 
 #[test]
-fn a_node_without_a_lease_says_nothing_and_forgets() {
+fn a_suspended_node_drops_waiting_calls_without_responding() {
     let mut world = behind();
     assert!(call(&mut world, "bob", "c1").is_empty());
     world.input(Input::Suspended(true));
     assert!(caught_up(&mut world, true).is_empty());
     assert_eq!(world.nodes[0].read_barrier.len(), 0);
     world.input(Input::Suspended(false));
-    assert!(call(&mut world, "bob", "c1").is_empty(), "the repetition waits anew");
+    assert!(call(&mut world, "bob", "c1").is_empty(), "the retransmission starts a new read barrier");
     assert_eq!(caught_up(&mut world, true)[0].status(), Some(480));
 }
 
 #[test]
-fn so_many_wait_and_no_more() {
+fn the_read_barrier_queue_is_bounded() {
     let mut world = behind();
     for n in 0..MAX_WAITING {
         assert!(call(&mut world, "bob", &format!("c{n}")).is_empty());
@@ -129,7 +129,7 @@ fn gained_anew() -> Input {
 
 const NEW: &str = "a new password";
 
-/// Another node has committed what this one has not applied.
+/// Applies a user record that another node has committed.
 fn put(world: &mut World, user: &str, password: &str) {
     let record = UserRecord {
         aor: aor(user),
@@ -141,7 +141,7 @@ fn put(world: &mut World, user: &str, password: &str) {
     world.apply(&Command::PutUser(Box::new(PutUser { record, replace: true })));
 }
 
-/// A device that has been challenged and answers with a password that this node does not know yet.
+/// Returns a challenged device whose password this node has not applied yet.
 fn early(world: &mut World, user: &'static str) -> Device {
     let mut device = Device { user, password: NEW, ..Device::new() };
     let challenge = world.answer(&device.register());
@@ -161,10 +161,10 @@ fn wrong(world: &World) -> usize {
 }
 
 #[test]
-fn a_register_right_after_its_password_was_written_elsewhere_waits_for_it() {
+fn a_register_waits_for_a_password_changed_on_another_node() {
     let mut world = behind();
     let mut device = early(&mut world, "alice");
-    assert!(world.receive(&device.register()).is_empty(), "wrong, as far as is known");
+    assert!(world.receive(&device.register()).is_empty(), "the local state has the old password");
     put(&mut world, "alice", NEW);
     assert!(caught_up(&mut world, true).is_empty());
     assert_eq!((world.held.len(), wrong(&world)), (1, 0));
@@ -175,37 +175,37 @@ fn a_register_right_after_its_password_was_written_elsewhere_waits_for_it() {
 }
 
 #[test]
-fn a_call_of_a_user_who_was_added_elsewhere_waits_for_it() {
+fn a_call_waits_for_a_user_added_on_another_node() {
     let mut world = behind();
     let mut device = Device { user: "carol", password: NEW, ..Device::new() };
     let challenge = world.answer(&device.invite("sip:+4930@example.com"));
     assert_eq!(challenge.status(), Some(407));
     device.challenged(&challenge);
     let invite = device.invite("sip:+4930@example.com");
-    assert!(world.receive(&invite).is_empty(), "nobody, as far as is known");
-    assert!(world.receive(&invite).is_empty(), "the repetition is passed over");
+    assert!(world.receive(&invite).is_empty(), "the local state has no such user yet");
+    assert!(world.receive(&invite).is_empty(), "the retransmission is dropped");
     put(&mut world, "carol", NEW);
     let sent = caught_up(&mut world, true);
-    assert_eq!(statuses(&sent), [Some(100), None], "it is admitted");
+    assert_eq!(statuses(&sent), [Some(100), None], "the call is admitted");
     assert_eq!(world.behind.len(), 0);
 }
 
 #[test]
-fn wrong_is_wrong_when_it_is_current_whether_there_is_such_a_user_or_not() {
+fn a_wrong_password_and_an_unknown_user_get_401_after_catching_up() {
     for user in ["alice", "nobody"] {
         let mut world = behind();
         let mut device = early(&mut world, user);
         let register = device.register();
         assert!(world.receive(&register).is_empty());
-        assert!(world.receive(&register).is_empty(), "the repetition is passed over");
-        assert_eq!(world.behind.len(), 1, "it is asked once");
+        assert!(world.receive(&register).is_empty(), "the retransmission is dropped");
+        assert_eq!(world.behind.len(), 1, "only one read barrier is requested");
         assert_eq!(statuses(&caught_up(&mut world, true)), [Some(401)]);
         assert_eq!(wrong(&world), 1);
     }
 }
 
 #[test]
-fn without_a_majority_no_password_is_wrong() {
+fn without_quorum_a_wrong_password_gets_503_and_is_not_counted() {
     let mut world = behind();
     let mut device = early(&mut world, "alice");
     let register = device.register();
@@ -214,12 +214,12 @@ fn without_a_majority_no_password_is_wrong() {
     assert_eq!(statuses(&sent), [Some(503)]);
     assert!(sent[0].header(HeaderName::RetryAfter).is_some());
     assert_eq!(wrong(&world), 0);
-    assert!(world.receive(&register).is_empty(), "the next try is looked at anew");
+    assert!(world.receive(&register).is_empty(), "a retry is evaluated again");
     assert_eq!(world.behind.len(), 1);
 }
 
 #[test]
-fn when_too_many_wait_a_wrong_password_is_judged_by_what_is_known() {
+fn passwords_are_checked_against_local_state_when_the_read_barrier_queue_is_full() {
     let mut world = behind();
     for n in 0..MAX_WAITING {
         assert!(call(&mut world, "bob", &format!("c{n}")).is_empty());

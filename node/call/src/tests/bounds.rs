@@ -5,7 +5,7 @@ use super::was_refused;
 use crate::{DropReason, Event, Refusal};
 
 #[test]
-fn too_many_calls_are_503_with_retry_after() {
+fn calls_over_the_limit_get_503_with_retry_after() {
     let mut world = World::with(|options| {
         options.max_calls = NonZeroUsize::new(2).unwrap();
     });
@@ -21,7 +21,7 @@ fn too_many_calls_are_503_with_retry_after() {
 }
 
 #[test]
-fn too_many_tombstones_are_503_until_they_are_forgotten() {
+fn calls_get_503_while_the_tombstone_table_is_full() {
     let mut world = World::with(|options| {
         options.max_tombstones = NonZeroUsize::new(1).unwrap();
     });
@@ -37,7 +37,7 @@ fn too_many_tombstones_are_503_until_they_are_forgotten() {
 }
 
 #[test]
-fn a_full_queue_drops_what_peers_repeat_anyway() {
+fn a_full_queue_drops_messages_that_peers_retransmit() {
     let mut world = World::with(|options| {
         options.max_waiting = NonZeroUsize::new(1).unwrap();
     });
@@ -53,7 +53,7 @@ fn a_full_queue_drops_what_peers_repeat_anyway() {
 }
 
 #[test]
-fn too_many_forks_are_left_to_their_own_timeout() {
+fn forks_over_the_limit_are_ignored() {
     let mut world = World::with(|options| options.max_forks = 1);
     let (invite, _) = world.up();
     world.receive(target(0), response_tagged(&invite, 200, SDP, "second"));
@@ -64,7 +64,7 @@ fn too_many_forks_are_left_to_their_own_timeout() {
 }
 
 #[test]
-fn a_confirmed_call_costs_less_than_4_kib() {
+fn a_confirmed_call_uses_less_than_4_kib() {
     let mut world = World::new();
     world.up();
     let record = world.record();
@@ -79,11 +79,11 @@ fn a_confirmed_call_costs_less_than_4_kib() {
         .sum();
     let admission = &record.admission;
     let fixed = size_of::<crate::call::Call>() + size_of_val(&**answer);
-    // Texts of the admission are held by the record, and once more as the key of the index.
+    // The admission's strings are stored twice: in the record and as the index key.
     let keys = 2 * (admission.call_id.len() + admission.from_tag.len()) + admission.branch.len();
     let uris = admission.from.len() + admission.to.len();
     let targets = record.targets.len() * (size_of::<holdline_model::Target>() + 64);
     let total = fixed + text + keys + uris + targets + 256;
-    assert!(total < 4096, "{total} bytes, of which {fixed} fixed");
+    assert!(total < 4096, "{total} bytes in total, {fixed} fixed");
     assert!(record.invite.is_empty() && answer.response.is_empty());
 }

@@ -3,7 +3,7 @@ use holdline_model::{Disposition, HangupBy, Phase};
 use super::driver::*;
 
 #[test]
-fn a_cancel_is_confirmed_and_passed_on_after_its_commit() {
+fn a_cancel_is_accepted_and_relayed_after_its_commit() {
     let mut world = World::new();
     let invite = world.ringing();
     world.decide = Decide::Withhold;
@@ -25,7 +25,7 @@ fn a_cancel_is_confirmed_and_passed_on_after_its_commit() {
 }
 
 #[test]
-fn a_repeated_cancel_gets_its_200_again_and_nothing_else() {
+fn a_retransmitted_cancel_only_gets_its_200_again() {
     let mut world = World::new();
     world.ringing();
     world.receive(caller(), cancel("1"));
@@ -35,25 +35,25 @@ fn a_repeated_cancel_gets_its_200_again_and_nothing_else() {
 }
 
 #[test]
-fn without_a_provisional_answer_the_cancel_waits_for_one_and_the_caller_does_not() {
+fn cancel_waits_for_a_provisional_response_but_the_caller_gets_487_immediately() {
     let mut world = World::new();
     let invite = world.inviting();
     world.receive(caller(), cancel("1"));
     assert_eq!(world.summaries(), ["200 CANCEL > caller", "487 INVITE > caller"]);
     world.receive(caller(), ack_of_failure());
     world.pass(500);
-    assert_eq!(world.summaries(), ["INVITE > target0"], "it goes on asking");
+    assert_eq!(world.summaries(), ["INVITE > target0"], "the INVITE is still retransmitted");
     world.receive(target(0), response(&invite, 100, ""));
     assert_eq!(world.summaries(), ["CANCEL > target0"]);
     world.receive(target(0), response(&invite, 180, ""));
-    assert_eq!(world.summaries(), Vec::<String>::new(), "ringing is not relayed any more");
-    // It answers in spite of it.
+    assert_eq!(world.summaries(), Vec::<String>::new(), "ringing is no longer relayed");
+    // The callee answers despite the CANCEL.
     world.receive(target(0), response(&invite, 200, SDP));
     assert_eq!(world.summaries(), ["BYE > target0"]);
 }
 
 #[test]
-fn a_2xx_that_comes_after_the_cancel_is_acknowledged_and_hung_up() {
+fn a_2xx_after_cancel_gets_an_ack_and_a_bye() {
     let mut world = World::new();
     let invite = world.ringing();
     world.decide = Decide::Withhold;
@@ -70,7 +70,7 @@ fn a_2xx_that_comes_after_the_cancel_is_acknowledged_and_hung_up() {
     assert!(world.record().end.as_ref().unwrap().late_answer.is_some());
     assert_eq!(world.cdr().disposition, Disposition::Canceled);
     world.receive(target(0), response(&invite, 200, SDP));
-    assert_eq!(world.sent(), [sent[1].clone()], "only the ACK was lost");
+    assert_eq!(world.sent(), [sent[1].clone()], "only the ACK is retransmitted");
 }
 
 #[test]
@@ -87,8 +87,9 @@ fn a_cancel_after_the_answer_gets_200_and_the_call_stays() {
 }
 
 #[test]
-fn a_target_that_rang_and_says_nothing_to_the_cancel_keeps_the_caller_for_a_second() {
-    // After a takeover so much longer as an answer that the last owner did not hear may take to come again.
+fn the_caller_gets_487_after_one_second_if_a_ringing_target_ignores_the_cancel() {
+    // A new owner waits longer, so that the target can retransmit a response that the previous
+    // owner missed.
     for (is_taken_over, patience_ms) in [(false, 1_000), (true, 5_000)] {
         let mut world = World::new();
         let invite = world.ringing();
@@ -106,7 +107,7 @@ fn a_target_that_rang_and_says_nothing_to_the_cancel_keeps_the_caller_for_a_seco
         world.receive(caller(), ack_of_failure());
         world.pass(4_000);
         let sent = world.summaries();
-        assert!(sent.contains(&"CANCEL > target0".to_owned()), "it is still told: {sent:?}");
+        assert!(sent.contains(&"CANCEL > target0".to_owned()), "the CANCEL is still retransmitted: {sent:?}");
         world.receive(target(0), response(&invite, 487, ""));
         assert_eq!(world.summaries(), ["ACK > target0"]);
         world.pass(60_000);
@@ -114,9 +115,9 @@ fn a_target_that_rang_and_says_nothing_to_the_cancel_keeps_the_caller_for_a_seco
     }
 }
 
-/// Found by `jepsen run --fault mute-kill`: the callee rang for ever.
+/// Regression test for a callee that rang forever, found by `jepsen run --fault mute-kill`.
 #[test]
-fn a_target_that_the_last_owner_did_not_reach_is_told_by_the_next() {
+fn a_new_owner_resends_a_cancel_that_the_target_did_not_receive() {
     for has_rung in [false, true] {
         let mut world = World::new();
         let invite = if has_rung { world.ringing() } else { world.inviting() };
@@ -136,7 +137,7 @@ fn a_target_that_the_last_owner_did_not_reach_is_told_by_the_next() {
 }
 
 #[test]
-fn the_cancel_says_why_as_the_callers_does() {
+fn cancel_relays_the_callers_reason_headers() {
     let reasons = ["SIP;cause=200;text=\"Call completed elsewhere\"", "Q.850;cause=26"];
     let fields = reasons.map(|reason| format!("Reason: {reason}\r\n")).concat();
     let mut world = World::new();
@@ -145,20 +146,20 @@ fn the_cancel_says_why_as_the_callers_does() {
     assert_eq!(values(&world.the("CANCEL > target0").message(), "Reason"), reasons);
 }
 
-/// The caller's ACK of a failure.
+/// Returns the caller's ACK for a failure response.
 fn ack_of_failure() -> String {
     cancel("1").replace("CANCEL", "ACK")
 }
 
 #[test]
-fn a_cancel_of_an_unknown_invite_is_481() {
+fn a_cancel_for_an_unknown_invite_gets_481() {
     let mut world = World::new();
     world.receive(caller(), cancel("9"));
     assert_eq!(world.summaries(), ["481 CANCEL > caller"]);
 }
 
 #[test]
-fn a_bye_in_the_early_dialog_gives_the_call_up() {
+fn a_bye_in_an_early_dialog_cancels_the_call() {
     let mut world = World::new();
     let invite = world.inviting();
     world.receive(target(0), response(&invite, 180, ""));
@@ -171,7 +172,7 @@ fn a_bye_in_the_early_dialog_gives_the_call_up() {
 }
 
 #[test]
-fn a_cancel_that_overtakes_the_admissions_commit_waits_for_it() {
+fn a_cancel_waits_for_the_admission_to_commit() {
     let mut world = World::new();
     world.decide = Decide::Withhold;
     world.receive(caller(), invite("1"));

@@ -1,4 +1,4 @@
-//! Drives one engine: a caller, two targets, a clock, and a replicated state.
+//! Test driver for one engine, with a caller, two targets, a virtual clock and replicated state.
 
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
@@ -49,7 +49,7 @@ impl Sent {
         Message::parse(self.bytes.clone()).unwrap()
     }
 
-    /// `INVITE` or `200 INVITE`, and where it went.
+    /// Returns a summary such as `INVITE > target0` or `200 INVITE > caller`.
     pub(super) fn summary(&self) -> String {
         let message = self.message();
         let who = if self.to == caller() {
@@ -68,12 +68,12 @@ impl Sent {
     }
 }
 
-/// What becomes of proposals.
+/// How the driver handles proposals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decide {
-    /// Applied and answered at once.
+    /// Applies them and reports the result immediately.
     Commit,
-    /// Kept in `held`.
+    /// Keeps them in `held`.
     Withhold,
 }
 
@@ -89,7 +89,7 @@ pub(super) struct World {
     owner: NodeId,
     suspended: bool,
     sent: Vec<Sent>,
-    /// Of each message it is looked whether it gives one side away to another.
+    /// Checks every message for topology leaks between legs.
     topology: Topology,
     index: u64,
     options: CallOptions,
@@ -99,7 +99,7 @@ pub(super) fn routing() -> Arc<Routing> {
     routing_over(Transport::Udp)
 }
 
-/// Calls to the targets go over this transport.
+/// Returns routing that reaches the targets over `transport`.
 pub(super) fn routing_over(transport: Transport) -> Arc<Routing> {
     let trunk = |name: &str, address: SocketAddr| Trunk {
         name: name.into(),
@@ -124,7 +124,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![route("+1", &["carrier-a"]), route("+49", &["carrier-a", "carrier-b"])]
 }
 
-/// One that gives its calls seals.
+/// Creates an engine that signs its call identifiers.
 fn engine(options: CallOptions, routing: Arc<Routing>) -> CallEngine {
     let nobody = NoUsers { identifier_key: IdentifierKey::new([7; 16]) };
     let (registrar, key) = (RegistrarOptions::default(), NonceKey::new([7; 32]));
@@ -137,7 +137,7 @@ impl World {
     }
 
     pub(super) fn with(change: impl FnOnce(&mut CallOptions)) -> Self {
-        // Notes at once, so that the record tells what happened; `notes` has the tests with a delay.
+        // Disable lazy commits so that the record is always current. They are tested separately.
         let mut options = CallOptions {
             max_calls: NonZeroUsize::new(100).unwrap(),
             note_every: std::time::Duration::ZERO,
@@ -190,7 +190,7 @@ impl World {
         world
     }
 
-    /// A world whose targets are reached over `transport`.
+    /// Creates a world whose targets are reached over `transport`.
     pub(super) fn to_targets_over(transport: Transport) -> Self {
         let mut world = Self::new();
         world.engine.set_routing(routing_over(transport));
@@ -203,7 +203,7 @@ impl World {
         apply(&mut self.state, position, &command, &mut Vec::new()).unwrap()
     }
 
-    /// Feeds an input and carries out what follows.
+    /// Feeds an input to the engine and processes its outputs.
     pub(super) fn input(&mut self, input: Input) {
         if let Input::Suspended(suspended) = &input {
             self.suspended = *suspended;
@@ -216,10 +216,10 @@ impl World {
         while let Some(output) = self.engine.poll() {
             match output {
                 Output::Send { flow, bytes } => {
-                    assert_eq!(flow.local, switch(), "everything leaves from the call's address");
-                    // At other addresses are the same parties, who have moved.
+                    assert_eq!(flow.local, switch(), "messages must be sent from the call's address");
+                    // Any other address belongs to one of these parties after a move.
                     let known = [caller(), target(0), target(1)].contains(&flow.peer);
-                    // Both targets may answer with the same tag.
+                    // Both targets may use the same tag.
                     let is_shared = |leak: &String| {
                         leak.starts_with("tag callee ") || leak.starts_with("tag other ")
                     };
@@ -229,7 +229,7 @@ impl World {
                     self.sent.push(Sent { flow, to: flow.peer, bytes });
                 }
                 Output::Event(event) => self.events.push(event),
-                Output::Register { .. } | Output::CatchUp { .. } => panic!("there is no registrar"),
+                Output::Register { .. } | Output::CatchUp { .. } => panic!("this driver has no registrar"),
                 Output::Propose(command) => {
                     self.proposed += 1;
                     self.held.push(command);
@@ -241,34 +241,36 @@ impl World {
         }
     }
 
-    /// Applies what was withheld, and tells the engine; checks that its record is the replicated one.
+    /// Applies the withheld proposals and reports the results to the engine. Asserts that the
+    /// engine's record matches the replicated one.
     pub(super) fn commit_held(&mut self) {
         for command in std::mem::take(&mut self.held) {
             let reply = self.command(Command::Call(command.clone()));
             let (call, step) = (command.call, command.step);
-            // A proposal made twice may be applied when the call is further already.
+            // A duplicate proposal may be applied after the call has advanced.
             let committed = self.state.calls.get(&call).map(|record| record.step);
             let late = committed.is_some_and(|committed| step < committed);
             let refused = matches!(reply, Reply::Rejected(_));
-            assert!(!refused || late, "{reply:?} to {command:?}");
+            assert!(!refused || late, "{command:?} returned {reply:?}");
             self.input(Input::Decided { call, step, outcome: Ok(reply) });
             if let Some(record) = self.engine.record(call)
                 && self.held.is_empty()
                 && !self.suspended
             {
-                assert_eq!(Some(record), self.state.calls.get(&call), "the mirror is true");
+                assert_eq!(Some(record), self.state.calls.get(&call), "the engine's record must match the replicated one");
             }
         }
     }
 
-    /// Applies what was withheld without telling the engine: the node dies right after the commit.
+    /// Applies the withheld proposals without notifying the engine, as if the node crashed right
+    /// after the commit.
     pub(super) fn commit_held_in_silence(&mut self) {
         for command in std::mem::take(&mut self.held) {
             self.command(Command::Call(command));
         }
     }
 
-    /// The outcome of what was withheld is not known.
+    /// Reports the outcome of the withheld proposals as unknown.
     pub(super) fn leave_held_undecided(&mut self) {
         for command in std::mem::take(&mut self.held) {
             let (call, step) = (command.call, command.step);
@@ -276,12 +278,12 @@ impl World {
         }
     }
 
-    /// Another node takes the slot over, with nothing but the replicated state.
+    /// Moves the slot to a new engine that has only the replicated state.
     pub(super) fn take_over(&mut self) {
         self.take_over_with(routing());
     }
 
-    /// The same, by a node with this configuration.
+    /// Like `take_over`, but the new owner uses `routing`.
     pub(super) fn take_over_with(&mut self, routing: Arc<Routing>) {
         let before = self.epoch;
         self.owner = NodeId(3 - self.owner.0);
@@ -300,12 +302,12 @@ impl World {
         self.input(Input::Gained { slot: SLOT, epoch, calls });
     }
 
-    /// A message arrives.
+    /// Delivers a message over UDP.
     pub(super) fn receive(&mut self, peer: SocketAddr, bytes: impl Into<Bytes>) {
         self.receive_over(Flow::udp(switch(), peer), bytes);
     }
 
-    /// The same, whatever way it came.
+    /// Delivers a message over `flow`.
     pub(super) fn receive_over(&mut self, flow: Flow, bytes: impl Into<Bytes>) {
         let bytes = bytes.into();
         let (whose, ours) = (flow.peer.ip().to_string(), switch().ip().to_string());
@@ -314,7 +316,7 @@ impl World {
         self.input(Input::Sip { flow, message, slot: SLOT });
     }
 
-    /// A message arrives while the node is overloaded.
+    /// Delivers a message while the node is shedding load.
     pub(super) fn shed(&mut self, peer: SocketAddr, bytes: impl Into<Bytes>, after: Duration) {
         let message = Message::parse(bytes.into()).unwrap();
         let input = Input::Sip { flow: Flow::udp(switch(), peer), message, slot: SLOT };
@@ -322,14 +324,14 @@ impl World {
         self.pump();
     }
 
-    /// Whether a message asks for a call that the engine does not know.
+    /// Returns whether the message would start a new call.
     pub(super) fn begins_call(&self, peer: SocketAddr, bytes: impl Into<Bytes>) -> bool {
         let message = Message::parse(bytes.into()).unwrap();
         let input = Input::Sip { flow: Flow::udp(switch(), peer), message, slot: SLOT };
         self.engine.new_call(self.now, &input).is_some()
     }
 
-    /// Lets time pass, waking the engine whenever it asks for it.
+    /// Advances the clock by `ms`, firing each timer that falls due.
     pub(super) fn pass(&mut self, ms: u64) {
         let end = self.now.plus_ms(ms);
         let mut wakes = 0;
@@ -337,22 +339,23 @@ impl World {
             self.now = self.now.max(at);
             self.input(Input::Tick);
             wakes += 1;
-            assert!(wakes < 10_000, "the engine spins at {}", self.now);
+            assert!(wakes < 10_000, "timer busy loop at {}", self.now);
         }
         self.now = end;
     }
 
-    /// What was sent since the last look.
+    /// Takes the messages sent since the last call.
     pub(super) fn sent(&mut self) -> Vec<Sent> {
         std::mem::take(&mut self.sent)
     }
 
-    /// The same, in short.
+    /// Like `sent`, but returns summaries.
     pub(super) fn summaries(&mut self) -> Vec<String> {
         self.sent().iter().map(Sent::summary).collect()
     }
 
-    /// The one datagram sent since the last look that has this summary.
+    /// Takes the sent messages and returns the one with this summary. Panics unless there is
+    /// exactly one.
     pub(super) fn the(&mut self, summary: &str) -> Sent {
         let sent = self.sent();
         let mut found = sent.iter().filter(|sent| sent.summary() == summary);
@@ -371,17 +374,17 @@ impl World {
     }
 
     pub(super) fn cdr(&self) -> &Cdr {
-        assert_eq!(self.state.cdrs.len(), 1, "one CDR");
+        assert_eq!(self.state.cdrs.len(), 1, "expected exactly one CDR");
         self.state.cdrs.first().unwrap()
     }
 
-    /// A call is admitted, and its INVITE is at target 0.
+    /// Starts a call and returns the INVITE sent to target 0.
     pub(super) fn inviting(&mut self) -> Message {
         self.receive(caller(), invite("1"));
         self.the("INVITE > target0").message()
     }
 
-    /// … and it rings.
+    /// Like `inviting`, and target 0 responds with 180.
     pub(super) fn ringing(&mut self) -> Message {
         let invite = self.inviting();
         self.receive(target(0), response(&invite, 180, ""));
@@ -389,7 +392,8 @@ impl World {
         invite
     }
 
-    /// A call is answered, its ACK has not come. Returns our INVITE and the 200 to the caller.
+    /// Sets up an answered call that awaits the caller's ACK. Returns the outgoing INVITE and the
+    /// 200 sent to the caller.
     pub(super) fn answered(&mut self) -> (Message, Message) {
         let invite = self.ringing();
         self.receive(target(0), response(&invite, 200, SDP));
@@ -399,7 +403,7 @@ impl World {
         (invite, sent[0].message())
     }
 
-    /// A call is up.
+    /// Like `answered`, and the caller sends its ACK.
     pub(super) fn up(&mut self) -> (Message, Message) {
         let (invite, ok) = self.answered();
         self.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
@@ -408,14 +412,15 @@ impl World {
     }
 }
 
-/// A re-INVITE of the caller's is at the callee. Returns the 200 of the call and what was passed on.
+/// Sets up a call and relays a re-INVITE from the caller. Returns the call's 200 and the relayed
+/// re-INVITE.
 pub(super) fn reinviting(world: &mut World) -> (Message, Message) {
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
     (ok, world.the("INVITE > target0").message())
 }
 
-/// The caller's INVITE to +1 555.
+/// Returns the caller's INVITE to +1555.
 pub(super) fn invite(id: &str) -> String {
     invite_to(id, "+1555", SDP)
 }
@@ -439,7 +444,7 @@ pub(super) fn invite_to(id: &str, number: &str, sdp: &str) -> String {
     )
 }
 
-/// The CANCEL of that INVITE.
+/// Returns the CANCEL for `invite(id)`.
 pub(super) fn cancel(id: &str) -> String {
     format!(
         "CANCEL sip:+1555@192.0.2.1 SIP/2.0\r\n\
@@ -450,7 +455,7 @@ pub(super) fn cancel(id: &str) -> String {
     )
 }
 
-/// A peer's answer to a request of ours; its tag is `callee`.
+/// Returns a peer's response to `request`, with To tag `callee`.
 pub(super) fn response(request: &Message, status: u16, sdp: &str) -> Bytes {
     response_tagged(request, status, sdp, "callee")
 }
@@ -471,14 +476,14 @@ pub(super) fn response_tagged(request: &Message, status: u16, sdp: &str, tag: &s
     builder.body(sdp.as_bytes())
 }
 
-/// A request of the caller's within the dialog that an answer of ours made.
+/// Returns a request from the caller in the dialog that our response created.
 pub(super) fn request_from_caller(method: &str, cseq: u32, answer: &Message, sdp: &str) -> String {
     let (from, to) = (answer.from().text(), answer.to().text());
     let call_id = answer.call_id();
     in_dialog(method, cseq, "192.0.2.10", (&from, &to, call_id), sdp)
 }
 
-/// A request of the callee's within the dialog that it made by answering our INVITE.
+/// Returns a request from the callee in the dialog that `invite` created.
 pub(super) fn request_from_callee(method: &str, cseq: u32, invite: &Message) -> String {
     let from = format!("{};tag=callee", invite.to().text());
     let to = invite.from().text();
@@ -502,7 +507,7 @@ fn in_dialog(
     )
 }
 
-/// Header fields of one name, as text.
+/// Returns the values of all header fields named `name`.
 pub(super) fn values(message: &Message, name: &str) -> Vec<String> {
     message
         .headers()

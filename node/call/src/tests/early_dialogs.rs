@@ -1,4 +1,5 @@
-//! Early dialogs: each callee that says something before the answer makes one, and requests go through in it.
+//! Early dialogs: each callee that sends a provisional response creates one, and requests are
+//! relayed within it.
 
 use holdline_sip::message::Message;
 
@@ -6,7 +7,7 @@ use super::driver::*;
 
 const OTHER_SDP: &str = "v=0\r\no=- 9 9 IN IP4 192.0.2.99\r\n";
 
-/// A call to +49 is at the first of two trunks.
+/// Starts a call to +49 and returns the INVITE sent to the first of its two trunks.
 fn inviting(world: &mut World) -> Message {
     world.receive(caller(), invite_to("1", "+49", SDP));
     world.the("INVITE > target0").message()
@@ -23,10 +24,10 @@ fn prack(early: &Message) -> String {
 }
 
 #[test]
-fn the_early_media_of_one_trunk_and_the_answer_of_another_are_two_dialogs() {
+fn early_media_and_an_answer_from_different_trunks_use_separate_dialogs() {
     let mut world = World::new();
     let first = inviting(&mut world);
-    // Also if both trunks choose the same tag.
+    // This holds even if both trunks choose the same tag.
     world.receive(target(0), response(&first, 183, SDP));
     let early = world.the("183 INVITE > caller").message();
     world.receive(target(0), response(&first, 503, ""));
@@ -44,7 +45,7 @@ fn the_early_media_of_one_trunk_and_the_answer_of_another_are_two_dialogs() {
 }
 
 #[test]
-fn each_device_behind_one_trunk_is_a_dialog_of_its_own_and_keeps_it() {
+fn each_fork_behind_a_trunk_keeps_its_own_dialog() {
     let mut world = World::new();
     let invite = world.inviting();
     let mut tags = Vec::new();
@@ -59,7 +60,7 @@ fn each_device_behind_one_trunk_is_a_dialog_of_its_own_and_keeps_it() {
 }
 
 #[test]
-fn while_it_rings_requests_go_through_both_ways_once_the_dialog_is_committed() {
+fn early_dialog_requests_are_relayed_both_ways_after_the_dialog_is_committed() {
     for (method, sdp) in [("UPDATE", ""), ("INFO", ""), ("MESSAGE", ""), ("UPDATE", SDP)] {
         let mut world = World::new();
         let invite = world.inviting();
@@ -68,11 +69,11 @@ fn while_it_rings_requests_go_through_both_ways_once_the_dialog_is_committed() {
         world.decide = Decide::Withhold;
         let request = request_from_caller(method, 2, &ringing, sdp);
         world.receive(caller(), request.clone());
-        assert_eq!(world.summaries(), Vec::<String>::new(), "the next owner would not know it");
+        assert_eq!(world.summaries(), Vec::<String>::new(), "the early dialog is not committed yet");
         world.commit_held();
         let passed = world.the(&format!("{method} > target0"));
         world.decide = Decide::Commit;
-        // The next owner passes the very same on.
+        // The new owner relays identical bytes.
         world.take_over();
         world.sent();
         world.receive(caller(), request);
@@ -95,7 +96,7 @@ fn while_it_rings_requests_go_through_both_ways_once_the_dialog_is_committed() {
 }
 
 #[test]
-fn one_that_a_predecessor_alone_knows_is_later_and_never_481() {
+fn a_request_in_an_uncommitted_early_dialog_gets_500_rather_than_481_after_takeover() {
     let mut world = World::new();
     let invite = world.ringing();
     world.take_over();
@@ -105,7 +106,7 @@ fn one_that_a_predecessor_alone_knows_is_later_and_never_481() {
 }
 
 #[test]
-fn a_prack_whose_callee_has_failed_over_is_answered_before_and_after() {
+fn a_prack_gets_200_after_failover_and_again_after_takeover() {
     let mut world = World::new();
     let first = inviting(&mut world);
     world.receive(target(0), reliable(&first, "one"));
@@ -122,7 +123,7 @@ fn a_prack_whose_callee_has_failed_over_is_answered_before_and_after() {
 }
 
 #[test]
-fn what_waits_for_a_callee_that_fails_for_good_is_answered() {
+fn pending_early_dialog_requests_get_481_when_the_call_fails() {
     let mut world = World::new();
     let invite = world.ringing();
     world.receive(target(0), response(&invite, 183, SDP));
@@ -134,7 +135,7 @@ fn what_waits_for_a_callee_that_fails_for_good_is_answered() {
 }
 
 #[test]
-fn an_update_to_a_callee_that_has_failed_does_not_end_the_call_with_the_next_one() {
+fn a_pending_update_to_a_failed_target_does_not_end_the_call_with_the_next_target() {
     let mut world = World::new();
     let first = inviting(&mut world);
     world.receive(target(0), response(&first, 183, SDP));

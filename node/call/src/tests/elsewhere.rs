@@ -1,5 +1,5 @@
-//! Where a call goes that its callee has somewhere else: redirections that are followed, proxies that send it back to
-//! us, answers of another host, and calls that are to be encrypted all the way.
+//! Calls that continue elsewhere: followed redirects, spirals through a proxy, answers from another
+//! host, and SIPS URIs.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::driver::*;
 use super::was_refused;
 use crate::Refusal;
 
-/// A peer's answer with other header fields in place of its Contact.
+/// Returns a peer's response with `fields` in place of its Contact.
 fn answer(request: &Message, status: u16, fields: &str) -> String {
     let text = String::from_utf8(response(request, status, "").to_vec()).unwrap();
     let (before, rest) = text.split_once("Contact: ").unwrap();
@@ -19,7 +19,7 @@ fn answer(request: &Message, status: u16, fields: &str) -> String {
     format!("{before}{fields}{after}")
 }
 
-/// What is sent instead when the first carrier redirects a call.
+/// Returns the INVITE sent after the first carrier redirects a call with `fields`.
 fn followed(fields: &str) -> Message {
     let mut world = World::new();
     let mut trunks = world.engine.env.routing.trunks().to_vec();
@@ -31,7 +31,7 @@ fn followed(fields: &str) -> Message {
 }
 
 #[test]
-fn a_followed_contact_gets_the_header_fields_that_say_why_the_call_comes() {
+fn a_followed_redirect_carries_diversion_and_user_to_user_headers() {
     let own = "Diversion: <sip:1555@x>;reason=unconditional\r\n";
     let next = followed(&format!(
         "Contact: <sip:+49177@192.0.2.1?Diversion=%3Csip%3A1%40x%3E&User-to-User=56;encoding%3Dhex&Route=%3Csip%3Ax%3E>\r\n\
@@ -48,7 +48,7 @@ fn a_followed_contact_gets_the_header_fields_that_say_why_the_call_comes() {
 }
 
 #[test]
-fn a_call_to_a_sips_uri_goes_over_tls_or_not_at_all() {
+fn a_call_to_a_sips_uri_requires_tls() {
     let text = invite("1").replacen("sip:", "sips:", 1);
     let mut world = World::new();
     world.receive(caller(), text.clone());
@@ -63,7 +63,7 @@ fn a_call_to_a_sips_uri_goes_over_tls_or_not_at_all() {
 }
 
 #[test]
-fn requests_go_to_another_trunk_of_the_tenant_that_an_answer_names() {
+fn in_dialog_requests_follow_a_contact_at_another_trunk_of_the_tenant() {
     let mut world = World::new();
     let invite = world.inviting();
     world.receive(target(0), answer(&invite, 200, "Contact: <sip:media@198.51.100.2:5070>\r\n"));
@@ -71,9 +71,9 @@ fn requests_go_to_another_trunk_of_the_tenant_that_an_answer_names() {
     assert_eq!(sent, ["200 INVITE > caller", "ACK > 198.51.100.2:5070"]);
 }
 
-/// A proxy sends our call back to us, for another number, and stays out of its dialog.
+/// A proxy sends our call back to us with a different number and does not record-route.
 #[test]
-fn a_call_that_comes_back_for_another_number_is_acknowledged_and_hung_up_through_us_twice() {
+fn ack_and_bye_traverse_both_calls_of_a_spiral() {
     let mut world = World::new();
     let first = world.inviting();
     let via = "Via: SIP/2.0/UDP 198.51.100.1:5060;branch=z9hG4bKproxy";
@@ -90,7 +90,7 @@ fn a_call_that_comes_back_for_another_number_is_acknowledged_and_hung_up_through
     let (answered, ack) = (sent[0].message(), sent[1].clone());
     assert_eq!(ack.summary(), format!("ACK > {}", switch()));
     world.receive(switch(), ack.bytes);
-    assert!(world.summaries().is_empty(), "the second callee has its ACK since it answered");
+    assert!(world.summaries().is_empty(), "the second callee already has its ACK");
     world.receive(caller(), request_from_caller("ACK", 1, &answered, ""));
     world.receive(caller(), request_from_caller("BYE", 2, &answered, ""));
     let bye = world.the(&format!("BYE > {}", switch()));
@@ -99,9 +99,9 @@ fn a_call_that_comes_back_for_another_number_is_acknowledged_and_hung_up_through
     assert_eq!(sent, [format!("200 BYE > {}", switch()), "BYE > target0".to_owned()]);
 }
 
-/// What peers leave out that a dialog could do with, and old ones never had (RFC 2543): tags, a Contact.
+/// RFC 2543 peers may omit tags and the Contact.
 #[test]
-fn calls_of_peers_that_say_little_are_set_up_and_hung_up() {
+fn calls_work_without_tags_or_a_contact_in_responses() {
     let mut world = World::new();
     world.receive(caller(), invite("1").replace(";tag=from1", ""));
     let out = world.the("INVITE > target0").message();
@@ -115,7 +115,7 @@ fn calls_of_peers_that_say_little_are_set_up_and_hung_up() {
     let sent = world.sent();
     assert_eq!(sent[0].summary(), "200 INVITE > caller");
     assert_eq!(sent[1].summary(), "ACK > target0");
-    assert_eq!(sent[1].message().request_uri(), out.request_uri(), "the only one that is known");
+    assert_eq!(sent[1].message().request_uri(), out.request_uri(), "falls back to the original Request-URI");
     let ok = sent[0].message();
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
     let bye = request_from_callee("BYE", 1, &out).replace(";tag=callee", "");
@@ -124,7 +124,7 @@ fn calls_of_peers_that_say_little_are_set_up_and_hung_up() {
 }
 
 #[test]
-fn what_is_asked_for_as_secure_goes_for_help_anyway() {
+fn an_emergency_call_to_a_sips_uri_does_not_require_tls() {
     let mut world = World::new();
     let trunks = world.engine.env.routing.trunks().to_vec();
     let mut routes = routes();
@@ -135,7 +135,7 @@ fn what_is_asked_for_as_secure_goes_for_help_anyway() {
 }
 
 #[test]
-fn a_bye_to_a_callee_that_answered_too_late_is_sent_again_over_the_next_connection() {
+fn a_bye_to_a_late_fork_is_retried_after_a_connection_failure() {
     let mut world = World::to_targets_over(Transport::Tcp);
     let out = world.inviting();
     let flow = holdline_model::Flow { transport: Transport::Tcp, local: switch(), peer: target(0) };
@@ -145,5 +145,5 @@ fn a_bye_to_a_callee_that_answered_too_late_is_sent_again_over_the_next_connecti
     let bye = world.the("BYE > target0");
     world.input(crate::Input::Unsent { message: bye.message() });
     world.pass(600);
-    assert!(world.sent().contains(&bye), "nobody else would tell it");
+    assert!(world.sent().contains(&bye), "the BYE must be retried");
 }

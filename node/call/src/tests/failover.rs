@@ -4,7 +4,7 @@ use holdline_sip::message::{Message, quoted_invite};
 use super::driver::*;
 use crate::{Event, Input};
 
-/// A call to +49, which has two targets.
+/// Starts a call to +49, which has two targets.
 fn inviting(world: &mut World) -> Message {
     world.receive(caller(), invite_to("1", "+49", SDP));
     world.the("INVITE > target0").message()
@@ -28,11 +28,11 @@ fn a_503_is_acknowledged_and_the_next_target_tried_after_the_commit() {
     assert_ne!(second.top_via().branch, first.top_via().branch);
     assert!(world.events.iter().any(|event| matches!(event, Event::Attempted { .. })));
     world.receive(target(0), response(&first, 503, ""));
-    assert_eq!(world.sent(), [sent[0].clone()], "a repeated 503 gets its ACK again");
+    assert_eq!(world.sent(), [sent[0].clone()], "a retransmitted 503 gets its ACK again");
 }
 
 #[test]
-fn a_silent_target_is_given_up_for_the_next_after_seconds_and_the_last_after_64_t1() {
+fn a_silent_target_fails_over_after_4_s_and_the_last_one_times_out_after_64_t1() {
     let mut world = World::new();
     inviting(&mut world);
     world.pass(3_999);
@@ -46,14 +46,14 @@ fn a_silent_target_is_given_up_for_the_next_after_seconds_and_the_last_after_64_
 }
 
 #[test]
-fn a_silent_target_is_given_up_sooner_if_so_configured() {
+fn the_target_timeout_is_configurable() {
     let mut world = World::with(|options| {
         options.target_timeout = std::time::Duration::from_secs(3);
     });
     let first = inviting(&mut world);
     world.pass(3_000);
     assert_eq!(world.summaries().last().map(String::as_str), Some("INVITE > target1"));
-    // It rings after all: it is told to stop, and if it answers, it is hung up.
+    // The abandoned target responds late: a 180 gets a CANCEL and a 200 gets a BYE.
     world.receive(target(0), response(&first, 180, ""));
     assert_eq!(world.summaries(), ["CANCEL > target0"]);
     world.receive(target(0), response(&first, 200, SDP));
@@ -62,7 +62,7 @@ fn a_silent_target_is_given_up_sooner_if_so_configured() {
     assert_eq!(world.summaries(), ["ACK > target0"]);
 }
 
-/// The word that nobody listens where this went, as an ICMP error quotes it.
+/// Returns the input for an ICMP unreachable error that quotes `invite`.
 fn unreachable(invite: &Message) -> Input {
     let bytes = invite.bytes();
     let branch = quoted_invite(&bytes[..bytes.len().min(500)]).unwrap().to_owned();
@@ -70,12 +70,12 @@ fn unreachable(invite: &Message) -> Input {
 }
 
 #[test]
-fn where_nobody_listens_the_next_target_is_tried_at_once() {
+fn an_icmp_unreachable_error_causes_immediate_failover() {
     let mut world = World::new();
     let first = inviting(&mut world);
     world.input(unreachable(&first));
     let second = world.the("INVITE > target1").message();
-    // There is no other one: it may just be starting again.
+    // The last target is not abandoned, because it may be restarting.
     world.input(unreachable(&second));
     world.input(unreachable(&first));
     assert_eq!(world.summaries(), Vec::<String>::new());
@@ -84,7 +84,7 @@ fn where_nobody_listens_the_next_target_is_tried_at_once() {
 }
 
 #[test]
-fn who_has_answered_listens_whatever_the_network_says() {
+fn icmp_errors_are_ignored_once_the_target_has_responded() {
     let mut world = World::new();
     let first = inviting(&mut world);
     world.receive(target(0), response(&first, 100, ""));
@@ -94,7 +94,7 @@ fn who_has_answered_listens_whatever_the_network_says() {
 }
 
 #[test]
-fn a_target_that_rings_while_it_is_given_up_is_told_to_stop() {
+fn a_target_that_responds_during_the_failover_commit_is_canceled() {
     let mut world = World::with(|options| {
         options.target_timeout = std::time::Duration::from_secs(3);
     });
@@ -123,7 +123,7 @@ fn when_no_target_is_left_the_last_failure_is_relayed() {
 }
 
 #[test]
-fn when_no_target_answers_the_caller_gets_408() {
+fn the_caller_gets_408_when_no_target_responds() {
     let mut world = World::new();
     world.inviting();
     world.pass(32_000);
@@ -132,7 +132,7 @@ fn when_no_target_answers_the_caller_gets_408() {
 }
 
 #[test]
-fn a_6xx_or_another_failure_ends_the_search() {
+fn a_final_response_that_does_not_allow_failover_ends_the_call() {
     for (status, disposition) in [
         (603, Disposition::Busy),
         (486, Disposition::Busy),
@@ -153,7 +153,7 @@ fn a_6xx_or_another_failure_ends_the_search() {
 }
 
 #[test]
-fn a_failure_is_resent_until_its_ack() {
+fn a_failure_response_is_retransmitted_until_acknowledged() {
     let mut world = World::new();
     let first = world.inviting();
     world.receive(target(0), response(&first, 486, ""));
@@ -161,7 +161,7 @@ fn a_failure_is_resent_until_its_ack() {
     world.pass(1_500);
     assert_eq!(world.sent(), [busy.clone(), busy.clone()]);
     world.receive(caller(), invite("1"));
-    assert_eq!(world.sent(), std::slice::from_ref(&busy), "a repeated INVITE gets it, too");
+    assert_eq!(world.sent(), std::slice::from_ref(&busy), "a retransmitted INVITE gets the same response");
     let ack = request_from_caller("ACK", 1, &busy.message(), "");
     world.receive(caller(), ack);
     world.pass(20_000);
@@ -169,7 +169,7 @@ fn a_failure_is_resent_until_its_ack() {
 }
 
 #[test]
-fn after_giving_up_no_further_target_is_tried() {
+fn no_further_target_is_tried_after_cancel() {
     let mut world = World::new();
     let first = inviting(&mut world);
     world.receive(target(0), response(&first, 180, ""));
@@ -184,7 +184,7 @@ fn cancel_to_49() -> String {
 }
 
 #[test]
-fn the_cdr_has_every_attempt_with_its_times_although_the_owner_changed_and_no_commit_was_added() {
+fn the_cdr_lists_all_attempts_and_their_times_across_a_takeover_without_extra_commits() {
     let mut world = World::new();
     let first = inviting(&mut world);
     world.pass(30);
@@ -200,5 +200,5 @@ fn the_cdr_has_every_attempt_with_its_times_although_the_owner_changed_and_no_co
     let attempts = world.cdr().attempts.iter();
     let told: Vec<_> = attempts.map(|it| (it.sent_ms, it.rang_ms, it.over_ms, it.status)).collect();
     assert_eq!(told, [(0, None, Some(30), Some(503)), (30, Some(60), Some(100), Some(486))]);
-    assert_eq!(world.record().step.0, 4, "admitted, attempted, ringing, failed");
+    assert_eq!(world.record().step.0, 4, "expected four commits: admitted, attempted, ringing, failed");
 }

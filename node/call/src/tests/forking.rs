@@ -1,4 +1,4 @@
-//! Calls to a user with several devices: they ring together (RFC 3261 section 16.7).
+//! Parallel forking to a user's registered devices (RFC 3261 section 16.7).
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ const DESK: &str = "203.0.113.1:5060";
 const SOFT: &str = "203.0.113.2:5060";
 const CELL: &str = "203.0.113.3:5060";
 
-/// Calls to bob, whose devices are these, each with its preference.
+/// A call to bob, who has registered the given devices with the given q-values.
 struct ForkedCall {
     world: World,
     invites: Vec<(String, Message)>,
@@ -79,7 +79,7 @@ impl ForkedCall {
         self.world.input(Input::Sip { flow, message, slot: SLOT });
     }
 
-    /// A device answers its INVITE; what was sent then, in short.
+    /// Sends a device's response to its INVITE and returns summaries of the resulting messages.
     fn answer(&mut self, device: &str, status: u16, sdp: &str) -> Vec<String> {
         let invite = self.invite(device).clone();
         self.receive(device, response(&invite, device, status, sdp));
@@ -95,7 +95,7 @@ impl ForkedCall {
         self.world.sent.iter().map(|(flow, message)| summary(flow, message)).collect()
     }
 
-    /// The message of the last ones sent that has this summary.
+    /// Returns the message with this summary from the most recent step.
     fn the(&self, what: &str) -> Message {
         let mut sent = self.world.sent.iter();
         let found = sent.find(|(flow, message)| summary(flow, message) == what);
@@ -115,7 +115,8 @@ impl ForkedCall {
         self.world.now = end;
     }
 
-    /// Another node takes the call over; what it then sends at once.
+    /// Moves the call to another node and returns sorted summaries of the messages that it sends
+    /// within 100 ms.
     fn take_over(&mut self) -> Vec<String> {
         self.world.take_over();
         self.pass(100);
@@ -183,41 +184,41 @@ fn response(invite: &Message, device: &str, status: u16, sdp: &str) -> bytes::By
 const THREE: [(&str, u16); 3] = [(DESK, 1_000), (SOFT, 1_000), (CELL, 500)];
 
 #[test]
-fn devices_of_one_preference_ring_together_each_with_a_branch_of_its_own() {
+fn devices_with_equal_q_values_ring_in_parallel_on_separate_branches() {
     let mut call = ForkedCall::to(&THREE);
     assert_eq!(call.sent(), ["100 INVITE > caller", "INVITE > desk", "INVITE > soft"]);
     let (desk, soft) = (call.invite(DESK), call.invite(SOFT));
     assert_ne!(desk.top_via().branch, soft.top_via().branch);
     assert_eq!((desk.cseq().number, soft.cseq().number), (1, 2));
-    assert_eq!(values(desk, "Supported"), ["timer"], "no reliable provisional answers");
+    assert_eq!(values(desk, "Supported"), ["timer"], "100rel is not offered");
     assert_eq!(call.answer(DESK, 180, ""), ["180 INVITE > caller"]);
     let of_desk = call.the("180 INVITE > caller").to().tag.unwrap().to_owned();
     assert_eq!(call.answer(SOFT, 183, SDP), ["183 INVITE > caller"]);
     let of_soft = call.the("183 INVITE > caller").to().tag.unwrap().to_owned();
-    assert_ne!(of_desk, of_soft, "each makes an early dialog");
+    assert_ne!(of_desk, of_soft, "each device has its own early dialog");
 }
 
 #[test]
-fn the_first_2xx_wins_and_the_others_are_cancelled_once_they_are_heard() {
+fn the_first_2xx_wins_and_other_branches_are_canceled_once_they_respond() {
     let mut call = ForkedCall::to(&[(DESK, 1_000), (SOFT, 1_000), (CELL, 1_000)]);
     call.answer(DESK, 180, "");
     let sent = call.answer(SOFT, 200, SDP);
     assert_eq!(sent, ["200 INVITE > caller", "ACK > soft", "CANCEL > desk"]);
     assert_eq!(call.record().attempt, 1);
     assert_eq!(call.record().losers(), [0, 2]);
-    // Nothing was heard of the third: it is asked again, and told when it says something.
+    // The third device had not responded, so its CANCEL waits for a provisional response.
     assert_eq!(call.answer(CELL, 180, ""), ["CANCEL > cell"]);
     let cancel = call.the("CANCEL > cell");
     assert_eq!(cancel.top_via().branch, call.invite(CELL).top_via().branch);
     assert_eq!(call.answer(CELL, 487, ""), ["ACK > cell"]);
     assert_eq!(call.answer(DESK, 487, ""), ["ACK > desk"]);
     call.pass(1_000);
-    assert!(call.record().losers().is_empty(), "that is committed");
+    assert!(call.record().losers().is_empty(), "the end of the losing branches is committed");
     assert_eq!(call.take_over(), ["200 INVITE > caller", "ACK > soft"]);
 }
 
 #[test]
-fn a_2xx_that_crosses_the_cancel_is_hung_up_and_acknowledged() {
+fn a_2xx_that_crosses_the_cancel_gets_a_bye_and_an_ack() {
     let mut call = ForkedCall::to(&THREE);
     call.answer(DESK, 180, "");
     call.answer(SOFT, 180, "");
@@ -227,16 +228,16 @@ fn a_2xx_that_crosses_the_cancel_is_hung_up_and_acknowledged() {
     assert_eq!(bye.to().tag, Some("t203011315060"));
     call.receive(DESK, response(&bye, DESK, 200, ""));
     assert_eq!(call.sent(), ["ACK > desk"]);
-    assert!(call.world.state.0.lock().cdrs.is_empty(), "the call is up");
+    assert!(call.world.state.0.lock().cdrs.is_empty(), "the call is still active");
 }
 
 #[test]
-fn a_failure_is_acknowledged_when_it_is_committed_and_that_device_rings_no_more() {
+fn a_failed_branch_is_acknowledged_after_its_commit_and_is_not_retried() {
     let mut call = ForkedCall::to(&THREE);
     assert_eq!(call.answer(DESK, 486, ""), ["ACK > desk"]);
     assert_eq!(call.take_over(), ["INVITE > soft"]);
     assert_eq!(call.the("INVITE > soft").bytes(), call.invite(SOFT).bytes());
-    // The best failure is remembered over the takeover, and over the next round.
+    // The best failure response survives both the takeover and the next round of branches.
     assert_eq!(call.answer(SOFT, 408, ""), ["ACK > soft", "INVITE > cell"]);
     call.invites = call.take_invites();
     assert_eq!(call.take_over(), ["INVITE > cell"]);
@@ -246,7 +247,7 @@ fn a_failure_is_acknowledged_when_it_is_committed_and_that_device_rings_no_more(
 }
 
 #[test]
-fn a_6xx_ends_the_search_for_all() {
+fn a_6xx_cancels_all_branches() {
     let mut call = ForkedCall::to(&THREE);
     call.answer(DESK, 180, "");
     call.pass(1_000);
@@ -257,7 +258,7 @@ fn a_6xx_ends_the_search_for_all() {
 }
 
 #[test]
-fn whoever_rings_on_after_a_6xx_is_told_by_the_next_owner() {
+fn a_new_owner_cancels_branches_still_ringing_after_a_6xx() {
     let mut call = ForkedCall::to(&THREE);
     call.answer(DESK, 180, "");
     call.answer(SOFT, 603, "");
@@ -278,7 +279,7 @@ fn a_2xx_wins_even_after_a_6xx() {
 }
 
 #[test]
-fn the_caller_gives_up_and_all_are_cancelled() {
+fn the_callers_cancel_cancels_all_branches() {
     let mut call = ForkedCall::to(&THREE);
     call.answer(DESK, 180, "");
     call.receive(CARRIER, cancel());
@@ -290,7 +291,7 @@ fn the_caller_gives_up_and_all_are_cancelled() {
 }
 
 #[test]
-fn one_that_answers_a_call_that_was_given_up_is_hung_up_and_the_others_are_told() {
+fn an_answer_after_cancel_gets_a_bye_and_other_branches_are_canceled() {
     let mut call = ForkedCall::to(&THREE);
     call.answer(DESK, 180, "");
     call.answer(SOFT, 180, "");
@@ -304,7 +305,7 @@ fn one_that_answers_a_call_that_was_given_up_is_hung_up_and_the_others_are_told(
 }
 
 #[test]
-fn early_media_of_several_is_relayed_again_by_the_next_owner() {
+fn a_new_owner_retransmits_early_media_from_every_branch() {
     let mut call = ForkedCall::to(&THREE);
     call.answer(DESK, 183, SDP);
     let desk = call.the("183 INVITE > caller");
@@ -316,7 +317,7 @@ fn early_media_of_several_is_relayed_again_by_the_next_owner() {
 }
 
 #[test]
-fn a_large_invite_rings_them_together_and_each_of_them_once() {
+fn a_large_invite_forks_once_to_each_device() {
     let large = format!("X-Large: {}\r\n", "x".repeat(1_400));
     let mut call = ForkedCall::with(&[(DESK, 1_000), (SOFT, 1_000)], &large, 8);
     assert_eq!(call.sent(), ["100 INVITE > caller", "INVITE > desk", "INVITE > soft"]);
@@ -325,7 +326,7 @@ fn a_large_invite_rings_them_together_and_each_of_them_once() {
 }
 
 #[test]
-fn the_dialog_is_the_winners() {
+fn only_the_winning_branchs_dialog_accepts_requests() {
     let mut call = ForkedCall::to(&THREE);
     call.answer(DESK, 183, SDP);
     let early = call.the("183 INVITE > caller");
@@ -351,7 +352,7 @@ fn the_dialog_is_the_winners() {
 }
 
 #[test]
-fn of_many_devices_so_many_ring_together_as_may() {
+fn parallel_branches_are_limited_by_max_branches() {
     let call = ForkedCall::with(&[(DESK, 1_000), (SOFT, 1_000), (CELL, 1_000)], "", 2);
     assert_eq!(call.sent(), ["100 INVITE > caller", "INVITE > desk", "INVITE > soft"]);
     let parallel: Vec<bool> = call.record().targets.iter().map(|target| target.parallel).collect();
@@ -359,18 +360,18 @@ fn of_many_devices_so_many_ring_together_as_may() {
 }
 
 #[test]
-fn for_a_caller_that_insists_on_reliable_answers_they_ring_one_after_the_other() {
+fn devices_ring_sequentially_when_the_caller_requires_100rel() {
     let mut call = ForkedCall::with(&THREE, "Require: 100rel\r\n", 8);
     assert_eq!(call.sent(), ["100 INVITE > caller", "INVITE > desk"]);
     assert_eq!(call.answer(DESK, 404, ""), ["ACK > desk", "INVITE > soft"]);
 }
 
 #[test]
-fn a_device_that_says_nothing_is_given_up_and_the_others_ring_on() {
+fn a_silent_device_times_out_while_the_others_keep_ringing() {
     let mut call = ForkedCall::to(&THREE);
     call.answer(SOFT, 180, "");
     call.pass(32_000);
     assert!(call.record().has_branch_ended(0));
-    assert_eq!(call.take_over(), Vec::<String>::new(), "nobody is rung anew");
+    assert_eq!(call.take_over(), Vec::<String>::new(), "no device is invited again");
     assert_eq!(call.answer(SOFT, 200, SDP)[..2], ["200 INVITE > caller", "ACK > soft"]);
 }

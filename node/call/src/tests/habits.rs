@@ -1,18 +1,19 @@
-//! Habits of other people's stacks that are odd, or wrong by the letter, and cost no call.
+//! Unusual or noncompliant behavior of other SIP stacks that must not break a call.
 
 use holdline_model::Disposition;
 use holdline_sip::message::Message;
 
 use super::driver::*;
 
-/// A call through target 0, whose texts the two sides write in their own way.
+/// Runs a complete call through target 0, editing the caller's requests and the callee's responses
+/// with the given functions.
 fn call(ask: impl Fn(String) -> String, answer: impl Fn(String) -> String) -> Result<(), String> {
     let mut world = World::new();
     let step = |world: &mut World, wanted: &str| {
         let sent = world.sent();
         let found = sent.iter().find(|sent| sent.summary() == wanted).map(|sent| sent.message());
         found.ok_or_else(|| {
-            format!("{:?} without {wanted}", sent.iter().map(Sent::summary).collect::<Vec<_>>())
+            format!("{:?} does not contain {wanted}", sent.iter().map(Sent::summary).collect::<Vec<_>>())
         })
     };
     let said = |text: String| {
@@ -37,7 +38,7 @@ fn call(ask: impl Fn(String) -> String, answer: impl Fn(String) -> String) -> Re
     }
 }
 
-/// Each is a text and what stands there instead.
+/// Asserts that a call succeeds with each `(original, replacement)` edit.
 fn all_work(odd: &[(&str, &str)], of_caller: bool) {
     let mut failed = Vec::new();
     for (plain, other) in odd {
@@ -49,7 +50,7 @@ fn all_work(odd: &[(&str, &str)], of_caller: bool) {
 }
 
 #[test]
-fn requests_that_are_written_oddly_are_understood() {
+fn requests_with_unusual_syntax_are_accepted() {
     all_work(
         &[
             ("Max-Forwards: 70", "Max-Forwards: 255"),
@@ -89,7 +90,7 @@ fn requests_that_are_written_oddly_are_understood() {
 }
 
 #[test]
-fn answers_that_are_written_oddly_are_understood() {
+fn responses_with_unusual_syntax_are_accepted() {
     all_work(
         &[
             ("SIP/2.0 200 OK", "SIP/2.0 200 "),
@@ -119,9 +120,10 @@ fn answers_that_are_written_oddly_are_understood() {
     );
 }
 
-/// Overlap dialling (RFC 3578): more digits come in a further INVITE of the same Call-ID and tag.
+/// Overlap dialing (RFC 3578): further digits arrive in a new INVITE with the same Call-ID and From
+/// tag.
 #[test]
-fn more_digits_are_another_call_also_before_the_first_is_refused() {
+fn an_overlap_invite_starts_a_new_call_whether_or_not_the_first_was_rejected() {
     for is_refused in [true, false] {
         let mut world = World::new();
         let few = world.inviting();
@@ -137,10 +139,10 @@ fn more_digits_are_another_call_also_before_the_first_is_refused() {
     }
 }
 
-/// A location, or ISUP, beside the session description: that is an offer all the same, and the callee is acknowledged
-/// at once.
+/// SDP in a multipart body, next to a location or ISUP part, is still an offer, so the callee gets
+/// its ACK immediately.
 #[test]
-fn an_offer_among_other_parts_is_an_offer() {
+fn sdp_in_a_multipart_body_counts_as_an_offer() {
     let body = format!(
         "--b\r\nContent-Type: application/pidf+xml\r\n\r\n<presence/>\r\n\
          --b\r\nContent-Type: Application/SDP\r\n\r\n{SDP}\r\n--b--\r\n"
@@ -155,9 +157,9 @@ fn an_offer_among_other_parts_is_an_offer() {
     assert_eq!(world.summaries(), ["200 INVITE > caller", "ACK > target0"]);
 }
 
-/// Gateways confirm a CANCEL, and answer the INVITE with what they like, or not at all.
+/// Some gateways accept a CANCEL and then send an arbitrary final response to the INVITE, or none.
 #[test]
-fn whatever_a_cancelled_callee_says_the_caller_hears_487_once() {
+fn the_caller_gets_one_487_for_any_failure_response_after_cancel() {
     for status in [487, 486, 408, 481, 500, 603] {
         let mut world = World::new();
         let out = world.ringing();
@@ -170,9 +172,9 @@ fn whatever_a_cancelled_callee_says_the_caller_hears_487_once() {
     }
 }
 
-/// RFC 6228: one fork behind a trunk is over, and another goes on.
+/// RFC 6228: one fork behind a trunk ends while another continues.
 #[test]
-fn an_early_dialog_that_ends_leaves_the_call_to_the_other() {
+fn a_199_ends_only_its_own_early_dialog() {
     let mut world = World::new();
     let out = world.inviting();
     world.receive(target(0), response_tagged(&out, 183, SDP, "one"));

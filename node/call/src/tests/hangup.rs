@@ -5,7 +5,7 @@ use super::was_refused;
 use crate::{Event, Input, Refusal, Unconfirmed};
 
 #[test]
-fn the_callers_bye_is_confirmed_and_passed_on_after_its_commit() {
+fn the_callers_bye_is_accepted_and_relayed_after_its_commit() {
     let mut world = World::new();
     let (invite, ok) = world.up();
     world.pass(5_000);
@@ -28,7 +28,7 @@ fn the_callers_bye_is_confirmed_and_passed_on_after_its_commit() {
 }
 
 #[test]
-fn the_callees_bye_goes_to_the_caller_along_its_route() {
+fn the_callees_bye_follows_the_callers_route_set() {
     let mut world = World::new();
     let (invite, _) = world.up();
     world.receive(target(0), request_from_callee("BYE", 7, &invite));
@@ -36,14 +36,14 @@ fn the_callees_bye_goes_to_the_caller_along_its_route() {
     assert_eq!(sent[0].summary(), "200 BYE > target0");
     assert_eq!(sent[1].summary(), "BYE > caller");
     let bye = sent[1].message();
-    assert_eq!(bye.cseq().number, 7, "it goes on with its number");
+    assert_eq!(bye.cseq().number, 7, "the CSeq number is preserved");
     assert_eq!(bye.call_id(), "call1@192.0.2.10");
     assert_eq!(bye.routes(), ["<sip:192.0.2.10;lr>"]);
     assert_eq!(world.cdr().hangup_by, HangupBy::Callee);
 }
 
 #[test]
-fn our_bye_is_resent_until_answered() {
+fn our_bye_is_retransmitted_until_it_gets_a_response() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
@@ -56,7 +56,7 @@ fn our_bye_is_resent_until_answered() {
 }
 
 #[test]
-fn a_bye_that_is_never_answered_is_given_up_and_the_call_forgotten() {
+fn a_bye_without_a_response_times_out_and_the_call_is_removed() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
@@ -69,7 +69,7 @@ fn a_bye_that_is_never_answered_is_given_up_and_the_call_forgotten() {
 }
 
 #[test]
-fn a_repeated_bye_gets_the_same_200() {
+fn a_retransmitted_bye_gets_the_same_200() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
@@ -79,7 +79,7 @@ fn a_repeated_bye_gets_the_same_200() {
 }
 
 #[test]
-fn with_byes_from_both_sides_both_are_confirmed() {
+fn crossing_byes_both_get_200() {
     let mut world = World::new();
     let (invite, ok) = world.up();
     world.decide = Decide::Withhold;
@@ -110,13 +110,13 @@ fn the_caller_gets_no_bye_before_its_ack() {
     world.receive(target(0), request_from_callee("BYE", 1, &invite));
     assert_eq!(world.summaries(), ["200 BYE > target0"]);
     world.pass(500);
-    assert_eq!(world.summaries(), ["200 INVITE > caller"], "the answer is still resent");
+    assert_eq!(world.summaries(), ["200 INVITE > caller"], "the 200 is still retransmitted");
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
     assert_eq!(world.summaries(), ["BYE > caller"]);
 }
 
 #[test]
-fn the_caller_gets_its_bye_when_its_ack_is_given_up() {
+fn the_caller_gets_its_bye_after_the_ack_timeout() {
     let mut world = World::new();
     let (invite, _) = world.answered();
     world.receive(target(0), request_from_callee("BYE", 1, &invite));
@@ -137,7 +137,7 @@ fn with_a_late_offer_the_callee_is_acknowledged_before_its_bye() {
 }
 
 #[test]
-fn a_request_with_an_older_cseq_is_500() {
+fn a_request_with_a_lower_cseq_gets_500() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("BYE", 0, &ok, ""));
@@ -147,7 +147,7 @@ fn a_request_with_an_older_cseq_is_500() {
 }
 
 #[test]
-fn what_is_not_supported_in_a_dialog_is_405_or_501_with_allow() {
+fn unsupported_in_dialog_methods_get_405_or_501_with_allow() {
     let mut world = World::new();
     let (_, ok) = world.up();
     for (cseq, method, status) in [(2, "PUBLISH", 405), (3, "REGISTER", 405), (4, "DANCE", 501)] {
@@ -158,7 +158,7 @@ fn what_is_not_supported_in_a_dialog_is_405_or_501_with_allow() {
 }
 
 #[test]
-fn a_tombstone_is_forgotten_after_32_s() {
+fn a_tombstone_expires_after_32_s() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
@@ -173,7 +173,7 @@ fn a_tombstone_is_forgotten_after_32_s() {
 }
 
 #[test]
-fn what_a_bye_says_besides_reaches_the_other_side() {
+fn bye_headers_and_body_are_relayed() {
     let more = "Reason: Q.850;cause=16\r\nUser-to-User: 00AB\r\nContent-Type: application/isup\r\n";
     for side in [Side::Caller, Side::Callee] {
         let mut world = World::new();

@@ -1,4 +1,4 @@
-//! INVITEs that are too large for UDP.
+//! Requests that are too large for UDP.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ fn over(sent: &Sent) -> Transport {
 }
 
 #[test]
-fn a_large_invite_goes_over_tcp_and_says_so() {
+fn a_large_invite_uses_tcp_with_a_matching_via() {
     let mut world = world();
     world.receive(caller(), invite_to("1", "+1", &large()));
     let sent = world.the("INVITE > target0");
@@ -37,18 +37,18 @@ fn a_large_invite_goes_over_tcp_and_says_so() {
     assert_eq!(sent.message().top_via().transport, "TCP");
     let transports: Vec<_> =
         world.record().targets.iter().map(|target| target.flow.transport).collect();
-    assert_eq!(transports, [Transport::Tcp, Transport::Udp], "both are committed");
+    assert_eq!(transports, [Transport::Tcp, Transport::Udp], "both transports are committed");
 }
 
 #[test]
-fn a_small_one_does_not() {
+fn a_small_invite_uses_udp() {
     let mut world = world();
     world.receive(caller(), invite_to("1", "+1", SDP));
     assert_eq!(over(&world.the("INVITE > target0")), Transport::Udp);
 }
 
 #[test]
-fn without_tcp_at_the_peer_it_goes_over_udp_and_the_next_one_at_once() {
+fn a_tcp_failure_falls_back_to_udp_and_is_remembered_for_the_next_call() {
     let mut world = world();
     world.receive(caller(), invite_to("1", "+1", &large()));
     let message = world.the("INVITE > target0").message();
@@ -61,7 +61,7 @@ fn without_tcp_at_the_peer_it_goes_over_udp_and_the_next_one_at_once() {
 }
 
 #[test]
-fn it_can_be_turned_off() {
+fn switching_to_tcp_can_be_disabled() {
     let mut world = World::with(|options| options.large_over_tcp = false);
     let listener = |transport| Listener { transport, addr: switch(), advertised: None };
     let home = vec![listener(Transport::Udp), listener(Transport::Tcp)];
@@ -71,7 +71,7 @@ fn it_can_be_turned_off() {
 }
 
 #[test]
-fn one_that_was_answered_over_tcp_is_not_called_again_over_udp() {
+fn a_target_that_responded_over_tcp_is_not_retried_over_udp() {
     for status in [486, 503] {
         let mut world = world();
         world.receive(caller(), invite_to("1", "+49", &large()));
@@ -82,7 +82,7 @@ fn one_that_was_answered_over_tcp_is_not_called_again_over_udp() {
     }
 }
 
-/// A call that is up and was set up over UDP.
+/// Sets up a confirmed call over UDP.
 fn up() -> (World, holdline_sip::message::Message, holdline_sip::message::Message) {
     let mut world = world();
     let (invite, ok) = world.up();
@@ -90,7 +90,7 @@ fn up() -> (World, holdline_sip::message::Message, holdline_sip::message::Messag
 }
 
 #[test]
-fn a_request_within_a_dialog_that_has_grown_goes_over_tcp_and_the_dialog_stays_where_it_was() {
+fn a_large_in_dialog_request_uses_tcp_while_the_dialog_stays_on_udp() {
     let (mut world, _, ok) = up();
     for (cseq, method) in [(2, "UPDATE"), (3, "INVITE")] {
         world.receive(caller(), request_from_caller(method, cseq, &ok, &large()));
@@ -100,7 +100,7 @@ fn a_request_within_a_dialog_that_has_grown_goes_over_tcp_and_the_dialog_stays_w
         assert_eq!(message.top_via().transport, "TCP");
         assert!(message.contact_uri().is_none_or(|uri| !uri.contains("transport")));
         world.pass(1_000);
-        assert!(!world.summaries().contains(&format!("{method} > target0")), "over TCP, once");
+        assert!(!world.summaries().contains(&format!("{method} > target0")), "no retransmission over TCP");
         world.receive(target(0), response(&message, 200, SDP));
         world.sent();
         if method == "INVITE" {
@@ -112,7 +112,7 @@ fn a_request_within_a_dialog_that_has_grown_goes_over_tcp_and_the_dialog_stays_w
 }
 
 #[test]
-fn without_tcp_at_the_peer_the_same_request_goes_over_udp() {
+fn a_large_in_dialog_request_falls_back_to_udp_when_tcp_fails() {
     for method in ["UPDATE", "INVITE"] {
         let (mut world, _, ok) = up();
         world.receive(caller(), request_from_caller(method, 2, &ok, &large()));
@@ -123,7 +123,7 @@ fn without_tcp_at_the_peer_the_same_request_goes_over_udp() {
         let again = again.message();
         assert_eq!(again.top_via().branch, first.top_via().branch);
         assert_eq!(again.cseq().number, first.cseq().number);
-        // It is remembered.
+        // The TCP failure is remembered for later requests.
         world.receive(target(0), response(&again, 488, ""));
         let ack = world.sent().into_iter().find(|sent| sent.summary() == "ACK > target0");
         assert_eq!(ack.map(|ack| over(&ack)), (method == "INVITE").then_some(Transport::Udp));
@@ -134,7 +134,7 @@ fn without_tcp_at_the_peer_the_same_request_goes_over_udp() {
 }
 
 #[test]
-fn the_ack_of_a_failure_and_the_cancel_go_as_their_invite_went() {
+fn the_ack_for_a_failure_uses_the_transport_of_its_invite() {
     let (mut world, _, ok) = up();
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, &large()));
     let invite = world.the("INVITE > target0").message();
@@ -146,7 +146,7 @@ fn the_ack_of_a_failure_and_the_cancel_go_as_their_invite_went() {
 }
 
 #[test]
-fn after_a_takeover_the_ack_of_a_failure_goes_as_its_invite_went() {
+fn the_ack_for_a_failure_uses_the_transport_of_its_invite_after_takeover() {
     for large_one in [true, false] {
         let (mut world, _, ok) = up();
         let body = if large_one { large() } else { String::new() };
@@ -161,14 +161,14 @@ fn after_a_takeover_the_ack_of_a_failure_goes_as_its_invite_went() {
         let way = if large_one { Transport::Tcp } else { Transport::Udp };
         assert_eq!(first.iter().map(over).collect::<Vec<_>>(), [way]);
         assert_eq!(again.iter().map(over).collect::<Vec<_>>(), [way], "large: {large_one}");
-        assert_eq!(again[0].bytes, first[0].bytes, "the very same");
-        // Of a failure that is repeated to the new owner.
+        assert_eq!(again[0].bytes, first[0].bytes, "the bytes are identical");
+        // The same holds when the failure response is retransmitted to the new owner.
         world.receive(target(0), response(&invite, 488, ""));
         assert_eq!(acks(&mut world).iter().map(over).collect::<Vec<_>>(), [way]);
     }
 }
 
-/// The ACKs that the callee was sent, of failures.
+/// Takes the ACKs sent to the callee.
 fn acks(world: &mut World) -> Vec<Sent> {
     let sent = world.sent().into_iter();
     sent.filter(|sent| sent.summary() == "ACK > target0").collect()

@@ -1,5 +1,5 @@
-//! Calls that the replicated limits refuse, hold back, mark, or keep from a full trunk. The driver decides
-//! with the real `apply`, so these are the engine and the limits together.
+//! Calls that replicated limits reject, delay, mark or route around a full trunk. The driver uses
+//! the real `apply`, so these tests cover the engine and the limits together.
 
 use holdline_limit::LimitTable;
 use holdline_model::limit::{
@@ -12,7 +12,7 @@ use super::driver::*;
 use super::was_refused;
 use crate::{Event, Refusal};
 
-/// One class: a call a second, one at once.
+/// Returns a class that allows 1 CPS with a burst of 1.
 fn class() -> ClassConfig {
     ClassConfig {
         name: "all".into(),
@@ -48,7 +48,7 @@ fn by_class(class: ClassConfig) -> World {
     limited(&LimitConfig { class: vec![class], ..LimitConfig::default() })
 }
 
-/// A world in which the one token is gone.
+/// Returns a world in which the only token has been spent.
 fn spent(class: ClassConfig) -> World {
     let mut world = by_class(class);
     world.receive(caller(), invite("first"));
@@ -61,14 +61,14 @@ fn active_calls(table: &LimitTable) -> u64 {
 }
 
 #[test]
-fn a_call_beyond_the_rate_is_refused_with_retry_after_and_leaves_no_record() {
+fn a_call_over_the_rate_limit_is_rejected_with_retry_after_and_leaves_no_record() {
     for (status, text) in [(None, "503 INVITE > caller"), (Some(429), "429 INVITE > caller")] {
         let mut world = spent(ClassConfig { status, ..class() });
         world.receive(caller(), invite("1"));
         let refusal = world.the(text).message();
         assert_eq!(values(&refusal, "Retry-After"), ["1"]);
         assert_eq!((world.state.calls.len(), world.state.cdrs.len()), (1, 0));
-        assert_eq!(world.engine.live_calls(), 1, "nothing is kept of it");
+        assert_eq!(world.engine.live_calls(), 1, "no state is kept for the rejected call");
         let event = Event::Limited {
             class: "all".into(),
             shortage: LimitReason::Tokens,
@@ -80,7 +80,7 @@ fn a_call_beyond_the_rate_is_refused_with_retry_after_and_leaves_no_record() {
 }
 
 #[test]
-fn nothing_is_said_before_the_refusal_is_committed() {
+fn nothing_is_sent_before_the_rejection_is_committed() {
     let mut world = spent(class());
     world.decide = Decide::Withhold;
     world.receive(caller(), invite("1"));
@@ -90,24 +90,24 @@ fn nothing_is_said_before_the_refusal_is_committed() {
 }
 
 #[test]
-fn a_refused_invite_that_is_repeated_is_refused_again_although_there_are_tokens() {
+fn a_retransmission_of_a_rejected_invite_is_rejected_even_when_tokens_are_available() {
     let mut world = spent(class());
     world.receive(caller(), invite("1"));
     let first = world.the("503 INVITE > caller");
     world.pass(3_000);
     world.sent();
     world.receive(caller(), invite("1"));
-    assert_eq!(world.the("503 INVITE > caller"), first, "by this owner");
+    assert_eq!(world.the("503 INVITE > caller"), first, "same owner");
     world.take_over();
     world.sent();
     world.receive(caller(), invite("1"));
-    assert_eq!(world.the("503 INVITE > caller"), first, "and by the next");
+    assert_eq!(world.the("503 INVITE > caller"), first, "new owner");
     world.receive(caller(), invite("2"));
     world.the("INVITE > target0");
 }
 
 #[test]
-fn the_ack_of_a_refusal_is_taken_in_silence() {
+fn the_ack_for_a_rejection_is_absorbed() {
     let mut world = spent(class());
     world.receive(caller(), invite("1"));
     let refusal = world.the("503 INVITE > caller").message();
@@ -117,7 +117,7 @@ fn the_ack_of_a_refusal_is_taken_in_silence() {
 }
 
 #[test]
-fn an_emergency_call_passes_empty_buckets_and_full_caps() {
+fn an_emergency_call_bypasses_rate_and_concurrent_call_limits() {
     let config = LimitConfig {
         class: vec![class()],
         concurrent: vec![cap(Dimension::Trunk, 1)],
@@ -140,9 +140,9 @@ fn delaying() -> ClassConfig {
 }
 
 #[test]
-fn shaped_calls_hear_100_and_go_on_evenly_when_there_are_tokens() {
+fn delayed_calls_get_100_and_are_released_at_the_configured_rate() {
     let mut world = by_class(delaying());
-    // What rings is repeated no more.
+    // A 180 stops retransmission of the INVITE.
     let ring = |world: &mut World| {
         let invite = world.the("INVITE > target0").message();
         world.receive(target(0), response(&invite, 180, ""));
@@ -163,7 +163,7 @@ fn shaped_calls_hear_100_and_go_on_evenly_when_there_are_tokens() {
 }
 
 #[test]
-fn a_call_that_would_be_held_for_too_long_is_refused() {
+fn a_call_that_would_exceed_the_maximum_delay_is_rejected() {
     let mut world = spent(delaying());
     for n in 1..=2 {
         world.receive(caller(), invite(&n.to_string()));
@@ -175,7 +175,7 @@ fn a_call_that_would_be_held_for_too_long_is_refused() {
 }
 
 #[test]
-fn the_next_owner_goes_on_waiting_for_a_held_call() {
+fn a_new_owner_keeps_a_delayed_call_waiting() {
     let mut world = spent(delaying());
     world.receive(caller(), invite("1"));
     world.sent();
@@ -186,8 +186,8 @@ fn the_next_owner_goes_on_waiting_for_a_held_call() {
         sent.iter().filter(|sent| sent.summary() == "INVITE > target0").count()
     };
     let resent = ours(&mut world);
-    assert!(resent <= 1, "the first call's at most");
-    // The first call is at its target since long; only the held one is new there.
+    assert!(resent <= 1, "only the first call's INVITE may be retransmitted");
+    // The target already has the first call, so only the delayed call adds a Call-ID.
     world.pass(590);
     let ids = |sent: Vec<Sent>| -> std::collections::BTreeSet<String> {
         let invites = sent.iter().filter(|sent| sent.summary() == "INVITE > target0");
@@ -197,11 +197,11 @@ fn the_next_owner_goes_on_waiting_for_a_held_call() {
     assert!(before.len() <= 1, "{before:?}");
     world.pass(30);
     world.pass(600);
-    assert_eq!(ids(world.sent()).union(&before).count(), 2, "both are at the target now");
+    assert_eq!(ids(world.sent()).union(&before).count(), 2, "both calls have reached the target");
 }
 
 #[test]
-fn a_held_call_that_is_cancelled_is_never_heard_of_by_its_target() {
+fn a_delayed_call_that_is_canceled_never_reaches_its_target() {
     let mut world = spent(delaying());
     world.receive(caller(), invite("1"));
     world.sent();
@@ -216,11 +216,11 @@ fn a_held_call_that_is_cancelled_is_never_heard_of_by_its_target() {
         .filter(|sent| sent.to == target(0))
         .map(|sent| sent.message().call_id().to_owned())
         .collect();
-    assert!(ids.len() <= 1, "the first call's alone: {ids:?}");
+    assert!(ids.len() <= 1, "only the first call may reach the target: {ids:?}");
 }
 
 #[test]
-fn a_marked_call_bears_the_header_field_after_a_takeover_too() {
+fn a_marked_call_keeps_its_header_after_takeover() {
     let mark = Some("X-Load: over".into());
     let mut world = spent(ClassConfig { action: LimitAction::Mark, mark, ..class() });
     world.receive(caller(), invite("1"));
@@ -232,12 +232,12 @@ fn a_marked_call_bears_the_header_field_after_a_takeover_too() {
     let resent = world.sent();
     let same = |message: &holdline_sip::message::Message| message.call_id() == sent.call_id();
     let again: Vec<_> = resent.iter().map(Sent::message).filter(same).collect();
-    assert!(!again.is_empty(), "it is sent again");
+    assert!(!again.is_empty(), "the INVITE is retransmitted");
     assert!(again.iter().all(|message| values(message, "X-Load") == ["over"]));
 }
 
 #[test]
-fn a_cap_is_released_by_the_end_of_the_call_and_never_below_nothing() {
+fn ending_a_call_releases_its_concurrent_call_count_exactly_once() {
     let mut world =
         limited(&LimitConfig { concurrent: vec![cap(Dimension::Trunk, 1)], ..LimitConfig::default() });
     let (_, ok) = world.up();
@@ -254,7 +254,7 @@ fn a_cap_is_released_by_the_end_of_the_call_and_never_below_nothing() {
 }
 
 #[test]
-fn a_cap_is_exact_after_a_takeover() {
+fn concurrent_call_counts_are_exact_after_takeover() {
     let mut world =
         limited(&LimitConfig { concurrent: vec![cap(Dimension::Trunk, 1)], ..LimitConfig::default() });
     let (_, ok) = world.up();
@@ -268,7 +268,7 @@ fn a_cap_is_exact_after_a_takeover() {
 }
 
 #[test]
-fn a_full_trunk_is_passed_over_in_hunting() {
+fn hunting_skips_a_full_trunk() {
     let mut world = limited(&LimitConfig {
         concurrent: vec![ConcurrentConfig {
             matches: Match { trunk_out: vec!["carrier-a".into()], ..Match::default() },
@@ -280,7 +280,7 @@ fn a_full_trunk_is_passed_over_in_hunting() {
     world.the("INVITE > target0");
     world.receive(caller(), invite_to("2", "+4969", SDP));
     let sent = world.the("INVITE > target1").message();
-    // Its only other target is full: the call has failed.
+    // The only other target is full, so the call fails.
     world.receive(target(1), response(&sent, 503, ""));
     let said = world.summaries();
     assert!(
@@ -293,7 +293,7 @@ fn a_full_trunk_is_passed_over_in_hunting() {
 }
 
 #[test]
-fn a_target_that_became_full_meanwhile_fails_the_call_with_its_cdr() {
+fn failover_to_a_full_trunk_fails_the_call_with_a_cdr() {
     let mut world = limited(&LimitConfig {
         concurrent: vec![ConcurrentConfig {
             matches: Match { trunk_out: vec!["carrier-b".into()], ..Match::default() },

@@ -23,7 +23,7 @@ fn the_outgoing_invite_is_derived_from_the_stored_one() {
 }
 
 #[test]
-fn one_legs_own_header_fields_do_not_pass() {
+fn leg_specific_headers_are_not_relayed() {
     let mut world = World::new();
     let text = invite("1").replace(
         "X-Custom:",
@@ -66,7 +66,7 @@ fn the_ack_of_a_2xx_is_a_request_within_the_dialog() {
 }
 
 #[test]
-fn a_redirection_keeps_its_contacts() {
+fn a_relayed_redirect_keeps_its_contacts() {
     let mut world = World::new();
     let invite = world.inviting();
     world.receive(target(0), response(&invite, 302, ""));
@@ -75,7 +75,7 @@ fn a_redirection_keeps_its_contacts() {
 }
 
 #[test]
-fn a_failures_reason_phrase_and_headers_are_the_callees() {
+fn a_relayed_failure_keeps_its_reason_phrase_and_headers() {
     let mut world = World::new();
     let invite = world.inviting();
     world.receive(target(0), response(&invite, 180, ""));
@@ -94,7 +94,7 @@ fn a_failures_reason_phrase_and_headers_are_the_callees() {
 }
 
 #[test]
-fn a_100_says_when_the_invite_was_sent() {
+fn a_100_echoes_the_timestamp_header() {
     let mut world = World::new();
     world.receive(caller(), invite("1").replace("X-Custom:", "Timestamp: 54.21\r\nX-Custom:"));
     let trying = world.the("100 INVITE > caller").message();

@@ -1,5 +1,6 @@
-//! The engine on virtual time: inputs in, exact outputs out. The driver decides proposals with the
-//! real `apply`, or withholds decisions to show that nothing is said before a commit.
+//! Engine tests on virtual time, which assert the exact outputs for given inputs. The driver
+//! commits proposals with the real `apply`, or withholds them to show that nothing is sent before a
+//! commit.
 
 mod advertised;
 mod alive;
@@ -43,11 +44,11 @@ mod trunk_digest;
 mod trunks;
 mod trust;
 
-/// Whether a request was refused for this.
+/// Returns whether a request was rejected for the given reason.
 fn was_refused(events: &[crate::Event], wanted: crate::Refusal) -> bool {
     events.iter().any(|it| matches!(it, crate::Event::Refused { reason, .. } if *reason == wanted))
 }
 
-/// What the switch takes.
+/// The Allow header value that the switch sends.
 const ALLOW: &str =
     "INVITE, ACK, CANCEL, BYE, OPTIONS, PRACK, UPDATE, INFO, REFER, NOTIFY, SUBSCRIBE, MESSAGE";

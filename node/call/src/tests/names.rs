@@ -1,4 +1,5 @@
-//! Trunks by name: where they lead is known by the time of the call, and written into its admission.
+//! Trunks addressed by DNS name. The name is resolved before the call, and the addresses are stored
+//! in the admission.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,7 +14,7 @@ use holdline_routing::{
     InviteOutcome, Names, Route, Routing, Trunk, TrunkAddress, CallOutcome, TrunkProxy, TrunksView,
 };
 
-/// What some names lead to.
+/// A fixed table of DNS results.
 #[derive(Clone, Debug, Default)]
 struct Book(BTreeMap<LocateRequest, Arc<Location>>);
 
@@ -38,7 +39,7 @@ fn location(addresses: &[SocketAddr]) -> Arc<Location> {
     Arc::new(Location { groups: addresses.iter().map(|address| vec![server(address)]).collect() })
 }
 
-/// The first trunk has a name, the second an address.
+/// Creates a world whose first outbound trunk has a DNS name and whose second has an IP address.
 fn world(names: Book, proxy: Option<TrunkProxy>) -> World {
     let trunk = |name: &str, address: TrunkAddress, proxy| Trunk {
         name: name.into(),
@@ -78,7 +79,7 @@ fn news(world: &World) -> Vec<(SocketAddr, InviteOutcome)> {
 }
 
 #[test]
-fn a_503_leads_to_the_next_address_of_the_name_and_then_to_the_next_trunk() {
+fn a_503_fails_over_to_the_next_address_before_the_next_trunk() {
     let mut world = world(two_places(), None);
     world.receive(caller(), invite_to("1", "+49", SDP));
     let first = world.the("INVITE > target0").message();
@@ -93,7 +94,7 @@ fn a_503_leads_to_the_next_address_of_the_name_and_then_to_the_next_trunk() {
 }
 
 #[test]
-fn another_failure_leads_to_the_next_trunk_at_once() {
+fn other_failures_skip_directly_to_the_next_trunk() {
     let mut world = world(two_places(), None);
     world.receive(caller(), invite_to("1", "+49", SDP));
     let first = world.the("INVITE > target0").message();
@@ -103,7 +104,7 @@ fn another_failure_leads_to_the_next_trunk_at_once() {
 }
 
 #[test]
-fn an_address_that_failed_lately_is_tried_last() {
+fn a_recently_failed_address_is_tried_last() {
     let mut world = world(two_places(), None);
     let view = TrunksView { avoid: [target(0)].into(), ..TrunksView::default() };
     world.input(Input::Trunks(Arc::new(view)));
@@ -112,7 +113,7 @@ fn an_address_that_failed_lately_is_tried_last() {
 }
 
 #[test]
-fn a_name_that_leads_nowhere_is_passed_over() {
+fn a_trunk_whose_name_does_not_resolve_is_skipped() {
     let mut world = world(Book::default(), None);
     world.receive(caller(), invite_to("1", "+49", SDP));
     world.the("INVITE > 198.51.100.9:5060");
@@ -133,7 +134,7 @@ fn calls_through_a_proxy_keep_their_request_uri_and_have_a_route() {
 }
 
 #[test]
-fn a_call_from_where_a_name_leads_is_its_trunks() {
+fn a_call_from_a_resolved_address_is_attributed_to_its_trunk() {
     let mut world = world(two_places(), None);
     world.receive(target(1), invite_to("1", "+49", SDP));
     assert_eq!(world.record().admission.trunk.as_str(), "named");

@@ -1,4 +1,4 @@
-//! What may be lost is committed later, with that of other calls, or not at all.
+//! Lazy commits: state that is safe to lose is committed later in a batch, or not at all.
 
 use std::time::Duration;
 
@@ -23,27 +23,27 @@ fn ringing_is_committed_after_one_to_two_intervals() {
 }
 
 #[test]
-fn a_call_that_is_answered_at_once_needs_no_entry_for_its_ringing() {
+fn a_call_answered_immediately_needs_no_log_entry_for_ringing() {
     let mut world = world();
     world.up();
-    assert_eq!(world.proposed, 2, "admit, answer");
+    assert_eq!(world.proposed, 2, "expected two proposals: admit, answer");
     assert_eq!(world.record().phase, Phase::Answered);
     world.pass(2 * EVERY);
     assert_eq!((world.proposed, world.record().phase), (3, Phase::Confirmed));
 }
 
 #[test]
-fn a_call_that_ends_at_once_needs_no_entry_for_its_ack() {
+fn a_call_ended_immediately_needs_no_log_entry_for_its_ack() {
     let mut world = world();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
     assert_eq!(world.summaries(), ["200 BYE > caller", "BYE > target0"]);
     world.pass(4 * EVERY);
-    assert_eq!(world.proposed, 3, "admit, answer, end");
+    assert_eq!(world.proposed, 3, "expected three proposals: admit, answer, end");
 }
 
 #[test]
-fn an_acknowledged_answer_is_not_repeated_while_its_note_waits() {
+fn an_acknowledged_200_is_not_retransmitted_while_its_lazy_commit_is_pending() {
     let mut world = world();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
@@ -53,7 +53,7 @@ fn an_acknowledged_answer_is_not_repeated_while_its_note_waits() {
 }
 
 #[test]
-fn the_next_owner_repeats_the_answer_of_a_call_whose_ack_was_not_noted() {
+fn a_new_owner_retransmits_the_200_if_the_ack_was_not_committed() {
     let mut world = world();
     let (_, ok) = world.up();
     world.take_over();
@@ -66,7 +66,7 @@ fn the_next_owner_repeats_the_answer_of_a_call_whose_ack_was_not_noted() {
 }
 
 #[test]
-fn a_change_of_the_session_does_not_make_it_forget_what_it_has_to_note() {
+fn a_session_update_preserves_a_pending_lazy_commit() {
     let mut world = world();
     let (_, ok) = world.up();
     world.pass(EVERY);
@@ -78,12 +78,12 @@ fn a_change_of_the_session_does_not_make_it_forget_what_it_has_to_note() {
     assert_eq!(
         world.record().phase,
         Phase::Confirmed,
-        "that the caller has acknowledged the answer"
+        "the caller's ACK must still be committed"
     );
 }
 
 #[test]
-fn both_acknowledgements_are_noted_at_the_same_moment() {
+fn the_invite_and_reinvite_acks_are_committed_together() {
     let mut world = world();
     let (ok, passed) = reinviting(&mut world);
     world.receive(target(0), response(&passed, 200, SDP));
@@ -96,7 +96,7 @@ fn both_acknowledgements_are_noted_at_the_same_moment() {
 }
 
 #[test]
-fn the_next_owner_does_not_acknowledge_again_what_is_noted() {
+fn a_new_owner_does_not_resend_a_committed_ack() {
     let mut world = world();
     let (ok, passed) = reinviting(&mut world);
     world.receive(target(0), response(&passed, 200, SDP));
@@ -113,7 +113,7 @@ fn the_next_owner_does_not_acknowledge_again_what_is_noted() {
 }
 
 #[test]
-fn the_answer_to_a_reinvite_is_not_repeated_once_its_sender_has_hung_up() {
+fn a_reinvite_response_is_not_retransmitted_after_its_sender_hangs_up() {
     let mut world = world();
     let (ok, passed) = reinviting(&mut world);
     world.receive(target(0), response(&passed, 200, SDP));
@@ -130,7 +130,7 @@ fn the_answer_to_a_reinvite_is_not_repeated_once_its_sender_has_hung_up() {
 }
 
 #[test]
-fn a_reinvite_says_that_its_sender_has_the_answer_to_the_invite() {
+fn a_reinvite_implies_that_the_caller_received_the_initial_200() {
     let mut world = world();
     let (_, ok) = world.up();
     world.take_over();

@@ -1,6 +1,9 @@
-//! Random scripts: whatever peers, the log and the clock do, the engine's record is the replicated
-//! one, no call has two proposals in flight, no timer spins, and in the end every admitted call has
-//! exactly one CDR and is forgotten.
+//! Property test with random scripts. For any behavior of peers, log and clock:
+//!
+//! - the engine's record matches the replicated record;
+//! - no call has two different proposals in flight;
+//! - no timer causes a busy loop;
+//! - every admitted call eventually has exactly one CDR and is removed.
 
 use holdline_model::Phase;
 use holdline_sip::message::{Message, Method};
@@ -11,14 +14,14 @@ use crate::Input;
 
 #[derive(Clone, Copy, Debug)]
 enum Happening {
-    /// A call's INVITE, for the first time or again, to a number with this many targets.
+    /// The caller sends or retransmits the INVITE of the call with this index.
     Invite(u8),
     Cancel(u8),
-    /// Some request of ours is answered with a status.
+    /// A peer responds to one of our requests with this status.
     Answer(u8, u16, bool),
-    /// The caller says something within a dialog that an answer of ours made.
+    /// The caller sends an in-dialog request.
     Caller(u8, u8),
-    /// The callee does.
+    /// The callee sends an in-dialog request.
     Callee(u8, u8),
     HangUp(u8),
     Pass(u16),
@@ -49,7 +52,7 @@ fn happening() -> impl Strategy<Value = Happening> {
     ]
 }
 
-/// What peers have heard from us, and can refer to.
+/// Messages that peers have received from the engine and can refer to.
 #[derive(Default)]
 struct Heard {
     requests: Vec<Message>,
@@ -89,7 +92,7 @@ fn happen(world: &mut World, heard: &mut Heard, happening: Happening) {
                 let sdp = if sdp || status == 200 { SDP } else { "" };
                 let tag = if index > 200 { "other" } else { "callee" };
                 let answer = response_tagged(request, status, sdp, tag);
-                // Our requests to a callee have a Call-ID of ours.
+                // Requests to a callee carry a Call-ID that we generated.
                 if request.call_id().starts_with("hl") {
                     world.receive(target(0), answer);
                 } else {
@@ -141,7 +144,7 @@ fn happen(world: &mut World, heard: &mut Heard, happening: Happening) {
     for (index, command) in world.held.iter().enumerate() {
         let mut others = world.held.iter().take(index);
         let other = others.find(|other| other.call == command.call && *other != command);
-        assert_eq!(other, None, "one proposal in flight per call, unless it is the same again");
+        assert_eq!(other, None, "a call has two different proposals in flight");
     }
     heard.listen(world);
 }
@@ -150,7 +153,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_call_ends_once_and_is_forgotten(script in prop::collection::vec(happening(), 1..60)) {
+    fn every_call_ends_once_and_is_removed(script in prop::collection::vec(happening(), 1..60)) {
         let mut world = World::with(|options| {
             options.answer_timeout = std::time::Duration::from_secs(60);
             options.max_call_duration = Some(std::time::Duration::from_secs(90));

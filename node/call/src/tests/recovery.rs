@@ -5,7 +5,7 @@ use super::driver::*;
 use crate::{DropReason, Event, Input};
 
 #[test]
-fn resends_of_the_next_owner_are_the_very_same_bytes() {
+fn a_new_owner_retransmits_identical_bytes() {
     let mut world = World::new();
     world.receive(caller(), invite("1"));
     let invite = world.the("INVITE > target0");
@@ -34,19 +34,19 @@ fn resends_of_the_next_owner_are_the_very_same_bytes() {
 }
 
 #[test]
-fn a_ringing_call_waits_and_goes_on() {
+fn a_ringing_call_continues_after_takeover() {
     let mut world = World::new();
     let invite = world.ringing();
     world.take_over();
     world.pass(10_000);
-    assert_eq!(world.summaries(), Vec::<String>::new(), "the callee has the INVITE");
+    assert_eq!(world.summaries(), Vec::<String>::new(), "the callee already has the INVITE");
     world.receive(target(0), response(&invite, 200, SDP));
     assert_eq!(world.summaries(), ["200 INVITE > caller", "ACK > target0"]);
     assert!(world.events.iter().any(|e| matches!(e, Event::Recovered { resent: false, .. })));
 }
 
 #[test]
-fn deadlines_are_absolute_and_survive() {
+fn deadlines_survive_takeover() {
     let mut world = World::with(|options| {
         options.answer_timeout = std::time::Duration::from_secs(60);
         options.max_call_duration = Some(std::time::Duration::from_secs(100));
@@ -73,7 +73,7 @@ fn deadlines_are_absolute_and_survive() {
 }
 
 #[test]
-fn a_deadline_that_passed_while_nobody_owned_the_call_acts_at_once() {
+fn a_deadline_that_passed_during_an_outage_fires_immediately() {
     let mut world = World::with(|options| {
         options.max_call_duration = Some(std::time::Duration::from_secs(100));
     });
@@ -84,7 +84,7 @@ fn a_deadline_that_passed_while_nobody_owned_the_call_acts_at_once() {
 }
 
 #[test]
-fn a_confirmed_call_is_silent_and_answers_its_bye() {
+fn a_confirmed_call_sends_nothing_after_takeover_and_accepts_bye() {
     let mut world = World::new();
     let (invite, _) = world.up();
     world.take_over();
@@ -95,7 +95,7 @@ fn a_confirmed_call_is_silent_and_answers_its_bye() {
 }
 
 #[test]
-fn a_copy_of_the_invite_after_a_takeover_is_no_new_call() {
+fn an_invite_retransmitted_after_takeover_does_not_start_a_new_call() {
     let mut world = World::new();
     world.up();
     world.take_over();
@@ -105,7 +105,7 @@ fn a_copy_of_the_invite_after_a_takeover_is_no_new_call() {
 }
 
 #[test]
-fn a_failed_calls_final_answer_is_resent_until_its_ack() {
+fn a_new_owner_retransmits_a_failure_response_until_acknowledged() {
     let mut world = World::new();
     let invite = world.inviting();
     world.receive(target(0), response(&invite, 486, ""));
@@ -119,7 +119,7 @@ fn a_failed_calls_final_answer_is_resent_until_its_ack() {
 }
 
 #[test]
-fn the_youngest_tombstones_are_resent_at_once_and_older_ones_when_the_callers_have_repeated_theirs()
+fn a_new_owner_retransmits_for_recent_tombstones_first_and_delays_older_ones()
 {
     let mut world = World::new();
     let busy = |world: &mut World, id: &str| {
@@ -135,7 +135,7 @@ fn the_youngest_tombstones_are_resent_at_once_and_older_ones_when_the_callers_ha
     let young = busy(&mut world, "2");
     world.take_over();
     world.pass(400);
-    assert_eq!(world.sent(), std::slice::from_ref(&young), "and not yet {older:?}");
+    assert_eq!(world.sent(), std::slice::from_ref(&young), "{older:?} must not be sent yet");
     world.receive(caller(), request_from_caller("ACK", 1, &young.message(), ""));
     world.pass(1_500);
     assert_eq!(world.sent(), []);
@@ -144,7 +144,7 @@ fn the_youngest_tombstones_are_resent_at_once_and_older_ones_when_the_callers_ha
 }
 
 #[test]
-fn a_late_answer_is_acknowledged_and_hung_up_by_the_next_owner() {
+fn a_new_owner_sends_ack_and_bye_for_a_late_answer() {
     let mut world = World::new();
     let invite = world.ringing();
     world.receive(caller(), cancel("1"));
@@ -158,7 +158,7 @@ fn a_late_answer_is_acknowledged_and_hung_up_by_the_next_owner() {
 }
 
 #[test]
-fn a_call_without_route_is_failed_by_the_next_owner() {
+fn a_new_owner_fails_a_call_that_has_no_route() {
     let mut world = World::new();
     world.decide = Decide::Withhold;
     world.receive(caller(), invite_to("1", "+7000", SDP));
@@ -168,7 +168,7 @@ fn a_call_without_route_is_failed_by_the_next_owner() {
 }
 
 #[test]
-fn tombstones_keep_answering_after_a_takeover_until_their_time() {
+fn tombstones_respond_after_takeover_until_they_expire() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
@@ -182,11 +182,11 @@ fn tombstones_keep_answering_after_a_takeover_until_their_time() {
     world.pass(21_995);
     assert_eq!((world.engine.tombstones(), world.engine.live_calls()), (0, 0));
     world.take_over();
-    assert_eq!(world.engine.tombstones(), 0, "what is to be swept is not taken over");
+    assert_eq!(world.engine.tombstones(), 0, "expired tombstones are not loaded");
 }
 
 #[test]
-fn a_lost_slots_calls_are_forgotten_in_silence() {
+fn calls_of_a_lost_slot_are_dropped_without_sending_anything() {
     let mut world = World::new();
     let (_, ok) = world.answered();
     world.input(Input::Lost { slot: SLOT });
@@ -198,7 +198,7 @@ fn a_lost_slots_calls_are_forgotten_in_silence() {
 }
 
 #[test]
-fn a_decision_for_a_lost_call_is_stray() {
+fn a_decision_for_a_lost_call_is_dropped_as_stray() {
     let mut world = World::new();
     world.decide = Decide::Withhold;
     world.receive(caller(), invite("1"));
@@ -209,7 +209,7 @@ fn a_decision_for_a_lost_call_is_stray() {
 }
 
 #[test]
-fn the_same_gain_twice_keeps_what_is_known_and_an_older_one_is_ignored() {
+fn gaining_a_slot_with_the_same_or_an_older_epoch_keeps_current_state() {
     let mut world = World::new();
     let invite = world.ringing();
     let calls: Vec<CallRecord> = world.state.calls.values().cloned().collect();
@@ -225,7 +225,7 @@ fn the_same_gain_twice_keeps_what_is_known_and_an_older_one_is_ignored() {
 }
 
 #[test]
-fn a_newer_gain_replaces_what_was_known() {
+fn gaining_a_slot_with_a_newer_epoch_replaces_current_state() {
     let mut world = World::new();
     world.inviting();
     world.decide = Decide::Withhold;
@@ -240,7 +240,7 @@ fn a_newer_gain_replaces_what_was_known() {
 }
 
 #[test]
-fn a_takeover_of_many_calls_is_paced() {
+fn retransmissions_after_takeover_are_rate_limited() {
     let mut world = World::new();
     for id in 0..50 {
         world.receive(caller(), invite(&id.to_string()));
@@ -249,8 +249,8 @@ fn a_takeover_of_many_calls_is_paced() {
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.pass(200);
     let soon = world.summaries().len();
-    assert!((4..=6).contains(&soon), "25 a second: {soon} in 200 ms");
-    // Long enough for all, and for those that were first to be repeated.
+    assert!((4..=6).contains(&soon), "expected 25 per second, got {soon} in 200 ms");
+    // Wait long enough for every call to be sent and for the first ones to be retransmitted.
     world.pass(2_000);
     let branches: std::collections::BTreeSet<String> = world
         .sent()

@@ -1,4 +1,5 @@
-//! Redirections that are followed: another number is another call, with its own admission, limits and record.
+//! Followed redirects. A redirect to another number starts a new call with its own admission,
+//! limits and CDR.
 
 use std::sync::Arc;
 
@@ -9,7 +10,8 @@ use holdline_sip::message::Message;
 
 use super::driver::*;
 
-/// Trunks that may redirect; +1900 goes to the second alone.
+/// Returns routing that follows redirects from all trunks and sends +1900 only to the second
+/// carrier.
 fn following() -> Arc<Routing> {
     let mut trunks = routing().trunks().to_vec();
     for trunk in &mut trunks {
@@ -34,14 +36,14 @@ fn limit(world: &mut World, prefix: &str, calls: u32) {
     world.state.limits.set(&config, START).unwrap();
 }
 
-/// A 302 to this URI.
+/// Returns a 302 that redirects `invite` to `uri`.
 pub(super) fn moved(invite: &Message, uri: &str) -> String {
     let text = String::from_utf8(response(invite, 302, "").to_vec()).unwrap();
     let own = values(&Message::parse(text.clone().into()).unwrap(), "Contact")[0].clone();
     text.replace(&own, &format!("<{uri}>"))
 }
 
-/// The carrier redirects the call to a premium number; what is said next.
+/// Starts a call that the carrier redirects to `uri`, and returns the resulting messages.
 fn redirected(world: &mut World, uri: &str) -> Vec<Sent> {
     let invite = world.inviting();
     world.receive(target(0), moved(&invite, uri));
@@ -52,7 +54,7 @@ fn said(sent: &[Sent]) -> Vec<String> {
     sent.iter().map(Sent::summary).collect()
 }
 
-/// To whom calls were, and how they went.
+/// Returns the callee and outcome of each CDR.
 fn bills(world: &World) -> Vec<(String, Disposition, u16, HangupBy)> {
     let bill = |cdr: &holdline_model::Cdr| {
         (cdr.callee().to_owned(), cdr.disposition, cdr.cause.status, cdr.hangup_by)
@@ -61,7 +63,7 @@ fn bills(world: &World) -> Vec<(String, Disposition, u16, HangupBy)> {
 }
 
 #[test]
-fn another_number_is_routed_and_billed_as_if_it_had_been_dialled() {
+fn a_redirect_to_another_number_is_routed_and_billed_as_if_dialed() {
     for uri in ["tel:+1900", "sip:+1900@192.0.2.1", "sip:+1900@198.51.100.1:5060"] {
         let mut world = world();
         let sent = redirected(&mut world, uri);
@@ -84,12 +86,12 @@ fn another_number_is_routed_and_billed_as_if_it_had_been_dialled() {
 }
 
 #[test]
-fn the_next_contact_is_called_when_nobody_takes_the_call_at_the_first() {
+fn the_next_contact_is_tried_when_the_first_one_fails() {
     for (status, goes_on) in [(480, true), (603, false)] {
         let mut world = world();
         let sent = redirected(&mut world, "tel:+1900>;q=0.7, <tel:+1901>;q=0.5, <tel:+1902");
         let invite = sent.iter().find(|it| it.summary().starts_with("INVITE")).unwrap().message();
-        assert!(invite.request_uri().unwrap().starts_with("sip:+1902@"), "no q is a q of 1");
+        assert!(invite.request_uri().unwrap().starts_with("sip:+1902@"), "q defaults to 1");
         world.receive(target(0), response(&invite, status, ""));
         if !goes_on {
             world.the("603 INVITE > caller");
@@ -108,12 +110,12 @@ fn the_next_contact_is_called_when_nobody_takes_the_call_at_the_first() {
 }
 
 #[test]
-fn the_next_contact_is_called_by_whoever_owns_the_call_then() {
+fn a_new_owner_tries_the_next_contact() {
     let mut world = world();
     let sent = redirected(&mut world, "tel:+1900>, <tel:+1901");
     let invite = sent.last().unwrap().message();
     world.receive(target(1), response(&invite, 180, ""));
-    // Long after the first call's tombstone is gone.
+    // Wait until the first call's tombstone has expired.
     world.pass(40_000);
     world.take_over_with(following());
     world.pass(100);
@@ -126,15 +128,15 @@ fn the_next_contact_is_called_by_whoever_owns_the_call_then() {
 }
 
 #[test]
-fn a_limit_on_the_other_number_counts_and_the_caller_hears_of_it_until_it_acknowledges() {
+fn limits_apply_to_the_redirected_number_and_the_rejection_is_retransmitted_until_acknowledged() {
     let mut world = world();
     limit(&mut world, "+1900", 0);
     let sent = redirected(&mut world, "tel:+1900");
     assert_eq!(said(&sent), ["ACK > target0", "503 INVITE > caller"]);
     let refusal = sent[1].message();
     world.pass(500);
-    assert_eq!(world.the("503 INVITE > caller").bytes, sent[1].bytes, "it repeats nothing itself");
-    // So does the next owner, though it knows nothing of it but the tombstone.
+    assert_eq!(world.the("503 INVITE > caller").bytes, sent[1].bytes, "the rejection is retransmitted");
+    // The new owner retransmits it too, using only the tombstone.
     world.take_over();
     assert_eq!(world.the("503 INVITE > caller").bytes, sent[1].bytes);
     world.receive(caller(), request_from_caller("ACK", 1, &refusal, ""));
@@ -146,16 +148,16 @@ fn a_limit_on_the_other_number_counts_and_the_caller_hears_of_it_until_it_acknow
 }
 
 #[test]
-fn a_cancel_meets_the_call_that_it_has_become() {
+fn a_cancel_applies_to_the_redirected_call() {
     let mut world = world();
     let invite = world.inviting();
     world.decide = Decide::Withhold;
     world.receive(target(0), moved(&invite, "tel:+1900"));
-    // While the end of the first call is being committed.
+    // The CANCEL arrives while the end of the first call is being committed.
     world.receive(caller(), cancel("1"));
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.commit_held();
-    assert_eq!(world.summaries(), ["ACK > target0"], "a 200 would be the end of its repetitions");
+    assert_eq!(world.summaries(), ["ACK > target0"], "a 200 would stop retransmission of the CANCEL");
     world.commit_held();
     let invite = world.the("INVITE > target1").message();
     world.decide = Decide::Commit;
@@ -167,7 +169,7 @@ fn a_cancel_meets_the_call_that_it_has_become() {
 }
 
 #[test]
-fn the_next_owner_goes_on_where_the_last_one_died() {
+fn a_new_owner_completes_an_interrupted_redirect() {
     let mut world = world();
     let invite = world.inviting();
     world.decide = Decide::Withhold;
@@ -177,7 +179,7 @@ fn the_next_owner_goes_on_where_the_last_one_died() {
     world.take_over_with(following());
     let invite = world.the("INVITE > target1");
     assert_eq!(world.state.calls.len(), 2);
-    // And not twice.
+    // A second takeover must not start the redirected call again.
     world.take_over_with(following());
     world.pass(1_000);
     let again = world.sent();
@@ -188,13 +190,13 @@ fn the_next_owner_goes_on_where_the_last_one_died() {
 }
 
 #[test]
-fn a_carrier_that_redirects_without_end_comes_to_an_end() {
+fn a_redirect_loop_is_bounded() {
     let mut world = world();
     let mut sent = redirected(&mut world, "tel:+1900");
     for number in 1..=5 {
         let next = sent.last().unwrap();
         assert_eq!(next.summary(), "INVITE > target1");
-        // There and back, and never the same twice.
+        // Alternate between two numbers so that no call is redirected to itself.
         let uri = format!("tel:+1900{}", number % 2);
         world.receive(target(1), moved(&next.message(), &uri));
         sent = world.sent();
@@ -204,7 +206,7 @@ fn a_carrier_that_redirects_without_end_comes_to_an_end() {
 }
 
 #[test]
-fn other_places_for_the_same_number_are_tried_within_the_call() {
+fn a_redirect_with_the_same_number_is_tried_within_the_same_call() {
     let mut world = world();
     let sent = redirected(&mut world, "sip:+1555@198.51.100.2:5060");
     assert_eq!(said(&sent), ["ACK > target0", "INVITE > target1"]);
@@ -213,7 +215,7 @@ fn other_places_for_the_same_number_are_tried_within_the_call() {
 }
 
 #[test]
-fn a_redirection_leads_to_no_trunk_that_the_caller_does_not_reach() {
+fn a_redirect_cannot_reach_a_trunk_that_the_caller_may_not_use() {
     let mut world = World::new();
     let mut trunks = following().trunks().to_vec();
     trunks[2].tenant = "other".into();

@@ -9,13 +9,13 @@ fn refused(world: &mut World, text: String, line: &str, reason: Refusal) -> Mess
     world.receive(caller(), text);
     let answer = world.the(line).message();
     assert!(was_refused(&world.events, reason));
-    assert_eq!(world.proposed, 0, "no state");
+    assert_eq!(world.proposed, 0, "no state is created");
     assert_eq!(world.engine.live_calls(), 0);
     answer
 }
 
 #[test]
-fn an_unknown_source_is_403_without_state() {
+fn an_unknown_source_gets_403_without_creating_state() {
     let mut world = World::new();
     let stranger = "203.0.113.9:5060".parse().unwrap();
     world.receive(stranger, invite("1"));
@@ -25,14 +25,14 @@ fn an_unknown_source_is_403_without_state() {
 }
 
 #[test]
-fn used_up_max_forwards_is_483() {
+fn max_forwards_of_zero_gets_483() {
     let mut world = World::new();
     let text = invite("1").replace("Max-Forwards: 70", "Max-Forwards: 0");
     refused(&mut world, text, "483 INVITE > caller", Refusal::TooManyHops);
 }
 
 #[test]
-fn a_required_extension_that_we_lack_is_420_and_named() {
+fn an_unsupported_required_extension_gets_420_with_unsupported() {
     let mut world = World::new();
     let text = invite("1").replace("Supported: ", "Require: histinfo, eventlist, ");
     let answer = refused(&mut world, text, "420 INVITE > caller", Refusal::BadExtension);
@@ -40,14 +40,14 @@ fn a_required_extension_that_we_lack_is_420_and_named() {
 }
 
 #[test]
-fn an_invite_without_contact_is_400() {
+fn an_invite_without_contact_gets_400() {
     let mut world = World::new();
     let text = invite("1").replace("Contact: ", "X-Contact: ");
     refused(&mut world, text, "400 INVITE > caller", Refusal::BadRequest);
 }
 
 #[test]
-fn other_methods_outside_of_a_call_are_405_501_or_481() {
+fn other_out_of_dialog_methods_get_405_501_or_481() {
     for (method, status, reason) in [
         ("REGISTER", 405, Refusal::Method),
         ("SUBSCRIBE", 405, Refusal::Method),
@@ -61,7 +61,7 @@ fn other_methods_outside_of_a_call_are_405_501_or_481() {
 }
 
 #[test]
-fn options_tell_what_we_can_do_but_only_those_we_know() {
+fn options_lists_capabilities_only_to_known_sources() {
     let mut world = World::new();
     let text = invite("1").replace("INVITE", "OPTIONS");
     world.receive(caller(), text.clone());
@@ -73,7 +73,7 @@ fn options_tell_what_we_can_do_but_only_those_we_know() {
 }
 
 #[test]
-fn the_same_invite_by_another_path_is_482() {
+fn a_merged_invite_gets_482() {
     let mut world = World::new();
     world.inviting();
     world.receive(caller(), invite("1").replace("z9hG4bKcaller1", "z9hG4bKother"));
@@ -81,7 +81,7 @@ fn the_same_invite_by_another_path_is_482() {
 }
 
 #[test]
-fn an_unknown_dialog_is_481_and_its_ack_is_dropped() {
+fn a_request_for_an_unknown_dialog_gets_481_and_an_ack_is_dropped() {
     let mut world = World::new();
     let (_, ok) = world.up();
     let wrong = |method: &str| request_from_caller(method, 2, &ok, "").replace("call1@", "callX@");
@@ -96,7 +96,7 @@ fn an_unknown_dialog_is_481_and_its_ack_is_dropped() {
 }
 
 #[test]
-fn the_ack_of_a_stateless_refusal_is_swallowed() {
+fn the_ack_for_a_stateless_rejection_is_absorbed() {
     let mut world = World::new();
     let text = invite("1").replace("Max-Forwards: 70", "Max-Forwards: 0");
     world.receive(caller(), text);
@@ -108,7 +108,7 @@ fn the_ack_of_a_stateless_refusal_is_swallowed() {
 }
 
 #[test]
-fn an_answer_that_matches_nothing_is_dropped_and_counted() {
+fn an_unmatched_response_is_dropped_and_counted() {
     let mut world = World::new();
     let invite = world.inviting();
     let ok = String::from_utf8(response(&invite, 200, SDP).to_vec()).unwrap();
@@ -130,7 +130,7 @@ fn an_answer_that_matches_nothing_is_dropped_and_counted() {
 }
 
 #[test]
-fn a_malformed_request_is_answered_where_that_can_be_done() {
+fn a_malformed_request_gets_400_when_possible() {
     let mut world = World::new();
     let parse = |text: String| Message::parse(text.into_bytes().into()).unwrap_err();
     let flow = Flow::udp(switch(), caller());
@@ -145,7 +145,7 @@ fn a_malformed_request_is_answered_where_that_can_be_done() {
 }
 
 #[test]
-fn a_trunks_answer_that_cannot_be_read_is_told_with_the_field_that_is_wrong() {
+fn a_malformed_response_from_a_trunk_is_reported_with_the_invalid_header() {
     let mut world = World::new();
     let invite = world.inviting();
     let answer = String::from_utf8(response(&invite, 200, SDP).to_vec()).unwrap();
@@ -156,7 +156,7 @@ fn a_trunks_answer_that_cannot_be_read_is_told_with_the_field_that_is_wrong() {
 }
 
 #[test]
-fn an_invite_of_ours_that_comes_back_is_a_loop_unless_it_is_for_another_number() {
+fn a_returning_invite_is_a_loop_unless_the_number_changed() {
     let mut world = World::new();
     let ours = String::from_utf8(world.inviting().bytes().to_vec()).unwrap();
     let via = "Via: SIP/2.0/UDP 198.51.100.1:5060;branch=z9hG4bKproxy\r\nVia: ";
@@ -170,7 +170,7 @@ fn an_invite_of_ours_that_comes_back_is_a_loop_unless_it_is_for_another_number()
 }
 
 #[test]
-fn answers_go_to_the_port_in_the_via_unless_rport_is_asked_for() {
+fn responses_go_to_the_via_port_unless_rport_is_requested() {
     let mut world = World::new();
     let nat = "192.0.2.10:9999".parse().unwrap();
     world.receive(nat, invite("1"));
@@ -182,7 +182,7 @@ fn answers_go_to_the_port_in_the_via_unless_rport_is_asked_for() {
 }
 
 #[test]
-fn a_refusal_says_what_to_try_again_without_and_what_is_allowed() {
+fn relayed_420_and_405_responses_include_unsupported_and_allow() {
     for (status, name, value) in
         [(420, "Unsupported", "100rel"), (405, "Allow", "INVITE, ACK, BYE")]
     {

@@ -1,4 +1,4 @@
-//! REGISTER, digest and calls to bindings.
+//! REGISTER, digest authentication and calls to registered contacts.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -17,7 +17,7 @@ fn contact_of(answer: &Message) -> Vec<&str> {
 }
 
 #[test]
-fn an_unknown_sender_is_challenged_without_state() {
+fn an_unauthenticated_register_is_challenged_without_creating_state() {
     let mut world = World::new();
     let mut device = Device::new();
     let text = device.register();
@@ -40,7 +40,7 @@ fn the_right_password_registers_and_the_200_comes_after_the_commit() {
     device.challenged(&challenge);
     world.decide = Decide::Hold;
     let text = device.register();
-    assert!(world.receive(&text).is_empty(), "rule one");
+    assert!(world.receive(&text).is_empty(), "nothing is sent before the commit");
     assert!(world.receive(&text).is_empty(), "a retransmission is absorbed");
     assert_eq!(world.held.len(), 1);
     world.decide = Decide::Commit;
@@ -50,22 +50,22 @@ fn the_right_password_registers_and_the_200_comes_after_the_commit() {
     assert_eq!(contact_of(&answer), ["<sip:alice@203.0.113.5:5062>;expires=600"]);
     assert_eq!(world.contacts(), ["sip:alice@203.0.113.5:5062"]);
     let again = world.answer(&text);
-    assert_eq!((again.status(), world.commits), (Some(200), 1), "the same answer, no commit");
+    assert_eq!((again.status(), world.commits), (Some(200), 1), "a retransmission gets the same response without a commit");
 }
 
 #[test]
-fn a_wrong_password_and_no_such_user_get_the_same_answer() {
+fn a_wrong_password_and_an_unknown_user_get_the_same_response() {
     let mut answers = Vec::new();
     for (user, password) in [("alice", "wrong password!"), ("carol", PASSWORD)] {
         let mut world = World::new();
         let mut device = Device { user, password, ..Device::new() };
         let answer = device.sign_in(&mut world);
-        assert!(!device.challenged(&answer).stale, "no hint that the name is right");
+        assert!(!device.challenged(&answer).stale, "the response must not reveal that the user exists");
         assert_eq!(world.commits, 0);
         let wrong = |event: &Event| {
             matches!(event, Event::Authenticated { outcome: Authentication::Wrong { .. } })
         };
-        assert!(world.events.iter().any(wrong), "for whoever counts failures by source");
+        assert!(world.events.iter().any(wrong), "the failure is reported so that it can be counted per source");
         let text = String::from_utf8_lossy(answer.bytes()).replace("carol", "alice");
         let nonce = text.split("nonce=\"").nth(1).unwrap().split('"').next().unwrap().to_owned();
         answers.push(text.replace(&nonce, "NONCE"));
@@ -74,7 +74,7 @@ fn a_wrong_password_and_no_such_user_get_the_same_answer() {
 }
 
 #[test]
-fn a_right_password_for_another_users_address_is_403() {
+fn registering_another_users_aor_gets_403() {
     let mut world = World::new();
     let mut device = Device { user: "bob", ..Device::new() };
     assert_eq!(device.sign_in(&mut world).status(), Some(403));
@@ -82,7 +82,7 @@ fn a_right_password_for_another_users_address_is_403() {
 }
 
 #[test]
-fn a_refresh_that_the_committed_end_covers_is_not_committed() {
+fn a_refresh_within_the_committed_expiry_is_not_committed() {
     let mut world = World::new();
     let mut device = Device::new();
     device.sign_in(&mut world);
@@ -93,7 +93,7 @@ fn a_refresh_that_the_committed_end_covers_is_not_committed() {
         let text = device.register();
         let mut answer = world.answer(&text);
         if answer.status() == Some(401) {
-            assert!(device.challenged(&answer).stale, "nonces live 100 s");
+            assert!(device.challenged(&answer).stale, "nonces expire after 100 s");
             let text = device.register();
             answer = world.answer(&text);
         }
@@ -102,13 +102,13 @@ fn a_refresh_that_the_committed_end_covers_is_not_committed() {
         commits.push(world.commits);
         let state = world.state.0.lock();
         let until = state.locations[&aor("alice")].bindings[0].until;
-        assert!(until >= Millis(world.now + 600_000), "no promise beyond what is committed");
+        assert!(until >= Millis(world.now + 600_000), "the granted expiry must not exceed the committed one");
     }
-    assert_eq!(commits, [1, 1, 1, 2, 2, 2], "at most one commit every half expiry");
+    assert_eq!(commits, [1, 1, 1, 2, 2, 2], "at most one commit per half expiry");
 }
 
 #[test]
-fn a_changed_contact_is_committed_at_once() {
+fn a_changed_contact_is_committed_immediately() {
     let mut world = World::new();
     let mut device = Device::new();
     device.sign_in(&mut world);
@@ -120,7 +120,7 @@ fn a_changed_contact_is_committed_at_once() {
 }
 
 #[test]
-fn a_query_changes_nothing_and_lists_all() {
+fn a_query_lists_all_bindings_without_changing_them() {
     let mut world = World::new();
     let mut device =
         Device::with("Contact: <sip:a@h1>, <sip:b@h2>;expires=120\r\nExpires: 600\r\n");
@@ -134,7 +134,7 @@ fn a_query_changes_nothing_and_lists_all() {
 }
 
 #[test]
-fn bindings_end_by_expires_0_by_star_and_by_time() {
+fn bindings_are_removed_by_expires_0_and_by_wildcard() {
     let mut world = World::new();
     let mut device = Device::with("Contact: <sip:a@h1>, <sip:b@h2>\r\nExpires: 600\r\n");
     device.sign_in(&mut world);
@@ -153,7 +153,7 @@ fn bindings_end_by_expires_0_by_star_and_by_time() {
 }
 
 #[test]
-fn too_short_is_423_and_too_long_is_cut() {
+fn a_short_expiry_gets_423_and_a_long_one_is_reduced() {
     let mut world = World::new();
     let mut device = Device::with("Contact: <sip:a@h1>\r\nExpires: 59\r\n");
     let answer = device.sign_in(&mut world);
@@ -165,7 +165,7 @@ fn too_short_is_423_and_too_long_is_cut() {
 }
 
 #[test]
-fn an_older_cseq_fails_also_after_a_refresh_without_a_commit() {
+fn a_lower_cseq_is_rejected_even_after_an_uncommitted_refresh() {
     let mut world = World::new();
     let mut device = Device::new();
     device.sign_in(&mut world);
@@ -178,12 +178,12 @@ fn an_older_cseq_fails_also_after_a_refresh_without_a_commit() {
     let text = device.register();
     assert_eq!(world.answer(&text).status(), Some(200));
     assert_eq!(world.commits, 1, "a refresh");
-    assert_eq!(world.answer(&late).status(), Some(500), "it was sent before the refresh");
+    assert_eq!(world.answer(&late).status(), Some(500), "its CSeq is lower than that of the refresh");
     assert_eq!(world.contacts().len(), 1);
 }
 
 #[test]
-fn a_user_has_so_many_bindings_at_most() {
+fn bindings_per_user_are_limited() {
     for replace_oldest in [true, false] {
         let mut world = World::with(|options| options.bounds.replace_oldest = replace_oldest);
         let mut device = Device::with("Contact: <sip:a@h>\r\n");
@@ -228,7 +228,7 @@ fn a_nonce_count_is_accepted_once() {
     let replayed =
         |event: &Event| matches!(event, Event::Authenticated { outcome: Authentication::Replayed });
     assert!(world.events.iter().any(replayed));
-    // The very same bytes from elsewhere are a replay, too.
+    // Identical bytes from another address are also a replay.
     let mut device = Device::new();
     let text = device.register();
     let challenge = world.answer(&text);
@@ -239,13 +239,14 @@ fn a_nonce_count_is_accepted_once() {
     assert_eq!(
         (first[0].status(), replay[0].status()),
         (Some(500), Some(401)),
-        "CSeq, then replay"
+        "expected 500 for the old CSeq and 401 for the replay"
     );
 }
 
-/// The claim: no two owners accept the same count, whatever was committed and whoever has died.
+/// No two owners accept the same nonce count, regardless of which proposals commit and which node
+/// fails.
 #[test]
-fn no_count_is_accepted_by_two_owners() {
+fn no_nonce_count_is_accepted_by_two_owners() {
     for decide in [Decide::Commit, Decide::CommitInSilence, Decide::Lose] {
         for is_refresh in [false, true] {
             let mut world = World::new();
@@ -272,10 +273,11 @@ fn no_count_is_accepted_by_two_owners() {
                 assert_eq!(answers[0].status(), Some(401), "node {node}");
                 assert_eq!(world.commits, commits);
             }
-            // The device itself is challenged once, with stale=true, or its lost answer is said again.
+            // The real device either gets its lost response again or is challenged once with
+            // stale=true.
             let mut answer = world.answer(&text);
             if answer.status() == Some(401) {
-                assert!(device.challenged(&answer).stale, "no user is asked for a password");
+                assert!(device.challenged(&answer).stale, "the device must not prompt for a password");
                 let text = device.register();
                 answer = world.answer(&text);
             }
@@ -286,7 +288,7 @@ fn no_count_is_accepted_by_two_owners() {
 }
 
 #[test]
-fn the_next_owner_says_the_lost_answer_again() {
+fn a_new_owner_resends_a_lost_response() {
     let mut world = World::new();
     let mut device = Device::new();
     let text = device.register();
@@ -297,11 +299,11 @@ fn the_next_owner_says_the_lost_answer_again() {
     assert!(world.receive(&text).is_empty());
     world.take_over();
     let answer = world.answer(&text);
-    assert_eq!((answer.status(), world.commits), (Some(200), 1), "without another commit");
+    assert_eq!((answer.status(), world.commits), (Some(200), 1), "no second commit is needed");
 }
 
 #[test]
-fn a_deposed_owner_registers_nobody_and_says_nothing() {
+fn a_deposed_owner_neither_registers_nor_responds() {
     let mut world = World::new();
     let mut device = Device::new();
     device.sign_in(&mut world);
@@ -309,13 +311,13 @@ fn a_deposed_owner_registers_nobody_and_says_nothing() {
     let text = device.register();
     world.take_over();
     let answers = world.receive_at(0, PHONE, &text);
-    assert!(answers.is_empty(), "it proposed, and was rejected");
+    assert!(answers.is_empty(), "its proposal was rejected");
     assert_eq!(world.contacts(), ["sip:alice@203.0.113.5:5062"]);
-    assert!(world.receive_at(0, PHONE, &text).is_empty(), "it knows now");
+    assert!(world.receive_at(0, PHONE, &text).is_empty(), "it has dropped the slot");
 }
 
 #[test]
-fn other_domains_and_extensions_are_refused() {
+fn unknown_domains_and_extensions_are_rejected() {
     let mut world = World::new();
     let text = Device::new().register();
     let foreign = text.replace("To: <sip:alice@example.com>", "To: <sip:alice@elsewhere.org>");
@@ -325,7 +327,7 @@ fn other_domains_and_extensions_are_refused() {
 }
 
 #[test]
-fn the_table_of_nonces_is_not_filled_by_strangers() {
+fn failed_authentication_creates_no_replicated_state() {
     let mut world = World::new();
     for _ in 0..1_000 {
         let mut device = Device { password: "wrong password!", ..Device::new() };
@@ -336,7 +338,7 @@ fn the_table_of_nonces_is_not_filled_by_strangers() {
 }
 
 #[test]
-fn a_users_call_is_challenged_with_407_and_is_its_tenants() {
+fn a_users_call_is_challenged_with_407_and_belongs_to_the_users_tenant() {
     let mut world = World::new();
     let fields = "Contact: <sip:alice@203.0.113.5:5062>\r\n";
     let mut device = Device { call_id: "call-1", ..Device::with(fields) };
@@ -348,14 +350,14 @@ fn a_users_call_is_challenged_with_407_and_is_its_tenants() {
     let sent = world.receive(&text);
     let summary: Vec<_> = sent.iter().map(|m| (m.status(), m.request_uri())).collect();
     assert_eq!(summary, [(Some(100), None), (None, Some("sip:+4930123@198.51.100.1:5060"))]);
-    assert!(sent[1].header(HeaderName::ProxyAuthorization).is_none(), "it ends here");
+    assert!(sent[1].header(HeaderName::ProxyAuthorization).is_none(), "credentials are not relayed");
     let state = world.state.0.lock();
     let call = state.calls.values().next().unwrap();
     assert_eq!((call.admission.tenant.as_str(), call.admission.trunk.as_str()), ("acme", "users"));
 }
 
 #[test]
-fn strangers_and_impostors_do_not_call() {
+fn calls_from_foreign_domains_or_with_another_users_identity_get_403() {
     let mut world = World::new();
     let fields = "Contact: <sip:x@203.0.113.5:5062>\r\n";
     let mut device = Device::with(fields);
@@ -366,13 +368,13 @@ fn strangers_and_impostors_do_not_call() {
     device.challenged(&challenge);
     let text = device.invite("sip:bob@example.com");
     let impostor = text.replace("From: <sip:alice@example.com>", "From: <sip:bob@example.com>");
-    assert_eq!(world.answer(&impostor).status(), Some(403), "alice's password, bob's name");
+    assert_eq!(world.answer(&impostor).status(), Some(403), "alice's password with bob's identity");
     assert!(was_refused(&world.events, Refusal::OtherUser));
 }
 
 #[test]
-fn a_call_to_a_user_goes_where_it_is_registered() {
-    // The device is behind a proxy of ours.
+fn a_call_to_a_user_goes_to_the_registered_contact() {
+    // The device is behind a configured edge proxy.
     let edges = ["203.0.113.5", "192.0.2.77"].map(|proxy| proxy.parse().unwrap());
     let mut world = World::with(|options| options.edge_proxies = edges.to_vec());
     let path = "Path: <sip:192.0.2.77:5070;lr>\r\n";
@@ -395,7 +397,7 @@ fn a_call_to_a_user_goes_where_it_is_registered() {
 }
 
 #[test]
-fn the_outcomes_are_told() {
+fn registration_outcomes_are_reported_as_events() {
     let mut world = World::new();
     let mut device = Device::new();
     device.sign_in(&mut world);
@@ -411,9 +413,9 @@ fn the_outcomes_are_told() {
     assert_eq!(told, BTreeMap::from(expected));
 }
 
-/// The leader may answer a proposal before this node has applied it.
+/// The leader may reply to a proposal before this node has applied it.
 #[test]
-fn the_200_waits_until_this_node_has_applied_what_is_committed() {
+fn the_200_waits_until_this_node_has_applied_the_commit() {
     let mut world = World::new();
     let mut device = Device::new();
     let text = device.register();
@@ -422,7 +424,7 @@ fn the_200_waits_until_this_node_has_applied_what_is_committed() {
     world.state.1.store(0, std::sync::atomic::Ordering::Relaxed);
     let text = device.register();
     assert!(world.receive(&text).is_empty());
-    assert!(world.receive(&text).is_empty(), "a retransmission waits, too");
+    assert!(world.receive(&text).is_empty(), "a retransmission also waits");
     world.now += 5;
     world.input(Input::Tick);
     assert!(world.sent.is_empty());
@@ -433,7 +435,8 @@ fn the_200_waits_until_this_node_has_applied_what_is_committed() {
     assert_eq!((statuses, world.commits), (vec![Some(200)], 1));
 }
 
-/// A refresh is measured by what is applied; what is not might have ended the binding.
+/// A refresh is checked against applied state, and an unapplied entry might have removed the
+/// binding.
 #[test]
 fn a_refresh_is_committed_while_this_node_is_behind() {
     let mut world = World::new();
@@ -445,9 +448,9 @@ fn a_refresh_is_committed_while_this_node_is_behind() {
     assert_eq!(world.commits, 2);
 }
 
-/// The outcome of a commit may come while the lease is lost, and nothing may be said then.
+/// A commit may complete while the node has no lease and must not send anything.
 #[test]
-fn what_was_decided_while_the_lease_was_lost_is_answered_when_it_is_said_again() {
+fn a_register_decided_without_a_lease_gets_its_response_on_retransmission() {
     for (decide, commits) in [(Decide::Commit, 1), (Decide::Lose, 1)] {
         let mut world = World::new();
         let mut device = Device::new();
@@ -470,7 +473,7 @@ fn what_was_decided_while_the_lease_was_lost_is_answered_when_it_is_said_again()
 }
 
 #[test]
-fn a_users_call_is_its_tenants_before_the_password_is_looked_at() {
+fn a_users_call_is_attributed_to_its_tenant_before_the_password_is_checked() {
     let mut world = World::new();
     let tenant_of = |world: &World, device: &mut Device, from: &str| {
         let message = Message::parse(device.invite("sip:+4969@example.com").into()).unwrap();
@@ -484,22 +487,23 @@ fn a_users_call_is_its_tenants_before_the_password_is_looked_at() {
         assert_eq!(
             tenant_of(&world, &mut device, PHONE),
             None,
-            "who brings none is asked for some"
+            "a request without credentials is only challenged"
         );
         device.fields = "Proxy-Authorization: Digest x=y\r\n".to_owned();
-        assert_eq!(tenant_of(&world, &mut device, PHONE), None, "it answers nothing");
+        assert_eq!(tenant_of(&world, &mut device, PHONE), None, "the credentials match no challenge");
         device.fields.clear();
         let text = device.register();
         let challenge = world.answer(&text);
         device.challenged(&challenge);
         assert_eq!(tenant_of(&world, &mut device, PHONE), Some(tenant.to_owned()));
-        assert_eq!(tenant_of(&world, &mut device, "203.0.113.66:5060"), None, "heard elsewhere");
+        assert_eq!(tenant_of(&world, &mut device, "203.0.113.66:5060"), None, "the nonce was issued to another address");
     }
 }
 
-/// Whoever forges a source gets nobody into trouble by wrong passwords, and learns nothing from them.
+/// An attacker who spoofs a source address can neither get that address blocked nor learn whether a
+/// password is correct.
 #[test]
-fn wrong_passwords_count_where_their_nonce_was_heard() {
+fn wrong_passwords_count_against_the_address_that_received_the_nonce() {
     const STRANGER: &str = "203.0.113.66:5060";
     let mut world = World::new();
     let counted = |world: &mut World| {
@@ -509,15 +513,15 @@ fn wrong_passwords_count_where_their_nonce_was_heard() {
         });
         heard.map(|address| address.to_string()).collect::<Vec<_>>()
     };
-    // A nonce that the stranger was given, in datagrams that say to come from the phone.
+    // The attacker uses its own nonce in datagrams with the phone's source address.
     let mut stranger = Device { password: "guessed", ..Device::new() };
     let text = stranger.register();
     let challenge = world.receive_at(0, STRANGER, &text).remove(0);
     stranger.challenged(&challenge);
     let text = stranger.register();
     assert!(!stranger.clone().challenged(&world.answer(&text)).stale);
-    assert_eq!(counted(&mut world), ["203.0.113.66"], "it is the stranger's guess");
-    // One that nobody was given, and one that is over: whatever the password, the answer is the same.
+    assert_eq!(counted(&mut world), ["203.0.113.66"], "the failure counts against the attacker");
+    // With a forged or expired nonce, the response does not depend on the password.
     for password in ["guessed", PASSWORD] {
         for over in [false, true] {
             let mut guesser = Device { password, ..stranger.clone() };
@@ -536,7 +540,7 @@ fn wrong_passwords_count_where_their_nonce_was_heard() {
 }
 
 #[test]
-fn the_right_password_counts_only_where_its_nonce_was_heard() {
+fn the_right_password_is_accepted_only_from_the_address_that_received_the_nonce() {
     let (mut world, mut device) = (World::new(), Device::new());
     let text = device.register();
     device.challenged(&world.answer(&text));
@@ -548,7 +552,7 @@ fn the_right_password_counts_only_where_its_nonce_was_heard() {
 }
 
 #[test]
-fn a_user_has_so_many_calls_at_most_and_no_long_messages() {
+fn concurrent_calls_and_message_size_are_limited_per_user() {
     let mut world = World::new();
     let user_calls = NonZeroUsize::new(2).unwrap();
     world.nodes[0].calls.room =
@@ -567,16 +571,16 @@ fn a_user_has_so_many_calls_at_most_and_no_long_messages() {
     };
     assert_eq!(place(&mut world, "c1", "").0, Some(100));
     let long = format!("X-Long: {}\r\n", "x".repeat(8_000)).repeat(3);
-    assert_eq!(place(&mut world, "c2", &long).0, Some(513), "before the password is looked at");
+    assert_eq!(place(&mut world, "c2", &long).0, Some(513), "rejected before authentication");
     assert_eq!(place(&mut world, "c3", "").0, Some(100));
     let (status, text) = place(&mut world, "c4", "");
     assert_eq!(status, Some(503));
-    assert_eq!(world.answer(&text).status(), Some(503), "the same INVITE gets the same answer");
+    assert_eq!(world.answer(&text).status(), Some(503), "a retransmission gets the same response");
     assert_eq!(world.nodes[0].live_calls(), 2);
     world.input(Input::Lost { slot: SLOT });
     assert_eq!(
         format!("{:?}", world.nodes[0].calls.room),
         format!("{:?}", CallRoom::new(RoomOptions { user_calls, ..RoomOptions::default() })),
-        "all is given back"
+        "the whole quota is released"
     );
 }

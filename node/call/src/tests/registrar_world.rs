@@ -1,4 +1,4 @@
-//! Two nodes with one replicated state, and a device that registers at them.
+//! Test driver with two nodes that share replicated state, and a device that registers with them.
 
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicU64;
@@ -54,15 +54,15 @@ impl Directory for Shared {
     }
 }
 
-/// What becomes of proposals.
+/// How the driver handles proposals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decide {
     Commit,
-    /// Committed, but the proposer never hears of it.
+    /// Commits them, but reports the outcome as unknown.
     CommitInSilence,
-    /// Neither.
+    /// Discards them and reports the outcome as unknown.
     Lose,
-    /// They wait for [`World::decide_held`], and nodes for [`World::catch_up`].
+    /// Holds proposals until [`World::decide_held`] and read barriers until [`World::catch_up`].
     Hold,
 }
 
@@ -70,14 +70,14 @@ pub(super) struct World {
     pub(super) now: u64,
     pub(super) index: u64,
     pub(super) state: Shared,
-    /// The engine of each node; the one that owns the slot first.
+    /// One engine per node. The first initially owns the slot.
     pub(super) nodes: Vec<CallEngine>,
     pub(super) owner: usize,
     pub(super) epoch: u64,
     pub(super) sent: Vec<(Flow, Message)>,
     pub(super) events: Vec<Event>,
     pub(super) held: Vec<(u64, Register)>,
-    /// Requests that wait until a node has caught up.
+    /// Pending read barriers, as node index and ticket.
     pub(super) behind: Vec<(usize, u64)>,
     pub(super) decide: Decide,
     pub(super) commits: usize,
@@ -191,7 +191,7 @@ impl World {
         self.input(Input::Gained { slot: SLOT, epoch: Epoch(self.epoch), calls });
     }
 
-    /// The other node takes the slot over; this one knows nothing of it yet.
+    /// Moves the slot to the other node without notifying the current owner.
     pub(super) fn take_over(&mut self) {
         let to = NodeId(if self.owner == 0 { 2 } else { 1 });
         let moves = vec![SlotMove { slot: SLOT, expected: Epoch(self.epoch), to }];
@@ -229,7 +229,7 @@ impl World {
         }
     }
 
-    /// The nodes have applied what is committed, or do not get to it.
+    /// Completes all pending read barriers. They fail unless `is_current` is true.
     pub(super) fn catch_up(&mut self, is_current: bool) {
         for (node, ticket) in std::mem::take(&mut self.behind) {
             self.input_at(node, Input::CaughtUp { ticket, is_current });
@@ -263,7 +263,7 @@ impl World {
         std::mem::take(&mut self.sent).into_iter().map(|(_, message)| message).collect()
     }
 
-    /// The one answer to a request.
+    /// Delivers a request and returns its only response.
     pub(super) fn answer(&mut self, text: &str) -> Message {
         let mut answers = self.receive(text);
         assert_eq!(answers.len(), 1, "{answers:?}");
@@ -277,7 +277,7 @@ impl World {
     }
 }
 
-/// A device that registers: what tells its requests apart.
+/// A device that registers and places calls.
 #[derive(Clone, Debug)]
 pub(super) struct Device {
     pub(super) user: &'static str,
@@ -287,7 +287,7 @@ pub(super) struct Device {
     pub(super) branch: u32,
     pub(super) challenge: Option<Challenge>,
     pub(super) nc: u32,
-    /// Header fields of its REGISTERs.
+    /// Additional header fields for its requests.
     pub(super) fields: String,
 }
 
@@ -344,7 +344,7 @@ impl Device {
         text
     }
 
-    /// Takes a challenge in.
+    /// Stores the challenge in a 401 or 407 for use in later requests.
     pub(super) fn challenged(&mut self, answer: &Message) -> &Challenge {
         let values = answer
             .header_values(HeaderName::WwwAuthenticate)
@@ -354,7 +354,7 @@ impl Device {
         self.challenge.as_ref().unwrap()
     }
 
-    /// Registers as devices do: once without credentials, once with.
+    /// Registers as a real device does: first without credentials, then with them.
     pub(super) fn sign_in(&mut self, world: &mut World) -> Message {
         let text = self.register();
         let answer = world.answer(&text);

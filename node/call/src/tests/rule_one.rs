@@ -1,5 +1,5 @@
-//! One test per row of the table in docs/architecture/commit.md: while the proposal is undecided
-//! nothing is said, and when its node dies after the commit, the next owner says it.
+//! Commit before you speak, tested for each kind of message: nothing is sent while the proposal is
+//! undecided, and if the node crashes after the commit, the new owner sends the message.
 
 use holdline_model::{Disposition, Phase, Rejection, Reply};
 
@@ -8,30 +8,30 @@ use crate::{DropReason, Event, Input};
 
 const SILENCE: Vec<String> = Vec::new();
 
-/// Waits until the paced resends of a takeover are out.
+/// Waits for the rate-limited retransmissions after a takeover and returns their summaries.
 fn settle(world: &mut World) -> Vec<String> {
     world.pass(10);
     world.summaries()
 }
 
 #[test]
-fn nothing_is_said_about_an_invite_before_its_admission() {
+fn nothing_is_sent_for_an_invite_before_its_admission_commits() {
     let mut world = World::new();
     world.decide = Decide::Withhold;
     world.receive(caller(), invite("1"));
     world.receive(caller(), invite("1"));
     world.pass(5_000);
     assert_eq!(world.summaries(), SILENCE);
-    assert_eq!(world.held.len(), 1, "repetitions are absorbed");
+    assert_eq!(world.held.len(), 1, "retransmissions are absorbed");
     world.commit_held_in_silence();
     world.take_over();
     assert_eq!(settle(&mut world), ["INVITE > target0"]);
     world.receive(caller(), invite("1"));
-    assert_eq!(world.summaries(), ["100 INVITE > caller"], "the caller is told when it asks again");
+    assert_eq!(world.summaries(), ["100 INVITE > caller"], "the caller gets a 100 when it retransmits");
 }
 
 #[test]
-fn nobody_is_rung_for_a_caller_who_has_given_up_before_the_admission() {
+fn no_target_is_invited_if_the_caller_times_out_before_the_admission_commits() {
     let mut world = World::new();
     world.decide = Decide::Withhold;
     world.receive(caller(), invite("1"));
@@ -43,7 +43,7 @@ fn nobody_is_rung_for_a_caller_who_has_given_up_before_the_admission() {
 }
 
 #[test]
-fn an_invite_lost_before_its_commit_is_a_new_call_for_the_next_owner() {
+fn an_uncommitted_invite_is_a_new_call_for_the_new_owner() {
     let mut world = World::new();
     world.decide = Decide::Withhold;
     world.receive(caller(), invite("1"));
@@ -53,7 +53,7 @@ fn an_invite_lost_before_its_commit_is_a_new_call_for_the_next_owner() {
 }
 
 #[test]
-fn the_next_target_is_tried_by_the_next_owner() {
+fn a_new_owner_tries_the_next_target() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+49", SDP));
     let first = world.the("INVITE > target0").message();
@@ -65,11 +65,11 @@ fn the_next_target_is_tried_by_the_next_owner() {
     world.take_over();
     assert_eq!(settle(&mut world), ["INVITE > target1"]);
     world.receive(target(0), response(&first, 503, ""));
-    assert_eq!(world.summaries(), ["ACK > target0"], "the first target repeats until then");
+    assert_eq!(world.summaries(), ["ACK > target0"], "the first target's retransmission is acknowledged");
 }
 
 #[test]
-fn early_media_is_relayed_by_the_next_owner() {
+fn a_new_owner_relays_early_media() {
     let mut world = World::new();
     let invite = world.inviting();
     world.decide = Decide::Withhold;
@@ -82,7 +82,7 @@ fn early_media_is_relayed_by_the_next_owner() {
 }
 
 #[test]
-fn a_cancel_is_carried_out_by_the_next_owner() {
+fn a_new_owner_completes_a_cancel() {
     let mut world = World::new();
     world.ringing();
     world.decide = Decide::Withhold;
@@ -98,7 +98,7 @@ fn a_cancel_is_carried_out_by_the_next_owner() {
 }
 
 #[test]
-fn an_answer_is_relayed_by_the_next_owner() {
+fn a_new_owner_relays_the_answer() {
     let mut world = World::new();
     let invite = world.ringing();
     world.decide = Decide::Withhold;
@@ -111,7 +111,7 @@ fn an_answer_is_relayed_by_the_next_owner() {
 }
 
 #[test]
-fn a_late_offers_ack_is_passed_on_by_the_next_owner_when_the_callee_asks() {
+fn a_new_owner_relays_a_late_offer_ack_when_the_callee_retransmits() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+1555", ""));
     let invite = world.the("INVITE > target0").message();
@@ -128,7 +128,7 @@ fn a_late_offers_ack_is_passed_on_by_the_next_owner_when_the_callee_asks() {
 }
 
 #[test]
-fn a_failure_is_relayed_by_the_next_owner() {
+fn a_new_owner_relays_a_failure() {
     let mut world = World::new();
     let invite = world.ringing();
     world.decide = Decide::Withhold;
@@ -143,7 +143,7 @@ fn a_failure_is_relayed_by_the_next_owner() {
 }
 
 #[test]
-fn a_bye_is_carried_out_by_the_next_owner() {
+fn a_new_owner_completes_a_bye() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.decide = Decide::Withhold;
@@ -160,7 +160,7 @@ fn a_bye_is_carried_out_by_the_next_owner() {
 }
 
 #[test]
-fn an_undecided_proposal_is_made_again_unchanged() {
+fn an_undecided_proposal_is_retried_unchanged() {
     let mut world = World::new();
     world.decide = Decide::Withhold;
     world.receive(caller(), invite("1"));
@@ -192,7 +192,7 @@ fn an_undecided_proposal_that_was_committed_takes_effect_once() {
 }
 
 #[test]
-fn a_deposed_owner_says_nothing_more() {
+fn a_deposed_owner_sends_nothing() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.decide = Decide::Withhold;
@@ -212,7 +212,7 @@ fn a_deposed_owner_says_nothing_more() {
 }
 
 #[test]
-fn without_a_lease_nothing_is_sent_proposed_or_taken() {
+fn without_a_lease_nothing_is_sent_proposed_or_accepted() {
     let mut world = World::new();
     let (_, ok) = world.answered();
     world.input(Input::Suspended(true));
@@ -225,13 +225,13 @@ fn without_a_lease_nothing_is_sent_proposed_or_taken() {
     assert!(world.held.is_empty());
     assert!(world.events.contains(&Event::Dropped { reason: DropReason::Suspended }));
     world.input(Input::Suspended(false));
-    assert_eq!(world.summaries(), ["200 INVITE > caller"], "what was due is done");
+    assert_eq!(world.summaries(), ["200 INVITE > caller"], "overdue timers fire");
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
     assert_eq!(world.record().phase, Phase::Confirmed);
 }
 
 #[test]
-fn a_hang_up_that_was_decided_without_a_lease_is_told_when_it_is_held_again() {
+fn a_bye_committed_without_a_lease_is_relayed_when_the_lease_returns() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.decide = Decide::Withhold;
@@ -245,7 +245,7 @@ fn a_hang_up_that_was_decided_without_a_lease_is_told_when_it_is_held_again() {
 }
 
 #[test]
-fn what_was_decided_without_a_lease_is_acted_upon_and_not_proposed_again() {
+fn a_decision_received_without_a_lease_is_applied_and_not_proposed_again() {
     let mut world = World::new();
     let invite = world.ringing();
     world.decide = Decide::Withhold;
@@ -260,5 +260,5 @@ fn what_was_decided_without_a_lease_is_acted_upon_and_not_proposed_again() {
     let sent = world.summaries();
     assert_eq!(sent.first().map(String::as_str), Some("200 INVITE > caller"), "{sent:?}");
     assert!(sent.contains(&"ACK > target0".to_owned()), "{sent:?}");
-    assert_eq!(world.proposed, proposed, "once is enough");
+    assert_eq!(world.proposed, proposed, "no second proposal");
 }

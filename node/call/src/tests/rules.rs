@@ -1,4 +1,5 @@
-//! Number rules, header rules and barrings in calls; and what a call keeps when the configuration changes.
+//! Number rules, header rules and call barring, and how calls behave when the configuration
+//! changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,8 @@ fn numbers(pattern: &str) -> Option<NumberSet> {
     Some([pattern].into_iter().collect())
 }
 
-/// The PBX dials as in Germany. Carrier A wants a prefix, our domain and header fields; carrier B national numbers.
+/// Returns routing in which the PBX uses German dialing, carrier A needs a prefix, our domain and
+/// extra headers, and carrier B needs national numbers.
 fn version(version: u64, change: impl FnOnce(&mut Vec<Trunk>)) -> Arc<Routing> {
     let mut trunks = routing().trunks().to_vec();
     let both =
@@ -90,7 +92,7 @@ fn uris(invite: &Message) -> [&str; 3] {
 const PAI: &str = "P-Asserted-Identity";
 
 #[test]
-fn each_trunk_gets_its_own_invite_though_the_next_owner_has_no_such_trunks() {
+fn per_trunk_invites_survive_takeover_by_a_node_without_those_trunks() {
     let mut world = ruled(|_| {});
     let first = calling(&mut world);
     assert_eq!(
@@ -121,7 +123,7 @@ fn each_trunk_gets_its_own_invite_though_the_next_owner_has_no_such_trunks() {
     let answer = String::from_utf8(response(&second, 200, SDP).to_vec()).unwrap();
     world.receive(target(1), answer.replace("X-Callee: kept", "P-Asserted-Identity: <tel:1>"));
     let ok = world.the("200 INVITE > caller").message();
-    assert_eq!(values(&ok, PAI), ["<tel:1>"], "the trunk is believed as it was");
+    assert_eq!(values(&ok, PAI), ["<tel:1>"], "the trunk keeps its original trust level");
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
     world.receive(target(0), response(&first, 503, ""));
     assert_eq!(world.the("ACK > target0").message().from().raw, first.from().raw);
@@ -138,7 +140,7 @@ fn each_trunk_gets_its_own_invite_though_the_next_owner_has_no_such_trunks() {
 }
 
 #[test]
-fn what_is_refused_has_its_status_and_a_record_that_says_why_whoever_answers() {
+fn a_rejected_call_keeps_its_status_and_cdr_reason_across_takeover() {
     let large = format!("X-Custom: {}\r\n", "x".repeat(3_000)).repeat(3);
     for (from, to, fields, status, why) in [
         ("030555", "0900123", "", 603, "barred by premium: fraud"),
@@ -158,7 +160,7 @@ fn what_is_refused_has_its_status_and_a_record_that_says_why_whoever_answers() {
 }
 
 #[test]
-fn a_number_that_may_not_be_shown_is_replaced_everywhere_or_keeps_the_call_from_that_trunk() {
+fn a_disallowed_caller_id_is_replaced_everywhere_or_excludes_the_trunk() {
     let mut world =
         ruled(|trunks| trunks[0].policy.inbound.default_caller_id = Some("+49300".into()));
     let forged = "P-Asserted-Identity: <tel:+1911>, <tel:030556>\r\nRemote-Party-ID: \"Bank\" <sip:+1911@h>;screen=yes\r\n";
@@ -177,7 +179,7 @@ fn a_number_that_may_not_be_shown_is_replaced_everywhere_or_keeps_the_call_from_
 }
 
 #[test]
-fn no_rule_stands_in_the_way_of_an_emergency_call() {
+fn rules_never_block_an_emergency_call() {
     for from in ["030666", "040555"] {
         let mut world = ruled(|trunks| {
             trunks[0].policy.inbound.callee = trunks[1].policy.outbound.callee.clone();
@@ -193,7 +195,7 @@ fn no_rule_stands_in_the_way_of_an_emergency_call() {
 }
 
 #[test]
-fn no_trunk_is_left_out_for_112_though_nobody_has_configured_it() {
+fn caller_id_rules_exclude_no_trunk_for_112_even_if_it_is_not_configured() {
     let mut world = ruled(|trunks| {
         trunks[1].policy.outbound = Rules { caller_ids: numbers("+1*"), ..Rules::default() };
     });
@@ -202,7 +204,7 @@ fn no_trunk_is_left_out_for_112_though_nobody_has_configured_it() {
 }
 
 #[test]
-fn a_long_number_is_barred_though_it_begins_like_one_of_emergency() {
+fn a_long_number_with_an_emergency_prefix_is_still_barred() {
     for (to, said) in [("1100", "INVITE > target0"), ("110123456789", "607 INVITE > caller")] {
         let mut world = ruled(|_| {});
         dial(&mut world, "030666", to, "");
@@ -211,7 +213,7 @@ fn a_long_number_is_barred_though_it_begins_like_one_of_emergency() {
 }
 
 #[test]
-fn a_long_number_is_translated_though_it_begins_like_one_of_emergency() {
+fn a_long_number_with_an_emergency_prefix_is_still_translated() {
     let edit = NumberEdit::Splice { strip: 3, prepend: "+49".into() };
     let mut world = ruled(|trunks| trunks[0].policy.inbound.callee[0].edit = edit);
     dial(&mut world, "030555", "110900123", "");
@@ -219,7 +221,7 @@ fn a_long_number_is_translated_though_it_begins_like_one_of_emergency() {
 }
 
 #[test]
-fn other_percentages_move_as_many_old_calls_as_they_differ_by() {
+fn changing_weights_moves_a_proportional_share_of_replayed_calls() {
     let mut world = ruled(|_| {});
     let invite = calling(&mut world);
     world.receive(target(0), response(&invite, 486, ""));
@@ -253,7 +255,7 @@ fn other_percentages_move_as_many_old_calls_as_they_differ_by() {
 }
 
 #[test]
-fn a_redirection_is_no_way_around_a_barring() {
+fn a_redirect_cannot_bypass_barring() {
     for contact in ["tel:+49900123", "tel:0900123", "sip:0049900123@198.51.100.2"] {
         let mut world = ruled(|_| {});
         let invite = calling(&mut world);
@@ -266,7 +268,7 @@ fn a_redirection_is_no_way_around_a_barring() {
 }
 
 #[test]
-fn a_redirection_after_a_change_is_another_call() {
+fn a_redirect_after_a_configuration_change_starts_a_new_call() {
     for (then, versions) in [(1, vec![1]), (2, vec![1, 2])] {
         let mut world = ruled(|_| {});
         dial(&mut world, "030555", "001555", "");
@@ -288,7 +290,7 @@ fn a_redirection_after_a_change_is_another_call() {
 }
 
 #[test]
-fn a_trunk_that_was_removed_is_not_taken_for_a_user_who_may_call_anywhere() {
+fn a_removed_trunk_is_not_treated_as_an_unrestricted_user() {
     let mut world = ruled(|_| {});
     let invite = calling(&mut world);
     world.engine.set_routing(version(2, |trunks| drop(trunks.remove(0))));
@@ -314,7 +316,7 @@ fn tested(to: &str) -> TestedCall {
 }
 
 #[test]
-fn a_route_test_says_what_a_call_does_and_spends_no_trial() {
+fn a_route_test_explains_the_call_without_using_a_trial_call() {
     let trials = TrunkTrials::new(1);
     let health = TrunkHealth {
         state: TrunkState::Recovering(trials.clone()),

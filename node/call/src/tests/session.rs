@@ -1,4 +1,4 @@
-//! Changes of the session and other requests that go through, message by message.
+//! Session changes and other relayed in-dialog requests.
 
 use holdline_model::{CallChange, HangupBy, Side};
 use holdline_sip::message::Message;
@@ -8,7 +8,7 @@ use super::was_refused;
 use crate::Refusal;
 
 #[test]
-fn a_reinvite_is_passed_on_at_once_with_the_next_number_and_our_identities() {
+fn a_reinvite_is_relayed_immediately_with_the_next_cseq_and_our_identifiers() {
     let mut world = World::new();
     let (_, passed) = reinviting(&mut world);
     assert_eq!(passed.cseq().number, 2);
@@ -20,7 +20,7 @@ fn a_reinvite_is_passed_on_at_once_with_the_next_number_and_our_identities() {
 }
 
 #[test]
-fn its_2xx_is_committed_before_it_is_relayed_and_acknowledged() {
+fn a_2xx_to_a_reinvite_is_committed_before_it_is_relayed_and_acknowledged() {
     let mut world = World::new();
     let (ok, passed) = reinviting(&mut world);
     world.decide = Decide::Withhold;
@@ -30,16 +30,16 @@ fn its_2xx_is_committed_before_it_is_relayed_and_acknowledged() {
     assert_eq!(world.summaries(), ["200 INVITE > caller", "ACK > target0"]);
     world.decide = Decide::Commit;
     world.pass(500);
-    assert_eq!(world.summaries(), ["200 INVITE > caller"], "until its ACK comes");
+    assert_eq!(world.summaries(), ["200 INVITE > caller"], "retransmitted until acknowledged");
     world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
     world.pass(10_000);
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.receive(target(0), response(&passed, 200, SDP));
-    assert_eq!(world.summaries(), ["ACK > target0"], "whose ACK was lost");
+    assert_eq!(world.summaries(), ["ACK > target0"], "a retransmitted 2xx is acknowledged again");
 }
 
 #[test]
-fn a_failure_of_it_leaves_the_session_as_it_was() {
+fn a_failed_reinvite_leaves_the_session_unchanged() {
     let mut world = World::new();
     let (ok, passed) = reinviting(&mut world);
     let before = world.record().answer.clone();
@@ -50,11 +50,11 @@ fn a_failure_of_it_leaves_the_session_as_it_was() {
     world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
     world.pass(5_000);
     assert_eq!(world.summaries(), Vec::<String>::new());
-    assert!(world.state.cdrs.is_empty(), "the call goes on");
+    assert!(world.state.cdrs.is_empty(), "the call continues");
 }
 
 #[test]
-fn a_late_copy_of_one_that_is_over_is_absorbed_before_its_ack_is_committed() {
+fn a_late_copy_of_a_completed_reinvite_is_absorbed_before_its_ack_is_committed() {
     let mut world = World::with(|options| {
         options.note_every = std::time::Duration::from_secs(60);
     });
@@ -64,7 +64,7 @@ fn a_late_copy_of_one_that_is_over_is_absorbed_before_its_ack_is_committed() {
     world.sent();
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
     assert_eq!(world.summaries(), Vec::<String>::new());
-    // The next one goes through, and a copy of the first is still known.
+    // The next re-INVITE is relayed, and a copy of the first is still recognized.
     world.receive(caller(), request_from_caller("INVITE", 3, &ok, SDP));
     world.the("INVITE > target0");
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
@@ -72,14 +72,14 @@ fn a_late_copy_of_one_that_is_over_is_absorbed_before_its_ack_is_committed() {
 }
 
 #[test]
-fn a_2xx_moves_the_remote_target() {
+fn a_2xx_updates_the_remote_target() {
     let mut world = World::new();
     let (ok, passed) = reinviting(&mut world);
     let answer = String::from_utf8(response(&passed, 200, SDP).to_vec()).unwrap();
     let elsewhere = answer.replace("<sip:bob@198.51.100.1:5060>", "<sip:bob@198.51.100.99:5090>");
     world.receive(target(0), elsewhere);
     let sent = world.sent();
-    assert_eq!(sent[1].to.to_string(), "198.51.100.99:5090", "the ACK goes there already");
+    assert_eq!(sent[1].to.to_string(), "198.51.100.99:5090", "the ACK already uses the new target");
     world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
     world.receive(caller(), request_from_caller("BYE", 3, &ok, ""));
     let bye = world.sent().into_iter().find(|sent| sent.message().is_request()).unwrap();
@@ -103,7 +103,7 @@ fn a_late_offer_is_answered_by_the_senders_ack() {
 }
 
 #[test]
-fn one_that_crosses_is_491_and_one_that_overlaps_is_500_with_retry_after() {
+fn a_crossing_reinvite_gets_491_and_an_overlapping_one_gets_500_with_retry_after() {
     let mut world = World::new();
     let (invite, ok) = world.up();
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
@@ -117,7 +117,7 @@ fn one_that_crosses_is_491_and_one_that_overlaps_is_500_with_retry_after() {
 }
 
 #[test]
-fn one_that_was_refused_stays_refused_when_it_is_repeated_later() {
+fn a_retransmission_of_a_rejected_reinvite_is_rejected_again() {
     let mut world = World::new();
     let (invite, ok) = world.up();
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
@@ -128,7 +128,7 @@ fn one_that_was_refused_stays_refused_when_it_is_repeated_later() {
     world.receive(target(0), response(&passed, 200, SDP));
     world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
     world.sent();
-    // Nothing speaks against it any more, but its sender may have heard the 491.
+    // The glare is over, but the sender may already have received the 491.
     world.receive(target(0), crossing);
     assert_eq!(world.the("491 INVITE > target0").bytes, refusal);
     world.receive(target(0), request_from_callee("INVITE", 2, &invite));
@@ -136,13 +136,13 @@ fn one_that_was_refused_stays_refused_when_it_is_repeated_later() {
 }
 
 #[test]
-fn nothing_is_said_of_one_that_takes_long_before_it_is_committed() {
+fn a_slow_reinvite_is_committed_before_a_provisional_response_is_sent() {
     let mut world = World::with(|options| {
         options.note_every = std::time::Duration::from_millis(250);
     });
     let (ok, passed) = reinviting(&mut world);
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
-    assert_eq!(world.summaries(), Vec::<String>::new(), "its sender goes on repeating it");
+    assert_eq!(world.summaries(), Vec::<String>::new(), "no response, so that the sender keeps retransmitting");
     world.decide = Decide::Withhold;
     world.receive(target(0), response(&passed, 180, ""));
     assert_eq!(world.summaries(), Vec::<String>::new());
@@ -152,7 +152,7 @@ fn nothing_is_said_of_one_that_takes_long_before_it_is_committed() {
 }
 
 #[test]
-fn the_next_owner_resends_a_committed_one_byte_for_byte() {
+fn a_new_owner_retransmits_a_committed_reinvite_byte_for_byte() {
     let mut world = World::new();
     let (ok, passed) = reinviting(&mut world);
     world.receive(target(0), response(&passed, 180, ""));
@@ -166,7 +166,7 @@ fn the_next_owner_resends_a_committed_one_byte_for_byte() {
 }
 
 #[test]
-fn the_next_owner_passes_on_the_very_same_request_when_it_is_repeated() {
+fn a_new_owner_relays_a_retransmitted_request_with_identical_bytes() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("INFO", 5, &ok, ""));
@@ -177,11 +177,11 @@ fn the_next_owner_passes_on_the_very_same_request_when_it_is_repeated() {
     assert_eq!(world.the("INFO > target0").message(), first);
     world.receive(target(0), response(&first, 200, ""));
     assert_eq!(world.summaries(), ["200 INFO > caller"]);
-    assert_eq!(world.proposed, proposed, "that costs no commit");
+    assert_eq!(world.proposed, proposed, "no commit is needed");
 }
 
 #[test]
-fn a_repeated_request_is_absorbed_and_then_answered_again() {
+fn a_retransmitted_request_is_absorbed_while_pending_and_then_gets_the_same_response() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("INFO", 2, &ok, ""));
@@ -195,7 +195,7 @@ fn a_repeated_request_is_absorbed_and_then_answered_again() {
 }
 
 #[test]
-fn a_481_to_a_change_ends_the_call_with_a_bye_to_its_sender() {
+fn a_481_to_a_reinvite_ends_the_call_with_a_bye_to_its_sender() {
     let mut world = World::new();
     let (ok, passed) = reinviting(&mut world);
     world.receive(target(0), response(&passed, 481, ""));
@@ -207,7 +207,7 @@ fn a_481_to_a_change_ends_the_call_with_a_bye_to_its_sender() {
 }
 
 #[test]
-fn our_bye_takes_a_number_above_all_that_went_through() {
+fn our_bye_uses_a_cseq_above_all_relayed_requests() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("INFO", 40, &ok, ""));
@@ -218,7 +218,7 @@ fn our_bye_takes_a_number_above_all_that_went_through() {
 }
 
 #[test]
-fn the_next_owners_bye_stays_above_numbers_that_are_not_committed() {
+fn a_new_owners_bye_uses_a_cseq_above_uncommitted_requests() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("INFO", 900, &ok, ""));
@@ -231,7 +231,7 @@ fn the_next_owners_bye_stays_above_numbers_that_are_not_committed() {
 }
 
 #[test]
-fn a_number_that_runs_far_ahead_is_committed_first() {
+fn a_large_cseq_jump_is_committed_before_the_request_is_relayed() {
     let mut world = World::new();
     let (invite, _) = world.up();
     world.decide = Decide::Withhold;
@@ -246,7 +246,7 @@ fn a_number_that_runs_far_ahead_is_committed_first() {
 }
 
 #[test]
-fn requests_that_go_through_are_bounded() {
+fn pending_relayed_requests_are_bounded() {
     let mut world = World::new();
     let (_, ok) = world.up();
     for cseq in 2..10 {
@@ -259,13 +259,13 @@ fn requests_that_go_through_are_bounded() {
 }
 
 #[test]
-fn a_cancelled_change_is_cancelled_at_the_other_side() {
+fn a_cancel_for_a_reinvite_is_relayed() {
     let mut world = World::new();
     let (ok, passed) = reinviting(&mut world);
     let cancel = request_from_caller("INVITE", 2, &ok, "").replace("INVITE sip", "CANCEL sip");
     let cancel = cancel.replace("2 INVITE", "2 CANCEL");
     world.receive(caller(), cancel);
-    assert_eq!(world.summaries(), ["200 CANCEL > caller"], "nothing answered yet");
+    assert_eq!(world.summaries(), ["200 CANCEL > caller"], "the CANCEL waits for a provisional response");
     world.receive(target(0), response(&passed, 180, ""));
     assert_eq!(world.summaries(), ["CANCEL > target0", "180 INVITE > caller"]);
     world.receive(target(0), response(&passed, 487, ""));
@@ -285,7 +285,7 @@ fn an_update_is_relayed_when_its_2xx_is_committed() {
     assert_eq!(world.the("200 UPDATE > caller").message().body(), SDP.as_bytes());
 }
 
-/// A 183 with SDP that is reliable at the callee.
+/// Returns a reliable 183 with SDP from the callee.
 fn reliable(invite: &Message, rseq: u32) -> String {
     let text = String::from_utf8(response(invite, 183, SDP).to_vec()).unwrap();
     let more = format!("Require: 100rel\r\nRSeq: {rseq}\r\nServer: theirs\r\nX-Callee: ");
@@ -298,15 +298,15 @@ fn prack(early: &Message, rack: &str) -> String {
 }
 
 #[test]
-fn a_reliable_answer_and_its_prack_are_renumbered_between_the_legs() {
+fn rseq_and_rack_are_renumbered_between_legs() {
     let mut world = World::new();
     let invite = world.inviting();
     world.receive(target(0), reliable(&invite, 77));
     let early = world.the("183 INVITE > caller").message();
     assert_eq!((early.rseq(), early.require()), (Some(1), vec!["100rel"]));
-    assert!(values(&early, "Server").is_empty(), "what it runs on is its own");
+    assert!(values(&early, "Server").is_empty(), "the callee's Server header is removed");
     world.receive(target(0), reliable(&invite, 77));
-    assert_eq!(world.summaries(), ["183 INVITE > caller"], "the callee's repetitions drive ours");
+    assert_eq!(world.summaries(), ["183 INVITE > caller"], "the callee's retransmissions drive ours");
     world.receive(caller(), prack(&early, "1 1 INVITE"));
     let passed = world.the("PRACK > target0").message();
     assert_eq!(values(&passed, "RAck"), ["77 1 INVITE"]);
@@ -318,11 +318,11 @@ fn a_reliable_answer_and_its_prack_are_renumbered_between_the_legs() {
     assert_eq!(world.summaries(), ["200 PRACK > caller"]);
     world.decide = Decide::Commit;
     world.receive(target(0), reliable(&invite, 77));
-    assert_eq!(world.summaries(), Vec::<String>::new(), "it is acknowledged");
+    assert_eq!(world.summaries(), Vec::<String>::new(), "the response is already acknowledged");
 }
 
 #[test]
-fn a_prack_that_matches_nothing_is_481() {
+fn an_unmatched_prack_gets_481() {
     let mut world = World::new();
     let invite = world.inviting();
     world.receive(target(0), reliable(&invite, 77));
@@ -335,7 +335,7 @@ fn a_prack_that_matches_nothing_is_481() {
 }
 
 #[test]
-fn to_a_caller_that_cannot_it_is_not_relayed_as_a_reliable_one() {
+fn a_reliable_response_is_relayed_unreliably_to_a_caller_without_100rel() {
     let mut world = World::new();
     world.receive(caller(), super::driver::invite("1").replace("100rel, ", ""));
     let invite = world.the("INVITE > target0").message();
@@ -345,7 +345,7 @@ fn to_a_caller_that_cannot_it_is_not_relayed_as_a_reliable_one() {
 }
 
 #[test]
-fn a_session_that_nobody_refreshes_expires_and_a_refresh_moves_its_end() {
+fn a_refresh_extends_the_session_and_an_unrefreshed_session_expires() {
     let mut world = World::new();
     let timed = |answer: bytes::Bytes| {
         let text = String::from_utf8(answer.to_vec()).unwrap();
@@ -364,14 +364,14 @@ fn a_session_that_nobody_refreshes_expires_and_a_refresh_moves_its_end() {
     assert_eq!(world.summaries(), ["200 UPDATE > caller"]);
     world.take_over();
     world.pass(89_000);
-    assert_eq!(world.summaries(), Vec::<String>::new(), "the deadline is the replicated one");
+    assert_eq!(world.summaries(), Vec::<String>::new(), "the new owner uses the replicated deadline");
     world.pass(1_000);
     assert_eq!(world.summaries(), ["BYE > target0", "BYE > caller"]);
     assert_eq!(world.cdr().cause.text.as_str(), "session expired");
 }
 
 #[test]
-fn a_warning_goes_out_in_our_name() {
+fn a_relayed_warning_names_the_switch_as_its_agent() {
     let mut world = World::new();
     let (_, passed) = reinviting(&mut world);
     let text = String::from_utf8(response(&passed, 488, "").to_vec()).unwrap();
@@ -382,7 +382,7 @@ fn a_warning_goes_out_in_our_name() {
 }
 
 #[test]
-fn changes_without_end_are_refused_and_a_hang_up_is_not() {
+fn excessive_session_changes_are_rejected_but_bye_is_accepted() {
     for method in ["INVITE", "UPDATE"] {
         let mut world = World::new();
         let (_, ok) = world.up();

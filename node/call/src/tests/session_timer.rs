@@ -1,4 +1,4 @@
-//! Session timers in which the switch takes part, and none.
+//! Session timers (RFC 4028) in the `Insert` and `Off` modes.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ fn world(mode: SessionTimer) -> World {
     })
 }
 
-/// The caller's INVITE, which knows of timers or not.
+/// Returns the caller's INVITE, with or without session timer support.
 fn invite_with(knows: bool, fields: &str) -> String {
     let known = if knows { "100rel, timer, histinfo" } else { "100rel, histinfo" };
     let text = invite("1").replace("100rel, timer, histinfo", known);
@@ -35,7 +35,7 @@ fn none(message: &Message, name: &str) -> bool {
 const AGREED: &str = "Require: timer\r\nSession-Expires: 300;refresher=uas\r\n";
 
 #[test]
-fn a_callee_that_knows_of_timers_refreshes_for_a_caller_that_does_not() {
+fn the_callee_refreshes_when_only_it_supports_timers() {
     let mut world = world(SessionTimer::Insert);
     world.receive(caller(), invite_with(false, ""));
     let out = world.the("INVITE > target0").message();
@@ -47,7 +47,7 @@ fn a_callee_that_knows_of_timers_refreshes_for_a_caller_that_does_not() {
     assert!(none(&ok, "Session-Expires") && none(&ok, "Require"));
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
     world.pass(200_000);
-    // Its refresh goes through, and the caller's 2xx gets what the caller cannot say.
+    // The refresh is relayed, and the switch adds the timer headers that the caller's 2xx lacks.
     let fields = "Supported: timer\r\nSession-Expires: 300;refresher=uac\r\nMax-Forwards";
     let refresh = request_from_callee("UPDATE", 5, &out).replace("Max-Forwards", fields);
     world.receive(target(0), refresh);
@@ -56,7 +56,7 @@ fn a_callee_that_knows_of_timers_refreshes_for_a_caller_that_does_not() {
     let answer = world.the("200 UPDATE > target0").message();
     assert_eq!(values(&answer, "Session-Expires"), ["300;refresher=uac"]);
     assert_eq!(values(&answer, "Require"), ["timer"]);
-    // It is committed: another node ends the call when nobody refreshes it any more.
+    // The deadline is committed, so a new owner ends the call when refreshes stop.
     world.take_over();
     world.pass(299_000);
     assert_eq!(world.engine.live_calls(), 1);
@@ -65,7 +65,7 @@ fn a_callee_that_knows_of_timers_refreshes_for_a_caller_that_does_not() {
 }
 
 #[test]
-fn a_caller_that_knows_of_timers_refreshes_for_a_callee_that_does_not() {
+fn the_caller_refreshes_when_only_it_supports_timers() {
     for (fields, seconds) in [("Session-Expires: 240\r\n", "240"), ("", "600")] {
         let mut world = world(SessionTimer::Insert);
         world.receive(caller(), invite_with(true, fields));
@@ -80,12 +80,12 @@ fn a_caller_that_knows_of_timers_refreshes_for_a_callee_that_does_not() {
         world.take_over();
         world.pass(5);
         let again = world.sent().into_iter().find(|sent| sent.summary() == "200 INVITE > caller");
-        assert_eq!(again.unwrap().bytes, *ok.bytes(), "the next owner says the same");
+        assert_eq!(again.unwrap().bytes, *ok.bytes(), "the new owner sends identical bytes");
     }
 }
 
 #[test]
-fn where_neither_knows_of_timers_there_is_none() {
+fn no_timer_is_negotiated_when_neither_side_supports_timers() {
     let mut world = world(SessionTimer::Insert);
     world.receive(caller(), invite_with(false, ""));
     let out = world.the("INVITE > target0").message();
@@ -96,7 +96,7 @@ fn where_neither_knows_of_timers_there_is_none() {
 }
 
 #[test]
-fn a_callee_that_wants_a_longer_timer_is_asked_once_more_and_a_callers_own_422_is_relayed() {
+fn a_422_is_retried_once_for_our_timer_and_relayed_for_the_callers_timer() {
     let mut asked = world(SessionTimer::Insert);
     asked.receive(caller(), invite_with(false, ""));
     let out = asked.the("INVITE > target0").message();
@@ -116,7 +116,7 @@ fn a_callee_that_wants_a_longer_timer_is_asked_once_more_and_a_callers_own_422_i
 }
 
 #[test]
-fn a_caller_that_asks_for_too_short_a_timer_is_told_the_shortest() {
+fn a_session_interval_below_the_minimum_gets_422_with_min_se() {
     let mut world = world(SessionTimer::Insert);
     world.receive(caller(), invite_with(true, "Session-Expires: 119\r\n"));
     let refused = world.the("422 INVITE > caller").message();
@@ -125,7 +125,7 @@ fn a_caller_that_asks_for_too_short_a_timer_is_told_the_shortest() {
 }
 
 #[test]
-fn without_timers_nothing_is_said_of_them_on_either_side() {
+fn timer_headers_are_removed_from_both_legs_when_timers_are_off() {
     let mut world = world(SessionTimer::Off);
     world.receive(caller(), invite_with(true, "Session-Expires: 240\r\nMin-SE: 100\r\n"));
     let out = world.the("INVITE > target0").message();
@@ -137,12 +137,12 @@ fn without_timers_nothing_is_said_of_them_on_either_side() {
     assert_eq!(world.record().answer.as_ref().unwrap().session_by, None);
 }
 
-/// A call between two that do not know of timers.
+/// Sets up a call in which neither side supports session timers.
 fn untimed() -> (World, Message) {
     untimed_from(1)
 }
 
-/// The same, whose caller's INVITE has this number.
+/// Like `untimed`, with `cseq` as the CSeq of the caller's INVITE.
 fn untimed_from(cseq: u32) -> (World, Message) {
     let mut world = world(SessionTimer::Insert);
     let first = format!("CSeq: {cseq} INVITE");
@@ -156,7 +156,7 @@ fn untimed_from(cseq: u32) -> (World, Message) {
     (world, ok)
 }
 
-/// What we ask when half of the time has passed.
+/// Waits for half of the session interval and returns the switch's refresh requests.
 fn asked(world: &mut World) -> Vec<Sent> {
     world.pass(290_000);
     assert_eq!(world.summaries(), Vec::<String>::new());
@@ -167,16 +167,16 @@ fn asked(world: &mut World) -> Vec<Sent> {
             return sent;
         }
     }
-    panic!("nothing is asked");
+    panic!("no refresh was sent");
 }
 
-/// What we send to one of the two.
+/// Returns the message with this summary.
 fn to(sent: &[Sent], summary: &str) -> Message {
     sent.iter().find(|sent| sent.summary() == summary).unwrap().message()
 }
 
 #[test]
-fn where_neither_knows_of_timers_both_are_told_that_the_session_goes_on() {
+fn the_switch_refreshes_both_legs_when_neither_side_supports_timers() {
     let (mut world, _) = untimed();
     for _ in 0..3 {
         let sent = asked(&mut world);
@@ -199,7 +199,7 @@ fn where_neither_knows_of_timers_both_are_told_that_the_session_goes_on() {
 }
 
 #[test]
-fn a_side_that_does_not_know_update_is_asked_by_options_and_one_that_is_silent_ends_the_call() {
+fn refresh_falls_back_to_options_and_a_timeout_ends_the_call() {
     let (mut world, _) = untimed();
     let sent = asked(&mut world);
     world.receive(caller(), response(&to(&sent, "UPDATE > caller"), 501, ""));
@@ -212,7 +212,7 @@ fn a_side_that_does_not_know_update_is_asked_by_options_and_one_that_is_silent_e
 }
 
 #[test]
-fn a_peer_that_agrees_upon_a_timer_later_refreshes_itself() {
+fn a_peer_that_negotiates_a_timer_later_takes_over_refreshing() {
     let (mut world, ok) = untimed();
     let fields = "Supported: timer\r\nSession-Expires: 400;refresher=uac\r\nMax-Forwards";
     let refresh = request_from_caller("UPDATE", 2, &ok, "").replace("Max-Forwards", fields);
@@ -221,8 +221,8 @@ fn a_peer_that_agrees_upon_a_timer_later_refreshes_itself() {
     world.receive(target(0), response(&passed, 200, ""));
     world.the("200 UPDATE > caller");
     world.pass(399_000);
-    assert_eq!(world.summaries(), Vec::<String>::new(), "we do not");
-    // It no longer wants one: then it is ours again.
+    assert_eq!(world.summaries(), Vec::<String>::new(), "the switch sends no refresh");
+    // When the peer drops the timer, the switch resumes refreshing.
     let plain = request_from_caller("UPDATE", 3, &ok, "");
     world.receive(caller(), plain);
     let passed = world.the("UPDATE > target0").message();
@@ -234,7 +234,7 @@ fn a_peer_that_agrees_upon_a_timer_later_refreshes_itself() {
 }
 
 #[test]
-fn a_refresh_that_moves_a_side_uses_up_no_numbers_whatever_the_caller_began_with() {
+fn a_refresh_that_changes_the_target_does_not_inflate_cseq_numbers() {
     for first in [1, 2, 102, 20_000, 2_000_000_000] {
         let (mut world, ok) = untimed_from(first);
         for _ in 0..2 {

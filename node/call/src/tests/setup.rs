@@ -4,7 +4,7 @@ use super::driver::*;
 use crate::{Event, Input};
 
 #[test]
-fn an_invite_is_admitted_then_answered_with_100_and_sent_on() {
+fn an_invite_is_admitted_then_gets_100_and_is_relayed() {
     let mut world = World::new();
     world.receive(caller(), invite("1"));
     assert_eq!(world.summaries(), ["100 INVITE > caller", "INVITE > target0"]);
@@ -13,7 +13,7 @@ fn an_invite_is_admitted_then_answered_with_100_and_sent_on() {
 }
 
 #[test]
-fn a_repeated_invite_gets_the_last_answer_again() {
+fn a_retransmitted_invite_gets_the_last_response_again() {
     let mut world = World::new();
     let invite_out = world.inviting();
     world.receive(caller(), invite("1"));
@@ -26,7 +26,7 @@ fn a_repeated_invite_gets_the_last_answer_again() {
 }
 
 #[test]
-fn our_invite_is_resent_by_timer_a_until_a_provisional_answer() {
+fn timer_a_retransmits_our_invite_until_a_provisional_response() {
     let mut world = World::new();
     world.receive(caller(), invite("1"));
     let first = world.the("INVITE > target0");
@@ -34,27 +34,27 @@ fn our_invite_is_resent_by_timer_a_until_a_provisional_answer() {
     assert_eq!(world.sent(), [first.clone(), first.clone()]);
     world.receive(target(0), response(&first.message(), 100, ""));
     world.pass(10_000);
-    assert_eq!(world.summaries(), Vec::<String>::new(), "100 is absorbed, and nothing is resent");
+    assert_eq!(world.summaries(), Vec::<String>::new(), "the 100 is absorbed and stops retransmission");
 }
 
 #[test]
-fn ringing_is_relayed_at_once_and_recorded_afterwards() {
+fn ringing_is_relayed_immediately_and_committed_afterwards() {
     let mut world = World::new();
     let invite = world.inviting();
     world.decide = Decide::Withhold;
     world.receive(target(0), response(&invite, 180, ""));
     assert_eq!(world.summaries(), ["180 INVITE > caller"]);
-    assert_eq!(world.held.len(), 1, "recorded asynchronously");
+    assert_eq!(world.held.len(), 1, "committed asynchronously");
     world.receive(target(0), response(&invite, 180, ""));
-    assert_eq!(world.summaries(), ["180 INVITE > caller"], "while that is in flight, too");
+    assert_eq!(world.summaries(), ["180 INVITE > caller"], "also relayed while the proposal is in flight");
     world.commit_held();
     assert_eq!(world.record().early.first().map(|early| early.status), Some(180));
     assert!(world.record().early[0].response.is_empty());
-    assert!(world.held.is_empty(), "once is enough");
+    assert!(world.held.is_empty(), "no second proposal");
 }
 
 #[test]
-fn early_media_is_relayed_after_its_commit_and_repeated_without_another() {
+fn early_media_is_relayed_after_its_commit_and_retransmitted_without_another() {
     let mut world = World::new();
     let invite = world.inviting();
     world.decide = Decide::Withhold;
@@ -69,7 +69,7 @@ fn early_media_is_relayed_after_its_commit_and_repeated_without_another() {
 }
 
 #[test]
-fn a_queued_ringing_never_delays_the_answer() {
+fn queued_ringing_never_delays_the_answer() {
     let mut world = World::new();
     let invite = world.inviting();
     world.decide = Decide::Withhold;
@@ -88,7 +88,7 @@ fn a_queued_ringing_never_delays_the_answer() {
 }
 
 #[test]
-fn a_number_without_a_route_is_404_with_a_cdr() {
+fn a_number_without_a_route_gets_404_and_a_cdr() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+7000", SDP));
     assert_eq!(world.summaries(), ["404 INVITE > caller"]);
@@ -98,7 +98,7 @@ fn a_number_without_a_route_is_404_with_a_cdr() {
 }
 
 #[test]
-fn nobody_answering_in_time_is_cancelled_and_408() {
+fn the_answer_timeout_cancels_the_call_with_408() {
     let mut world = World::with(|options| {
         options.answer_timeout = std::time::Duration::from_secs(40);
     });

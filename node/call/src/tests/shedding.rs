@@ -1,4 +1,4 @@
-//! Refusing new calls because the node is overloaded.
+//! Load shedding: new calls are rejected while the node is overloaded.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::refused::MAX_REFUSED;
 const LATER: Duration = Duration::from_secs(7);
 
 #[test]
-fn a_new_call_is_503_with_retry_after_and_without_state() {
+fn a_new_call_gets_503_with_retry_after_and_creates_no_state() {
     let mut world = World::new();
     world.shed(caller(), invite("1"), LATER);
     let refusal = world.the("503 INVITE > caller").message();
@@ -20,33 +20,33 @@ fn a_new_call_is_503_with_retry_after_and_without_state() {
 }
 
 #[test]
-fn a_repeated_invite_gets_the_same_answer_although_there_is_room_again() {
+fn a_retransmitted_invite_gets_the_same_503_after_the_overload_ends() {
     let mut world = World::new();
     world.shed(caller(), invite("1"), LATER);
     let first = world.sent();
-    assert!(!world.begins_call(caller(), invite("1")), "it was answered");
+    assert!(!world.begins_call(caller(), invite("1")), "the INVITE was already rejected");
     world.receive(caller(), invite("1"));
-    assert_eq!(world.sent(), first, "not admitted while its refusal is on the way");
+    assert_eq!(world.sent(), first, "not admitted while its rejection may be in transit");
     world.receive(caller(), invite("2"));
     world.the("INVITE > target0");
     world.pass(33_000);
     world.shed(caller(), invite("3"), LATER);
     world.sent();
-    assert!(world.begins_call(caller(), invite("1")), "what is repeated no more is forgotten");
+    assert!(world.begins_call(caller(), invite("1")), "the rejection expires once retransmissions have stopped");
 }
 
 #[test]
-fn a_repeated_invite_of_a_call_that_is_known_is_not_refused() {
+fn a_retransmitted_invite_of_a_known_call_is_not_shed() {
     let mut world = World::new();
     world.decide = Decide::Withhold;
     world.receive(caller(), invite("1"));
     assert!(!world.begins_call(caller(), invite("1")));
     world.shed(caller(), invite("1"), LATER);
-    assert_eq!(world.summaries(), Vec::<String>::new(), "its admission is on the way");
+    assert_eq!(world.summaries(), Vec::<String>::new(), "its admission is in flight");
 }
 
 #[test]
-fn what_belongs_to_calls_is_never_refused() {
+fn requests_for_existing_calls_are_never_shed() {
     let mut world = World::new();
     let (_, ok) = world.up();
     let bye = request_from_caller("BYE", 2, &ok, "");
@@ -60,21 +60,21 @@ fn what_belongs_to_calls_is_never_refused() {
 }
 
 #[test]
-fn an_unknown_source_uses_up_no_call_whatever_it_brings() {
+fn an_invite_from_an_unknown_source_does_not_count_as_a_new_call() {
     let world = World::new();
     let stranger = "203.0.113.9:5060".parse().unwrap();
-    assert!(!world.begins_call(stranger, invite("1")), "it is nobody's call");
+    assert!(!world.begins_call(stranger, invite("1")), "it belongs to no trunk or user");
     let with = invite("1").replace("X-Custom: ", "Proxy-Authorization: Digest x=y\r\nX-Custom: ");
-    assert!(!world.begins_call(stranger, with), "it answers no challenge of ours");
+    assert!(!world.begins_call(stranger, with), "its credentials match no challenge");
 }
 
 #[test]
-fn refusals_are_remembered_within_bounds() {
+fn the_rejection_cache_is_bounded() {
     let mut world = World::new();
     for n in 0..MAX_REFUSED + 10 {
         world.shed(caller(), invite(&n.to_string()), LATER);
     }
     assert_eq!(world.engine.refused.len(), MAX_REFUSED);
-    assert!(world.begins_call(caller(), invite("0")), "the oldest is forgotten");
+    assert!(world.begins_call(caller(), invite("0")), "the oldest entry is evicted");
     assert!(!world.begins_call(caller(), invite("11")));
 }

@@ -1,4 +1,4 @@
-//! People who are not in a call, and say something about it: with everything right but one thing.
+//! Spoofed messages from parties outside a call. Each is valid except for one detail.
 
 use std::net::SocketAddr;
 
@@ -17,7 +17,7 @@ fn text(message: &[u8]) -> String {
 }
 
 impl World {
-    /// Somebody says this, and nothing comes of it.
+    /// Delivers a message and asserts that it is dropped for `reason` and has no effect.
     fn ignores(&mut self, peer: SocketAddr, text: &str, reason: DropReason) {
         let before = (self.record().clone(), self.state.cdrs.len());
         self.events.clear();
@@ -29,13 +29,13 @@ impl World {
 }
 
 #[test]
-fn an_answer_counts_only_from_whom_the_request_went_to() {
+fn a_response_is_accepted_only_from_the_peer_that_got_the_request() {
     let mut world = World::new();
     let invite = world.inviting();
     for status in [180, 183, 200, 302, 401, 486, 503, 603] {
         let answer = text(&response(&invite, status, SDP));
         world.ignores(stranger(), &answer, DropReason::Stranger);
-        // The other carrier is a peer, but not that of this call.
+        // The other carrier is a known peer, but is not part of this call.
         world.ignores(target(1), &answer, DropReason::Stranger);
     }
     world.receive(target(0), response(&invite, 200, SDP));
@@ -43,7 +43,7 @@ fn an_answer_counts_only_from_whom_the_request_went_to() {
 }
 
 #[test]
-fn an_answer_counts_only_if_it_names_the_request_as_it_went_out() {
+fn a_response_must_match_the_call_id_tag_and_cseq_of_its_request() {
     let mut world = World::new();
     let invite = world.inviting();
     let ok = text(&response(&invite, 200, SDP));
@@ -60,10 +60,10 @@ fn an_answer_counts_only_if_it_names_the_request_as_it_went_out() {
 }
 
 #[test]
-fn no_token_of_a_call_gives_another_away() {
+fn one_call_identifier_cannot_be_derived_from_another() {
     let mut world = World::new();
     let (invite, ok) = world.answered();
-    // The caller knows its tag, and makes of it what the callee knows; and the other way round.
+    // Each side tries to derive the other side's identifier from its own tag.
     let (callers, callees) = (ok.to().tag.unwrap(), invite.from().tag.unwrap());
     let stem = |tag: &str| {
         let tag = tag.trim_end_matches(|digit: char| digit.is_ascii_digit());
@@ -84,12 +84,13 @@ fn no_token_of_a_call_gives_another_away() {
 }
 
 #[test]
-fn what_belongs_to_an_invite_comes_from_where_that_came_from() {
+fn cancel_and_invite_retransmissions_must_come_from_the_original_source() {
     let mut world = World::new();
     world.inviting();
     world.receive(stranger(), cancel("1"));
     assert_eq!(world.the("481 CANCEL > 203.0.113.66:5060").to, stranger());
-    // Over a connection he would be told the answer, too.
+    // If this were accepted as a retransmission, the attacker would receive the response on its
+    // connection.
     let over = Flow { transport: Transport::Tcp, local: switch(), peer: stranger() };
     world.receive_over(over, invite("1"));
     assert_eq!(world.summaries(), ["482 INVITE > 203.0.113.66:5060"]);
@@ -97,7 +98,7 @@ fn what_belongs_to_an_invite_comes_from_where_that_came_from() {
 }
 
 #[test]
-fn a_peer_may_answer_from_another_port_and_a_trunk_from_each_of_its_addresses() {
+fn a_response_may_come_from_another_port_or_any_source_address_of_the_trunk() {
     let mut world = World::new();
     let mut trunks = routing().trunks().to_vec();
     trunks[1].sources = vec!["198.51.100.1".parse().unwrap(), "192.0.2.64/28".parse().unwrap()];
@@ -113,7 +114,7 @@ fn a_peer_may_answer_from_another_port_and_a_trunk_from_each_of_its_addresses() 
 }
 
 #[test]
-fn what_went_over_a_connection_is_not_answered_by_a_datagram() {
+fn a_udp_response_to_a_request_sent_over_a_connection_is_dropped() {
     let mut world = World::new();
     world.engine.set_routing(routing_over(Transport::Tls));
     world.receive(caller(), invite("1"));
@@ -126,7 +127,7 @@ fn what_went_over_a_connection_is_not_answered_by_a_datagram() {
 }
 
 #[test]
-fn a_target_that_has_failed_has_no_say_in_the_early_dialog_of_the_next() {
+fn a_failed_target_cannot_send_requests_in_the_next_targets_early_dialog() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+4930", SDP));
     let first = world.the("INVITE > target0").message();

@@ -1,4 +1,4 @@
-//! Two parties of one call who mean harm together: whatever they say without end costs the cluster few entries.
+//! Floods from two colluding parties of one call must cause only a few log entries.
 
 use holdline_sip::message::Message;
 
@@ -6,11 +6,11 @@ use super::driver::*;
 use super::registrar_world::{self, Device};
 use crate::Refusal;
 
-/// For how long, and how often a second.
+/// Duration and rate of each flood.
 const SECONDS: u64 = 10;
 const PER_SECOND: u64 = 40;
 
-/// Entries that it may cost: 30 at once, then two a second, and what begins the call.
+/// Maximum log entries: a burst of 30, then two per second, plus call setup.
 const MOST: usize = 30 + 2 * 10 + 5;
 
 fn entries(world: &mut World, mut say: impl FnMut(&mut World, u32)) -> usize {
@@ -23,7 +23,7 @@ fn entries(world: &mut World, mut say: impl FnMut(&mut World, u32)) -> usize {
     world.proposed - before
 }
 
-/// What the callee is asked, answered with this.
+/// Responds with `status` to every request sent to the callee.
 fn agree(world: &mut World, status: u16) {
     for sent in world.sent() {
         if sent.to == target(0) && sent.summary() != "ACK > target0" {
@@ -33,7 +33,7 @@ fn agree(world: &mut World, status: u16) {
 }
 
 #[test]
-fn requests_within_a_call_cost_few_entries() {
+fn a_flood_of_in_dialog_requests_causes_few_log_entries() {
     for (method, step, status) in
         [("UPDATE", 1, 200), ("INVITE", 1, 200), ("INVITE", 1, 488), ("INFO", 1_001, 200)]
     {
@@ -47,14 +47,14 @@ fn requests_within_a_call_cost_few_entries() {
                 world.receive(caller(), request_from_caller("ACK", cseq, &ok, ""));
             }
         });
-        // Of a re-INVITE the ACK is noted, too.
+        // The ACK of a re-INVITE is committed too.
         let most = if method == "INVITE" { 3 * MOST } else { MOST };
         assert!((10..=most).contains(&count), "{method} {status}: {count}");
     }
 }
 
 #[test]
-fn answers_before_the_call_is_answered_cost_few_entries() {
+fn a_flood_of_provisional_responses_or_pracks_causes_few_log_entries() {
     let mut world = World::new();
     let invite = world.inviting();
     let count = entries(&mut world, |world, n| {
@@ -78,9 +78,9 @@ fn answers_before_the_call_is_answered_cost_few_entries() {
     assert_eq!(count, 1, "PRACK");
 }
 
-/// A phone that is always somewhere else.
+/// The phone changes its Contact in every REGISTER.
 #[test]
-fn a_phone_that_registers_without_end_costs_few_entries_and_others_register() {
+fn a_register_flood_causes_few_log_entries_and_does_not_block_other_users() {
     let mut world = registrar_world::World::new();
     let mut phone = Device::new();
     assert_eq!(phone.sign_in(&mut world).status(), Some(200));
@@ -93,7 +93,7 @@ fn a_phone_that_registers_without_end_costs_few_entries_and_others_register() {
         refused += usize::from(world.answer(&text).status() == Some(503));
     }
     let count = world.commits - before;
-    assert!((10..=MOST).contains(&count) && refused > 300, "{count}, {refused} refused");
+    assert!((10..=MOST).contains(&count) && refused > 300, "{count} commits, {refused} rejected");
     assert!(super::was_refused(&world.events, Refusal::TooManyRequests));
     let mut other = Device { user: "bob", call_id: "reg-2", ..Device::new() };
     let text = other.register().replace("sip:alice@", "sip:bob@");
@@ -103,5 +103,5 @@ fn a_phone_that_registers_without_end_costs_few_entries_and_others_register() {
     assert_eq!(world.answer(&text).status(), Some(200));
     world.now += 2_000;
     let text = phone.register();
-    assert_eq!(world.answer(&text).status(), Some(200), "it is let in again");
+    assert_eq!(world.answer(&text).status(), Some(200), "the phone is accepted again");
 }

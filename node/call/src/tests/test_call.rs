@@ -15,7 +15,7 @@ fn place(world: &mut World) {
 }
 
 #[test]
-fn a_test_call_says_nothing_before_its_commit_and_is_not_placed_without_a_lease() {
+fn a_test_call_needs_a_lease_and_sends_nothing_before_its_commit() {
     let mut world = World::new();
     world.decide = Decide::Withhold;
     world.input(Input::Suspended(true));
@@ -27,7 +27,7 @@ fn a_test_call_says_nothing_before_its_commit_and_is_not_placed_without_a_lease(
 }
 
 #[test]
-fn a_test_call_ends_wherever_its_caller_dies_with_its_owner() {
+fn a_test_call_ends_if_its_owner_crashes_in_any_phase() {
     for steps in 0..=3 {
         let mut world = World::new();
         place(&mut world);

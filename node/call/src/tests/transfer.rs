@@ -1,4 +1,5 @@
-//! Transfers with three phones: alice, who transfers, bob at the first carrier, carol at the second.
+//! Call transfers with three phones: alice is the transferor, bob is at the first carrier and carol
+//! is at the second.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use super::driver::*;
 use crate::registrar::{Directory, Unreadable};
 use holdline_routing::{Route, Routing};
 
-/// +1 is bob, +44 is carol, +7 is alice.
+/// Creates a world that routes +1 to bob, +44 to carol and +7 to alice.
 fn world() -> World {
     let mut world = World::new();
     world.engine.set_routing(routing_of_three());
@@ -28,7 +29,8 @@ fn routing_of_three() -> Arc<Routing> {
     Arc::new(Routing::new(plain.trunks().to_vec(), routes).unwrap())
 }
 
-/// Alice calls a number, which is at this carrier; what the call looks like at both ends.
+/// Sets up a call from alice to `number` at target `at`. Returns the outgoing INVITE and the 200
+/// sent to alice.
 fn call(world: &mut World, id: &str, number: &str, at: u8) -> (Message, Message) {
     world.receive(caller(), invite_to(id, number, SDP));
     let invite = world.the(&format!("INVITE > target{at}")).message();
@@ -39,20 +41,20 @@ fn call(world: &mut World, id: &str, number: &str, at: u8) -> (Message, Message)
     (invite, ok)
 }
 
-/// The 200 of the phone at a carrier.
+/// Returns the 200 from the phone at target `at`.
 fn ok_of(at: u8, invite: &Message, tag: &str) -> String {
     let ok = String::from_utf8(response_tagged(invite, 200, SDP, tag).to_vec()).unwrap();
     ok.replace(&target(0).to_string(), &target(at).to_string())
 }
 
-/// A REFER of alice's within the dialog that this answer made.
+/// Returns a REFER from alice in the dialog that `ok` created.
 fn refer(ok: &Message, refer_to: &str) -> String {
     let refer = request_from_caller("REFER", 2, ok, "");
     let fields = format!("\r\nContact: <sip:alice@192.0.2.10>\r\nRefer-To: {refer_to}\r\n");
     refer.replacen("\r\n", &fields, 1)
 }
 
-/// What a phone sends that was referred: the INVITE that the Refer-To asks for.
+/// Returns the INVITE that a transferee sends for the Refer-To of `refer`.
 fn referred(from: &str, refer: &Message) -> String {
     let value = values(refer, "Refer-To").remove(0);
     let uri = value.trim_start_matches('<').split('>').next().unwrap().to_owned();
@@ -71,7 +73,7 @@ fn referred(from: &str, refer: &Message) -> String {
     )
 }
 
-/// The name of alice's dialog as she knows it, in a Refer-To.
+/// Returns a Refer-To value whose Replaces identifies the dialog as alice sees it.
 fn replaces(ok: &Message) -> String {
     let call_id = ok.call_id().replace('@', "%40");
     let (theirs, ours) = (ok.to().tag.unwrap(), ok.from().tag.unwrap());
@@ -79,7 +81,7 @@ fn replaces(ok: &Message) -> String {
 }
 
 #[test]
-fn an_attended_transfer_goes_through() {
+fn an_attended_transfer_completes() {
     let mut world = world();
     let (with_bob, to_bob) = call(&mut world, "1", "+1", 0);
     let (with_carol, to_carol) = call(&mut world, "2", "+44", 1);
@@ -87,11 +89,11 @@ fn an_attended_transfer_goes_through() {
     let refer = world.the("REFER > target0").message();
     let seen = String::from_utf8_lossy(refer.bytes()).into_owned();
     for secret in ["from2", "call2", "tag1"] {
-        assert!(!seen.contains(secret), "{secret} is nothing that bob may see: {seen}");
+        assert!(!seen.contains(secret), "{secret} leaked to bob: {seen}");
     }
     world.receive(target(0), response_tagged(&refer, 202, "", "tag0"));
     assert_eq!(world.summaries(), ["202 REFER > caller"]);
-    // The replicated state is all that is needed.
+    // The transfer needs only replicated state, so it survives a takeover.
     world.take_over();
     world.engine.set_routing(routing_of_three());
     world.pass(100);
@@ -101,11 +103,11 @@ fn an_attended_transfer_goes_through() {
     let carols =
         format!("{};to-tag=tag1;from-tag={}", with_carol.call_id(), with_carol.from().tag.unwrap());
     assert_eq!(values(&invite, "Replaces"), [carols]);
-    assert_eq!(invite.request_uri(), Some("sip:bob@198.51.100.2:5060"), "where carol is");
+    assert_eq!(invite.request_uri(), Some("sip:bob@198.51.100.2:5060"), "carol's contact");
     assert_eq!(values(&invite, "Require"), ["replaces"]);
     world.receive(target(1), ok_of(1, &invite, "new"));
     assert_eq!(world.summaries(), ["200 INVITE > target0", "ACK > target1"]);
-    // Carol ends the call that is replaced; alice is told, and ends the other one.
+    // Carol ends the replaced call. Alice receives the BYE and ends her call with bob.
     let bye = request_from_callee("BYE", 7, &with_carol).replace("tag=callee", "tag=tag1");
     world.receive(target(1), bye);
     assert!(world.summaries().contains(&"BYE > caller".to_owned()));
@@ -114,11 +116,11 @@ fn an_attended_transfer_goes_through() {
     assert!(world.summaries().contains(&"BYE > target0".to_owned()));
     let ended: Vec<HangupBy> = world.state.cdrs.iter().map(|cdr| cdr.hangup_by).collect();
     assert_eq!(ended, [HangupBy::Callee, HangupBy::Caller]);
-    assert_eq!(world.engine.live_calls(), 1, "bob and carol talk");
+    assert_eq!(world.engine.live_calls(), 1, "bob and carol remain connected");
 }
 
 #[test]
-fn a_blind_transfer_is_a_new_call_of_whoever_is_referred() {
+fn a_blind_transfer_is_a_new_call_from_the_transferee() {
     let mut world = world();
     let (_, to_bob) = call(&mut world, "1", "+1", 0);
     world.receive(caller(), refer(&to_bob, "<sip:+44@192.0.2.1>"));
@@ -130,7 +132,7 @@ fn a_blind_transfer_is_a_new_call_of_whoever_is_referred() {
 }
 
 #[test]
-fn the_call_that_is_replaced_may_be_another_nodes() {
+fn the_replaced_call_may_be_owned_by_another_node() {
     #[derive(Debug)]
     struct Others(CallRecord);
     impl Directory for Others {
@@ -172,9 +174,9 @@ fn the_call_that_is_replaced_may_be_another_nodes() {
 }
 
 #[test]
-fn who_is_replaced_may_have_been_the_caller() {
+fn the_transfer_target_may_be_the_caller_of_the_replaced_call() {
     let mut world = world();
-    // Bob calls alice; carol takes alice's place by the name of the dialog that alice knows.
+    // Bob calls alice. Carol then replaces alice, using the dialog identifiers that alice knows.
     let invite = invite_to("1", "+7", SDP).replace("192.0.2.10", "198.51.100.1");
     world.receive(target(0), invite);
     let at_alice = world.the("INVITE > caller").message();
@@ -199,11 +201,11 @@ fn who_is_replaced_may_have_been_the_caller() {
         let mut all = world.state.calls.values().map(|record| &record.admission);
         all.find(|admission| admission.call_id.starts_with(call)).unwrap()
     };
-    assert_eq!(admitted("call2").to, admitted("call1").from, "billed is who is reached");
+    assert_eq!(admitted("call2").to, admitted("call1").from, "the CDR names the party actually reached");
 }
 
 #[test]
-fn a_dialog_that_is_not_there_is_481_and_so_is_one_whose_tags_are_wrong() {
+fn replaces_with_an_unknown_dialog_or_wrong_tags_gets_481() {
     let mut world = world();
     let (_, ok) = call(&mut world, "1", "+1", 0);
     let ours = ok.to().tag.unwrap();
@@ -222,7 +224,7 @@ fn a_dialog_that_is_not_there_is_481_and_so_is_one_whose_tags_are_wrong() {
 }
 
 #[test]
-fn a_target_dialog_is_named_as_the_callee_knows_it() {
+fn target_dialog_is_translated_to_the_callees_identifiers() {
     let mut world = world();
     let (at_carol, ok) = call(&mut world, "1", "+44", 1);
     let (ours, theirs) = (ok.to().tag.unwrap(), ok.from().tag.unwrap());
@@ -247,7 +249,7 @@ fn a_target_dialog_is_named_as_the_callee_knows_it() {
 }
 
 #[test]
-fn a_dialog_is_replaced_only_by_its_party_its_tenant_or_whom_that_referred() {
+fn only_a_party_its_tenant_or_a_transferee_can_replace_a_dialog() {
     let mut world = world();
     let mut trunks = routing_of_three().trunks().to_vec();
     trunks[2].tenant = "other".into();
@@ -267,7 +269,8 @@ fn a_dialog_is_replaced_only_by_its_party_its_tenant_or_whom_that_referred() {
         world.receive(from, invite.replace("X-Custom", &field));
         !world.summaries().iter().any(|sent| sent.starts_with("481"))
     };
-    // The other tenant's carrier knows both names, and the name that is handed over only if it was.
+    // The other tenant's carrier knows both dialogs' identifiers, but was never given the one
+    // issued for a transfer.
     let alices_call = world.call();
     let made_up = format!(
         "{};to-tag=0;from-tag=0",
@@ -277,6 +280,6 @@ fn a_dialog_is_replaced_only_by_its_party_its_tenant_or_whom_that_referred() {
         assert!(!taken(&mut world, target(1), name), "{name}");
     }
     assert!(taken(&mut world, caller(), &alices), "the party itself");
-    assert!(taken(&mut world, caller(), &bobs), "its tenant");
+    assert!(taken(&mut world, caller(), &bobs), "the party's tenant");
     assert!(taken(&mut world, target(0), &alices), "another trunk of the tenant");
 }

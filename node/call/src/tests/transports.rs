@@ -1,5 +1,5 @@
-//! What a transport changes: nothing is repeated on a reliable one, answers go over the connection
-//! that the request came on, and our Via and Contact say how we are reached.
+//! Transport-specific behavior: reliable transports need no retransmission, responses use the
+//! request's connection, and our Via and Contact name the transport.
 
 use holdline_model::{Flow, Transport};
 use holdline_sip::message::HeaderName;
@@ -8,7 +8,7 @@ use super::driver::{
     SDP, World, caller, cancel, invite, invite_to, request_from_caller, response, switch, target,
 };
 
-/// The end of a connection that the caller opened.
+/// The caller's end of a connection that it opened.
 const FLOW: &str = "192.0.2.10:49152";
 
 fn flow_over(transport: Transport) -> Flow {
@@ -19,20 +19,21 @@ fn over(transport: Transport, text: &str) -> String {
     text.replace("SIP/2.0/UDP", &format!("SIP/2.0/{transport}"))
 }
 
-/// A call from a caller on `from` to target 0 on `to`, at the moment when the INVITE has left.
+/// Starts a call that arrives over `from` and goes to target 0 over `to`. Returns the outgoing
+/// INVITE.
 fn inviting(from: Transport, to: Transport) -> (World, holdline_sip::message::Message) {
     let mut world = World::to_targets_over(to);
     world.receive_over(flow_over(from), over(from, &invite("1")));
     let sent = world.sent();
-    assert_eq!(sent.len(), 2, "100 and INVITE");
-    assert_eq!(sent[0].flow, flow_over(from), "answers go over the caller's connection");
+    assert_eq!(sent.len(), 2, "expected a 100 and an INVITE");
+    assert_eq!(sent[0].flow, flow_over(from), "responses use the caller's connection");
     assert_eq!(sent[1].flow, Flow { transport: to, local: switch(), peer: target(0) });
     let invite = sent[1].message();
     (world, invite)
 }
 
 #[test]
-fn an_invite_is_resent_over_udp_and_not_over_a_connection() {
+fn an_invite_is_retransmitted_only_over_udp() {
     for (to, again) in [(Transport::Udp, 3), (Transport::Tcp, 0), (Transport::Wss, 0)] {
         let (mut world, _) = inviting(Transport::Tcp, to);
         world.pass(4_000);
@@ -65,7 +66,7 @@ fn our_via_and_contact_name_the_transport() {
 }
 
 #[test]
-fn requests_to_a_caller_behind_its_connection_go_over_it_and_are_not_repeated() {
+fn requests_to_the_caller_reuse_its_connection_and_are_not_retransmitted() {
     let (mut world, invite) = inviting(Transport::Tls, Transport::Udp);
     world.receive(target(0), response(&invite, 200, SDP));
     let ok = world.sent().remove(0);
@@ -84,7 +85,7 @@ fn requests_to_a_caller_behind_its_connection_go_over_it_and_are_not_repeated() 
 }
 
 #[test]
-fn a_2xx_is_repeated_until_its_ack_also_over_a_connection() {
+fn a_2xx_is_retransmitted_until_acknowledged_even_over_a_connection() {
     let (mut world, invite) = inviting(Transport::Tcp, Transport::Udp);
     world.receive(target(0), response(&invite, 200, SDP));
     world.sent();
@@ -94,7 +95,7 @@ fn a_2xx_is_repeated_until_its_ack_also_over_a_connection() {
 }
 
 #[test]
-fn a_target_that_cannot_be_connected_to_is_given_up_at_once() {
+fn a_connection_failure_causes_immediate_failover() {
     let mut world = World::to_targets_over(Transport::Tcp);
     world.receive(caller(), invite_to("1", "+4969", SDP));
     let first = world.the("INVITE > target0").message();
@@ -104,7 +105,7 @@ fn a_target_that_cannot_be_connected_to_is_given_up_at_once() {
 }
 
 #[test]
-fn a_peer_that_comes_back_over_another_connection_gets_its_requests_over_that_one() {
+fn requests_use_the_new_connection_of_a_peer_that_reconnects() {
     let (mut world, invite) = inviting(Transport::Tcp, Transport::Udp);
     world.receive(target(0), response(&invite, 200, SDP));
     let ok = world.sent().remove(0).message();
@@ -121,7 +122,7 @@ fn a_peer_that_comes_back_over_another_connection_gets_its_requests_over_that_on
 }
 
 #[test]
-fn our_bye_over_a_connection_that_broke_is_sent_again_until_it_is_answered() {
+fn our_bye_is_retried_after_a_connection_failure_until_it_gets_a_response() {
     let (mut world, invite) = inviting(Transport::Tcp, Transport::Udp);
     world.receive(target(0), response(&invite, 200, SDP));
     let ok = world.sent().remove(0).message();
@@ -135,18 +136,18 @@ fn our_bye_over_a_connection_that_broke_is_sent_again_until_it_is_answered() {
         world.pass(ms);
         world.sent().iter().filter(|sent| **sent == bye).count()
     };
-    assert_eq!(said_within(&mut world, 5_000), 0, "it is said once over a connection");
+    assert_eq!(said_within(&mut world, 5_000), 0, "no retransmission over a working connection");
     world.input(crate::Input::Unsent { message: bye.message() });
     assert_eq!(said_within(&mut world, 1_500), 2);
     world.input(crate::Input::Unsent { message: bye.message() });
-    assert_eq!(said_within(&mut world, 2_000), 1, "its intervals go on");
+    assert_eq!(said_within(&mut world, 2_000), 1, "the backoff continues");
     world.receive_over(bye.flow, response(&bye.message(), 200, ""));
     assert_eq!(said_within(&mut world, 20_000), 0);
 }
 
-/// As most stacks do it: in another transaction, and deaf for answers to the first.
+/// Most stacks start a new transaction and ignore responses to the first one.
 #[test]
-fn a_caller_whose_connection_broke_may_begin_its_invite_anew_at_any_time() {
+fn a_caller_may_restart_its_invite_on_a_new_connection_in_any_phase() {
     let anew = Flow { peer: "192.0.2.10:50001".parse().unwrap(), ..flow_over(Transport::Tcp) };
     let again = over(Transport::Tcp, &invite("1")).replace("z9hG4bKcaller1", "z9hG4bKanew");
     let hears = |world: &mut World, statuses: &[&str]| {
@@ -156,7 +157,7 @@ fn a_caller_whose_connection_broke_may_begin_its_invite_anew_at_any_time() {
         let said: Vec<_> = sent.iter().map(|sent| sent.message().status().unwrap()).collect();
         assert_eq!(said.iter().map(u16::to_string).collect::<Vec<_>>(), statuses);
     };
-    // While it rings, and then it is answered.
+    // While ringing, followed by the answer.
     let (mut world, out) = inviting(Transport::Tcp, Transport::Udp);
     world.receive(target(0), response(&out, 180, ""));
     world.sent();
@@ -164,26 +165,26 @@ fn a_caller_whose_connection_broke_may_begin_its_invite_anew_at_any_time() {
     hears(&mut world, &["100", "180"]);
     world.receive(target(0), response(&out, 200, SDP));
     hears(&mut world, &["200"]);
-    // When it was answered.
+    // After the answer.
     let (mut world, out) = inviting(Transport::Tcp, Transport::Udp);
     world.receive(target(0), response(&out, 200, SDP));
     world.take_over();
     world.receive_over(anew, again.clone());
     hears(&mut world, &["200"]);
-    // When it was refused; and its ACK is that of the new transaction.
+    // After a rejection.
     let (mut world, out) = inviting(Transport::Tcp, Transport::Udp);
     world.receive(target(0), response(&out, 486, ""));
     world.sent();
     world.receive_over(anew, again.clone());
     hears(&mut world, &["486"]);
-    // It gives up.
+    // Followed by a CANCEL.
     let (mut world, _) = inviting(Transport::Tcp, Transport::Udp);
     world.receive_over(anew, again.clone());
     world.sent();
     let cancel = cancel("1").replace("z9hG4bKcaller1", "z9hG4bKanew");
     world.receive_over(anew, over(Transport::Tcp, &cancel));
     hears(&mut world, &["200", "487"]);
-    // Over the same connection, or by another way, it is the same request twice.
+    // On the same connection or over another transport, it is a merged request.
     for flow in [flow_over(Transport::Tcp), Flow::udp(switch(), caller())] {
         let (mut world, _) = inviting(Transport::Tcp, Transport::Udp);
         world.receive_over(flow, again.clone());

@@ -1,4 +1,4 @@
-//! Trunks that ask for credentials, and trunks that are asked for theirs.
+//! Digest authentication to and from trunks.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use holdline_routing::{
 const MD5: &str = r#"Digest realm="carrier", nonce="n1", algorithm=MD5, qop="auth", opaque="o""#;
 const SHA: &str = r#"Digest realm="carrier", nonce="n1", algorithm=SHA-256, qop="auth""#;
 
-/// Who we are to both carriers.
+/// Returns routing with our credentials for both carriers.
 fn with_credentials(secret: &TrunkSecret) -> Arc<Routing> {
     with_policies(|name| {
         let credentials = TrunkCredentials { username: "us".to_owned(), secret: secret.clone() };
@@ -48,7 +48,7 @@ fn proves(request: &Message, name: HeaderName, ha1: &Ha1) -> Credentials {
     let value = request.header(name).unwrap_or_else(|| panic!("no credentials"));
     let credentials = Credentials::parse(value).unwrap();
     let uri = request.request_uri().unwrap();
-    assert!(credentials.verify(ha1, request.method().as_str(), uri), "they prove who we are");
+    assert!(credentials.verify(ha1, request.method().as_str(), uri), "the credentials are valid");
     credentials
 }
 
@@ -63,7 +63,7 @@ fn world() -> World {
 }
 
 #[test]
-fn a_challenge_is_answered_after_the_commit_and_again_with_the_same_bytes() {
+fn an_invite_is_retried_with_credentials_after_the_commit_and_identically_after_takeover() {
     let mut world = world();
     let first = world.inviting();
     world.decide = Decide::Withhold;
@@ -78,7 +78,7 @@ fn a_challenge_is_answered_after_the_commit_and_again_with_the_same_bytes() {
     assert_eq!((credentials.nc, credentials.algorithm.as_str()), (1, "SHA-256"));
     world.take_over();
     world.pass(5);
-    assert_eq!(world.sent(), [sent[1].clone()], "the record is all that is needed");
+    assert_eq!(world.sent(), [sent[1].clone()], "the new owner needs only the record");
     world.engine.set_routing(with_credentials(&password()));
     world.receive(target(0), response(&second, 200, SDP));
     let sent = world.sent();
@@ -87,7 +87,7 @@ fn a_challenge_is_answered_after_the_commit_and_again_with_the_same_bytes() {
 }
 
 #[test]
-fn a_proxys_challenge_is_answered_in_the_proxys_field() {
+fn a_407_is_retried_with_proxy_authorization() {
     let mut world = world();
     let first = world.inviting();
     world.receive(target(0), challenge(&first, 407, &[MD5]));
@@ -98,7 +98,7 @@ fn a_proxys_challenge_is_answered_in_the_proxys_field() {
 }
 
 #[test]
-fn one_that_does_not_accept_our_credentials_is_left_for_the_next_trunk() {
+fn rejected_credentials_cause_failover_to_the_next_trunk() {
     let mut world = world();
     world.receive(caller(), invite_to("1", "+49", SDP));
     let first = world.the("INVITE > target0").message();
@@ -109,7 +109,7 @@ fn one_that_does_not_accept_our_credentials_is_left_for_the_next_trunk() {
 }
 
 #[test]
-fn another_nonce_is_answered_if_nothing_else_was_wrong_but_not_for_ever() {
+fn a_stale_nonce_is_retried_a_limited_number_of_times() {
     let mut world = world();
     let mut last = world.inviting();
     for number in 1..=3 {
@@ -127,7 +127,7 @@ fn another_nonce_is_answered_if_nothing_else_was_wrong_but_not_for_ever() {
 }
 
 #[test]
-fn without_credentials_the_caller_is_not_asked_for_ours() {
+fn a_challenge_is_not_relayed_to_the_caller_when_the_trunk_has_no_credentials() {
     let mut world = World::new();
     let first = world.inviting();
     world.receive(target(0), challenge(&first, 401, &[MD5]));
@@ -137,7 +137,7 @@ fn without_credentials_the_caller_is_not_asked_for_ours() {
 }
 
 #[test]
-fn what_is_known_by_ha1_is_used_for_its_algorithm_only() {
+fn an_ha1_secret_is_used_only_for_its_own_algorithm() {
     let mut world = World::new();
     let secret = TrunkSecret::Ha1 { md5: Some(ours().md5), sha256: None };
     world.engine.set_routing(with_credentials(&secret));
@@ -148,9 +148,9 @@ fn what_is_known_by_ha1_is_used_for_its_algorithm_only() {
     assert_eq!(credentials.algorithm.as_str(), "MD5");
 }
 
-/// Without them it would refuse the BYE, and go on with a call that nobody has.
+/// Without credentials the trunk would reject the BYE and keep an orphaned call.
 #[test]
-fn another_fork_of_a_trunk_that_asks_for_credentials_gets_its_bye_and_ack_with_them() {
+fn bye_and_ack_to_an_extra_fork_carry_credentials() {
     let mut world = world();
     let first = world.inviting();
     world.receive(target(0), challenge(&first, 407, &[MD5]));
@@ -168,7 +168,7 @@ fn another_fork_of_a_trunk_that_asks_for_credentials_gets_its_bye_and_ack_with_t
 }
 
 #[test]
-fn a_bye_that_is_refused_is_said_to_the_operator_once() {
+fn a_rejected_bye_is_reported_once() {
     for (status, is_told) in [(200, false), (481, false), (408, false), (403, true), (500, true)] {
         let mut world = World::new();
         let (_, ok) = world.up();
@@ -185,7 +185,8 @@ fn a_bye_that_is_refused_is_said_to_the_operator_once() {
     }
 }
 
-/// A call is up through a trunk that asked for credentials. Our INVITE, and the 200 to the caller.
+/// Sets up a confirmed call through a trunk that sent a challenge. Returns the authenticated INVITE
+/// and the 200 sent to the caller.
 fn up() -> (World, Message, Message) {
     let mut world = world();
     let first = world.inviting();
@@ -198,7 +199,7 @@ fn up() -> (World, Message, Message) {
 }
 
 #[test]
-fn requests_within_the_dialog_bring_credentials_along_each_with_a_count_of_its_own() {
+fn in_dialog_requests_carry_credentials_with_increasing_nonce_counts() {
     let (mut world, invite, ok) = up();
     world.receive(caller(), request_from_caller("INFO", 2, &ok, ""));
     let info = world.the("INFO > target0").message();
@@ -212,7 +213,7 @@ fn requests_within_the_dialog_bring_credentials_along_each_with_a_count_of_its_o
 }
 
 #[test]
-fn a_bye_that_is_challenged_is_sent_once_more_whoever_owns_the_call() {
+fn a_challenged_bye_is_retried_even_after_takeover() {
     let (mut world, _, ok) = up();
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
     let bye = world.the("BYE > target0").message();
@@ -223,7 +224,7 @@ fn a_bye_that_is_challenged_is_sent_once_more_whoever_owns_the_call() {
     assert_eq!((&*credentials.nonce, credentials.nc), ("n2", 1));
     assert_eq!(again.message().cseq().number, bye.cseq().number + 1);
     world.receive(target(0), challenge(&bye, 401, &[&stale]));
-    assert_eq!(world.summaries(), Vec::<String>::new(), "a late copy of the challenge");
+    assert_eq!(world.summaries(), Vec::<String>::new(), "a retransmitted challenge is ignored");
     world.take_over();
     world.engine.set_routing(with_credentials(&password()));
     world.pass(5);
@@ -235,7 +236,7 @@ fn a_bye_that_is_challenged_is_sent_once_more_whoever_owns_the_call() {
     assert_eq!(world.summaries(), Vec::<String>::new());
 }
 
-/// The request with this summary, whatever else was sent.
+/// Takes the sent messages and returns the first with this summary.
 fn found(world: &mut World, summary: &str) -> Message {
     let sent = world.sent();
     let found = sent.iter().find(|sent| sent.summary() == summary);
@@ -247,7 +248,7 @@ fn nonce(number: u32) -> String {
 }
 
 #[test]
-fn any_request_that_is_challenged_goes_out_once_more_with_the_next_number() {
+fn a_challenged_in_dialog_request_is_retried_with_the_next_cseq() {
     for method in ["INVITE", "UPDATE", "INFO", "REFER", "MESSAGE"] {
         let (mut world, invite, ok) = up();
         let mut number = 2;
@@ -259,7 +260,7 @@ fn any_request_that_is_challenged_goes_out_once_more_with_the_next_number() {
                 world.decide = Decide::Withhold;
                 let asked = challenge(&last, status, &[&nonce(10 * number + stale)]);
                 world.receive(target(0), asked.clone());
-                assert_eq!(world.summaries(), Vec::<String>::new(), "not before the commit");
+                assert_eq!(world.summaries(), Vec::<String>::new(), "nothing is sent before the commit");
                 world.commit_held();
                 world.decide = Decide::Commit;
                 let sent = world.sent();
@@ -278,7 +279,7 @@ fn any_request_that_is_challenged_goes_out_once_more_with_the_next_number() {
                 assert!(again.cseq().number > last.cseq().number);
                 assert_ne!(again.top_via().branch, last.top_via().branch);
                 assert_eq!(again.body(), last.body());
-                // A copy of the challenge changes nothing, and is acknowledged again.
+                // A retransmitted challenge changes nothing, but gets its ACK again.
                 world.receive(target(0), asked);
                 let expected = if method == "INVITE" { vec!["ACK > target0"] } else { vec![] };
                 let mut sent = world.summaries();
@@ -296,7 +297,7 @@ fn any_request_that_is_challenged_goes_out_once_more_with_the_next_number() {
             }
             number += 1;
         }
-        // The callee's own requests, and the BYE, go on as ever.
+        // Requests from the callee and the BYE still work.
         world.receive(target(0), request_from_callee("INFO", 1, &invite));
         let info = found(&mut world, "INFO > caller");
         world.receive(caller(), response(&info, 200, ""));
@@ -307,7 +308,7 @@ fn any_request_that_is_challenged_goes_out_once_more_with_the_next_number() {
 }
 
 #[test]
-fn one_whose_credentials_are_refused_is_500_and_the_call_goes_on() {
+fn rejected_credentials_on_an_in_dialog_request_give_500_and_the_call_continues() {
     for method in ["INVITE", "UPDATE"] {
         let (mut world, _, ok) = up();
         world.receive(caller(), request_from_caller(method, 2, &ok, SDP));
@@ -321,7 +322,7 @@ fn one_whose_credentials_are_refused_is_500_and_the_call_goes_on() {
 }
 
 #[test]
-fn the_next_owner_of_a_challenged_hold_goes_on_with_it() {
+fn a_new_owner_continues_a_challenged_reinvite() {
     let (mut world, _, ok) = up();
     let hold = request_from_caller("INVITE", 2, &ok, SDP);
     world.receive(caller(), hold.clone());
@@ -333,7 +334,7 @@ fn the_next_owner_of_a_challenged_hold_goes_on_with_it() {
     world.pass(5);
     let third = found(&mut world, "INVITE > target0");
     let transaction = |of: &Message| (of.cseq().number, of.top_via().branch.unwrap().to_owned());
-    assert_eq!(transaction(&third), transaction(&second), "the same to the trunk");
+    assert_eq!(transaction(&third), transaction(&second), "the trunk sees the same transaction");
     world.receive(target(0), response(&second, 200, SDP));
     assert_eq!(world.summaries(), ["200 INVITE > caller", "ACK > target0"]);
 }
@@ -356,7 +357,7 @@ fn peer(by_source: bool) -> World {
     world
 }
 
-/// An INVITE that answers a challenge.
+/// Returns an INVITE with credentials for `challenge`.
 fn answered(id: &str, challenge: &Message, password: &str, nc: u32) -> String {
     let challenge = Challenge::best(challenge.header_values(HeaderName::ProxyAuthenticate));
     let challenge = challenge.expect("a challenge");
@@ -370,20 +371,20 @@ fn answered(id: &str, challenge: &Message, password: &str, nc: u32) -> String {
 }
 
 #[test]
-fn a_trunk_proves_its_calls_by_source_and_password() {
+fn a_trunk_can_be_authenticated_by_both_source_address_and_password() {
     let mut world = peer(true);
     world.receive(caller(), invite("1"));
     let asked = world.the("407 INVITE > caller").message();
-    assert_eq!((world.proposed, world.engine.live_calls()), (0, 0), "without state");
+    assert_eq!((world.proposed, world.engine.live_calls()), (0, 0), "no state is created");
     world.receive(caller(), answered("2", &asked, "wrong", 1));
     world.the("407 INVITE > caller");
     world.receive(target(7), answered("3", &asked, "theirs", 1));
-    assert_eq!(world.sent()[0].message().status(), Some(403), "from elsewhere");
+    assert_eq!(world.sent()[0].message().status(), Some(403), "wrong source address");
     world.receive(caller(), answered("4", &asked, "theirs", 1));
     let invite = world.the("INVITE > target0").message();
     assert_eq!(values(&invite, "Proxy-Authorization"), Vec::<String>::new());
     assert_eq!(&*world.record().admission.trunk, "pbx");
-    // The same count for another call, and after a takeover.
+    // Reusing the nonce count for another call gets a new challenge.
     world.receive(caller(), answered("5", &asked, "theirs", 1));
     let again = world.the("407 INVITE > caller").message();
     assert!(values(&again, "Proxy-Authenticate")[0].contains("stale=true"));
@@ -392,7 +393,7 @@ fn a_trunk_proves_its_calls_by_source_and_password() {
 }
 
 #[test]
-fn a_trunk_may_be_known_by_its_password_alone_from_anywhere() {
+fn a_trunk_can_be_authenticated_by_password_alone_from_any_address() {
     let mut world = peer(false);
     world.receive(target(7), invite("1"));
     let sent = world.sent();

@@ -1,4 +1,4 @@
-//! What an engine makes of the state of trunks, and what it tells about them.
+//! How the engine uses trunk health, and which trunk outcomes it reports.
 
 use std::sync::Arc;
 
@@ -47,19 +47,20 @@ fn the_order_of_targets_is_written_into_the_admission() {
 }
 
 #[test]
-fn a_new_owner_goes_on_with_the_committed_order_whatever_it_knows_of_the_trunks() {
+fn a_new_owner_keeps_the_committed_target_order_regardless_of_trunk_health() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+49", SDP));
     let first = world.the("INVITE > target0").message();
     world.take_over();
     world.input(view([("carrier-a", TrunkState::Up), ("carrier-b", DOWN)]));
     world.pass(1_000);
-    assert!(world.summaries().contains(&"INVITE > target0".to_owned()), "the same INVITE again");
+    assert!(world.summaries().contains(&"INVITE > target0".to_owned()), "the same INVITE is retransmitted");
     world.receive(target(0), response(&first, 503, ""));
     assert_eq!(world.summaries(), ["ACK > target0", "INVITE > target1"]);
 }
 
-/// Calls go to a group of both trunks that refuses when none is usable, and both are shut.
+/// Routes calls to a group that rejects calls when no member is usable, and marks both members
+/// down.
 fn shut_group(world: &mut World) {
     let trunks = world.engine.env.routing.trunks().to_vec();
     let members = ["carrier-a", "carrier-b"].map(|trunk| GroupMember {
@@ -82,17 +83,17 @@ fn shut_group(world: &mut World) {
 }
 
 #[test]
-fn when_no_trunk_is_usable_the_call_is_refused_with_the_time_until_one_is() {
+fn a_call_is_rejected_with_retry_after_when_all_trunks_are_down() {
     let mut world = World::new();
     shut_group(&mut world);
     world.receive(caller(), invite_to("1", "+49", SDP));
     let answer = world.the("503 INVITE > caller").message();
     assert_eq!(values(&answer, "Retry-After"), ["7"]);
     assert!(was_refused(&world.events, Refusal::TrunksDown));
-    assert_eq!((world.proposed, world.engine.live_calls()), (0, 0), "no state");
+    assert_eq!((world.proposed, world.engine.live_calls()), (0, 0), "no state is created");
 }
 
-/// One number, as the limits in force have it.
+/// Matches one emergency number by Request-URI prefix.
 #[derive(Debug)]
 struct Numbers(&'static str);
 
@@ -107,7 +108,7 @@ impl Emergency for Numbers {
 }
 
 #[test]
-fn a_call_of_emergency_tries_trunks_that_are_shut_but_none_that_is_disabled() {
+fn an_emergency_call_tries_trunks_that_are_down_but_not_disabled_ones() {
     let mut world = World::new();
     world.engine.env.emergency = Arc::new(Numbers("sip:112@"));
     shut_group(&mut world);
@@ -123,9 +124,9 @@ fn a_call_of_emergency_tries_trunks_that_are_shut_but_none_that_is_disabled() {
     assert_eq!(world.summaries(), ["503 INVITE > caller"]);
 }
 
-/// Limits read the number, so a way to write it that is no call for help elsewhere is none there.
+/// Limits match on the decoded number, so percent-encoding must not evade emergency throttling.
 #[test]
-fn a_call_for_help_has_its_ceiling_however_it_is_written() {
+fn a_percent_encoded_emergency_number_is_still_throttled() {
     let mut world = World::new();
     world.engine.env.emergency = Arc::new(Numbers("tel:112"));
     world.receive(caller(), invite_to("1", "%31%31%32", SDP));
@@ -136,7 +137,7 @@ fn a_call_for_help_has_its_ceiling_however_it_is_written() {
 }
 
 #[test]
-fn the_first_answer_tells_the_latency_and_the_first_real_one_that_it_works() {
+fn the_first_response_reports_latency_and_the_first_non_100_reports_progress() {
     let mut world = World::new();
     let invite = world.inviting();
     world.pass(40);
@@ -149,7 +150,7 @@ fn the_first_answer_tells_the_latency_and_the_first_real_one_that_it_works() {
 }
 
 #[test]
-fn a_503_tells_its_retry_after_even_from_a_trunk_that_rang() {
+fn a_503_reports_its_retry_after_even_after_ringing() {
     let mut world = World::new();
     let invite = world.inviting();
     world.receive(target(0), response(&invite, 180, ""));
@@ -162,7 +163,7 @@ fn a_503_tells_its_retry_after_even_from_a_trunk_that_rang() {
 }
 
 #[test]
-fn silence_is_told_and_a_takeover_measures_no_latency() {
+fn timeouts_are_reported_and_latency_is_not_measured_after_takeover() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+49", SDP));
     world.pass(4_000);
@@ -175,7 +176,7 @@ fn silence_is_told_and_a_takeover_measures_no_latency() {
 }
 
 #[test]
-fn calls_are_counted_where_they_are_and_a_new_owner_counts_the_same() {
+fn calls_are_counted_per_current_trunk_and_counts_survive_takeover() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+49", SDP));
     let counts = |world: &mut World| {
@@ -183,7 +184,7 @@ fn calls_are_counted_where_they_are_and_a_new_owner_counts_the_same() {
         counts.map(|counts| counts.into_iter().map(|(k, n)| (k.to_string(), n)).collect::<Vec<_>>())
     };
     assert_eq!(counts(&mut world), Some(vec![("carrier-a".to_owned(), 1)]));
-    assert_eq!(counts(&mut world), None, "nothing has changed");
+    assert_eq!(counts(&mut world), None, "the counts are unchanged");
     let first = world.the("INVITE > target0").message();
     world.receive(target(0), response(&first, 503, ""));
     assert_eq!(counts(&mut world), Some(vec![("carrier-b".to_owned(), 1)]));
@@ -191,5 +192,5 @@ fn calls_are_counted_where_they_are_and_a_new_owner_counts_the_same() {
     world.take_over();
     assert_eq!(counts(&mut world), Some(vec![("carrier-b".to_owned(), 1)]));
     world.receive(target(1), response(&second, 486, ""));
-    assert_eq!(counts(&mut world), Some(vec![]), "a tombstone is no call");
+    assert_eq!(counts(&mut world), Some(vec![]), "a tombstone is not counted");
 }

@@ -1,5 +1,5 @@
-//! What users and trunks that mean harm get: nothing. Where calls go, who is said to call, and which trunks
-//! take calls of which.
+//! Trust boundaries against malicious users and trunks: call destinations, caller identity and
+//! tenant isolation.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::Input;
 use holdline_routing::{Routing, Trust};
 
 const CARRIER: &str = "198.51.100.1:5060";
-/// Whose number is not to be known.
+/// The caller's number, which must stay private.
 const NUMBER: &str = "4930555";
 
 fn receive(world: &mut World, peer: &str, text: &str) -> Vec<(Flow, Message)> {
@@ -24,7 +24,7 @@ fn receive(world: &mut World, peer: &str, text: &str) -> Vec<(Flow, Message)> {
     std::mem::take(&mut world.sent)
 }
 
-/// The carrier calls somebody.
+/// Returns an INVITE from the carrier.
 fn call(to: &str, id: &str, fields: &str) -> String {
     format!(
         "INVITE sip:{to}@example.com SIP/2.0\r\nVia: SIP/2.0/UDP {CARRIER};branch=z9hG4bK{id}\r\n\
@@ -33,7 +33,8 @@ fn call(to: &str, id: &str, fields: &str) -> String {
     )
 }
 
-/// Where a call to alice goes, and its Request-URI; or how it is refused.
+/// Calls alice. Returns the destination, Request-URI and number of Route headers of the INVITE, or
+/// the rejection status.
 fn rings(world: &mut World, id: &str) -> String {
     let sent = receive(world, CARRIER, &call("alice", id, ""));
     let (flow, last) = sent.last().unwrap();
@@ -43,7 +44,7 @@ fn rings(world: &mut World, id: &str) -> String {
     }
 }
 
-/// Changes how the one trunk is dealt with.
+/// Modifies the only trunk on all nodes.
 fn set_policy(world: &mut World, change: impl Fn(&mut holdline_routing::Trunk)) {
     let routing = routing();
     let mut trunks = routing.trunks().to_vec();
@@ -59,7 +60,7 @@ fn set_policy(world: &mut World, change: impl Fn(&mut holdline_routing::Trunk)) 
 }
 
 #[test]
-fn whatever_a_phone_registers_its_calls_come_to_itself() {
+fn calls_go_to_the_registering_address_regardless_of_contact_and_path() {
     for (fields, uri) in [
         (
             "Contact: <sip:+1900@203.0.113.5:5062>\r\nPath: <sip:198.51.100.1;lr>\r\n",
@@ -79,9 +80,9 @@ fn whatever_a_phone_registers_its_calls_come_to_itself() {
     }
 }
 
-/// A proxy that passes on what a phone has written, and has nothing of its own to add.
+/// The edge proxy forwards the phone's headers unchanged.
 #[test]
-fn a_phone_behind_a_proxy_of_ours_gains_no_more() {
+fn a_phone_behind_an_edge_proxy_cannot_divert_calls_with_path_or_contact() {
     let behind = |fields: &str| {
         let edges = vec!["203.0.113.5".parse().unwrap()];
         let mut world = World::with(|options| options.edge_proxies.clone_from(&edges));
@@ -99,7 +100,7 @@ fn a_phone_behind_a_proxy_of_ours_gains_no_more() {
 }
 
 #[test]
-fn a_proxy_that_names_itself_in_a_path_gets_calls_by_it() {
+fn a_proxy_that_adds_itself_to_path_receives_the_calls() {
     let mut world = World::new();
     let path = "<sip:token=@203.0.113.5:5070;lr;ob>";
     let fields =
@@ -109,7 +110,7 @@ fn a_proxy_that_names_itself_in_a_path_gets_calls_by_it() {
     assert_eq!(rings(&mut world, "c1"), "203.0.113.5:5070 sip:a@10.0.0.5;line=z9 1");
 }
 
-/// How alice's phone answers an INVITE.
+/// Returns the response of alice's phone to `invite`.
 fn answer(invite: &Message, status: &str, fields: &str) -> String {
     let field = |name: &str| values(invite, name)[0].clone();
     format!(
@@ -123,7 +124,7 @@ fn answer(invite: &Message, status: &str, fields: &str) -> String {
     )
 }
 
-/// A request within a dialog.
+/// Returns an in-dialog request.
 fn within(peer: &str, cseq: &str, [from, to, call_id]: [&str; 3], fields: &str) -> String {
     let (number, method) = cseq.split_once(' ').unwrap();
     format!(
@@ -134,7 +135,7 @@ fn within(peer: &str, cseq: &str, [from, to, call_id]: [&str; 3], fields: &str) 
 }
 
 #[test]
-fn a_carrier_commands_no_phone_and_withholds_once_for_all() {
+fn a_carrier_cannot_control_a_phone_and_privacy_lasts_for_the_whole_call() {
     for (trust, passed) in [(Trust::Trusted, false), (Trust::Internal, true)] {
         let mut world = World::new();
         set_policy(&mut world, |trunk| trunk.policy.trust = trust);
@@ -154,13 +155,14 @@ fn a_carrier_commands_no_phone_and_withholds_once_for_all() {
         assert!(hears("4 NOTIFY", "Event: refer;id=2\r\n").is_some());
         let identity = format!("P-Asserted-Identity: <tel:+{NUMBER}>\r\n");
         let update = hears("5 UPDATE", &identity).unwrap();
-        assert!(values(&update, "P-Asserted-Identity").is_empty(), "withheld in the INVITE");
-        assert!(hears("4294967295 INFO", "").is_none(), "it would leave no number to a BYE");
+        assert!(values(&update, "P-Asserted-Identity").is_empty(), "the INVITE requested privacy");
+        assert!(hears("4294967295 INFO", "").is_none(), "no CSeq would be left for a BYE");
         assert!(hears("6 INFO", "").is_some());
     }
 }
 
-/// What a carrier is told by a phone's 302, blind transfer and attended transfer.
+/// Returns the URIs that the carrier receives for a phone's 302, blind transfer and attended
+/// transfer.
 fn directed(trust: Trust) -> [Option<String>; 3] {
     let mut world = World::new();
     Device::new().sign_in(&mut world);
@@ -194,7 +196,7 @@ fn directed(trust: Trust) -> [Option<String>; 3] {
 }
 
 #[test]
-fn a_phone_has_no_carrier_call_a_number_but_a_trunk_inside() {
+fn a_phone_can_redirect_or_refer_only_internal_trunks_to_a_number() {
     let [moved, blind, attended] = directed(Trust::Trusted);
     assert_eq!([moved, blind], [None, None]);
     let attended = attended.unwrap();
@@ -204,14 +206,14 @@ fn a_phone_has_no_carrier_call_a_number_but_a_trunk_inside() {
     }
 }
 
-/// What only networks may say of a caller.
+/// Headers that only a network may assert.
 const CLAIMS: &str = "P-Asserted-Identity: <sip:+1900@x>\r\nP-Preferred-Identity: <sip:+1900@x>\r\n\
     Remote-Party-ID: <sip:+1900@x>\r\nDiversion: <sip:+1900@x>\r\nHistory-Info: <sip:+1900@x>;index=1\r\n\
     y: +1900\r\nResource-Priority: +1900\r\nP-Charging-Vector: icid-value=+1900\r\nAlert-Info: <http://+1900>\r\n\
     Call-Info: <http://+1900>;purpose=icon\r\nPriority: psap-callback\r\nAnswer-Mode: +1900\r\n";
 
 #[test]
-fn a_phone_is_believed_nothing_that_only_networks_know() {
+fn network_asserted_headers_from_a_phone_are_removed() {
     let mut world = World::new();
     set_policy(&mut world, |trunk| trunk.policy.trust = Trust::Internal);
     let fields = format!("Contact: <sip:alice@{PHONE}>\r\n{CLAIMS}X-Own: kept\r\n");
@@ -229,12 +231,12 @@ fn a_phone_is_believed_nothing_that_only_networks_know() {
         String::from_utf8_lossy(invite.bytes()).replace("<sip:+4930;rn=+1900@example.com>", "");
     assert!(!said.contains("1900") && !said.contains("psap"), "{said}");
     assert_eq!(values(invite, "X-Own"), ["kept"]);
-    // The switch knows who it is, and says so to those that are to know.
+    // The switch asserts the authenticated identity to trunks in the trust domain.
     assert_eq!(values(invite, "P-Asserted-Identity"), ["<sip:alice@example.com>"]);
 }
 
 #[test]
-fn a_number_that_is_withheld_is_shown_to_no_phone_at_any_time() {
+fn a_withheld_number_never_reaches_a_phone() {
     let mut world = World::new();
     Device::new().sign_in(&mut world);
     let identity = format!(
@@ -248,11 +250,11 @@ fn a_number_that_is_withheld_is_shown_to_no_phone_at_any_time() {
     let shows = |message: &Message| String::from_utf8_lossy(message.bytes()).contains(NUMBER);
     assert!(!shows(&invite), "{}", String::from_utf8_lossy(invite.bytes()));
     assert_eq!([values(&invite, "Privacy"), values(&invite, "X-Own")], [["id"], ["kept"]]);
-    // The phone answers, and claims to be somebody.
+    // The phone answers and asserts a false identity.
     let sent = receive(&mut world, PHONE, &answer(&invite, "200 OK", CLAIMS));
     let ok = sent.iter().find(|(flow, _)| flow.peer == addr(CARRIER)).unwrap().1.clone();
     assert!(!String::from_utf8_lossy(ok.bytes()).contains("1900"), "{ok:?}");
-    // The carrier says it once more, and not that it is withheld.
+    // The carrier repeats the identity without a Privacy header.
     let update = format!(
         "UPDATE sip:{OURS} SIP/2.0\r\nVia: SIP/2.0/UDP {CARRIER};branch=z9hG4bKu\r\nFrom: {}\r\nTo: {}\r\n\
          Call-ID: c1\r\nCSeq: 2 UPDATE\r\nContact: <sip:1@{CARRIER}>\r\nMax-Forwards: 70\r\n{identity}\
@@ -267,7 +269,7 @@ fn a_number_that_is_withheld_is_shown_to_no_phone_at_any_time() {
 }
 
 #[test]
-fn trunks_hear_what_is_withheld_unless_they_are_out_of_the_trust_domain() {
+fn a_withheld_identity_is_sent_only_to_trunks_in_the_trust_domain() {
     let relayed = |trust: Trust| {
         let mut world = World::new();
         set_policy(&mut world, |trunk| trunk.policy.trust = trust);
@@ -279,7 +281,7 @@ fn trunks_hear_what_is_withheld_unless_they_are_out_of_the_trust_domain() {
 }
 
 #[test]
-fn calls_of_one_tenants_trunk_do_not_reach_another_tenants_users() {
+fn a_trunk_cannot_call_another_tenants_users_without_transit() {
     let mut world = World::new();
     Device::new().sign_in(&mut world);
     set_policy(&mut world, |trunk| trunk.tenant = "other".into());
@@ -291,7 +293,8 @@ fn calls_of_one_tenants_trunk_do_not_reach_another_tenants_users() {
     assert_eq!(rings(&mut world, "c2"), format!("{PHONE} sip:alice@{PHONE} 0"));
 }
 
-/// What alice's phone is told by that of bob, whom she calls: by its 302, and by its REFER.
+/// Alice calls bob, who belongs to `tenant`. Returns whether the target of his 302 and of his REFER
+/// reaches her phone.
 fn told_by_bob(tenant: &str) -> [bool; 2] {
     let mut world = World::new();
     let user = UserRecord {
@@ -334,9 +337,9 @@ fn told_by_bob(tenant: &str) -> [bool; 2] {
     [moved, names_it(&receive(&mut world, PHONE, &refer))]
 }
 
-/// Who obeys pays.
+/// The phone that follows a redirect or REFER pays for the new call.
 #[test]
-fn another_tenants_phone_has_nobody_call_a_number() {
+fn a_phone_cannot_redirect_or_refer_another_tenants_phone() {
     assert_eq!(told_by_bob("acme"), [true, true]);
     assert_eq!(told_by_bob("other"), [false, false]);
 }

@@ -1,4 +1,4 @@
-//! The called far end.
+//! The simulated callee.
 
 use std::net::SocketAddr;
 
@@ -13,7 +13,7 @@ pub(crate) const ANSWER: &str = "v=0\r\no=callee 1 1 IN IP4 10.3.0.1\r\ns=-\r\n"
 pub(crate) const EARLY: &str = "v=0\r\no=early 1 1 IN IP4 10.3.0.1\r\ns=-\r\n";
 const RING_AFTER_MS: u64 = 50;
 
-/// A callee with at most one call.
+/// A callee that handles at most one call.
 #[derive(Debug)]
 pub(crate) struct ScriptedCallee {
     who: String,
@@ -24,18 +24,18 @@ pub(crate) struct ScriptedCallee {
     challenged: Option<Challenged>,
     pub(crate) within: Within,
     prack: Option<(String, String)>,
-    /// The first INVITE carried SDP, so the ACK needs none.
+    /// Whether the first INVITE carried SDP, in which case the ACK needs none.
     offered: bool,
     pub(crate) status: Option<u16>,
     pub(crate) acked: bool,
     pub(crate) ended: Option<Ended>,
-    /// It made the offer, and an ACK came without the caller's answer to it.
+    /// Whether the callee made the offer and received an ACK without an SDP answer.
     pub(crate) bare_ack: bool,
-    /// The present owner has heard an answer to its INVITE.
+    /// Whether the current owner has received a response from this callee.
     pub(crate) heard: bool,
 }
 
-/// An INVITE that credentials were asked for.
+/// An INVITE that the callee has challenged.
 #[derive(Debug)]
 struct Challenged {
     branch: String,
@@ -78,7 +78,7 @@ impl ScriptedCallee {
         }
     }
 
-    /// Where calls to it go.
+    /// Returns the address that calls to this callee are sent to.
     pub(crate) fn address(&self) -> SocketAddr {
         self.path.source()
     }
@@ -140,7 +140,7 @@ impl ScriptedCallee {
         }
     }
 
-    /// Whether a message is of what goes on within the dialog, apart from the BYE.
+    /// Returns whether the message belongs to an in-dialog transaction other than BYE or PRACK.
     fn is_within(&self, message: &Text) -> bool {
         let Some(call) = &self.call else { return false };
         if message.status().is_some() {
@@ -179,12 +179,12 @@ impl ScriptedCallee {
     pub(crate) fn tick(&mut self, now: u64, wish: &mut Wish) {
         if let Some(challenged) = &mut self.challenged {
             for what in challenged.resends.tick(now, wish) {
-                wish.complain(&self.who, format!("nobody answered my challenge: {what:?}"));
+                wish.complain(&self.who, format!("challenge was never acknowledged: {what:?}"));
             }
         }
         let Some(call) = &mut self.call else { return };
         for what in call.resends.tick(now, wish) {
-            wish.complain(&self.who, format!("nobody answered my {what:?}"));
+            wish.complain(&self.who, format!("{what:?} timed out"));
         }
         if call.ring_at.is_some_and(|at| at <= now) {
             call.ring_at = None;
@@ -236,14 +236,14 @@ impl ScriptedCallee {
             if invite.branch() != call.invite.branch() {
                 wish.complain(&self.who, format!("a second INVITE: {}", invite.brief()));
             } else if bytes != call.bytes {
-                wish.complain(&self.who, "the INVITE was not resent byte for byte");
+                wish.complain(&self.who, "the INVITE was not retransmitted byte for byte");
             } else if let Some(last) = &call.last {
                 wish.sends.push(self.datagram(from, last.clone()));
             }
             return;
         }
         if invite.get("X-Passed-Through") != "yes, and twice" {
-            wish.complain(&self.who, "an unknown header was not passed through");
+            wish.complain(&self.who, "an unknown header was not relayed");
         }
         self.offered = invite.has_sdp();
         if self.offered && invite.body != OFFER {
@@ -263,7 +263,7 @@ impl ScriptedCallee {
         });
     }
 
-    /// Asks for credentials.
+    /// Responds with a 401 challenge.
     fn challenge(
         &mut self,
         now: u64,
@@ -274,7 +274,7 @@ impl ScriptedCallee {
     ) {
         if let Some(known) = &self.challenged {
             if bytes != known.bytes {
-                wish.complain(&self.who, "the first INVITE was not resent byte for byte");
+                wish.complain(&self.who, "the first INVITE was not retransmitted byte for byte");
             }
             wish.sends.push(known.answer.clone());
             return;
@@ -309,7 +309,7 @@ impl ScriptedCallee {
         let answer = text::respond(prack, 200, "", &[], None);
         match &self.prack {
             Some((first, _)) if first != bytes => {
-                wish.complain(&who, "the PRACK was not resent byte for byte");
+                wish.complain(&who, "the PRACK was not retransmitted byte for byte");
             }
             Some(_) => {}
             None => {
@@ -337,7 +337,7 @@ impl ScriptedCallee {
         }
     }
 
-    /// Gives the final answer, and repeats it until the ACK.
+    /// Sends the final response and retransmits it until acknowledged.
     fn answer(&mut self, now: u64, status: u16, wish: &mut Wish) {
         self.status = Some(status);
         if let Some(call) = &mut self.call {
@@ -380,7 +380,7 @@ impl ScriptedCallee {
         text::respond(&call.invite, status, &self.tag, &more, sdp)
     }
 
-    /// Other numbers, at those to whom it redirects.
+    /// Returns the Contact value of a 302: a different number at each redirect target.
     fn other_contacts(&self) -> String {
         let source = |index: &usize| Path::callee(self.path.flavour(), *index).source();
         let contact = |index: &usize| format!("<sip:+4977{index}@{}>", source(index));
@@ -390,12 +390,12 @@ impl ScriptedCallee {
     fn on_ack(&mut self, now: u64, at: SocketAddr, ack: &Text, wish: &mut Wish) {
         let who = self.who.clone();
         let (Some(call), Some(status)) = (&mut self.call, self.status) else {
-            wish.complain(&who, format!("an ACK of nothing: {}", ack.brief()));
+            wish.complain(&who, format!("unmatched ACK: {}", ack.brief()));
             return;
         };
         if status >= 300 {
             if ack.branch() != call.invite.branch() {
-                wish.complain(&who, "the ACK of a failure has another branch than its INVITE");
+                wish.complain(&who, "the ACK for a failure does not use the branch of its INVITE");
             }
             call.resends.stop(What::Failure);
             self.acked = true;
@@ -422,13 +422,13 @@ impl ScriptedCallee {
             Flavour::Rfc | Flavour::Proxied => call.invite.branch() == cancel.branch(),
         };
         if self.call.is_none() {
-            // Of an INVITE that was lost: a new owner does not know whether one that lost was reached.
+            // The INVITE was lost. A new owner cannot know whether a losing branch received it.
             let text = text::respond(cancel, 481, &self.tag, &[], None);
             wish.sends.push(self.datagram(from, text));
             return;
         }
         if !self.call.as_ref().is_some_and(matches) {
-            wish.complain(&self.who, format!("a CANCEL of nothing: {}", cancel.brief()));
+            wish.complain(&self.who, format!("unmatched CANCEL: {}", cancel.brief()));
             return;
         }
         wish.sends.push(self.datagram(from, text::respond(cancel, 200, &self.tag, &[], None)));
@@ -449,7 +449,8 @@ impl ScriptedCallee {
         call.hang_up_at = None;
         self.within.stop();
         if self.path.flavour() == Flavour::Sipp {
-            // Its scenario is over. Others repeat the 2xx until its ACK, BYE or no BYE (13.3.1.4).
+            // SIPp's scenario ends here. Other stacks retransmit the 2xx until its ACK, even after
+            // a BYE (RFC 3261 section 13.3.1.4).
             call.resends.stop(What::Success);
         }
         self.ended.get_or_insert(Ended::There);

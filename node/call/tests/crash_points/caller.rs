@@ -1,4 +1,4 @@
-//! The calling far end.
+//! The simulated caller.
 
 use std::net::SocketAddr;
 
@@ -8,7 +8,7 @@ use super::script::{CallerPlan, Flavour};
 use super::text::{self, Text};
 use super::within::{Within, hang_up_now};
 
-/// Who ended an answered call, as a far end sees it.
+/// Which side ended an answered call, from a peer's point of view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ended {
     Here,
@@ -19,7 +19,7 @@ pub(crate) const OFFER: &str = "v=0\r\no=caller 1 1 IN IP4 10.2.0.1\r\ns=-\r\n";
 const CALL_ID: &str = "first-leg@10.2.0.1";
 const WHO: &str = "caller";
 
-/// A caller with one call.
+/// A caller that places one call.
 #[derive(Debug)]
 pub(crate) struct ScriptedCaller {
     plan: CallerPlan,
@@ -36,7 +36,7 @@ pub(crate) struct ScriptedCaller {
     rseq: u32,
     pub(crate) pracked: bool,
     pub(crate) within: Within,
-    /// What it has come to know.
+    /// This and the following fields record the caller's view of the call.
     pub(crate) provisional: bool,
     pub(crate) early_sdp: bool,
     pub(crate) status: Option<u16>,
@@ -67,7 +67,7 @@ impl ScriptedCaller {
         }
     }
 
-    /// Whether an address is this far end's.
+    /// Returns whether `address` belongs to this peer.
     pub(crate) fn owns(&self, address: SocketAddr) -> bool {
         self.path.owns(address)
     }
@@ -103,7 +103,7 @@ impl ScriptedCaller {
         wish: &mut Wish,
     ) {
         if message.call_id() != CALL_ID {
-            wish.complain(WHO, format!("not my Call-ID: {}", message.brief()));
+            wish.complain(WHO, format!("wrong Call-ID: {}", message.brief()));
             return;
         }
         match (message.status(), message.method()) {
@@ -135,7 +135,7 @@ impl ScriptedCaller {
 
     pub(crate) fn tick(&mut self, now: u64, wish: &mut Wish) {
         for what in self.resends.tick(now, wish) {
-            wish.complain(WHO, format!("nobody answered my {what:?}"));
+            wish.complain(WHO, format!("{what:?} timed out"));
         }
         if let Some(dialog) = &mut self.dialog {
             self.within.tick(now, dialog, &self.path, wish);
@@ -161,14 +161,14 @@ impl ScriptedCaller {
         own.into_iter().flatten().min()
     }
 
-    /// Nothing is going on: no answer is waited for.
+    /// Returns whether the INVITE has completed and no transaction is pending.
     pub(crate) fn is_idle(&self) -> bool {
         self.resends.is_empty() && self.status.is_some() && self.within.is_idle()
     }
 
     fn on_invite_answer(&mut self, now: u64, status: u16, answer: &Text, wish: &mut Wish) {
         if answer.branch() != "z9hG4bKcaller-invite" {
-            wish.complain(WHO, format!("an answer to another INVITE: {}", answer.brief()));
+            wish.complain(WHO, format!("a response to another INVITE: {}", answer.brief()));
         }
         self.resends.stop(What::Invite);
         match status {
@@ -183,7 +183,7 @@ impl ScriptedCaller {
             200..=299 => self.on_success(now, status, answer, wish),
             _ => {
                 if self.status.is_some_and(|before| before != status) {
-                    wish.complain(WHO, format!("a second final answer: {}", answer.brief()));
+                    wish.complain(WHO, format!("a second final response: {}", answer.brief()));
                 }
                 self.status.get_or_insert(status);
                 let to = answer.get("To").to_owned();
@@ -193,7 +193,8 @@ impl ScriptedCaller {
         }
     }
 
-    /// Acknowledges a reliable provisional answer, if it is the next one (RFC 3262 section 4).
+    /// Sends a PRACK if the response is the next reliable provisional response (RFC 3262 section
+    /// 4).
     fn acknowledge(&mut self, now: u64, answer: &Text, wish: &mut Wish) {
         let Ok(rseq) = answer.get("RSeq").parse::<u32>() else { return };
         if answer.get("Require") != "100rel" {
@@ -256,9 +257,10 @@ impl ScriptedCaller {
         wish.sends.push(self.datagram(to, text::respond(bye, 200, "", &[], None)));
     }
 
-    /// The CANCEL of the INVITE, or the ACK of its failure: as the INVITE, with its top Via.
+    /// Builds the INVITE's CANCEL, or the ACK for its failure response. Both reuse the INVITE's top
+    /// Via.
     fn sibling_of_invite(&self, method: &str, to: Option<String>) -> String {
-        let invite = Text::parse(self.invite.as_bytes()).expect("our own INVITE");
+        let invite = Text::parse(self.invite.as_bytes()).expect("the test's INVITE is valid");
         let headers = [
             ("Via", invite.get("Via").to_owned()),
             ("From", invite.get("From").to_owned()),

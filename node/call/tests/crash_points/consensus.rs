@@ -1,4 +1,4 @@
-//! The replicated state, and the log of what was applied to it.
+//! The replicated state machine.
 
 use holdline_apply::{Action, LogPosition, apply};
 use holdline_model::{
@@ -11,7 +11,7 @@ use super::limit::Limit;
 use super::point::Mutant;
 use holdline_apply::testing::MapState;
 
-/// How many slots there are; slot `n` has its home at node `n % 3 + 1`.
+/// Number of slots. The preferred owner of slot `n` is node `n % 3 + 1`.
 pub(crate) const SLOTS: u16 = 6;
 
 /// The replicated state of the whole cluster.
@@ -23,7 +23,7 @@ pub(crate) struct Consensus {
 }
 
 impl Consensus {
-    /// A formed cluster of three nodes.
+    /// Creates a formed cluster of three nodes.
     pub(crate) fn new(now: Millis, mutant: Mutant, limit: Limit) -> Self {
         let tables = MapState::default();
         let mut this = Self { tables, index: 0, mutant };
@@ -50,7 +50,7 @@ impl Consensus {
         this
     }
 
-    /// Applies a call's command.
+    /// Applies a call command.
     pub(crate) fn call(&mut self, command: &CallCommand) -> Reply {
         let mut command = command.clone();
         if self.mutant == Mutant::NoFence
@@ -66,7 +66,7 @@ impl Consensus {
         reply
     }
 
-    /// Moves all slots of a node to another; returns each with its new epoch and its calls.
+    /// Moves all slots of one node to another. Returns each slot with its new epoch and its calls.
     pub(crate) fn transfer(
         &mut self,
         now: Millis,
@@ -81,30 +81,30 @@ impl Consensus {
         moves.iter().map(|moved| self.licence(moved.slot)).collect()
     }
 
-    /// What the owner of a slot gets to know when it becomes owner.
+    /// Returns the slot, epoch and calls that a new owner receives.
     pub(crate) fn licence(&self, slot: SlotId) -> (SlotId, Epoch, Vec<CallRecord>) {
-        let epoch = self.tables.slots.get(&slot).expect("it exists").epoch;
+        let epoch = self.tables.slots.get(&slot).expect("the slot exists").epoch;
         let calls = self.tables.calls.values().filter(|call| call.call.slot == slot);
         (slot, epoch, calls.cloned().collect())
     }
 
-    /// The slots of a node.
+    /// Returns the slots that `node` owns.
     pub(crate) fn slots_of(&self, node: NodeId) -> Vec<SlotId> {
         let owned = self.tables.slots.values().filter(|slot| slot.owner == node);
         owned.map(|slot| slot.slot).collect()
     }
 
-    /// Removes old tombstones.
+    /// Removes expired tombstones.
     pub(crate) fn sweep(&mut self, up_to: Millis) {
         self.run(&Command::Sweep(Sweep { up_to }));
     }
 
-    /// Time passes for the limits, as the leader has it. The third node leads: it is struck last.
+    /// Applies a limit tick from the leader. Node 3 leads because it is the last to fail.
     pub(crate) fn tick(&mut self, at: Millis) {
         self.run(&Command::LimitTick(LimitTick { node: NodeId(3), at }));
     }
 
-    /// A call that is not over.
+    /// Returns a call that has not ended.
     pub(crate) fn live_call(&self) -> Option<CallId> {
         let mut calls = self.tables.calls.values();
         calls.find(|call| call.end.is_none()).map(|call| call.call)
@@ -114,6 +114,6 @@ impl Consensus {
         self.index += 1;
         let position = LogPosition { index: self.index, position: 0 };
         let mut actions: Vec<Action> = Vec::new();
-        apply(&mut self.tables, position, command, &mut actions).expect("maps do not fail")
+        apply(&mut self.tables, position, command, &mut actions).expect("in-memory tables cannot fail")
     }
 }

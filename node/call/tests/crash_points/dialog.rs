@@ -1,4 +1,4 @@
-//! A far end's side of a dialog, and the addresses it is reached at.
+//! A peer's dialog state and addresses.
 
 use std::net::SocketAddr;
 
@@ -6,8 +6,7 @@ use super::resends::SentDatagram;
 use super::script::Flavour;
 use super::text::{self, Text, address_in, uri_in};
 
-/// A far end's addresses: where it speaks from, where it wants requests in the dialog, and the proxy
-/// in front of it.
+/// A peer's source address, Contact address and optional proxy.
 #[derive(Clone, Debug)]
 pub(crate) struct Path {
     user: &'static str,
@@ -22,7 +21,7 @@ impl Path {
         Self::new("alice", flavour, "10.2.0.1", "10.2.0.9")
     }
 
-    /// Of the callee at a target.
+    /// Returns the addresses of the callee at target `index`.
     pub(crate) fn callee(flavour: Flavour, index: usize) -> Self {
         match index {
             0 => Self::new("bob", flavour, "10.3.0.1", "10.3.0.91"),
@@ -46,7 +45,7 @@ impl Path {
         self.flavour
     }
 
-    /// Where its datagrams come from, and where calls to it go.
+    /// Returns the address that the peer sends from and receives new calls at.
     pub(crate) fn source(&self) -> SocketAddr {
         self.proxy.unwrap_or(self.host)
     }
@@ -59,7 +58,8 @@ impl Path {
         format!("sip:{}@{};line=7", self.user, self.contact)
     }
 
-    /// The Vias of a request of its: with a proxy, the proxy's on top.
+    /// Returns the Via headers of a request from this peer, with the proxy's on top if there is
+    /// one.
     pub(crate) fn vias(&self, branch: &str) -> Vec<(&'static str, String)> {
         let own = |address: SocketAddr, branch: &str| {
             ("Via", format!("SIP/2.0/UDP {address};branch={branch}"))
@@ -74,13 +74,13 @@ impl Path {
         self.proxy.map(|proxy| ("Record-Route", format!("<sip:{proxy};lr>")))
     }
 
-    /// Where a request in the dialog has to arrive.
+    /// Returns the address at which in-dialog requests must arrive.
     fn expected_at(&self) -> SocketAddr {
         self.proxy.unwrap_or(self.contact)
     }
 }
 
-/// What a far end knows of its dialog.
+/// A peer's view of its dialog.
 #[derive(Debug)]
 pub(crate) struct FarDialog {
     call_id: String,
@@ -94,7 +94,7 @@ pub(crate) struct FarDialog {
 }
 
 impl FarDialog {
-    /// The caller's, from a 2xx.
+    /// Creates the caller's dialog from a 2xx or a reliable provisional response.
     pub(crate) fn of_answer(answer: &Text, switch: SocketAddr, path: &Path) -> Self {
         let invite_cseq = answer.cseq().0;
         let first = format!("sip:+4930123@{switch}");
@@ -111,7 +111,7 @@ impl FarDialog {
         }
     }
 
-    /// The callee's, from the INVITE; `tag` is its own.
+    /// Creates the callee's dialog from the INVITE, with local tag `tag`.
     pub(crate) fn of_invite(invite: &Text, from: SocketAddr, tag: &str, path: &Path) -> Self {
         let (target, peer) = Self::remote(invite, format!("sip:service@{from}"), from, path);
         Self {
@@ -126,7 +126,8 @@ impl FarDialog {
         }
     }
 
-    /// Where requests go: as the Contact says, or, as SIPp does it, where the call went first.
+    /// Returns the remote target and its address: the Contact or, for SIPp, the call's original
+    /// destination.
     fn remote(
         message: &Text,
         first: String,
@@ -145,7 +146,7 @@ impl FarDialog {
         self.remote.rsplit_once("tag=").map_or("", |(_, tag)| tag)
     }
 
-    /// A request with the next CSeq.
+    /// Builds a request with the next CSeq.
     pub(crate) fn request(
         &mut self,
         method: &str,
@@ -157,12 +158,12 @@ impl FarDialog {
         self.write(method, self.local_cseq, branch, sdp, path)
     }
 
-    /// The ACK of the 2xx; the same each time.
+    /// Builds the ACK for the initial 2xx. The result is the same on every call.
     pub(crate) fn ack(&self, branch: &str, sdp: Option<&str>, path: &Path) -> SentDatagram {
         self.write("ACK", self.invite_cseq, branch, sdp, path)
     }
 
-    /// The ACK of the answer to an INVITE within the dialog.
+    /// Builds the ACK for the final response to a re-INVITE.
     pub(crate) fn ack_of(
         &self,
         cseq: u32,
@@ -173,22 +174,22 @@ impl FarDialog {
         self.write("ACK", cseq, branch, sdp, path)
     }
 
-    /// Goes on with the numbers of the early dialog.
+    /// Continues the CSeq numbering of the early dialog.
     pub(crate) fn go_on_from(&mut self, early: &Self) {
         self.local_cseq = self.local_cseq.max(early.local_cseq);
     }
 
-    /// CSeq number of its last request.
+    /// Returns the CSeq number of the last request sent.
     pub(crate) fn local_cseq(&self) -> u32 {
         self.local_cseq
     }
 
-    /// The highest CSeq number of the other end's requests.
+    /// Returns the highest CSeq number received.
     pub(crate) fn remote_cseq(&self) -> u32 {
         self.remote_cseq
     }
 
-    /// Whether an ACK is of the INVITE that made the dialog.
+    /// Returns whether the ACK belongs to the INVITE that created the dialog.
     pub(crate) fn is_first_ack(&self, ack: &Text) -> bool {
         ack.cseq().0 == self.invite_cseq
     }
@@ -217,7 +218,7 @@ impl FarDialog {
         SentDatagram { from: path.source(), to: self.peer, text }
     }
 
-    /// What is wrong with a request in the dialog, if anything is.
+    /// Validates an in-dialog request and returns the first violation, if any.
     pub(crate) fn fault_in_request(
         &mut self,
         at: SocketAddr,
@@ -227,15 +228,15 @@ impl FarDialog {
         let (cseq, method) = request.cseq();
         let fault = |what: String| Some(format!("{what}: {}", request.brief()));
         if request.call_id() != self.call_id {
-            return fault("another Call-ID".to_owned());
+            return fault("wrong Call-ID".to_owned());
         }
         if method == "ACK" {
-            // It goes with its INVITE, and may be repeated after a BYE.
+            // An ACK has the CSeq of its INVITE and may be retransmitted after a BYE.
             if cseq != self.invite_cseq {
-                return fault("the ACK has another CSeq than the INVITE".to_owned());
+                return fault("the ACK's CSeq differs from the INVITE's".to_owned());
             }
         } else if cseq < self.remote_cseq {
-            return fault(format!("CSeq went back from {}", self.remote_cseq));
+            return fault(format!("CSeq is lower than {}", self.remote_cseq));
         } else {
             self.remote_cseq = cseq;
         }
@@ -244,18 +245,18 @@ impl FarDialog {
         }
         let own_tag = self.local.rsplit_once("tag=").map_or("", |(_, tag)| tag);
         if request.tag("To") != own_tag || request.tag("From") != self.remote_tag() {
-            return fault("tags of another dialog".to_owned());
+            return fault("the tags belong to another dialog".to_owned());
         }
         if request.uri() != path.contact_uri() {
-            return fault(format!("the Request-URI is not my Contact {}", path.contact_uri()));
+            return fault(format!("the Request-URI is not the Contact {}", path.contact_uri()));
         }
         if at != path.expected_at() {
-            return fault(format!("it arrived at {at}, not at {}", path.expected_at()));
+            return fault(format!("received at {at} instead of {}", path.expected_at()));
         }
         let route = request.get("Route");
         match path.record_route() {
             Some((_, expected)) if uri_in(route) != uri_in(&expected) => {
-                fault(format!("Route is {route:?}, not {expected}"))
+                fault(format!("Route is {route:?} instead of {expected}"))
             }
             None if !route.is_empty() => fault(format!("Route is {route:?} without a route set")),
             Some(_) | None => None,

@@ -1,4 +1,4 @@
-//! A user of ours whose bindings are the callees, for calls that go to several of them together.
+//! A registered user whose bindings are the callees, for forked calls.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use holdline_model::{
 
 use super::node::address;
 
-/// The dialled number at the switch's address is the only user.
+/// A directory whose only user is the dialed number at the switch's address.
 #[derive(Debug)]
 pub(crate) struct Bindings {
     location: LocationRecord,
@@ -20,12 +20,12 @@ pub(crate) struct Bindings {
 
 /// Gives each node a different key, to show that a successor needs only the key in the call's record.
 pub(crate) fn identifier_key(node: NodeId) -> IdentifierKey {
-    let byte = u8::try_from(node.0).expect("few nodes");
+    let byte = u8::try_from(node.0).expect("node IDs fit in a byte");
     IdentifierKey::new([byte; 16])
 }
 
 impl Bindings {
-    /// Of the callees at these addresses, each with its preference.
+    /// Creates one binding per callee address, with the corresponding q-value.
     pub(crate) fn new(callees: &[SocketAddr], preferences: &[u16]) -> Self {
         let binding = |(index, (callee, q)): (u64, (&SocketAddr, &u16))| Binding {
             key: callee.to_string(),
@@ -37,7 +37,7 @@ impl Bindings {
             call_id: format!("register-{index}"),
             cseq: 1,
             flow: Flow::udp(address(NodeId(1)), *callee),
-            // The newest comes first.
+            // The newest binding is tried first.
             at: Millis(1_000 - index),
             granted_s: 3_600,
             until: Millis(u64::MAX),
@@ -51,12 +51,12 @@ impl Bindings {
         }
     }
 
-    /// As a node sees it.
+    /// Returns a copy with the identifier key of `node`.
     pub(crate) fn of(&self, node: NodeId) -> Arc<Self> {
         Arc::new(Self { location: self.location.clone(), identifier_key: identifier_key(node) })
     }
 
-    /// A registrar for that user's domain.
+    /// Returns registrar options for the user's domain.
     pub(crate) fn registrar(&self) -> RegistrarOptions {
         let domains = vec![self.location.aor.domain().to_owned()];
         RegistrarOptions { domains, ..RegistrarOptions::default() }

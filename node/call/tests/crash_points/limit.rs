@@ -1,4 +1,4 @@
-//! What the cluster's limits say to the call of a script.
+//! The limits that apply to a script's call.
 
 use holdline_model::limit::{
     Borrow, ConcurrentConfig, ClassConfig, LimitAction, LimitConfig, LimitRequest, Match, Operation, Rate,
@@ -8,28 +8,28 @@ use holdline_model::{Millis, NodeId};
 
 use holdline_apply::testing::MapState;
 
-/// Which limits there are, and how they stand when the call comes.
+/// The configured limit and its state when the call arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Limit {
-    /// None.
+    /// No limit.
     Free,
-    /// As many calls are up as may be.
+    /// The concurrent call limit is reached.
     NoCalls,
-    /// Somebody else has just taken the token; there is another one a second later.
+    /// Another call has just spent the only token. The next is available one second later.
     NoToken,
-    /// The same, and a call is held back until then.
+    /// Like `NoToken`, but the call is delayed rather than rejected.
     Holds,
-    /// As many calls as may be are up at this target's trunk.
+    /// This target's trunk is at its concurrent call limit.
     FullTarget(u8),
 }
 
 impl Limit {
-    /// Whether the call may be refused: then nothing is left of it, no bill either.
+    /// Returns whether the call may be rejected, which leaves neither a record nor a CDR.
     pub(crate) const fn may_refuse(self) -> bool {
         matches!(self, Self::NoCalls | Self::NoToken)
     }
 
-    /// Puts it into force.
+    /// Installs the limit in the replicated state.
     pub(crate) fn set(self, tables: &mut MapState, now: Millis) {
         let config = match self {
             Self::Free => return,
@@ -44,7 +44,7 @@ impl Limit {
                 LimitConfig { class: vec![class(LimitAction::Delay)], ..LimitConfig::default() }
             }
         };
-        tables.limits.set(&config, now).expect("the test's own limits");
+        tables.limits.set(&config, now).expect("the test's limits are valid");
         let other = LimitRequest {
             operation: Operation::Invite,
             pop: "pop",

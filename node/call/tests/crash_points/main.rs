@@ -1,27 +1,28 @@
-//! The crash-point sweep: every script is run once undisturbed, and then again for every point at
-//! which its owner can die, be deposed or be left without an answer. What the far ends and the biller
-//! know in the end must be the same each time.
+//! The crash-point sweep. Each script runs once without faults, and then once for every point at
+//! which the call's owner can crash, be deposed or miss the outcome of a proposal. The peers and
+//! the CDR must end in the same state each time.
 //!
-//! Everything is a value on virtual time: three engines, one replicated state (consensus is taken
-//! for granted; `holdline_apply` decides), a caller, callees and a network. A run is a function of its
-//! [`point::Point`]; a failing run prints the command that replays it with its trace.
+//! The simulation runs on virtual time with three engines, one replicated state, a caller, callees
+//! and a network. Consensus is assumed to work, and `holdline_apply` applies the commands. A run is
+//! fully determined by its [`point::Point`], and a failing run prints the command that replays it
+//! with a trace.
 //!
-//! | file | |
+//! | module | contents |
 //! |---|---|
-//! | `script` | what the far ends do |
-//! | `point` | where and how the owner is struck |
-//! | `world`, `node`, `consensus`, `tables`, `network` | the simulation |
-//! | `world/strike` | how owners are struck |
-//! | `directory` | the bindings of a user who is called |
-//! | `caller`, `callee`, `within`, `dialog`, `resends`, `text` | the far ends, on SIP code of their own |
-//! | `limit` | what the cluster's limits say to the call |
+//! | `script` | call scenarios |
+//! | `point` | when and how the owner fails |
+//! | `world`, `node`, `consensus`, `network` | the simulation |
+//! | `world/faults` | fault injection |
+//! | `directory` | bindings for forked calls |
+//! | `caller`, `callee`, `in_dialog`, `dialog`, `retransmit`, `text` | peers, with an independent SIP implementation |
+//! | `limit` | limits that apply to the call |
 //! | `versions` | a configuration that changes with each takeover |
-//! | `trace`, `rule_one`, `topology`, `verdict` | what is judged, and how |
-//! | `sweep` | which points are run |
-//! | `random` | points that no sweep comes to |
-//! | `mutants` | the proof that the checks find what they are for |
+//! | `trace`, `commit_before_send`, `topology`, `verdict` | checkers |
+//! | `sweep` | systematic enumeration of points |
+//! | `random` | random combinations of faults |
+//! | `mutants` | injected bugs that the checkers must detect |
 
-#![allow(clippy::print_stdout, reason = "a sweep says how much it has swept, a replay what it saw")]
+#![allow(clippy::print_stdout, reason = "sweeps print run counts and replays print traces")]
 
 mod callee;
 mod caller;

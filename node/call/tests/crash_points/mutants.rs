@@ -1,11 +1,11 @@
-//! The proof that the checks find what they are for: a rule is broken on purpose, and the sweep must
-//! notice. Each broken rule says by which complaint.
+//! Mutation tests for the checkers. Each test injects a bug and asserts that the sweep reports the
+//! expected violation.
 
 use super::point::{Fault, InFlight, Mutant, Point};
 use super::script::{Flavour, script};
 use super::verdict::{Run, against, run};
 
-/// Runs a script with a broken rule at all points of one kind; returns every complaint.
+/// Runs a script with a mutant at each of the given fault points and returns all violations.
 fn complaints(
     name: &str,
     mutant: Mutant,
@@ -38,21 +38,21 @@ fn at_each_input(undisturbed: &Run) -> Vec<Fault> {
 #[track_caller]
 fn assert_found(complaints: &[String], what: &str) {
     let found = complaints.iter().any(|complaint| complaint.contains(what));
-    assert!(found, "{what:?} is not among {complaints:#?}");
+    assert!(found, "{what:?} not found in {complaints:#?}");
 }
 
 #[test]
-fn speaking_before_the_commit_is_noticed_on_the_wire_and_by_the_far_ends() {
+fn sending_before_the_commit_is_detected_on_the_wire_and_by_the_peers() {
     let found = complaints("caller_hangs_up", Mutant::SpeaksEarly, InFlight::Lost, after_each_send);
-    assert_found(&found, "spoke before the admission");
-    assert_found(&found, "spoke before the answer");
-    assert_found(&found, "spoke before the end");
-    assert_found(&found, "does not come to an end");
-    assert_found(&found, "ms are billed instead of");
+    assert_found(&found, "sent before committing the admission");
+    assert_found(&found, "sent before committing the answer");
+    assert_found(&found, "sent before committing the end of the call");
+    assert_found(&found, "did not terminate");
+    assert_found(&found, "ms billed instead of");
 }
 
 #[test]
-fn dropped_tombstones_are_noticed() {
+fn dropped_tombstones_are_detected() {
     let found = complaints(
         "caller_hangs_up",
         Mutant::DropsTombstones,
@@ -60,76 +60,77 @@ fn dropped_tombstones_are_noticed() {
         before_each_decision,
     );
     assert_found(&found, "481");
-    assert_found(&found, "a callee is left up");
+    assert_found(&found, "a callee is left connected");
 }
 
 #[test]
-fn a_lost_cancel_that_no_next_owner_repeats_is_noticed() {
+fn a_lost_cancel_that_the_new_owner_does_not_retransmit_is_detected() {
     let lost = |run: &Run| (1..=run.counts.sends).map(Fault::LostSend).collect();
     let found = complaints("cancel", Mutant::DropsTombstones, InFlight::Lost, lost);
     assert_found(&found, "a callee is left ringing");
 }
 
 #[test]
-fn forgotten_calls_are_noticed() {
+fn lost_calls_are_detected() {
     let found =
         complaints("callee_hangs_up", Mutant::ForgetsCalls, InFlight::Lost, before_each_decision);
     assert_found(&found, "481");
 }
 
 #[test]
-fn branches_of_the_next_owners_own_are_noticed() {
+fn a_changed_branch_after_takeover_is_detected() {
     let found = complaints("no_answer", Mutant::NewBranches, InFlight::Lost, after_each_send);
     assert_found(&found, "a second INVITE");
-    assert_found(&found, "INVITEs of two branches");
+    assert_found(&found, "INVITEs with two different branches");
 }
 
 #[test]
-fn bytes_of_the_next_owners_own_are_noticed() {
+fn changed_bytes_after_takeover_are_detected() {
     let found = complaints("no_answer", Mutant::NewBytes, InFlight::Lost, after_each_send);
-    assert_found(&found, "did not resend the same");
-    assert_found(&found, "the INVITE was not resent byte for byte");
+    assert_found(&found, "retransmitted different bytes");
+    assert_found(&found, "the INVITE was not retransmitted byte for byte");
 }
 
-/// Each row of the rule-one table has a script in which speaking early breaks it.
+/// For each kind of log entry that a message must wait for, a script detects sending that message
+/// early.
 #[test]
-fn each_row_of_the_table_is_watched() {
+fn every_commit_dependency_is_checked() {
     for (name, entry) in [
         ("busy", "the admission"),
         ("failover_503", "the attempt"),
-        ("failover_503", "what follows from the failure"),
-        ("early_media", "the provisional answer"),
+        ("failover_503", "the outcome of the failed attempt"),
+        ("early_media", "the provisional response"),
         ("cancel", "the cancellation"),
         ("answered_at_once", "the answer"),
-        ("late_offer", "the answer, or the caller's ACK"),
-        ("busy", "the failure, or the refusal"),
-        ("callee_hangs_up", "the end"),
-        ("reinvite_by_caller", "the changed session"),
-        ("reinvite_by_callee", "the changed session, or its ACK"),
-        ("reinvite_late_offer", "the changed session, or its ACK"),
-        ("reinvite_slow", "the change that takes long"),
-        ("update_both_ways", "the update"),
-        ("reliable_early_media", "the provisional answer"),
-        ("reliable_early_media", "the acknowledged provisional answer"),
-        ("alive", "its number"),
-        ("fork_all_fail", "what follows from the failure"),
+        ("late_offer", "the answer or the caller's ACK"),
+        ("busy", "the failure or rejection"),
+        ("callee_hangs_up", "the end of the call"),
+        ("reinvite_by_caller", "the re-INVITE's final response"),
+        ("reinvite_by_callee", "the re-INVITE's final response or ACK"),
+        ("reinvite_late_offer", "the re-INVITE's final response or ACK"),
+        ("reinvite_slow", "the pending re-INVITE"),
+        ("update_both_ways", "the UPDATE"),
+        ("reliable_early_media", "the provisional response"),
+        ("reliable_early_media", "the PRACK"),
+        ("alive", "the CSeq of the local request"),
+        ("fork_all_fail", "the outcome of the failed attempt"),
         ("fork_first_answers", "the answer"),
-        ("fork_early_media", "the provisional answer"),
+        ("fork_early_media", "the provisional response"),
     ] {
         let mutant = Mutant::SpeaksEarly;
         let early = run(&Point { mutant, ..Point::new(script(name), Flavour::Rfc) });
-        assert_found(&early.faults, &format!("spoke before {entry}: "));
+        assert_found(&early.faults, &format!("sent before committing {entry}: "));
     }
 }
 
 #[test]
-fn a_missing_fence_is_noticed() {
+fn a_missing_fence_is_detected() {
     let found = complaints("caller_hangs_up", Mutant::NoFence, InFlight::Kept, at_each_input);
-    assert!(!found.is_empty(), "a deposed owner changed the state, and nobody noticed");
+    assert!(!found.is_empty(), "a deposed owner changed the state undetected");
 }
 
 #[test]
-fn a_second_bill_is_noticed() {
+fn a_duplicate_cdr_is_detected() {
     let found = complaints("busy", Mutant::BillsTwice, InFlight::Lost, after_each_send);
-    assert_found(&found, "2 bills instead of one");
+    assert_found(&found, "2 CDRs instead of one");
 }

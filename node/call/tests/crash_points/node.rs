@@ -1,4 +1,4 @@
-//! One node: its engine, and the faults that are due to it.
+//! One simulated node: its engine and its scheduled fault.
 
 use std::net::SocketAddr;
 use std::num::NonZeroU16;
@@ -19,7 +19,7 @@ use super::script::{
     ALIVE_MS, ANSWER_TIMEOUT_MS, MAX_ALIVE_MS, MAX_DURATION_MS, Own, Script, TARGET_TIMEOUT_MS,
 };
 
-/// A node. Its counts begin when it becomes owner of the call's slot.
+/// A simulated node. Its counters start when it becomes the owner of the call's slot.
 #[derive(Debug)]
 pub(crate) struct ModelNode {
     pub(crate) id: NodeId,
@@ -28,11 +28,11 @@ pub(crate) struct ModelNode {
     pub(crate) suspended: bool,
     pub(crate) fault: Option<Fault>,
     pub(crate) counts: Counts,
-    /// When it last was due, and how often at that time: an engine may not spin.
+    /// Time of the last tick and number of ticks at that time, used to detect a busy loop.
     pub(crate) spinning: (u64, u32),
 }
 
-/// What a node did as owner.
+/// Counts of a node's activity as owner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) inputs: usize,
@@ -41,14 +41,14 @@ pub(crate) struct Counts {
 }
 
 impl ModelNode {
-    /// `users`: the user that is called, if it is one.
+    /// Creates a node. `users` is set if the call goes to a registered user.
     pub(crate) fn new(
         id: NodeId,
         script: &Script,
         routing: &Arc<Routing>,
         users: Option<&Bindings>,
     ) -> Self {
-        let seed = [u8::try_from(id.0).expect("few nodes"); 32];
+        let seed = [u8::try_from(id.0).expect("node IDs fit in a byte"); 32];
         let mut engine = CallEngine::new(options(script), Arc::clone(routing), seed);
         if script.reconfigured {
             engine.set_routing(super::versions::routing(routing, id.0));
@@ -66,7 +66,7 @@ impl ModelNode {
         Self { id, engine, alive: true, suspended: false, fault: None, counts, spinning: (0, 0) }
     }
 
-    /// It is dead, or has forgotten every call.
+    /// Returns whether the node has crashed or holds no calls or tombstones.
     pub(crate) fn is_empty(&self) -> bool {
         !self.alive || self.engine.live_calls() + self.engine.tombstones() == 0
     }
@@ -76,8 +76,8 @@ impl ModelNode {
     }
 }
 
-/// The first node thinks that all trunks work, the others that none does: the order of targets is the
-/// choice of the one that admits the call, and a later owner does not choose again.
+/// Returns trunk health as seen by a node: all up for node 1 and all down for the others. This
+/// shows that the admitting node fixes the target order and later owners keep it.
 fn trunks_seen_by(id: NodeId, routing: &Routing) -> Arc<TrunksView> {
     let health = TrunkHealth {
         state: if id.0 == 1 { TrunkState::Up } else { TrunkState::Down { until: None } },
@@ -91,7 +91,7 @@ fn trunks_seen_by(id: NodeId, routing: &Routing) -> Arc<TrunksView> {
     Arc::new(TrunksView { trunks: trunks.collect(), ..TrunksView::default() })
 }
 
-/// The address that a node's slots bring with them.
+/// Returns the SIP address that moves with a node's slots.
 pub(crate) fn address(node: NodeId) -> SocketAddr {
     format!("10.1.0.{node}:5060").parse().expect("constant")
 }
@@ -110,17 +110,17 @@ fn options(script: &Script) -> CallOptions {
         min_se: expires,
         ..CallOptions::default()
     };
-    options.validate().expect("the test's own options");
+    options.validate().expect("the test's options are valid");
     options
 }
 
-/// What trunks that ask for it are told.
+/// Returns our credentials for trunks that send a challenge.
 fn credentials() -> TrunkCredentials {
     let secret = TrunkSecret::Password("secret".to_owned());
     TrunkCredentials { username: "us".to_owned(), secret }
 }
 
-/// One trunk that calls, and one per target, tried in order.
+/// Returns routing with one inbound trunk and one trunk per target, tried in order.
 pub(crate) fn routing(script: &Script, caller: SocketAddr, callees: &[SocketAddr]) -> Arc<Routing> {
     let alive = DialogKeepalive {
         interval: Duration::from_millis(ALIVE_MS),
@@ -148,8 +148,8 @@ pub(crate) fn routing(script: &Script, caller: SocketAddr, callees: &[SocketAddr
         names.push(Name::from(name));
     }
     if names.is_empty() {
-        return Arc::new(Routing::new(trunks, Vec::new()).expect("the test's own routing"));
+        return Arc::new(Routing::new(trunks, Vec::new()).expect("the test's routing is valid"));
     }
     let route = Route { prefix: "+49".to_owned(), trunks: names, ..Route::default() };
-    Arc::new(Routing::new(trunks, vec![route]).expect("the test's own routing"))
+    Arc::new(Routing::new(trunks, vec![route]).expect("the test's routing is valid"))
 }

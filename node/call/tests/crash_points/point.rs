@@ -1,79 +1,79 @@
-//! One point of the sweep: everything that a run depends on. It has a text form, which a failing run
-//! prints and which replays exactly that run.
+//! One point of the sweep, which holds all inputs of a run. A failing run prints the point's text
+//! form, which replays it exactly.
 
 use super::script::{FLAVOURS, Flavour, Script, script};
 
-/// The environment variable that narrows every sweep to one point.
+/// The environment variable that selects the point for the `replay` test.
 pub(crate) const REPLAY: &str = "HOLDLINE_CRASH_POINT";
 
-/// What is done to the owner, counted from when it became owner.
+/// A fault injected into the owner. Counts start when it becomes the owner, and an input is a
+/// message, tick or administrative hang-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// It dies when it has received its k-th message, tick or hang-up, before it proposes anything.
+    /// The owner crashes on receiving its k-th input, before it proposes anything.
     BeforeInput(usize),
-    /// It dies when its k-th proposal is committed, before it hears of that.
+    /// The owner crashes after its k-th proposal commits, before it receives the result.
     BeforeDecision(usize),
-    /// It dies right after its k-th send; what it wanted to do next is lost.
+    /// The owner crashes right after its k-th send, and its remaining outputs are lost.
     AfterSend(usize),
-    /// Its k-th datagram is lost; it goes on, and dies before it would send that again.
+    /// The owner's k-th datagram is lost, and the owner crashes before it can retransmit.
     LostSend(usize),
-    /// Its slots are moved when its k-th message, tick or hang-up arrives; it hears of that later.
+    /// The owner's slots are moved at its k-th input, and it is notified later.
     Handover(usize),
-    /// It loses its lease when its k-th message, tick or hang-up arrives, and holds it again before
-    /// anybody takes over.
+    /// The owner loses its lease at its k-th input and regains it before any takeover.
     Suspended(usize),
-    /// It loses its lease and its address when its k-th message, tick or hang-up arrives, and comes
-    /// back, alive, after another one has taken over.
+    /// The owner loses its lease and address at its k-th input and returns after another node has
+    /// taken over.
     CutOff(usize),
-    /// It lives, but hears that the outcome of its k-th proposal is unknown, which was committed.
+    /// The owner's k-th proposal commits, but its outcome is reported as unknown.
     UnknownCommitted(usize),
-    /// It lives, but hears that the outcome of its k-th proposal is unknown, which was lost.
+    /// The owner's k-th proposal is lost, and its outcome is reported as unknown.
     UnknownLost(usize),
 }
 
-/// What becomes of the proposals that a dying owner has in flight.
+/// The fate of proposals in flight when the owner crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InFlight {
-    /// They are committed after its death.
+    /// They commit after the crash.
     Kept,
     /// They are lost.
     Lost,
 }
 
-/// A rule broken on purpose, to prove the checks.
+/// A bug injected to test the checkers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mutant {
     None,
-    /// The engine is told that a proposal is committed before it is: outputs are released early.
+    /// Proposals are reported as committed before they are, which releases outputs early.
     SpeaksEarly,
-    /// Finished calls are not handed to the next owner.
+    /// The new owner receives no finished calls.
     DropsTombstones,
-    /// No calls are handed to the next owner.
+    /// The new owner receives no calls.
     ForgetsCalls,
-    /// The next owner makes branches of its own.
+    /// The new owner generates different branches.
     NewBranches,
-    /// The next owner sends an INVITE that differs in a header field.
+    /// The new owner sends an INVITE with a different header value.
     NewBytes,
-    /// Apply does not look at epochs.
+    /// Apply does not check epochs.
     NoFence,
     /// The CDR is written twice.
     BillsTwice,
 }
 
-/// Everything that a run depends on.
+/// All inputs of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Point {
     pub(crate) script: &'static Script,
     pub(crate) flavour: Flavour,
-    /// The first is done to the first owner, the second to the second.
+    /// One fault per successive owner.
     pub(crate) faults: Vec<Fault>,
     pub(crate) in_flight: InFlight,
-    /// From proposal to apply.
+    /// Delay from proposal to apply.
     pub(crate) commit_ms: u64,
-    /// From an owner's death to the entry that gives its slots away.
+    /// Delay from an owner's crash to the transfer of its slots.
     pub(crate) takeover_ms: u64,
-    /// Of 1,000 datagrams so many are lost, and half as many come twice; those that
-    /// come take different times, if there is a seed.
+    /// Datagrams lost per 1,000. Half as many are duplicated. Loss and jitter apply only with a
+    /// nonzero seed.
     pub(crate) loss: u64,
     pub(crate) seed: u64,
     pub(crate) mutant: Mutant,
@@ -94,12 +94,12 @@ impl Point {
         }
     }
 
-    /// The same run without any fault.
+    /// Returns the same point without faults, loss or mutant.
     pub(crate) fn undisturbed(&self) -> Self {
         Self { faults: Vec::new(), loss: 0, seed: 0, mutant: Mutant::None, ..self.clone() }
     }
 
-    /// The text form.
+    /// Returns the text form.
     pub(crate) fn text(&self) -> String {
         let faults: Vec<String> = self.faults.iter().map(|fault| fault_text(*fault)).collect();
         format!(
@@ -116,7 +116,7 @@ impl Point {
         )
     }
 
-    /// Reads the text form.
+    /// Parses the text form.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split(',');
         let mut next = || parts.next();
@@ -147,7 +147,7 @@ impl Point {
         })
     }
 
-    /// How to run only this point.
+    /// Returns the command that replays this point.
     pub(crate) fn replay(&self) -> String {
         format!(
             "{REPLAY}='{}' cargo test -p holdline-call --test crash_points replay -- --nocapture",

@@ -1,6 +1,6 @@
-//! Points that no sweep comes to: faults of different kinds one after the other, with loss, slow
-//! commits and slow takeovers together. Too much may happen to foresee the result, but whatever it
-//! is must be consistent: one bill that agrees with both far ends, nobody left up, rule one kept.
+//! Random points that combine several faults with packet loss, slow commits and slow takeovers. The
+//! result cannot be predicted, but it must be consistent: one CDR that agrees with both peers, no
+//! peer left connected, and nothing sent before its commit.
 
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
@@ -10,13 +10,13 @@ use super::script::{FLAVOURS, SCRIPTS};
 use super::sweep::Found;
 use super::verdict::run;
 
-/// Runs as many seeds as this says, for a soak; else [`SEEDS`].
+/// The environment variable that overrides [`SEEDS`] for a soak test.
 const MORE: &str = "HOLDLINE_CRASH_SEEDS";
 const SEEDS: u64 = 3_000;
 
 #[test]
-fn whatever_happens_the_result_is_consistent() {
-    let seeds = std::env::var(MORE).map_or(SEEDS, |text| text.parse().expect("a number of seeds"));
+fn random_faults_give_a_consistent_result() {
+    let seeds = std::env::var(MORE).map_or(SEEDS, |text| text.parse().expect("the seed count is a number"));
     let mut found = Found::default();
     for seed in 1..=seeds {
         let point = point(seed);
@@ -26,7 +26,7 @@ fn whatever_happens_the_result_is_consistent() {
     found.report("random points");
 }
 
-/// The point that a seed stands for.
+/// Generates the point for `seed`.
 fn point(seed: u64) -> Point {
     let mut rng = SplitMix64::seed_from_u64(seed);
     let script = &SCRIPTS[rng.random_range(0..SCRIPTS.len())];

@@ -1,9 +1,8 @@
-//! The far ends' retransmissions: RFC 3261's, or SIPp's, which are the same ones without limits of
-//! their own. Written apart from `holdline_sip::transaction`.
+//! The peers' retransmission timers (RFC 3261), written independently of
+//! `holdline_sip::transaction`.
 
 use std::net::SocketAddr;
 
-/// A datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SentDatagram {
     pub(crate) from: SocketAddr,
@@ -11,7 +10,7 @@ pub(crate) struct SentDatagram {
     pub(crate) text: String,
 }
 
-/// What a far end wants done, and what it complains about.
+/// The outputs of a peer: datagrams to send and violations found.
 #[derive(Debug, Default)]
 pub(crate) struct Wish {
     pub(crate) sends: Vec<SentDatagram>,
@@ -24,7 +23,7 @@ impl Wish {
     }
 }
 
-/// What is sent again until something stops it.
+/// The kind of message being retransmitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum What {
     Invite,
@@ -32,17 +31,16 @@ pub(crate) enum What {
     Bye,
     Success,
     Failure,
-    /// A reliable provisional answer.
+    /// A reliable provisional response.
     Reliable,
-    /// Its PRACK.
     Prack,
-    /// A request within the dialog, by its number.
+    /// The in-dialog non-INVITE request with this index.
     Ask(usize),
-    /// An INVITE within the dialog.
+    /// The re-INVITE with this index.
     Reinvite(usize),
-    /// Its CANCEL.
+    /// The CANCEL for the re-INVITE with this index.
     CancelAsk(usize),
-    /// The final answer to one.
+    /// The final response to the received re-INVITE with this index.
     Reanswer(usize),
 }
 
@@ -55,7 +53,7 @@ struct SeenResend {
     give_up_at: u64,
 }
 
-/// All that one far end sends again.
+/// The pending retransmissions of one peer.
 #[derive(Debug, Default)]
 pub(crate) struct Resends {
     all: Vec<SeenResend>,
@@ -65,7 +63,8 @@ const T1_MS: u64 = 500;
 const T2_MS: u64 = 4_000;
 
 impl Resends {
-    /// Sends now and again with doubling waits; an INVITE's grow without a cap.
+    /// Sends a datagram and schedules retransmissions at doubling intervals, up to T2 except for
+    /// INVITEs.
     pub(crate) fn start(&mut self, now: u64, what: What, datagram: SentDatagram, wish: &mut Wish) {
         wish.sends.push(datagram.clone());
         let give_up_at = now + 64 * T1_MS;
@@ -77,13 +76,13 @@ impl Resends {
         self.all.retain(|resend| resend.what != what);
     }
 
-    /// What is sent again.
+    /// Returns the datagram being retransmitted for `what`.
     pub(crate) fn of(&self, what: What) -> Option<SentDatagram> {
         let resend = self.all.iter().find(|resend| resend.what == what)?;
         Some(resend.datagram.clone())
     }
 
-    /// Sends what is due; returns what was given up after 64×T1.
+    /// Sends the retransmissions that are due. Returns the messages that timed out after 64×T1.
     pub(crate) fn tick(&mut self, now: u64, wish: &mut Wish) -> Vec<What> {
         let mut given_up = Vec::new();
         self.all.retain_mut(|resend| {

@@ -1,7 +1,7 @@
-//! Rule one, judged from outside: for each message that a node sent, was the entry applied before
-//! that must be? And is what was sent again the very same bytes?
+//! Checks "commit before you speak" from outside the engine: the log entry that a message depends
+//! on must be applied before the message is sent, and retransmissions must be byte-identical.
 //!
-//! Knows the table in docs/architecture/commit.md and the wire; knows nothing of the engine.
+//! The checker sees only applied commands and sent datagrams.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,45 +11,46 @@ use holdline_model::{CallChange, CallCommand, Reply, Side};
 use super::text::Text;
 use super::trace::Seen;
 
-/// What is committed of one call.
+/// The committed state of one call.
 #[derive(Debug, Default)]
 struct Committed {
     caller_call_id: String,
     late_offer: bool,
-    /// Whether each target is tried together with the one before it.
+    /// Whether each target is tried in parallel with the previous one.
     parallel: Vec<bool>,
     attempt: u16,
-    /// Targets of several that have failed.
+    /// Parallel branches that have failed.
     over: BTreeSet<u16>,
-    /// One has refused for all.
+    /// Whether a branch returned 6xx.
     declined: bool,
-    /// The provisional answers with SDP.
+    /// Provisional responses with SDP.
     early: Vec<Bytes>,
     pracked: bool,
     cancelled: bool,
     answered: bool,
     ack_seen: bool,
     failed: bool,
-    /// A limit has refused it.
+    /// Whether a limit rejected the call.
     limited: bool,
     late_answer: bool,
     ended: bool,
     cseq: u32,
-    /// INVITEs within the dialogs, by sender and CSeq number: passed on for long, and answered.
+    /// Re-INVITEs by sender and CSeq number: those committed as pending, and those with a final
+    /// response.
     reinviting: BTreeSet<(Side, u32)>,
     reinvited: BTreeMap<(Side, u32), u16>,
-    /// The last answer is acknowledged.
+    /// Whether the last re-INVITE's final response was acknowledged.
     reinvite_acked: bool,
     late_reinvite: bool,
     updated: BTreeSet<(Side, u32)>,
-    /// Requests of the switch's own, by whom they go to and CSeq number.
+    /// Requests that the switch originated, by recipient and CSeq number.
     asked: BTreeSet<(Side, u32)>,
-    /// INVITEs within the dialogs that were refused.
+    /// Re-INVITEs that were rejected with 491 or 500.
     refused: BTreeSet<(Side, u32)>,
 }
 
 impl Committed {
-    /// Whether a target is one of those that are, or were, tried.
+    /// Returns whether the target is being tried or has been tried.
     fn is_tried(&self, target: u16) -> bool {
         let after = usize::from(self.attempt) + 1..=usize::from(target);
         target <= self.attempt
@@ -57,7 +58,7 @@ impl Committed {
     }
 }
 
-/// All faults found in a trace.
+/// Returns all violations in a trace.
 pub(crate) fn faults(trace: &[Seen]) -> Vec<String> {
     let mut calls: BTreeMap<String, Committed> = BTreeMap::new();
     let mut sent: BTreeMap<String, Bytes> = BTreeMap::new();
@@ -67,15 +68,15 @@ pub(crate) fn faults(trace: &[Seen]) -> Vec<String> {
             Seen::Applied { command, reply, .. } => commit(&mut calls, command, reply),
             Seen::Sent { bytes, node, .. } => {
                 let Some(text) = Text::parse(bytes) else {
-                    faults.push(format!("node {node} sent garbage"));
+                    faults.push(format!("node {node} sent an unparsable message"));
                     continue;
                 };
                 if let Some(missing) = missing(&mut calls, &text) {
-                    faults.push(format!("node {node} spoke before {missing}: {}", text.brief()));
+                    faults.push(format!("node {node} sent before committing {missing}: {}", text.brief()));
                 }
                 let first = sent.entry(identity(&text)).or_insert_with(|| bytes.clone());
                 if first != bytes {
-                    faults.push(format!("node {node} did not resend the same: {}", text.brief()));
+                    faults.push(format!("node {node} retransmitted different bytes: {}", text.brief()));
                 }
             }
             Seen::Peer { .. } | Seen::Note { .. } => {}
@@ -89,7 +90,7 @@ fn commit(calls: &mut BTreeMap<String, Committed>, command: &CallCommand, reply:
     let (limited, first) = match (reply, &command.change) {
         (Reply::Done | Reply::Ended(_), _) => (false, 0),
         (Reply::Admitted(permit), _) => (false, permit.first),
-        // A target that is full changes nothing: the one after it is tried.
+        // Any other limited command changes nothing: a full target is skipped.
         (Reply::Limited(_), CallChange::Admit(_)) => (true, 0),
         _ => return,
     };
@@ -142,7 +143,7 @@ fn commit(calls: &mut BTreeMap<String, Committed>, command: &CallCommand, reply:
     }
 }
 
-/// Which entry a message should have waited for and did not.
+/// Returns the log entry that the message depends on, if it is not yet committed.
 fn missing(calls: &mut BTreeMap<String, Committed>, text: &Text) -> Option<&'static str> {
     let call =
         match call_of(text).filter(|id| !text.tag("To").ends_with('s') || calls.contains_key(id)) {
@@ -163,31 +164,31 @@ fn missing_for_response(call: &mut Committed, status: u16, text: &Text) -> Optio
     let is_within = from == Side::Callee || text.cseq().0 != call.cseq;
     if is_within && text.method() == "INVITE" {
         let (allowed, entry) = match status {
-            // Nothing came of it.
+            // These rejections change no state.
             491 | 500 => {
                 call.refused.insert(key);
                 (true, "")
             }
-            100..=199 => (call.reinviting.contains(&key), "the change that takes long"),
+            100..=199 => (call.reinviting.contains(&key), "the pending re-INVITE"),
             487 | 408 if call.ended => (true, ""),
-            _ => (call.reinvited.get(&key) == Some(&status), "the changed session"),
+            _ => (call.reinvited.get(&key) == Some(&status), "the re-INVITE's final response"),
         };
         return (!allowed).then_some(entry);
     }
     let (allowed, entry) = match (status, text.method()) {
         (100..=199, "INVITE") if text.has_sdp() => {
             let body = text.body.as_bytes();
-            (call.early.iter().any(|early| early.ends_with(body)), "the provisional answer")
+            (call.early.iter().any(|early| early.ends_with(body)), "the provisional response")
         }
         (100..=199, "INVITE") => (true, ""),
         (200..=299, "INVITE") => (call.answered, "the answer"),
-        (300..=699, "INVITE") => (call.failed || call.limited, "the failure, or the refusal"),
+        (300..=699, "INVITE") => (call.failed || call.limited, "the failure or rejection"),
         (200, "CANCEL") if is_within => (true, ""),
-        (200..=299, "UPDATE") => (call.updated.contains(&key), "the update"),
-        (200..=299, "PRACK") => (call.pracked, "the acknowledged provisional answer"),
+        (200..=299, "UPDATE") => (call.updated.contains(&key), "the UPDATE"),
+        (200..=299, "PRACK") => (call.pracked, "the PRACK"),
         (_, "INFO" | "REFER" | "NOTIFY" | "UPDATE") => (over, "the answer"),
         (200, "CANCEL") => (call.cancelled || over, "the cancellation"),
-        (200, "BYE") => (call.ended || call.cancelled || call.failed, "the end"),
+        (200, "BYE") => (call.ended || call.cancelled || call.failed, "the end of the call"),
         _ => (false, "anything (a refusal)"),
     };
     (!allowed).then_some(entry)
@@ -207,56 +208,56 @@ fn missing_for_request(call: &Committed, text: &Text) -> Option<&'static str> {
     let is_fork = suffix.contains('.');
     let given_up =
         call.attempt > target || call.failed || call.declined || call.over.contains(&target);
-    // Of targets that are tried together, those that did not answer have lost.
+    // Once a parallel branch has answered, the others have lost.
     let has_lost = call.answered && call.is_tried(target);
     let (allowed, entry) = match (text.method(), kind) {
         ("INVITE", 'i') => (call.is_tried(target), "the attempt"),
         ("CANCEL", 'i') => (call.cancelled || given_up || has_lost, "the cancellation"),
-        ("ACK", 'i') => (given_up || has_lost, "what follows from the failure"),
+        ("ACK", 'i') => (given_up || has_lost, "the outcome of the failed attempt"),
         ("ACK" | "BYE", 'a' | 'y') if is_fork => {
-            (given_up || call.answered, "what the fork is given up for")
+            (given_up || call.answered, "the reason for ending the fork")
         }
         ("ACK", 'a') => {
             let offered = !call.late_offer || call.ack_seen || call.ended;
-            ((call.answered && offered) || call.late_answer, "the answer, or the caller's ACK")
+            ((call.answered && offered) || call.late_answer, "the answer or the caller's ACK")
         }
         ("OPTIONS" | "UPDATE", 'q') => {
             let to = if suffix.get(1..2) == Some("a") { Side::Caller } else { Side::Callee };
-            (call.asked.contains(&(to, text.cseq().0)), "its number")
+            (call.asked.contains(&(to, text.cseq().0)), "the CSeq of the local request")
         }
-        ("BYE", 'y') => (call.ended || call.late_answer, "the end"),
-        _ => (false, "anything (an unknown request)"),
+        ("BYE", 'y') => (call.ended || call.late_answer, "the end of the call"),
+        _ => (false, "anything (unknown request)"),
     };
     (!allowed).then_some(entry)
 }
 
-/// Of requests that go through: the suffix names the side that they go to, and the number that they
-/// came with.
+/// Checks a relayed request. Its branch suffix encodes the destination side and the original CSeq
+/// number.
 fn missing_for_passed(call: &Committed, text: &Text, suffix: &str) -> Option<&'static str> {
     let from = if suffix.get(1..2) == Some("a") { Side::Callee } else { Side::Caller };
     let number = suffix.get(2..).and_then(|number| number.parse().ok()).unwrap_or(0);
     let status = call.reinvited.get(&(from, number)).copied().unwrap_or(0);
     let kind = suffix.chars().next().unwrap_or(' ');
     let (allowed, entry) = match (text.method(), kind) {
-        // Or it was refused to its sender, who repeats nothing then.
+        // The ACK is also allowed if the sender already got a rejection and will not retransmit.
         ("ACK", 'p') => {
             let refused = call.refused.contains(&(from, number));
-            (status >= 300 || refused, "the changed session")
+            (status >= 300 || refused, "the re-INVITE's final response")
         }
         ("ACK", 'k') => {
             let offered = !call.late_reinvite || call.reinvite_acked || call.ended;
-            ((200..300).contains(&status) && offered, "the changed session, or its ACK")
+            ((200..300).contains(&status) && offered, "the re-INVITE's final response or ACK")
         }
         ("INVITE" | "CANCEL" | "UPDATE" | "INFO" | "REFER" | "NOTIFY", 'p') => {
             (call.answered, "the answer")
         }
-        ("PRACK", 'p') => (!call.early.is_empty(), "the provisional answer"),
-        _ => (false, "anything (an unknown request within a dialog)"),
+        ("PRACK", 'p') => (!call.early.is_empty(), "the provisional response"),
+        _ => (false, "anything (unknown in-dialog request)"),
     };
     (!allowed).then_some(entry)
 }
 
-/// The call that a token of ours names.
+/// Returns the call ID from the first of our call identifiers in the message.
 fn call_of(text: &Text) -> Option<String> {
     let tags = [text.tag("To"), text.tag("From"), text.call_id()];
     let tagged = tags.iter().filter_map(|token| token.strip_prefix("hl"));
@@ -265,21 +266,22 @@ fn call_of(text: &Text) -> Option<String> {
     tokens.find(|id| id.bytes().all(|b| b.is_ascii_hexdigit())).map(str::to_owned)
 }
 
-/// Messages with the same identity are retransmissions of one another.
+/// Returns a key that is equal for retransmissions of the same message.
 fn identity(text: &Text) -> String {
     let what = match text.status() {
-        // Ours or the other side's, which the next owner asks: nothing hangs on a glare (RFC 3261 section 14.1).
+        // A 491 may be generated locally or, after a takeover, relayed from the other side. Glare
+        // changes no state (RFC 3261 section 14.1), so the two may differ.
         Some(491) => text.brief(),
         Some(status) => status.to_string(),
         None => text.method().to_owned(),
     };
-    // Targets that are tried together have a tag each.
+    // Each parallel branch has its own tag.
     let is_early = text.status().is_some_and(|status| status < 200);
     let tag = if is_early { text.tag("To") } else { "" };
     format!("{what} {} {} {} {tag}", text.get("CSeq"), text.call_id(), text.branch())
 }
 
-/// A target is sent INVITEs of one branch only.
+/// Checks that all initial INVITEs to one target use the same branch.
 fn branches(trace: &[Seen]) -> Vec<String> {
     let mut by_target: BTreeMap<String, String> = BTreeMap::new();
     let mut faults = Vec::new();
@@ -290,11 +292,11 @@ fn branches(trace: &[Seen]) -> Vec<String> {
         if text.status().is_some() || text.method() != "INVITE" || is_within {
             continue;
         }
-        // Once more with credentials is another transaction.
+        // A retry with credentials is a new transaction.
         let target = format!("{to} {}", text.get("Authorization"));
         let first = by_target.entry(target).or_insert_with(|| text.branch().to_owned());
         if first != text.branch() {
-            faults.push(format!("{to} got INVITEs of two branches: {first}, {}", text.branch()));
+            faults.push(format!("{to} received INVITEs with two different branches: {first}, {}", text.branch()));
         }
     }
     faults
@@ -312,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_without_any_entry_is_a_fault() {
+    fn a_message_without_a_committed_entry_is_a_violation() {
         let trying = "SIP/2.0 100 Trying\r\nVia: SIP/2.0/UDP a;branch=z9hG4bKx\r\n\
             From: <sip:a@a>;tag=1\r\nTo: <sip:b@b>\r\nCall-ID: c\r\nCSeq: 1 INVITE\r\n\
             Content-Length: 0\r\n\r\n";
@@ -320,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn two_branches_to_one_target_are_a_fault() {
+    fn two_branches_to_one_target_are_a_violation() {
         let invite = |branch: &str| {
             sent(&format!(
                 "INVITE sip:b@b SIP/2.0\r\nVia: SIP/2.0/UDP a;branch={branch}\r\n\

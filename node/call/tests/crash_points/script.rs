@@ -1,59 +1,61 @@
-//! The scripts: one per row of the rule-one table, and the races between rows.
+//! Call scripts: one for each kind of log entry that a message depends on, plus the races between
+//! them.
 
 use super::limit::Limit;
 use super::within::{AGREES, Ask, Body, Habit};
 
-/// How the far ends behave on the wire.
+/// How the peers behave on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flavour {
-    /// RFC 3261: requests in the dialog go to the Contact, which is another port than the first one.
+    /// RFC 3261: in-dialog requests go to the Contact, which uses a different port than the initial
+    /// request.
     Rfc,
-    /// RFC 3261 with a proxy on each side that stays on the path by Record-Route.
+    /// RFC 3261 with a record-routing proxy on each side.
     Proxied,
-    /// As SIPp's built-in `uac` and `uas`: everything goes to where the call went first, with the
-    /// first Request-URI, and a dialog is known by its Call-ID alone.
+    /// Like SIPp's built-in `uac` and `uas`: all requests use the original destination and
+    /// Request-URI, and dialogs are matched by Call-ID alone.
     Sipp,
 }
 
 pub(crate) const FLAVOURS: [Flavour; 3] = [Flavour::Rfc, Flavour::Proxied, Flavour::Sipp];
 
-/// What the caller does.
+/// The caller's behavior.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CallerPlan {
-    /// The INVITE carries SDP; if not, the ACK does.
+    /// Whether the INVITE carries SDP. Otherwise the ACK does.
     pub(crate) offers: bool,
-    /// CANCEL so long after the first provisional answer.
+    /// Delay from the first provisional response to the CANCEL.
     pub(crate) cancel_after_ms: Option<u64>,
-    /// BYE so long after the answer.
+    /// Delay from the answer to the BYE.
     pub(crate) hang_up_after_ms: Option<u64>,
-    /// ACKs the 2xx.
+    /// Whether the caller acknowledges the 2xx.
     pub(crate) acks: bool,
-    /// What it asks of the callee within the dialog.
+    /// In-dialog requests to send.
     pub(crate) asks: &'static [Ask],
-    /// How it answers when it is asked.
+    /// How the caller responds to in-dialog requests.
     pub(crate) habit: Habit,
 }
 
-/// What a callee does.
+/// A callee's behavior.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CalleePlan {
-    /// Rings after 50 ms, with `180`, or `183` and SDP.
+    /// The provisional response, sent after 50 ms.
     pub(crate) ring: Ring,
-    /// Final answer: status, and how long after the INVITE.
+    /// Status of the final response and its delay after the INVITE.
     pub(crate) answer: Option<(u16, u64)>,
-    /// Which callees its 302 names, each with a number of its own.
+    /// Indexes of the callees that its 302 lists, each under a different number.
     pub(crate) redirects_to: &'static [usize],
-    /// BYE so long after the ACK.
+    /// Delay from the ACK to the BYE.
     pub(crate) hang_up_after_ms: Option<u64>,
-    /// Asks for credentials first (RFC 3261 section 22).
+    /// Whether the callee challenges the first INVITE (RFC 3261 section 22).
     pub(crate) challenges: bool,
-    /// The session timer that it agrees to, in seconds; nobody refreshes it.
+    /// Session interval in seconds to put in the 200. Neither side refreshes the session.
     pub(crate) expires_s: Option<u32>,
-    /// Answers a CANCEL, but goes on ringing.
+    /// Whether the callee accepts a CANCEL but keeps ringing.
     pub(crate) ignores_cancel: bool,
-    /// What it asks of the caller within the dialog, once it is acknowledged.
+    /// In-dialog requests to send after the ACK.
     pub(crate) asks: &'static [Ask],
-    /// How it answers when it is asked.
+    /// How the callee responds to in-dialog requests.
     pub(crate) habit: Habit,
 }
 
@@ -63,53 +65,54 @@ pub(crate) enum Ring {
     Not,
     Plain,
     WithSdp,
-    /// With SDP, reliably; it answers only when that is acknowledged.
+    /// A reliable 183 with SDP. The callee answers only after the PRACK.
     Reliable,
-    /// There is nobody at the address.
+    /// The callee never responds.
     Dead,
 }
 
-/// What the switch asks by itself within a call that is up.
+/// Requests that the switch originates during a confirmed call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Own {
     Nothing,
-    /// The callees, by OPTIONS, whether they are still there.
+    /// OPTIONS keepalives to the callees.
     Alive,
-    /// Both, by UPDATE: the session goes on.
+    /// UPDATE session refreshes to both sides.
     Refresh,
 }
 
-/// One call, from the outside.
+/// The external description of one call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Script {
     pub(crate) name: &'static str,
     pub(crate) caller: CallerPlan,
-    /// The targets of the dialled number, in order.
+    /// The targets of the dialed number, in order.
     pub(crate) callees: &'static [CalleePlan],
-    /// If there are any, the dialled number is a user of ours, and these are the preferences of its
-    /// bindings, which are the callees. Those of one preference are tried together.
+    /// If not empty, the dialed number is a registered user, the callees are its bindings and these
+    /// are their q-values. Bindings with equal q-values ring in parallel.
     pub(crate) bindings: &'static [u16],
-    /// What the switch asks by itself while the call is up.
+    /// Requests that the switch originates during the call.
     pub(crate) own: Own,
-    /// An administrator hangs up so long after the INVITE, and again each second until it is over.
+    /// Delay from the INVITE to an administrative hang-up, which is retried every second until the
+    /// call ends.
     pub(crate) admin_after_ms: Option<u64>,
-    /// Which of two results comes out is decided by the log's order, so that a crash may change it.
+    /// Whether log order decides between two valid results, so that a crash may change the result.
     pub(crate) race: bool,
-    /// What the cluster's limits say.
+    /// The limit that applies to the call.
     pub(crate) limit: Limit,
-    /// Each owner has another version of the configuration, with other rules.
+    /// Whether each owner has a different configuration version with different rules.
     pub(crate) reconfigured: bool,
 }
 
-/// How long a call may ring in all scripts.
+/// Maximum ringing time.
 pub(crate) const ANSWER_TIMEOUT_MS: u64 = 30_000;
-/// How long a target may be silent in all scripts.
+/// Time to wait for a target's first response.
 pub(crate) const TARGET_TIMEOUT_MS: u64 = 6_000;
-/// How long an answered call may last in all scripts.
+/// Maximum duration of an answered call.
 pub(crate) const MAX_DURATION_MS: u64 = 40_000;
-/// … where the switch asks something by itself.
+/// Maximum duration in scripts where the switch sends keepalives or refreshes.
 pub(crate) const MAX_ALIVE_MS: u64 = 120_000;
-/// How often it asks.
+/// Interval between keepalives or refreshes.
 pub(crate) const ALIVE_MS: u64 = 20_000;
 
 const CALLER: CallerPlan = CallerPlan {
@@ -136,9 +139,9 @@ const UPDATE: Ask = Ask { method: "UPDATE", ..INFO };
 const HOLD: Ask = Ask { method: "INVITE", ..INFO };
 const LATE_HOLD: Ask = Ask { body: Body::Bare, ..HOLD };
 const SLOW: Habit = Habit { status: 200, wait_ms: 1_500 };
-/// A caller that asks and hangs up when all is answered.
+/// A caller that hangs up after its in-dialog requests have completed.
 const ASKS: CallerPlan = CallerPlan { hang_up_after_ms: Some(4_000), ..CALLER };
-/// The same of a callee.
+/// A callee that hangs up after its in-dialog requests have completed.
 const CALLEE_ASKS: CalleePlan = CalleePlan { hang_up_after_ms: Some(4_000), ..ANSWERS };
 const RINGS: CalleePlan = CalleePlan { answer: None, ..ANSWERS };
 const BUSY: CalleePlan = CalleePlan { answer: Some((486, 300)), ..ANSWERS };
@@ -158,7 +161,7 @@ const PLAIN: Script = Script {
     reconfigured: false,
 };
 
-/// A call to a user with two devices that ring together.
+/// A call to a user with two devices that ring in parallel.
 const FORK: Script = Script {
     name: "fork_first_answers",
     callees: &[ANSWERS, RINGS],
@@ -201,7 +204,7 @@ pub(crate) const SCRIPTS: [Script; 63] = [
         ..PLAIN
     },
     Script { name: "failover_silent", callees: &[DEAD, ANSWERS], ..PLAIN },
-    // One rings and fails, one is not there, the third one answers.
+    // The first target rings and fails, the second is silent and the third answers.
     Script {
         name: "failover_twice",
         callees: &[CalleePlan { answer: Some((503, 900)), ..ANSWERS }, DEAD, ANSWERS],
@@ -238,7 +241,8 @@ pub(crate) const SCRIPTS: [Script; 63] = [
         callees: &[CalleePlan { hang_up_after_ms: Some(0), ..ANSWERS }],
         ..PLAIN
     },
-    // It answers when the caller has long been told: it is hung up, and acknowledged only if it repeats its answer.
+    // The callee answers long after the caller got its 487. It gets a BYE, and an ACK only if it
+    // retransmits the 200.
     Script {
         name: "cancel_ignored",
         caller: CallerPlan { cancel_after_ms: Some(1_000), ..CALLER },
@@ -247,15 +251,14 @@ pub(crate) const SCRIPTS: [Script; 63] = [
         ..PLAIN
     },
     Script { name: "no_route", caller: CALLER, callees: &[], ..PLAIN },
-    // It is nobody's conversation, whoever owns it. Where the switch asks, a call may last longer than it waits for
-    // the ACK.
+    // No owner may bill this call. `Own::Alive` raises the maximum duration above the ACK timeout.
     Script {
         name: "never_acknowledged",
         caller: CallerPlan { acks: false, ..CALLER },
         own: Own::Alive,
         ..PLAIN
     },
-    // The first target answers when it was given up for the second one.
+    // The first target answers after failover to the second.
     Script {
         name: "race_first_target_late",
         callees: &[
@@ -272,7 +275,7 @@ pub(crate) const SCRIPTS: [Script; 63] = [
         race: true,
         ..PLAIN
     },
-    // Both hang up at the same time.
+    // Both sides hang up at the same time.
     Script {
         name: "race_bye_bye",
         caller: CallerPlan { hang_up_after_ms: Some(3_000), ..CALLER },
@@ -338,7 +341,7 @@ pub(crate) const SCRIPTS: [Script; 63] = [
         callees: &[CalleePlan { ring: Ring::Reliable, answer: Some((200, 4_000)), ..ANSWERS }],
         ..PLAIN
     },
-    // Both change the session at the same time; then each asks again, later.
+    // Both sides send a re-INVITE at the same time, then each retries.
     Script {
         name: "race_reinvite_glare",
         caller: CallerPlan { asks: &[HOLD], hang_up_after_ms: Some(12_000), ..CALLER },
@@ -346,7 +349,7 @@ pub(crate) const SCRIPTS: [Script; 63] = [
         race: true,
         ..PLAIN
     },
-    // It may be answered before its CANCEL comes.
+    // The re-INVITE may complete before its CANCEL arrives.
     Script {
         name: "race_reinvite_cancelled",
         caller: CallerPlan { asks: &[Ask { cancel_after_ms: Some(700), ..HOLD }], ..ASKS },
@@ -355,14 +358,14 @@ pub(crate) const SCRIPTS: [Script; 63] = [
         ..PLAIN
     },
     Script { name: "limit_refuses", limit: Limit::NoCalls, ..PLAIN },
-    // The next owner may be the first to ask, when there is a token again.
+    // A token may be available again by the time the new owner proposes the admission.
     Script { name: "race_limit_refuses", limit: Limit::NoToken, race: true, ..PLAIN },
     Script { name: "limit_holds", limit: Limit::Holds, ..PLAIN },
     Script {
         name: "limit_holds_cancelled",
         caller: CallerPlan { cancel_after_ms: Some(200), ..CALLER },
         limit: Limit::Holds,
-        // It may have gone on when the CANCEL is committed.
+        // The call may have been released by the time the CANCEL commits.
         race: true,
         ..PLAIN
     },
@@ -380,7 +383,7 @@ pub(crate) const SCRIPTS: [Script; 63] = [
     },
     Script { callees: &[ANSWERS, RINGS, RINGS], bindings: &[1_000, 1_000, 1_000], ..FORK },
     Script { name: "fork_second_answers", callees: &[RINGS, ANSWERS], ..FORK },
-    // The caller gets the best of three failures, whatever their order.
+    // The caller gets the best of three failure responses, regardless of their order.
     Script {
         name: "fork_all_fail",
         caller: CALLER,
@@ -445,7 +448,7 @@ pub(crate) const SCRIPTS: [Script; 63] = [
         callees: &[CalleePlan { challenges: true, ..UNAVAILABLE }, ANSWERS],
         ..PLAIN
     },
-    // The first target redirects to another number at the second one.
+    // The first target redirects to another number at the second target.
     Script { name: "redirected", callees: &[MOVED, ANSWERS], ..PLAIN },
     Script {
         name: "redirected_cancel",
@@ -453,7 +456,7 @@ pub(crate) const SCRIPTS: [Script; 63] = [
         callees: &[MOVED, RINGS],
         ..PLAIN
     },
-    // Nobody takes the call at the first contact, so that the next one is called.
+    // The first contact is busy, so the next one is tried.
     Script {
         name: "redirected_onwards",
         callees: &[CalleePlan { redirects_to: &[1, 2], ..MOVED }, BUSY, ANSWERS],
@@ -465,7 +468,7 @@ pub(crate) const SCRIPTS: [Script; 63] = [
         callees: &[CalleePlan { expires_s: Some(10), ..ANSWERS }],
         ..PLAIN
     },
-    // The switch's own requests go between those of the caller.
+    // The switch's keepalives are interleaved with the caller's requests.
     Script {
         name: "alive",
         caller: CallerPlan {
@@ -476,7 +479,7 @@ pub(crate) const SCRIPTS: [Script; 63] = [
         own: Own::Alive,
         ..PLAIN
     },
-    // Neither end knows of timers, and each asks something of its own in between.
+    // Neither side supports session timers, and each sends its own requests between refreshes.
     Script {
         name: "refreshed",
         caller: CallerPlan {
@@ -490,7 +493,7 @@ pub(crate) const SCRIPTS: [Script; 63] = [
     },
     Script {
         name: "reconfigured_failover",
-        // Late enough for the callee to ask again for an ACK that was lost.
+        // Hang up late enough for the callee to retransmit its 2xx after a lost ACK.
         caller: CallerPlan { asks: &[HOLD], hang_up_after_ms: Some(20_000), ..CALLER },
         callees: &[UNAVAILABLE, CalleePlan { challenges: true, ..ANSWERS }],
         reconfigured: true,
@@ -505,7 +508,7 @@ pub(crate) const SCRIPTS: [Script; 63] = [
     },
 ];
 
-/// The script with this name.
+/// Returns the script with this name.
 pub(crate) fn script(name: &str) -> &'static Script {
     SCRIPTS.iter().find(|script| script.name == name).expect("no such script")
 }

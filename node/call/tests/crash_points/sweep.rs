@@ -1,16 +1,16 @@
-//! Which points are run.
+//! Enumerates and runs the crash points of each script.
 
 use super::point::{Fault, InFlight, Point, REPLAY};
 use super::script::{FLAVOURS, Flavour, SCRIPTS, Script, script};
 use super::verdict::{Run, against, run};
 use super::world::START;
 
-/// How many failing points are printed; one fault fails many.
+/// Maximum number of failing points to print. One bug usually fails many.
 const MAX_PRINTED: usize = 3;
 
 macro_rules! sweeps {
     ($($name:ident),+ $(,)?) => {
-        /// One test per script, so that they run side by side.
+        /// The scripts that have tests. There is one test per script so that they run in parallel.
         const SWEPT: &[&str] = &[$(stringify!($name)),+];
 
         mod every_point {
@@ -115,7 +115,8 @@ fn every_script_is_swept() {
     assert_eq!(SWEPT, names);
 }
 
-/// Replays the point in the environment with its trace; without one, checks that runs replay.
+/// Replays the point in `HOLDLINE_CRASH_POINT` and prints its trace. If the variable is unset,
+/// checks that replay is deterministic.
 #[test]
 fn replay() {
     if let Ok(text) = std::env::var(REPLAY) {
@@ -132,12 +133,12 @@ fn replay() {
     let mut point = Point::new(script("early_media"), Flavour::Proxied);
     point.faults = vec![Fault::AfterSend(3), Fault::BeforeInput(2)];
     (point.loss, point.seed) = (100, 7);
-    let again = Point::parse(&point.text()).expect("our own text");
+    let again = Point::parse(&point.text()).expect("a point's text form parses");
     let lines = |run: &Run| run.trace.iter().map(|seen| seen.line(START)).collect::<Vec<_>>();
     assert_eq!(lines(&run(&point)), lines(&run(&again)));
 }
 
-/// Every point at which the owner can be struck once.
+/// Runs the script with every possible single fault.
 fn sweep(script: &'static Script) {
     let mut found = Found::default();
     for flavour in FLAVOURS {
@@ -155,7 +156,7 @@ fn sweep(script: &'static Script) {
     found.report(script.name);
 }
 
-/// All single faults that an undisturbed run has room for.
+/// Returns every single fault that can occur in the baseline run.
 fn single_faults(undisturbed: &Run) -> Vec<(Fault, InFlight)> {
     let counts = undisturbed.counts;
     let mut faults = Vec::new();
@@ -178,8 +179,8 @@ fn single_faults(undisturbed: &Run) -> Vec<(Fault, InFlight)> {
     faults
 }
 
-/// The owner dies, and nobody takes over for many seconds: the far ends' patience is what holds the
-/// call. Also what a restart of the whole cluster looks like from outside.
+/// Crashes the owner and delays the takeover by 5 s, so that only the peers' retransmissions keep
+/// the call alive. To a peer, a restart of the whole cluster looks the same.
 fn wait_long(script: &'static Script) {
     let mut found = Found::default();
     for flavour in FLAVOURS {
@@ -196,13 +197,14 @@ fn wait_long(script: &'static Script) {
     found.report(script.name);
 }
 
-/// The next owner is struck too: early in its time, when it recovers.
+/// Crashes the first owner and then the second.
 fn strike_twice(script: &'static Script) {
     let mut found = Found::default();
     for flavour in [Flavour::Rfc, Flavour::Sipp] {
         let point = Point::new(script, flavour);
         let undisturbed = run(&point);
-        // Whoever has sent a refusal has left nothing to do.
+        // After a rejection is sent, a second owner has nothing to do, so crash before the
+        // decision.
         let firsts: Vec<Fault> = match script.limit.may_refuse() {
             true => (1..=undisturbed.counts.decisions).map(Fault::BeforeDecision).collect(),
             false => (1..=undisturbed.counts.sends).map(Fault::AfterSend).collect(),
@@ -222,8 +224,8 @@ fn strike_twice(script: &'static Script) {
     found.report(script.name);
 }
 
-/// One datagram of ten is lost, one of twenty comes twice, and they overtake one another; with and without a crash.
-/// And each datagram of the owner is lost once, who dies before it repeats it.
+/// Runs the script with 10% loss, 5% duplication and reordering, with and without a crash. Also
+/// drops each of the owner's datagrams once and crashes the owner before it retransmits.
 fn lose(script: &'static Script) {
     let mut found = Found::default();
     for flavour in FLAVOURS {
@@ -249,7 +251,7 @@ fn lose(script: &'static Script) {
     found.report(script.name);
 }
 
-/// What the points of a sweep led to.
+/// The accumulated results of a sweep.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     runs: usize,
@@ -262,7 +264,7 @@ impl Found {
         self.note(run, &against(run, undisturbed));
     }
 
-    /// Counts a run, and what is wrong with it.
+    /// Records a run and its violations.
     pub(crate) fn note(&mut self, run: &Run, faults: &[String]) {
         self.runs += 1;
         self.struck += usize::from(run.takeovers > 0);
@@ -272,15 +274,15 @@ impl Found {
         }
     }
 
-    /// Says how much was run, and fails if anything was wrong.
+    /// Prints the run counts and fails if any run had a violation.
     pub(crate) fn report(&self, name: &str) {
         println!("{name}: {} runs, {} with a takeover", self.runs, self.struck);
-        assert!(self.struck > 0, "no owner was ever struck: the sweep sweeps nothing");
+        assert!(self.struck > 0, "no run had a takeover, so the sweep tested nothing");
         let printed: Vec<&str> =
             self.failing.iter().take(MAX_PRINTED).map(String::as_str).collect();
         assert!(
             self.failing.is_empty(),
-            "{} of {} points fail, such as\n{}",
+            "{} of {} points failed, for example:\n{}",
             self.failing.len(),
             self.runs,
             printed.join("\n")

@@ -1,9 +1,10 @@
-//! SIP text for the far ends and the checkers: written apart from `holdline-sip`, so that a fault of
-//! its parser or builder is not shared by those who judge.
+//! A SIP parser and writer for the peers and checkers. It is independent of `holdline-sip`, so that
+//! they do not share its bugs.
 //!
-//! It reads what the far ends here and the switch write: long header names, CRLF, no folds.
+//! It supports only the syntax that these peers and the switch produce: long header names, CRLF and
+//! no line folding.
 
-/// One message, taken apart.
+/// A parsed message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Text {
     pub(crate) start: String,
@@ -12,7 +13,7 @@ pub(crate) struct Text {
 }
 
 impl Text {
-    /// Reads a datagram; `None` if it is not a message that could stand on a wire.
+    /// Parses a datagram. Returns `None` if it is not a valid message.
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(bytes).ok()?;
         let (head, body) = text.split_once("\r\n\r\n")?;
@@ -29,17 +30,17 @@ impl Text {
             .then_some(this)
     }
 
-    /// The status of a response; `None` for a request.
+    /// Returns the status of a response, or `None` for a request.
     pub(crate) fn status(&self) -> Option<u16> {
         self.start.strip_prefix("SIP/2.0 ")?.get(..3)?.parse().ok()
     }
 
-    /// The method of a request, or of the request that a response answers.
+    /// Returns the CSeq method.
     pub(crate) fn method(&self) -> &str {
         self.cseq().1
     }
 
-    /// The Request-URI; empty for a response.
+    /// Returns the Request-URI, or an empty string for a response.
     pub(crate) fn uri(&self) -> &str {
         match self.status() {
             None => self.start.split(' ').nth(1).unwrap_or_default(),
@@ -47,24 +48,24 @@ impl Text {
         }
     }
 
-    /// The first value of a header; empty if there is none.
+    /// Returns the first value of a header, or an empty string.
     pub(crate) fn get(&self, name: &str) -> &str {
         let field = self.headers.iter().find(|(field, _)| field.eq_ignore_ascii_case(name));
         field.map_or("", |(_, value)| value)
     }
 
-    /// All fields of a header.
+    /// Returns all values of a header.
     pub(crate) fn all(&self, name: &str) -> Vec<&str> {
         let fields = self.headers.iter().filter(|(field, _)| field.eq_ignore_ascii_case(name));
         fields.map(|(_, value)| value.as_str()).collect()
     }
 
-    /// The tag of a From or To; empty if there is none.
+    /// Returns the tag of the From or To header, or an empty string.
     pub(crate) fn tag(&self, name: &str) -> &str {
         parameter(self.get(name), "tag")
     }
 
-    /// The branch of the top Via.
+    /// Returns the branch of the top Via.
     pub(crate) fn branch(&self) -> &str {
         parameter(self.get("Via"), "branch")
     }
@@ -78,7 +79,7 @@ impl Text {
         (number.parse().unwrap_or(0), method.trim())
     }
 
-    /// The URI of the first Contact.
+    /// Returns the URI of the first Contact.
     pub(crate) fn contact(&self) -> &str {
         uri_in(self.get("Contact"))
     }
@@ -87,26 +88,26 @@ impl Text {
         self.get("Content-Type") == "application/sdp" && !self.body.is_empty()
     }
 
-    /// For people: start line, CSeq and branch.
+    /// Returns a one-line summary: start line, CSeq, branch and Call-ID.
     pub(crate) fn brief(&self) -> String {
         format!("{} | {} | {} | {}", self.start, self.get("CSeq"), self.branch(), self.call_id())
     }
 }
 
-/// The value of a header parameter; those within angle brackets are the URI's and do not count.
+/// Returns a header parameter, ignoring URI parameters inside angle brackets.
 fn parameter<'a>(value: &'a str, name: &str) -> &'a str {
     let outside = value.rsplit_once('>').map_or(value, |(_, outside)| outside);
     let mut parameters = outside.split(';').skip(1).filter_map(|part| part.split_once('='));
     parameters.find(|(key, _)| key.trim() == name).map_or("", |(_, value)| value.trim())
 }
 
-/// The URI in a name-addr, or the value itself.
+/// Returns the URI of a name-addr, or the whole value if it has no angle brackets.
 pub(crate) fn uri_in(value: &str) -> &str {
     let Some((_, rest)) = value.split_once('<') else { return value };
     rest.split_once('>').map_or(rest, |(uri, _)| uri)
 }
 
-/// The address that a URI with an IP address names.
+/// Returns the socket address of a URI whose host is an IP address.
 pub(crate) fn address_in(uri: &str) -> Option<std::net::SocketAddr> {
     let rest = uri.strip_prefix("sip:")?;
     let host = rest.rsplit_once('@').map_or(rest, |(_, host)| host);
@@ -114,7 +115,7 @@ pub(crate) fn address_in(uri: &str) -> Option<std::net::SocketAddr> {
     host.parse().ok().or_else(|| format!("{host}:5060").parse().ok())
 }
 
-/// Writes a message.
+/// Serializes a message.
 pub(crate) fn write(start: &str, headers: &[(&str, String)], sdp: Option<&str>) -> String {
     let mut text = format!("{start}\r\n");
     for (name, value) in headers {
@@ -128,7 +129,7 @@ pub(crate) fn write(start: &str, headers: &[(&str, String)], sdp: Option<&str>) 
     text
 }
 
-/// Writes a response: what a request says about itself comes back (RFC 3261 section 8.2.6.2).
+/// Serializes a response, copying headers from the request (RFC 3261 section 8.2.6.2).
 pub(crate) fn respond(
     request: &Text,
     status: u16,

@@ -1,15 +1,17 @@
-//! Topology hiding, judged on the wire: nothing that tells where or what one side is, and nothing by which
-//! it names its dialogs, is seen by another side (RFC 5853 section 3.1).
+//! Checks topology hiding on the wire: no party may see another party's addresses, software or
+//! dialog identifiers (RFC 5853 section 3.1).
 //!
-//! It learns from what each side says: its addresses (Via, Contact, Record-Route), branches, Call-IDs and tags,
-//! and what it runs on (User-Agent, Server). Then it looks for them in everything that is said to the others.
-//! It knows nothing of the engine but how our own tokens begin. Bodies are not looked at: SDP passes untouched.
-//! Identities are what a call is about, and pass: of From, To and the like the URIs are left out, and so are the
-//! contacts of a redirection, which are the answer itself.
+//! The checker collects each party's addresses (Via, Contact, Record-Route), branches, Call-IDs,
+//! tags and product names (User-Agent, Server), then searches for them in all messages sent to
+//! other parties. It knows only the prefix of the engine's call identifiers.
+//!
+//! Bodies are not checked, because SDP is relayed unchanged. The URIs in identity headers such as
+//! From and To, and the contacts of a redirect, are also exempt because they are meant to be
+//! relayed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What was learned, and of whom.
+/// The values collected so far and the parties that they belong to.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Topology {
     secrets: BTreeMap<String, Secret>,
@@ -21,19 +23,19 @@ struct Secret {
     what: &'static str,
 }
 
-/// Shorter ones are found anywhere.
+/// Minimum length of a tracked value. Shorter values would match by accident.
 const LEAST: usize = 5;
-/// How our branches, tags and Call-IDs begin.
+/// Prefixes of our branches, and of our tags and Call-IDs.
 const OUR_BRANCH: &str = "z9hG4bKhl";
 const OUR_TOKEN: &str = "hl";
-/// Header fields that say who somebody is, or who is meant.
+/// Headers that identify the caller or callee.
 const IDENTITIES: [&str; 6] =
     ["From", "To", "P-Asserted-Identity", "P-Preferred-Identity", "Diversion", "History-Info"];
-/// Those whose addresses are what they are about, but in which a dialog may be named.
+/// Headers whose addresses are meant to be relayed, but which must not leak dialog identifiers.
 const REFERENCES: [&str; 2] = ["Refer-To", "Referred-By"];
 
 impl Topology {
-    /// A side said something to us. `ours`: our address that it knows.
+    /// Records a message received from party `whose`. `ours` is our address as that party sees it.
     pub(crate) fn heard(&mut self, whose: &str, ours: &str, bytes: &[u8]) {
         let Some(message) = Head::parse(bytes) else { return };
         let is_request = !message.start.starts_with("SIP/2.0 ");
@@ -73,7 +75,7 @@ impl Topology {
         }
     }
 
-    /// We say something to a side; what it gives away.
+    /// Checks a message sent to party `to` and describes the first leak, if any.
     pub(crate) fn said(&self, to: &str, bytes: &[u8]) -> Option<String> {
         let message = Head::parse(bytes)?;
         let is_redirection = message.is_redirection();
@@ -87,21 +89,21 @@ impl Topology {
             let found = fields.find(|(name, value)| {
                 let is_exempt = (is_address && REFERENCES.contains(name))
                     || (is_redirection && *name == "Contact");
-                // Of an identity only the parameters are looked at, such as its tag.
+                // In an identity header, check only the parameters, such as the tag.
                 let is_identity = IDENTITIES.contains(name);
                 let value = if is_identity { parameters(value) } else { value };
                 !is_exempt && contains(value, secret)
             });
             if in_start || found.is_some() {
                 let place = found.map_or("the start line", |(name, _)| name);
-                return Some(format!("{what} {secret} of {whose:?} is seen by {to}, in {place}"));
+                return Some(format!("{what} {secret} of {whose:?} leaked to {to} in {place}"));
             }
         }
         None
     }
 }
 
-/// Start line and header fields.
+/// The start line and header fields of a message.
 struct Head<'a> {
     start: &'a str,
     fields: Vec<(&'a str, &'a str)>,
@@ -123,13 +125,14 @@ impl<'a> Head<'a> {
     }
 }
 
-/// Whether a text holds another one that is not part of a longer word or number.
+/// Returns whether `text` contains `secret` other than as part of a longer word or number.
 fn contains(text: &str, secret: &str) -> bool {
-    // Nearly always; and the sweep asks a hundred times for each message.
+    // Fast path: the sweep calls this about a hundred times per message, and almost nothing
+    // matches.
     if text.len() < secret.len() || !(text.contains('%') || text.contains(secret)) {
         return false;
     }
-    // In the header fields of a URI.
+    // Decode the escapes used in URI headers.
     let text = text.replace("%3B", ";").replace("%3D", "=").replace("%40", "@");
     let is_word = |c: char| c.is_ascii_alphanumeric();
     text.match_indices(secret).any(|(at, found)| {
@@ -139,7 +142,7 @@ fn contains(text: &str, secret: &str) -> bool {
     })
 }
 
-/// What stands behind the URI of a name-addr.
+/// Returns the parameters after the URI of a name-addr.
 fn parameters(value: &str) -> &str {
     value.rsplit_once('>').map_or("", |(_, parameters)| parameters)
 }
@@ -155,7 +158,7 @@ fn own_tag(value: &str) -> &str {
     if tag.starts_with(OUR_TOKEN) { "" } else { tag }
 }
 
-/// Without port and parameters.
+/// Strips the port and parameters.
 fn host_of(text: &str) -> &str {
     text.split([':', ';']).next().unwrap_or_default()
 }
@@ -171,7 +174,7 @@ mod tests {
         To: <sip:+49@10.1.0.1>\r\nCall-ID: first@leg\r\nCSeq: 1 INVITE\r\n\
         Contact: <sip:alice@10.2.0.7:5062>\r\nUser-Agent: Phone/1.0\r\n\r\nv=0";
 
-    /// What is said to the callee, with one header field more.
+    /// Checks an INVITE to the callee that contains the extra header `field`.
     fn leak(field: &str) -> Option<String> {
         let mut topology = Topology::default();
         topology.heard("caller", "10.1.0.1", HEARD.as_bytes());
@@ -180,12 +183,12 @@ mod tests {
              From: \"A\" <sip:alice@10.2.0.1>;tag=hl0b\r\nTo: <sip:+49@10.1.0.1>\r\n\
              Call-ID: hl0c\r\n{field}\r\n\r\no=- 1 1 IN IP4 10.2.0.1"
         );
-        assert_eq!(topology.said("caller", said.as_bytes()), None, "it is the caller's own");
+        assert_eq!(topology.said("caller", said.as_bytes()), None, "a party may see its own values");
         topology.said("callee", said.as_bytes())
     }
 
     #[test]
-    fn what_hides_everything_passes_and_each_leak_is_found() {
+    fn a_clean_message_passes_and_each_kind_of_leak_is_detected() {
         assert_eq!(leak("X-Other: 110.2.0.1 callersx 10.2.0.11"), None);
         for (field, what) in [
             ("Via: SIP/2.0/UDP 10.2.0.1:5060;branch=z9hG4bKx", "address (Via) 10.2.0.1"),
@@ -196,7 +199,7 @@ mod tests {
             ("Refer-To: <sip:c?Replaces=x%3Bto-tag%3Dcallers>", "tag callers"),
             ("User-Agent: Phone/1.0", "agent Phone/1.0"),
         ] {
-            let found = leak(field).unwrap_or_else(|| panic!("{field} is not found"));
+            let found = leak(field).unwrap_or_else(|| panic!("leak not detected: {field}"));
             assert!(found.starts_with(what), "{found}");
         }
     }

@@ -1,5 +1,4 @@
-//! What could be seen from outside, in order: every datagram that a node sent, every command that
-//! was applied.
+//! The externally visible history of a run: every datagram sent and every command applied.
 
 use std::net::SocketAddr;
 
@@ -8,21 +7,21 @@ use holdline_model::{CallCommand, NodeId, Reply};
 
 use super::text::Text;
 
-/// One thing seen.
+/// One entry of the trace.
 #[derive(Clone, Debug)]
 pub(crate) enum Seen {
     /// A node sent a datagram.
     Sent { at: u64, node: NodeId, from: SocketAddr, to: SocketAddr, bytes: Bytes },
-    /// A far end sent one, whether or not it arrives.
+    /// A peer sent a datagram, which may have been lost.
     Peer { at: u64, from: SocketAddr, to: SocketAddr, brief: String, arrives: bool },
     /// A command was applied.
     Applied { at: u64, node: NodeId, command: Box<CallCommand>, reply: Reply },
-    /// Something happened to the cluster.
+    /// A cluster event, such as a crash or takeover.
     Note { at: u64, what: String },
 }
 
 impl Seen {
-    /// For people.
+    /// Formats the entry, with its time relative to `start`.
     pub(crate) fn line(&self, start: u64) -> String {
         match self {
             Self::Sent { at, node, from, to, bytes } => {

@@ -1,4 +1,4 @@
-//! What a run led to, and what is wrong with it: by itself, and against the undisturbed run.
+//! Checks the outcome of a run, both on its own and against the fault-free baseline.
 
 use holdline_model::{Disposition, HangupBy};
 
@@ -11,7 +11,7 @@ use super::trace::Seen;
 use super::within::WithinOutcome;
 use super::world::{START, World};
 
-/// What the far ends and the biller know in the end.
+/// The final state of the peers and the CDRs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Outcome {
     pub(crate) caller: (Option<u16>, Option<Ended>),
@@ -22,10 +22,10 @@ pub(crate) struct Outcome {
     pub(crate) bills: Vec<Bill>,
 }
 
-/// How a call went, why it ended, and who ended it.
+/// The disposition, status and hang-up party of a CDR.
 type Bill = (Disposition, u16, HangupBy);
 
-/// What one callee knows in the end.
+/// The final state of one callee.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CalleeOutcome {
     pub(crate) invited: bool,
@@ -33,14 +33,15 @@ pub(crate) struct CalleeOutcome {
     pub(crate) acked: bool,
     pub(crate) ended: Option<Ended>,
     pub(crate) within: WithinOutcome,
-    /// It rings, and nothing that it said has come through: nobody may cancel it (RFC 3261 section
-    /// 9.1), and it is left to its own patience.
+    /// The callee is ringing, but none of its responses reached the owner. It must not be canceled
+    /// (RFC 3261 section 9.1) and is left to time out.
     pub(crate) unheard: bool,
 }
 
 impl Outcome {
-    /// Whether both are the same, as far as it does not hang on a message that nobody repeats: where
-    /// datagrams are lost, or the owner is away for long, a provisional answer may be, and the ACK of a 2xx whose dialog ended.
+    /// Compares two outcomes. If `lossy` is set, ignores messages that are not retransmitted and
+    /// may be missed during loss or a long outage: provisional responses, and the ACK for a 2xx
+    /// whose dialog has ended.
     fn agrees_with(&self, expected: &Self, lossy: bool) -> bool {
         let core = |outcome: &Self| {
             let mut outcome = outcome.clone();
@@ -69,7 +70,7 @@ pub(crate) struct Run {
     pub(crate) trace: Vec<Seen>,
 }
 
-/// Runs a point and judges it by itself.
+/// Runs a point and applies all checks that need no baseline.
 pub(crate) fn run(point: &Point) -> Run {
     let mut world = World::new(point);
     world.run();
@@ -81,24 +82,24 @@ pub(crate) fn run(point: &Point) -> Run {
     if point.script.reconfigured {
         faults.extend(super::versions::faults(&world));
     }
-    // If all ACKs of a caller are lost before its BYE comes, nobody has the SDP.
+    // If all of the caller's ACKs are lost before its BYE, the switch never gets the SDP.
     if !world.is_lossy() && world.callees.iter().any(|callee| callee.bare_ack) {
-        faults.push("the ACK of a late offer came without SDP".to_owned());
+        faults.push("the ACK for a late offer had no SDP".to_owned());
     }
     let mut within = world.callees.iter().map(|callee| &callee.within);
     if !world.is_lossy()
         && (world.caller.within.bare_ack() || within.any(|within| within.bare_ack()))
     {
-        faults.push("the ACK of a late change came without SDP".to_owned());
+        faults.push("the ACK for a re-INVITE with a late offer had no SDP".to_owned());
     }
     let mut within = world.callees.iter().map(|callee| &callee.within);
-    // With a seed datagrams take different times.
+    // A nonzero seed adds jitter, which may reorder datagrams.
     let in_order = !world.is_lossy() && point.seed == 0;
     if in_order && (world.caller.within.overtaken() || within.any(|within| within.overtaken())) {
-        faults.push("a request of the switch's own has a number that is too low".to_owned());
+        faults.push("a request originated by the switch had too low a CSeq".to_owned());
     }
     if !world.consensus.tables.expiry.is_empty() || !world.consensus.tables.calls.is_empty() {
-        faults.push("the tables are not swept".to_owned());
+        faults.push("calls remain in the replicated tables".to_owned());
     }
     Run {
         point: point.clone(),
@@ -112,8 +113,8 @@ pub(crate) fn run(point: &Point) -> Run {
     }
 }
 
-/// What is wrong with a run, the undisturbed run being right. In a race the log's order decides, so
-/// that each consistent result is right.
+/// Returns the run's violations, including differences from the baseline. In a race script, any
+/// consistent result is valid.
 pub(crate) fn against(run: &Run, undisturbed: &Run) -> Vec<String> {
     let mut faults = run.faults.clone();
     if run.point.script.race {
@@ -128,17 +129,19 @@ pub(crate) fn against(run: &Run, undisturbed: &Run) -> Vec<String> {
     let allowed_ms = allowed_duration_error_ms(run);
     if error_ms > allowed_ms {
         faults.push(format!(
-            "{} ms are billed instead of {}: {error_ms} ms off, {allowed_ms} allowed",
+            "{} ms billed instead of {}: error {error_ms} ms, tolerance {allowed_ms} ms",
             run.duration_ms, undisturbed.duration_ms
         ));
     }
     faults
 }
 
-/// One takeover: its time, and a second. What a far end repeats with doubling waits comes through at
-/// the latest when twice the outage has passed, and perhaps into the next outage, which counts after
-/// several takeovers or a slow one; lost
-/// datagrams may cost a few repetitions more, and unknown outcomes a commit each.
+/// Returns the tolerance for the billed duration.
+///
+/// A single takeover adds its outage plus one second. With exponential backoff, a retransmission
+/// may arrive only after twice the outage and may then hit the next outage, so slow or multiple
+/// takeovers count four times. Packet loss may add a few retransmissions, and each unknown outcome
+/// adds a commit.
 fn allowed_duration_error_ms(run: &Run) -> u64 {
     let outage_ms = run.point.takeover_ms * u64::from(run.takeovers);
     let is_long = run.takeovers > 1 || run.point.takeover_ms > 600;
@@ -167,40 +170,40 @@ fn outcome(world: &World) -> Outcome {
     }
 }
 
-/// What cannot be true together, whatever the script is.
+/// Returns inconsistencies between the caller, the callees and the CDR that no script allows.
 fn contradictions(outcome: &Outcome, limit: Limit) -> Vec<String> {
     let mut faults = Vec::new();
     if limit.may_refuse() && outcome.bills.is_empty() {
         if outcome.caller != (Some(503), None) {
-            faults.push(format!("refused, but the caller knows {:?}", outcome.caller));
+            faults.push(format!("rejected, but the caller saw {:?}", outcome.caller));
         }
         if outcome.callees.iter().any(|callee| callee.invited) {
-            faults.push("refused, but a callee was invited".to_owned());
+            faults.push("rejected, but a callee was invited".to_owned());
         }
         return faults;
     }
-    // A call that is redirected to another number ends, and goes on as one to that.
+    // A redirect to another number ends the call with its own CDR and starts a new call.
     let went_on = |bill: &&Bill| matches!(bill, (_, 300..=302, HangupBy::Switch));
     let bills: Vec<&Bill> = outcome.bills.iter().filter(|bill| !went_on(bill)).collect();
     let [(disposition, status, _)] = bills.as_slice() else {
-        return vec![format!("{} bills instead of one", bills.len())];
+        return vec![format!("{} CDRs instead of one", bills.len())];
     };
     let (told, ended) = outcome.caller;
     let up = outcome.callees.iter().filter(|callee| callee.status == Some(200));
     for callee in up.clone() {
         if callee.ended.is_none() {
-            faults.push(format!("a callee is left up: {callee:?}"));
+            faults.push(format!("a callee is left connected: {callee:?}"));
         }
     }
     if *disposition == Disposition::Answered {
         if told != Some(200) || ended.is_none() {
-            faults.push(format!("billed as answered, but the caller knows {:?}", outcome.caller));
+            faults.push(format!("billed as answered, but the caller saw {:?}", outcome.caller));
         }
         if up.count() == 0 {
-            faults.push("billed as answered, but no callee has answered".to_owned());
+            faults.push("billed as answered, but no callee answered".to_owned());
         }
     } else if told != Some(*status) || ended.is_some() {
-        faults.push(format!("billed with {status}, but the caller knows {:?}", outcome.caller));
+        faults.push(format!("billed with {status}, but the caller saw {:?}", outcome.caller));
     }
     for callee in &outcome.callees {
         let silenced = callee.acked || callee.ended.is_some();
@@ -227,7 +230,7 @@ fn bad_bills(world: &World) -> Vec<String> {
             faults.push(format!("the CDR is wrong: {cdr:?}"));
         }
         if cdr.cause == holdline_model::EndReason::AckTimeout.cause(408) && cdr.duration_ms > 0 {
-            faults.push(format!("{} ms are billed to nobody", cdr.duration_ms));
+            faults.push(format!("{} ms billed for a call that was never acknowledged", cdr.duration_ms));
         }
     }
     faults

@@ -1,4 +1,5 @@
-//! A configuration that changes with each takeover. Each version writes its number into all that rules can touch.
+//! A configuration that changes with each takeover. Each version writes its number into every field
+//! that rules can modify.
 
 use std::sync::Arc;
 
@@ -6,7 +7,7 @@ use holdline_routing::{HeaderAction, Hosts, NumberEdit, NumberRule, Route, Routi
 
 use super::world::World;
 
-/// The same trunks, with the rules of a version.
+/// Returns the trunks of `plain` with the rules of `version`.
 pub(crate) fn routing(plain: &Routing, version: u64) -> Arc<Routing> {
     let mut trunks = plain.trunks().to_vec();
     for (index, trunk) in trunks.iter_mut().skip(1).enumerate() {
@@ -24,15 +25,15 @@ pub(crate) fn routing(plain: &Routing, version: u64) -> Arc<Routing> {
         ..Route::default()
     };
     Arc::new(
-        Routing::new(trunks, vec![route]).expect("the test's own routing").with_version(version),
+        Routing::new(trunks, vec![route]).expect("the test's routing is valid").with_version(version),
     )
 }
 
-/// All that each callee got is of the one version that the bill names.
+/// Checks that every callee's INVITE was built from the version recorded in the CDR.
 pub(crate) fn faults(world: &World) -> Vec<String> {
     let Some(decision) = world.consensus.tables.cdrs.last().and_then(|cdr| cdr.decision.as_ref())
     else {
-        return vec!["no bill names a version".to_owned()];
+        return vec!["the CDR has no configuration version".to_owned()];
     };
     let mut faults = Vec::new();
     for (index, callee) in world.callees.iter().enumerate() {
@@ -40,7 +41,7 @@ pub(crate) fn faults(world: &World) -> Vec<String> {
         let values = ["From", "To", "X-Version"].map(|name| invite.get(name));
         if !values.iter().all(|value| value.contains(&mark(decision.version, index))) {
             faults
-                .push(format!("version {} decided, but a callee got {values:?}", decision.version));
+                .push(format!("the CDR has version {}, but a callee received {values:?}", decision.version));
         }
     }
     faults

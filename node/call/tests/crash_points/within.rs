@@ -1,7 +1,7 @@
-//! What a far end asks of the other one within its dialog, and how it answers when it is asked.
+//! In-dialog requests that a peer sends, and its responses to those that it receives.
 //!
-//! A request is heard once, however often it arrives; what arrives again must be the same bytes, and
-//! gets the same answer. A new one must have a higher CSeq than all before.
+//! Each request is processed once. A retransmission must be byte-identical and gets the same
+//! response. A new request must have a higher CSeq than all earlier ones.
 
 use std::net::SocketAddr;
 
@@ -9,42 +9,43 @@ use super::dialog::{FarDialog, Path};
 use super::resends::{Resends, SentDatagram, What, Wish};
 use super::text::{self, Text};
 
-/// A request that a far end makes.
+/// A request that a peer is scripted to send.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ask {
-    /// So long after it knows of the answer to the call.
+    /// Delay after the peer sees the call as answered.
     pub(crate) after_ms: u64,
     pub(crate) method: &'static str,
     pub(crate) body: Body,
-    /// CANCEL so long after the INVITE.
+    /// Delay from the re-INVITE to its CANCEL.
     pub(crate) cancel_after_ms: Option<u64>,
 }
 
-/// What a request carries.
+/// The body of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Body {
-    /// Nothing: of an INVITE, that the other one makes the offer.
+    /// No body. For a re-INVITE, the other side makes the offer.
     Bare,
-    /// An offer.
+    /// An SDP offer.
     Offer,
 }
 
-/// How a far end answers.
+/// How a peer responds to in-dialog requests.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Habit {
     pub(crate) status: u16,
-    /// After so long; an INVITE that has to wait gets 180 at once.
+    /// Delay before the final response. A delayed re-INVITE gets 180 immediately.
     pub(crate) wait_ms: u64,
 }
 
 pub(crate) const AGREES: Habit = Habit { status: 200, wait_ms: 0 };
 
-/// What came of it all.
+/// The result of all in-dialog requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WithinOutcome {
-    /// Method and final status of each request that was made, in order.
+    /// Method and final status of each request sent, in order.
     pub(crate) asked: Vec<(String, Option<u16>)>,
-    /// Method, body and, for an INVITE, whether its answer was acknowledged.
+    /// Method and body of each request received and, for a re-INVITE, whether its response was
+    /// acknowledged.
     pub(crate) heard: Vec<(String, String, bool)>,
 }
 
@@ -54,7 +55,7 @@ struct SeenQuestion {
     branch: String,
     cseq: u32,
     status: Option<u16>,
-    /// The INVITE, once something has answered it.
+    /// The re-INVITE, once it has received a provisional response.
     heard: Option<SentDatagram>,
     cancel_at: Option<u64>,
 }
@@ -69,7 +70,7 @@ struct Heard {
     acked: bool,
 }
 
-/// Whether nobody but the switch asks this.
+/// Returns whether the request is a keepalive or refresh, which only the switch sends.
 fn is_the_switchs_own(request: &Text) -> bool {
     match request.method() {
         "OPTIONS" => true,
@@ -78,7 +79,8 @@ fn is_the_switchs_own(request: &Text) -> bool {
     }
 }
 
-/// Waits until nothing goes on any more, and a while longer: an ACK may be overtaken by a BYE.
+/// Returns whether to send the BYE now. The BYE waits until the dialog has been idle for 500 ms, so
+/// that it cannot overtake an ACK.
 pub(crate) fn hang_up_now(
     within: &Within,
     now: u64,
@@ -94,11 +96,11 @@ pub(crate) fn hang_up_now(
     hang_up_at.is_none()
 }
 
-/// All that one far end asks and is asked.
+/// The in-dialog transactions of one peer.
 #[derive(Debug)]
 pub(crate) struct Within {
     who: String,
-    /// Its name in bodies and branches.
+    /// The peer's name in SDP bodies and branches.
     name: String,
     habit: Habit,
     due: Vec<(u64, Ask)>,
@@ -126,15 +128,15 @@ impl Within {
         }
     }
 
-    /// The call is answered: time counts from here.
+    /// Schedules the requests in `plan`, relative to `now`.
     pub(crate) fn start(&mut self, now: u64, plan: &[Ask]) {
         self.due.extend(plan.iter().map(|ask| (now + ask.after_ms, *ask)));
     }
 
-    /// The call is over: nothing new is asked.
+    /// Stops all in-dialog activity because the call has ended.
     pub(crate) fn stop(&mut self) {
         self.due.clear();
-        // What it asked for and was not told does not matter any more.
+        // Pending requests no longer need a response.
         for asked in &mut self.asked {
             asked.status.get_or_insert(0);
         }
@@ -144,7 +146,7 @@ impl Within {
         self.resends = Resends::default();
     }
 
-    /// Nothing is asked any more, and all is answered.
+    /// Returns whether no request is scheduled or pending.
     pub(crate) fn is_idle(&self) -> bool {
         self.due.is_empty()
             && self.resends.is_empty()
@@ -162,7 +164,7 @@ impl Within {
     pub(crate) fn outcome(&self) -> WithinOutcome {
         let asked = self.asked.iter().filter(|asked| asked.status != Some(491));
         let heard = self.heard.iter().filter(|heard| {
-            // How often it is asked whether it is there depends on who owns the call.
+            // The number of keepalives depends on takeovers, so they are not compared.
             !is_the_switchs_own(&heard.request)
                 && !heard.answer.as_deref().is_some_and(|answer| answer.contains("491 Text"))
         });
@@ -177,21 +179,21 @@ impl Within {
         }
     }
 
-    /// An answer to an INVITE of the other one came without the SDP that was asked for.
+    /// Returns whether the ACK for a re-INVITE with a late offer arrived without SDP.
     pub(crate) fn bare_ack(&self) -> bool {
         self.bare_ack
     }
 
-    /// A request of the switch's own came after one that it sent later.
+    /// Returns whether a request originated by the switch arrived after one with a higher CSeq.
     pub(crate) fn overtaken(&self) -> bool {
         self.overtaken
     }
 
     pub(crate) fn tick(&mut self, now: u64, dialog: &mut FarDialog, path: &Path, wish: &mut Wish) {
         for what in self.resends.tick(now, wish) {
-            wish.complain(&self.who, format!("nobody answered my {what:?}"));
+            wish.complain(&self.who, format!("{what:?} timed out"));
         }
-        // One at a time, as user agents do it.
+        // Send one request at a time, as user agents do.
         while let Some(index) = self.next_ask().filter(|index| self.due[*index].0 <= now) {
             let (_, ask) = self.due.remove(index);
             self.ask(now, ask, dialog, path, wish);
@@ -207,7 +209,7 @@ impl Within {
         }
     }
 
-    /// The request that is made next; none while one is not answered.
+    /// Returns the index of the next request to send, or `None` while one is pending.
     fn next_ask(&self) -> Option<usize> {
         if self.asked.iter().any(|asked| asked.status.is_none()) {
             return None;
@@ -245,7 +247,7 @@ impl Within {
             return;
         }
         let Some(invite) = asked.heard.clone() else {
-            // RFC 3261 section 9.1: not before something answered.
+            // A CANCEL must wait for a provisional response (RFC 3261 section 9.1).
             asked.cancel_at = Some(now + 200);
             return;
         };
@@ -258,7 +260,7 @@ impl Within {
         self.resends.start(now, What::CancelAsk(index), SentDatagram { text, ..invite }, wish);
     }
 
-    /// An answer to something that was asked.
+    /// Handles a response to an in-dialog request.
     pub(crate) fn on_answer(
         &mut self,
         now: u64,
@@ -271,7 +273,7 @@ impl Within {
         let who = self.who.clone();
         let found = self.asked.iter().position(|asked| asked.branch == answer.branch());
         let Some(index) = found else {
-            wish.complain(&who, format!("an answer to nothing: {}", answer.brief()));
+            wish.complain(&who, format!("unmatched response: {}", answer.brief()));
             return;
         };
         if answer.method() == "CANCEL" {
@@ -280,11 +282,11 @@ impl Within {
         }
         let Some(asked) = self.asked.get_mut(index) else { return };
         if answer.cseq() != (asked.cseq, asked.ask.method) {
-            wish.complain(&who, format!("an answer with another CSeq: {}", answer.brief()));
+            wish.complain(&who, format!("a response with the wrong CSeq: {}", answer.brief()));
         }
         if status < 200 {
             if let Some(invite) = self.resends.of(What::Reinvite(index)) {
-                // Kept for its CANCEL.
+                // Keep the request in order to build its CANCEL.
                 asked.heard = Some(invite);
             }
             self.resends.stop(What::Reinvite(index));
@@ -293,7 +295,7 @@ impl Within {
         self.resends.stop(What::Reinvite(index));
         self.resends.stop(What::Ask(index));
         if asked.status.is_some_and(|before| before != status) {
-            wish.complain(&who, format!("a second final answer: {}", answer.brief()));
+            wish.complain(&who, format!("a second final response: {}", answer.brief()));
         }
         let first = asked.status.replace(status).is_none();
         if asked.ask.method == "INVITE" {
@@ -301,7 +303,7 @@ impl Within {
                 if status < 300 { format!("{}-ack", asked.branch) } else { asked.branch.clone() };
             let (bare, cseq) = (asked.ask.body == Body::Bare, asked.cseq);
             if status < 300 && !answer.has_sdp() {
-                wish.complain(&who, "a 2xx to a change without SDP");
+                wish.complain(&who, "a 2xx to a re-INVITE without SDP");
             }
             let sdp = self.sdp("ACK", "answer");
             let sdp = (bare && status < 300).then_some(sdp.as_str());
@@ -315,7 +317,7 @@ impl Within {
         }
     }
 
-    /// A request within the dialog, other than BYE.
+    /// Handles an in-dialog request other than BYE.
     pub(crate) fn on_request(
         &mut self,
         now: u64,
@@ -337,7 +339,7 @@ impl Within {
         let mut heard = self.heard.iter();
         if let Some(index) = heard.position(|heard| heard.request.branch() == request.branch()) {
             if self.heard[index].bytes != bytes {
-                wish.complain(&who, format!("not resent byte for byte: {}", request.brief()));
+                wish.complain(&who, format!("not retransmitted byte for byte: {}", request.brief()));
             }
             if let Some(answer) = &self.heard[index].answer {
                 wish.sends.push(SentDatagram {
@@ -363,7 +365,7 @@ impl Within {
             return;
         }
         if request.cseq().0 <= self.highest {
-            wish.complain(&who, format!("a CSeq that was used: {}", request.brief()));
+            wish.complain(&who, format!("reused CSeq: {}", request.brief()));
         }
         self.highest = self.highest.max(request.cseq().0);
         if let Some(fault) = dialog.fault_in_request(at, request, path) {
@@ -391,8 +393,8 @@ impl Within {
         }
     }
 
-    /// Whether a request of the switch's own was overtaken on its way by one that it sent later: then it is
-    /// refused (RFC 3261 section 12.2.2), which tells the switch as much as any answer.
+    /// Returns whether a later request overtook this keepalive or refresh. It is then rejected (RFC
+    /// 3261 section 12.2.2), which still shows the switch that the dialog exists.
     fn is_overtaken(&self, request: &Text, dialog: &FarDialog) -> bool {
         let number = request.cseq().0;
         let is_new = self.heard.iter().all(|heard| heard.request.cseq().0 != number);
@@ -435,12 +437,12 @@ impl Within {
             heard.request.method() == "INVITE" && heard.request.cseq().0 == number
         });
         let Some(index) = found else {
-            wish.complain(&who, format!("an ACK of nothing: {}", ack.brief()));
+            wish.complain(&who, format!("unmatched ACK: {}", ack.brief()));
             return;
         };
         let heard = &mut self.heard[index];
         let Some(answer) = &heard.answer else {
-            wish.complain(&who, format!("an ACK before the answer: {}", ack.brief()));
+            wish.complain(&who, format!("an ACK before the response: {}", ack.brief()));
             return;
         };
         let failed = !answer.starts_with("SIP/2.0 2");
@@ -467,7 +469,7 @@ impl Within {
         let mut heard = self.heard.iter();
         let found = heard.position(|heard| heard.request.branch() == cancel.branch());
         let Some(index) = found else {
-            wish.complain(&self.who.clone(), format!("a CANCEL of nothing: {}", cancel.brief()));
+            wish.complain(&self.who.clone(), format!("unmatched CANCEL: {}", cancel.brief()));
             return;
         };
         if self.heard[index].answer_at.take().is_some() {

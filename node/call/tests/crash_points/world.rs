@@ -1,4 +1,5 @@
-//! Three nodes, two far ends and a network on virtual time. A run is a function of its [`Point`].
+//! Three nodes, the peers and a network on virtual time. A run is fully determined by its
+//! [`Point`].
 
 mod strike;
 
@@ -25,18 +26,18 @@ use super::text::Text;
 use super::topology::Topology;
 use super::trace::Seen;
 
-/// When every run begins.
+/// Start time of every run.
 pub(crate) const START: u64 = 1_000_000;
-/// How long a run may take before it counts as stuck.
+/// Time after which a run is considered stuck.
 const HORIZON_MS: u64 = 300_000;
 const SWEEP_EVERY_MS: u64 = 5_000;
-/// How long a reply to a proposal takes to come back.
+/// Delay from applying a proposal to delivering its result.
 const REPLY_MS: u64 = 1;
-/// Less than T1.
+/// A delay shorter than T1.
 const BEFORE_RESEND_MS: u64 = 400;
 const MAX_TICKS_AT_ONCE: u32 = 100;
 
-/// What happens at a time.
+/// A scheduled event.
 #[derive(Debug)]
 enum Due {
     Arrive(SocketAddr, SocketAddr, Bytes),
@@ -52,7 +53,7 @@ enum Due {
     LimitTick,
 }
 
-/// The whole world.
+/// The state of the simulation.
 #[derive(Debug)]
 pub(crate) struct World {
     point: Point,
@@ -61,7 +62,7 @@ pub(crate) struct World {
     due: BTreeMap<(u64, u64), Due>,
     nodes: Vec<ModelNode>,
     pub(crate) consensus: Consensus,
-    /// Which node has the address that the call goes to; nobody while its owner is dead.
+    /// The node that holds the call's address, or `None` between a crash and the takeover.
     holder: Option<NodeId>,
     network: LossyNetwork,
     pub(crate) caller: ScriptedCaller,
@@ -108,7 +109,7 @@ impl World {
         }
     }
 
-    /// Runs until everything is over and swept, or stuck.
+    /// Runs until the call has ended and its state is swept, or until the run is stuck.
     pub(crate) fn run(&mut self) {
         for id in (1..=3).map(NodeId) {
             for slot in self.consensus.slots_of(id) {
@@ -128,23 +129,23 @@ impl World {
         self.carry_out(wish);
         while !self.is_over() {
             if !self.step() || self.now > START + HORIZON_MS {
-                self.complain("the run does not come to an end");
+                self.complain("the run did not terminate");
                 return;
             }
         }
     }
 
-    /// Whether datagrams are lost.
+    /// Returns whether the run drops datagrams.
     pub(crate) fn is_lossy(&self) -> bool {
         self.point.loss > 0 || self.point.faults.iter().any(|it| matches!(it, Fault::LostSend(_)))
     }
 
-    /// What the first owner did.
+    /// Returns the counters of the first owner.
     pub(crate) fn counts(&self) -> Counts {
         self.nodes.first().map(|node| node.counts).unwrap_or_default()
     }
 
-    /// What the second owner did, once there was one.
+    /// Returns the counters of the second owner.
     pub(crate) fn second_counts(&self) -> Counts {
         self.nodes.get(1).map(|node| node.counts).unwrap_or_default()
     }
@@ -162,7 +163,7 @@ impl World {
                 .any(|due| !matches!(due, Due::Sweep | Due::LimitTick | Due::Admin))
     }
 
-    /// Does what is due next; false if nothing ever is.
+    /// Processes the next event or timer. Returns false if there is none.
     fn step(&mut self) -> bool {
         let ends = self
             .caller
@@ -201,7 +202,7 @@ impl World {
         node.spinning = if at == self.now { (at, times + 1) } else { (self.now, 1) };
         if node.spinning.1 > MAX_TICKS_AT_ONCE {
             node.alive = false;
-            self.complain(format!("the engine of node {id} spins"));
+            self.complain(format!("timer busy loop on node {id}"));
             return;
         }
         self.stimulate(id, Input::Tick);
@@ -237,7 +238,8 @@ impl World {
         }
     }
 
-    /// The administrator tries until the call is over: a node that died did not answer the request.
+    /// Sends an administrative hang-up and retries until the call ends, because a crashed node may
+    /// lose the request.
     fn admin(&mut self) {
         if let (Some(call), Some(node)) = (self.consensus.live_call(), self.holder) {
             self.stimulate(node, Input::HangUp { call });
@@ -260,12 +262,12 @@ impl World {
                         self.hear(node, from);
                     }
                 }
-                Err(error) => self.complain(format!("the switch cannot read a far end: {error}")),
+                Err(error) => self.complain(format!("the switch cannot parse a peer's message: {error}")),
             }
             return;
         }
         let Some(text) = Text::parse(&bytes) else {
-            self.complain(format!("not a message: {}", String::from_utf8_lossy(&bytes)));
+            self.complain(format!("unparsable message: {}", String::from_utf8_lossy(&bytes)));
             return;
         };
         let mut wish = Wish::default();
@@ -279,12 +281,13 @@ impl World {
             let whole = String::from_utf8_lossy(&bytes);
             callee.receive(self.now, from, to, &text, &whole, &mut wish);
         } else {
-            self.complain(format!("a message to nobody at {to}: {}", text.brief()));
+            self.complain(format!("message sent to unknown address {to}: {}", text.brief()));
         }
         self.carry_out(wish);
     }
 
-    /// The owner, if it was not struck down by it, has heard an answer.
+    /// Records that the owner received a callee's response, unless that input triggered a crash or
+    /// suspension.
     fn hear(&mut self, node: NodeId, from: SocketAddr) {
         let hears = self.node(node).is_some_and(|node| node.alive && !node.suspended);
         if hears && let Some(callee) = self.callees.iter_mut().find(|callee| callee.owns(from)) {
@@ -292,7 +295,8 @@ impl World {
         }
     }
 
-    /// Gives an input to an engine and carries its outputs out, in order, until it dies.
+    /// Feeds an input to an engine and processes its outputs in order, stopping if the node
+    /// crashes.
     fn feed(&mut self, id: NodeId, input: Input) {
         let now = Millis(self.now);
         let Some(node) = self.node(id).filter(|node| node.alive) else { return };
@@ -308,7 +312,7 @@ impl World {
                 Output::Propose(command) => self.propose(id, command),
                 Output::Event(event) => self.notice(id, &event),
                 Output::Register { .. } | Output::CatchUp { .. } => {
-                    self.complaints.push("nobody registers here".to_owned())
+                    self.complaints.push("unexpected registrar output".to_owned())
                 }
             }
         }
@@ -333,7 +337,7 @@ impl World {
         }
     }
 
-    /// Whose an address is.
+    /// Returns the name of the party at `address`.
     fn party(&self, address: SocketAddr) -> String {
         let callee = self.callees.iter().position(|callee| callee.owns(address));
         callee.map_or_else(|| "caller".to_owned(), |index| format!("callee {index}"))
@@ -419,8 +423,8 @@ impl World {
     }
 }
 
-/// The slot of a message to the first node's address, as the dispatcher finds it
-/// (docs/architecture/messages.md): by a token of ours, else by the Call-ID over the slots whose home is there.
+/// Returns the slot of a message sent to node 1's address, as the dispatcher would: by our call
+/// identifier if there is one, or else by hashing the Call-ID over the slots that prefer node 1.
 fn slot_of(message: &Message) -> SlotId {
     let by_tag = || message.to().tag.and_then(|tag| CallIdentifier::from_tag(tag.as_bytes()));
     let by_call_id = || CallIdentifier::from_tag(message.call_id().as_bytes());

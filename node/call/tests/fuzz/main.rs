@@ -1,10 +1,12 @@
-//! Seeded fuzzing of the engine: whatever arrives, from whomever, whenever, it does not panic, says a
-//! bounded number of things, keeps a bounded number of calls, and in the end forgets them all.
+//! Seeded fuzzing of the engine. For any input, it must not panic, must produce a bounded number of
+//! outputs, must hold a bounded number of calls and must eventually remove them all.
 //!
-//! Made of sound messages of the grammar, mutations of them, answers and requests that refer to what
-//! the engine has said (so that they reach the calls), and what it said sent back to it. Proposals are
-//! applied to the real tables; some are lost, some are decided late, and slots change hands.
-//! `HOLDLINE_FUZZ`, `HOLDLINE_FUZZ_SECONDS` and `HOLDLINE_FUZZ_SEED` as in the fuzzing of the parser.
+//! Inputs are valid messages from the grammar, mutations of them, responses and requests derived
+//! from the engine's output (so that they match calls), and echoes of that output. Proposals are
+//! applied to the real tables, but some are lost or decided late, and slots change owners.
+//!
+//! `HOLDLINE_FUZZ`, `HOLDLINE_FUZZ_SECONDS` and `HOLDLINE_FUZZ_SEED` work as in the parser's
+//! fuzzer.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -19,11 +21,11 @@ mod world;
 use rng::{Case, FuzzRng, first_seed, seeds};
 use world::World;
 
-/// Happenings of one run.
+/// Number of random steps per run.
 const HAPPENINGS: usize = 60;
 
 #[test]
-fn whatever_arrives_the_engine_stays_bounded_and_forgets() {
+fn random_input_keeps_the_engine_bounded_and_leaves_no_state() {
     for seed in seeds(400) {
         let _case = Case { seed, bytes: b"" };
         let mut world = World::new(seed);
@@ -35,7 +37,7 @@ fn whatever_arrives_the_engine_stays_bounded_and_forgets() {
 }
 
 #[test]
-fn a_flood_of_calls_is_held_at_the_limit() {
+fn a_call_flood_stops_at_the_call_limit() {
     let mut world = World::new(first_seed());
     let mut rng = FuzzRng::new(1);
     for _ in 0..2_000 {

@@ -1,4 +1,4 @@
-//! An engine, the replicated tables, and peers without manners.
+//! An engine, the replicated tables and misbehaving peers.
 
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
@@ -22,13 +22,13 @@ use super::rng::FuzzRng;
 use super::{grammar, mutation};
 use holdline_apply::testing::MapState;
 
-/// Calls that the engine takes at most.
+/// The engine's concurrent call limit.
 pub(crate) const MAX_CALLS: usize = 20;
 
 const SLOT: SlotId = SlotId(0);
-/// Things that the engine may say to one input: far more than it has reason to.
+/// Maximum outputs for one input. This is far more than a correct engine produces.
 const MAX_OUTPUTS: usize = 500;
-/// Longer than any call lives: it may ring for 180 s and talk for 60 s here, and is remembered for 32 s.
+/// Longer than any call can exist: 180 s of ringing, 60 s of talk time and 32 s as a tombstone.
 const LONG_MS: u64 = 900_000;
 const REMEMBERED: usize = 40;
 
@@ -40,9 +40,9 @@ pub(crate) struct World {
     epoch: Epoch,
     now: Millis,
     rng: FuzzRng,
-    /// Proposals that are decided later.
+    /// Proposals to decide later.
     held: Vec<CallCommand>,
-    /// What the engine said lately, and to whom.
+    /// Messages that the engine sent recently, with their destinations.
     said: Vec<(SocketAddr, Bytes)>,
 }
 
@@ -54,7 +54,7 @@ fn peer(index: usize) -> SocketAddr {
     ([10, 2, 0, u8::try_from(index + 1).unwrap()], 5060).into()
 }
 
-/// Some of each kind, so that they meet whatever identities and header fields the fuzzer makes.
+/// Returns one rule of each kind, so that rules run on fuzzed identities and headers.
 fn rules() -> Rules {
     let edit = NumberEdit::Replace(Replacement::new(".(.*)", "+$1").unwrap());
     let (numbers, host) =
@@ -146,7 +146,7 @@ impl World {
         self.input(Input::Gained { slot: SLOT, epoch: self.epoch, calls });
     }
 
-    /// Gives an input; decides most proposals at once.
+    /// Feeds an input to the engine and decides most of the resulting proposals immediately.
     fn input(&mut self, input: Input) {
         let is_malformed = matches!(input, Input::Malformed { .. });
         let mut inputs = vec![input];
@@ -155,17 +155,18 @@ impl World {
             self.engine.handle(self.now, input);
             while let Some(output) = self.engine.poll() {
                 outputs += 1;
-                assert!(outputs < MAX_OUTPUTS, "it does not stop talking: {output:?}");
+                assert!(outputs < MAX_OUTPUTS, "too many outputs for one input: {output:?}");
                 match output {
                     Output::Propose(command) if self.rng.once_in(8) => self.held.push(command),
                     Output::Propose(command) => inputs.push(self.decide(command)),
                     Output::Send { flow, bytes } => {
-                        // A refusal of what could not be read says back what could be.
+                        // The rejection of a malformed request echoes parts of it and may itself be
+                        // malformed.
                         let read = Message::parse(bytes.clone());
                         assert!(is_malformed || read.is_ok(), "{read:?}: {}", bytes.escape_ascii());
                         self.remember(flow.peer, bytes);
                     }
-                    // No registrar here: a REGISTER is refused.
+                    // This engine has no registrar, so it rejects REGISTER.
                     Output::Register { .. } | Output::CatchUp { .. } | Output::Event(_) => {}
                 }
             }
@@ -186,7 +187,7 @@ impl World {
         self.said.push((to, bytes));
     }
 
-    /// A datagram arrives.
+    /// Delivers a datagram.
     fn receive(&mut self, peer: SocketAddr, bytes: Vec<u8>) {
         let flow = Flow { transport: Transport::Udp, local: local(), peer };
         match Message::parse(Bytes::from(bytes)) {
@@ -195,7 +196,7 @@ impl World {
         }
     }
 
-    /// A call that the engine takes if it has room.
+    /// Sends a valid INVITE, which the engine admits if it has capacity.
     pub(crate) fn invite(&mut self, rng: &mut FuzzRng) {
         let id = rng.draw();
         let text = format!(
@@ -206,7 +207,7 @@ impl World {
         self.receive(peer(0), text.into_bytes());
     }
 
-    /// Something happens.
+    /// Performs one random step.
     pub(crate) fn happen(&mut self) {
         let mut rng = self.rng.clone();
         match rng.below(12) {
@@ -230,7 +231,7 @@ impl World {
         self.rng = FuzzRng::new(rng.draw());
     }
 
-    /// An answer to a request of the engine's, or something like one.
+    /// Sends a possibly mutated response to one of the engine's requests.
     fn answer(&mut self, rng: &mut FuzzRng) {
         let Some((to, request)) = self.heard(rng, Message::is_request) else { return };
         let status = [100, 180, 183, 200, 202, 302, 404, 486, 487, 491, 503, 603][rng.below(12)];
@@ -250,12 +251,12 @@ impl World {
         self.send(rng, to, answer.to_vec());
     }
 
-    /// A request within a dialog that the engine has spoken in, or something like one.
+    /// Sends a possibly mutated request in a dialog taken from the engine's output.
     fn request(&mut self, rng: &mut FuzzRng) {
         let Some((from, heard)) = self.heard(rng, |_| true) else { return };
         let methods = grammar::METHODS;
         let method = Method::from_bytes(methods[rng.below(methods.len())].as_bytes()).unwrap();
-        // What it sent: its To is theirs. What it answered: its To is ours.
+        // Our side is the From of a request that the engine sent, and the To of a response.
         let (ours, theirs) = if heard.is_request() {
             (heard.from().text().into_owned(), heard.to().text().into_owned())
         } else {
@@ -275,13 +276,13 @@ impl World {
         self.send(rng, from, request.to_vec());
     }
 
-    /// What it said comes back.
+    /// Sends one of the engine's messages back to it.
     fn echo(&mut self, rng: &mut FuzzRng) {
         let Some((to, message)) = self.heard(rng, |_| true) else { return };
         self.send(rng, to, message.bytes().to_vec());
     }
 
-    /// Sends as it is, or mutated.
+    /// Delivers a message, mutating one in four.
     fn send(&mut self, rng: &mut FuzzRng, from: SocketAddr, mut bytes: Vec<u8>) {
         if rng.once_in(4) {
             mutation::mutate(rng, &mut bytes, &[]);
@@ -306,9 +307,9 @@ impl World {
         for command in std::mem::take(&mut self.held) {
             let (call, step) = (command.call, command.step);
             let decided = match rng.below(3) {
-                // Lost, and nobody can tell.
+                // The proposal is lost and its outcome is unknown.
                 0 => Input::Decided { call, step, outcome: Err(Undecided) },
-                // Committed, and nobody can tell.
+                // The proposal commits but its outcome is unknown.
                 1 => {
                     let _committed = self.decide(command);
                     Input::Decided { call, step, outcome: Err(Undecided) }
@@ -330,13 +331,13 @@ impl World {
         self.gain();
     }
 
-    /// Lets time pass, timer by timer.
+    /// Advances the clock by `ms`, firing each timer that falls due.
     fn pass(&mut self, ms: usize) {
         let end = self.now.plus_ms(u64::try_from(ms).unwrap());
         let mut spins = 0;
         while let Some(due) = self.engine.next_timer().filter(|due| *due <= end) {
             spins = if due <= self.now { spins + 1 } else { 0 };
-            assert!(spins < 100, "a timer spins");
+            assert!(spins < 100, "timer busy loop");
             self.now = due.max(self.now);
             self.input(Input::Tick);
         }
@@ -344,7 +345,7 @@ impl World {
         self.input(Input::Tick);
     }
 
-    /// Everything is decided, all calls end, and nothing is left.
+    /// Decides all proposals, lets all calls end and asserts that no state remains.
     pub(crate) fn come_to_rest(&mut self) {
         let mut rng = FuzzRng::new(0);
         for _ in 0..20 {
@@ -353,8 +354,8 @@ impl World {
             }
             self.pass(usize::try_from(LONG_MS / 20).unwrap());
         }
-        assert_eq!(self.engine.live_calls(), 0, "a call lives for ever");
-        assert_eq!(self.engine.tombstones(), 0, "a finished call is never forgotten");
+        assert_eq!(self.engine.live_calls(), 0, "a call never ended");
+        assert_eq!(self.engine.tombstones(), 0, "a tombstone never expired");
         assert_eq!(self.engine.next_timer(), None);
     }
 }

@@ -1,5 +1,4 @@
-//! How owners are struck, and what follows: death, deposition, the loss of a lease; and the rules that
-//! mutants break.
+//! Fault injection (crash, deposition and lease loss) and the bugs that mutants inject.
 
 use bytes::Bytes;
 use holdline_call::Input;
@@ -8,15 +7,15 @@ use holdline_model::{CallRecord, Millis, NodeId, Phase, TransferReason};
 use super::{Due, World};
 use crate::point::{Fault, InFlight, Mutant};
 
-/// How long a deposed owner does not know that it is.
+/// Delay before nodes are notified of a handover.
 const NEWS_MS: u64 = 40;
-/// How long a lease is lost that nobody takes advantage of.
+/// Duration of a lease loss that causes no takeover.
 const SUSPENDED_MS: u64 = 400;
-/// How long a cut-off owner stays cut off after another one has taken over.
+/// Time that a partitioned owner stays partitioned after the takeover.
 const CUT_OFF_MS: u64 = 1_000;
 
 impl World {
-    /// Gives an input to the owner that comes from outside; here it may die.
+    /// Feeds an external input to the owner, injecting its fault if that is due.
     pub(super) fn stimulate(&mut self, id: NodeId, input: Input) {
         let Some(node) = self.node(id).filter(|node| node.alive) else { return };
         node.counts.inputs += 1;
@@ -33,7 +32,7 @@ impl World {
                 self.at(SUSPENDED_MS, Due::Lease(id));
             }
             Some(Fault::CutOff(k)) if k == node.counts.inputs => {
-                self.note(format!("node {id} is cut off"));
+                self.note(format!("node {id} is partitioned"));
                 self.feed(id, Input::Suspended(true));
                 self.feed(id, input);
                 self.holder = None;
@@ -48,7 +47,7 @@ impl World {
         if let Some(node) = self.node(id) {
             node.alive = false;
         }
-        self.note(format!("node {id} dies"));
+        self.note(format!("node {id} crashes"));
         if self.point.in_flight == InFlight::Lost {
             self.due.retain(|_, due| !matches!(due, Due::Apply(node, ..) if *node == id));
         }
@@ -71,7 +70,7 @@ impl World {
         }
     }
 
-    /// The slots are moved while the owner lives; both hear of it a little later.
+    /// Moves the slots of a live owner. Both nodes are notified after a short delay.
     pub(super) fn hand_over(&mut self, from: NodeId) {
         let to = NodeId(from.0 % 3 + 1);
         self.takeovers += 1;
