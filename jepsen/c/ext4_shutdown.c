@@ -1,4 +1,4 @@
-/* Makes the ext4 file system at a path forget what was not synced, as a power cut does. */
+/* Shuts down the ext4 file system at a path, discarding unsynced writes like a power failure. */
 #include <fcntl.h>
 #include <stdint.h>
 #include <stdio.h>

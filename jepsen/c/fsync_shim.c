@@ -1,8 +1,11 @@
-/* Preloaded into a node: makes fsync and fdatasync slow or fail.
+/* A library preloaded into a node to make fsync and fdatasync fail, slow down or hang.
  *
- * JEPSEN_FSYNC_CONTROL names a file whose first bytes say what to do: "error" (EIO), "delay N" (N
- * milliseconds first), "hang" (until they say something else), anything else: nothing. Each time something was done, a byte is added to the
- * file of that name with ".count" behind it: the evidence. */
+ * JEPSEN_FSYNC_CONTROL names a control file whose contents select the behavior:
+ *   "error"    fail with EIO
+ *   "delay N"  sleep N milliseconds first
+ *   "hang"     block until the contents change
+ * Any other contents have no effect. Each affected call appends one byte to "<control>.count",
+ * which the harness reads as evidence that the fault took effect. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -13,20 +16,20 @@
 #include <time.h>
 #include <unistd.h>
 
-static void note(const char *control)
+static void count_call(const char *control)
 {
     char count[4096];
     int file;
     snprintf(count, sizeof count, "%s.count", control);
     if ((file = open(count, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600)) < 0)
         return;
-    /* Lost evidence makes a run invalid, not this program. */
+    /* If this write fails, the harness finds no evidence and fails the run. */
     ssize_t written = write(file, "x", 1);
     (void)written;
     close(file);
 }
 
-/* Sleeps while the file says "hang". */
+/* Blocks while the control file contains "hang". */
 static void hang(const char *control)
 {
     char text[4] = "hang";
@@ -56,7 +59,7 @@ static int act(void)
     if (length <= 0)
         return 0;
     if (strncmp(text, "hang", 4) == 0) {
-        note(control);
+        count_call(control);
         hang(control);
         return 0;
     }
@@ -67,7 +70,7 @@ static int act(void)
         nanosleep(&pause, NULL);
     } else
         return 0;
-    note(control);
+    count_call(control);
     return failed;
 }
 

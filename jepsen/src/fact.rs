@@ -28,7 +28,7 @@ pub struct Run {
     /// The number of nodes.
     pub nodes: u64,
     /// Faults that were unavailable on this machine, each with the reason.
-    pub left_out: Vec<String>,
+    pub skipped: Vec<String>,
     /// Checkers that must not be idle.
     pub checkers: Vec<String>,
     /// The deliberately injected bug, if any.
@@ -112,7 +112,7 @@ pub struct Acting {
     /// The number of slots that the node serves.
     pub slots: u64,
     /// When the request was sent, in nanoseconds since the start of the run.
-    pub asked: u64,
+    pub requested_at: u64,
 }
 
 /// `:resources`: the resource usage of a node's process.
@@ -136,9 +136,9 @@ pub struct Final {
     /// The applied log index.
     pub applied: u64,
     /// Active calls.
-    pub calls_up: u64,
+    pub active_calls: u64,
     /// Active calls and tombstones.
-    pub calls_kept: u64,
+    pub call_records: u64,
     /// Slot, owner, epoch.
     pub slots: Vec<(u64, u64, u64)>,
     /// The ids of all CDRs, in order.
@@ -172,7 +172,7 @@ pub struct CallFact {
     /// `answered` or `canceled`.
     pub expect: String,
     /// The id of the fault that the call was placed for.
-    pub under: Option<u64>,
+    pub fault_id: Option<u64>,
 }
 
 /// `:limit`: a rate limit was set on a class of calls.

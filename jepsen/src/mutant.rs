@@ -36,8 +36,8 @@ pub const ALL: [Mutant; 10] = [
     mutant(
         "answer-before-commit",
         "100 Trying is sent before the admission is committed",
-        "--fault majority-gone",
-        "rule-one",
+        "--fault quorum-loss",
+        "commit-first",
     ),
     mutant(
         "no-epoch-check",
@@ -45,7 +45,7 @@ pub const ALL: [Mutant; 10] = [
         "--fault drain,drain,drain,drain --rate 80",
         "ledgers",
     ),
-    mutant("no-lease", "leases never expire", "--fault cut-leader-minority", "acting"),
+    mutant("no-lease", "leases never expire", "--fault partition-leader", "fencing"),
     mutant(
         "cdr-on-the-owner-only",
         "only a call's owner stores its CDR",
@@ -61,13 +61,13 @@ pub const ALL: [Mutant; 10] = [
     mutant(
         "timer-without-commit",
         "a call at its maximum duration is hung up before the hang-up is committed",
-        "--fault majority-gone-timer",
-        "rule-one",
+        "--fault quorum-loss-timer",
+        "commit-first",
     ),
     mutant(
         "no-tombstone",
         "ended calls leave no tombstone",
-        "--fault mute-kill,mute-kill",
+        "--fault drop-then-kill,drop-then-kill",
         "no-481",
     ),
     mutant(

@@ -8,7 +8,7 @@
 use std::process::Command;
 
 /// The faults to inject, in order.
-const FAULTS: &str = "kill-leader,pause-follower,majority-gone,cut-leader-minority,mute-kill";
+const FAULTS: &str = "kill-leader,pause-follower,quorum-loss,partition-leader,drop-then-kill";
 
 fn jepsen(args: &[&str]) -> (bool, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_jepsen")).args(args).output().unwrap();
@@ -20,7 +20,7 @@ fn jepsen(args: &[&str]) -> (bool, String) {
 
 /// Returns the output directory. A retry uses a new one, which preserves the failed attempt's
 /// history.
-fn folder(name: &str) -> String {
+fn dir(name: &str) -> String {
     let attempt = std::env::var("NEXTEST_ATTEMPT").unwrap_or_default();
     format!("{}/{name}{attempt}", env!("CARGO_TARGET_TMPDIR"))
 }
@@ -28,7 +28,7 @@ fn folder(name: &str) -> String {
 #[test]
 #[ignore = "needs an idle machine; run by make chaos (`limits::` covers leader kills under load)"]
 fn a_rate_limit_holds_in_every_window_when_a_follower_is_killed() {
-    let out = folder("limits");
+    let out = dir("limits");
     let run = ["run", "--workload", "limits", "--fault", "kill-follower", "--minutes", "0.1"];
     let (passed, text) = jepsen(&[&run[..], &["--seed", "5", "--out", &out]].concat());
     assert!(passed && text.contains("valid    limits "), "{text}");
@@ -36,7 +36,7 @@ fn a_rate_limit_holds_in_every_window_when_a_follower_is_killed() {
 
 #[test]
 fn each_call_is_billed_once_across_restores() {
-    let out = folder("restore");
+    let out = dir("restore");
     let run = ["restore", "--restores", "2", "--seed", "3", "--out", &out];
     let (passed, text) = jepsen(&run);
     assert!(passed && text.contains("valid    restored "), "{text}");
@@ -44,7 +44,7 @@ fn each_call_is_billed_once_across_restores() {
 
 #[test]
 fn a_short_run_passes_and_checking_its_saved_history_gives_the_same_verdicts() {
-    let out = folder("smoke");
+    let out = dir("smoke");
     let run = ["run", "--workload", "admin", "--fault", FAULTS, "--minutes", "0.1", "--seed", "20"];
     let (passed, text) = jepsen(&[&run[..], &["--out", &out]].concat());
     assert!(passed, "{text}");

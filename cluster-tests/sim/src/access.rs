@@ -10,7 +10,7 @@ use holdline_model::access::{
 };
 
 /// Audits a drain and creates a token for it. An undrain revokes the token.
-pub(crate) async fn leave_traces(
+pub(crate) async fn audit_drain(
     api: &dyn ClusterApi,
     node: NodeId,
     draining: bool,

@@ -27,16 +27,16 @@ impl Administrator {
         let turn = usize::try_from(now_ms / EVERY_MS).unwrap_or(0);
         for (host, mark) in hosts.iter().cycle().skip(turn).zip(now_ms..now_ms + 2) {
             let Some(started) = host.started() else { continue };
-            let answered = Arc::clone(&self.0);
+            let acknowledged = Arc::clone(&self.0);
             host.spawn(async move {
                 let Ok(newest) = started.api.config().await else { return };
                 let base = newest.config.text.split(MARKED).next().unwrap_or_default();
                 let mut change =
                     ConfigChange::new(NewConfig::Text(format!("{base}{}", marked(mark))));
-                let is_on_trial = turn.is_multiple_of(3);
-                change.confirm_within = is_on_trial.then_some(Duration::from_millis(100));
+                let needs_confirmation = turn.is_multiple_of(3);
+                change.confirm_within = needs_confirmation.then_some(Duration::from_millis(100));
                 if let Ok(outcome) = started.api.change_config(change).await {
-                    answered
+                    acknowledged
                         .lock()
                         .push((outcome.version, mark));
                 }
@@ -49,30 +49,30 @@ impl Administrator {
     ///
     /// # Errors
     /// Fails if the state cannot be read.
-    pub fn faults(&self, state: &StateReader, is_quiet: bool) -> anyhow::Result<Vec<String>> {
-        let (kept, answered) =
+    pub fn violations(&self, state: &StateReader, is_quiet: bool) -> anyhow::Result<Vec<String>> {
+        let (kept, acknowledged) =
             (state.configs(), self.0.lock());
         let oldest = kept.first().map_or(0, |config| config.version);
-        let lost = answered.iter().filter(|(version, mark)| {
+        let lost = acknowledged.iter().filter(|(version, mark)| {
             *version >= oldest
                 && !kept.iter().any(|it| it.version == *version && it.text.contains(&marked(*mark)))
         });
-        let mut faults: Vec<_> =
+        let mut violations: Vec<_> =
             lost.map(|it| format!("configuration: version {} was lost", it.0)).collect();
-        let cap = state
+        let call_limit = state
             .limits(|table| table.settings().config.concurrent.first().map(|it| u64::from(it.calls)))?;
         let hours = state.cdr_retention().keep_ms / 3_600_000;
         if !kept
             .last()
             .filter(|it| it.text.contains(MARKED))
-            .map_or(cap.is_none(), |it| cap == Some(hours) && it.text.contains(&marked(hours)))
+            .map_or(call_limit.is_none(), |it| call_limit == Some(hours) && it.text.contains(&marked(hours)))
         {
-            faults.push(format!("configuration: partially applied: call limit {cap:?}, retention {hours} hours"));
+            violations.push(format!("configuration: partially applied: call limit {call_limit:?}, retention {hours} hours"));
         }
-        if is_quiet && answered.is_empty() {
-            faults.push("configuration: no change was acknowledged".to_owned());
+        if is_quiet && acknowledged.is_empty() {
+            violations.push("configuration: no change was acknowledged".to_owned());
         }
-        Ok(faults)
+        Ok(violations)
     }
 }
 

@@ -14,7 +14,7 @@ pub struct Cluster {
     /// Log entries between snapshots.
     pub snapshot_threshold: u64,
     /// How long a node must be up before its slots fail back.
-    pub hand_back_ms: u64,
+    pub failback_delay_ms: u64,
 }
 
 /// The caller's address.
@@ -29,7 +29,7 @@ pub const BACKUP: SocketAddr =
 
 /// Returns a node's SIP address, which is a virtual IP.
 #[must_use]
-pub fn door(node: usize) -> SocketAddr {
+pub fn sip_address(node: usize) -> SocketAddr {
     address(1, node, 5060)
 }
 
@@ -50,17 +50,17 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the configuration is invalid or the file cannot be written.
-    pub fn config(&self, node: usize, folder: &Path) -> anyhow::Result<Config> {
+    pub fn config(&self, node: usize, dir: &Path) -> anyhow::Result<Config> {
         let (mut text, mut initial) = (String::new(), String::new());
-        self.write(&mut text, node, folder)?;
+        self.write(&mut text, node, dir)?;
         write_cluster_config(&mut initial)?;
-        std::fs::write(folder.with_file_name(CLUSTER_FILE), initial)?;
-        Ok(Config::from_toml(&text, &folder.join("node.toml"))?)
+        std::fs::write(dir.with_file_name(CLUSTER_FILE), initial)?;
+        Ok(Config::from_toml(&text, &dir.join("node.toml"))?)
     }
 
-    fn write(&self, text: &mut String, node: usize, folder: &Path) -> std::fmt::Result {
+    fn write(&self, text: &mut String, node: usize, dir: &Path) -> std::fmt::Result {
         let gossip = |node| address(0, node, 7421);
-        writeln!(text, "[node]\nid = {}\ndata_dir = \"{}\"", node + 1, folder.display())?;
+        writeln!(text, "[node]\nid = {}\ndata_dir = \"{}\"", node + 1, dir.display())?;
         writeln!(text, "[cluster]\nname = \"sim\"\nkey = \"{}\"\nmembers = [", "5e".repeat(32))?;
         for member in 0..self.nodes {
             writeln!(text, "  {{ id = {}, rpc = \"{}\" }},", member + 1, rpc(member))?;
@@ -68,11 +68,11 @@ impl Cluster {
         writeln!(text, "]\nrpc = \"{}\"\ngossip = \"{}\"", rpc(node), gossip(node))?;
         let seeds: Vec<_> = (0..self.nodes).map(|node| gossip(node).to_string()).collect();
         writeln!(text, "seeds = {seeds:?}\nslots = {}", self.slots)?;
-        writeln!(text, "failback_delay_ms = {}", self.hand_back_ms)?;
-        writeln!(text, "initial_config = \"{}\"", folder.with_file_name(CLUSTER_FILE).display())?;
+        writeln!(text, "failback_delay_ms = {}", self.failback_delay_ms)?;
+        writeln!(text, "initial_config = \"{}\"", dir.with_file_name(CLUSTER_FILE).display())?;
         let (every, keep) = (self.snapshot_threshold, self.snapshot_threshold / 4);
         writeln!(text, "raft = {{ snapshot_threshold = {every}, trailing_logs = {keep} }}")?;
-        writeln!(text, "[sip]\naddresses = [\"{}\"]\nvirtual_ip = \"bind\"\nshards = 2", door(node))
+        writeln!(text, "[sip]\naddresses = [\"{}\"]\nvirtual_ip = \"bind\"\nshards = 2", sip_address(node))
     }
 }
 

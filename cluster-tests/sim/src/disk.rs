@@ -17,13 +17,13 @@ use parking_lot::Mutex;
 use crate::net::HostId;
 
 /// Observes the nodes' writes as they happen.
-pub trait Witness: Send + Sync {
+pub trait DiskObserver: Send + Sync {
     /// Called when a log entry becomes durable on a node.
     fn durable(&self, host: HostId, index: u64, entry: &Bytes);
 
     /// Called when the entries `from..to` are removed from a node's log. `purged` distinguishes
     /// compaction from truncation.
-    fn gone(&self, host: HostId, from: u64, to: u64, purged: bool);
+    fn removed(&self, host: HostId, from: u64, to: u64, purged: bool);
 
     /// Called when a node's state, with the given hash, reaches the applied mark `mark`.
     fn applied(&self, host: HostId, mark: &[u8], hash: StateHash);
@@ -34,7 +34,7 @@ pub trait Witness: Send + Sync {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StateHash {
     /// The hash of all state tables except CDRs.
-    pub living: u64,
+    pub without_cdrs: u64,
     /// The hash of the CDRs; `None` while the node has gaps to backfill.
     pub cdrs: Option<u64>,
 }
@@ -42,9 +42,9 @@ pub struct StateHash {
 impl StateHash {
     /// Returns whether the hashes are consistent with equal states.
     #[must_use]
-    pub fn fits(self, other: Self) -> bool {
+    pub fn matches(self, other: Self) -> bool {
         let cdrs = self.cdrs.zip(other.cdrs);
-        self.living == other.living && cdrs.is_none_or(|(one, other)| one == other)
+        self.without_cdrs == other.without_cdrs && cdrs.is_none_or(|(one, other)| one == other)
     }
 }
 
@@ -53,14 +53,14 @@ impl StateHash {
 pub struct Disk {
     host: HostId,
     engine: MemoryEngine,
-    witness: Arc<dyn Witness>,
+    observer: Arc<dyn DiskObserver>,
     shared: Arc<Mutex<Shared>>,
 }
 
 #[derive(Debug, Default)]
 struct Shared {
     /// The running sums behind [`StateHash`].
-    living: u64,
+    without_cdrs: u64,
     cdrs: u64,
     /// Log writes since the last sync.
     buffered: Vec<Op>,
@@ -72,8 +72,8 @@ struct Shared {
 impl Disk {
     /// Creates an empty disk.
     #[must_use]
-    pub fn new(host: HostId, witness: Arc<dyn Witness>) -> Self {
-        Self { host, engine: MemoryEngine::new(), witness, shared: Arc::default() }
+    pub fn new(host: HostId, observer: Arc<dyn DiskObserver>) -> Self {
+        Self { host, engine: MemoryEngine::new(), observer, shared: Arc::default() }
     }
 
     /// Returns the disk as it is after a power failure.
@@ -86,10 +86,10 @@ impl Disk {
             let tables = Table::STATE.iter().filter(|table| (**table == Table::Cdrs) == are_cdrs);
             tables.fold(0_u64, |hash, table| hash.wrapping_add(sum(&engine, *table, EVERYTHING)))
         };
-        let (living, cdrs) = (of(false), of(true));
-        let shared = Shared { living, cdrs, buffered: Vec::new(), sync_ms, lies };
-        let witness = Arc::clone(&self.witness);
-        Self { host: self.host, engine, witness, shared: Arc::new(Mutex::new(shared)) }
+        let (without_cdrs, cdrs) = (of(false), of(true));
+        let shared = Shared { without_cdrs, cdrs, buffered: Vec::new(), sync_ms, lies };
+        let observer = Arc::clone(&self.observer);
+        Self { host: self.host, engine, observer, shared: Arc::new(Mutex::new(shared)) }
     }
 
     /// Acknowledges syncs without performing them from now on, to test the `committed` invariant.
@@ -114,7 +114,7 @@ impl Disk {
         let gaps = self.engine.get(Table::CdrIndex, &CDR_GAPS);
         let shared = self.shared.lock();
         let cdrs = matches!(gaps, Ok(None)).then_some(shared.cdrs);
-        StateHash { living: shared.living, cdrs }
+        StateHash { without_cdrs: shared.without_cdrs, cdrs }
     }
 
     /// Makes the next write fail.
@@ -146,16 +146,16 @@ impl Disk {
     }
 
     fn report(&self, ops: &[Op]) {
-        for (place, op) in ops.iter().enumerate() {
+        for (position, op) in ops.iter().enumerate() {
             match op {
                 Op::Put(Table::Log, key, entry) => {
-                    self.witness.durable(self.host, index(key), entry);
+                    self.observer.durable(self.host, index(key), entry);
                 }
                 Op::DeleteRange(Table::Log, from, to) => {
                     // A purge writes its mark in the next operation.
-                    let next = ops.get(place + 1);
+                    let next = ops.get(position + 1);
                     let purged = matches!(next, Some(Op::Put(Table::Vote, key, _)) if key.last() == Some(&PURGE_MARK));
-                    self.witness.gone(self.host, index(from), index(to), purged);
+                    self.observer.removed(self.host, index(from), index(to), purged);
                 }
                 Op::Put(..) | Op::Delete(..) | Op::DeleteRange(..) => {}
             }
@@ -202,11 +202,11 @@ impl Engine for Disk {
                 self.engine.write(one, durability)?;
                 let mut shared = self.shared.lock();
                 let hash =
-                    if written == Table::Cdrs { &mut shared.cdrs } else { &mut shared.living };
+                    if written == Table::Cdrs { &mut shared.cdrs } else { &mut shared.without_cdrs };
                 *hash = hash.wrapping_add(change);
             }
             if let Some(mark) = mark {
-                self.witness.applied(self.host, &mark, self.state_hash());
+                self.observer.applied(self.host, &mark, self.state_hash());
             }
             return Ok(());
         }

@@ -12,9 +12,9 @@ pub enum Fault {
     /// Drops traffic between two nodes in both directions.
     Cut(usize, usize),
     /// Drops traffic from the other nodes to this one.
-    Deaf(usize),
+    CutInbound(usize),
     /// Drops traffic from this node to the others.
-    Mute(usize),
+    CutOutbound(usize),
     /// Partitions a node from the other nodes, but not from the user agents.
     Isolate(usize),
     /// Partitions a node from the other nodes and the user agents.
@@ -86,7 +86,7 @@ pub fn plan(rng: &mut SimRng, nodes: usize, from_ms: u64, to_ms: u64) -> Vec<Pla
 /// A large forward step looks like a paused machine and costs the node its lease. Most runs
 /// therefore model clocks disciplined by NTP, so that they exercise the other faults more.
 #[must_use]
-pub fn tame(mut planned: Vec<Planned>) -> Vec<Planned> {
+pub fn limit_clock_steps(mut planned: Vec<Planned>) -> Vec<Planned> {
     for it in &mut planned {
         if let Fault::WallJump(_, ms) = &mut it.fault {
             *ms /= 60;
@@ -103,8 +103,8 @@ fn one(rng: &mut SimRng, nodes: usize) -> Fault {
     match rng.below(24) {
         0 => Fault::CutOneWay(one, other),
         1 => Fault::Cut(one, other),
-        2 => Fault::Deaf(one),
-        3 => Fault::Mute(one),
+        2 => Fault::CutInbound(one),
+        3 => Fault::CutOutbound(one),
         4 | 5 => Fault::Isolate(one),
         6 => Fault::Unplug(one),
         7 => Fault::Loss(rng.between(10, 250)),

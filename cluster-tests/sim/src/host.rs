@@ -110,7 +110,7 @@ impl Host {
             bail!("{} is already running", self.id);
         }
         let at_base = self.clocks.reading(now_ms);
-        let _still = os::still(at_base);
+        let _frozen = os::freeze(at_base);
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime = runtime.context("a runtime")?;
         let entered = runtime.enter();
@@ -118,7 +118,7 @@ impl Host {
         let _clock = os::follow(base, at_base);
         let started = Arc::default();
         let machine = SimMachine {
-            place: self.net.boot(self.id),
+            interface: self.net.boot(self.id),
             disk: self.disk.clone(),
             pager,
             hosts: Arc::clone(&self.hosts),
@@ -184,7 +184,7 @@ impl Host {
     }
 
     /// Requests a graceful stop, like SIGTERM.
-    pub fn tell_to_stop(&self) {
+    pub fn request_stop(&self) {
         if let Some(run) = &self.run {
             run.stop.cancel();
         }
@@ -202,7 +202,7 @@ impl Host {
         self.net.end(self.id, resets);
         self.disk = self.disk.crash();
         let at = run.at_base;
-        let _still = os::still(at);
+        let _frozen = os::freeze(at);
         drop(run);
     }
 
@@ -218,13 +218,13 @@ impl Host {
         }
     }
 
-    /// Calls `ask` with the process's runtime and clocks.
-    pub fn within<T>(&self, ask: impl FnOnce(&Started, Instant) -> T) -> Option<T> {
+    /// Calls `inspect` with the process's runtime and clocks.
+    pub fn within<T>(&self, inspect: impl FnOnce(&Started, Instant) -> T) -> Option<T> {
         let run = self.run.as_ref()?;
         let started = self.started()?;
         let _entered = run.runtime.enter();
         let _clock = os::follow(run.base, run.at_base);
-        Some(ask(&started, now()))
+        Some(inspect(&started, now()))
     }
 
     /// Spawns a task in the process.

@@ -8,9 +8,9 @@
 //! | [`net`] | links, datagrams and streams |
 //! | [`disk`] | the simulated disk |
 //! | [`machine`], [`host`] | a node's storage and network; its process and clocks |
-//! | [`far_end`], [`workload`] | callers and callees; call scenarios |
+//! | [`user_agent`], [`workload`] | callers and callees; call scenarios |
 //! | [`faults`] | the fault schedule |
-//! | [`judge`], [`invariants`] | invariant checking |
+//! | [`checker`], [`invariants`] | invariant checking |
 //! | [`world`], [`run`] | the stepping loop; the phases of a run |
 //!
 //! A failing run prints the command that replays it: `cargo run --profile test -p holdline-sim --
@@ -25,11 +25,11 @@ pub mod administrator;
 pub mod config;
 mod decks;
 pub mod disk;
-pub mod far_end;
+pub mod user_agent;
 pub mod faults;
 pub mod host;
 pub mod invariants;
-pub mod judge;
+pub mod checker;
 pub mod machine;
 pub mod net;
 pub mod os;

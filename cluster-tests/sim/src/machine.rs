@@ -22,12 +22,12 @@ use tokio_util::task::TaskTracker;
 
 use crate::disk::Disk;
 use crate::invariants::alarms::Pager;
-use crate::net::{Acceptor, HostId, Place, SimStream};
+use crate::net::{Acceptor, HostId, Interface, SimStream};
 
 /// The environment of one incarnation of a node.
 #[derive(Clone, Debug)]
 pub struct SimMachine {
-    pub place: Place,
+    pub interface: Interface,
     pub disk: Disk,
     /// The receiver of its alarms.
     pub pager: Arc<Pager>,
@@ -79,15 +79,15 @@ impl Machine for SimMachine {
     }
 
     async fn listen(&self, rpc: SocketAddr) -> Result<Acceptor, NodeError> {
-        Ok(self.place.listen(rpc))
+        Ok(self.interface.listen(rpc))
     }
 
     fn simulated_links(&self) -> Option<Connect> {
         // The closure must not capture `self`, which would form a reference cycle with the node.
-        let (place, hosts) = (self.place.clone(), Arc::clone(&self.hosts));
+        let (interface, hosts) = (self.interface.clone(), Arc::clone(&self.hosts));
         Some(Connect::new(move |to| {
-            let (place, host) = (place.clone(), hosts.get(&to).copied());
-            async move { place.connect(to, host.ok_or(ErrorKind::AddrNotAvailable)?).await }
+            let (interface, host) = (interface.clone(), hosts.get(&to).copied());
+            async move { interface.connect(to, host.ok_or(ErrorKind::AddrNotAvailable)?).await }
         }))
     }
 
@@ -96,7 +96,7 @@ impl Machine for SimMachine {
     }
 
     fn gossip(&self) -> GossipNetwork {
-        GossipNetwork::Simulated(Arc::new(self.place.clone()))
+        GossipNetwork::Simulated(Arc::new(self.interface.clone()))
     }
 
     fn check_sip(&self, _config: &Config) -> Result<(), NodeError> {
@@ -108,7 +108,7 @@ impl Machine for SimMachine {
         tasks: TaskTracker,
         stop: CancellationToken,
     ) -> (Sockets, mpsc::Receiver<Vec<Datagram>>) {
-        Sockets::on_wire(Arc::new(self.place.clone()), SocketOptions::default(), tasks, stop)
+        Sockets::on_wire(Arc::new(self.interface.clone()), SocketOptions::default(), tasks, stop)
     }
 
     fn started(&self, raft: &RaftHandle, api: &Arc<dyn ClusterApi>) -> bool {

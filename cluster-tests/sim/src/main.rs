@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Parser;
-use holdline_sim::invariants::LEFT_OUT;
+use holdline_sim::invariants::SKIPPED;
 use holdline_sim::os;
 use holdline_sim::run::{self, Mutant, Plan};
 use parking_lot::Mutex;
@@ -87,20 +87,20 @@ fn one(args: Args) -> anyhow::Result<ExitCode> {
     let run = thread.spawn(move || run::run(&plan)).context("a thread")?.join();
     let mut outcome = run.map_err(|_| anyhow::anyhow!("the simulation itself panicked"))??;
     if PANICKED.load(Ordering::SeqCst) {
-        outcome.faults.push("panic: a node's task panicked (see above)".to_owned());
+        outcome.violations.push("panic: a node's task panicked (see above)".to_owned());
     }
     let took = os::real_time().saturating_sub(began);
     println!("seed {}: {outcome}; took {:.1} s", args.seed, took.as_secs_f64());
-    if outcome.faults.is_empty() {
+    if outcome.violations.is_empty() {
         return Ok(ExitCode::SUCCESS);
     }
     for planned in &outcome.planned {
         println!("  planned: {planned}");
     }
-    for fault in outcome.faults.iter().take(SHOWN) {
-        println!("  VIOLATION: {fault}");
+    for violation in outcome.violations.iter().take(SHOWN) {
+        println!("  VIOLATION: {violation}");
     }
-    println!("  {} violations; replay with: {}", outcome.faults.len(), replay(&args));
+    println!("  {} violations; replay with: {}", outcome.violations.len(), replay(&args));
     Ok(ExitCode::FAILURE)
 }
 
@@ -121,7 +121,7 @@ fn many(args: &Args) -> anyhow::Result<ExitCode> {
     let limit = args.seconds.map(Duration::from_secs);
     let next = Mutex::new(args.seed);
     let counts = Mutex::new((0_u64, Vec::new()));
-    let program = std::env::current_exe()?;
+    let binary = std::env::current_exe()?;
     let work = || -> anyhow::Result<()> {
         loop {
             let seed = {
@@ -136,7 +136,7 @@ fn many(args: &Args) -> anyhow::Result<ExitCode> {
                 *next += 1;
                 seed
             };
-            let mut command = Command::new(&program);
+            let mut command = Command::new(&binary);
             command.args(["--seed", &seed.to_string(), "--work-ms", &args.work_ms.to_string()]);
             if let Some(nodes) = args.nodes {
                 command.args(["--nodes", &nodes.to_string()]);
@@ -166,7 +166,7 @@ fn many(args: &Args) -> anyhow::Result<ExitCode> {
     })?;
     let (runs, failed) = counts.into_inner();
     let took = os::real_time().saturating_sub(began).as_secs();
-    println!("sim: {runs} seeds in {took} s, {} failed {failed:?}; {LEFT_OUT}", failed.len());
+    println!("sim: {runs} seeds in {took} s, {} failed {failed:?}; {SKIPPED}", failed.len());
     Ok(if runs > 0 && failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

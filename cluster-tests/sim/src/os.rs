@@ -25,7 +25,7 @@ enum SimClock {
     /// The kernel's time.
     Real,
     /// A fixed time.
-    Still(Reading),
+    Frozen(Reading),
     /// The time of a paused tokio runtime that the thread has entered.
     Runtime { base: tokio::time::Instant, at_base: Reading },
 }
@@ -59,22 +59,22 @@ pub fn seed(seed: u64) {
 
 /// Fixes this thread's clocks until the returned guard is dropped.
 #[must_use]
-pub fn still(reading: Reading) -> RestoredOs {
-    RestoredOs(CLOCK.replace(SimClock::Still(reading)))
+pub fn freeze(reading: Reading) -> ClockGuard {
+    ClockGuard(CLOCK.replace(SimClock::Frozen(reading)))
 }
 
 /// Makes this thread's clocks follow the paused runtime that it has entered, until the returned
 /// guard is dropped. `at_base` is their reading at the runtime's instant `base`.
 #[must_use]
-pub fn follow(base: tokio::time::Instant, at_base: Reading) -> RestoredOs {
-    RestoredOs(CLOCK.replace(SimClock::Runtime { base, at_base }))
+pub fn follow(base: tokio::time::Instant, at_base: Reading) -> ClockGuard {
+    ClockGuard(CLOCK.replace(SimClock::Runtime { base, at_base }))
 }
 
 /// Restores the previous clock source on drop.
 #[derive(Debug)]
-pub struct RestoredOs(SimClock);
+pub struct ClockGuard(SimClock);
 
-impl Drop for RestoredOs {
+impl Drop for ClockGuard {
     fn drop(&mut self) {
         CLOCK.set(self.0);
     }
@@ -95,10 +95,10 @@ fn kernel(id: ClockId) -> Duration {
 fn reading() -> Option<Reading> {
     match CLOCK.get() {
         SimClock::Real => None,
-        SimClock::Still(reading) => Some(reading),
+        SimClock::Frozen(reading) => Some(reading),
         SimClock::Runtime { base, at_base } => {
             // tokio may read the system clock here, so fix it to prevent infinite recursion.
-            let _still = still(at_base);
+            let _frozen = freeze(at_base);
             let elapsed = tokio::time::Instant::now().saturating_duration_since(base);
             Some(at_base.after(elapsed))
         }
@@ -155,24 +155,24 @@ extern "C" fn getrandom(to: *mut c_void, length: usize, _flags: c_uint) -> isize
 pub fn in_place() -> bool {
     use std::hash::BuildHasher as _;
     // Use a new thread, because only a thread's first `RandomState` requests randomness.
-    let ask = || {
-        let asked = std::thread::spawn(|| {
+    let sample = || {
+        let thread = std::thread::spawn(|| {
             seed(1);
             let hash = std::hash::RandomState::new().hash_one(1);
             let number = getrandom::u64().unwrap_or(0);
             let reading = Reading { monotonic: Duration::from_secs(5), ..Reading::default() };
-            let first = shown();
-            let _still = still(reading);
-            ((hash, number), shown() != first && shown() == shown())
+            let first = now();
+            let _frozen = freeze(reading);
+            ((hash, number), now() != first && now() == now())
         });
-        asked.join().ok()
+        thread.join().ok()
     };
-    let (first, second) = (ask(), ask());
+    let (first, second) = (sample(), sample());
     first.is_some_and(|(_, clock)| clock) && first == second
 }
 
 #[expect(clippy::disallowed_methods, reason = "tests whether the clock is simulated")]
-fn shown() -> std::time::Instant {
+fn now() -> std::time::Instant {
     std::time::Instant::now()
 }
 
@@ -188,8 +188,8 @@ mod tests {
     #[test]
     fn other_threads_use_the_kernel() {
         assert_ne!(std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap(), Duration::ZERO);
-        let first = shown();
-        while shown() == first {}
+        let first = now();
+        while now() == first {}
         let hash = || std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 1);
         let other = std::thread::spawn(hash).join().unwrap();
         assert_ne!(hash(), other);

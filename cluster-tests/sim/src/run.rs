@@ -28,7 +28,7 @@ pub struct Plan {
     pub work_ms: u64,
     /// Whether to print the trace.
     pub trace: bool,
-    /// Whether wall clocks step by up to a minute instead of up to a second; see [`faults::tame`].
+    /// Whether wall clocks step by up to a minute instead of up to a second; see [`faults::limit_clock_steps`].
     pub wild_clocks: bool,
     /// A known bug to inject.
     pub mutant: Option<Mutant>,
@@ -44,7 +44,7 @@ pub enum Mutant {
     SlowClock,
     /// Commits are hidden from the checker, so messages appear to precede them. Detected by
     /// `commit_first`.
-    SpeaksTooSoon,
+    SendBeforeCommit,
 }
 
 impl fmt::Display for Mutant {
@@ -52,7 +52,7 @@ impl fmt::Display for Mutant {
         f.write_str(match self {
             Self::LyingDisks => "lying-disks",
             Self::SlowClock => "slow-clock",
-            Self::SpeaksTooSoon => "send-before-commit",
+            Self::SendBeforeCommit => "send-before-commit",
         })
     }
 }
@@ -64,7 +64,7 @@ impl std::str::FromStr for Mutant {
         match text {
             "lying-disks" => Ok(Self::LyingDisks),
             "slow-clock" => Ok(Self::SlowClock),
-            "send-before-commit" => Ok(Self::SpeaksTooSoon),
+            "send-before-commit" => Ok(Self::SendBeforeCommit),
             _ => Err("expected lying-disks, slow-clock or send-before-commit".to_owned()),
         }
     }
@@ -74,7 +74,7 @@ impl std::str::FromStr for Mutant {
 #[derive(Debug)]
 pub struct Outcome {
     /// Invariant violations, in the order detected.
-    pub faults: Vec<String>,
+    pub violations: Vec<String>,
     /// The fault schedule.
     pub planned: Vec<Planned>,
     pub nodes: usize,
@@ -100,31 +100,31 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
     os::seed(plan.seed);
     // Build this before time is frozen, because it calibrates against the CPU's cycle counter.
     let metrics = PrometheusBuilder::new().build_recorder().handle();
-    let _still = os::still(Reading::default());
+    let _frozen = os::freeze(Reading::default());
     let mut rng = SimRng::new(plan.seed);
     let nodes = plan.nodes.unwrap_or(if rng.chance(300) { 5 } else { 3 });
     let cluster = Cluster {
         nodes,
         slots: rng.pick(&[8, 16, 64]).unwrap_or(16),
         snapshot_threshold: rng.pick(&[120, 400, 200_000]).unwrap_or(400),
-        hand_back_ms: rng.between(300, 2_000),
+        failback_delay_ms: rng.between(300, 2_000),
     };
     // In a quarter of the runs, clocks drift by up to 3 %, which is within the lease's safety
     // margin.
     let skew = if plan.faults && rng.chance(250) { 30_000 } else { 200 };
     let mut world = World::new(cluster, skew, &mut rng, Trace::new(plan.trace), &metrics)?;
-    let doors = (0..nodes).map(config::door).collect();
-    let workload = Workload::new(rng.fork(), doors, rng.between(40, 300));
+    let sip_addresses = (0..nodes).map(config::sip_address).collect();
+    let workload = Workload::new(rng.fork(), sip_addresses, rng.between(40, 300));
     let end = FORMED_MS + plan.work_ms;
     let planned = match plan.mutant {
-        Some(Mutant::SlowClock) => cut_off_again_and_again(end),
+        Some(Mutant::SlowClock) => repeated_partitions(end),
         _ if plan.faults => {
             let planned = faults::plan(&mut rng, nodes, FORMED_MS, end);
-            if plan.wild_clocks { planned } else { faults::tame(planned) }
+            if plan.wild_clocks { planned } else { faults::limit_clock_steps(planned) }
         }
         _ => Vec::new(),
     };
-    world.put_in(plan.mutant);
+    world.inject_bug(plan.mutant);
     let mut run = Run {
         world,
         workload,
@@ -133,12 +133,12 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
         fresh: Vec::new(),
         administrator: Administrator::default(),
     };
-    run.whole(plan)?;
+    run.run_phases(plan)?;
     run.outcome(plan, nodes)
 }
 
 /// Partitions the node with the slow clock for one second in every two.
-fn cut_off_again_and_again(end: u64) -> Vec<Planned> {
+fn repeated_partitions(end: u64) -> Vec<Planned> {
     let times = (FORMED_MS..end).step_by(2_000);
     let fault = faults::Fault::Isolate(SLOW);
     times.map(|from_ms| Planned { fault, from_ms, to_ms: from_ms + 1_000 }).collect()
@@ -154,7 +154,7 @@ struct Run {
 }
 
 impl Run {
-    fn whole(&mut self, plan: &Plan) -> anyhow::Result<()> {
+    fn run_phases(&mut self, plan: &Plan) -> anyhow::Result<()> {
         let [callee, _] = &mut self.world.callees;
         for order in workload::scripts(&mut self.rng) {
             callee.order(0, order);
@@ -178,7 +178,7 @@ impl Run {
         let deadline = self.world.now_ms() + CONVERGE_MS;
         while let Some(missing) = self.world.pager.missing()?.filter(|_| !self.failed()) {
             if self.world.now_ms() >= deadline {
-                self.world.judge.fault(missing);
+                self.world.checker.report(missing);
             }
             self.until(self.world.now_ms() + 50)?;
         }
@@ -186,7 +186,7 @@ impl Run {
     }
 
     fn failed(&self) -> bool {
-        !self.world.judge.faults().is_empty()
+        !self.world.checker.violations().is_empty()
     }
 
     fn until(&mut self, ms: u64) -> anyhow::Result<()> {
@@ -200,7 +200,7 @@ impl Run {
     fn converge(&mut self, what: &str) -> anyhow::Result<()> {
         let deadline = self.world.now_ms() + CONVERGE_MS;
         loop {
-            let applied = self.world.judge.applied();
+            let applied = self.world.checker.applied();
             let Some(missing) = convergence::missing(&self.world.hosts, applied) else {
                 return Ok(());
             };
@@ -208,8 +208,8 @@ impl Run {
                 return Ok(());
             }
             if self.world.now_ms() >= deadline {
-                let fault = format!("convergence: {what}: not reached within {CONVERGE_MS} ms: {missing}");
-                self.world.judge.fault(fault);
+                let violation = format!("convergence: {what}: not reached within {CONVERGE_MS} ms: {missing}");
+                self.world.checker.report(violation);
                 return Ok(());
             }
             for _ in 0..10 {
@@ -263,35 +263,35 @@ impl Run {
     }
 
     fn settled(&self) -> bool {
-        let World { caller, callees: [callee, backup], judge, .. } = &self.world;
-        let far_ends = [caller, callee, backup];
-        let over = far_ends.iter().flat_map(|it| it.ledger.entries()).all(|entry| entry.over);
-        let up = judge.state().count_calls().map(|all| all.values().map(|it| it.active()).sum::<u64>());
+        let World { caller, callees: [callee, backup], checker, .. } = &self.world;
+        let user_agents = [caller, callee, backup];
+        let over = user_agents.iter().flat_map(|it| it.ledger.entries()).all(|entry| entry.over);
+        let up = checker.state().count_calls().map(|all| all.values().map(|it| it.active()).sum::<u64>());
         over && up.is_ok_and(|up| up == 0)
     }
 
     fn outcome(self, plan: &Plan, nodes: usize) -> anyhow::Result<Outcome> {
         let Self { world, workload, planned, fresh, administrator, .. } = self;
-        let mut faults = world.judge.faults();
+        let mut violations = world.checker.violations();
         let [callee, backup] = &world.callees;
-        if faults.is_empty() {
+        if violations.is_empty() {
             let callees = [&callee.ledger, &backup.ledger];
-            let state = world.judge.state();
-            faults.extend(ledgers::faults(&world.caller.ledger, &callees, &state, plan.faults)?);
+            let state = world.checker.state();
+            violations.extend(ledgers::violations(&world.caller.ledger, &callees, &state, plan.faults)?);
             for started in world.hosts.iter().filter_map(crate::host::Host::started) {
-                faults.extend(administrator.faults(&started.raft.state(), !plan.faults)?);
+                violations.extend(administrator.violations(&started.raft.state(), !plan.faults)?);
             }
-            faults.extend(convergence::fresh(&fresh, &world.caller.ledger));
+            violations.extend(convergence::fresh(&fresh, &world.caller.ledger));
         }
         let answered = world.caller.ledger.entries().iter();
         Ok(Outcome {
-            faults,
+            violations,
             planned,
             nodes,
             calls: workload.placed(),
             answered: answered.filter(|entry| entry.final_status() == Some(200)).count(),
             leaders: world.leaders.elections(),
-            entries: world.judge.applied(),
+            entries: world.checker.applied(),
             simulated_ms: world.now_ms(),
             counts: world.net.counts(),
             trace: world.net.traced(),
@@ -311,7 +311,7 @@ impl fmt::Display for Outcome {
             self.planned.len(),
             counts.sent,
             counts.lost,
-            counts.doubled
+            counts.duplicated
         )
     }
 }

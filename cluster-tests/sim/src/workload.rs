@@ -23,7 +23,7 @@ const KINDS: [(&str, &str); 9] = [
 #[derive(Debug)]
 pub struct Workload {
     rng: SimRng,
-    doors: Vec<SocketAddr>,
+    sip_addresses: Vec<SocketAddr>,
     placed: u64,
     next_ms: u64,
     every_ms: u64,
@@ -33,8 +33,8 @@ impl Workload {
     /// Creates a workload that calls one of the nodes' SIP addresses every `every_ms` milliseconds
     /// on average.
     #[must_use]
-    pub fn new(rng: SimRng, doors: Vec<SocketAddr>, every_ms: u64) -> Self {
-        Self { rng, doors, placed: 0, next_ms: 0, every_ms }
+    pub fn new(rng: SimRng, sip_addresses: Vec<SocketAddr>, every_ms: u64) -> Self {
+        Self { rng, sip_addresses, placed: 0, next_ms: 0, every_ms }
     }
 
     /// Returns the next call if it is due.
@@ -62,7 +62,7 @@ impl Workload {
 
     fn call(&mut self, kind: &str) -> Option<Order> {
         self.placed += 1;
-        let to = self.rng.pick(&self.doors)?;
+        let to = self.rng.pick(&self.sip_addresses)?;
         let number = format!("{kind}{:06}", self.placed);
         let talk = match self.rng.below(4) {
             0 => self.rng.between(0, 300),
@@ -86,7 +86,7 @@ pub fn scripts(rng: &mut SimRng) -> Vec<Order> {
     let answer = CalleeScript::answer_after_ms;
     let early = CalleeScript { early_media: true, ..answer(rng.between(100, 800)) };
     let hangs_up = CalleeScript { hang_up: When::ms(rng.between(100, 3_000)), ..answer(100) };
-    let refuses =
+    let fails_over =
         CalleeScript { last: Last::Reject(503, When::AT_ONCE), ..CalleeScript::reject(503) };
     let all = [
         ("10", answer(0)),
@@ -97,7 +97,7 @@ pub fn scripts(rng: &mut SimRng) -> Vec<Order> {
         ("15", hangs_up),
         ("16", CalleeScript::ring_only()),
         ("17", answer(rng.between(0, 200))),
-        ("20", refuses),
+        ("20", fails_over),
     ];
     all.map(|(prefix, script)| Order::Script(prefix.to_owned(), script)).into()
 }

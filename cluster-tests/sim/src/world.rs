@@ -13,13 +13,13 @@ use tokio::time::Instant;
 
 use crate::config::{self, BACKUP, CALLEE, CALLER, Cluster};
 use crate::disk::Disk;
-use crate::far_end::FarEnd;
+use crate::user_agent::UserAgent;
 use crate::faults::Fault;
 use crate::host::{Clocks, Host};
 use crate::invariants::alarms::Pager;
 use crate::invariants::leader::Leaders;
 use crate::invariants::owner::{self, Acting};
-use crate::judge::{Judge, OnTheWire};
+use crate::checker::{Checker, WireTap};
 use crate::net::{HostId, Link, Net};
 use crate::rng::SimRng;
 use crate::run::Mutant;
@@ -29,20 +29,20 @@ use crate::trace::Trace;
 #[derive(Debug)]
 pub struct World {
     pub net: Net,
-    pub judge: Judge,
+    pub checker: Checker,
     /// The receiver of alarms.
     pub pager: Arc<Pager>,
     pub hosts: Vec<Host>,
-    pub caller: FarEnd,
+    pub caller: UserAgent,
     /// The callee and the failover trunk.
-    pub callees: [FarEnd; 2],
+    pub callees: [UserAgent; 2],
     pub leaders: Leaders,
     /// Whether clock drift may make leases overlap, which disables the `owner` invariant.
     pub lease_unsafe: bool,
     now_ms: u64,
     /// The restart time of each node that has exited.
-    back: BTreeMap<usize, u64>,
-    _folder: TempDir,
+    restart_at: BTreeMap<usize, u64>,
+    _dir: TempDir,
 }
 
 /// The node with the slow clock. It is rarely the leader, because openraft favors higher ids.
@@ -52,7 +52,7 @@ pub const SLOW: usize = 0;
 const TRUE_START_S: u64 = 1_767_225_600;
 
 /// The restart delay of a node that has exited.
-const BACK_AFTER_MS: u64 = 1_000;
+const RESTART_DELAY_MS: u64 = 1_000;
 
 impl World {
     /// Creates a cluster whose hosts are all powered off.
@@ -66,50 +66,50 @@ impl World {
         trace: Trace,
         metrics: &PrometheusHandle,
     ) -> anyhow::Result<Self> {
-        let folder = tempfile::Builder::new().prefix("holdline-sim-").tempdir_in(scratch())?;
+        let dir = tempfile::Builder::new().prefix("holdline-sim-").tempdir_in(scratch())?;
         let net = Net::new(rng.fork(), trace);
-        let judge = Judge::new(cluster.nodes)?;
-        net.tap(Box::new(OnTheWire(judge.clone())));
+        let checker = Checker::new(cluster.nodes)?;
+        net.tap(Box::new(WireTap(checker.clone())));
         let nodes = 0..cluster.nodes;
         let hosts_by_rpc: Arc<BTreeMap<SocketAddr, HostId>> =
             Arc::new(nodes.clone().map(|node| (config::rpc(node), HostId(node))).collect());
         let mut hosts = Vec::new();
         for node in nodes {
             let id = HostId(node);
-            let config = cluster.config(node, &folder.path().join(node.to_string()))?;
-            let disk = Disk::new(id, Arc::new(judge.clone()));
+            let config = cluster.config(node, &dir.path().join(node.to_string()))?;
+            let disk = Disk::new(id, Arc::new(checker.clone()));
             disk.set_sync(rng.between(0, 2));
             let clocks = clocks(rng, skew);
             let (net, by_rpc) = (net.clone(), Arc::clone(&hosts_by_rpc));
             hosts.push(Host::new(id, config, net, by_rpc, disk, clocks, metrics.clone()));
         }
         let base = Instant::now();
-        let mut far_end = |at: SocketAddr, number: usize| {
-            let place = net.boot(HostId(cluster.nodes + number));
-            FarEnd::new(at, place, rng.number(), base)
+        let mut user_agent = |at: SocketAddr, number: usize| {
+            let interface = net.boot(HostId(cluster.nodes + number));
+            UserAgent::new(at, interface, rng.number(), base)
         };
-        let (caller, callees) = (far_end(CALLER, 0), [far_end(CALLEE, 1), far_end(BACKUP, 2)]);
+        let (caller, callees) = (user_agent(CALLER, 0), [user_agent(CALLEE, 1), user_agent(BACKUP, 2)]);
         Ok(Self {
             net,
-            pager: Arc::new(Pager::new(judge.clone())),
-            judge,
+            pager: Arc::new(Pager::new(checker.clone())),
+            checker,
             hosts,
             caller,
             callees,
             leaders: Leaders::default(),
             lease_unsafe: false,
             now_ms: 0,
-            back: BTreeMap::new(),
-            _folder: folder,
+            restart_at: BTreeMap::new(),
+            _dir: dir,
         })
     }
 
     /// Injects a known bug.
-    pub fn put_in(&mut self, mutant: Option<Mutant>) {
+    pub fn inject_bug(&mut self, mutant: Option<Mutant>) {
         match mutant {
             Some(Mutant::LyingDisks) => self.hosts.iter().for_each(|host| host.disk.lie()),
             Some(Mutant::SlowClock) => self.with(SLOW, |host| host.clocks.rate /= 2),
-            Some(Mutant::SpeaksTooSoon) => self.judge.learn_late(),
+            Some(Mutant::SendBeforeCommit) => self.checker.hide_commits(),
             None => {}
         }
     }
@@ -128,15 +128,15 @@ impl World {
         self.now_ms += 1;
         let now = self.now_ms;
         for arrived in self.net.advance(now * 1_000) {
-            let far_ends = std::iter::once(&mut self.caller).chain(&mut self.callees);
-            for far_end in far_ends.filter(|it| it.local == arrived.to) {
-                far_end.receive(now, arrived.from, &arrived.bytes);
+            let user_agents = std::iter::once(&mut self.caller).chain(&mut self.callees);
+            for user_agent in user_agents.filter(|it| it.local == arrived.to) {
+                user_agent.receive(now, arrived.from, &arrived.bytes);
             }
         }
         self.caller.tick(now);
         self.callees.iter_mut().for_each(|callee| callee.tick(now));
         let due: Vec<usize> =
-            self.back.iter().filter(|(_, at)| **at <= now).map(|(node, _)| *node).collect();
+            self.restart_at.iter().filter(|(_, at)| **at <= now).map(|(node, _)| *node).collect();
         for node in due {
             self.boot(node)?;
         }
@@ -144,10 +144,10 @@ impl World {
             if let Some(ended) = host.step(now) {
                 let how = ended.map_or_else(|error| error, |()| "graceful stop".to_owned());
                 self.net.note(format_args!("{} exited: {how}", host.id));
-                self.back.entry(node).or_insert(now + BACK_AFTER_MS);
+                self.restart_at.entry(node).or_insert(now + RESTART_DELAY_MS);
             }
         }
-        self.look();
+        self.check_invariants();
         Ok(())
     }
 
@@ -156,7 +156,7 @@ impl World {
     /// # Errors
     /// Fails if the node cannot be started.
     pub fn boot(&mut self, node: usize) -> anyhow::Result<()> {
-        self.back.remove(&node);
+        self.restart_at.remove(&node);
         let Some(host) = self.hosts.get_mut(node).filter(|host| !host.is_up()) else {
             return Ok(());
         };
@@ -165,7 +165,7 @@ impl World {
     }
 
     /// Checks the invariants that apply at every step.
-    fn look(&mut self) {
+    fn check_invariants(&mut self) {
         let mut acting = Vec::new();
         // A paused process serves no slots, and its clock is stale.
         for host in self.hosts.iter().filter(|host| !host.is_paused()) {
@@ -175,8 +175,8 @@ impl World {
                 let leadership = leadership.borrow();
                 (leadership.is_me, leadership.term)
             };
-            if leads && let Some(fault) = self.leaders.leads(host.id, term) {
-                self.judge.fault(fault);
+            if leads && let Some(violation) = self.leaders.leads(host.id, term) {
+                self.checker.report(violation);
             }
             acting.extend(host.within(|started, now| {
                 let me = NodeId(u64::try_from(host.id.0).unwrap_or(u64::MAX) + 1);
@@ -191,9 +191,9 @@ impl World {
             }));
         }
         let acting: Vec<Acting> = acting.into_iter().flatten().collect();
-        for fault in owner::faults(&acting) {
+        for violation in owner::violations(&acting) {
             if !self.lease_unsafe {
-                self.judge.fault(format!("{} ms: {fault}", self.now_ms));
+                self.checker.report(format!("{} ms: {violation}", self.now_ms));
             }
         }
     }
@@ -212,20 +212,20 @@ impl World {
                 self.cut(one, other, true);
                 self.cut(other, one, true);
             }
-            Fault::Deaf(node) => self.cut_all(node, (false, true), false),
-            Fault::Mute(node) => self.cut_all(node, (true, false), false),
+            Fault::CutInbound(node) => self.cut_all(node, (false, true), false),
+            Fault::CutOutbound(node) => self.cut_all(node, (true, false), false),
             Fault::Isolate(node) => self.cut_all(node, (true, true), false),
             Fault::Unplug(node) => self.cut_all(node, (true, true), true),
             Fault::Loss(rate) => self.net.set_links(|link| link.loss = rate),
             Fault::Delay(ms) => self.net.set_links(|link| link.jitter_us = ms * 1_000),
             Fault::Disorder(rate) => self.net.set_links(|link| {
-                (link.double, link.reorder) = (rate, rate);
+                (link.duplicate, link.reorder) = (rate, rate);
             }),
             Fault::Kill(node) => self.crash(node, true),
             Fault::PowerCut(node) => self.crash(node, false),
             Fault::Blackout => (0..self.hosts.len()).for_each(|node| self.crash(node, false)),
             Fault::Pause(node) => self.with(node, |host| host.pause(true)),
-            Fault::Stop(node) => self.with(node, |host| host.tell_to_stop()),
+            Fault::Stop(node) => self.with(node, |host| host.request_stop()),
             Fault::SlowDisk(node, ms) => self.with(node, |host| host.disk.set_sync(ms)),
             Fault::DiskFails(node) => {
                 self.with(node, |host| host.disk.fail(holdline_storage::engine::DiskFault::Io));
@@ -242,20 +242,20 @@ impl World {
     /// Fails if a node cannot be started.
     pub fn end(&mut self, fault: Fault) -> anyhow::Result<()> {
         self.net.note(format_args!("healed: {fault:?}"));
-        let usual = Link::default();
+        let default_link = Link::default();
         match fault {
             Fault::CutOneWay(one, other) => self.cut(one, other, false),
             Fault::Cut(one, other) => {
                 self.cut(one, other, false);
                 self.cut(other, one, false);
             }
-            Fault::Deaf(node) | Fault::Mute(node) | Fault::Isolate(node) | Fault::Unplug(node) => {
-                self.mend(node);
+            Fault::CutInbound(node) | Fault::CutOutbound(node) | Fault::Isolate(node) | Fault::Unplug(node) => {
+                self.reconnect(node);
             }
-            Fault::Loss(_) => self.net.set_links(|link| link.loss = usual.loss),
-            Fault::Delay(_) => self.net.set_links(|link| link.jitter_us = usual.jitter_us),
+            Fault::Loss(_) => self.net.set_links(|link| link.loss = default_link.loss),
+            Fault::Delay(_) => self.net.set_links(|link| link.jitter_us = default_link.jitter_us),
             Fault::Disorder(_) => self.net.set_links(|link| {
-                (link.double, link.reorder) = (usual.double, usual.reorder);
+                (link.duplicate, link.reorder) = (default_link.duplicate, default_link.reorder);
             }),
             Fault::Kill(node) | Fault::PowerCut(node) => self.boot(node)?,
             Fault::Blackout => {
@@ -297,7 +297,7 @@ impl World {
     }
 
     fn crash(&mut self, node: usize, resets: bool) {
-        self.back.remove(&node);
+        self.restart_at.remove(&node);
         self.with(node, |host| host.crash(resets));
     }
 
@@ -307,19 +307,19 @@ impl World {
 
     /// Cuts a node's outbound links, inbound links or both, optionally including those to the user
     /// agents.
-    fn cut_all(&self, node: usize, (says, hears): (bool, bool), far_ends: bool) {
-        let others = if far_ends { self.hosts.len() + 3 } else { self.hosts.len() };
+    fn cut_all(&self, node: usize, (outbound, inbound): (bool, bool), user_agents: bool) {
+        let others = if user_agents { self.hosts.len() + 3 } else { self.hosts.len() };
         for other in (0..others).filter(|other| *other != node) {
-            if says {
+            if outbound {
                 self.cut(node, other, true);
             }
-            if hears {
+            if inbound {
                 self.cut(other, node, true);
             }
         }
     }
 
-    fn mend(&self, node: usize) {
+    fn reconnect(&self, node: usize) {
         for other in (0..self.hosts.len() + 3).filter(|other| *other != node) {
             self.cut(node, other, false);
             self.cut(other, node, false);
@@ -328,13 +328,13 @@ impl World {
 
     /// Drains or undrains a node through any running node.
     fn drain(&self, node: usize, draining: bool) {
-        let asked = self.hosts.iter().find_map(|host| Some((host, host.started()?)));
-        let Some((host, started)) = asked else { return };
+        let running = self.hosts.iter().find_map(|host| Some((host, host.started()?)));
+        let Some((host, started)) = running else { return };
         let id = NodeId(u64::try_from(node).unwrap_or(u64::MAX) + 1);
         host.spawn(async move {
             // Both requests may fail without quorum, which the run tolerates.
-            let _refused = started.api.set_draining(id, draining).await;
-            let _refused = crate::access::leave_traces(&*started.api, id, draining).await;
+            let _result = started.api.set_draining(id, draining).await;
+            let _result = crate::access::audit_drain(&*started.api, id, draining).await;
         });
     }
 

@@ -2,7 +2,7 @@
 
 use holdline_cluster_tests::webhook::AlarmLedger;
 
-use super::{Checker, Finding, Opinion};
+use super::{Checker, Finding, CheckResult};
 use crate::history::History;
 
 pub(super) const CHECKER: Checker = Checker {
@@ -11,15 +11,15 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let ledger = history.facts::<AlarmLedger>("alarm-ledger").next();
     let Some((op, ledger)) = ledger.filter(|(_, it)| *it != AlarmLedger::default()) else {
-        return Opinion::idle(CHECKER.name, "no alarm deliveries");
+        return CheckResult::idle(CHECKER.name, "no alarm deliveries");
     };
     let (alarms, posts) = (ledger.alarms.len(), ledger.posts.len());
-    let refused = ledger.posts.iter().filter(|post| !post.taken).count();
-    let findings = ledger.faults().into_iter().map(|what| Finding::new(what, &[op])).collect();
-    Opinion::of(
+    let rejected = ledger.posts.iter().filter(|post| !post.taken).count();
+    let findings = ledger.faults().into_iter().map(|detail| Finding::new(detail, &[op])).collect();
+    CheckResult::of(
         CHECKER.name,
         format!("{alarms} alarms, {posts} posts, {rejected} rejected"),
         findings,
@@ -31,7 +31,7 @@ mod tests {
     use holdline_cluster_tests::webhook::WebhookPost;
     use serde_json::json;
 
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
 
     #[test]
@@ -42,7 +42,7 @@ mod tests {
             WebhookPost { id: seq.to_string(), body, taken: true, ..WebhookPost::default() }
         };
         let posts = [(1, "alarm.raised"), (2, "alarm.cleared"), (1, "alarm.raised")].map(post);
-        for (spoil, expected) in [
+        for (corrupt, expected) in [
             ((|_| {}) as fn(&mut AlarmLedger), ""),
             (|it| it.alarms.clear(), "never committed"),
             (|it| it.posts[1].taken = false, "never delivered"),
@@ -51,9 +51,9 @@ mod tests {
             (|it| it.alarms.push(r#"{"id": 2, "started_at": "2"}"#.into()), "duplicates"),
         ] {
             let mut ledger = AlarmLedger { posts: posts.to_vec(), alarms: vec![alarm.to_string()] };
-            spoil(&mut ledger);
-            let opinion = check(&Forge::default().fact("alarm-ledger", &ledger).done());
-            let found: String = opinion.findings.into_iter().map(|it| it.what).collect();
+            corrupt(&mut ledger);
+            let result = check(&HistoryBuilder::default().fact("alarm-ledger", &ledger).done());
+            let found: String = result.findings.into_iter().map(|it| it.detail).collect();
             assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{found}");
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use holdline_cluster_tests::cluster::CdrView;
 
-use super::{Checker, Finding, Opinion};
+use super::{Checker, Finding, CheckResult};
 use crate::fact::CdrPageFact;
 use crate::history::History;
 
@@ -15,21 +15,21 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let pages: Vec<_> = history.facts::<CdrPageFact>("cdr-page").collect();
     if pages.is_empty() {
-        return Opinion::idle(CHECKER.name, "no consumer");
+        return CheckResult::idle(CHECKER.name, "no consumer");
     }
     let mut findings = Vec::new();
     let mut last: Option<(u64, u64)> = None;
     let mut got = BTreeSet::new();
     for (op, page) in &pages {
         for id in &page.ids {
-            let place = place(id);
-            if place.is_none() || place <= last {
+            let position = position(id);
+            if position.is_none() || position <= last {
                 findings.push(Finding::new(format!("CDR {id} is duplicated or out of order: it follows {last:?}"), &[op]));
             }
-            last = place.max(last);
+            last = position.max(last);
             got.insert(id.clone());
         }
     }
@@ -39,11 +39,11 @@ fn check(history: &History) -> Opinion {
         }
     }
     let summary = format!("{} CDRs in {} pages", got.len(), pages.len());
-    Opinion::of(CHECKER.name, summary, findings)
+    CheckResult::of(CHECKER.name, summary, findings)
 }
 
 /// Parses a CDR id into its Raft log index and its position within the entry.
-fn place(id: &str) -> Option<(u64, u64)> {
+fn position(id: &str) -> Option<(u64, u64)> {
     let (index, position) = id.split_once('.')?;
     Some((index.parse().ok()?, position.parse().ok()?))
 }
@@ -51,16 +51,16 @@ fn place(id: &str) -> Option<(u64, u64)> {
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
 
     fn verdict(pages: &[&[&str]]) -> Verdict {
-        let mut forge = Forge::default();
+        let mut builder = HistoryBuilder::default();
         for ids in pages {
             let ids = ids.iter().map(|&id| id.to_owned()).collect();
-            forge = forge.fact("cdr-page", &CdrPageFact { node: 1, after: None, ids });
+            builder = builder.fact("cdr-page", &CdrPageFact { node: 1, after: None, ids });
         }
-        check(&forge.cdr("5.0", "1", 1).cdr("10.1", "2", 1).done()).verdict
+        check(&builder.cdr("5.0", "1", 1).cdr("10.1", "2", 1).done()).verdict
     }
 
     #[test]

@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdline_cluster_tests::cluster::CdrView;
 use holdline_cluster_tests::ua::UaRole;
 
-use super::{Checker, Finding, Opinion};
+use super::{Checker, Finding, CheckResult};
 use crate::fact::Run;
 use crate::history::{History, HistoryOp, entries};
 
 pub(super) const CHECKER: Checker =
     Checker { name: "cdr-once", about: "every answered call is billed exactly once", check };
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     if Run::of(history).is_some_and(|run| run.system == "kamailio") {
-        return Opinion::idle(CHECKER.name, "the system under test writes no CDRs");
+        return CheckResult::idle(CHECKER.name, "the system under test writes no CDRs");
     }
     let mut ids: BTreeMap<String, Vec<&HistoryOp>> = BTreeMap::new();
     let mut calls: BTreeMap<String, Vec<&HistoryOp>> = BTreeMap::new();
@@ -32,29 +32,29 @@ fn check(history: &History) -> Opinion {
         .map(|entry| entry.number)
         .collect();
     if ids.is_empty() && answered.is_empty() {
-        return Opinion::idle(CHECKER.name, "no calls");
+        return CheckResult::idle(CHECKER.name, "no calls");
     }
     let mut findings = Vec::new();
-    for (what, map) in [("record", &ids), ("call", &calls)] {
+    for (detail, map) in [("record", &ids), ("call", &calls)] {
         for (id, ops) in map.iter().filter(|(_, ops)| ops.len() > 1) {
-            findings.push(Finding::new(format!("{what} {id} is billed {} times", ops.len()), ops));
+            findings.push(Finding::new(format!("{detail} {id} is billed {} times", ops.len()), ops));
         }
     }
     for number in answered.difference(&billed) {
         findings.push(Finding::new(format!("call {number} was answered but not billed"), &[]));
     }
     let summary = format!("{} CDRs, {} answered calls", ids.len(), answered.len());
-    Opinion::of(CHECKER.name, summary, findings)
+    CheckResult::of(CHECKER.name, summary, findings)
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
 
-    fn call() -> Forge {
-        Forge::default().ledgers("100", 10, &[])
+    fn call() -> HistoryBuilder {
+        HistoryBuilder::default().ledgers("100", 10, &[])
     }
 
     #[test]

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Checker, Finding, Opinion};
+use super::{Checker, Finding, CheckResult};
 use crate::fact::ConfigFact;
 use crate::history::{History, HistoryOp, OpType, edn, pairs};
 
@@ -20,12 +20,12 @@ pub(super) const CHECKER: Checker = Checker {
 const WRITE: &str = "config-write";
 const READ: &str = "config-read";
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let fact = |op: &HistoryOp| edn::from_value::<ConfigFact>(&op.value).ok();
     let all = pairs(history, &[WRITE, READ]);
     let possible = all.iter().filter(|it| it.invoke.f == WRITE && it.outcome() != OpType::Fail);
     let writes: BTreeMap<_, _> = possible
-        .filter_map(|it| fact(it.invoke).map(|asked| (asked.mark, (it.invoke, asked.expected))))
+        .filter_map(|it| fact(it.invoke).map(|request| (request.mark, (it.invoke, request.expected))))
         .collect();
     let done = all.iter().filter(|it| it.outcome() == OpType::Ok);
     let done: Vec<_> = done.filter_map(|it| Some((it.invoke, it.end?, fact(it.end?)?))).collect();
@@ -36,7 +36,7 @@ fn check(history: &History) -> Opinion {
         (BTreeMap::new(), BTreeMap::new(), Vec::new());
     for (invoke, end, ConfigFact { version, mark, parts, acting, .. }) in &done {
         let write = writes.get(mark).filter(|(write, _)| write.index < end.index);
-        let faults = [
+        let violations = [
             (marks.entry(*version).or_insert(*mark) != mark, "has two different documents"),
             (
                 versions.entry(*mark).or_insert(*version) != version,
@@ -56,7 +56,7 @@ fn check(history: &History) -> Opinion {
             (parts.iter().any(|part| part != mark), "is partially applied"),
             (acting.iter().any(|it| it < version), "was acknowledged before it was active"),
         ];
-        let found = faults.iter().filter(|fault| fault.0);
+        let found = violations.iter().filter(|violation| violation.0);
         findings.extend(
             found.map(|it| Finding::new(format!("version {version} {}", it.1), &[invoke, end])),
         );
@@ -64,17 +64,17 @@ fn check(history: &History) -> Opinion {
     let whole = done.iter().filter(|it| !it.2.parts.is_empty()).count();
     let acting: usize = done.iter().map(|it| it.2.acting.len()).sum();
     if findings.is_empty() && (whole == 0 || acting == 0) {
-        return Opinion::idle(CHECKER.name, "no version was observed to be active");
+        return CheckResult::idle(CHECKER.name, "no version was observed to be active");
     }
     let (operations, versions) = (all.len(), marks.values().filter(|mark| **mark > 0).count());
     let summary =
         format!("{operations} operations, {versions} versions, {whole} complete reads");
-    Opinion::of(CHECKER.name, summary, findings)
+    CheckResult::of(CHECKER.name, summary, findings)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
 
     #[test]
@@ -100,12 +100,12 @@ mod tests {
                 (WRITE, OpType::Info, of(0, 40)),
                 (f, OpType::Ok, last),
             ];
-            let forge =
-                ops.iter().zip(1..).fold(Forge::default(), |forge, ((f, ty, fact), process)| {
-                    forge.op(OpType::Invoke, process, f, fact).op(*ty, process, f, fact)
+            let builder =
+                ops.iter().zip(1..).fold(HistoryBuilder::default(), |builder, ((f, ty, fact), process)| {
+                    builder.op(OpType::Invoke, process, f, fact).op(*ty, process, f, fact)
                 });
             let found: String =
-                check(&forge.done()).findings.into_iter().map(|it| it.what).collect();
+                check(&builder.done()).findings.into_iter().map(|it| it.detail).collect();
             assert!(
                 found.contains(expected) && found.is_empty() == expected.is_empty(),
                 "{expected}: {found}"

@@ -1,6 +1,6 @@
 //! Checks that after faults are healed, all nodes converge on the same state within the time limit.
 
-use super::{Checker, Finding, Opinion};
+use super::{Checker, Finding, CheckResult};
 use crate::fact::{Converged, Final};
 use crate::history::History;
 
@@ -10,7 +10,7 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let mut findings = Vec::new();
     let mut slowest = 0;
     let mut times = 0;
@@ -19,49 +19,49 @@ fn check(history: &History) -> Opinion {
         slowest = slowest.max(converged.ms);
         if !converged.ok {
             let after = converged.after.map_or("the last fault".to_owned(), |id| format!("fault {id}"));
-            let what =
+            let detail =
                 format!("after {after}: did not converge within {} ms: {}", converged.ms, converged.missing);
-            findings.push(Finding::new(what, &[op]));
+            findings.push(Finding::new(detail, &[op]));
         }
     }
     let finals: Vec<_> = history.facts::<Final>("final").collect();
     if let Some(((first_op, first), others)) = finals.split_first() {
         for (op, other) in others {
-            for (what, same) in [
+            for (detail, same) in [
                 ("applied index", first.applied == other.applied),
                 ("slots", first.slots == other.slots),
-                ("active calls and tombstones", first.calls_kept == other.calls_kept),
+                ("active calls and tombstones", first.call_records == other.call_records),
                 ("CDR ids", first.cdrs == other.cdrs),
                 ("CDR contents", first.digest == other.digest),
                 ("drained nodes", first.drained == other.drained),
             ] {
                 if !same {
-                    let what = format!("nodes {} and {} differ: {what}", first.node, other.node);
-                    findings.push(Finding::new(what, &[first_op, op]));
+                    let detail = format!("nodes {} and {} differ: {detail}", first.node, other.node);
+                    findings.push(Finding::new(detail, &[first_op, op]));
                 }
             }
         }
     }
     if times == 0 && finals.is_empty() {
-        return Opinion::idle(CHECKER.name, "no fault was healed");
+        return CheckResult::idle(CHECKER.name, "no fault was healed");
     }
     let summary =
         format!("{times} recoveries, the slowest in {slowest} ms; {} final states", finals.len());
-    Opinion::of(CHECKER.name, summary, findings)
+    CheckResult::of(CHECKER.name, summary, findings)
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
 
     fn state(node: u64, applied: u64) -> Final {
         Final {
             node,
             applied,
-            calls_up: 0,
-            calls_kept: 0,
+            active_calls: 0,
+            call_records: 0,
             slots: vec![(0, 1, 1)],
             cdrs: vec!["1.0".into()],
             digest: "d".into(),
@@ -73,14 +73,14 @@ mod tests {
     fn detects_divergence_and_slow_convergence() {
         let with = |second: &Final, ok| {
             let converged = Converged { after: None, ok, ms: 5, missing: String::new() };
-            let forge = Forge::default().fact("converged", &converged);
-            check(&forge.fact("final", &state(1, 9)).fact("final", second).done()).verdict
+            let builder = HistoryBuilder::default().fact("converged", &converged);
+            check(&builder.fact("final", &state(1, 9)).fact("final", second).done()).verdict
         };
         assert_eq!(with(&state(2, 9), true), Verdict::Valid);
         assert_eq!(with(&state(2, 9), false), Verdict::Invalid);
         assert_eq!(with(&state(2, 8), true), Verdict::Invalid);
-        assert_eq!(with(&Final { calls_kept: 1, ..state(2, 9) }, true), Verdict::Invalid);
+        assert_eq!(with(&Final { call_records: 1, ..state(2, 9) }, true), Verdict::Invalid);
         assert_eq!(with(&Final { digest: "e".into(), ..state(2, 9) }, true), Verdict::Invalid);
-        assert_eq!(check(&Forge::default().done()).verdict, Verdict::Idle);
+        assert_eq!(check(&HistoryBuilder::default().done()).verdict, Verdict::Idle);
     }
 }

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use holdline_cluster_tests::cluster::CdrView;
 use holdline_cluster_tests::ua::UaRole;
 
-use super::{Checker, Finding, Opinion};
+use super::{Checker, Finding, CheckResult};
 use crate::history::{EntryRecord, History, HistoryOp, entries};
 
 /// Tolerance of the billed duration.
@@ -19,33 +19,33 @@ const LIMIT_MS: u64 = 1000;
 pub(super) const CHECKER: Checker =
     Checker { name: "duration", about: "the billed duration matches the call to within 1 s", check };
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let by_number = |role| -> HashMap<String, EntryRecord> {
         entries(history, role).map(|entry| (entry.number.clone(), entry)).collect()
     };
     let (callers, callees) = (by_number(UaRole::Caller), by_number(UaRole::Callee));
     let mut worst = 0;
-    let mut judged = 0;
+    let mut checked = 0;
     let mut findings = Vec::new();
     for (op, cdr) in history.facts::<CdrView>("cdr") {
         let sides = callers.get(cdr.number()).zip(callees.get(cdr.number()));
         let Some((least, most)) = sides.and_then(|(caller, callee)| bounds(caller, callee)) else {
             continue;
         };
-        judged += 1;
+        checked += 1;
         let billed = cdr.duration_ms;
         let error = least.saturating_sub(billed).max(billed.saturating_sub(most));
         worst = worst.max(error);
         if error > LIMIT_MS {
             let number = cdr.number();
-            let what = format!("call {number}: billed {billed} ms, but it lasted {least} to {most} ms");
-            findings.push(Finding::new(what, &lines(history, number, op)));
+            let detail = format!("call {number}: billed {billed} ms, but it lasted {least} to {most} ms");
+            findings.push(Finding::new(detail, &lines(history, number, op)));
         }
     }
-    if judged == 0 {
-        return Opinion::idle(CHECKER.name, "no CDRs of calls that ended with a BYE");
+    if checked == 0 {
+        return CheckResult::idle(CHECKER.name, "no CDRs of calls that ended with a BYE");
     }
-    Opinion::of(CHECKER.name, format!("{judged} CDRs, largest error {worst} ms"), findings)
+    CheckResult::of(CHECKER.name, format!("{checked} CDRs, largest error {worst} ms"), findings)
 }
 
 /// Returns the lower and upper bound of the call's duration in milliseconds, or `None` if the call
@@ -55,12 +55,12 @@ fn bounds(caller: &EntryRecord, callee: &EntryRecord) -> Option<(u64, u64)> {
     let received = caller.first(false, "200 INVITE")?;
     let end =
         |entry: &EntryRecord| Some((entry.first(true, "BYE")?, entry.first(false, "200 BYE")?));
-    let (asked, answered) = match (end(caller), end(callee)) {
+    let (bye_sent, bye_completed) = match (end(caller), end(callee)) {
         (Some((a, b)), Some((c, d))) => (a.min(c), b.max(d)),
         (Some(one), None) | (None, Some(one)) => one,
         (None, None) => return None,
     };
-    Some((super::ms(asked.saturating_sub(received)), super::ms(answered.saturating_sub(sent))))
+    Some((super::ms(bye_sent.saturating_sub(received)), super::ms(bye_completed.saturating_sub(sent))))
 }
 
 pub(super) fn lines<'a>(
@@ -75,14 +75,14 @@ pub(super) fn lines<'a>(
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
 
     #[test]
     fn detects_a_wrong_duration() {
         let billed = |ms| {
-            let forge = Forge::default().call(1, "100", None).ledgers("100", 5000, &[]);
-            check(&forge.cdr("5.0", "100", ms).done()).verdict
+            let builder = HistoryBuilder::default().call(1, "100", None).ledgers("100", 5000, &[]);
+            check(&builder.cdr("5.0", "100", ms).done()).verdict
         };
         assert_eq!(billed(5100), Verdict::Valid);
         assert_eq!(billed(6500), Verdict::Invalid);

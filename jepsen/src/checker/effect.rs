@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use super::{Checker, Finding, Opinion};
+use super::{Checker, Finding, CheckResult};
 use crate::fact::{CallFact, Effect, Heal, Inject, Run};
 use crate::history::{History, Process, edn, pairs};
 
@@ -13,10 +13,10 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let Some(run) = Run::of(history) else {
-        let what = Finding::new("the history has no :run entry", &[]);
-        return Opinion::of(CHECKER.name, "unknown run".into(), vec![what]);
+        let detail = Finding::new("the history has no :run entry", &[]);
+        return CheckResult::of(CHECKER.name, "unknown run".into(), vec![detail]);
     };
     let injects: Vec<_> = history.facts::<Inject>("inject").collect();
     let effects: HashMap<u64, Effect> =
@@ -31,15 +31,15 @@ fn check(history: &History) -> Opinion {
     for fault in &run.planned {
         let planned = run.planned.iter().filter(|other| *other == fault).count();
         let seen = happened.iter().filter(|other| **other == fault.as_str()).count();
-        let known = findings.iter().any(|f: &Finding| f.what.starts_with(&format!("{fault}:")));
+        let known = findings.iter().any(|f: &Finding| f.detail.starts_with(&format!("{fault}:")));
         if seen < planned && !known {
             findings.push(Finding::new(format!("{fault}: planned {planned}, injected {seen}"), &[]));
         }
     }
     for (op, inject) in &injects {
-        let mut wrong = |what: String| {
+        let mut wrong = |detail: String| {
             findings.push(Finding::new(
-                format!("{} (fault {}): {what}", inject.fault, inject.id),
+                format!("{} (fault {}): {detail}", inject.fault, inject.id),
                 &[op],
             ));
         };
@@ -54,8 +54,8 @@ fn check(history: &History) -> Opinion {
             wrong("was not healed".into());
         }
         for phase in &run.phases {
-            let struck = |call: &&CallFact| call.under == Some(inject.id) && call.phase == *phase;
-            if !calls.iter().any(|call| struck(&call)) {
+            let targeted = |call: &&CallFact| call.fault_id == Some(inject.id) && call.phase == *phase;
+            if !calls.iter().any(|call| targeted(&call)) {
                 wrong(format!("hit no call in phase {phase}"));
             }
         }
@@ -65,19 +65,19 @@ fn check(history: &History) -> Opinion {
         findings.push(Finding::new("the history has no client operations", &[]));
     }
     let summary = format!("{} of {} planned faults", injects.len(), run.planned.len());
-    Opinion::of(CHECKER.name, summary, findings)
+    CheckResult::of(CHECKER.name, summary, findings)
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
 
-    fn run() -> Forge {
+    fn run() -> HistoryBuilder {
         let run =
             Run { planned: vec!["pause".into()], phases: vec!["talking".into()], ..Run::default() };
-        Forge::default().fact("run", &run)
+        HistoryBuilder::default().fact("run", &run)
     }
 
     fn effect(took_effect: bool) -> Effect {
@@ -86,8 +86,8 @@ mod tests {
 
     #[test]
     fn a_complete_run_is_valid() {
-        let forge = run().inject(1, "pause").fact("effect", &effect(true));
-        let history = forge.call(1, "1", Some(1)).fact("healed", &Heal { id: 1 }).done();
+        let builder = run().inject(1, "pause").fact("effect", &effect(true));
+        let history = builder.call(1, "1", Some(1)).fact("healed", &Heal { id: 1 }).done();
         assert_eq!(check(&history).verdict, Verdict::Valid, "{:?}", check(&history));
     }
 
@@ -110,7 +110,7 @@ mod tests {
                 .call(1, "1", None)
                 .fact("healed", &healed)
                 .done(),
-            Forge::default().call(1, "1", None).done(),
+            HistoryBuilder::default().call(1, "1", None).done(),
         ];
         for history in bad {
             assert_eq!(check(&history).verdict, Verdict::Invalid, "{history:?}");

@@ -10,7 +10,7 @@ use holdline_cluster_tests::cluster::CdrView;
 use holdline_cluster_tests::ua::UaRole;
 
 use super::duration::lines;
-use super::{Checker, Finding, Opinion};
+use super::{Checker, Finding, CheckResult};
 use crate::history::{History, entries};
 
 /// The lifetime of a BYE transaction (RFC 3261, Timer F).
@@ -19,15 +19,15 @@ const LIMIT_MS: u64 = 32_000;
 pub(super) const CHECKER: Checker =
     Checker { name: "hang-up", about: "the call and its billing end after the first BYE", check };
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let callees = entries(history, UaRole::Callee).map(|entry| (entry.number.clone(), entry));
     let callees: HashMap<_, _> = callees.collect();
     let cdrs = history.facts::<CdrView>("cdr").map(|it| (it.1.number().to_owned(), it));
     let cdrs: HashMap<_, _> = cdrs.collect();
     if cdrs.is_empty() {
-        return Opinion::idle(CHECKER.name, "no CDRs");
+        return CheckResult::idle(CHECKER.name, "no CDRs");
     }
-    let (mut judged, mut worst, mut findings) = (0, 0, Vec::new());
+    let (mut checked, mut worst, mut findings) = (0, 0, Vec::new());
     for caller in entries(history, UaRole::Caller) {
         let number = &caller.number;
         let Some(callee) = callees.get(number) else { continue };
@@ -36,7 +36,7 @@ fn check(history: &History) -> Opinion {
         let Some((answered, hung_up)) = callee.first(true, "200 INVITE").zip(hung_up) else {
             continue;
         };
-        judged += 1;
+        checked += 1;
         let Some((op, cdr)) = cdrs.get(number) else {
             findings
                 .push(Finding::new(format!("call {number} was hung up but has no CDR"), &[]));
@@ -48,18 +48,18 @@ fn check(history: &History) -> Opinion {
             let knew = [true, false].into_iter().filter_map(|sent| side.first(sent, "BYE")).min();
             knew.is_some_and(|at| super::ms(at.saturating_sub(hung_up)) <= LIMIT_MS)
         });
-        let what = if beyond > LIMIT_MS {
+        let detail = if beyond > LIMIT_MS {
             format!("call {number} is billed for {beyond} ms after its BYE")
         } else if !all_know {
             format!("call {number} was hung up, but the other party received no BYE in time")
         } else {
             continue;
         };
-        findings.push(Finding::new(what, &lines(history, number, op)));
+        findings.push(Finding::new(detail, &lines(history, number, op)));
     }
-    Opinion::of(
+    CheckResult::of(
         CHECKER.name,
-        format!("{judged} hang-ups, billed at most {worst} ms past the BYE"),
+        format!("{checked} hang-ups, billed at most {worst} ms past the BYE"),
         findings,
     )
 }
@@ -67,14 +67,14 @@ fn check(history: &History) -> Opinion {
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
 
     #[test]
     fn detects_a_lost_bye() {
         let verdict = |billed: &str, ms, without: &str| {
-            let forge = Forge::default().ledgers("100", 5000, &["caller 200 BYE", without]);
-            check(&forge.cdr("5.0", billed, ms).done()).verdict
+            let builder = HistoryBuilder::default().ledgers("100", 5000, &["caller 200 BYE", without]);
+            check(&builder.cdr("5.0", billed, ms).done()).verdict
         };
         assert_eq!(verdict("100", 6_000, ""), Verdict::Valid);
         assert_eq!(verdict("100", 40_000, ""), Verdict::Invalid);

@@ -9,7 +9,7 @@ use holdline_cluster_tests::reconcile::{Batch, Expect, Loss, Verdict as Reconcil
 use holdline_cluster_tests::ua::UaRole;
 use tokio::time::Instant;
 
-use super::{Checker, Finding, Opinion};
+use super::{Checker, Finding, CheckResult};
 use crate::fact::{CallFact, Heal, Inject, Run};
 use crate::history::{History, HistoryOp, edn, ledger, pairs};
 
@@ -31,14 +31,14 @@ pub struct Losses {
 }
 
 /// A call and the result of reconciling its ledgers.
-pub(super) struct Judged<'a> {
+pub(super) struct ReconciledCall<'a> {
     pub(super) call: CallFact,
     pub(super) invoke: &'a HistoryOp,
     pub(super) verdict: Reconciled,
 }
 
 /// Reconciles every call in the history.
-pub(super) fn judged(history: &History) -> Vec<Judged<'_>> {
+pub(super) fn reconciled(history: &History) -> Vec<ReconciledCall<'_>> {
     let start = Instant::now();
     let caller = ledger(history, UaRole::Caller, start);
     let callee = ledger(history, UaRole::Callee, start);
@@ -48,7 +48,7 @@ pub(super) fn judged(history: &History) -> Vec<Judged<'_>> {
     }
     // Kamailio writes no CDRs here, so only the caller's and callee's ledgers are compared.
     let records = Run::of(history).is_none_or(|run| run.system != "kamailio");
-    let judge = |pair: crate::history::Pair<'_>| {
+    let prepare = |pair: crate::history::Pair<'_>| {
         let call: CallFact = edn::from_value(&pair.invoke.value).ok()?;
         let expect = if call.expect == "canceled" { Expect::Canceled } else { Expect::Answered };
         let mut batch = Batch::new(vec![call.number.clone()], expect);
@@ -61,12 +61,12 @@ pub(super) fn judged(history: &History) -> Vec<Judged<'_>> {
         .into_iter()
         .filter_map(|pair| {
             let (invoke, end) = (pair.invoke, pair.end.map_or(u64::MAX, |end| end.time));
-            let (call, batch, of_call) = judge(pair)?;
+            let (call, batch, of_call) = prepare(pair)?;
             let mut verdict = reconcile(&batch, &caller, &callee, of_call);
             if lossy.iter().any(|(from, to)| *from < end && *to > invoke.time) {
                 verdict.lost.retain(|(_, loss)| *loss != Loss::NoAck);
             }
-            Some(Judged { call, invoke, verdict })
+            Some(ReconciledCall { call, invoke, verdict })
         })
         .collect()
 }
@@ -86,7 +86,7 @@ fn lossy_times(history: &History) -> Vec<(u64, u64)> {
 }
 
 /// Faults that drop packets between nodes and user agents.
-const LOSSY: [&str; 3] = ["loss", "isolate", "mute-kill"];
+const LOSSY: [&str; 3] = ["packet-loss", "isolate", "drop-then-kill"];
 
 /// Returns losses by fault and phase. Background calls are listed under the fault `none`.
 #[must_use]
@@ -94,12 +94,12 @@ pub fn losses(history: &History) -> BTreeMap<(String, String), Losses> {
     let faults: BTreeMap<u64, String> =
         history.facts::<Inject>("inject").map(|(_, inject)| (inject.id, inject.fault)).collect();
     let mut table: BTreeMap<(String, String), Losses> = BTreeMap::new();
-    for judged in judged(history) {
-        let fault = judged.call.under.and_then(|id| faults.get(&id)).cloned();
-        let key = (fault.unwrap_or_else(|| "none".into()), judged.call.phase.clone());
+    for reconciled in reconciled(history) {
+        let fault = reconciled.call.fault_id.and_then(|id| faults.get(&id)).cloned();
+        let key = (fault.unwrap_or_else(|| "none".into()), reconciled.call.phase.clone());
         let cell = table.entry(key).or_default();
         cell.calls += 1;
-        if let Some((_, loss)) = judged.verdict.lost.first() {
+        if let Some((_, loss)) = reconciled.verdict.lost.first() {
             cell.lost += 1;
             *cell.why.entry(loss.to_string()).or_default() += 1;
         }
@@ -107,22 +107,22 @@ pub fn losses(history: &History) -> BTreeMap<(String, String), Losses> {
     table
 }
 
-fn check(history: &History) -> Opinion {
-    let all = judged(history);
+fn check(history: &History) -> CheckResult {
+    let all = reconciled(history);
     if all.is_empty() {
-        return Opinion::idle(CHECKER.name, "no calls");
+        return CheckResult::idle(CHECKER.name, "no calls");
     }
     let mut findings = Vec::new();
-    for judged in &all {
-        for (number, loss) in &judged.verdict.lost {
-            let call = &judged.call;
-            let under = call.under.map(|id| format!(", fault {id}")).unwrap_or_default();
-            let what = format!("call {number} ({}{under}): {loss}", call.phase);
-            findings.push(Finding::new(what, &lines_of(history, number, judged.invoke)));
+    for reconciled in &all {
+        for (number, loss) in &reconciled.verdict.lost {
+            let call = &reconciled.call;
+            let fault_id = call.fault_id.map(|id| format!(", fault {id}")).unwrap_or_default();
+            let detail = format!("call {number} ({}{fault_id}): {loss}", call.phase);
+            findings.push(Finding::new(detail, &lines_of(history, number, reconciled.invoke)));
         }
     }
     let summary = format!("{} calls, {} lost", all.len(), findings.len());
-    Opinion::of(CHECKER.name, summary, findings)
+    CheckResult::of(CHECKER.name, summary, findings)
 }
 
 /// Returns the history entries that refer to the call to `number`.
@@ -143,12 +143,12 @@ pub(super) fn lines_of<'a>(
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
 
     fn history(without: &[&str]) -> History {
-        let forge = Forge::default().inject(1, "pause").call(1, "100", Some(1));
-        forge.ledgers("100", 1000, without).cdr("5.0", "100", 1000).done()
+        let builder = HistoryBuilder::default().inject(1, "pause").call(1, "100", Some(1));
+        builder.ledgers("100", 1000, without).cdr("5.0", "100", 1000).done()
     }
 
     #[test]
@@ -159,11 +159,11 @@ mod tests {
     #[test]
     fn a_message_missed_by_either_party_is_a_loss() {
         for missing in ["caller 200 INVITE", "callee ACK", "caller over", "callee over"] {
-            let opinion = check(&history(&[missing]));
-            assert_eq!(opinion.verdict, Verdict::Invalid, "{missing}");
-            assert!(opinion.findings[0].lines.len() >= 3, "{:?}", opinion.findings);
+            let result = check(&history(&[missing]));
+            assert_eq!(result.verdict, Verdict::Invalid, "{missing}");
+            assert!(result.findings[0].lines.len() >= 3, "{:?}", result.findings);
         }
-        let unbilled = Forge::default().call(1, "100", None).ledgers("100", 1000, &[]).done();
+        let unbilled = HistoryBuilder::default().call(1, "100", None).ledgers("100", 1000, &[]).done();
         assert_eq!(check(&unbilled).verdict, Verdict::Invalid);
     }
 
@@ -176,6 +176,6 @@ mod tests {
 
     #[test]
     fn is_idle_without_calls() {
-        assert_eq!(check(&Forge::default().done()).verdict, Verdict::Idle);
+        assert_eq!(check(&HistoryBuilder::default().done()).verdict, Verdict::Idle);
     }
 }

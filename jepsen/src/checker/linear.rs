@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::{Checker, Finding, Opinion, Verdict};
+use super::{Checker, Finding, CheckResult, Verdict};
 use crate::fact::RegisterFact;
 use crate::history::{History, HistoryOp, OpType, edn, pairs};
 
@@ -24,7 +24,7 @@ pub(super) const CHECKER: Checker = Checker {
 
 /// An operation on one register.
 #[derive(Clone, Copy, Debug)]
-struct Try<'a> {
+struct RegisterOp<'a> {
     op: &'a HistoryOp,
     from: u64,
     /// Completion time; `None` if the outcome is unknown.
@@ -40,8 +40,8 @@ enum Search {
     GaveUp,
 }
 
-fn check(history: &History) -> Opinion {
-    let mut keys: BTreeMap<u64, Vec<Try<'_>>> = BTreeMap::new();
+fn check(history: &History) -> CheckResult {
+    let mut keys: BTreeMap<u64, Vec<RegisterOp<'_>>> = BTreeMap::new();
     for pair in pairs(history, &["write", "read"]) {
         let (invoke, outcome) = (pair.invoke, pair.outcome());
         let write = invoke.f == "write";
@@ -54,49 +54,49 @@ fn check(history: &History) -> Opinion {
         // Reads without a result and writes that definitely failed do not constrain the order.
         let counts = if write { outcome != OpType::Fail } else { outcome == OpType::Ok };
         if let Some(value) = register.value.filter(|_| counts) {
-            let one = Try { op: invoke, from: invoke.time, to, write, value };
+            let one = RegisterOp { op: invoke, from: invoke.time, to, write, value };
             keys.entry(register.key).or_default().push(one);
         }
     }
     if keys.is_empty() {
-        return Opinion::idle(CHECKER.name, "no admin writes");
+        return CheckResult::idle(CHECKER.name, "no admin writes");
     }
     let mut findings = Vec::new();
     let mut unknown = false;
     let count: usize = keys.values().map(Vec::len).sum();
-    for (key, tries) in &keys {
-        match search(tries) {
+    for (key, ops) in &keys {
+        match search(ops) {
             Search::Found => {}
-            Search::Impossible => findings.push(shortest(*key, tries)),
+            Search::Impossible => findings.push(shortest(*key, ops)),
             Search::GaveUp => unknown = true,
         }
     }
-    let mut opinion =
-        Opinion::of(CHECKER.name, format!("{count} operations on {} keys", keys.len()), findings);
-    if unknown && opinion.verdict == Verdict::Valid {
-        opinion.verdict = Verdict::Unknown;
-        opinion.summary.push_str(", search limit exceeded");
+    let mut result =
+        CheckResult::of(CHECKER.name, format!("{count} operations on {} keys", keys.len()), findings);
+    if unknown && result.verdict == Verdict::Valid {
+        result.verdict = Verdict::Unknown;
+        result.summary.push_str(", search limit exceeded");
     }
-    opinion
+    result
 }
 
 /// Reports the shortest prefix of the history that is not linearizable.
-fn shortest(key: u64, tries: &[Try<'_>]) -> Finding {
-    let mut ends: Vec<u64> = tries.iter().filter_map(|one| one.to).collect();
+fn shortest(key: u64, ops: &[RegisterOp<'_>]) -> Finding {
+    let mut ends: Vec<u64> = ops.iter().filter_map(|one| one.to).collect();
     ends.sort_unstable();
     let impossible = |end: &u64| {
-        let early: Vec<Try<'_>> = tries
+        let early: Vec<RegisterOp<'_>> = ops
             .iter()
             .filter(|one| one.from < *end)
-            .map(|one| Try { to: one.to.filter(|to| to <= end), ..*one })
+            .map(|one| RegisterOp { to: one.to.filter(|to| to <= end), ..*one })
             // Reads that complete after the prefix are dropped.
             .filter(|one| one.write || one.to.is_some())
             .collect();
         matches!(search(&early), Search::Impossible)
     };
-    let place = ends.partition_point(|end| !impossible(end));
-    let end = ends.get(place).copied().unwrap_or(u64::MAX);
-    let near: Vec<&HistoryOp> = tries
+    let position = ends.partition_point(|end| !impossible(end));
+    let end = ends.get(position).copied().unwrap_or(u64::MAX);
+    let near: Vec<&HistoryOp> = ops
         .iter()
         .filter(|one| one.from <= end && one.to.is_none_or(|to| to + NEAR_NS > end))
         .map(|one| one.op)
@@ -110,24 +110,24 @@ fn shortest(key: u64, tries: &[Try<'_>]) -> Finding {
 /// How much of the history before a violation is included in the finding.
 const NEAR_NS: u64 = 2_000_000_000;
 
-fn search(tries: &[Try<'_>]) -> Search {
-    let words = tries.len().div_ceil(64);
+fn search(ops: &[RegisterOp<'_>]) -> Search {
+    let words = ops.len().div_ceil(64);
     let mut seen: HashSet<(Vec<u64>, bool)> = HashSet::new();
     // The register's initial value is false.
     let mut stack = vec![(vec![0_u64; words], false)];
     while let Some((done, value)) = stack.pop() {
         let is_done =
-            |place: usize| done.get(place / 64).is_some_and(|w| w >> (place % 64) & 1 == 1);
-        let open = || tries.iter().enumerate().filter(|(place, _)| !is_done(*place));
+            |position: usize| done.get(position / 64).is_some_and(|w| w >> (position % 64) & 1 == 1);
+        let open = || ops.iter().enumerate().filter(|(position, _)| !is_done(*position));
         // The next operation must have been invoked before the earliest pending completion.
         let Some(limit) = open().filter_map(|(_, one)| one.to).min() else { return Search::Found };
-        for (place, one) in open().filter(|(_, one)| one.from <= limit) {
+        for (position, one) in open().filter(|(_, one)| one.from <= limit) {
             if !one.write && one.value != value {
                 continue;
             }
             let mut next = done.clone();
-            if let Some(word) = next.get_mut(place / 64) {
-                *word |= 1 << (place % 64);
+            if let Some(word) = next.get_mut(position / 64) {
+                *word |= 1 << (position % 64);
             }
             let state = (next, if one.write { one.value } else { value });
             if seen.insert(state.clone()) {
@@ -143,23 +143,23 @@ fn search(tries: &[Try<'_>]) -> Search {
 
 #[cfg(test)]
 mod tests {
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
     use OpType::{Fail, Info, Invoke, Ok};
 
-    fn verdict(forge: Forge) -> Verdict {
-        check(&forge.done()).verdict
+    fn verdict(builder: HistoryBuilder) -> Verdict {
+        check(&builder.done()).verdict
     }
 
-    fn written(value: bool) -> Forge {
-        Forge::default().write(Invoke, 1, value, None).write(Ok, 1, value, None)
+    fn written(value: bool) -> HistoryBuilder {
+        HistoryBuilder::default().write(Invoke, 1, value, None).write(Ok, 1, value, None)
     }
 
     #[test]
     fn reads_see_the_last_write() {
         assert_eq!(verdict(written(true).read(2, true, 1)), Verdict::Valid);
         assert_eq!(verdict(written(true).read(2, false, 1)), Verdict::Invalid);
-        assert_eq!(verdict(Forge::default()), Verdict::Idle);
+        assert_eq!(verdict(HistoryBuilder::default()), Verdict::Idle);
     }
 
     #[test]
@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn concurrent_writes_may_take_effect_in_either_order() {
         let both = || {
-            let begun = Forge::default().write(Invoke, 1, true, None).write(Invoke, 2, false, None);
+            let begun = HistoryBuilder::default().write(Invoke, 1, true, None).write(Invoke, 2, false, None);
             begun.write(Ok, 1, true, None).write(Ok, 2, false, None)
         };
         assert_eq!(verdict(both().read(3, true, 1)), Verdict::Valid);
@@ -192,12 +192,12 @@ mod tests {
 
     #[test]
     fn long_histories_are_searched_quickly() {
-        let mut forge = Forge::default();
+        let mut builder = HistoryBuilder::default();
         for round in 0..200 {
-            forge = forge.write(Invoke, 1, round % 2 == 0, None).write(Invoke, 2, true, None);
-            forge = forge.write(Ok, 1, round % 2 == 0, None).write(Ok, 2, true, None);
-            forge = forge.read(3, true, 1);
+            builder = builder.write(Invoke, 1, round % 2 == 0, None).write(Invoke, 2, true, None);
+            builder = builder.write(Ok, 1, round % 2 == 0, None).write(Ok, 2, true, None);
+            builder = builder.read(3, true, 1);
         }
-        assert_eq!(verdict(forge), Verdict::Valid);
+        assert_eq!(verdict(builder), Verdict::Valid);
     }
 }

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Checker, Finding, Opinion};
+use super::{Checker, Finding, CheckResult};
 use crate::fact::RegisterFact;
 use crate::history::{History, HistoryOp, OpType, Pair, edn, pairs};
 
@@ -21,7 +21,7 @@ pub(super) const CHECKER: Checker = Checker {
 /// The writes to one register, by log index.
 type Writes<'a> = BTreeMap<u64, Vec<(bool, &'a HistoryOp)>>;
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let all = pairs(history, &["write", "read"]);
     let mut writes: BTreeMap<u64, Writes<'_>> = BTreeMap::new();
     let mut lost: Vec<(u64, bool, u64)> = Vec::new();
@@ -43,7 +43,7 @@ fn check(history: &History) -> Opinion {
         }
     }
     if ended.is_empty() {
-        return Opinion::idle(CHECKER.name, "no write has a log index");
+        return CheckResult::idle(CHECKER.name, "no write has a log index");
     }
     let mut findings = order(&all, &mut ended);
     let mut read = 0;
@@ -60,12 +60,12 @@ fn check(history: &History) -> Opinion {
         let fits = last.iter().any(|(written, _)| *written == value) || last.is_empty() && !value;
         let maybe = lost.iter().any(|(k, v, from)| *k == key && *v == value && *from < end.time);
         if !fits && !maybe {
-            let what = format!("register {key}: unexpected value {value} at index {upto}");
+            let detail = format!("register {key}: unexpected value {value} at index {upto}");
             let lines: Vec<&HistoryOp> = last.iter().map(|(_, op)| *op).chain([end]).collect();
-            findings.push(Finding::new(what, &lines));
+            findings.push(Finding::new(detail, &lines));
         }
     }
-    Opinion::of(CHECKER.name, format!("{} writes, {read} reads", ended.len()), findings)
+    CheckResult::of(CHECKER.name, format!("{} writes, {read} reads", ended.len()), findings)
 }
 
 fn register(op: &HistoryOp) -> Option<RegisterFact> {
@@ -90,8 +90,8 @@ fn order(all: &[Pair<'_>], ended: &mut [(u64, u64, &HistoryOp)]) -> Vec<Finding>
         if let (Some(index), Some((earlier, op))) = (index, highest)
             && index < earlier
         {
-            let what = format!("a write has index {index}, but an earlier write has index {earlier}");
-            findings.push(Finding::new(what, &[op, end]));
+            let detail = format!("a write has index {index}, but an earlier write has index {earlier}");
+            findings.push(Finding::new(detail, &[op, end]));
         }
     }
     findings
@@ -100,48 +100,48 @@ fn order(all: &[Pair<'_>], ended: &mut [(u64, u64, &HistoryOp)]) -> Vec<Finding>
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
     use OpType::{Info, Invoke, Ok};
 
-    fn write(forge: Forge, process: u64, value: bool, index: u64) -> Forge {
-        forge.write(Invoke, process, value, None).write(Ok, process, value, Some(index))
+    fn write(builder: HistoryBuilder, process: u64, value: bool, index: u64) -> HistoryBuilder {
+        builder.write(Invoke, process, value, None).write(Ok, process, value, Some(index))
     }
 
-    fn verdict(forge: Forge) -> Verdict {
-        check(&forge.done()).verdict
+    fn verdict(builder: HistoryBuilder) -> Verdict {
+        check(&builder.done()).verdict
     }
 
     #[test]
     fn reads_are_checked_against_the_log() {
-        let written = || write(write(Forge::default(), 1, true, 5), 1, false, 9);
+        let written = || write(write(HistoryBuilder::default(), 1, true, 5), 1, false, 9);
         assert_eq!(verdict(written().read(2, false, 9).read(2, true, 8)), Verdict::Valid);
         assert_eq!(verdict(written().read(2, false, 4)), Verdict::Valid);
         assert_eq!(verdict(written().read(2, true, 9)), Verdict::Invalid);
-        assert_eq!(verdict(Forge::default().read(2, true, 9)), Verdict::Idle);
+        assert_eq!(verdict(HistoryBuilder::default().read(2, true, 9)), Verdict::Idle);
     }
 
     #[test]
     fn detects_a_log_order_that_contradicts_real_time() {
-        let backwards = write(write(Forge::default(), 1, true, 9), 1, false, 5);
+        let backwards = write(write(HistoryBuilder::default(), 1, true, 9), 1, false, 5);
         assert_eq!(verdict(backwards), Verdict::Invalid);
     }
 
     #[test]
     fn either_of_two_writes_in_one_entry_may_win() {
-        let both = || write(write(Forge::default(), 1, true, 9), 1, false, 9);
+        let both = || write(write(HistoryBuilder::default(), 1, true, 9), 1, false, 9);
         assert_eq!(verdict(both().read(2, true, 9)), Verdict::Valid);
         assert_eq!(verdict(both().read(2, false, 9)), Verdict::Valid);
-        let same = || write(write(Forge::default(), 1, true, 9), 1, true, 9);
+        let same = || write(write(HistoryBuilder::default(), 1, true, 9), 1, true, 9);
         assert_eq!(verdict(same().read(2, false, 9)), Verdict::Invalid);
     }
 
     #[test]
     fn a_timed_out_write_explains_only_later_reads() {
-        let lost = |forge: Forge| forge.write(Invoke, 2, true, None).write(Info, 2, true, None);
-        let written = write(Forge::default(), 1, false, 5);
+        let lost = |builder: HistoryBuilder| builder.write(Invoke, 2, true, None).write(Info, 2, true, None);
+        let written = write(HistoryBuilder::default(), 1, false, 5);
         assert_eq!(verdict(lost(written).read(3, true, 7)), Verdict::Valid);
-        let before = write(Forge::default(), 1, false, 5).read(3, true, 7);
+        let before = write(HistoryBuilder::default(), 1, false, 5).read(3, true, 7);
         assert_eq!(verdict(lost(before)), Verdict::Invalid);
     }
 }

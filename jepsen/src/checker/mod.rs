@@ -4,7 +4,7 @@
 //! A run passes if no [`Verdict`] is `Invalid` or `Unknown` and none of the checkers that the run
 //! requires is `Idle`.
 
-mod acting;
+mod fencing;
 mod alarms;
 mod cdr_cursor;
 mod cdr_once;
@@ -12,10 +12,10 @@ mod configuration;
 mod converge;
 mod duration;
 mod effect;
-mod fresh;
+mod liveness;
 mod hang_up;
-mod immortal;
-mod known;
+mod call_leak;
+mod no_481;
 mod ledgers;
 mod linear;
 mod log_index;
@@ -23,12 +23,12 @@ mod one_owner;
 mod protocol;
 mod resources;
 mod restored;
-mod rule_one;
+mod commit_first;
 mod window;
 
-pub use fresh::PHASE as FRESH;
+pub use liveness::PHASE as FRESH;
 pub use ledgers::{Losses, losses};
-pub use rule_one::{FAULT as MAJORITY_GONE, PHASE as EXPIRING, TIMER_FAULT};
+pub use commit_first::{FAULT as QUORUM_LOSS, PHASE as EXPIRING, TIMER_FAULT};
 
 use crate::history::{History, HistoryOp};
 
@@ -49,14 +49,14 @@ pub enum Verdict {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// A description of the violation.
-    pub what: String,
+    pub detail: String,
     /// Indexes of the history entries that show the violation.
     pub lines: Vec<u64>,
 }
 
 /// The result of running one checker on a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Opinion {
+pub struct CheckResult {
     /// The checker's name.
     pub checker: &'static str,
     pub verdict: Verdict,
@@ -71,27 +71,27 @@ pub struct Checker {
     pub name: &'static str,
     /// The property, as shown by `jepsen list`.
     pub about: &'static str,
-    check: fn(&History) -> Opinion,
+    check: fn(&History) -> CheckResult,
 }
 
 /// All checkers, in report order.
 pub const ALL: [Checker; 21] = [
     effect::CHECKER,
     ledgers::CHECKER,
-    known::CHECKER,
+    no_481::CHECKER,
     protocol::CHECKER,
-    rule_one::CHECKER,
+    commit_first::CHECKER,
     cdr_once::CHECKER,
     cdr_cursor::CHECKER,
     duration::CHECKER,
     one_owner::CHECKER,
-    acting::CHECKER,
+    fencing::CHECKER,
     linear::CHECKER,
     log_index::CHECKER,
     converge::CHECKER,
-    fresh::CHECKER,
+    liveness::CHECKER,
     hang_up::CHECKER,
-    immortal::CHECKER,
+    call_leak::CHECKER,
     resources::CHECKER,
     restored::CHECKER,
     window::CHECKER,
@@ -102,33 +102,33 @@ pub const ALL: [Checker; 21] = [
 impl Checker {
     /// Checks a history.
     #[must_use]
-    pub fn check(&self, history: &History) -> Opinion {
+    pub fn check(&self, history: &History) -> CheckResult {
         (self.check)(history)
     }
 }
 
 /// Runs all checkers. If a checker that the run requires is idle, its verdict becomes `Unknown`.
 #[must_use]
-pub fn check_all(history: &History) -> Vec<Opinion> {
+pub fn check_all(history: &History) -> Vec<CheckResult> {
     let run = crate::fact::Run::of(history).unwrap_or_default();
-    let judge = |checker: &Checker| {
-        let mut opinion = checker.check(history);
-        if opinion.verdict == Verdict::Idle && run.checkers.iter().any(|n| n == checker.name) {
-            opinion.verdict = Verdict::Unknown;
-            opinion.summary = format!("{}, but this run requires the checker", opinion.summary);
+    let apply = |checker: &Checker| {
+        let mut result = checker.check(history);
+        if result.verdict == Verdict::Idle && run.checkers.iter().any(|n| n == checker.name) {
+            result.verdict = Verdict::Unknown;
+            result.summary = format!("{}, but this run requires the checker", result.summary);
         }
-        opinion
+        result
     };
-    ALL.iter().map(judge).collect()
+    ALL.iter().map(apply).collect()
 }
 
 /// Returns whether the run passed.
 #[must_use]
-pub fn passed(opinions: &[Opinion]) -> bool {
-    opinions.iter().all(|o| matches!(o.verdict, Verdict::Valid | Verdict::Idle))
+pub fn passed(results: &[CheckResult]) -> bool {
+    results.iter().all(|o| matches!(o.verdict, Verdict::Valid | Verdict::Idle))
 }
 
-impl Opinion {
+impl CheckResult {
     /// Returns the result for a history with nothing to check.
     fn idle(checker: &'static str, why: &str) -> Self {
         Self { checker, verdict: Verdict::Idle, summary: why.to_owned(), findings: Vec::new() }
@@ -142,8 +142,8 @@ impl Opinion {
 }
 
 impl Finding {
-    fn new(what: impl Into<String>, ops: &[&HistoryOp]) -> Self {
-        Self { what: what.into(), lines: ops.iter().map(|op| op.index).collect() }
+    fn new(detail: impl Into<String>, ops: &[&HistoryOp]) -> Self {
+        Self { detail: detail.into(), lines: ops.iter().map(|op| op.index).collect() }
     }
 }
 
@@ -153,4 +153,4 @@ const fn ms(nanos: u64) -> u64 {
 }
 
 #[cfg(test)]
-mod forge;
+mod builder;

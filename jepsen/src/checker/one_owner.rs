@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 
 use holdline_cluster_tests::cluster::CdrView;
 
-use super::{Checker, Finding, Opinion};
+use super::{Checker, Finding, CheckResult};
 use crate::fact::{Final, Slots};
 use crate::history::{History, HistoryOp};
 
 pub(super) const CHECKER: Checker =
     Checker { name: "one-owner", about: "a slot has one owner in each epoch", check };
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let mut owners: BTreeMap<(u64, u64), (u64, &HistoryOp)> = BTreeMap::new();
     let mut findings = Vec::new();
     let mut note = |op, slot: u64, owner: u64, epoch: u64| {
         let (known, first) = *owners.entry((slot, epoch)).or_insert((owner, op));
         if known != owner {
-            let what = format!("slot {slot}, epoch {epoch}: owned by both node {known} and node {owner}");
-            findings.push(Finding::new(what, &[first, op]));
+            let detail = format!("slot {slot}, epoch {epoch}: owned by both node {known} and node {owner}");
+            findings.push(Finding::new(detail, &[first, op]));
         }
     };
     for (op, seen) in history.facts::<Slots>("slots") {
@@ -41,22 +41,22 @@ fn check(history: &History) -> Opinion {
         }
     }
     if owners.is_empty() {
-        return Opinion::idle(CHECKER.name, "no slot samples");
+        return CheckResult::idle(CHECKER.name, "no slot samples");
     }
-    Opinion::of(CHECKER.name, format!("{} slot epochs", owners.len()), findings)
+    CheckResult::of(CHECKER.name, format!("{} slot epochs", owners.len()), findings)
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
 
     #[test]
     fn detects_two_owners_in_one_epoch() {
         let seen = |node, owner, epoch| Slots { node, slots: vec![(7, owner, epoch)] };
         let history = |second: Slots| {
-            Forge::default().fact("slots", &seen(1, 1, 3)).fact("slots", &second).done()
+            HistoryBuilder::default().fact("slots", &seen(1, 1, 3)).fact("slots", &second).done()
         };
         assert_eq!(check(&history(seen(2, 2, 4))).verdict, Verdict::Valid);
         assert_eq!(check(&history(seen(2, 2, 3))).verdict, Verdict::Invalid);

@@ -4,8 +4,8 @@
 
 use holdline_cluster_tests::ua::UaRole;
 
-use super::{Checker, Finding, Opinion};
-use crate::history::{EntryRecord, History, witness_word};
+use super::{Checker, Finding, CheckResult};
+use crate::history::{EntryRecord, History, ledger_fact_name};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "protocol",
@@ -13,34 +13,34 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let mut findings = Vec::new();
     let mut messages = 0;
     for role in [UaRole::Caller, UaRole::Callee] {
-        for (op, entry) in history.facts::<EntryRecord>(witness_word(role)) {
+        for (op, entry) in history.facts::<EntryRecord>(ledger_fact_name(role)) {
             messages += entry.events.len();
             for anomaly in entry.anomalies.iter().filter(|a| !a.starts_with("does-not-exist")) {
-                let what = format!("call {}, {role:?}: {anomaly}", entry.number);
-                findings.push(Finding::new(what, &[op]));
+                let detail = format!("call {}, {role:?}: {anomaly}", entry.number);
+                findings.push(Finding::new(detail, &[op]));
             }
         }
     }
     if messages == 0 {
-        return Opinion::idle(CHECKER.name, "no messages");
+        return CheckResult::idle(CHECKER.name, "no messages");
     }
-    Opinion::of(CHECKER.name, format!("{messages} messages"), findings)
+    CheckResult::of(CHECKER.name, format!("{messages} messages"), findings)
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
     use crate::history::EventRecord;
 
     #[test]
     fn detects_an_anomaly() {
-        let event = EventRecord { at: 0, sent: true, kind: "INVITE".into(), again: false };
+        let event = EventRecord { at: 0, sent: true, kind: "INVITE".into(), retransmission: false };
         let entry = |anomalies: Vec<String>| EntryRecord {
             number: "1".into(),
             call_id: "c".into(),
@@ -48,7 +48,7 @@ mod tests {
             anomalies,
             events: vec![event.clone()],
         };
-        let with = |entry| check(&Forge::default().fact("callee-call", &entry).done()).verdict;
+        let with = |entry| check(&HistoryBuilder::default().fact("callee-call", &entry).done()).verdict;
         assert_eq!(with(entry(vec![])), Verdict::Valid);
         assert_eq!(with(entry(vec!["altered: BYE".into()])), Verdict::Invalid);
     }

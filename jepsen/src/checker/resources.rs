@@ -1,6 +1,6 @@
 //! Checks for memory and file descriptor leaks by comparing usage before and after the faults.
 
-use super::{Checker, Finding, Opinion};
+use super::{Checker, Finding, CheckResult};
 use crate::fact::Resources;
 use crate::history::History;
 
@@ -15,7 +15,7 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let all: Vec<_> = history.facts::<Resources>("resources").collect();
     let mut findings = Vec::new();
     let mut compared = 0;
@@ -23,18 +23,18 @@ fn check(history: &History) -> Opinion {
         let after = all.iter().find(|(_, it)| it.when == "after" && it.node == before.node);
         let Some((after_op, after)) = after else { continue };
         compared += 1;
-        for (what, was, is, slack) in [
+        for (detail, was, is, slack) in [
             ("KiB of memory", before.rss_kib, after.rss_kib, RSS_SLACK_KIB),
             ("file descriptors", before.fds, after.fds, FD_SLACK),
         ] {
             if is > was + slack {
-                let what = format!("node {}: {was} {what} before, {is} after", before.node);
-                findings.push(Finding::new(what, &[before_op, after_op]));
+                let detail = format!("node {}: {was} {detail} before, {is} after", before.node);
+                findings.push(Finding::new(detail, &[before_op, after_op]));
             }
         }
     }
     if compared == 0 {
-        return Opinion::idle(CHECKER.name, "no samples from before and after");
+        return CheckResult::idle(CHECKER.name, "no samples from before and after");
     }
     let worst = |of: fn(&Resources) -> u64, when: &str| {
         all.iter().filter(|(_, it)| it.when == when).map(|(_, it)| of(it)).max().unwrap_or(0)
@@ -46,13 +46,13 @@ fn check(history: &History) -> Opinion {
         worst(|it| it.fds, "before"),
         worst(|it| it.fds, "after"),
     );
-    Opinion::of(CHECKER.name, summary, findings)
+    CheckResult::of(CHECKER.name, summary, findings)
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
 
     #[test]
@@ -65,8 +65,8 @@ mod tests {
             calls: 0,
         };
         let with = |after: Resources| {
-            let forge = Forge::default().fact("resources", &at("before", 100_000, 50));
-            check(&forge.fact("resources", &after).done()).verdict
+            let builder = HistoryBuilder::default().fact("resources", &at("before", 100_000, 50));
+            check(&builder.fact("resources", &after).done()).verdict
         };
         assert_eq!(with(at("after", 110_000, 55)), Verdict::Valid);
         assert_eq!(with(at("after", 500_000, 55)), Verdict::Invalid);

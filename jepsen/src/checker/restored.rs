@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Checker, Finding, Opinion};
+use super::{Checker, Finding, CheckResult};
 use crate::fact::{AnsweredFact, BilledFact, RestoreFact};
 use crate::history::{History, HistoryOp};
 
@@ -14,10 +14,10 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let restores: Vec<RestoreFact> = history.facts("restore").map(|(_, fact)| fact).collect();
     if restores.is_empty() {
-        return Opinion::idle(CHECKER.name, "no restore");
+        return CheckResult::idle(CHECKER.name, "no restore");
     }
     let mut findings = Vec::new();
     let mut ids = BTreeSet::new();
@@ -45,8 +45,8 @@ fn check(history: &History) -> Opinion {
         if restores.iter().any(is_gone) {
             lost.push(call.number);
         } else {
-            let what = format!("{} was answered but not billed", call.number);
-            findings.push(Finding::new(what, &[op]));
+            let detail = format!("{} was answered but not billed", call.number);
+            findings.push(Finding::new(detail, &[op]));
         }
     }
     let summary = format!(
@@ -56,13 +56,13 @@ fn check(history: &History) -> Opinion {
         lost.len(),
         lost.join(" ")
     );
-    Opinion::of(CHECKER.name, summary, findings)
+    CheckResult::of(CHECKER.name, summary, findings)
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
 
     fn billed(id: &str, call: &str, number: &str, is_new: bool) -> BilledFact {
@@ -74,9 +74,9 @@ mod tests {
     fn verdict(answered: u64, bills: &[BilledFact]) -> Verdict {
         let restore = RestoreFact { saving: 100, restored: 200 };
         let call = AnsweredFact { number: "1".into(), placed: answered - 1, answered };
-        let forge = Forge::default().fact("restore", &restore).fact("answered", &call);
-        let forge = bills.iter().fold(forge, |forge, bill| forge.fact("billed", bill));
-        check(&forge.done()).verdict
+        let builder = HistoryBuilder::default().fact("restore", &restore).fact("answered", &call);
+        let builder = bills.iter().fold(builder, |builder, bill| builder.fact("billed", bill));
+        check(&builder.done()).verdict
     }
 
     #[test]
@@ -90,6 +90,6 @@ mod tests {
         assert_eq!(verdict(50, &[once.clone(), billed("2.0", "a", "1", false)]), Verdict::Valid);
         assert_eq!(verdict(50, &[once.clone(), billed("2.0", "b", "1", true)]), Verdict::Invalid);
         assert_eq!(verdict(50, &[once, billed("1.0", "c", "2", true)]), Verdict::Invalid);
-        assert_eq!(check(&Forge::default().done()).verdict, Verdict::Idle);
+        assert_eq!(check(&HistoryBuilder::default().done()).verdict, Verdict::Idle);
     }
 }

@@ -9,7 +9,7 @@ use holdline_cluster_tests::ua::UaRole;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::{Checker, Finding, Opinion, Verdict};
+use super::{Checker, Finding, CheckResult, Verdict};
 use crate::fact::{Inject, Limit};
 use crate::history::{History, HistoryOp, entries};
 
@@ -19,13 +19,13 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let Some((set, limit)) = history.facts::<Limit>("limit").next() else {
-        return Opinion::idle(CHECKER.name, "no limits");
+        return CheckResult::idle(CHECKER.name, "no limits");
     };
     let clocks = |inject: &Inject| inject.fault.starts_with("clock");
     if history.facts::<Inject>("inject").any(|(_, inject)| clocks(&inject)) {
-        return Opinion::idle(CHECKER.name, "CDR timestamps are unreliable under clock faults");
+        return CheckResult::idle(CHECKER.name, "CDR timestamps are unreliable under clock faults");
     }
     let of_class = |cdr: &CdrView| cdr.number().starts_with(&limit.prefix);
     let mut admitted: Vec<(u64, &HistoryOp)> = history
@@ -34,25 +34,25 @@ fn check(history: &History) -> Opinion {
         .filter_map(|(op, cdr)| Some((ms(&cdr.admitted_at)?, op)))
         .collect();
     admitted.sort_by_key(|(at, _)| *at);
-    let refused = entries(history, UaRole::Caller)
+    let rejected = entries(history, UaRole::Caller)
         .filter(|entry| entry.number.starts_with(&limit.prefix))
         .filter(|entry| entry.first(false, "503 INVITE").is_some())
         .count();
     let summary = format!("{} admitted, {rejected} rejected", admitted.len());
-    if admitted.is_empty() || refused == 0 {
+    if admitted.is_empty() || rejected == 0 {
         let summary = format!("{summary}: the limit was never reached");
         let verdict = Verdict::Unknown;
-        return Opinion { checker: CHECKER.name, verdict, summary, findings: Vec::new() };
+        return CheckResult { checker: CHECKER.name, verdict, summary, findings: Vec::new() };
     }
     let findings = worst(&limit, &admitted).map(|(excess, from, to)| {
         let span = to.0 - from.0;
-        let what = format!(
+        let detail = format!(
             "{excess} calls more than {}/s x {span} ms + {} were admitted within {span} ms",
             limit.rate, limit.burst
         );
-        Finding::new(what, &[set, from.1, to.1])
+        Finding::new(detail, &[set, from.1, to.1])
     });
-    Opinion::of(CHECKER.name, summary, findings.into_iter().collect())
+    CheckResult::of(CHECKER.name, summary, findings.into_iter().collect())
 }
 
 /// Maximum offset between two nodes' views of the limiter clock, caused by the latency of their
@@ -65,8 +65,8 @@ type Window<'a> = (u64, (u64, &'a HistoryOp), (u64, &'a HistoryOp));
 /// Returns the window that exceeds the limit by the most calls, if any does.
 fn worst<'a>(limit: &Limit, admitted: &[(u64, &'a HistoryOp)]) -> Option<Window<'a>> {
     let mut worst: Option<Window<'a>> = None;
-    for (place, from) in admitted.iter().enumerate() {
-        for (count, to) in (1_u64..).zip(admitted.iter().skip(place)) {
+    for (position, from) in admitted.iter().enumerate() {
+        for (count, to) in (1_u64..).zip(admitted.iter().skip(position)) {
             // Counted in thousandths of a call to avoid rounding.
             let allowed = limit.rate * (to.0 - from.0 + APART_MS) + limit.burst * 1_000;
             let excess = (count * 1_000).saturating_sub(allowed).div_ceil(1_000);
@@ -86,31 +86,31 @@ fn ms(text: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
     use crate::history::{EntryRecord, EventRecord};
 
-    fn forge(rate: u64, burst: u64, times_ms: &[u64]) -> Forge {
+    fn builder(rate: u64, burst: u64, times_ms: &[u64]) -> HistoryBuilder {
         let limit = Limit { prefix: "102".into(), rate, burst };
-        let mut forge = Forge::default().fact("limit", &limit);
-        let event = EventRecord { at: 1, sent: false, kind: "503 INVITE".into(), again: false };
-        let refused = EntryRecord {
+        let mut builder = HistoryBuilder::default().fact("limit", &limit);
+        let event = EventRecord { at: 1, sent: false, kind: "503 INVITE".into(), retransmission: false };
+        let rejected = EntryRecord {
             number: "102900".into(),
             call_id: "r".into(),
             over: true,
             anomalies: Vec::new(),
             events: vec![event],
         };
-        forge = forge.fact("caller-call", &refused);
-        for (place, at) in times_ms.iter().enumerate() {
+        builder = builder.fact("caller-call", &rejected);
+        for (position, at) in times_ms.iter().enumerate() {
             let started = format!("2026-01-01T00:00:{:02}.{:03}Z", at / 1_000, at % 1_000);
-            forge = forge.cdr_admitted(&format!("{place}.0"), &format!("102{place:03}"), &started);
+            builder = builder.cdr_admitted(&format!("{position}.0"), &format!("102{position:03}"), &started);
         }
-        forge
+        builder
     }
 
     fn verdict(rate: u64, burst: u64, times_ms: &[u64]) -> Verdict {
-        check(&forge(rate, burst, times_ms).done()).verdict
+        check(&builder(rate, burst, times_ms).done()).verdict
     }
 
     #[test]
@@ -129,26 +129,26 @@ mod tests {
     fn detects_a_refilled_bucket_and_reports_its_window() {
         let mut times: Vec<u64> = (0..10).collect();
         times.extend((0..10).map(|n| 3_000 + n));
-        let opinion = check(&forge(1, 10, &times).done());
-        assert_eq!(opinion.verdict, Verdict::Invalid);
-        let finding = &opinion.findings[0];
+        let result = check(&builder(1, 10, &times).done());
+        assert_eq!(result.verdict, Verdict::Invalid);
+        let finding = &result.findings[0];
         assert!(
-            finding.what.starts_with("7 calls more than 1/s x 3009 ms + 10"),
+            finding.detail.starts_with("7 calls more than 1/s x 3009 ms + 10"),
             "{}",
-            finding.what
+            finding.detail
         );
         assert_eq!(finding.lines.len(), 3);
     }
 
     #[test]
     fn ignores_other_classes_and_is_unknown_without_rejections() {
-        let free = forge(1, 1, &[0]).cdr("9.0", "101001", 10).cdr("9.1", "101002", 10).done();
+        let free = builder(1, 1, &[0]).cdr("9.0", "101001", 10).cdr("9.1", "101002", 10).done();
         assert_eq!(check(&free).verdict, Verdict::Valid);
         let limit = Limit { prefix: "102".into(), rate: 1, burst: 1 };
-        let calm = Forge::default().fact("limit", &limit).cdr("1.0", "102001", 10).done();
+        let calm = HistoryBuilder::default().fact("limit", &limit).cdr("1.0", "102001", 10).done();
         assert_eq!(check(&calm).verdict, Verdict::Unknown);
-        assert_eq!(check(&Forge::default().done()).verdict, Verdict::Idle);
-        let touched = forge(1, 1, &[0, 0]).inject(1, "clock-jump").done();
+        assert_eq!(check(&HistoryBuilder::default().done()).verdict, Verdict::Idle);
+        let touched = builder(1, 1, &[0, 0]).inject(1, "clock-jump").done();
         assert_eq!(check(&touched).verdict, Verdict::Idle);
     }
 }

@@ -13,12 +13,12 @@ pub(super) struct CheckArgs {
     html: Option<PathBuf>,
 }
 
-pub(super) fn carry_out(args: &CheckArgs) -> anyhow::Result<bool> {
+pub(super) fn execute(args: &CheckArgs) -> anyhow::Result<bool> {
     let history = history::read(&args.file)?;
-    let opinions = checker::check_all(&history);
-    print!("{}", report::text(&history, &opinions));
+    let results = checker::check_all(&history);
+    print!("{}", report::text(&history, &results));
     if let Some(html) = &args.html {
-        std::fs::write(html, report::html(&history, &opinions))?;
+        std::fs::write(html, report::html(&history, &results))?;
     }
-    Ok(checker::passed(&opinions))
+    Ok(checker::passed(&results))
 }

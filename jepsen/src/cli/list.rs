@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::io::Write as _;
 
-use jepsen::world::Place;
+use jepsen::world::Network;
 use jepsen::{checker, fault, workload};
 
 #[derive(Debug, clap::Args)]
@@ -13,19 +13,19 @@ pub(super) struct ListArgs {
     loopback: bool,
 }
 
-pub(super) fn carry_out(args: &ListArgs) -> anyhow::Result<bool> {
-    let place = Place::choose(jepsen::world::NODES, args.loopback);
+pub(super) fn execute(args: &ListArgs) -> anyhow::Result<bool> {
+    let network = Network::choose(jepsen::world::NODES, args.loopback);
     let mut text = String::new();
-    write(&mut text, &place)?;
+    write(&mut text, &network)?;
     // A closed pipe (`jepsen list | head`) is not an error.
     let _read_enough = std::io::stdout().write_all(text.as_bytes());
     Ok(true)
 }
 
-fn write(out: &mut String, place: &Place) -> std::fmt::Result {
-    match place {
-        Place::Lan(_) => writeln!(out, "Network: one namespace per node\n")?,
-        Place::Loopback { why } => writeln!(out, "Network: loopback addresses ({why})\n")?,
+fn write(out: &mut String, network: &Network) -> std::fmt::Result {
+    match network {
+        Network::Lan(_) => writeln!(out, "Network: one namespace per node\n")?,
+        Network::Loopback { why } => writeln!(out, "Network: loopback addresses ({why})\n")?,
     }
     writeln!(out, "Workloads (--workload NAME)")?;
     writeln!(out, "  {:22} calls in every phase, and a CDR consumer", "calls")?;
@@ -35,15 +35,16 @@ fn write(out: &mut String, place: &Place) -> std::fmt::Result {
         "  {:22} calls, and concurrent configuration changes",
         "configuration"
     )?;
+    writeln!(out, "  {:22} calls, and a rate-limited class under overload", "limits")?;
     writeln!(out, "  {:22} calls, and alarms delivered to a webhook", "alarms")?;
     let phases: Vec<&str> = workload::Kind::PHASES.iter().map(|kind| kind.phase).collect();
     writeln!(out, "\nCall phases that every fault hits: {}", phases.join(", "))?;
     writeln!(out, "(and admin writes, with --workload admin)\n")?;
     writeln!(out, "Faults (--fault NAME[,NAME...]; all: each fault in turn; mix: random faults)")?;
-    for choice in fault::all() {
-        match choice.available(place.word()) {
-            Ok(()) => writeln!(out, "  {:22} {}", choice.name, choice.about)?,
-            Err(why) => writeln!(out, "  {:22} SKIPPED: {why}", choice.name)?,
+    for spec in fault::all() {
+        match spec.available(network.word()) {
+            Ok(()) => writeln!(out, "  {:22} {}", spec.name, spec.about)?,
+            Err(why) => writeln!(out, "  {:22} SKIPPED: {why}", spec.name)?,
         }
     }
     writeln!(out, "\nCheckers")?;
@@ -51,7 +52,7 @@ fn write(out: &mut String, place: &Place) -> std::fmt::Result {
         writeln!(out, "  {:22} {}", checker.name, checker.about)?;
     }
     writeln!(out, "\nNot covered by this harness")?;
-    for (what, why) in fault::LEFT_OUT {
+    for (what, why) in fault::NOT_COVERED {
         writeln!(out, "  {what}: {why}")?;
     }
     Ok(())

@@ -14,7 +14,7 @@ pub(super) struct LossesArgs {
     out: PathBuf,
 }
 
-pub(super) fn carry_out(args: &LossesArgs) -> anyhow::Result<bool> {
+pub(super) fn execute(args: &LossesArgs) -> anyhow::Result<bool> {
     let histories: Result<Vec<_>, _> = args.files.iter().map(|file| history::read(file)).collect();
     let histories = histories?;
     std::fs::write(&args.out, report::losses(&histories.iter().collect::<Vec<_>>()))?;

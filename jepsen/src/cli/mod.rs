@@ -38,15 +38,15 @@ enum JepsenCommand {
 
 impl Args {
     /// Runs the command and returns whether it passed.
-    pub(crate) fn carry_out(self) -> anyhow::Result<bool> {
+    pub(crate) fn execute(self) -> anyhow::Result<bool> {
         match self.command {
-            JepsenCommand::Run(args) => run::carry_out(args),
-            JepsenCommand::Peer(args) => peer::carry_out(&args),
-            JepsenCommand::Restore(args) => restore::carry_out(&args),
-            JepsenCommand::List(args) => list::carry_out(&args),
-            JepsenCommand::Losses(args) => losses::carry_out(&args),
-            JepsenCommand::Mutants(args) => mutants::carry_out(&args),
-            JepsenCommand::Check(args) => check::carry_out(&args),
+            JepsenCommand::Run(args) => run::execute(args),
+            JepsenCommand::Peer(args) => peer::execute(&args),
+            JepsenCommand::Restore(args) => restore::execute(&args),
+            JepsenCommand::List(args) => list::execute(&args),
+            JepsenCommand::Losses(args) => losses::execute(&args),
+            JepsenCommand::Mutants(args) => mutants::execute(&args),
+            JepsenCommand::Check(args) => check::execute(&args),
         }
     }
 }

@@ -8,7 +8,7 @@ use comfy_table::Table;
 use jepsen::mutant::{ALL, Mutant};
 use serde_json::Value;
 
-use super::run::out_folder;
+use super::run::out_dir;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct MutantsArgs {
@@ -26,7 +26,7 @@ pub(super) struct MutantsArgs {
 const BUILD: &str =
     "cargo build --profile test -p holdline --features mutants --bin holdline-mutant";
 
-pub(super) fn carry_out(args: &MutantsArgs) -> anyhow::Result<bool> {
+pub(super) fn execute(args: &MutantsArgs) -> anyhow::Result<bool> {
     let own = std::env::current_exe()?;
     let switch = own.with_file_name("holdline-mutant");
     anyhow::ensure!(switch.is_file(), "{} does not exist; build it with: {BUILD}", switch.display());
@@ -37,17 +37,17 @@ pub(super) fn carry_out(args: &MutantsArgs) -> anyhow::Result<bool> {
         ALL.iter().filter(|it| args.only.is_empty() || args.only.iter().any(|n| n == it.name))
     {
         println!("jepsen: mutant {}", mutant.name);
-        let red = strike(&own, &switch, mutant, args.seed, true)?;
-        let caught = red.iter().any(|name| name == mutant.checker);
+        let failed = run_mutant(&own, &switch, mutant, args.seed, true)?;
+        let caught = failed.iter().any(|name| name == mutant.checker);
         all_caught &= caught;
         let control = if args.no_control {
             "not run".to_owned()
         } else {
-            let red = strike(&own, &switch, mutant, args.seed, false)?;
-            all_caught &= red.is_empty();
-            if red.is_empty() { "passed".to_owned() } else { format!("FAILED: {}", red.join(", ")) }
+            let failed = run_mutant(&own, &switch, mutant, args.seed, false)?;
+            all_caught &= failed.is_empty();
+            if failed.is_empty() { "passed".to_owned() } else { format!("FAILED: {}", failed.join(", ")) }
         };
-        let found = if caught { red.join(", ") } else { format!("NOT DETECTED: {}", red.join(", ")) };
+        let found = if caught { failed.join(", ") } else { format!("NOT DETECTED: {}", failed.join(", ")) };
         let (name, about, run, checker) = (mutant.name, mutant.about, mutant.run, mutant.checker);
         println!("jepsen: mutant {name}: {found}; control run: {control}");
         table.add_row([name, about, run, checker, &found, &control]);
@@ -58,7 +58,7 @@ pub(super) fn carry_out(args: &MutantsArgs) -> anyhow::Result<bool> {
 
 /// Runs the mutant's scenario with or without the bug, and returns the names of the checkers that
 /// failed.
-fn strike(
+fn run_mutant(
     own: &Path,
     switch: &Path,
     mutant: &Mutant,
@@ -66,13 +66,13 @@ fn strike(
     with: bool,
 ) -> anyhow::Result<Vec<String>> {
     let name = if with { mutant.name.to_owned() } else { format!("{}-control", mutant.name) };
-    let folder: PathBuf = out_folder().join("mutants").join(&name);
+    let dir: PathBuf = out_dir().join("mutants").join(&name);
     let mut command = Command::new(own);
     command
         .arg("run")
         .args(mutant.run.split(' '))
         .args(["--minutes", "0.1", "--seed", &seed.to_string(), "--out"])
-        .arg(&folder)
+        .arg(&dir)
         .env("HOLDLINE_BIN", switch)
         .env("HOLDLINE_MUTANT", if with { mutant.name } else { "none" });
     // The output is not shown; the history and reports are saved.
@@ -82,11 +82,11 @@ fn strike(
     let file = file.with_context(|| format!("{name} did not run: {text}"))?;
     let json = std::fs::read_to_string(Path::new(file).with_extension("json"))?;
     let json: Value = serde_json::from_str(&json)?;
-    let opinions = json.get("opinions").and_then(Value::as_array).cloned().unwrap_or_default();
-    let red = |opinion: &Value| {
-        let verdict = opinion.get("verdict")?.as_str()?;
-        let checker = opinion.get("checker")?.as_str()?;
+    let results = json.get("results").and_then(Value::as_array).cloned().unwrap_or_default();
+    let failed = |result: &Value| {
+        let verdict = result.get("verdict")?.as_str()?;
+        let checker = result.get("checker")?.as_str()?;
         matches!(verdict, "invalid" | "unknown").then(|| checker.to_owned())
     };
-    Ok(opinions.iter().filter_map(red).collect())
+    Ok(results.iter().filter_map(failed).collect())
 }

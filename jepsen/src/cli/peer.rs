@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use jepsen::runner;
-use jepsen::world::Place;
+use jepsen::world::Network;
 
-use super::run::{block_on, keep, out_folder};
+use super::run::{block_on, check_and_save, out_dir};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct PeerArgs {
@@ -20,17 +20,17 @@ pub(super) struct PeerArgs {
     out: Option<PathBuf>,
 }
 
-pub(super) fn carry_out(args: &PeerArgs) -> anyhow::Result<bool> {
-    let place = Place::choose(jepsen::world::NODES, false);
-    if let Place::Lan(lan) = &place {
+pub(super) fn execute(args: &PeerArgs) -> anyhow::Result<bool> {
+    let network = Network::choose(jepsen::world::NODES, false);
+    if let Network::Lan(lan) = &network {
         lan.enter("client")?;
     }
-    let mut say = |line: &str| println!("jepsen: {line}");
-    let outcome = block_on(runner::run_peer(place, args.kills, args.seed, &mut say));
+    let mut progress = |line: &str| println!("jepsen: {line}");
+    let outcome = block_on(runner::run_peer(network, args.kills, args.seed, &mut progress));
     match outcome {
         Ok(history) => {
-            let folder = args.out.clone().unwrap_or_else(out_folder);
-            keep(&folder, &format!("kamailio-{}", args.seed), &history)?;
+            let dir = args.out.clone().unwrap_or_else(out_dir);
+            check_and_save(&dir, &format!("kamailio-{}", args.seed), &history)?;
             // Calls that Kamailio loses do not fail this command.
             Ok(true)
         }

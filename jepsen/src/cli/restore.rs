@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use jepsen::world::Place;
+use jepsen::world::Network;
 use jepsen::{checker, runner};
 
-use super::run::{block_on, keep, out_folder};
+use super::run::{block_on, check_and_save, out_dir};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RestoreArgs {
@@ -20,11 +20,11 @@ pub(super) struct RestoreArgs {
     out: Option<PathBuf>,
 }
 
-pub(super) fn carry_out(args: &RestoreArgs) -> anyhow::Result<bool> {
-    let place = Place::choose(jepsen::world::NODES, true);
-    let mut say = |line: &str| println!("jepsen: {line}");
-    let history = block_on(runner::run_restore(place, args.restores, args.seed, &mut say))?;
-    let folder = args.out.clone().unwrap_or_else(out_folder);
-    let opinions = keep(&folder, &format!("restore-{}", args.seed), &history)?;
-    Ok(checker::passed(&opinions))
+pub(super) fn execute(args: &RestoreArgs) -> anyhow::Result<bool> {
+    let network = Network::choose(jepsen::world::NODES, true);
+    let mut progress = |line: &str| println!("jepsen: {line}");
+    let history = block_on(runner::run_restore(network, args.restores, args.seed, &mut progress))?;
+    let dir = args.out.clone().unwrap_or_else(out_dir);
+    let results = check_and_save(&dir, &format!("restore-{}", args.seed), &history)?;
+    Ok(checker::passed(&results))
 }

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use holdline_cluster_tests::cluster::SipTransport;
-use jepsen::checker::Opinion;
+use jepsen::checker::CheckResult;
 use jepsen::history::History;
 use jepsen::runner::{self, Plan, Request, Workload};
-use jepsen::world::Place;
+use jepsen::world::Network;
 use jepsen::{checker, history, report};
 
 #[derive(Debug, clap::Args)]
@@ -39,29 +39,29 @@ pub(super) struct RunArgs {
     out: Option<PathBuf>,
 }
 
-pub(super) fn carry_out(args: RunArgs) -> anyhow::Result<bool> {
-    let place = Place::choose(jepsen::world::NODES, args.loopback);
-    match &place {
+pub(super) fn execute(args: RunArgs) -> anyhow::Result<bool> {
+    let network = Network::choose(jepsen::world::NODES, args.loopback);
+    match &network {
         // Enter the namespace before any thread is spawned, so that all threads inherit it.
-        Place::Lan(lan) => lan.enter("client")?,
-        Place::Loopback { why } => println!(
+        Network::Lan(lan) => lan.enter("client")?,
+        Network::Loopback { why } => println!(
             "jepsen: running on loopback addresses ({why}): partitions, packet loss, delay, \
              bandwidth limits and gratuitous ARP are SKIPPED"
         ),
     }
     let RunArgs { workload, fault: faults, minutes, seed, rate, transport, .. } = args;
     let request = Request { workload, faults, minutes, seed, rate, transport };
-    let plan = Plan::make(&request, place.word())?;
-    for left_out in &plan.left_out {
-        println!("jepsen: SKIPPED: {left_out}");
+    let plan = Plan::make(&request, network.word())?;
+    for skipped in &plan.skipped {
+        println!("jepsen: SKIPPED: {skipped}");
     }
     println!("jepsen: {}", plan.command());
-    let mut say = |line: &str| println!("jepsen: {line}");
-    let history = block_on(runner::run(place, &plan, &mut say))?;
-    let folder = args.out.unwrap_or_else(out_folder);
+    let mut progress = |line: &str| println!("jepsen: {line}");
+    let history = block_on(runner::run(network, &plan, &mut progress))?;
+    let dir = args.out.unwrap_or_else(out_dir);
     let name = format!("{}-{}", request.faults.join("+"), plan.seed);
-    let opinions = keep(&folder, &name, &history)?;
-    Ok(checker::passed(&opinions))
+    let results = check_and_save(&dir, &name, &history)?;
+    Ok(checker::passed(&results))
 }
 
 /// Runs a future on a new runtime. Ctrl-C drops the future, which stops the nodes.
@@ -77,21 +77,21 @@ pub(super) fn block_on<T>(run: impl Future<Output = anyhow::Result<T>>) -> anyho
 }
 
 /// Returns the default directory for histories and reports.
-pub(super) fn out_folder() -> PathBuf {
+pub(super) fn out_dir() -> PathBuf {
     let target =
         std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| "target".into(), PathBuf::from);
     target.join("jepsen")
 }
 
 /// Checks a history, prints the results, and saves the history and its reports.
-pub(super) fn keep(folder: &Path, name: &str, history: &History) -> anyhow::Result<Vec<Opinion>> {
-    std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
-    let edn = folder.join(format!("{name}.edn"));
+pub(super) fn check_and_save(dir: &Path, name: &str, history: &History) -> anyhow::Result<Vec<CheckResult>> {
+    std::fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
+    let edn = dir.join(format!("{name}.edn"));
     history::write(&edn, history)?;
-    let opinions = checker::check_all(history);
-    std::fs::write(folder.join(format!("{name}.html")), report::html(history, &opinions))?;
-    std::fs::write(folder.join(format!("{name}.json")), report::json(history, &opinions))?;
-    print!("{}", report::text(history, &opinions));
+    let results = checker::check_all(history);
+    std::fs::write(dir.join(format!("{name}.html")), report::html(history, &results))?;
+    std::fs::write(dir.join(format!("{name}.json")), report::json(history, &results))?;
+    print!("{}", report::text(history, &results));
     println!("history: {} (and .html, .json)", edn.display());
-    Ok(opinions)
+    Ok(results)
 }

@@ -2,12 +2,12 @@
 
 use async_trait::async_trait;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::{Lan, Needs, World};
 
-pub(super) const CHOICE: Choice = Choice::new(
+pub(super) const SPEC: FaultSpec = FaultSpec::new(
     ("bandwidth", "limit a follower's inbound bandwidth to 256 kbit/s (tbf)"),
-    Aim::Follower,
+    TargetRole::Follower,
     &[Needs::Lan],
     6000,
     || Box::new(Bandwidth),
@@ -33,7 +33,7 @@ impl Fault for Bandwidth {
         tokio::time::sleep(std::time::Duration::from_secs(2)).await;
         let port = Lan::host_name(target.node);
         let text = world.hosts()?.tc(&format!("-s qdisc show dev {port}"))?;
-        let over = number_behind(&text, "overlimits", 1).unwrap_or(0);
+        let over = number_after(&text, "overlimits", 1).unwrap_or(0);
         Ok(Evidence::new(over > 0, format!("tbf throttled {over} packets in 2 s")))
     }
 
@@ -44,7 +44,7 @@ impl Fault for Bandwidth {
 }
 
 /// Parses the number that is `offset` words after `word`.
-fn number_behind(text: &str, word: &str, behind: usize) -> Option<u64> {
+fn number_after(text: &str, word: &str, offset: usize) -> Option<u64> {
     let mut words = text.split_whitespace().skip_while(|other| *other != word);
-    words.nth(behind)?.trim_matches(|c: char| !c.is_ascii_digit()).parse().ok()
+    words.nth(offset)?.trim_matches(|c: char| !c.is_ascii_digit()).parse().ok()
 }

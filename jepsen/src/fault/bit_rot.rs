@@ -6,21 +6,21 @@ use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::World;
 
-pub(super) const CHOICE: Choice = Choice::new(
+pub(super) const SPEC: FaultSpec = FaultSpec::new(
     ("bit-rot", "corrupt one byte in each log and table file of a stopped node"),
-    Aim::Any,
+    TargetRole::Any,
     &[],
     3000,
-    || Box::new(BitRot { rotten: Vec::new(), refused: false }),
+    || Box::new(BitRot { corrupted: Vec::new(), exited: false }),
 );
 
 #[derive(Debug)]
 struct BitRot {
-    rotten: Vec<PathBuf>,
-    refused: bool,
+    corrupted: Vec<PathBuf>,
+    exited: bool,
 }
 
 #[async_trait]
@@ -30,7 +30,7 @@ impl Fault for BitRot {
         let data_dir = world.cluster.node(target.node)?.data_dir.clone();
         for path in files(&data_dir)? {
             if flip(&path)? {
-                self.rotten.push(path);
+                self.corrupted.push(path);
             }
         }
         world.cluster.restart(target.node)?;
@@ -43,17 +43,17 @@ impl Fault for BitRot {
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
         tokio::time::sleep(std::time::Duration::from_secs(2)).await;
-        self.refused = world.reap(target.node).await?;
-        let what =
-            format!("{} files corrupted; the node exited: {}", self.rotten.len(), self.refused);
-        Ok(Evidence::new(!self.rotten.is_empty(), what))
+        self.exited = world.reap(target.node).await?;
+        let detail =
+            format!("{} files corrupted; the node exited: {}", self.corrupted.len(), self.exited);
+        Ok(Evidence::new(!self.corrupted.is_empty(), detail))
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         // A node that kept running has since rewritten its files, so flipping the bytes again would
         // corrupt them.
-        if self.refused || world.reap(target.node).await? {
-            for path in &self.rotten {
+        if self.exited || world.reap(target.node).await? {
+            for path in &self.corrupted {
                 flip(path)?;
             }
         }
@@ -71,9 +71,9 @@ fn flip(path: &Path) -> anyhow::Result<bool> {
     Ok(true)
 }
 
-fn files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
+fn files(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         if path.is_dir() {
             found.extend(files(&path)?);

@@ -3,24 +3,24 @@
 
 use async_trait::async_trait;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget, clocks};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget, clocks};
 use crate::world::{Needs, World};
 
-pub(super) const CHOICES: [Choice; 2] = [
-    choice(
+pub(super) const SPECS: [FaultSpec; 2] = [
+    spec(
         "clock-at-restart",
         "restart a follower that owns the calls with its clock 2 hours ahead",
-        Aim::Follower,
+        TargetRole::Follower,
     ),
-    choice(
+    spec(
         "clock-at-restart-leader",
         "restart the leader, which owns the calls, with its clock 2 hours ahead",
-        Aim::Leader,
+        TargetRole::Leader,
     ),
 ];
 
-const fn choice(name: &'static str, about: &'static str, aim: Aim) -> Choice {
-    Choice::new((name, about), aim, &[Needs::Clocks], 8_000, || Box::new(WrongStart))
+const fn spec(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
+    FaultSpec::new((name, about), role, &[Needs::Clocks], 8_000, || Box::new(WrongStart))
 }
 
 const AHEAD_MS: i64 = 7_200_000;
@@ -47,8 +47,8 @@ impl Fault for WrongStart {
         let seen: u64 = String::from_utf8_lossy(&output.stdout).trim().parse().unwrap_or(0);
         let ahead = seen.saturating_sub(std::time::UNIX_EPOCH.elapsed()?.as_secs());
         let runs = world.cluster.node(target.node)?.started();
-        let what = format!("restarted: {runs}; its clock is {ahead} s ahead");
-        Ok(Evidence::new(runs && ahead > 7_000, what))
+        let detail = format!("restarted: {runs}; its clock is {ahead} s ahead");
+        Ok(Evidence::new(runs && ahead > 7_000, detail))
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {

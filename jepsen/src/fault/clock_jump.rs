@@ -2,12 +2,12 @@
 
 use async_trait::async_trait;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::{Needs, World};
 
-pub(super) const CHOICE: Choice = Choice::new(
+pub(super) const SPEC: FaultSpec = FaultSpec::new(
     ("clock-jump", "step the call owner's wall clock one hour ahead, then back"),
-    Aim::Any,
+    TargetRole::Any,
     &[Needs::FakeTime],
     4000,
     || Box::new(Jump),
@@ -39,9 +39,9 @@ impl Fault for Jump {
         let real = std::time::UNIX_EPOCH.elapsed()?.as_secs();
         let preloaded = preloaded(world, target.node)?;
         let ahead = faked.saturating_sub(real);
-        let what =
+        let detail =
             format!("libfaketime loaded: {preloaded}; the clock is {ahead} s ahead");
-        Ok(Evidence::new(preloaded && ahead > 3000, what))
+        Ok(Evidence::new(preloaded && ahead > 3000, detail))
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {

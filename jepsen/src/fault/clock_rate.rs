@@ -3,15 +3,15 @@
 
 use async_trait::async_trait;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::{Needs, World};
 
-pub(super) const CHOICE: Choice = Choice::new(
+pub(super) const SPEC: FaultSpec = FaultSpec::new(
     (
         "clock-rate",
         "restart the call owner with clocks that run 10 % fast",
     ),
-    Aim::Follower,
+    TargetRole::Follower,
     &[Needs::FakeTime],
     6000,
     || Box::new(ClockRate { env: Vec::new() }),
@@ -50,9 +50,9 @@ impl Fault for ClockRate {
         let preloaded = super::clock_jump::preloaded(world, target.node)?;
         let pid = world.cluster.node(target.node)?.pid().unwrap_or_default();
         let environ = std::fs::read(format!("/proc/{pid}/environ"))?;
-        let told = String::from_utf8_lossy(&environ).contains("FAKETIME=+0 x1.1");
-        let what = format!("libfaketime loaded: {preloaded}; rate set to 1.1: {told}");
-        Ok(Evidence::new(preloaded && told, what))
+        let rate_set = String::from_utf8_lossy(&environ).contains("FAKETIME=+0 x1.1");
+        let detail = format!("libfaketime loaded: {preloaded}; rate set to 1.1: {rate_set}");
+        Ok(Evidence::new(preloaded && rate_set, detail))
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {

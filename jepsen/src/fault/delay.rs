@@ -16,12 +16,12 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
 use tokio::time::Instant;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::{Lan, Needs, World, run};
 
-pub(super) const CHOICE: Choice = Choice::new(
+pub(super) const SPEC: FaultSpec = FaultSpec::new(
     ("delay", "delay packets between all nodes by 40 ± 5 ms, with reordering"),
-    Aim::Any,
+    TargetRole::Any,
     &[Needs::Lan, Needs::Queue],
     8000,
     || Box::new(Delay::default()),
@@ -48,21 +48,21 @@ struct Delay {
 impl Fault for Delay {
     async fn inject(&mut self, world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
         let lan = world.hosts()?;
-        let (tell, told) = std::sync::mpsc::sync_channel(1);
+        let (ready_tx, ready_rx) = std::sync::mpsc::sync_channel(1);
         let bridge = std::fs::File::open(format!("/run/netns/{}", lan.namespace("bridge")))?;
         let (stop, held) = (Arc::clone(&self.stop), Arc::clone(&self.held));
         let work = move || match open(bridge) {
             Ok(queue) => {
                 // Signal that the queue is bound, so that the iptables rules can be added.
-                let _waits = tell.send(Ok(()));
+                let _waits = ready_tx.send(Ok(()));
                 hold(queue, &stop, &held);
             }
             Err(error) => {
-                let _waits = tell.send(Err(error));
+                let _waits = ready_tx.send(Err(error));
             }
         };
         self.thread = Some(std::thread::Builder::new().name("delay".into()).spawn(work)?);
-        told.recv()??;
+        ready_rx.recv()??;
         for from in world.ids() {
             for to in world.ids().filter(|to| *to != from) {
                 let (from, to) = (Lan::host_name(from), Lan::host_name(to));

@@ -4,12 +4,12 @@ use std::io::Write as _;
 
 use async_trait::async_trait;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::{Needs, World};
 
-pub(super) const CHOICE: Choice = Choice::new(
+pub(super) const SPEC: FaultSpec = FaultSpec::new(
     ("disk-full", "fill the call owner's disk completely"),
-    Aim::Any,
+    TargetRole::Any,
     &[Needs::Disk],
     4000,
     || Box::new(Full),
@@ -43,12 +43,12 @@ impl Fault for Full {
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
         let Some(disk) = world.disks.get(&target.node) else { anyhow::bail!("the node has no dedicated file system") };
-        let refused = std::fs::write(disk.path().join("more"), vec![1; 1 << 16]);
-        let full = refused.is_err_and(|error| error.kind() == std::io::ErrorKind::StorageFull);
+        let write = std::fs::write(disk.path().join("more"), vec![1; 1 << 16]);
+        let full = write.is_err_and(|error| error.kind() == std::io::ErrorKind::StorageFull);
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         let dead = world.reap(target.node).await?;
-        let what = format!("ENOSPC: {full}; the process exited: {dead}");
-        Ok(Evidence::new(full, what))
+        let detail = format!("ENOSPC: {full}; the process exited: {dead}");
+        Ok(Evidence::new(full, detail))
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {

@@ -2,12 +2,12 @@
 
 use async_trait::async_trait;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::World;
 
-pub(super) const CHOICE: Choice = Choice::new(
+pub(super) const SPEC: FaultSpec = FaultSpec::new(
     ("drain", "drain the call owner, then undrain it"),
-    Aim::Any,
+    TargetRole::Any,
     &[],
     3000,
     || Box::new(Drain),

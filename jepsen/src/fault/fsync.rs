@@ -4,38 +4,38 @@ use std::path::PathBuf;
 
 use async_trait::async_trait;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::{Needs, World};
 
-pub(super) const CHOICES: [Choice; 5] = [
-    Choice::new(
+pub(super) const SPECS: [FaultSpec; 5] = [
+    FaultSpec::new(
         ("fsync-error", "fail every fsync of the call owner with EIO; the node must stop"),
-        Aim::Any,
+        TargetRole::Any,
         &[Needs::Shim],
         4000,
         || Box::new(Fsync { order: "error", dies: true }),
     ),
-    Choice::new(
+    FaultSpec::new(
         ("fsync-delay-leader", "delay every fsync of the leader by 80 ms"),
-        Aim::Leader,
+        TargetRole::Leader,
         &[Needs::Shim],
         5000,
         || Box::new(Fsync { order: "delay 80", dies: false }),
     ),
-    Choice::new(
+    FaultSpec::new(
         ("fsync-delay-follower", "delay every fsync of a follower by 200 ms"),
-        Aim::Follower,
+        TargetRole::Follower,
         &[Needs::Shim],
         5000,
         || Box::new(Fsync { order: "delay 200", dies: false }),
     ),
-    hangs("disk-hangs", "block every fsync of a follower that owns the calls", Aim::Follower),
-    hangs("disk-hangs-leader", "block every fsync of the leader, which owns the calls", Aim::Leader),
+    hangs("fsync-hang", "block every fsync of a follower that owns the calls", TargetRole::Follower),
+    hangs("fsync-hang-leader", "block every fsync of the leader, which owns the calls", TargetRole::Leader),
 ];
 
-const fn hangs(name: &'static str, about: &'static str, aim: Aim) -> Choice {
+const fn hangs(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
     let make = || -> Box<dyn Fault> { Box::new(Fsync { order: "hang", dies: false }) };
-    Choice::new((name, about), aim, &[Needs::Shim], 8_000, make)
+    FaultSpec::new((name, about), role, &[Needs::Shim], 8_000, make)
 }
 
 #[derive(Debug)]
@@ -70,12 +70,12 @@ impl Fault for Fsync {
         loop {
             let done = std::fs::metadata(&count).map_or(0, |meta| meta.len());
             let dead = world.reap(target.node).await?;
-            let what = format!("{done} fsync calls intercepted; the process exited: {dead}");
+            let detail = format!("{done} fsync calls intercepted; the process exited: {dead}");
             if done > 0 && (dead || !self.dies) {
-                return Ok(Evidence::new(true, what));
+                return Ok(Evidence::new(true, detail));
             }
             if tokio::time::Instant::now() > limit {
-                return Ok(Evidence::new(false, what));
+                return Ok(Evidence::new(false, detail));
             }
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }

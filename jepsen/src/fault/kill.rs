@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::{Lan, Needs, Rule, World};
 
 /// Downtime that exceeds the SIP transaction timeout of 64 × T1.
@@ -12,29 +12,29 @@ const MUTE: std::time::Duration = std::time::Duration::from_millis(400);
 /// Downtime before the node is restarted.
 const DEAD_MS: u64 = 4000;
 
-pub(super) const CHOICES: [Choice; 6] = [
-    choice("kill-leader", "kill the leader, which owns the calls", Aim::Leader),
-    choice("kill-follower", "kill a follower that owns the calls", Aim::Follower),
-    choice("kill-bystander", "kill a node that owns none of the targeted calls", Aim::Bystander),
-    Choice::new(
+pub(super) const SPECS: [FaultSpec; 6] = [
+    spec("kill-leader", "kill the leader, which owns the calls", TargetRole::Leader),
+    spec("kill-follower", "kill a follower that owns the calls", TargetRole::Follower),
+    spec("kill-bystander", "kill a node that owns none of the targeted calls", TargetRole::Bystander),
+    FaultSpec::new(
         ("kill-long", "kill the leader for longer than the SIP transaction timeout"),
-        Aim::Leader,
+        TargetRole::Leader,
         &[],
         LONG_DEAD_MS,
         || Box::new(Kill { pid: None, mute: false }),
     ),
-    Choice::new(
-        ("mute-kill", "drop the call owner's SIP output for 0.4 s, then kill it"),
-        Aim::Any,
+    FaultSpec::new(
+        ("drop-then-kill", "drop the call owner's SIP output for 0.4 s, then kill it"),
+        TargetRole::Any,
         &[Needs::Lan],
         DEAD_MS,
         || Box::new(Kill { pid: None, mute: true }),
     ),
-    choice("kill-random", "kill a random node that owns the calls", Aim::Any),
+    spec("kill-random", "kill a random node that owns the calls", TargetRole::Any),
 ];
 
-const fn choice(name: &'static str, about: &'static str, aim: Aim) -> Choice {
-    Choice::new((name, about), aim, &[], DEAD_MS, || Box::new(Kill { pid: None, mute: false }))
+const fn spec(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
+    FaultSpec::new((name, about), role, &[], DEAD_MS, || Box::new(Kill { pid: None, mute: false }))
 }
 
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl Fault for Kill {
         }
     }
 
-    async fn go_on(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
+    async fn proceed(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         if self.mute {
             tokio::time::sleep(MUTE).await;
             world.cluster.kill(target.node)?;
@@ -76,7 +76,7 @@ impl Fault for Kill {
             return Ok(Evidence::new(false, format!("process {pid} still exists")));
         }
         let moved = super::slots_moved(world, target.node, MOVE_LIMIT).await;
-        Ok(Evidence::new(moved.took_effect, format!("the process exited; {}", moved.what)))
+        Ok(Evidence::new(moved.took_effect, format!("the process exited; {}", moved.detail)))
     }
 
     async fn heal(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {

@@ -2,12 +2,12 @@
 
 use async_trait::async_trait;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::{Lan, Needs, Rule, World};
 
-pub(super) const CHOICE: Choice = Choice::new(
-    ("loss", "drop 5 % of the packets between all hosts"),
-    Aim::Any,
+pub(super) const SPEC: FaultSpec = FaultSpec::new(
+    ("packet-loss", "drop 5 % of the packets between all hosts"),
+    TargetRole::Any,
     &[Needs::Lan],
     8000,
     || Box::new(Loss { before: 0 }),

@@ -6,21 +6,21 @@ mod bit_rot;
 mod clock_at_restart;
 mod clock_jump;
 mod clock_rate;
-mod cut;
+mod partition;
 mod delay;
 mod disk_full;
 mod drain;
 mod fsync;
 mod kill;
-mod left_behind;
+mod stale_virtual_ip;
 mod loss;
-mod machine_paused;
-mod majority;
-mod origins;
+mod vm_pause;
+mod quorum_loss;
+mod clock_offsets;
 mod pause;
 mod power;
 mod rolling;
-mod set_back;
+mod rollback;
 mod unplugged;
 
 use std::time::Duration;
@@ -33,7 +33,7 @@ use crate::world::{Needs, World};
 
 /// Selects the node that a fault targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Aim {
+pub enum TargetRole {
     /// The Raft leader. The targeted calls are placed through it, so it owns them.
     Leader,
     /// A follower, which owns the targeted calls.
@@ -58,7 +58,7 @@ pub struct FaultTarget {
 pub struct Evidence {
     pub took_effect: bool,
     /// The observation that supports `took_effect`.
-    pub what: String,
+    pub detail: String,
 }
 
 /// A fault. The runner calls the methods in the order in which they are declared.
@@ -69,7 +69,7 @@ pub trait Fault: Send {
 
     /// Performs the fault's second step, if any. The runner sends SIP requests between the two
     /// steps.
-    async fn go_on(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
+    async fn proceed(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
         Ok(())
     }
 
@@ -86,36 +86,36 @@ pub trait Fault: Send {
 
 /// The description and constructor of a fault.
 #[derive(Clone, Copy)]
-pub struct Choice {
+pub struct FaultSpec {
     /// The name used with `--fault`.
     pub name: &'static str,
     /// The description shown by `jepsen list`.
     pub about: &'static str,
-    pub aim: Aim,
+    pub role: TargetRole,
     pub needs: &'static [Needs],
     /// The minimum time between injection and healing.
     pub lasts: Duration,
     /// The fault changes the setup of the whole run, so `all` and `mix` exclude it.
-    pub alone: bool,
+    pub standalone: bool,
     make: fn() -> Box<dyn Fault>,
 }
 
-impl std::fmt::Debug for Choice {
+impl std::fmt::Debug for FaultSpec {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Choice").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("FaultSpec").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
-impl Choice {
+impl FaultSpec {
     const fn new(
         (name, about): (&'static str, &'static str),
-        aim: Aim,
+        role: TargetRole,
         needs: &'static [Needs],
         lasts_ms: u64,
         make: fn() -> Box<dyn Fault>,
     ) -> Self {
         let lasts = Duration::from_millis(lasts_ms);
-        Self { name, about, aim, needs, lasts, alone: false, make }
+        Self { name, about, role, needs, lasts, standalone: false, make }
     }
 
     /// Creates the fault without injecting it.
@@ -128,36 +128,36 @@ impl Choice {
     ///
     /// # Errors
     /// Describes the first unmet requirement.
-    pub fn available(&self, place: &str) -> Result<(), String> {
-        self.needs.iter().try_for_each(|need| need.available(place))
+    pub fn available(&self, network: &str) -> Result<(), String> {
+        self.needs.iter().try_for_each(|need| need.available(network))
     }
 }
 
 /// Returns all faults.
 #[must_use]
-pub fn all() -> Vec<Choice> {
+pub fn all() -> Vec<FaultSpec> {
     [
-        kill::CHOICES.as_slice(),
-        &[pause::CHOICE_LEADER, pause::CHOICE_FOLLOWER],
-        majority::CHOICES.as_slice(),
-        cut::CHOICES.as_slice(),
-        &[loss::CHOICE, delay::CHOICE, bandwidth::CHOICE],
-        &[clock_jump::CHOICE, clock_rate::CHOICE, origins::CHOICE],
-        clock_at_restart::CHOICES.as_slice(),
-        machine_paused::CHOICES.as_slice(),
-        &[left_behind::CHOICE],
-        set_back::CHOICES.as_slice(),
-        unplugged::CHOICES.as_slice(),
-        power::CHOICES.as_slice(),
-        fsync::CHOICES.as_slice(),
-        &[disk_full::CHOICE, bit_rot::CHOICE],
-        &[rolling::CHOICE, drain::CHOICE],
+        kill::SPECS.as_slice(),
+        &[pause::SPEC_LEADER, pause::SPEC_FOLLOWER],
+        quorum_loss::SPECS.as_slice(),
+        partition::SPECS.as_slice(),
+        &[loss::SPEC, delay::SPEC, bandwidth::SPEC],
+        &[clock_jump::SPEC, clock_rate::SPEC, clock_offsets::SPEC],
+        clock_at_restart::SPECS.as_slice(),
+        vm_pause::SPECS.as_slice(),
+        &[stale_virtual_ip::SPEC],
+        rollback::SPECS.as_slice(),
+        unplugged::SPECS.as_slice(),
+        power::SPECS.as_slice(),
+        fsync::SPECS.as_slice(),
+        &[disk_full::SPEC, bit_rot::SPEC],
+        &[rolling::SPEC, drain::SPEC],
     ]
     .concat()
 }
 
 /// What this harness does not cover, and where it is tested instead. Reports include this list.
-pub const LEFT_OUT: [(&str, &str); 5] = [
+pub const NOT_COVERED: [(&str, &str); 5] = [
     (
         "membership changes",
         "cluster-tests/harness/tests/membership.rs changes membership under load, without faults",
@@ -176,13 +176,13 @@ pub const LEFT_OUT: [(&str, &str); 5] = [
 
 /// Looks up a fault by name.
 #[must_use]
-pub fn by_name(name: &str) -> Option<Choice> {
-    all().into_iter().find(|choice| choice.name == name)
+pub fn by_name(name: &str) -> Option<FaultSpec> {
+    all().into_iter().find(|spec| spec.name == name)
 }
 
 impl Evidence {
-    fn new(took_effect: bool, what: impl Into<String>) -> Self {
-        Self { took_effect, what: what.into() }
+    fn new(took_effect: bool, detail: impl Into<String>) -> Self {
+        Self { took_effect, detail: detail.into() }
     }
 }
 
@@ -202,8 +202,8 @@ async fn slots_moved(world: &World, node: u64, limit: Duration) -> Evidence {
             let Ok(slots) = admin.slots().await else { continue };
             let left = slots.iter().filter(|slot| slot.owner == node).count();
             if left == 0 {
-                let what = format!("node {node} owns no slots after {:?}", start.elapsed());
-                return Evidence::new(true, what);
+                let detail = format!("node {node} owns no slots after {:?}", start.elapsed());
+                return Evidence::new(true, detail);
             }
         }
         if start.elapsed() > limit {

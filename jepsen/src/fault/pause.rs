@@ -3,24 +3,24 @@
 use async_trait::async_trait;
 
 use super::kill::MOVE_LIMIT;
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::World;
 
 /// The duration of the pause, which exceeds the lease.
-const ASLEEP_MS: u64 = 3000;
+const PAUSE_MS: u64 = 3000;
 
-pub(super) const CHOICE_LEADER: Choice = Choice::new(
+pub(super) const SPEC_LEADER: FaultSpec = FaultSpec::new(
     ("pause-leader", "pause the leader, which owns the calls (SIGSTOP, then SIGCONT)"),
-    Aim::Leader,
+    TargetRole::Leader,
     &[],
-    ASLEEP_MS,
+    PAUSE_MS,
     || Box::new(Pause),
 );
-pub(super) const CHOICE_FOLLOWER: Choice = Choice::new(
+pub(super) const SPEC_FOLLOWER: FaultSpec = FaultSpec::new(
     ("pause-follower", "pause a follower that owns the calls (SIGSTOP, then SIGCONT)"),
-    Aim::Follower,
+    TargetRole::Follower,
     &[],
-    ASLEEP_MS,
+    PAUSE_MS,
     || Box::new(Pause),
 );
 
@@ -38,10 +38,10 @@ impl Fault for Pause {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        let asleep = world.cluster.node(target.node)?.is_paused()?;
+        let stopped = world.cluster.node(target.node)?.is_paused()?;
         let moved = super::slots_moved(world, target.node, MOVE_LIMIT).await;
-        let what = format!("process stopped: {asleep}; {}", moved.what);
-        Ok(Evidence::new(asleep && moved.took_effect, what))
+        let detail = format!("process stopped: {stopped}; {}", moved.detail);
+        Ok(Evidence::new(stopped && moved.took_effect, detail))
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::World;
 
-pub(super) const CHOICE: Choice = Choice::new(
+pub(super) const SPEC: FaultSpec = FaultSpec::new(
     ("rolling-restart", "restart the nodes one at a time (SIGTERM)"),
-    Aim::Any,
+    TargetRole::Any,
     &[],
     500,
     || Box::new(Rolling { restarted: Vec::new() }),

@@ -4,28 +4,28 @@
 use async_trait::async_trait;
 
 use super::kill::MOVE_LIMIT;
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::{Lan, Needs, World};
 
-pub(super) const CHOICES: [Choice; 2] = [
-    choice(
+pub(super) const SPECS: [FaultSpec; 2] = [
+    spec(
         "sip-interface-down",
         "take down the SIP link of a follower that owns the calls",
-        Aim::Follower,
+        TargetRole::Follower,
     ),
-    choice(
+    spec(
         "sip-interface-down-leader",
         "take down the SIP link of the leader, which owns the calls",
-        Aim::Leader,
+        TargetRole::Leader,
     ),
 ];
 
-const fn choice(name: &'static str, about: &'static str, aim: Aim) -> Choice {
+const fn spec(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
     let make = || -> Box<dyn Fault> { Box::new(Unplugged) };
     // Other faults need cluster traffic on the SIP network, so this one cannot be mixed with them.
-    Choice {
-        alone: true,
-        ..Choice::new((name, about), aim, &[Needs::Lan, Needs::Apart], 6_000, make)
+    FaultSpec {
+        standalone: true,
+        ..FaultSpec::new((name, about), role, &[Needs::Lan, Needs::SeparateNetworks], 6_000, make)
     }
 }
 
@@ -54,8 +54,8 @@ impl Fault for Unplugged {
         let links = world.hosts()?.ip(&Lan::host_name(target.node), "link show eth0")?;
         let moved = super::slots_moved(world, target.node, MOVE_LIMIT).await;
         let is_down = links.contains("NO-CARRIER");
-        let what = format!("no carrier: {is_down}; {}", moved.what);
-        Ok(Evidence::new(is_down && moved.took_effect, what))
+        let detail = format!("no carrier: {is_down}; {}", moved.detail);
+        Ok(Evidence::new(is_down && moved.took_effect, detail))
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {

@@ -6,7 +6,7 @@
 mod parse;
 mod print;
 
-pub use parse::{EdnFault, parse};
+pub use parse::{EdnError, parse};
 pub use print::text;
 
 use serde::Serialize;

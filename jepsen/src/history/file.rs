@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::History;
-use super::edn::{self, EdnFault};
+use super::edn::{self, EdnError};
 use super::op::{HistoryOp, NotAnOp};
 
 /// A history cannot be read or written.
@@ -18,18 +18,18 @@ pub enum HistoryError {
         cause: io::Error,
     },
     /// A line is not valid EDN.
-    #[error("line {line}: {fault}")]
+    #[error("line {line}: {cause}")]
     Edn {
         /// The line number, starting at 1.
         line: usize,
-        fault: EdnFault,
+        cause: EdnError,
     },
     /// A line is valid EDN but not an operation.
-    #[error("line {line}: {fault}")]
+    #[error("line {line}: {cause}")]
     Op {
         /// The line number, starting at 1.
         line: usize,
-        fault: NotAnOp,
+        cause: NotAnOp,
     },
 }
 
@@ -58,9 +58,9 @@ pub fn read(path: &Path) -> Result<History, HistoryError> {
         if line.trim().is_empty() {
             continue;
         }
-        let value = edn::parse(line).map_err(|fault| HistoryError::Edn { line: number, fault })?;
+        let value = edn::parse(line).map_err(|cause| HistoryError::Edn { line: number, cause })?;
         let op = HistoryOp::from_edn(&value)
-            .map_err(|fault| HistoryError::Op { line: number, fault })?;
+            .map_err(|cause| HistoryError::Op { line: number, cause })?;
         ops.push(op);
     }
     Ok(History { ops })
@@ -97,8 +97,8 @@ mod tests {
     proptest! {
         #[test]
         fn a_history_file_round_trips(ops in prop::collection::vec(ops(), 0..20)) {
-            let folder = tempfile::tempdir().unwrap();
-            let path = folder.path().join("history.edn");
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("history.edn");
             let history = History { ops };
             write(&path, &history).unwrap();
             prop_assert_eq!(read(&path).unwrap(), history);
@@ -107,8 +107,8 @@ mod tests {
 
     #[test]
     fn an_error_names_the_line() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("history.edn");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("history.edn");
         std::fs::write(&path, "\n{:type :ok}\n").unwrap();
         let error = read(&path).unwrap_err().to_string();
         assert!(error.contains("line 2"), "{error}");

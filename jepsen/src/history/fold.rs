@@ -33,7 +33,7 @@ pub fn pairs<'a>(history: &'a History, fs: &[&str]) -> Vec<Pair<'a>> {
                 open.insert(process, pairs.len());
                 pairs.push(Pair { invoke: op, end: None });
             }
-        } else if let Some(pair) = open.remove(&process).and_then(|place| pairs.get_mut(place)) {
+        } else if let Some(pair) = open.remove(&process).and_then(|position| pairs.get_mut(position)) {
             pair.end = Some(op);
         }
     }

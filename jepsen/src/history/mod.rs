@@ -13,14 +13,14 @@ mod file;
 mod fold;
 mod op;
 mod recorder;
-mod witness;
+mod agent_ledger;
 
 pub use file::{HistoryError, read, write};
 pub use fold::{Pair, pairs};
 pub use op::{HistoryOp, OpType, Process};
 pub use recorder::Recorder;
-pub use witness::{
-    EntryRecord, EventRecord, StrayRecord, entries, kind_text, ledger, word as witness_word,
+pub use agent_ledger::{
+    EntryRecord, EventRecord, StrayRecord, entries, kind_text, ledger, word as ledger_fact_name,
 };
 
 use serde::de::DeserializeOwned;

@@ -71,7 +71,7 @@ impl HistoryOp {
         let key = |name: &str| Value::Keyword(name.into());
         let number = |number: u64| Value::Int(i64::try_from(number).unwrap_or(i64::MAX));
         let process = match &self.process {
-            Process::Client(place) => number(*place),
+            Process::Client(position) => number(*position),
             Process::Named(name) => key(name),
         };
         let mut map = vec![

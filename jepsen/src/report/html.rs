@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use super::summary::word;
 use super::svg::{escape, timeline};
-use crate::checker::{self, Opinion, Verdict};
+use crate::checker::{self, CheckResult, Verdict};
 use crate::fact::{Effect, Inject, Run};
 use crate::history::{History, HistoryOp, edn};
 
@@ -27,17 +27,17 @@ pre{background:#f6f6f6;padding:8px;overflow-x:auto;white-space:pre-wrap;word-bre
 
 /// Renders the HTML report.
 #[must_use]
-pub fn html(history: &History, opinions: &[Opinion]) -> String {
+pub fn html(history: &History, results: &[CheckResult]) -> String {
     let mut out = String::new();
     // Writing to a string cannot fail.
-    let _infallible = write(&mut out, history, opinions);
+    let _infallible = write(&mut out, history, results);
     out
 }
 
-fn write(out: &mut String, history: &History, opinions: &[Opinion]) -> std::fmt::Result {
+fn write(out: &mut String, history: &History, results: &[CheckResult]) -> std::fmt::Result {
     let run = Run::of(history).unwrap_or_default();
     let (class, verdict) =
-        if checker::passed(opinions) { ("ok", "passed") } else { ("bad", "failed") };
+        if checker::passed(results) { ("ok", "passed") } else { ("bad", "failed") };
     writeln!(out, "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\">")?;
     writeln!(out, "<title>Jepsen run, seed {}</title><style>{STYLE}</style>", run.seed)?;
     writeln!(
@@ -66,16 +66,16 @@ fn write(out: &mut String, history: &History, opinions: &[Opinion]) -> std::fmt:
          show each node's share of the slots. Each dot is a call, plotted by start time and \
          time to final response; red dots appear in a finding.</p>"
     )?;
-    out.push_str(&timeline(history, opinions));
+    out.push_str(&timeline(history, results));
     faults(out, history)?;
     losses(out, history)?;
-    verdicts(out, history, opinions)?;
+    verdicts(out, history, results)?;
     writeln!(out, "<h2>Skipped</h2><ul>")?;
-    for what in &run.left_out {
-        writeln!(out, "<li>{}</li>", escape(what))?;
+    for detail in &run.skipped {
+        writeln!(out, "<li>{}</li>", escape(detail))?;
     }
-    for (what, why) in crate::fault::LEFT_OUT {
-        writeln!(out, "<li>{}: {}</li>", escape(what), escape(why))?;
+    for (detail, why) in crate::fault::NOT_COVERED {
+        writeln!(out, "<li>{}: {}</li>", escape(detail), escape(why))?;
     }
     writeln!(out, "</ul></html>")
 }
@@ -106,6 +106,7 @@ fn faults(out: &mut String, history: &History) -> std::fmt::Result {
 }
 
 fn losses(out: &mut String, history: &History) -> std::fmt::Result {
+    let transport = escape(&Run::of(history).unwrap_or_default().transport);
     writeln!(
         out,
         "<h2>Lost calls by fault, phase and \
@@ -128,19 +129,19 @@ fn losses(out: &mut String, history: &History) -> std::fmt::Result {
     writeln!(out, "</table>")
 }
 
-fn verdicts(out: &mut String, history: &History, opinions: &[Opinion]) -> std::fmt::Result {
+fn verdicts(out: &mut String, history: &History, results: &[CheckResult]) -> std::fmt::Result {
     writeln!(out, "<h2>Checkers</h2><table>")?;
-    for opinion in opinions {
-        let word = word(opinion.verdict).to_lowercase();
+    for result in results {
+        let word = word(result.verdict).to_lowercase();
         writeln!(
             out,
             "<tr><td><b>{}</b></td><td class=\"{word}\">{word}</td><td>{}",
-            opinion.checker,
-            escape(&opinion.summary)
+            result.checker,
+            escape(&result.summary)
         )?;
-        if opinion.verdict != Verdict::Valid {
-            for finding in opinion.findings.iter().take(FINDINGS) {
-                writeln!(out, "<details><summary>{}</summary><pre>", escape(&finding.what))?;
+        if result.verdict != Verdict::Valid {
+            for finding in result.findings.iter().take(FINDINGS) {
+                writeln!(out, "<details><summary>{}</summary><pre>", escape(&finding.detail))?;
                 for op in
                     finding.lines.iter().take(LINES).filter_map(|line| line_of(history, *line))
                 {
@@ -149,8 +150,8 @@ fn verdicts(out: &mut String, history: &History, opinions: &[Opinion]) -> std::f
                 }
                 writeln!(out, "</pre></details>")?;
             }
-            if opinion.findings.len() > FINDINGS {
-                writeln!(out, "<p>… and {} more</p>", opinion.findings.len() - FINDINGS)?;
+            if result.findings.len() > FINDINGS {
+                writeln!(out, "<p>… and {} more</p>", result.findings.len() - FINDINGS)?;
             }
         }
         writeln!(out, "</td></tr>")?;

@@ -21,12 +21,12 @@ pub fn losses(histories: &[&History]) -> String {
 
 fn write(out: &mut String, histories: &[&History]) -> std::fmt::Result {
     let mut table = LossTable::new();
-    let mut left_out = BTreeSet::new();
+    let mut skipped = BTreeSet::new();
     writeln!(out, "\n## Runs\n")?;
     for history in histories {
         let run = Run::of(history).unwrap_or_default();
-        let opinions = checker::check_all(history);
-        let passed = if checker::passed(&opinions) { "passed" } else { "FAILED" };
+        let results = checker::check_all(history);
+        let passed = if checker::passed(&results) { "passed" } else { "FAILED" };
         let (started, commit, world) = (&run.started, &run.commit, &run.world);
         writeln!(
             out,
@@ -34,7 +34,7 @@ fn write(out: &mut String, histories: &[&History]) -> std::fmt::Result {
             run.system
         )?;
         writeln!(out, "  `{}`", run.command)?;
-        left_out.extend(run.left_out.iter().cloned());
+        skipped.extend(run.skipped.iter().cloned());
         let system = format!("{}, {}", run.system, run.transport.to_uppercase());
         for ((fault, phase), cell) in checker::losses(history) {
             let all = table.entry((system.clone(), fault, phase)).or_default();
@@ -49,15 +49,15 @@ fn write(out: &mut String, histories: &[&History]) -> std::fmt::Result {
     for system in systems {
         section(out, &table, system)?;
     }
-    if !left_out.is_empty() {
+    if !skipped.is_empty() {
         writeln!(out, "\n## Skipped in these runs\n")?;
-        for what in left_out {
-            writeln!(out, "- {what}")?;
+        for detail in skipped {
+            writeln!(out, "- {detail}")?;
         }
     }
     writeln!(out, "\n## Not covered by this harness\n")?;
-    for (what, why) in crate::fault::LEFT_OUT {
-        writeln!(out, "- {what}: {why}")?;
+    for (detail, why) in crate::fault::NOT_COVERED {
+        writeln!(out, "- {detail}: {why}")?;
     }
     Ok(())
 }
@@ -82,16 +82,16 @@ fn section(out: &mut String, table: &LossTable, system: &str) -> std::fmt::Resul
                 Some(cell) => write!(out, " {} / {} |", cell.lost, cell.calls)?,
                 None => write!(out, " – |")?,
             }
-            for (what, count) in table.get(&key).into_iter().flat_map(|cell| &cell.why) {
-                *why.entry(what).or_default() += count;
+            for (detail, count) in table.get(&key).into_iter().flat_map(|cell| &cell.why) {
+                *why.entry(detail).or_default() += count;
             }
         }
         writeln!(out)?;
     }
     if !why.is_empty() {
         writeln!(out, "\nReasons:\n")?;
-        for (what, count) in why {
-            writeln!(out, "- {what}: {count}")?;
+        for (detail, count) in why {
+            writeln!(out, "- {detail}: {count}")?;
         }
     }
     Ok(())

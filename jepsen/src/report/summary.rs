@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::json;
 
-use crate::checker::{self, Opinion, Verdict};
+use crate::checker::{self, CheckResult, Verdict};
 use crate::fact::Run;
 use crate::history::History;
 
@@ -13,29 +13,29 @@ const SHOWN: usize = 8;
 
 /// Renders the text report.
 #[must_use]
-pub fn text(history: &History, opinions: &[Opinion]) -> String {
+pub fn text(history: &History, results: &[CheckResult]) -> String {
     let mut out = String::new();
     // Writing to a string cannot fail.
-    let _infallible = write(&mut out, history, opinions);
+    let _infallible = write(&mut out, history, results);
     out
 }
 
-fn write(out: &mut String, history: &History, opinions: &[Opinion]) -> std::fmt::Result {
-    for opinion in opinions {
-        let (name, summary) = (opinion.checker, &opinion.summary);
-        writeln!(out, "{:8} {name:13} {summary}", word(opinion.verdict))?;
-        for finding in opinion.findings.iter().take(SHOWN) {
-            writeln!(out, "           - {} (lines {:?})", finding.what, finding.lines)?;
+fn write(out: &mut String, history: &History, results: &[CheckResult]) -> std::fmt::Result {
+    for result in results {
+        let (name, summary) = (result.checker, &result.summary);
+        writeln!(out, "{:8} {name:13} {summary}", word(result.verdict))?;
+        for finding in result.findings.iter().take(SHOWN) {
+            writeln!(out, "           - {} (lines {:?})", finding.detail, finding.lines)?;
         }
-        if opinion.findings.len() > SHOWN {
-            writeln!(out, "           - … and {} more", opinion.findings.len() - SHOWN)?;
+        if result.findings.len() > SHOWN {
+            writeln!(out, "           - … and {} more", result.findings.len() - SHOWN)?;
         }
     }
     let run = Run::of(history).unwrap_or_default();
-    for what in &run.left_out {
-        writeln!(out, "SKIPPED {what}")?;
+    for detail in &run.skipped {
+        writeln!(out, "SKIPPED {detail}")?;
     }
-    let passed = if checker::passed(opinions) { "PASSED" } else { "FAILED" };
+    let passed = if checker::passed(results) { "PASSED" } else { "FAILED" };
     writeln!(out, "{passed}: {} history entries, seed {}: {}", history.ops.len(), run.seed, run.command)
 }
 
@@ -51,28 +51,29 @@ pub(super) const fn word(verdict: Verdict) -> &'static str {
 
 /// Renders the JSON report.
 #[must_use]
-pub fn json(history: &History, opinions: &[Opinion]) -> String {
-    let opinion = |opinion: &Opinion| {
+pub fn json(history: &History, results: &[CheckResult]) -> String {
+    let result = |result: &CheckResult| {
         let finding =
-            |finding: &checker::Finding| json!({"what": finding.what, "lines": finding.lines});
+            |finding: &checker::Finding| json!({"detail": finding.detail, "lines": finding.lines});
         json!({
-            "checker": opinion.checker,
-            "verdict": word(opinion.verdict).to_lowercase(),
-            "summary": opinion.summary,
-            "findings": opinion.findings.iter().map(finding).collect::<Vec<_>>(),
+            "checker": result.checker,
+            "verdict": word(result.verdict).to_lowercase(),
+            "summary": result.summary,
+            "findings": result.findings.iter().map(finding).collect::<Vec<_>>(),
         })
     };
+    let transport = Run::of(history).unwrap_or_default().transport;
     let losses = checker::losses(history);
     let loss = |((fault, phase), cell): (&(String, String), &checker::Losses)| {
         json!({
-            "fault": fault, "phase": phase, "transport": "udp",
+            "fault": fault, "phase": phase, "transport": transport,
             "calls": cell.calls, "lost": cell.lost, "why": cell.why,
         })
     };
     let document = json!({
-        "passed": checker::passed(opinions),
+        "passed": checker::passed(results),
         "run": Run::of(history),
-        "opinions": opinions.iter().map(opinion).collect::<Vec<_>>(),
+        "results": results.iter().map(result).collect::<Vec<_>>(),
         "losses": losses.iter().map(loss).collect::<Vec<_>>(),
     });
     format!("{document:#}\n")

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use holdline_cluster_tests::ua::UaRole;
 
 use super::ms;
-use crate::checker::Opinion;
+use crate::checker::CheckResult;
 use crate::fact::{Converged, Heal, Inject, Slots};
 use crate::history::{EntryRecord, History, entries};
 
@@ -37,27 +37,27 @@ struct SvgSpan {
 
 /// Renders the timeline.
 #[must_use]
-pub(super) fn timeline(history: &History, opinions: &[Opinion]) -> String {
+pub(super) fn timeline(history: &History, results: &[CheckResult]) -> String {
     let end = history.ops.iter().map(|op| ms(op.time)).max().unwrap_or(1).max(1);
     let mut out = String::new();
     // Writing to a string cannot fail.
-    let _infallible = draw(&mut out, history, opinions, end);
+    let _infallible = draw(&mut out, history, results, end);
     out
 }
 
-fn draw(out: &mut String, history: &History, opinions: &[Opinion], end: u64) -> std::fmt::Result {
+fn draw(out: &mut String, history: &History, results: &[CheckResult], end: u64) -> std::fmt::Result {
     let x = |at: u64| LEFT + at * PLOT / end;
     writeln!(
         out,
         "<svg viewBox=\"0 0 {WIDTH} {HEIGHT}\" width=\"100%\" role=\"img\" font-size=\"11\">"
     )?;
     let spans = spans(history, end);
-    for (place, span) in spans.iter().enumerate() {
+    for (position, span) in spans.iter().enumerate() {
         let (from, to, back) = (x(span.from), x(span.to).max(x(span.from) + 2), x(span.back));
         let name = escape(&span.name);
         // The table below the timeline maps numbers to names.
-        let label = if spans.len() > NAMED { (place + 1).to_string() } else { name.clone() };
-        let y = FAULTS_TOP + 14 * (place as u64 % 2);
+        let label = if spans.len() > NAMED { (position + 1).to_string() } else { name.clone() };
+        let y = FAULTS_TOP + 14 * (position as u64 % 2);
         writeln!(
             out,
             "<rect x=\"{from}\" y=\"{FAULTS_TOP}\" width=\"{}\" height=\"{}\" fill=\"{FAULT}\" opacity=\"0.14\"/>",
@@ -80,7 +80,7 @@ fn draw(out: &mut String, history: &History, opinions: &[Opinion], end: u64) -> 
         )?;
     }
     owners(out, history, end, &x)?;
-    calls(out, history, opinions, &x)?;
+    calls(out, history, results, &x)?;
     for second in (0..=end / 1000).step_by(usize::try_from((end / 12_000).max(1)).unwrap_or(1)) {
         let at = x(second * 1000);
         let bottom = CALLS_TOP + CALLS_HEIGHT;
@@ -119,9 +119,9 @@ fn owners(
         history.facts::<Slots>("slots").map(|(op, slots)| (ms(op.time), slots)).collect();
     let total = seen.iter().map(|(_, it)| it.slots.len() as u64).max().unwrap_or(1).max(1);
     let nodes: BTreeSet<u64> = seen.iter().map(|(_, it)| it.node).collect();
-    for (place, node) in nodes.iter().enumerate() {
-        let y = OWNERS_TOP + OWNER_HEIGHT * place as u64;
-        let colour = NODES.get(place % NODES.len()).copied().unwrap_or("#888");
+    for (position, node) in nodes.iter().enumerate() {
+        let y = OWNERS_TOP + OWNER_HEIGHT * position as u64;
+        let color = NODES.get(position % NODES.len()).copied().unwrap_or("#888");
         writeln!(out, "<text x=\"4\" y=\"{}\" fill=\"#444\">node {node}</text>", y + 12)?;
         let mut newest = 0;
         let mut steps: Vec<(u64, u64)> = Vec::new();
@@ -134,14 +134,14 @@ fn owners(
                 steps.push((*at, own));
             }
         }
-        for (place, (from, own)) in steps.iter().enumerate() {
-            let to = steps.get(place + 1).map_or(end, |next| next.0);
+        for (position, (from, own)) in steps.iter().enumerate() {
+            let to = steps.get(position + 1).map_or(end, |next| next.0);
             let (left, width) = (x(*from), x(to).saturating_sub(x(*from)));
             if width > 0 && *own > 0 {
                 let opacity = 20 + 80 * own / total;
                 writeln!(
                     out,
-                    "<rect x=\"{left}\" y=\"{y}\" width=\"{width}\" height=\"{}\" fill=\"{colour}\" opacity=\"{}.{:02}\"><title>node {node}: {own} of {total} slots from {from} to {to} ms</title></rect>",
+                    "<rect x=\"{left}\" y=\"{y}\" width=\"{width}\" height=\"{}\" fill=\"{color}\" opacity=\"{}.{:02}\"><title>node {node}: {own} of {total} slots from {from} to {to} ms</title></rect>",
                     OWNER_HEIGHT - 4,
                     opacity / 100,
                     opacity % 100
@@ -156,13 +156,13 @@ fn owners(
 fn calls(
     out: &mut String,
     history: &History,
-    opinions: &[Opinion],
+    results: &[CheckResult],
     x: &impl Fn(u64) -> u64,
 ) -> std::fmt::Result {
-    let blamed: BTreeSet<u64> = opinions
+    let blamed: BTreeSet<u64> = results
         .iter()
-        .filter(|opinion| opinion.checker != "effect")
-        .flat_map(|opinion| opinion.findings.iter().flat_map(|finding| finding.lines.clone()))
+        .filter(|result| result.checker != "effect")
+        .flat_map(|result| result.findings.iter().flat_map(|finding| finding.lines.clone()))
         .collect();
     let numbers: BTreeSet<String> = history
         .facts::<EntryRecord>("caller-call")
@@ -172,7 +172,7 @@ fn calls(
     for decade in 0..=DECADES {
         let y = CALLS_TOP + CALLS_HEIGHT - CALLS_HEIGHT * decade / DECADES;
         let label = ["1 ms", "10 ms", "100 ms", "1 s", "10 s", "100 s"];
-        let label = usize::try_from(decade).ok().and_then(|place| label.get(place)).unwrap_or(&"");
+        let label = usize::try_from(decade).ok().and_then(|position| label.get(position)).unwrap_or(&"");
         writeln!(
             out,
             "<path d=\"M{LEFT} {y}h{PLOT}\" stroke=\"#ddd\"/><text x=\"4\" y=\"{}\" fill=\"#444\">{label}</text>",
@@ -188,12 +188,12 @@ fn calls(
         let took = answered.map_or(100_000_000, |at| at.saturating_sub(placed) / 1000).max(1000);
         let y = CALLS_TOP + CALLS_HEIGHT - height(took);
         let bad = numbers.contains(&entry.number);
-        let (radius, colour) = if bad { (5, "#d00000") } else { (2, "#30518c") };
+        let (radius, color) = if bad { (5, "#d00000") } else { (2, "#30518c") };
         let number = escape(&entry.number);
         let words = answered.map_or("never".to_owned(), |_| format!("{} ms", took / 1000));
         writeln!(
             out,
-            "<circle cx=\"{}\" cy=\"{y}\" r=\"{radius}\" fill=\"{colour}\" opacity=\"0.7\"><title>call {number}: {words}</title></circle>",
+            "<circle cx=\"{}\" cy=\"{y}\" r=\"{radius}\" fill=\"{color}\" opacity=\"0.7\"><title>call {number}: {words}</title></circle>",
             x(ms(placed))
         )?;
     }

@@ -4,8 +4,8 @@
 mod peer;
 mod plan;
 mod restore;
-mod salvo;
-mod strike;
+mod target_calls;
+mod nemesis;
 
 pub use peer::{PeerMissing, run_peer};
 pub use plan::{Plan, PlanError, RATE, Request, Workload};
@@ -28,9 +28,9 @@ use crate::fact::Converged;
 use crate::history::{History, Recorder};
 use crate::workload::{
     ADMINISTRATORS, Calls, Kind, ProbeWorkload, Registers, administer, consume,
-    final_states, limit, page, resources, storm,
+    final_states, limit, run_alarms, resources, storm,
 };
-use crate::world::{DRAINED, Needs, Place, World};
+use crate::world::{DRAINED, Needs, Network, World};
 
 /// Time limit for the cluster to recover fully.
 const CONVERGE_LIMIT: Duration = Duration::from_secs(60);
@@ -46,7 +46,7 @@ const FRESH: usize = 12;
 const SAME_LIMIT: Duration = Duration::from_secs(20);
 
 /// A callback for progress messages.
-pub type Say<'a> = &'a mut (dyn FnMut(&str) + Send);
+pub type Progress<'a> = &'a mut (dyn FnMut(&str) + Send);
 
 /// The state of a run in progress.
 struct Run<'a> {
@@ -55,7 +55,7 @@ struct Run<'a> {
     calls: Arc<Calls>,
     registers: Arc<Registers>,
     rng: SplitMix64,
-    say: Say<'a>,
+    progress: Progress<'a>,
 }
 
 /// Executes a plan. The calling thread must be in the client's network namespace.
@@ -63,26 +63,26 @@ struct Run<'a> {
 /// # Errors
 /// Fails if the cluster or the user agents cannot be started. Later errors are recorded in the
 /// history.
-pub async fn run(place: Place, plan: &Plan, say: Say<'_>) -> anyhow::Result<History> {
+pub async fn run(network: Network, plan: &Plan, progress: Progress<'_>) -> anyhow::Result<History> {
     let recorder = Recorder::default();
-    recorder.fact("run", "run", &plan.fact(place.word()));
+    recorder.fact("run", "run", &plan.fact(network.word()));
     let mut needs: Vec<Needs> = plan.faults.iter().flat_map(|f| f.needs).copied().collect();
     needs.dedup();
-    say(&format!("starting {} nodes ({})", crate::world::NODES, place.word()));
+    progress(&format!("starting {} nodes ({})", crate::world::NODES, network.word()));
     let world =
-        World::open(place, &needs, plan.request.transport, plan.seed, recorder.clone()).await?;
+        World::open(network, &needs, plan.request.transport, plan.seed, recorder.clone()).await?;
     let calls = Arc::new(Calls::new(Arc::clone(&world.agents), recorder.clone()).await?);
     let registers = Registers::new(world.admins(), recorder.clone());
     let rng = SplitMix64::seed_from_u64(plan.seed);
-    let mut run = Run { plan, world, calls, registers, rng, say };
-    let outcome = run.carry_out().await;
+    let mut run = Run { plan, world, calls, registers, rng, progress };
+    let outcome = run.execute().await;
     // Keep the history of an aborted run for diagnosis.
     if let Err(error) = &outcome {
         let fact = Converged { after: None, ok: false, ms: 0, missing: format!("{error:#}") };
         recorder.fact("run", "converged", &fact);
         run.calls.give_up();
-        run.calls.testify();
-        (run.say)(&format!("run aborted: {error:#}"));
+        run.calls.record_ledgers();
+        (run.progress)(&format!("run aborted: {error:#}"));
     }
     let history = recorder.history();
     // Show the nodes' logs unless the run passed.
@@ -91,7 +91,7 @@ pub async fn run(place: Place, plan: &Plan, say: Say<'_>) -> anyhow::Result<Hist
 }
 
 impl Run<'_> {
-    async fn carry_out(&mut self) -> anyhow::Result<()> {
+    async fn execute(&mut self) -> anyhow::Result<()> {
         let recorder = self.world.recorder.clone();
         let mut observers = JoinSet::new();
         for (node, admin) in self.world.admins() {
@@ -130,11 +130,11 @@ impl Run<'_> {
         tokio::time::sleep(WARM_UP).await;
         resources(&mut self.world, "before").await;
 
-        for (id, choice) in (1..).zip(self.plan.faults.clone()) {
+        for (id, spec) in (1..).zip(self.plan.faults.clone()) {
             let began = Instant::now();
-            self.strike(id, choice)
+            self.run_fault(id, spec)
                 .await
-                .with_context(|| format!("fault {id}, {}", choice.name))?;
+                .with_context(|| format!("fault {id}, {}", spec.name))?;
             // Leave a quarter of the time free of faults. Skip the pause after the last fault, so
             // that the final state is read before tombstones expire.
             if id < self.plan.faults.len() as u64 {
@@ -142,7 +142,7 @@ impl Run<'_> {
             }
         }
 
-        (self.say)("all faults healed; waiting for calls to end");
+        (self.progress)("all faults healed; waiting for calls to end");
         traffic.abort_all();
         self.converged(None).await;
         self.fresh().await?;
@@ -152,11 +152,11 @@ impl Run<'_> {
         observers.abort_all();
         no_more.send_replace(true);
         if tokio::time::timeout(END_LIMIT, consumer.join_all()).await.is_err() {
-            (self.say)("the CDR or alarm consumer did not finish in time");
+            (self.progress)("the CDR or alarm consumer did not finish in time");
         }
         resources(&mut self.world, "after").await;
         final_states(&self.world, SAME_LIMIT).await?;
-        self.calls.testify();
+        self.calls.record_ledgers();
         Ok(())
     }
 
@@ -164,7 +164,7 @@ impl Run<'_> {
     fn pager(&mut self, last: watch::Receiver<bool>) -> impl Future<Output = ()> + use<> {
         let at = (self.world.cluster.site().callee().ip(), 8080).into();
         let paged =
-            page(at, self.world.admins(), self.world.recorder.clone(), self.rng.fork(), last);
+            run_alarms(at, self.world.admins(), self.world.recorder.clone(), self.rng.fork(), last);
         async move {
             if let Err(error) = paged.await {
                 eprintln!("jepsen: the alarms workload failed: {error:#}");
@@ -183,13 +183,13 @@ impl Run<'_> {
         // A drain that timed out may have taken effect late.
         while back.missing.ends_with(DRAINED) && start.elapsed() < CONVERGE_LIMIT {
             if let Err(error) = self.registers.clear(CLEAR_LIMIT).await {
-                (self.say)(&error);
+                (self.progress)(&error);
             }
             back = self.world.converge(CONVERGE_LIMIT).await;
         }
         let ms = u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
         if !back.ok {
-            (self.say)(&format!("not converged after {ms} ms: {}", back.missing));
+            (self.progress)(&format!("not converged after {ms} ms: {}", back.missing));
         }
         let fact = Converged { after, ok: back.ok, ms, missing: back.missing };
         self.world.recorder.fact("nemesis", "converged", &fact);

@@ -20,12 +20,12 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::plan::{RATE, commit, now};
-use super::salvo::{Half, Salvo};
-use super::{END_LIMIT, FRESH, Say, WARM_UP, background};
+use super::target_calls::{Half, TargetCalls};
+use super::{END_LIMIT, FRESH, Progress, WARM_UP, background};
 use crate::fact::{Effect, Heal, Inject, Run};
 use crate::history::{History, Recorder};
 use crate::workload::{Calls, Kind};
-use crate::world::{Agents, Lan, NODES, Place, has};
+use crate::world::{Agents, Lan, NODES, Network, has};
 
 /// The delay between a kill and the move of the virtual IP.
 const MOVE_AFTER: Duration = Duration::from_millis(300);
@@ -50,7 +50,7 @@ pub enum PeerMissing {
 struct Nodes {
     // Declared first, so that the processes are dropped before their namespaces.
     children: Vec<Option<Child>>,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     site: Site,
     lan: Lan,
 }
@@ -60,15 +60,15 @@ struct Nodes {
 /// # Errors
 /// Returns [`PeerMissing`] if Kamailio cannot run here, or the error that aborted the run.
 pub async fn run_peer(
-    place: Place,
+    network: Network,
     kills: u64,
     seed: u64,
-    say: Say<'_>,
+    progress: Progress<'_>,
 ) -> anyhow::Result<History> {
     if !has("kamailio") {
         return Err(PeerMissing::NotInstalled.into());
     }
-    let Place::Lan(lan) = place else { return Err(PeerMissing::NoHosts.into()) };
+    let Network::Lan(lan) = network else { return Err(PeerMissing::NoHosts.into()) };
     let recorder = Recorder::default();
     recorder.fact("run", "run", &fact(kills, seed));
     let mut nodes = Nodes::start(lan)?;
@@ -88,8 +88,8 @@ pub async fn run_peer(
     tokio::time::sleep(WARM_UP).await;
     for id in 1..=kills {
         let node = rng.random_range(1..=NODES);
-        say(&format!("fault {id} of {kills}: kill (kamailio {node})"));
-        nodes.strike(id, node, &calls, &recorder, &mut rng).await?;
+        progress(&format!("fault {id} of {kills}: kill (kamailio {node})"));
+        nodes.run_fault(id, node, &calls, &recorder, &mut rng).await?;
         tokio::time::sleep(DEAD / 3).await;
     }
     traffic.abort_all();
@@ -101,7 +101,7 @@ pub async fn run_peer(
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     calls.give_up();
-    calls.testify();
+    calls.record_ledgers();
     Ok(recorder.history())
 }
 
@@ -126,9 +126,9 @@ impl Nodes {
     fn start(lan: Lan) -> anyhow::Result<Self> {
         let (network, control) = Lan::networks();
         let site = Site::made(network, control);
-        let folder = tempfile::Builder::new().prefix("jepsen-kamailio-").tempdir()?;
+        let dir = tempfile::Builder::new().prefix("jepsen-kamailio-").tempdir()?;
         let children = (0..NODES).map(|_| None).collect();
-        let mut nodes = Self { children, folder, site, lan };
+        let mut nodes = Self { children, dir, site, lan };
         for id in 1..=NODES {
             let host = Lan::host_name(id);
             let namespace = nodes.lan.namespace(&host);
@@ -141,16 +141,16 @@ impl Nodes {
         Ok(nodes)
     }
 
-    fn address(&self, what: &str, id: u64) -> String {
-        format!("address {what} {}/32 dev eth0", self.site.node(id, SIP_PORT).ip())
+    fn address(&self, action: &str, id: u64) -> String {
+        format!("address {action} {}/32 dev eth0", self.site.node(id, SIP_PORT).ip())
     }
 
     fn config(&self, id: u64) -> anyhow::Result<PathBuf> {
         let mut text = CONFIG.to_owned();
         let first = if id == 1 { 2 } else { 1 };
-        for place in 1..=NODES {
-            let ip = self.site.node(place, SIP_PORT).ip().to_string();
-            text = text.replace(&format!("VIP{place}"), &ip);
+        for index in 1..=NODES {
+            let ip = self.site.node(index, SIP_PORT).ip().to_string();
+            text = text.replace(&format!("VIP{index}"), &ip);
         }
         for (word, ip) in [
             ("OWN", self.site.node(id, 0).ip()),
@@ -164,19 +164,19 @@ impl Nodes {
             };
             text = text.lines().map(replaced).collect::<Vec<_>>().join("\n");
         }
-        let path = self.folder.path().join(format!("kamailio-{id}.cfg"));
+        let path = self.dir.path().join(format!("kamailio-{id}.cfg"));
         std::fs::write(&path, text + "\n")?;
         Ok(path)
     }
 
     fn launch(&mut self, id: u64) -> anyhow::Result<()> {
         let config = self.config(id)?;
-        let run = self.folder.path().join(format!("run-{id}"));
+        let run = self.dir.path().join(format!("run-{id}"));
         std::fs::create_dir_all(&run)?;
         let log = std::fs::File::options().create(true).append(true).open(run.join("log"))?;
         let wrapper = self.lan.wrapper(id);
-        let (program, args) = wrapper.split_first().context("the wrapper command is empty")?;
-        let child = Command::new(program)
+        let (executable, args) = wrapper.split_first().context("the wrapper command is empty")?;
+        let child = Command::new(executable)
             .args(args)
             .args(["kamailio", "-DD", "-f"])
             .arg(config)
@@ -189,15 +189,15 @@ impl Nodes {
             .stderr(log)
             .spawn()
             .context("kamailio")?;
-        let place = usize::try_from(id - 1)?;
-        *self.children.get_mut(place).context("no such node")? = Some(child);
+        let index = usize::try_from(id - 1)?;
+        *self.children.get_mut(index).context("no such node")? = Some(child);
         Ok(())
     }
 
     /// Kills all processes of a node and returns their ids.
     fn kill(&mut self, id: u64) -> anyhow::Result<Vec<u32>> {
-        let place = usize::try_from(id - 1)?;
-        let Some(mut child) = self.children.get_mut(place).and_then(Option::take) else {
+        let index = usize::try_from(id - 1)?;
+        let Some(mut child) = self.children.get_mut(index).and_then(Option::take) else {
             anyhow::bail!("kamailio {id} is not running");
         };
         let family = family(child.id());
@@ -211,7 +211,7 @@ impl Nodes {
         Ok(family)
     }
 
-    async fn strike(
+    async fn run_fault(
         &mut self,
         id: u64,
         node: u64,
@@ -221,13 +221,13 @@ impl Nodes {
     ) -> anyhow::Result<()> {
         let successor = node % NODES + 1;
         let via = (node, self.site.node(node, SIP_PORT));
-        let mut salvo = Salvo::load(calls, id, via).await?;
-        salvo.fire(Half::Before).await?;
+        let mut target_calls = TargetCalls::set_up(calls, id, via).await?;
+        target_calls.send_racing(Half::Before).await?;
         tokio::time::sleep(Duration::from_micros(rng.random_range(0..=6000))).await;
         let inject = Inject { id, fault: "kill-random".into(), targets: vec![node], leader: None };
         recorder.fact("nemesis", "inject", &inject);
         let killed = self.kill(node)?;
-        salvo.fire(Half::After).await?;
+        target_calls.send_racing(Half::After).await?;
         // A zombie has an empty command line (proc(5)).
         let command = |pid: &u32| std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         let mut gone = false;
@@ -243,14 +243,14 @@ impl Nodes {
         recorder.fact("nemesis", "effect", &Effect { id, took_effect: gone, evidence });
         tokio::time::sleep(MOVE_AFTER).await;
         self.move_address(node, node, successor)?;
-        salvo.go_on().await?;
+        target_calls.proceed().await?;
         tokio::time::sleep(DEAD).await;
         recorder.fact("nemesis", "heal", &Heal { id });
         self.launch(node)?;
         tokio::time::sleep(BACK).await;
         self.move_address(node, successor, node)?;
         recorder.fact("nemesis", "healed", &Heal { id });
-        salvo.finish().await?;
+        target_calls.finish().await?;
         Ok(())
     }
 

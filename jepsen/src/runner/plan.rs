@@ -8,7 +8,7 @@ use rand::seq::IndexedRandom as _;
 use rand_xoshiro::SplitMix64;
 
 use crate::fact;
-use crate::fault::{self, Choice};
+use crate::fault::{self, FaultSpec};
 use crate::workload::Kind;
 
 /// Estimated overhead per fault: call setup before it and recovery after it.
@@ -53,9 +53,9 @@ pub struct Plan {
     pub seed: u64,
     pub workload: Workload,
     /// The faults, in order.
-    pub faults: Vec<Choice>,
+    pub faults: Vec<FaultSpec>,
     /// Requested faults that are unavailable on this machine, each with the reason.
-    pub left_out: Vec<String>,
+    pub skipped: Vec<String>,
     /// The request that the plan was made from.
     pub request: Request,
 }
@@ -76,7 +76,7 @@ impl Plan {
     ///
     /// # Errors
     /// Fails if a fault is unknown or none is available.
-    pub fn make(request: &Request, place: &str) -> Result<Self, PlanError> {
+    pub fn make(request: &Request, network: &str) -> Result<Self, PlanError> {
         let mut wanted = Vec::new();
         let (mut mix, mut once) = (false, false);
         for name in &request.faults {
@@ -89,18 +89,18 @@ impl Plan {
         }
         if mix || once {
             wanted = fault::all();
-            wanted.retain(|choice| !choice.alone);
+            wanted.retain(|spec| !spec.standalone);
         }
-        let mut left_out = Vec::new();
-        wanted.retain(|choice| match choice.available(place) {
+        let mut skipped = Vec::new();
+        wanted.retain(|spec| match spec.available(network) {
             Ok(()) => true,
             Err(why) => {
-                left_out.push(format!("{}: {why}", choice.name));
+                skipped.push(format!("{}: {why}", spec.name));
                 false
             }
         });
         if wanted.is_empty() {
-            return Err(PlanError::Nothing(left_out.join("; ")));
+            return Err(PlanError::Nothing(skipped.join("; ")));
         }
         let mut rng = SplitMix64::seed_from_u64(request.seed);
         let budget = Duration::from_secs_f64(request.minutes.max(0.0) * 60.0);
@@ -108,24 +108,24 @@ impl Plan {
         let mut takes = Duration::ZERO;
         let mut next = 0;
         loop {
-            let choice = if mix { wanted.choose(&mut rng) } else { wanted.get(next % wanted.len()) };
-            let Some(choice) = choice else { break };
+            let spec = if mix { wanted.choose(&mut rng) } else { wanted.get(next % wanted.len()) };
+            let Some(spec) = spec else { break };
             // The runner pauses for a further third of each fault's total time.
-            takes += (choice.lasts + AROUND) * 4 / 3;
+            takes += (spec.lasts + AROUND) * 4 / 3;
             let complete = mix || faults.len() >= wanted.len();
             if takes > budget && !faults.is_empty() && complete {
                 break;
             }
-            faults.push(*choice);
+            faults.push(*spec);
             next += 1;
         }
         let (seed, workload) = (request.seed, request.workload);
-        Ok(Self { seed, workload, faults, left_out, request: request.clone() })
+        Ok(Self { seed, workload, faults, skipped, request: request.clone() })
     }
 
     /// Returns the `:run` entry of the history.
     #[must_use]
-    pub fn fact(&self, place: &str) -> fact::Run {
+    pub fn fact(&self, network: &str) -> fact::Run {
         let names = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();
         let (workloads, mut checkers): (Vec<String>, Vec<String>) = match self.workload {
             Workload::Calls => (names(&["calls", "cdr-consumer"]), names(&CHECKERS)),
@@ -149,9 +149,9 @@ impl Plan {
         if self.workload == Workload::Limits && !clocks {
             checkers.push("limits".into());
         }
-        let gone = [crate::checker::MAJORITY_GONE, crate::checker::TIMER_FAULT];
+        let gone = [crate::checker::QUORUM_LOSS, crate::checker::TIMER_FAULT];
         if self.faults.iter().any(|fault| gone.contains(&fault.name)) {
-            checkers.push("rule-one".into());
+            checkers.push("commit-first".into());
         }
         fact::Run {
             system: "holdline".into(),
@@ -162,10 +162,10 @@ impl Plan {
             command: self.command(),
             commit: commit(),
             started: now(),
-            world: place.into(),
+            world: network.into(),
             transport: self.request.transport.param().into(),
             nodes: crate::world::NODES,
-            left_out: self.left_out.clone(),
+            skipped: self.skipped.clone(),
             checkers,
             mutant: std::env::var("HOLDLINE_MUTANT").ok(),
         }
@@ -208,9 +208,9 @@ const CHECKERS: [&str; 14] = [
     "cdr-cursor",
     "duration",
     "hang-up",
-    "immortal",
+    "call-leak",
     "one-owner",
-    "acting",
+    "fencing",
     "converge",
     "liveness",
     "resources",
@@ -266,9 +266,9 @@ mod tests {
     fn all_schedules_each_available_fault_and_lists_the_skipped_ones() {
         let plan = Plan::make(&request(&["all"], 0.1), "loopback").unwrap();
         assert!(names(&plan).contains(&"kill-leader") && names(&plan).contains(&"drain"));
-        assert!(plan.left_out.iter().any(|text| text.starts_with("isolate: requires root")));
-        let alone = fault::all().iter().filter(|choice| choice.alone).count();
-        assert_eq!(plan.faults.len() + plan.left_out.len() + alone, fault::all().len());
+        assert!(plan.skipped.iter().any(|text| text.starts_with("isolate: requires root")));
+        let standalone = fault::all().iter().filter(|spec| spec.standalone).count();
+        assert_eq!(plan.faults.len() + plan.skipped.len() + standalone, fault::all().len());
     }
 
     #[test]

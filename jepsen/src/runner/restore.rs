@@ -17,11 +17,11 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::plan::{commit, now};
-use super::{CONVERGE_LIMIT, END_LIMIT, FRESH, Say, background};
+use super::{CONVERGE_LIMIT, END_LIMIT, FRESH, Progress, background};
 use crate::fact::{AnsweredFact, BilledFact, Effect, Heal, Inject, RestoreFact, Run};
 use crate::history::{History, OpType, Recorder};
 use crate::workload::{Calls, Kind};
-use crate::world::{NODES, Place, World};
+use crate::world::{NODES, Network, World};
 
 /// How long traffic runs before a backup, and between the backup and the loss of the disks.
 const TRAFFIC: Duration = Duration::from_secs(4);
@@ -33,14 +33,14 @@ const PAUSE: Duration = Duration::from_millis(300);
 /// # Errors
 /// Fails if the run cannot be completed.
 pub async fn run_restore(
-    place: Place,
+    network: Network,
     restores: u64,
     seed: u64,
-    say: Say<'_>,
+    progress: Progress<'_>,
 ) -> anyhow::Result<History> {
     let recorder = Recorder::default();
-    recorder.fact("run", "run", &fact(restores, seed, place.word()));
-    let mut world = World::open(place, &[], SipTransport::Udp, seed, recorder.clone()).await?;
+    recorder.fact("run", "run", &fact(restores, seed, network.word()));
+    let mut world = World::open(network, &[], SipTransport::Udp, seed, recorder.clone()).await?;
     // A restore is expected to drop calls, so call operations go to a throwaway recorder. Only
     // `:answered` and `:billed` facts are checked.
     let calls = Arc::new(Calls::new(Arc::clone(&world.agents), Recorder::default()).await?);
@@ -70,7 +70,7 @@ pub async fn run_restore(
         recorder.end(OPERATOR, OpType::Ok, "restore", &number, None);
         recorder.fact("nemesis", "healed", &Heal { id: number });
         recorder.fact("nemesis", "restore", &RestoreFact { saving, restored });
-        say(&format!("restore {number} of {restores}: converged after {:?}", back.took));
+        progress(&format!("restore {number} of {restores}: converged after {:?}", back.took));
     }
     tokio::time::sleep(TRAFFIC).await;
     traffic.abort_all();
@@ -85,7 +85,7 @@ pub async fn run_restore(
     tokio::time::timeout(END_LIMIT, billing.join_next())
         .await
         .context("the billing system did not finish in time")?;
-    testify(&world, &recorder);
+    record_ledgers(&world, &recorder);
     world.cluster.set_quiet(true);
     Ok(recorder.history())
 }
@@ -113,10 +113,10 @@ fn fact(restores: u64, seed: u64, world: &str) -> Run {
     }
 }
 
-fn key_file(folder: &Path) -> anyhow::Result<PathBuf> {
+fn key_file(dir: &Path) -> anyhow::Result<PathBuf> {
     use std::io::Write as _;
     use std::os::unix::fs::OpenOptionsExt as _;
-    let path = folder.join("backup.key");
+    let path = dir.join("backup.key");
     let mut file = std::fs::File::options().create_new(true).write(true).mode(0o600).open(&path)?;
     writeln!(file, "{}", "07".repeat(32))?;
     Ok(path)
@@ -139,8 +139,8 @@ fn operator(
         None => cluster.operator(command),
     };
     let output = operator.arg(file).arg("--key-file").arg(key).output()?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    anyhow::ensure!(output.status.success(), "{command:?}: {said}");
+    let text = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(output.status.success(), "{command:?}: {text}");
     Ok(String::from_utf8_lossy(&output.stdout).trim().replace('\n', "; "))
 }
 
@@ -150,14 +150,14 @@ fn lose_and_restore(world: &mut World, file: &Path, key: &Path) -> anyhow::Resul
     for id in 1..=NODES {
         world.cluster.kill(id)?;
     }
-    let mut said = String::new();
+    let mut text = String::new();
     for id in 1..=NODES {
         let data_dir = world.cluster.node(id)?.data_dir.clone();
         std::fs::remove_dir_all(&data_dir)?;
         let config = world.cluster.dir().join(format!("node-{id}.toml"));
-        said = operator(&world.cluster, &["snapshot", "restore"], file, key, Some(&config))?;
+        text = operator(&world.cluster, &["snapshot", "restore"], file, key, Some(&config))?;
     }
-    Ok(said)
+    Ok(text)
 }
 
 /// Simulates a billing system that reads CDRs from its cursor, from each node in turn, and
@@ -199,7 +199,7 @@ fn open_since(world: &World, recorder: &Recorder) -> usize {
 }
 
 /// Records the answered calls from the caller's ledger.
-fn testify(world: &World, recorder: &Recorder) {
+fn record_ledgers(world: &World, recorder: &Recorder) {
     for entry in world.agents.caller.ledger().entries() {
         let placed = entry.sent(MessageKind::Request(UaMethod::Invite));
         let answered = entry.received(MessageKind::Response(200, UaMethod::Invite));

@@ -22,7 +22,7 @@ use crate::history::Recorder;
 ///
 /// # Errors
 /// Fails if the webhook cannot listen on `at` or the configuration is rejected.
-pub async fn page(
+pub async fn run_alarms(
     at: SocketAddr,
     admins: Vec<(u64, Admin)>,
     recorder: Recorder,
@@ -49,22 +49,22 @@ pub async fn page(
 async fn configure(admin: &Admin, at: SocketAddr) -> anyhow::Result<()> {
     let config = admin.document("/v1/config").await?;
     let text = format!(
-        "{}\n[[trunk]]\nname = \"nobody\"\naddress = \"127.0.0.1:9\"\nsources = []\nprobe = true\n\
+        "{}\n[[trunk]]\nname = \"unreachable\"\naddress = \"127.0.0.1:9\"\nsources = []\nprobe = true\n\
          [probe]\ninterval_ms = 1000\nsuspect_interval_ms = 200\ntimeout_ms = 500\n\
          [alarms]\nraise_after_ms = 400\nclear_after_ms = 400\n\
          [[alarms.receiver]]\nname = \"pager\"\nurl = \"http://{at}/\"\n",
         config["text"].as_str().unwrap_or_default()
     );
-    let answer = admin.put("/v1/config", &json!({ "text": text })).await?;
-    ensure!(answer.status == 200, "{}", answer.body);
+    let response = admin.put("/v1/config", &json!({ "text": text })).await?;
+    ensure!(response.status == 200, "{}", response.body);
     Ok(())
 }
 
 /// Advances the trunk's alarm by one step: raise, acknowledge or clear.
 async fn operate(admin: &Admin) -> anyhow::Result<()> {
     let all = admin.document("/v1/alarms").await?;
-    let alarm = all["items"].as_array().into_iter().flatten().find(|it| it["subject"] == "nobody");
-    let disable = "/v1/trunks/nobody/disable".to_owned();
+    let alarm = all["items"].as_array().into_iter().flatten().find(|it| it["subject"] == "unreachable");
+    let disable = "/v1/trunks/unreachable/disable".to_owned();
     let (method, path) = match alarm {
         None => ("DELETE", disable),
         Some(it) if it["acknowledged"].is_null() => {

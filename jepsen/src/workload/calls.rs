@@ -13,12 +13,12 @@ use tokio::time::Instant;
 
 use crate::fact::CallFact;
 use crate::history::kind_text;
-use crate::history::{EntryRecord, OpType, Recorder, StrayRecord, witness_word};
+use crate::history::{EntryRecord, OpType, Recorder, StrayRecord, ledger_fact_name};
 use crate::world::Agents;
 
 /// Time after which a call's outcome is recorded as unknown. It exceeds the longest fault plus the
 /// SIP timeouts.
-const PATIENCE: Duration = Duration::from_secs(150);
+const CALL_TIMEOUT: Duration = Duration::from_secs(150);
 /// Polling interval for completed calls.
 const POLL: Duration = Duration::from_millis(50);
 
@@ -144,22 +144,22 @@ impl Calls {
         kind: Kind,
         (via, to): (u64, SocketAddr),
         count: usize,
-        under: Option<u64>,
+        fault_id: Option<u64>,
     ) -> Result<Vec<String>, AgentError> {
         let mut numbers = Vec::with_capacity(count);
         let mut orders = Vec::with_capacity(count);
         for _ in 0..count {
-            let place = self.placed.fetch_add(1, Ordering::Relaxed);
-            let number = format!("{}{place:06}", kind.prefix);
+            let sequence = self.placed.fetch_add(1, Ordering::Relaxed);
+            let number = format!("{}{sequence:06}", kind.prefix);
             let call = CallFact {
                 number: number.clone(),
                 phase: kind.phase.into(),
                 via,
                 expect: kind.expect.into(),
-                under,
+                fault_id,
             };
             // Each call is a separate Jepsen process with one operation.
-            let process = CALLS_FROM + place;
+            let process = CALLS_FROM + sequence;
             self.recorder.invoke(process, "call", &call);
             self.open.lock().push(Open { process, call, since: Instant::now() });
             let (hang_up, cancel) = (kind.hang_up, kind.cancel);
@@ -221,14 +221,14 @@ impl Calls {
     }
 
     /// Records both parties' ledgers, including stray messages.
-    pub fn testify(&self) {
+    pub fn record_ledgers(&self) {
         for (role, side, ledger) in [
             (UaRole::Caller, "caller", self.agents.caller.ledger()),
             (UaRole::Callee, "callee", self.agents.callee.ledger()),
         ] {
             for entry in ledger.entries() {
                 let record = EntryRecord::new(entry, &self.recorder);
-                self.recorder.fact(side, witness_word(role), &record);
+                self.recorder.fact(side, ledger_fact_name(role), &record);
             }
             for stray in ledger.strays() {
                 let kind = match &stray.what {
@@ -264,8 +264,8 @@ fn orders(numbers: &[String], tell: Trigger) -> Vec<Order> {
 
 /// Returns the completion of a call, or `None` while it is open.
 fn outcome(open: &Open, caller: &Ledger, callee: &Ledger) -> Option<(OpType, Option<String>)> {
-    if open.since.elapsed() > PATIENCE {
-        return Some((OpType::Info, Some(format!("still open after {PATIENCE:?}"))));
+    if open.since.elapsed() > CALL_TIMEOUT {
+        return Some((OpType::Info, Some(format!("still open after {CALL_TIMEOUT:?}"))));
     }
     let entry = caller.call(&open.call.number)?;
     let callee_over = callee.calls(&open.call.number).all(|entry| entry.over);

@@ -69,12 +69,12 @@ async fn write(
          tenant = \"{mark}\"\n[[limits.concurrent]]\nname = \"{mark}\"\ncalls = 100000\n[retention]\ncdrs = \"{mark}s\"\n"
     );
     let only = fact.expected.map(|version| format!("&version={version}")).unwrap_or_default();
-    let answer = admin.put(&format!("/v1/config?force=true{only}"), &json!({ "text": text })).await;
-    let answer = answer.map_err(|error| (OpType::Info, error.to_string()))?;
-    let set: Value = match answer.status {
-        200 => serde_json::from_str(&answer.body).map_err(|it| (OpType::Info, it.to_string()))?,
-        400..=499 => return Err((OpType::Fail, answer.body)),
-        _ => return Err((OpType::Info, answer.body)),
+    let response = admin.put(&format!("/v1/config?force=true{only}"), &json!({ "text": text })).await;
+    let response = response.map_err(|error| (OpType::Info, error.to_string()))?;
+    let set: Value = match response.status {
+        200 => serde_json::from_str(&response.body).map_err(|it| (OpType::Info, it.to_string()))?,
+        400..=499 => return Err((OpType::Fail, response.body)),
+        _ => return Err((OpType::Info, response.body)),
     };
     fact.version = number(&set["version"]);
     let behind = set["nodes_behind"].as_array().cloned().unwrap_or_default();

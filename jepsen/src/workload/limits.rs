@@ -55,9 +55,9 @@ pub async fn storm(
     let script = CalleeScript::answer_after_ms(20);
     agents.callee.order(vec![Order::Script(PREFIX.into(), script)]).await?;
     let apart_us = 1_000_000 / (RATE * TIMES);
-    for place in 0_u64.. {
+    for sequence in 0_u64.. {
         let Some((_, to)) = to.choose(&mut rng).copied() else { break };
-        let plan = CallerPlan::hold(format!("{PREFIX}{place:06}"), to).hang_up_after_ms(200);
+        let plan = CallerPlan::hold(format!("{PREFIX}{sequence:06}"), to).hang_up_after_ms(200);
         agents.caller.order(vec![Order::Place(plan)]).await?;
         tokio::time::sleep(Duration::from_micros(rng.random_range(apart_us / 2..=apart_us * 3 / 2)))
             .await;

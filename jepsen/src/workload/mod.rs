@@ -9,7 +9,7 @@ mod limits;
 mod probe;
 
 pub use admin::Registers;
-pub use alarms::page;
+pub use alarms::run_alarms;
 pub use calls::{Calls, Kind};
 pub use cdrs::consume;
 pub use configuration::{ADMINISTRATORS, administer};

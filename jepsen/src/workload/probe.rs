@@ -37,7 +37,7 @@ impl ProbeWorkload {
         let mut seen = None;
         let mut acted = None;
         for round in 0_u64.. {
-            let asked = self.recorder.nanos(Instant::now());
+            let requested_at = self.recorder.nanos(Instant::now());
             if let Ok(metrics) = self.admin.metrics().await {
                 let lease = metrics.sum("holdline_lease_held", &[]) > 0.0;
                 #[expect(
@@ -46,7 +46,7 @@ impl ProbeWorkload {
                     reason = "a gauge of slots"
                 )]
                 let slots = metrics.sum("holdline_slots_owned", &[]) as u64;
-                acted = Some(Acting { node: self.node, lease, slots, asked });
+                acted = Some(Acting { node: self.node, lease, slots, requested_at });
             }
             if let Some(acting) = acted.take() {
                 self.recorder.fact("probe", "acting", &acting);
@@ -105,7 +105,7 @@ pub async fn final_states(world: &World, limit: Duration) -> anyhow::Result<()> 
             [a, b] => a.applied == b.applied && a.digest == b.digest && a.slots == b.slots,
             _ => true,
         });
-        let up = finals.iter().any(|last| last.calls_up > 0);
+        let up = finals.iter().any(|last| last.active_calls > 0);
         if (same && !up) || Instant::now() >= deadline {
             for fact in finals {
                 world.recorder.fact("probe", "final", &fact);
@@ -123,7 +123,7 @@ pub async fn final_states(world: &World, limit: Duration) -> anyhow::Result<()> 
 async fn state(id: u64, admin: &Admin) -> anyhow::Result<(Final, Vec<Value>)> {
     let mut before = admin.health().await?.applied_index;
     loop {
-        let (fact, cdrs) = ask(id, admin).await?;
+        let (fact, cdrs) = read_state(id, admin).await?;
         if fact.applied == before {
             return Ok((fact, cdrs));
         }
@@ -131,7 +131,7 @@ async fn state(id: u64, admin: &Admin) -> anyhow::Result<(Final, Vec<Value>)> {
     }
 }
 
-async fn ask(id: u64, admin: &Admin) -> anyhow::Result<(Final, Vec<Value>)> {
+async fn read_state(id: u64, admin: &Admin) -> anyhow::Result<(Final, Vec<Value>)> {
     let slots = admin.slots().await?;
     let cdrs = pages(admin, "/v1/cdrs?").await?;
     let kept = pages(admin, "/v1/calls?state=any").await?;
@@ -144,8 +144,8 @@ async fn ask(id: u64, admin: &Admin) -> anyhow::Result<(Final, Vec<Value>)> {
     let fact = Final {
         node: id,
         applied: health.applied_index,
-        calls_up: health.calls,
-        calls_kept: kept.len() as u64,
+        active_calls: health.calls,
+        call_records: kept.len() as u64,
         slots: slots.iter().map(|slot| (slot.slot, slot.owner, slot.epoch)).collect(),
         cdrs: cdrs.iter().filter_map(text).collect(),
         digest: format!("{:016x}", digest.finish()),

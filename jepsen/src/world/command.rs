@@ -5,10 +5,10 @@ use std::process::{Command, Stdio};
 
 /// A command failed.
 #[derive(Debug, thiserror::Error)]
-#[error("`{line}`: {what}")]
+#[error("`{line}`: {detail}")]
 pub struct CommandError {
     line: String,
-    what: String,
+    detail: String,
 }
 
 /// Runs a command line, split at whitespace, and returns its standard output.
@@ -24,10 +24,10 @@ pub fn run(line: &str) -> Result<String, CommandError> {
 /// # Errors
 /// As for [`run`].
 pub(super) fn run_with(line: &str, input: &str) -> Result<String, CommandError> {
-    let failed = |what: String| CommandError { line: line.to_owned(), what };
+    let failed = |detail: String| CommandError { line: line.to_owned(), detail };
     let mut words = line.split_whitespace();
-    let program = words.next().unwrap_or_default();
-    let mut child = Command::new(program)
+    let executable = words.next().unwrap_or_default();
+    let mut child = Command::new(executable)
         .args(words)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -48,8 +48,8 @@ pub(super) fn run_with(line: &str, input: &str) -> Result<String, CommandError> 
 
 /// Returns whether an executable is on `PATH` or in an `sbin` directory.
 #[must_use]
-pub fn has(program: &str) -> bool {
-    let folders = std::env::var_os("PATH").unwrap_or_default();
+pub fn has(executable: &str) -> bool {
+    let dirs = std::env::var_os("PATH").unwrap_or_default();
     let sbin = ["/usr/sbin", "/sbin"].map(std::path::PathBuf::from);
-    std::env::split_paths(&folders).chain(sbin).any(|folder| folder.join(program).is_file())
+    std::env::split_paths(&dirs).chain(sbin).any(|dir| dir.join(executable).is_file())
 }

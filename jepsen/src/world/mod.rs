@@ -4,12 +4,12 @@ mod command;
 mod disk;
 mod lan;
 mod nodes;
-mod place;
+mod network;
 mod tools;
 
 pub use command::{CommandError, has, run};
 pub use disk::Disk;
 pub use lan::{Lan, Rule};
 pub use nodes::{Agents, Converge, DRAINED, NODES, SHORT_CALLS_MS, World};
-pub use place::{FAKETIME, Needs, Place};
+pub use network::{FAKETIME, Needs, Network};
 pub use tools::Tools;

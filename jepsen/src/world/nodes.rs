@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::disk::Disk;
 use super::lan::{CONTROL, INTERFACE, Lan, NETWORK};
-use super::place::{FAKETIME, Needs, Place};
+use super::network::{FAKETIME, Needs, Network};
 use super::tools::Tools;
 use crate::history::Recorder;
 
@@ -37,7 +37,7 @@ const TOKEN: &str = "jepsen-0123456789-jepsen-0123456789";
 /// The maximum call duration under [`Needs::ShortCalls`].
 pub const SHORT_CALLS_MS: u64 = 3000;
 /// The offset between two hosts' monotonic clocks, in seconds.
-const ORIGINS_APART_S: u64 = 100_000;
+const CLOCK_OFFSET_S: u64 = 100_000;
 
 /// The user agents of both parties.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ pub struct World {
     /// Each node's fake clocks, if a fault needs them.
     pub clocks: BTreeMap<u64, FakeClocks>,
     // Declared last, so that the namespaces are dropped after the processes.
-    place: Place,
+    network: Network,
 }
 
 /// The result of waiting for convergence.
@@ -79,24 +79,24 @@ impl World {
     /// # Errors
     /// Fails if setup fails or the cluster is not ready within a minute.
     pub async fn open(
-        place: Place,
+        network: Network,
         needs: &[Needs],
         caller_over: SipTransport,
         seed: u64,
         recorder: Recorder,
     ) -> anyhow::Result<Self> {
-        let (site, options) = match &place {
-            Place::Lan(_) => {
+        let (site, options) = match &network {
+            Network::Lan(_) => {
                 let options = ClusterOptions {
                     interface: Some(INTERFACE.into()),
                     admin_token: Some(TOKEN.into()),
                     ..options(needs, caller_over)
                 };
                 let site = Site::made(NETWORK, CONTROL);
-                let apart = needs.contains(&Needs::Apart);
+                let apart = needs.contains(&Needs::SeparateNetworks);
                 (if apart { site.with_nodes_apart() } else { site }, options)
             }
-            Place::Loopback { .. } => {
+            Network::Loopback { .. } => {
                 let options = options(needs, caller_over);
                 (Site::claim(options.nodes)?, options)
             }
@@ -111,9 +111,9 @@ impl World {
         let tools = if tools { Some(Tools::build(cluster.dir())?) } else { None };
         let agents = Arc::new(agents);
         let (disks, clocks) = (BTreeMap::new(), BTreeMap::new());
-        let mut world = Self { cluster, agents, recorder, tools, disks, clocks, place };
+        let mut world = Self { cluster, agents, recorder, tools, disks, clocks, network };
         for id in 1..=NODES {
-            world.equip(id, needs).with_context(|| format!("preparing node {id}"))?;
+            world.prepare_node(id, needs).with_context(|| format!("preparing node {id}"))?;
         }
         for id in 1..=NODES {
             world.cluster.restart(id)?;
@@ -125,11 +125,11 @@ impl World {
 
     /// Sets up the wrapper command, preloaded libraries and disk that the planned faults need on a
     /// node.
-    fn equip(&mut self, id: u64, needs: &[Needs]) -> anyhow::Result<()> {
-        let folder = self.cluster.dir().to_owned();
+    fn prepare_node(&mut self, id: u64, needs: &[Needs]) -> anyhow::Result<()> {
+        let dir = self.cluster.dir().to_owned();
         let mut wrapper = self.lan().map(|lan| lan.wrapper(id)).unwrap_or_default();
-        if needs.contains(&Needs::Origins) {
-            let origin = (id * ORIGINS_APART_S).to_string();
+        if needs.contains(&Needs::ClockOffsets) {
+            let origin = (id * CLOCK_OFFSET_S).to_string();
             wrapper.extend(["unshare", "-T", "--monotonic"].map(str::to_owned));
             wrapper.push(origin);
         }
@@ -137,11 +137,11 @@ impl World {
         let mut env = vec![("HOLDLINE_MUTANT_NODE".to_owned(), id.to_string())];
         if let Some(tools) = self.tools.as_ref().filter(|_| needs.contains(&Needs::Shim)) {
             preload.push(tools.fsync_shim.display().to_string());
-            let control = folder.join(format!("fsync-{id}")).display().to_string();
+            let control = dir.join(format!("fsync-{id}")).display().to_string();
             env.push(("JEPSEN_FSYNC_CONTROL".to_owned(), control));
         }
         if needs.contains(&Needs::Clocks) {
-            let clocks = FakeClocks::make(&folder, id).context("cannot set up fake clocks")?;
+            let clocks = FakeClocks::make(&dir, id).context("cannot set up fake clocks")?;
             let [(_, library), file] = clocks.env();
             preload.push(library);
             env.push(file);
@@ -149,7 +149,7 @@ impl World {
         }
         if needs.contains(&Needs::FakeTime) {
             preload.push(FAKETIME.to_owned());
-            let clock = folder.join(format!("clock-{id}"));
+            let clock = dir.join(format!("clock-{id}"));
             std::fs::write(&clock, "+0\n")?;
             env.push(("FAKETIME_TIMESTAMP_FILE".to_owned(), clock.display().to_string()));
             env.push(("FAKETIME_NO_CACHE".to_owned(), "1".to_owned()));
@@ -174,9 +174,9 @@ impl World {
     /// Returns the hosts, or `None` on loopback addresses.
     #[must_use]
     pub const fn lan(&self) -> Option<&Lan> {
-        match &self.place {
-            Place::Lan(lan) => Some(lan),
-            Place::Loopback { .. } => None,
+        match &self.network {
+            Network::Lan(lan) => Some(lan),
+            Network::Loopback { .. } => None,
         }
     }
 
@@ -190,8 +190,8 @@ impl World {
 
     /// Returns `lan` or `loopback`.
     #[must_use]
-    pub const fn place(&self) -> &'static str {
-        self.place.word()
+    pub const fn network(&self) -> &'static str {
+        self.network.word()
     }
 
     /// Returns the node ids.
@@ -270,8 +270,8 @@ impl World {
                 return Ok(format!("node {id} reports health {}", health.status));
             }
             if let Some(away) = health.members.iter().find(|m| m.slots_owned != m.slots_preferred) {
-                let what = format!("node {} owns {} slots", away.id, away.slots_owned);
-                return Ok(format!("node {id} reports that {what} but is the preferred owner of {}", away.slots_preferred));
+                let detail = format!("node {} owns {} slots", away.id, away.slots_owned);
+                return Ok(format!("node {id} reports that {detail} but is the preferred owner of {}", away.slots_preferred));
             }
             if !admin.ready().await {
                 return Ok(format!("node {id} is not ready"));

@@ -44,16 +44,16 @@ impl Tools {
     ///
     /// # Errors
     /// Fails if a file cannot be written or the compiler fails.
-    pub fn build(folder: &Path) -> Result<Self, ToolsError> {
+    pub fn build(dir: &Path) -> Result<Self, ToolsError> {
         let source = |name: &str, text: &str| {
-            let path = folder.join(name);
+            let path = dir.join(name);
             let failed = |cause| ToolsError::File { path: path.clone(), cause };
             std::fs::write(&path, text).map_err(failed).map(|()| path.clone())
         };
         let shim = source("fsync_shim.c", SHIM)?;
         let shutdown = source("ext4_shutdown.c", SHUTDOWN)?;
         let (fsync_shim, ext4_shutdown) =
-            (folder.join("fsync_shim.so"), folder.join("ext4_shutdown"));
+            (dir.join("fsync_shim.so"), dir.join("ext4_shutdown"));
         run(&format!("gcc -O1 -shared -fPIC -o {} {} -ldl", fsync_shim.display(), shim.display()))?;
         run(&format!("gcc -O1 -o {} {}", ext4_shutdown.display(), shutdown.display()))?;
         Ok(Self { fsync_shim, ext4_shutdown })

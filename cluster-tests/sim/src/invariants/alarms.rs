@@ -14,21 +14,21 @@ use holdline_model::alarm::{AlarmEvent, AlarmTable};
 use holdline_server::bootstrap::AlarmSender;
 use parking_lot::Mutex;
 
-use crate::judge::Judge;
+use crate::checker::Checker;
 
 /// The run's only alarm receiver.
 #[derive(Debug)]
 pub struct Pager {
-    judge: Judge,
+    checker: Checker,
     /// The number of posts, and the sequence number of the newest accepted event.
-    heard: Mutex<(u64, u64)>,
+    received: Mutex<(u64, u64)>,
 }
 
 impl Pager {
     /// Creates the receiver.
     #[must_use]
-    pub fn new(judge: Judge) -> Self {
-        Self { judge, heard: Mutex::default() }
+    pub fn new(checker: Checker) -> Self {
+        Self { checker, received: Mutex::default() }
     }
 
     /// Returns the receiver's configuration, plus a trunk that is down while that version is
@@ -47,12 +47,12 @@ impl Pager {
     /// # Errors
     /// Fails if the state cannot be read.
     pub fn missing(&self) -> anyhow::Result<Option<String>> {
-        let state = self.judge.state();
+        let state = self.checker.state();
         let Some(config) = state.config().filter(|it| it.text.contains("[alarms]")) else {
             return Ok(None);
         };
         let table: AlarmTable = state.keyed(&[])?.unwrap_or_default();
-        let (_, taken) = *self.heard.lock();
+        let (_, taken) = *self.received.lock();
         // These alarms may outlast healing: it does not reset clocks, and only a call shows that a
         // user agent is reachable again.
         let keys = table.active.iter().map(|alarm| &alarm.finding.key);
@@ -69,19 +69,19 @@ impl Pager {
     }
 
     /// Checks a notification, and returns whether the sender receives a success response.
-    fn hear(&self, to: &AlarmReceiver, notification: &Notification) -> bool {
+    fn receive(&self, to: &AlarmReceiver, notification: &Notification) -> bool {
         let id = &notification.id;
         let seq: u64 = id.rsplit('_').next().and_then(|it| it.parse().ok()).unwrap_or(0);
-        let event = self.judge.state().keyed::<AlarmEvent>(&seq.to_be_bytes()).ok().flatten();
+        let event = self.checker.state().keyed::<AlarmEvent>(&seq.to_be_bytes()).ok().flatten();
         if event.is_none_or(|it| Notification::of("sim", to.format, &it) != *notification) {
-            self.judge.fault(format!("alarms: uncommitted notification: {notification:?}"));
+            self.checker.report(format!("alarms: uncommitted notification: {notification:?}"));
         }
-        let (posts, taken) = &mut *self.heard.lock();
+        let (posts, taken) = &mut *self.received.lock();
         // Events from before the receiver was configured are not delivered to it.
-        let table = self.judge.state().keyed::<AlarmTable>(&[]).ok().flatten().unwrap_or_default();
+        let table = self.checker.state().keyed::<AlarmTable>(&[]).ok().flatten().unwrap_or_default();
         let added_after = table.receivers.get(&to.name).map_or(0, |it| it.added_after);
         if seq > added_after.max(*taken) + 1 {
-            self.judge.fault(format!("alarms: {id} is out of order: the last accepted event is {taken}"));
+            self.checker.report(format!("alarms: {id} is out of order: the last accepted event is {taken}"));
         }
         *posts += 1;
         if *posts % 7 != 3 {
@@ -99,9 +99,9 @@ impl AlarmSender for Pager {
         notification: Notification,
         _now: Millis,
     ) -> io::Result<()> {
-        let is_answered = self.hear(to, &notification);
+        let acknowledged = self.receive(to, &notification);
         // Leave a window in which the leader can fail before it receives the response.
         tokio::time::sleep(Duration::from_millis(80)).await;
-        if is_answered { Ok(()) } else { Err(io::ErrorKind::TimedOut.into()) }
+        if acknowledged { Ok(()) } else { Err(io::ErrorKind::TimedOut.into()) }
     }
 }

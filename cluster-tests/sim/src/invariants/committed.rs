@@ -14,7 +14,7 @@ use holdline_raft::{Replay, applied_index};
 use holdline_storage::{SnapshotStore, StateReader, StateStore};
 use tempfile::TempDir;
 
-use crate::disk::{Disk, StateHash, Witness};
+use crate::disk::{Disk, StateHash, DiskObserver};
 use crate::net::HostId;
 
 /// The durable log entries of all nodes, and the reference state.
@@ -32,15 +32,15 @@ pub struct Committed {
     /// The reference state's hash after each entry.
     hashes: BTreeMap<u64, StateHash>,
     /// The snapshot directory that the state store requires.
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 /// Ignores the writes of the reference state.
-struct Nobody;
+struct NoObserver;
 
-impl Witness for Nobody {
+impl DiskObserver for NoObserver {
     fn durable(&self, _host: HostId, _index: u64, _entry: &Bytes) {}
-    fn gone(&self, _host: HostId, _from: u64, _to: u64, _purged: bool) {}
+    fn removed(&self, _host: HostId, _from: u64, _to: u64, _purged: bool) {}
     fn applied(&self, _host: HostId, _mark: &[u8], _hash: StateHash) {}
 }
 
@@ -50,9 +50,9 @@ impl Committed {
     /// # Errors
     /// Fails if the reference state cannot be created.
     pub fn new(nodes: usize) -> anyhow::Result<Self> {
-        let folder = tempfile::tempdir()?;
-        let snapshots = SnapshotStore::open(folder.path())?;
-        let disk = Disk::new(HostId(usize::MAX), Arc::new(Nobody));
+        let dir = tempfile::tempdir()?;
+        let snapshots = SnapshotStore::open(dir.path())?;
+        let disk = Disk::new(HostId(usize::MAX), Arc::new(NoObserver));
         let state = StateStore::open(Arc::new(disk.clone()), GroupId(0), &snapshots)?;
         let state = state.unbuffered();
         Ok(Self {
@@ -63,7 +63,7 @@ impl Committed {
             entries: BTreeMap::new(),
             replayed: BTreeMap::new(),
             hashes: BTreeMap::new(),
-            _folder: folder,
+            _dir: dir,
         })
     }
 
@@ -86,18 +86,18 @@ impl Committed {
 
     /// Records that entries were removed from a node's log. Truncating an applied entry is a
     /// violation; truncating a conflicting entry or purging is not.
-    pub fn gone(&mut self, host: HostId, from: u64, to: u64, purged: bool) -> Option<String> {
-        let mut fault = None;
+    pub fn removed(&mut self, host: HostId, from: u64, to: u64, purged: bool) -> Option<String> {
+        let mut violation = None;
         for (index, versions) in self.entries.range_mut(from..to.max(from)) {
             for (entry, hosts) in versions.iter_mut() {
                 let applied = self.replayed.get(index) == Some(entry);
-                if hosts.remove(&host) && applied && !purged && fault.is_none() {
-                    fault =
+                if hosts.remove(&host) && applied && !purged && violation.is_none() {
+                    violation =
                         Some(format!("committed: {host} truncated entry {index}, which was applied"));
                 }
             }
         }
-        fault
+        violation
     }
 
     /// Checks a node's state at an applied mark. Returns the accepted commands that no node had
@@ -126,7 +126,7 @@ impl Committed {
             self.replayed.insert(next, entry);
         }
         match self.hashes.get(&index) {
-            Some(expected) if !expected.fits(hash) => {
+            Some(expected) if !expected.matches(hash) => {
                 Err(format!("committed: the state of {host} diverged at entry {index}"))
             }
             Some(_) => Ok(accepted),
@@ -187,8 +187,8 @@ mod tests {
         assert!(error.contains("diverged"), "{error}");
         let hash = committed.hashes[&0];
         assert!(committed.applied(HostId(1), &mark(0), hash).unwrap().is_empty());
-        assert_eq!(committed.gone(HostId(2), 0, 1, false), None, "it was never committed");
-        assert_eq!(committed.gone(HostId(1), 0, 1, true), None, "purging is allowed");
-        assert!(committed.gone(HostId(0), 0, 1, false).is_some());
+        assert_eq!(committed.removed(HostId(2), 0, 1, false), None, "it was never committed");
+        assert_eq!(committed.removed(HostId(1), 0, 1, true), None, "purging is allowed");
+        assert!(committed.removed(HostId(0), 0, 1, false).is_some());
     }
 }

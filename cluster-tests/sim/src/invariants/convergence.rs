@@ -46,18 +46,18 @@ pub fn missing(hosts: &[Host], applied: u64) -> Option<String> {
 /// Returns the violations among the calls placed after healing.
 #[must_use]
 pub fn fresh(numbers: &[String], caller: &Ledger) -> Vec<String> {
-    let mut faults = Vec::new();
+    let mut violations = Vec::new();
     for number in numbers {
         let Some(entry) = caller.call(number) else {
-            faults.push(format!("liveness: {number} was not placed"));
+            violations.push(format!("liveness: {number} was not placed"));
             continue;
         };
         let method = UaMethod::Invite;
         if entry.final_status() != Some(200) || !entry.over {
             let (status, over) = (entry.final_status(), entry.over);
-            faults
+            violations
                 .push(format!("liveness: {number}: {} got {status:?}, ended: {over}", method.as_str()));
         }
     }
-    faults
+    violations
 }

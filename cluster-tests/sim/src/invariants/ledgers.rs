@@ -11,38 +11,38 @@ use holdline_cluster_tests::ua::{Anomaly, Entry, Kind, Ledger, UaMethod, Way};
 use holdline_model::{Cdr, Disposition};
 use holdline_storage::{CdrQuery, StateReader};
 
-/// Compares the ledgers and CDRs at the end of a run. `rough` means that the run had faults, during
+/// Compares the ledgers and CDRs at the end of a run. `had_faults` means that the run had faults, during
 /// which a user agent's transaction may have timed out.
 ///
 /// # Errors
 /// Fails if the state cannot be read.
-pub fn faults(
+pub fn violations(
     caller: &Ledger,
     callees: &[&Ledger],
     state: &StateReader,
-    rough: bool,
+    had_faults: bool,
 ) -> anyhow::Result<Vec<String>> {
-    let mut faults = Vec::new();
+    let mut violations = Vec::new();
     for (slot, counts) in state.count_calls()? {
         if counts.active() > 0 {
-            faults.push(format!("leak: slot {slot} still has {} active calls", counts.active()));
+            violations.push(format!("leak: slot {slot} still has {} active calls", counts.active()));
         }
     }
     let records = records(state)?;
     for (call_id, cdrs) in &records {
         if cdrs.len() > 1 {
-            faults.push(format!("CDRs: {} records for call {call_id}", cdrs.len()));
+            violations.push(format!("CDRs: {} records for call {call_id}", cdrs.len()));
         }
     }
     for entry in caller.entries() {
         let record = records.get(&entry.call_id).and_then(|cdrs| cdrs.first());
-        faults.extend(against_record(entry, record));
-        faults.extend(ended(entry, rough));
+        violations.extend(against_record(entry, record));
+        violations.extend(ended(entry, had_faults));
     }
     for entry in callees.iter().flat_map(|ledger| ledger.entries()) {
-        faults.extend(ended(entry, rough));
+        violations.extend(ended(entry, had_faults));
     }
-    Ok(faults)
+    Ok(violations)
 }
 
 /// Returns all CDRs by the caller's Call-ID.
@@ -63,31 +63,31 @@ fn records(state: &StateReader) -> anyhow::Result<BTreeMap<String, Vec<Cdr>>> {
 
 fn against_record(entry: &Entry, record: Option<&Cdr>) -> Option<String> {
     let what = &entry.number;
-    let fault = |text: &str| Some(format!("CDRs: call {what}: {text}"));
+    let violation = |text: &str| Some(format!("CDRs: call {what}: {text}"));
     let answered = entry.received(Kind::Response(200, UaMethod::Invite)).is_some();
     match record {
-        None if answered => fault("was answered but has no CDR"),
-        None if was_promised(entry) => fault("was admitted but has no CDR"),
+        None if answered => violation("was answered but has no CDR"),
+        None if was_admitted(entry) => violation("was admitted but has no CDR"),
         None => None,
         Some(record) if answered && record.disposition != Disposition::Answered => {
-            fault(&format!("was answered but its disposition is {:?}", record.disposition))
+            violation(&format!("was answered but its disposition is {:?}", record.disposition))
         }
         Some(record) if answered && record.answered_at.is_none() => {
-            fault("was answered but its CDR has no answer time")
+            violation("was answered but its CDR has no answer time")
         }
         Some(_) => None,
     }
 }
 
 /// Returns whether the caller received a provisional response.
-fn was_promised(entry: &Entry) -> bool {
+fn was_admitted(entry: &Entry) -> bool {
     let provisional = |kind| matches!(kind, Kind::Response(100..=199, UaMethod::Invite));
     entry.events.iter().any(|event| event.way == Way::Received && provisional(event.kind))
 }
 
 /// Returns the violations in one party's view of a call.
-fn ended(entry: &Entry, rough: bool) -> Vec<String> {
-    let mut faults = Vec::new();
+fn ended(entry: &Entry, had_faults: bool) -> Vec<String> {
+    let mut violations = Vec::new();
     let role = entry.role;
     let gave_up = |anomaly: &&Anomaly| {
         matches!(anomaly, Anomaly::Unanswered(_) | Anomaly::NoAck | Anomaly::FailureNotAcked)
@@ -99,17 +99,17 @@ fn ended(entry: &Entry, rough: bool) -> Vec<String> {
         **anomaly == Anomaly::NoSdp(ack) && entry.received(Kind::Request(UaMethod::Bye)).is_some()
     };
     let anomalies = entry.anomalies.iter().filter(|it| !unoffered(it));
-    for anomaly in anomalies.filter(|it| !(rough && gave_up(it))) {
-        faults.push(format!("ledgers: {role:?} of {}: {anomaly:?}", entry.number));
+    for anomaly in anomalies.filter(|it| !(had_faults && gave_up(it))) {
+        violations.push(format!("ledgers: {role:?} of {}: {anomaly:?}", entry.number));
     }
     let gave_up = entry.anomalies.iter().any(|it| gave_up(&it));
-    let excused = rough && gave_up;
+    let excused = had_faults && gave_up;
     if !entry.over && !excused {
         let status = entry.final_status();
-        faults.push(format!(
+        violations.push(format!(
             "leak: {role:?} of {}: the call never ended (final response {status:?})",
             entry.number
         ));
     }
-    faults
+    violations
 }

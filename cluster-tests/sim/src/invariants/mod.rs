@@ -11,7 +11,7 @@
 //! | `ledgers` | every call ends; one CDR per admitted call; nothing acknowledged is lost | at the end |
 //! | `convergence` | after healing: one leader, all nodes caught up, new calls succeed | at the end |
 //!
-//! [`LEFT_OUT`] lists what is not checked.
+//! [`SKIPPED`] lists what is not checked.
 
 pub mod alarms;
 pub mod committed;
@@ -19,9 +19,9 @@ pub mod convergence;
 pub mod leader;
 pub mod ledgers;
 pub mod owner;
-pub mod rule_one;
+pub mod commit_first;
 pub mod sequence;
 
 /// What the simulation does not check. It is printed after a batch of seeds.
-pub const LEFT_OUT: &str = "SKIPPED: enforcement of rate limits (see `jepsen run --workload limits`) and concurrent \
+pub const SKIPPED: &str = "SKIPPED: enforcement of rate limits (see `jepsen run --workload limits`) and concurrent \
  call limits; wall clock steps of more than a second, unless --wild-clocks is given";

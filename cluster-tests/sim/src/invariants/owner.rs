@@ -23,9 +23,9 @@ pub struct Acting {
 
 /// Returns the violations among the active owners at one instant.
 #[must_use]
-pub fn faults(acting: &[Acting]) -> Vec<String> {
+pub fn violations(acting: &[Acting]) -> Vec<String> {
     let mut newest: BTreeMap<SlotId, Acting> = BTreeMap::new();
-    let mut faults = Vec::new();
+    let mut violations = Vec::new();
     for one in acting {
         let Some(other) = newest.get(&one.slot).copied() else {
             newest.insert(one.slot, *one);
@@ -35,14 +35,14 @@ pub fn faults(acting: &[Acting]) -> Vec<String> {
         if one.epoch == other.epoch {
             let (slot, epoch) = (one.slot, one.epoch);
             let hosts = (other.host, one.host);
-            faults.push(format!("owner: {hosts:?} both serve slot {slot} in epoch {epoch}"));
+            violations.push(format!("owner: {hosts:?} both serve slot {slot} in epoch {epoch}"));
         } else if later.reason == TransferReason::Failure {
             let (slot, hosts) = (one.slot, (other.host, one.host));
-            faults.push(format!("owner: {hosts:?} both serve slot {slot} after a takeover"));
+            violations.push(format!("owner: {hosts:?} both serve slot {slot} after a takeover"));
         }
         newest.insert(one.slot, later);
     }
-    faults
+    violations
 }
 
 #[cfg(test)]
@@ -56,9 +56,9 @@ mod tests {
     #[test]
     fn two_owners_are_allowed_only_during_a_planned_move() {
         let formed = acting(0, 1, TransferReason::Formed);
-        assert!(faults(&[formed]).is_empty());
-        assert_eq!(faults(&[formed, acting(1, 1, TransferReason::Formed)]).len(), 1);
-        assert_eq!(faults(&[acting(1, 2, TransferReason::Failure), formed]).len(), 1);
-        assert!(faults(&[formed, acting(1, 2, TransferReason::Drain)]).is_empty());
+        assert!(violations(&[formed]).is_empty());
+        assert_eq!(violations(&[formed, acting(1, 1, TransferReason::Formed)]).len(), 1);
+        assert_eq!(violations(&[acting(1, 2, TransferReason::Failure), formed]).len(), 1);
+        assert!(violations(&[formed, acting(1, 2, TransferReason::Drain)]).is_empty());
     }
 }

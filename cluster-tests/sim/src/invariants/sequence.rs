@@ -35,9 +35,9 @@ impl Sequence {
         let key = (to, message.call_id().to_owned(), tag);
         let highest = self.cseqs.entry(key).or_insert(number);
         let back = number < *highest;
-        let fault = back.then(|| format!("sequence: CSeq {number} after {highest}"));
+        let violation = back.then(|| format!("sequence: CSeq {number} after {highest}"));
         *highest = number.max(*highest);
-        fault
+        violation
     }
 
     fn version(&mut self, to: SocketAddr, message: &UaMessage) -> Option<String> {
@@ -52,9 +52,9 @@ impl Sequence {
         let key = (to, message.call_id().to_owned(), format!("{user} {session}"));
         let highest = self.versions.entry(key).or_insert(version);
         let back = version < *highest;
-        let fault = back.then(|| format!("sequence: SDP version {version} after {highest}"));
+        let violation = back.then(|| format!("sequence: SDP version {version} after {highest}"));
         *highest = version.max(*highest);
-        fault
+        violation
     }
 }
 

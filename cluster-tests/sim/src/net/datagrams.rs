@@ -19,7 +19,7 @@ pub enum SimInbox {
     /// A node's gossip socket.
     Gossip(mpsc::Sender<(SocketAddr, Bytes)>),
     /// A user agent.
-    FarEnd,
+    UserAgent,
 }
 
 /// Observes the SIP datagrams that nodes send.
@@ -35,7 +35,7 @@ pub(super) struct SimBinding {
 }
 
 impl SimInbox {
-    pub(super) fn give(self, local: SocketAddr, peer: SocketAddr, bytes: Bytes) {
+    pub(super) fn deliver(self, local: SocketAddr, peer: SocketAddr, bytes: Bytes) {
         // A full queue drops datagrams, like a socket buffer.
         match self {
             Self::Sip(queue) => {
@@ -44,7 +44,7 @@ impl SimInbox {
             Self::Gossip(queue) => {
                 let _lost = queue.try_send((peer, bytes));
             }
-            Self::FarEnd => {}
+            Self::UserAgent => {}
         }
     }
 }
@@ -104,13 +104,13 @@ impl NetState {
         self.counts.sent += 1;
         let holder = self.bindings.get(&to).and_then(|all| all.last());
         let Some(holder) = holder.map(|binding| binding.host) else {
-            self.counts.homeless += 1;
+            self.counts.unbound += 1;
             self.trace.note(self.now_us, format_args!("{host} {from} > {to}: address not bound"));
             return;
         };
         let link = self.link(host, holder);
-        let copies = 1 + u64::from(self.rng.chance(link.double));
-        self.counts.doubled += copies - 1;
+        let copies = 1 + u64::from(self.rng.chance(link.duplicate));
+        self.counts.duplicated += copies - 1;
         for _ in 0..copies {
             match link.datagram(&mut self.rng) {
                 Some(takes) => {
@@ -138,7 +138,7 @@ impl NetState {
     ) -> Option<Arrived> {
         let binding = self.bindings.get(&to).and_then(|all| all.last());
         let Some(SimBinding { host, inbox }) = binding else {
-            self.counts.homeless += 1;
+            self.counts.unbound += 1;
             return None;
         };
         let (host, inbox) = (*host, inbox.clone());
@@ -148,17 +148,17 @@ impl NetState {
         }
         // Gossip is encrypted with a nonce that the seed does not control, so its contents stay out
         // of the trace.
-        let said = if sip { fnv1a(&bytes) } else { 0 };
+        let digest = if sip { fnv1a(&bytes) } else { 0 };
         let length = bytes.len();
         let first = if sip { first_line(&bytes) } else { "gossip" };
         self.trace.note(
             self.now_us,
-            format_args!("{from_host} {from} > {host} {to}: {first} {length} {said:016x}"),
+            format_args!("{from_host} {from} > {host} {to}: {first} {length} {digest:016x}"),
         );
         match inbox {
-            SimInbox::FarEnd => Some(Arrived { from, to, bytes }),
+            SimInbox::UserAgent => Some(Arrived { from, to, bytes }),
             inbox @ (SimInbox::Sip(_) | SimInbox::Gossip(_)) => {
-                self.later.push(Later::Give(inbox, to, from, bytes));
+                self.later.push(Later::Deliver(inbox, to, from, bytes));
                 None
             }
         }

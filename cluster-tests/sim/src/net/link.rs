@@ -10,7 +10,7 @@ pub struct Link {
     /// The loss rate per thousand. A lost stream segment is retransmitted later.
     pub loss: u64,
     /// The duplication rate per thousand datagrams.
-    pub double: u64,
+    pub duplicate: u64,
     /// The reordering rate per thousand datagrams.
     pub reorder: u64,
     /// The minimum latency.
@@ -22,7 +22,7 @@ pub struct Link {
 impl Default for Link {
     /// Returns a LAN link.
     fn default() -> Self {
-        Self { cut: false, loss: 0, double: 0, reorder: 0, delay_us: 200, jitter_us: 800 }
+        Self { cut: false, loss: 0, duplicate: 0, reorder: 0, delay_us: 200, jitter_us: 800 }
     }
 }
 
@@ -33,7 +33,7 @@ impl Link {
             return None;
         }
         let late =
-            if rng.chance(self.reorder) { rng.between(1_000, OVERTAKEN_US) } else { 0 };
+            if rng.chance(self.reorder) { rng.between(1_000, REORDER_US) } else { 0 };
         Some(self.delay_us + rng.between(0, self.jitter_us) + late)
     }
 
@@ -45,7 +45,7 @@ impl Link {
 }
 
 /// The maximum additional delay of a reordered datagram.
-const OVERTAKEN_US: u64 = 60_000;
+const REORDER_US: u64 = 60_000;
 
 /// The TCP retransmission timeout, which is also the retry interval on a cut link.
 pub(super) const RESEND_US: u64 = 200_000;

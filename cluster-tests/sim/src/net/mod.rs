@@ -8,7 +8,7 @@
 
 mod datagrams;
 mod link;
-mod place;
+mod interface;
 mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 pub use datagrams::{SimInbox, Tap};
 pub use link::Link;
-pub use place::Place;
+pub use interface::Interface;
 pub use streams::{Acceptor, SimStream};
 
 use crate::rng::SimRng;
@@ -51,7 +51,7 @@ struct NetState {
     queue: BTreeMap<(u64, u64), NetEvent>,
     sequence: u64,
     links: BTreeMap<(HostId, HostId), Link>,
-    usual: Link,
+    default_link: Link,
     /// The current incarnation of each running host. Sockets of earlier incarnations are dead.
     runs: BTreeMap<HostId, u64>,
     bindings: BTreeMap<SocketAddr, Vec<SimBinding>>,
@@ -70,9 +70,9 @@ pub struct Counts {
     /// Datagrams dropped by loss or by a cut link.
     pub lost: u64,
     /// Datagrams duplicated.
-    pub doubled: u64,
+    pub duplicated: u64,
     /// Datagrams sent to an address that no host had bound.
-    pub homeless: u64,
+    pub unbound: u64,
 }
 
 /// A datagram or segment in flight.
@@ -86,7 +86,7 @@ enum NetEvent {
 #[derive(Debug)]
 enum Later {
     Wake(Waker),
-    Give(SimInbox, SocketAddr, SocketAddr, Bytes),
+    Deliver(SimInbox, SocketAddr, SocketAddr, Bytes),
 }
 
 /// A datagram for a user agent, which is polled instead of running a task.
@@ -108,7 +108,7 @@ impl Net {
             queue: BTreeMap::new(),
             sequence: 0,
             links: BTreeMap::new(),
-            usual: Link::default(),
+            default_link: Link::default(),
             runs: BTreeMap::new(),
             bindings: BTreeMap::new(),
             streams: SimStreams::default(),
@@ -146,13 +146,13 @@ impl Net {
 
     /// Starts a new incarnation of a host and returns its network interface.
     #[must_use]
-    pub fn boot(&self, host: HostId) -> Place {
+    pub fn boot(&self, host: HostId) -> Interface {
         let mut state = self.lock();
         let run = state.sequence;
         state.sequence += 1;
         state.runs.insert(host, run);
         drop(state);
-        Place { net: self.clone(), host, run }
+        Interface { net: self.clone(), host, run }
     }
 
     /// Ends a host's incarnation. `resets` resets its connections, as after a kill but not after a
@@ -170,14 +170,14 @@ impl Net {
     /// Changes the link from one host to another.
     pub fn set_link(&self, from: HostId, to: HostId, change: impl FnOnce(&mut Link)) {
         let mut state = self.lock();
-        let usual = state.usual;
-        change(state.links.entry((from, to)).or_insert(usual));
+        let default_link = state.default_link;
+        change(state.links.entry((from, to)).or_insert(default_link));
     }
 
     /// Changes all links, including those changed individually.
     pub fn set_links(&self, change: impl Fn(&mut Link)) {
         let mut state = self.lock();
-        change(&mut state.usual);
+        change(&mut state.default_link);
         state.links.values_mut().for_each(change);
     }
 
@@ -225,7 +225,7 @@ impl Net {
         for what in later {
             match what {
                 Later::Wake(waker) => waker.wake(),
-                Later::Give(inbox, local, peer, bytes) => inbox.give(local, peer, bytes),
+                Later::Deliver(inbox, local, peer, bytes) => inbox.deliver(local, peer, bytes),
             }
         }
     }
@@ -233,7 +233,7 @@ impl Net {
 
 impl NetState {
     fn link(&self, from: HostId, to: HostId) -> Link {
-        self.links.get(&(from, to)).copied().unwrap_or(self.usual)
+        self.links.get(&(from, to)).copied().unwrap_or(self.default_link)
     }
 
     fn push(&mut self, at_us: u64, event: NetEvent) {

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
 use super::link::RESEND_US;
-use super::{HostId, Later, Net, NetState, Place};
+use super::{HostId, Later, Net, NetState, Interface};
 
 /// All connections and listeners.
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ struct SimStreamEnd {
 enum StreamEndState {
     Connecting,
     Open,
-    Refused,
+    ConnectionRefused,
     Reset,
 }
 
@@ -71,11 +71,11 @@ struct Way {
 #[derive(Debug)]
 struct Segment {
     at_us: u64,
-    what: What,
+    kind: SegmentKind,
 }
 
 #[derive(Debug)]
-enum What {
+enum SegmentKind {
     Syn(SocketAddr),
     SynAck,
     Data(Bytes),
@@ -93,7 +93,7 @@ pub(super) struct StreamEvent {
 /// One end of a connection.
 #[derive(Debug)]
 pub struct SimStream {
-    place: Place,
+    interface: Interface,
     connection: u64,
     end: usize,
     shut: bool,
@@ -102,13 +102,13 @@ pub struct SimStream {
 /// The incoming connections of a listener.
 #[derive(Debug)]
 pub struct Acceptor {
-    place: Place,
+    interface: Interface,
     address: SocketAddr,
 }
 
 impl NetState {
     /// Sends a segment from one end to the other.
-    fn put(&mut self, connection: u64, from: usize, what: What) {
+    fn put(&mut self, connection: u64, from: usize, kind: SegmentKind) {
         let Some(it) = self.streams.connections.get_mut(&connection) else { return };
         let hosts = [it.ends[0].host, it.ends[1].host];
         let link = self.link(hosts[from], hosts[1 - from]);
@@ -117,10 +117,10 @@ impl NetState {
         let way = &mut it.ways[from];
         let at_us = (self.now_us + takes).max(way.last_at_us);
         way.last_at_us = at_us;
-        if let What::Data(bytes) = &what {
+        if let SegmentKind::Data(bytes) = &kind {
             way.bytes += bytes.len();
         }
-        way.segments.push_back(Segment { at_us, what });
+        way.segments.push_back(Segment { at_us, kind });
         self.push(at_us, super::NetEvent::Stream(StreamEvent { connection, from }));
     }
 
@@ -141,45 +141,45 @@ impl NetState {
                 return;
             }
             let Some(it) = self.streams.connections.get_mut(&connection) else { return };
-            let Some(Segment { what, .. }) = it.ways[from].segments.pop_front() else { return };
-            let bytes = if let What::Data(bytes) = &what { bytes.len() } else { 0 };
+            let Some(Segment { kind, .. }) = it.ways[from].segments.pop_front() else { return };
+            let bytes = if let SegmentKind::Data(bytes) = &kind { bytes.len() } else { 0 };
             self.trace.note(
                 self.now_us,
                 format_args!(
                     "{} > {} tcp {connection}: {}",
                     hosts[from],
                     hosts[1 - from],
-                    what.word(bytes)
+                    kind.describe(bytes)
                 ),
             );
-            self.segment_arrives(connection, 1 - from, what);
+            self.segment_arrives(connection, 1 - from, kind);
         }
     }
 
-    fn segment_arrives(&mut self, connection: u64, to: usize, what: What) {
-        match what {
-            What::Syn(address) => self.syn_arrives(connection, address),
-            What::SynAck => self.set(connection, to, StreamEndState::Open),
-            What::Reset => {
-                let refused = self.end(connection, to).map(|end| end.state);
-                let state = match refused {
-                    Some(StreamEndState::Connecting) => StreamEndState::Refused,
+    fn segment_arrives(&mut self, connection: u64, to: usize, kind: SegmentKind) {
+        match kind {
+            SegmentKind::Syn(address) => self.syn_arrives(connection, address),
+            SegmentKind::SynAck => self.set(connection, to, StreamEndState::Open),
+            SegmentKind::Reset => {
+                let before = self.end(connection, to).map(|end| end.state);
+                let state = match before {
+                    Some(StreamEndState::Connecting) => StreamEndState::ConnectionRefused,
                     _ => StreamEndState::Reset,
                 };
                 self.set(connection, to, state);
             }
-            What::Fin => {
+            SegmentKind::Fin => {
                 let Some(end) = self.end(connection, to) else { return };
                 end.ended = true;
                 let wakers = end.wakers();
                 self.later.extend(wakers);
             }
-            What::Data(bytes) => {
+            SegmentKind::Data(bytes) => {
                 let up = self.runs.clone();
                 let Some(end) = self.end(connection, to) else { return };
                 // The reader has closed the stream or crashed, so its host responds with a reset.
                 if !end.open || up.get(&end.host) != Some(&end.run) {
-                    return self.put(connection, to, What::Reset);
+                    return self.put(connection, to, SegmentKind::Reset);
                 }
                 end.received.push_back(bytes);
                 let wakers = end.wakers();
@@ -193,7 +193,7 @@ impl NetState {
         let listener = self.streams.listeners.get_mut(&address);
         let listener = listener.filter(|it| runs.get(&it.host) == Some(&it.run));
         let Some(listener) = listener else {
-            return self.put(connection, 1, What::Reset);
+            return self.put(connection, 1, SegmentKind::Reset);
         };
         listener.waiting.push_back(connection);
         let (run, waker) = (listener.run, listener.waker.take());
@@ -201,7 +201,7 @@ impl NetState {
         if let Some(end) = self.end(connection, 1) {
             (end.run, end.state) = (run, StreamEndState::Open);
         }
-        self.put(connection, 1, What::SynAck);
+        self.put(connection, 1, SegmentKind::SynAck);
     }
 
     fn set(&mut self, connection: u64, end: usize, state: StreamEndState) {
@@ -232,7 +232,7 @@ impl NetState {
         }
         if resets {
             for (connection, end) in ended {
-                self.put(connection, end, What::Reset);
+                self.put(connection, end, SegmentKind::Reset);
             }
         }
     }
@@ -241,7 +241,7 @@ impl NetState {
 impl SimConnection {
     /// Returns whether an end can no longer receive.
     fn dead(&self, end: usize) -> bool {
-        matches!(self.ends[end].state, StreamEndState::Reset | StreamEndState::Refused)
+        matches!(self.ends[end].state, StreamEndState::Reset | StreamEndState::ConnectionRefused)
     }
 }
 
@@ -264,8 +264,8 @@ impl SimStreamEnd {
     }
 }
 
-impl What {
-    fn word(&self, bytes: usize) -> String {
+impl SegmentKind {
+    fn describe(&self, bytes: usize) -> String {
         match self {
             Self::Syn(_) => "syn".to_owned(),
             Self::SynAck => "accepted".to_owned(),
@@ -276,14 +276,14 @@ impl What {
     }
 }
 
-impl Place {
+impl Interface {
     /// Listens on an address.
     #[must_use]
     pub fn listen(&self, address: SocketAddr) -> Acceptor {
         let listener =
             SimListener { host: self.host, run: self.run, waiting: VecDeque::new(), waker: None };
         self.net.lock().streams.listeners.insert(address, listener);
-        Acceptor { place: self.clone(), address }
+        Acceptor { interface: self.clone(), address }
     }
 
     /// Connects to an address, waiting for as long as the link is cut.
@@ -292,13 +292,13 @@ impl Place {
     /// Fails if there is no listener.
     pub async fn connect(self, to: SocketAddr, to_host: HostId) -> io::Result<SimStream> {
         let connection = self.open(to, to_host);
-        let stream = SimStream { place: self, connection, end: 0, shut: false };
+        let stream = SimStream { interface: self, connection, end: 0, shut: false };
         std::future::poll_fn(|context| stream.poll_connected(context)).await?;
         Ok(stream)
     }
 }
 
-impl Place {
+impl Interface {
     fn open(&self, to: SocketAddr, to_host: HostId) -> u64 {
         let mut state = self.net.lock();
         let connection = state.sequence;
@@ -307,14 +307,14 @@ impl Place {
         let server = SimStreamEnd::new(to_host, u64::MAX, StreamEndState::Connecting);
         let it = SimConnection { ends: [client, server], ways: [Way::default(), Way::default()] };
         state.streams.connections.insert(connection, it);
-        state.put(connection, 0, What::Syn(to));
+        state.put(connection, 0, SegmentKind::Syn(to));
         connection
     }
 }
 
 impl SimStream {
     fn poll_connected(&self, context: &Context<'_>) -> Poll<io::Result<()>> {
-        let mut state = self.place.net.lock();
+        let mut state = self.interface.net.lock();
         let Some(end) = state.end(self.connection, self.end) else {
             return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
         };
@@ -324,7 +324,7 @@ impl SimStream {
                 Poll::Pending
             }
             StreamEndState::Open => Poll::Ready(Ok(())),
-            StreamEndState::Refused => Poll::Ready(Err(io::ErrorKind::ConnectionRefused.into())),
+            StreamEndState::ConnectionRefused => Poll::Ready(Err(io::ErrorKind::ConnectionRefused.into())),
             StreamEndState::Reset => Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
         }
     }
@@ -336,7 +336,7 @@ impl AsyncRead for SimStream {
         context: &mut Context<'_>,
         to: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let net: &Net = &self.place.net;
+        let net: &Net = &self.interface.net;
         let mut state = net.lock();
         let Some(it) = state.streams.connections.get_mut(&self.connection) else {
             return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
@@ -372,24 +372,24 @@ impl AsyncWrite for SimStream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let mut state = self.place.net.lock();
+        let mut state = self.interface.net.lock();
         let Some(it) = state.streams.connections.get_mut(&self.connection) else {
             return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
         };
-        let room = WINDOW_BYTES.saturating_sub(it.ways[self.end].bytes);
+        let window = WINDOW_BYTES.saturating_sub(it.ways[self.end].bytes);
         let Some(end) = it.ends.get_mut(self.end) else {
             return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
         };
         if end.state == StreamEndState::Reset || self.shut {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        let length = bytes.len().min(room);
+        let length = bytes.len().min(window);
         if length == 0 && !bytes.is_empty() {
             end.writer = Some(context.waker().clone());
             return Poll::Pending;
         }
         let data = Bytes::copy_from_slice(bytes.get(..length).unwrap_or(bytes));
-        state.put(self.connection, self.end, What::Data(data));
+        state.put(self.connection, self.end, SegmentKind::Data(data));
         Poll::Ready(Ok(length))
     }
 
@@ -400,7 +400,7 @@ impl AsyncWrite for SimStream {
     fn poll_shutdown(mut self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !std::mem::replace(&mut self.shut, true) {
             let (connection, end) = (self.connection, self.end);
-            self.place.net.lock().put(connection, end, What::Fin);
+            self.interface.net.lock().put(connection, end, SegmentKind::Fin);
         }
         Poll::Ready(Ok(()))
     }
@@ -408,13 +408,13 @@ impl AsyncWrite for SimStream {
 
 impl Drop for SimStream {
     fn drop(&mut self) {
-        let mut state = self.place.net.lock();
-        let is_up = state.is_up(self.place.host, self.place.run);
+        let mut state = self.interface.net.lock();
+        let is_up = state.is_up(self.interface.host, self.interface.run);
         if let Some(end) = state.end(self.connection, self.end) {
             end.open = false;
         }
         if is_up && !self.shut {
-            state.put(self.connection, self.end, What::Fin);
+            state.put(self.connection, self.end, SegmentKind::Fin);
         }
         let all = state.streams.connections.get(&self.connection);
         if all.is_some_and(|it| it.ends.iter().all(|end| !end.open)) {
@@ -436,14 +436,14 @@ impl Stream for Acceptor {
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<io::Result<SimStream>>> {
-        let mut state = self.place.net.lock();
+        let mut state = self.interface.net.lock();
         let Some(listener) = state.streams.listeners.get_mut(&self.address) else {
             return Poll::Ready(None);
         };
         match listener.waiting.pop_front() {
             Some(connection) => {
-                let place = self.place.clone();
-                Poll::Ready(Some(Ok(SimStream { place, connection, end: 1, shut: false })))
+                let interface = self.interface.clone();
+                Poll::Ready(Some(Ok(SimStream { interface, connection, end: 1, shut: false })))
             }
             None => {
                 listener.waker = Some(context.waker().clone());
@@ -455,8 +455,8 @@ impl Stream for Acceptor {
 
 impl Drop for Acceptor {
     fn drop(&mut self) {
-        let mut state = self.place.net.lock();
-        if state.is_up(self.place.host, self.place.run) {
+        let mut state = self.interface.net.lock();
+        if state.is_up(self.interface.host, self.interface.run) {
             state.streams.listeners.remove(&self.address);
         }
     }

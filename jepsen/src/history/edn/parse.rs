@@ -7,23 +7,23 @@ const DEPTH: usize = 32;
 
 /// The input is invalid or unsupported EDN.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("byte {at}: expected {what}")]
-pub struct EdnFault {
+#[error("byte {at}: expected {expected}")]
+pub struct EdnError {
     /// The byte offset of the error.
     pub at: usize,
     /// What was expected.
-    pub what: &'static str,
+    pub expected: &'static str,
 }
 
 /// Parses one value, which only whitespace may follow.
 ///
 /// # Errors
 /// Fails on invalid or unsupported EDN.
-pub fn parse(text: &str) -> Result<Value, EdnFault> {
+pub fn parse(text: &str) -> Result<Value, EdnError> {
     let mut reader = Reader { text, at: 0 };
     let value = reader.value(0)?;
     reader.space();
-    if reader.at < text.len() { Err(reader.fault("end of input")) } else { Ok(value) }
+    if reader.at < text.len() { Err(reader.error("end of input")) } else { Ok(value) }
 }
 
 struct Reader<'a> {
@@ -32,8 +32,8 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn fault(&self, what: &'static str) -> EdnFault {
-        EdnFault { at: self.at, what }
+    fn error(&self, expected: &'static str) -> EdnError {
+        EdnError { at: self.at, expected }
     }
 
     fn peek(&self) -> Option<char> {
@@ -61,18 +61,18 @@ impl Reader<'_> {
         }
     }
 
-    fn value(&mut self, depth: usize) -> Result<Value, EdnFault> {
+    fn value(&mut self, depth: usize) -> Result<Value, EdnError> {
         if depth > DEPTH {
-            return Err(self.fault("less nesting"));
+            return Err(self.error("less nesting"));
         }
         self.space();
-        match self.peek().ok_or_else(|| self.fault("a value"))? {
+        match self.peek().ok_or_else(|| self.error("a value"))? {
             '"' => self.string(),
             ':' => {
                 self.next();
                 let word = self.word();
                 if word.is_empty() {
-                    Err(self.fault("a keyword"))
+                    Err(self.error("a keyword"))
                 } else {
                     Ok(Value::Keyword(word))
                 }
@@ -82,7 +82,7 @@ impl Reader<'_> {
             '#' => {
                 self.next();
                 if self.peek() != Some('{') {
-                    return Err(self.fault("a set (tags are not supported)"));
+                    return Err(self.error("a set (tags are not supported)"));
                 }
                 self.items('}', depth).map(Value::Vector)
             }
@@ -90,7 +90,7 @@ impl Reader<'_> {
                 let mut items = self.items('}', depth)?.into_iter();
                 let mut pairs = Vec::new();
                 while let Some(key) = items.next() {
-                    let value = items.next().ok_or_else(|| self.fault("a value for each key"))?;
+                    let value = items.next().ok_or_else(|| self.error("a value for each key"))?;
                     pairs.push((key, value));
                 }
                 Ok(Value::Map(pairs))
@@ -100,7 +100,7 @@ impl Reader<'_> {
     }
 
     /// Parses the items of a collection, starting at its opening bracket.
-    fn items(&mut self, end: char, depth: usize) -> Result<Vec<Value>, EdnFault> {
+    fn items(&mut self, end: char, depth: usize) -> Result<Vec<Value>, EdnError> {
         self.next();
         let mut items = Vec::new();
         loop {
@@ -111,12 +111,12 @@ impl Reader<'_> {
                     return Ok(items);
                 }
                 Some(_) => items.push(self.value(depth + 1)?),
-                None => return Err(self.fault("a closing bracket")),
+                None => return Err(self.error("a closing bracket")),
             }
         }
     }
 
-    fn atom(&mut self) -> Result<Value, EdnFault> {
+    fn atom(&mut self) -> Result<Value, EdnError> {
         let start = self.at;
         let word = self.word();
         match word.as_str() {
@@ -124,8 +124,8 @@ impl Reader<'_> {
             "true" => Ok(Value::Bool(true)),
             "false" => Ok(Value::Bool(false)),
             number => {
-                let fault = EdnFault { at: start, what: "nil, true, false or an integer" };
-                number.trim_end_matches('N').parse().map(Value::Int).map_err(|_| fault)
+                let error = EdnError { at: start, expected: "nil, true, false or an integer" };
+                number.trim_end_matches('N').parse().map(Value::Int).map_err(|_| error)
             }
         }
     }
@@ -143,18 +143,18 @@ impl Reader<'_> {
         word
     }
 
-    fn string(&mut self) -> Result<Value, EdnFault> {
+    fn string(&mut self) -> Result<Value, EdnError> {
         self.next();
         let mut text = String::new();
         loop {
-            match self.next().ok_or_else(|| self.fault("a closing quote"))? {
+            match self.next().ok_or_else(|| self.error("a closing quote"))? {
                 '"' => return Ok(Value::Text(text)),
                 '\\' => match self.next() {
                     Some('n') => text.push('\n'),
                     Some('r') => text.push('\r'),
                     Some('t') => text.push('\t'),
                     Some(c @ ('"' | '\\')) => text.push(c),
-                    Some(_) | None => return Err(self.fault("a known escape")),
+                    Some(_) | None => return Err(self.error("a known escape")),
                 },
                 c => text.push(c),
             }

@@ -22,8 +22,8 @@ fn print(value: &Value, out: &mut String) {
         }
         Value::Vector(items) => {
             out.push('[');
-            for (place, item) in items.iter().enumerate() {
-                if place > 0 {
+            for (position, item) in items.iter().enumerate() {
+                if position > 0 {
                     out.push(' ');
                 }
                 print(item, out);
@@ -32,8 +32,8 @@ fn print(value: &Value, out: &mut String) {
         }
         Value::Map(pairs) => {
             out.push('{');
-            for (place, (key, value)) in pairs.iter().enumerate() {
-                if place > 0 {
+            for (position, (key, value)) in pairs.iter().enumerate() {
+                if position > 0 {
                     out.push_str(", ");
                 }
                 print(key, out);

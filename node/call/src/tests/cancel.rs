@@ -115,7 +115,7 @@ fn the_caller_gets_487_after_one_second_if_a_ringing_target_ignores_the_cancel()
     }
 }
 
-/// Regression test for a callee that rang forever, found by `jepsen run --fault mute-kill`.
+/// Found by `jepsen run --fault drop-then-kill`: the callee rang for ever.
 #[test]
 fn a_new_owner_resends_a_cancel_that_the_target_did_not_receive() {
     for has_rung in [false, true] {

@@ -3,27 +3,27 @@
 
 use async_trait::async_trait;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::{Lan, Needs, World};
 
-pub(super) const CHOICE: Choice = Choice::new(
+pub(super) const SPEC: FaultSpec = FaultSpec::new(
     (
-        "address-left-behind",
+        "stale-virtual-ip",
         "kill the call owner and restart it after another node has acquired its virtual IP",
     ),
-    Aim::Any,
+    TargetRole::Any,
     &[Needs::Lan],
     6_000,
-    || Box::new(LeftBehind { had: false }),
+    || Box::new(StaleVirtualIp { had: false }),
 );
 
 #[derive(Debug)]
-struct LeftBehind {
+struct StaleVirtualIp {
     /// Whether the virtual IP was still on the host after the kill.
     had: bool,
 }
 
-impl LeftBehind {
+impl StaleVirtualIp {
     fn is_there(world: &World, node: u64) -> anyhow::Result<bool> {
         let sip = world.cluster.sip(node).ip();
         let shown = world.hosts()?.ip(&Lan::host_name(node), "address show")?;
@@ -32,7 +32,7 @@ impl LeftBehind {
 }
 
 #[async_trait]
-impl Fault for LeftBehind {
+impl Fault for StaleVirtualIp {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         world.cluster.kill(target.node)?;
         self.had = Self::is_there(world, target.node)?;
@@ -53,9 +53,9 @@ impl Fault for LeftBehind {
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
             left = Self::is_there(world, target.node)?;
         }
-        let what =
+        let detail =
             format!("virtual IP left after the kill: {}; still present: {left}", self.had);
-        Ok(Evidence::new(self.had && !left, what))
+        Ok(Evidence::new(self.had && !left, detail))
     }
 
     async fn heal(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {

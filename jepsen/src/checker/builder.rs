@@ -8,11 +8,11 @@ use crate::history::{EntryRecord, EventRecord, History, HistoryOp, OpType, Proce
 
 /// Builds a history whose entries are one millisecond apart.
 #[derive(Debug, Default)]
-pub(super) struct Forge {
+pub(super) struct HistoryBuilder {
     ops: Vec<HistoryOp>,
 }
 
-impl Forge {
+impl HistoryBuilder {
     pub(super) fn done(self) -> History {
         History { ops: self.ops }
     }
@@ -61,13 +61,13 @@ impl Forge {
         )
     }
 
-    pub(super) fn call(self, process: u64, number: &str, under: Option<u64>) -> Self {
+    pub(super) fn call(self, process: u64, number: &str, fault_id: Option<u64>) -> Self {
         let call = CallFact {
             number: number.into(),
             phase: "talking".into(),
             via: 1,
             expect: "answered".into(),
-            under,
+            fault_id,
         };
         self.op(OpType::Invoke, process, "call", &call).op(OpType::Ok, process, "call", &call)
     }
@@ -79,7 +79,7 @@ impl Forge {
             at: at * 1_000_000,
             sent,
             kind: kind.into(),
-            again: false,
+            retransmission: false,
         };
         let bye = 20 + talk_ms;
         let caller = vec![

@@ -6,24 +6,24 @@ use std::collections::HashMap;
 
 use holdline_cluster_tests::ua::UaRole;
 
-use super::{Checker, Finding, Opinion};
+use super::{Checker, Finding, CheckResult};
 use crate::fact::{CallFact, Effect, Heal, Inject};
-use crate::history::{EntryRecord, History, edn, pairs, witness_word};
+use crate::history::{EntryRecord, History, edn, pairs, ledger_fact_name};
 
 /// The name of the fault that takes quorum away.
-pub const FAULT: &str = "majority-gone";
+pub const FAULT: &str = "quorum-loss";
 /// The name of the fault that takes quorum away while calls reach their maximum duration.
-pub const TIMER_FAULT: &str = "majority-gone-timer";
+pub const TIMER_FAULT: &str = "quorum-loss-timer";
 /// The phase of calls that are about to reach their maximum duration.
 pub const PHASE: &str = "expiring";
 
 pub(super) const CHECKER: Checker = Checker {
-    name: "rule-one",
+    name: "commit-first",
     about: "a node without quorum sends nothing for new or expiring calls",
     check,
 };
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let gone: HashMap<u64, u64> = history
         .facts::<Inject>("inject")
         .filter(|(_, inject)| inject.fault == FAULT || inject.fault == TIMER_FAULT)
@@ -43,38 +43,38 @@ fn check(history: &History) -> Opinion {
     let mut silent: HashMap<String, (u64, u64, bool)> = HashMap::new();
     for pair in pairs(history, &["call"]) {
         let Ok(call) = edn::from_value::<CallFact>(&pair.invoke.value) else { continue };
-        let window = call.under.and_then(|id| windows.get(&id));
+        let window = call.fault_id.and_then(|id| windows.get(&id));
         let expiring = call.phase == PHASE;
         if let Some((from, to)) = window.filter(|window| pair.invoke.time > window.0 || expiring) {
             silent.insert(call.number, (*from, *to, expiring));
         }
     }
     if silent.is_empty() {
-        return Opinion::idle(CHECKER.name, "no call was placed during quorum loss");
+        return CheckResult::idle(CHECKER.name, "no call was placed during quorum loss");
     }
     let mut findings = Vec::new();
     for role in [UaRole::Caller, UaRole::Callee] {
-        for (op, entry) in history.facts::<EntryRecord>(witness_word(role)) {
+        for (op, entry) in history.facts::<EntryRecord>(ledger_fact_name(role)) {
             let Some((from, to, expiring)) = silent.get(&entry.number) else { continue };
             let early = |e: &&crate::history::EventRecord| {
-                let spoken = !*expiring || e.kind == "BYE";
-                !e.sent && e.at > *from && e.at < *to && spoken
+                let counts = !*expiring || e.kind == "BYE";
+                !e.sent && e.at > *from && e.at < *to && counts
             };
             if let Some(event) = entry.events.iter().find(early) {
-                let what =
+                let detail =
                     format!("call {}: the {role:?} received {} during quorum loss", entry.number, event.kind);
-                findings.push(Finding::new(what, &[op]));
+                findings.push(Finding::new(detail, &[op]));
             }
         }
     }
     let summary = format!("{} calls placed or expiring during quorum loss", silent.len());
-    Opinion::of(CHECKER.name, summary, findings)
+    CheckResult::of(CHECKER.name, summary, findings)
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
     use crate::history::EventRecord;
 
@@ -83,7 +83,7 @@ mod tests {
             at: answered_at_ms * 1_000_000,
             sent: false,
             kind: "100 INVITE".into(),
-            again: false,
+            retransmission: false,
         };
         let entry = EntryRecord {
             number: "1".into(),
@@ -92,7 +92,7 @@ mod tests {
             anomalies: Vec::new(),
             events: vec![event],
         };
-        Forge::default()
+        HistoryBuilder::default()
             .inject(1, FAULT)
             .fact("effect", &Effect { id: 1, took_effect: true, evidence: String::new() })
             .call(1, "1", Some(1))
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn detects_an_uncommitted_bye() {
         let with = |kind: &str| {
-            let event = EventRecord { at: 3_500_000, sent: false, kind: kind.into(), again: false };
+            let event = EventRecord { at: 3_500_000, sent: false, kind: kind.into(), retransmission: false };
             let entry = EntryRecord {
                 number: "1".into(),
                 call_id: "c".into(),
@@ -117,9 +117,9 @@ mod tests {
                 phase: PHASE.into(),
                 via: 1,
                 expect: "answered".into(),
-                under: Some(1),
+                fault_id: Some(1),
             };
-            let history = Forge::default()
+            let history = HistoryBuilder::default()
                 .op(crate::history::OpType::Invoke, 1, "call", &call)
                 .inject(1, TIMER_FAULT)
                 .fact("effect", &Effect { id: 1, took_effect: true, evidence: String::new() })
@@ -135,6 +135,6 @@ mod tests {
     fn detects_a_response_during_quorum_loss() {
         assert_eq!(check(&history(3)).verdict, Verdict::Invalid);
         assert_eq!(check(&history(9)).verdict, Verdict::Valid);
-        assert_eq!(check(&Forge::default().done()).verdict, Verdict::Idle);
+        assert_eq!(check(&HistoryBuilder::default().done()).verdict, Verdict::Idle);
     }
 }

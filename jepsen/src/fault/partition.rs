@@ -2,51 +2,51 @@
 
 use async_trait::async_trait;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::{Lan, Needs, Rule, World};
 
 const CUT_MS: u64 = 5000;
 
-pub(super) const CHOICES: [Choice; 5] = [
-    choice(
-        "cut-leader-minority",
+pub(super) const SPECS: [FaultSpec; 5] = [
+    spec(
+        "partition-leader",
         "partition the leader, which owns the calls, from the other nodes",
-        Aim::Leader,
+        TargetRole::Leader,
         || Box::new(Cut { shape: Shape::Node, before: 0 }),
     ),
-    choice(
-        "cut-leader-majority",
+    spec(
+        "partition-follower",
         "partition a follower that owns the calls from the other nodes",
-        Aim::Follower,
+        TargetRole::Follower,
         || Box::new(Cut { shape: Shape::Node, before: 0 }),
     ),
-    choice(
+    spec(
         "isolate",
         "partition the call owner from the other nodes and from the user agents",
-        Aim::Any,
+        TargetRole::Any,
         || Box::new(Cut { shape: Shape::Host, before: 0 }),
     ),
-    choice(
-        "cut-one-way-out",
+    spec(
+        "partition-one-way-out",
         "drop traffic from the leader to the other nodes, but not the reverse",
-        Aim::Leader,
+        TargetRole::Leader,
         || Box::new(Cut { shape: Shape::Out, before: 0 }),
     ),
-    choice(
-        "cut-one-way-in",
+    spec(
+        "partition-one-way-in",
         "drop traffic from the other nodes to a follower that owns the calls, but not the reverse",
-        Aim::Follower,
+        TargetRole::Follower,
         || Box::new(Cut { shape: Shape::In, before: 0 }),
     ),
 ];
 
-const fn choice(
+const fn spec(
     name: &'static str,
     about: &'static str,
-    aim: Aim,
+    role: TargetRole,
     make: fn() -> Box<dyn Fault>,
-) -> Choice {
-    Choice::new((name, about), aim, &[Needs::Lan], CUT_MS, make)
+) -> FaultSpec {
+    FaultSpec::new((name, about), role, &[Needs::Lan], CUT_MS, make)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,8 +96,8 @@ impl Fault for Cut {
     ) -> anyhow::Result<Evidence> {
         let moved = super::slots_moved(world, target.node, super::kill::MOVE_LIMIT).await;
         let dropped = world.hosts()?.dropped(Rule::Cut)?.saturating_sub(self.before);
-        let what = format!("{dropped} frames dropped at the bridge; {}", moved.what);
-        Ok(Evidence::new(dropped > 0, what))
+        let detail = format!("{dropped} frames dropped at the bridge; {}", moved.detail);
+        Ok(Evidence::new(dropped > 0, detail))
     }
 
     async fn heal(&mut self, world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {

@@ -8,57 +8,57 @@ use bytes::Bytes;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
 
-use crate::disk::{StateHash, Witness};
+use crate::disk::{StateHash, DiskObserver};
 use crate::invariants::committed::Committed;
-use crate::invariants::rule_one::RuleOne;
+use crate::invariants::commit_first::CommitFirst;
 use crate::invariants::sequence::Sequence;
 use crate::net::{HostId, Tap};
 
 /// A handle to the checker. Clones share its state.
 #[derive(Clone, Debug)]
-pub struct Judge(Arc<Mutex<JudgeState>>);
+pub struct Checker(Arc<Mutex<CheckerState>>);
 
 #[derive(Debug)]
-struct JudgeState {
+struct CheckerState {
     committed: Committed,
-    rule_one: RuleOne,
+    commit_first: CommitFirst,
     sequence: Sequence,
-    faults: Vec<String>,
-    /// Whether commits are hidden from `rule_one`.
-    late: bool,
+    violations: Vec<String>,
+    /// Whether commits are hidden from `commit_first`.
+    commits_hidden: bool,
 }
 
-impl Judge {
+impl Checker {
     /// Creates a checker for a cluster of `nodes` nodes.
     ///
     /// # Errors
     /// Fails if the reference state cannot be created.
     pub fn new(nodes: usize) -> anyhow::Result<Self> {
-        let state = JudgeState {
+        let state = CheckerState {
             committed: Committed::new(nodes)?,
-            rule_one: RuleOne::default(),
+            commit_first: CommitFirst::default(),
             sequence: Sequence::default(),
-            faults: Vec::new(),
-            late: false,
+            violations: Vec::new(),
+            commits_hidden: false,
         };
         Ok(Self(Arc::new(Mutex::new(state))))
     }
 
     /// Hides commits from the commit-first invariant, so that every message appears premature. This
     /// tests the invariant itself.
-    pub fn learn_late(&self) {
-        self.0.lock().late = true;
+    pub fn hide_commits(&self) {
+        self.0.lock().commits_hidden = true;
     }
 
     /// Records a violation that was detected elsewhere.
-    pub fn fault(&self, fault: String) {
-        self.0.lock().faults.push(fault);
+    pub fn report(&self, violation: String) {
+        self.0.lock().violations.push(violation);
     }
 
     /// Returns the violations so far.
     #[must_use]
-    pub fn faults(&self) -> Vec<String> {
-        self.0.lock().faults.clone()
+    pub fn violations(&self) -> Vec<String> {
+        self.0.lock().violations.clone()
     }
 
     /// Returns the reference state, at the highest index that any node has applied.
@@ -74,39 +74,39 @@ impl Judge {
     }
 }
 
-impl Witness for Judge {
+impl DiskObserver for Checker {
     fn durable(&self, host: HostId, index: u64, entry: &Bytes) {
         self.0.lock().committed.durable(host, index, entry);
     }
 
-    fn gone(&self, host: HostId, from: u64, to: u64, purged: bool) {
+    fn removed(&self, host: HostId, from: u64, to: u64, purged: bool) {
         let mut state = self.0.lock();
-        let fault = state.committed.gone(host, from, to, purged);
-        state.faults.extend(fault);
+        let violation = state.committed.removed(host, from, to, purged);
+        state.violations.extend(violation);
     }
 
     fn applied(&self, host: HostId, mark: &[u8], hash: StateHash) {
         let mut state = self.0.lock();
-        let JudgeState { committed, rule_one, faults, late, .. } = &mut *state;
+        let CheckerState { committed, commit_first, violations, commits_hidden, .. } = &mut *state;
         match committed.applied(host, mark, hash) {
-            Ok(_) if *late => {}
-            Ok(accepted) => accepted.iter().for_each(|(command, _)| rule_one.commit(command)),
-            Err(fault) => faults.push(fault),
+            Ok(_) if *commits_hidden => {}
+            Ok(accepted) => accepted.iter().for_each(|(command, _)| commit_first.commit(command)),
+            Err(violation) => violations.push(violation),
         }
     }
 }
 
 /// Attaches the checker to the network.
 #[derive(Debug)]
-pub struct OnTheWire(pub Judge);
+pub struct WireTap(pub Checker);
 
-impl Tap for OnTheWire {
+impl Tap for WireTap {
     fn sent(&mut self, at_us: u64, host: HostId, _from: SocketAddr, to: SocketAddr, bytes: &Bytes) {
         let mut state = self.0.0.lock();
-        let found = state.rule_one.sent(bytes).into_iter().chain(state.sequence.sent(to, bytes));
+        let found = state.commit_first.sent(bytes).into_iter().chain(state.sequence.sent(to, bytes));
         let ms = at_us / 1000;
         let found: Vec<_> =
-            found.map(|fault| format!("{ms} ms: {host} to {to}: {fault}")).collect();
-        state.faults.extend(found);
+            found.map(|violation| format!("{ms} ms: {host} to {to}: {violation}")).collect();
+        state.violations.extend(found);
     }
 }

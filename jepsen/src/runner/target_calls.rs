@@ -16,10 +16,10 @@ const SETUP_LIMIT: Duration = Duration::from_secs(8);
 
 /// The numbers of the targeted calls, by phase.
 #[derive(Debug)]
-pub(super) struct Salvo<'a> {
+pub(super) struct TargetCalls<'a> {
     calls: &'a Calls,
     via: (u64, SocketAddr),
-    under: u64,
+    fault_id: u64,
     invite: Vec<String>,
     ringing: Vec<String>,
     answered: Vec<String>,
@@ -36,21 +36,21 @@ pub(super) enum Half {
     After,
 }
 
-impl<'a> Salvo<'a> {
+impl<'a> TargetCalls<'a> {
     /// Places calls and waits until they are ringing or answered, as their phase requires.
     ///
     /// # Errors
     /// Fails if they do not get there within [`SETUP_LIMIT`].
-    pub(super) async fn load(
+    pub(super) async fn set_up(
         calls: &'a Calls,
-        under: u64,
+        fault_id: u64,
         via: (u64, SocketAddr),
     ) -> anyhow::Result<Self> {
-        let place = |kind, count| calls.place(kind, via, count, Some(under));
-        let salvo = Self {
+        let place = |kind, count| calls.place(kind, via, count, Some(fault_id));
+        let target_calls = Self {
             calls,
             via,
-            under,
+            fault_id,
             invite: Vec::new(),
             ringing: place(Kind::RINGING, CALLS).await?,
             answered: place(Kind::ANSWERED, 2 * CALLS).await?,
@@ -58,20 +58,20 @@ impl<'a> Salvo<'a> {
             cancel: place(Kind::CANCEL, CALLS).await?,
         };
         let deadline = Instant::now() + SETUP_LIMIT;
-        let ringing: Vec<String> = salvo.ringing.iter().chain(&salvo.cancel).cloned().collect();
-        let up: Vec<String> = salvo.answered.iter().chain(&salvo.bye).cloned().collect();
+        let ringing: Vec<String> = target_calls.ringing.iter().chain(&target_calls.cancel).cloned().collect();
+        let up: Vec<String> = target_calls.answered.iter().chain(&target_calls.bye).cloned().collect();
         while !calls.ready(&ringing, &up) {
             anyhow::ensure!(Instant::now() < deadline, "call setup timed out before the fault was injected");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        Ok(salvo)
+        Ok(target_calls)
     }
 
     /// Sends half of the INVITE, BYE and CANCEL requests that race with the fault.
     ///
     /// # Errors
     /// Fails if a user agent has stopped.
-    pub(super) async fn fire(&mut self, half: Half) -> Result<(), AgentError> {
+    pub(super) async fn send_racing(&mut self, half: Half) -> Result<(), AgentError> {
         let of = |numbers: &[String]| {
             let (first, second) = numbers.split_at(numbers.len() / 2);
             if half == Half::Before { first.to_vec() } else { second.to_vec() }
@@ -85,7 +85,7 @@ impl<'a> Salvo<'a> {
     ///
     /// # Errors
     /// Fails if a user agent has stopped.
-    pub(super) async fn go_on(&mut self) -> Result<(), AgentError> {
+    pub(super) async fn proceed(&mut self) -> Result<(), AgentError> {
         self.invite().await?;
         self.calls.tell_callee(&self.ringing, Trigger::Answer).await?;
         let (now, _) = self.answered.split_at(CALLS);
@@ -104,7 +104,7 @@ impl<'a> Salvo<'a> {
     }
 
     async fn invite(&mut self) -> Result<(), AgentError> {
-        let placed = self.calls.place(Kind::INVITE, self.via, CALLS / 2, Some(self.under)).await?;
+        let placed = self.calls.place(Kind::INVITE, self.via, CALLS / 2, Some(self.fault_id)).await?;
         self.invite.extend(placed);
         Ok(())
     }

@@ -7,26 +7,26 @@ use bytes::Bytes;
 use holdline_cluster_tests::ua::{Endpoint, Ledger, Order};
 use tokio::time::Instant;
 
-use crate::net::Place;
+use crate::net::Interface;
 
 /// A simulated user agent. Its clock is exact.
 #[derive(Debug)]
-pub struct FarEnd {
+pub struct UserAgent {
     pub local: SocketAddr,
     /// The messages of its calls.
     pub ledger: Ledger,
     endpoint: Endpoint,
-    place: Place,
+    interface: Interface,
     base: Instant,
 }
 
-impl FarEnd {
+impl UserAgent {
     /// Creates a user agent. `base` is the start of the simulation.
     #[must_use]
-    pub fn new(local: SocketAddr, place: Place, seed: u64, base: Instant) -> Self {
-        place.bind_far_end(local);
+    pub fn new(local: SocketAddr, interface: Interface, seed: u64, base: Instant) -> Self {
+        interface.bind_user_agent(local);
         let endpoint = Endpoint::new(local, seed);
-        Self { local, ledger: Ledger::default(), endpoint, place, base }
+        Self { local, ledger: Ledger::default(), endpoint, interface, base }
     }
 
     /// Executes a command.
@@ -58,7 +58,7 @@ impl FarEnd {
 
     fn flush(&mut self) {
         while let Some(datagram) = self.endpoint.poll() {
-            self.place.send_from_far_end(self.local, datagram.to, datagram.bytes);
+            self.interface.send_from_user_agent(self.local, datagram.to, datagram.bytes);
         }
     }
 }

@@ -14,13 +14,13 @@ use super::{HostId, Net, SimInbox};
 
 /// The network interface of one incarnation of a host.
 #[derive(Clone)]
-pub struct Place {
+pub struct Interface {
     pub(super) net: Net,
     pub(super) host: HostId,
     pub(super) run: u64,
 }
 
-impl Place {
+impl Interface {
     /// Returns the network.
     #[must_use]
     pub const fn net(&self) -> &Net {
@@ -28,13 +28,13 @@ impl Place {
     }
 
     /// Binds `addr` for a user agent, whose datagrams [`Net::advance`] returns.
-    pub fn bind_far_end(&self, addr: SocketAddr) {
+    pub fn bind_user_agent(&self, addr: SocketAddr) {
         // Binding cannot fail in the simulation.
-        let _bound = self.net.bind(self.host, addr, SimInbox::FarEnd);
+        let _bound = self.net.bind(self.host, addr, SimInbox::UserAgent);
     }
 
     /// Sends a user agent's SIP datagram.
-    pub fn send_from_far_end(&self, from: SocketAddr, to: SocketAddr, bytes: Bytes) {
+    pub fn send_from_user_agent(&self, from: SocketAddr, to: SocketAddr, bytes: Bytes) {
         self.net.send_untapped(self.host, from, to, bytes);
     }
 
@@ -43,13 +43,13 @@ impl Place {
     }
 }
 
-impl fmt::Debug for Place {
+impl fmt::Debug for Interface {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Place").field("host", &self.host).finish_non_exhaustive()
+        f.debug_struct("Interface").field("host", &self.host).finish_non_exhaustive()
     }
 }
 
-impl Wire for Place {
+impl Wire for Interface {
     fn bind(&self, addr: SocketAddr, inbox: mpsc::Sender<Vec<Datagram>>) -> io::Result<()> {
         self.net.bind(self.host, addr, SimInbox::Sip(inbox))
     }
@@ -71,24 +71,24 @@ impl Wire for Place {
 /// The gossip socket.
 #[derive(Debug)]
 struct Socket {
-    place: Place,
+    interface: Interface,
     local: SocketAddr,
     inbox: Mutex<mpsc::Receiver<(SocketAddr, Bytes)>>,
 }
 
-impl OpenGossip for Place {
+impl OpenGossip for Interface {
     fn open(&self, listen: SocketAddr) -> io::Result<Box<dyn GossipSocket>> {
         let (queue, inbox) = mpsc::channel(GOSSIP_QUEUE);
         self.net.bind(self.host, listen, SimInbox::Gossip(queue))?;
-        Ok(Box::new(Socket { place: self.clone(), local: listen, inbox: Mutex::new(inbox) }))
+        Ok(Box::new(Socket { interface: self.clone(), local: listen, inbox: Mutex::new(inbox) }))
     }
 }
 
 #[async_trait]
 impl GossipSocket for Socket {
     async fn send_to(&self, bytes: &[u8], to: SocketAddr) -> io::Result<()> {
-        let Place { net, host, .. } = &self.place;
-        if self.place.is_up() {
+        let Interface { net, host, .. } = &self.interface;
+        if self.interface.is_up() {
             net.send(*host, self.local, to, Bytes::copy_from_slice(bytes), false);
         }
         Ok(())

@@ -17,13 +17,13 @@ pub enum Needs {
     /// The preloaded library that offsets and freezes clocks.
     Clocks,
     /// A time namespace for each host.
-    Origins,
+    ClockOffsets,
     /// NFQUEUE, to delay packets in user space.
     Queue,
     /// A maximum call duration of a few seconds.
     ShortCalls,
     /// Separate networks for cluster traffic and SIP.
-    Apart,
+    SeparateNetworks,
 }
 
 /// The path of libfaketime on Debian.
@@ -31,7 +31,7 @@ pub const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.
 
 /// The network that the cluster runs on.
 #[derive(Debug)]
-pub enum Place {
+pub enum Network {
     /// One network namespace per node.
     Lan(Lan),
     /// Loopback addresses.
@@ -41,7 +41,7 @@ pub enum Place {
     },
 }
 
-impl Place {
+impl Network {
     /// Uses network namespaces unless they are unavailable or `loopback` is set.
     #[must_use]
     pub fn choose(nodes: u64, loopback: bool) -> Self {
@@ -69,9 +69,9 @@ impl Needs {
     ///
     /// # Errors
     /// Describes what is missing and how to install it.
-    pub fn available(self, place: &str) -> Result<(), String> {
+    pub fn available(self, network: &str) -> Result<(), String> {
         let root = rustix::process::geteuid().is_root();
-        let program = |name: &str, package: &str| {
+        let executable = |name: &str, package: &str| {
             if has(name) {
                 Ok(())
             } else {
@@ -80,19 +80,19 @@ impl Needs {
         };
         let as_root = || if root { Ok(()) } else { Err("requires root".to_owned()) };
         match self {
-            Self::Lan if place == "lan" => program("nft", "nftables"),
+            Self::Lan if network == "lan" => executable("nft", "nftables"),
             Self::Lan => Err("requires root and network namespaces".into()),
             Self::Disk => {
                 as_root()?;
-                program("mkfs.ext4", "e2fsprogs")?;
+                executable("mkfs.ext4", "e2fsprogs")?;
                 super::tools::Tools::available()
             }
             Self::Shim | Self::Clocks => super::tools::Tools::available(),
             Self::FakeTime if std::path::Path::new(FAKETIME).is_file() => Ok(()),
             Self::FakeTime => Err("libfaketime is not installed: apt-get install libfaketime".into()),
-            Self::ShortCalls | Self::Apart => Ok(()),
-            Self::Queue => program("iptables", "iptables"),
-            Self::Origins => {
+            Self::ShortCalls | Self::SeparateNetworks => Ok(()),
+            Self::Queue => executable("iptables", "iptables"),
+            Self::ClockOffsets => {
                 as_root()?;
                 run("unshare -T --monotonic 1000 true").map(drop).map_err(|error| error.to_string())
             }

@@ -34,7 +34,7 @@ pub struct EventRecord {
     /// `INVITE`, or `200 INVITE`.
     pub kind: String,
     /// Whether the message is a retransmission.
-    pub again: bool,
+    pub retransmission: bool,
 }
 
 /// `:stray`: a message that belongs to no call.
@@ -57,7 +57,7 @@ impl EntryRecord {
             at: recorder.nanos(event.at),
             sent: event.way == Way::Sent,
             kind: kind_text(event.kind),
-            again: event.repeat,
+            retransmission: event.repeat,
         };
         Self {
             number: entry.number.clone(),
@@ -72,7 +72,7 @@ impl EntryRecord {
         let event = |event: &EventRecord| {
             let way = if event.sent { Way::Sent } else { Way::Received };
             let at = start + Duration::from_nanos(event.at);
-            Some(LedgerEvent { at, way, kind: kind(&event.kind)?, repeat: event.again })
+            Some(LedgerEvent { at, way, kind: kind(&event.kind)?, repeat: event.retransmission })
         };
         Entry {
             number: self.number.clone(),

@@ -4,24 +4,24 @@
 
 use async_trait::async_trait;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::{Needs, World};
 
-pub(super) const CHOICE: Choice = Choice::new(
-    ("clock-origins", "kill the leader while the hosts' monotonic clocks are days apart"),
-    Aim::Leader,
-    &[Needs::Origins],
+pub(super) const SPEC: FaultSpec = FaultSpec::new(
+    ("clock-offsets", "kill the leader while the hosts' monotonic clocks are days apart"),
+    TargetRole::Leader,
+    &[Needs::ClockOffsets],
     4000,
-    || Box::new(Origins { apart: None }),
+    || Box::new(ClockOffsets { apart: None }),
 );
 
 #[derive(Debug)]
-struct Origins {
+struct ClockOffsets {
     apart: Option<String>,
 }
 
 #[async_trait]
-impl Fault for Origins {
+impl Fault for ClockOffsets {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         let pid = world.cluster.node(target.node)?.pid().unwrap_or_default();
         let own = std::fs::read_link(format!("/proc/{pid}/ns/time"))?;
@@ -38,8 +38,8 @@ impl Fault for Origins {
     ) -> anyhow::Result<Evidence> {
         let moved = super::slots_moved(world, target.node, super::kill::MOVE_LIMIT).await;
         let own = self.apart.as_deref().unwrap_or("shared with the harness");
-        let what = format!("time namespace: {own}; {}", moved.what);
-        Ok(Evidence::new(self.apart.is_some() && moved.took_effect, what))
+        let detail = format!("time namespace: {own}; {}", moved.detail);
+        Ok(Evidence::new(self.apart.is_some() && moved.took_effect, detail))
     }
 
     async fn heal(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {

@@ -5,40 +5,40 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::{Needs, World};
 
-pub(super) const CHOICES: [Choice; 2] = [
-    Choice::new(
+pub(super) const SPECS: [FaultSpec; 2] = [
+    FaultSpec::new(
         (
-            crate::checker::MAJORITY_GONE,
+            crate::checker::QUORUM_LOSS,
             "pause all nodes except the leader, which owns the calls (SIGSTOP)",
         ),
-        Aim::Leader,
+        TargetRole::Leader,
         &[],
         1500,
-        || Box::new(Majority),
+        || Box::new(QuorumLoss),
     ),
-    Choice {
-        alone: true,
-        ..Choice::new(
+    FaultSpec {
+        standalone: true,
+        ..FaultSpec::new(
             (
                 crate::checker::TIMER_FAULT,
                 "pause all nodes except the leader while calls reach their maximum duration (3 s)",
             ),
-            Aim::Leader,
+            TargetRole::Leader,
             &[Needs::ShortCalls],
             1500,
-            || Box::new(Majority),
+            || Box::new(QuorumLoss),
         )
     },
 ];
 
 #[derive(Debug)]
-struct Majority;
+struct QuorumLoss;
 
 #[async_trait]
-impl Fault for Majority {
+impl Fault for QuorumLoss {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         for id in world.ids().filter(|id| *id != target.node) {
             world.cluster.node(id)?.pause().await?;
@@ -51,15 +51,15 @@ impl Fault for Majority {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        let mut asleep = Vec::new();
+        let mut stopped = Vec::new();
         for id in world.ids().filter(|id| *id != target.node) {
             if world.cluster.node(id)?.is_paused()? {
-                asleep.push(id);
+                stopped.push(id);
             }
         }
         // Wait for messages that were in flight when the nodes were paused.
         tokio::time::sleep(Duration::from_millis(50)).await;
-        Ok(Evidence::new(asleep.len() == 2, format!("nodes {asleep:?} are stopped")))
+        Ok(Evidence::new(stopped.len() == 2, format!("nodes {stopped:?} are stopped")))
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {

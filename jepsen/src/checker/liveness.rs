@@ -1,7 +1,7 @@
 //! Checks liveness: all calls placed after the last fault is healed succeed.
 
-use super::ledgers::{judged, lines_of};
-use super::{Checker, Finding, Opinion};
+use super::ledgers::{reconciled, lines_of};
+use super::{Checker, Finding, CheckResult};
 use crate::history::History;
 
 /// The phase of calls placed after healing.
@@ -10,23 +10,23 @@ pub const PHASE: &str = "fresh";
 pub(super) const CHECKER: Checker =
     Checker { name: "liveness", about: "calls placed after healing succeed", check };
 
-fn check(history: &History) -> Opinion {
-    let fresh: Vec<_> = judged(history).into_iter().filter(|it| it.call.phase == PHASE).collect();
+fn check(history: &History) -> CheckResult {
+    let fresh: Vec<_> = reconciled(history).into_iter().filter(|it| it.call.phase == PHASE).collect();
     if fresh.is_empty() {
-        return Opinion::idle(CHECKER.name, "no calls after healing");
+        return CheckResult::idle(CHECKER.name, "no calls after healing");
     }
-    let lost = fresh.iter().filter_map(|judged| {
-        let (number, loss) = judged.verdict.lost.first()?;
-        let lines = lines_of(history, number, judged.invoke);
+    let lost = fresh.iter().filter_map(|reconciled| {
+        let (number, loss) = reconciled.verdict.lost.first()?;
+        let lines = lines_of(history, number, reconciled.invoke);
         Some(Finding::new(format!("call {number}, placed after healing: {loss}"), &lines))
     });
-    Opinion::of(CHECKER.name, format!("{} calls after healing", fresh.len()), lost.collect())
+    CheckResult::of(CHECKER.name, format!("{} calls after healing", fresh.len()), lost.collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
     use crate::fact::CallFact;
     use crate::history::OpType;
@@ -38,14 +38,14 @@ mod tests {
             phase: PHASE.into(),
             via: 1,
             expect: "answered".into(),
-            under: None,
+            fault_id: None,
         };
         let with = |without: &[&str]| {
-            let forge = Forge::default().op(OpType::Invoke, 1, "call", &call);
-            check(&forge.ledgers("100", 5, without).cdr("1.0", "100", 5).done()).verdict
+            let builder = HistoryBuilder::default().op(OpType::Invoke, 1, "call", &call);
+            check(&builder.ledgers("100", 5, without).cdr("1.0", "100", 5).done()).verdict
         };
         assert_eq!(with(&[]), Verdict::Valid);
         assert_eq!(with(&["caller over"]), Verdict::Invalid);
-        assert_eq!(check(&Forge::default().done()).verdict, Verdict::Idle);
+        assert_eq!(check(&HistoryBuilder::default().done()).verdict, Verdict::Idle);
     }
 }

@@ -7,28 +7,28 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::time::{Instant, sleep};
 
-use super::{Aim, Choice, Evidence, Fault, FaultTarget};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
 use crate::world::{World, run};
 
-pub(super) const CHOICES: [Choice; 2] = [
-    choice(
-        "set-back-to-snapshot",
+pub(super) const SPECS: [FaultSpec; 2] = [
+    spec(
+        "rollback-to-snapshot",
         "kill a follower that owns the calls and roll its data directory back by 3 s",
-        Aim::Follower,
+        TargetRole::Follower,
     ),
-    choice(
-        "set-back-to-snapshot-leader",
+    spec(
+        "rollback-to-snapshot-leader",
         "kill the leader, which owns the calls, and roll its data directory back by 3 s",
-        Aim::Leader,
+        TargetRole::Leader,
     ),
 ];
 
-const fn choice(name: &'static str, about: &'static str, aim: Aim) -> Choice {
-    Choice::new((name, about), aim, &[], 8_000, || Box::new(SetBack))
+const fn spec(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
+    FaultSpec::new((name, about), role, &[], 8_000, || Box::new(Rollback))
 }
 
 #[derive(Debug)]
-struct SetBack;
+struct Rollback;
 
 /// The age of the snapshot when it is restored.
 const LATER: Duration = Duration::from_secs(3);
@@ -38,15 +38,15 @@ const NOTICED_WITHIN: Duration = Duration::from_secs(15);
 const NOTICED: &str = "this node has lost acknowledged log entries";
 
 /// Returns the paths of the node's data directory and of its snapshot.
-fn folders(world: &mut World, node: u64) -> anyhow::Result<(PathBuf, PathBuf)> {
+fn dirs(world: &mut World, node: u64) -> anyhow::Result<(PathBuf, PathBuf)> {
     let copy = world.cluster.dir().join(format!("snapshot-{node}"));
     Ok((world.cluster.node(node)?.data_dir.clone(), copy))
 }
 
 #[async_trait]
-impl Fault for SetBack {
+impl Fault for Rollback {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        let (data, copy) = folders(world, target.node)?;
+        let (data, copy) = dirs(world, target.node)?;
         // Pause the node so that the copy is atomic, like a hypervisor's snapshot.
         world.cluster.node(target.node)?.pause().await?;
         let copied = run(&format!("cp -a {} {}", data.display(), copy.display()));
@@ -54,10 +54,10 @@ impl Fault for SetBack {
         Ok(copied.map(drop)?)
     }
 
-    async fn go_on(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
+    async fn proceed(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         sleep(LATER).await;
         world.cluster.kill(target.node)?;
-        let (data, copy) = folders(world, target.node)?;
+        let (data, copy) = dirs(world, target.node)?;
         std::fs::remove_dir_all(&data)?;
         std::fs::rename(&copy, &data)?;
         Ok(world.cluster.restart(target.node)?)
@@ -71,8 +71,8 @@ impl Fault for SetBack {
         let begun = Instant::now();
         while begun.elapsed() < NOTICED_WITHIN {
             if world.cluster.node(target.node)?.log_tail(400).contains(NOTICED) {
-                let what = format!("the node detected the rollback after {:?}", begun.elapsed());
-                return Ok(Evidence::new(true, what));
+                let detail = format!("the node detected the rollback after {:?}", begun.elapsed());
+                return Ok(Evidence::new(true, detail));
             }
             sleep(Duration::from_millis(20)).await;
         }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use holdline_cluster_tests::ua::UaRole;
 
-use super::{Checker, Finding, Opinion};
-use crate::history::{EntryRecord, History, StrayRecord, witness_word};
+use super::{Checker, Finding, CheckResult};
+use crate::history::{EntryRecord, History, StrayRecord, ledger_fact_name};
 
 pub(super) const CHECKER: Checker = Checker {
     name: "no-481",
@@ -14,11 +14,11 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let mut findings = Vec::new();
     let (mut calls, mut unanswered, mut answered) = (0, 0, BTreeSet::new());
     for role in [UaRole::Caller, UaRole::Callee] {
-        for (op, entry) in history.facts::<EntryRecord>(witness_word(role)) {
+        for (op, entry) in history.facts::<EntryRecord>(ledger_fact_name(role)) {
             calls += 1;
             match (role, entry.first(role == UaRole::Callee, "200 INVITE")) {
                 (UaRole::Caller, None) => unanswered += 1,
@@ -26,8 +26,8 @@ fn check(history: &History) -> Opinion {
                 _ => {}
             }
             for anomaly in entry.anomalies.iter().filter(|a| a.starts_with("does-not-exist")) {
-                let what = format!("call {}, {role:?}: {anomaly}", entry.number);
-                findings.push(Finding::new(what, &[op]));
+                let detail = format!("call {}, {role:?}: {anomaly}", entry.number);
+                findings.push(Finding::new(detail, &[op]));
             }
         }
     }
@@ -41,20 +41,20 @@ fn check(history: &History) -> Opinion {
                 continue;
             }
         }
-        let what =
+        let detail =
             format!("the {} received a stray {} (Call-ID {})", stray.side, stray.kind, stray.call_id);
-        findings.push(Finding::new(what, &[op]));
+        findings.push(Finding::new(detail, &[op]));
     }
     if calls == 0 {
-        return Opinion::idle(CHECKER.name, "no calls");
+        return CheckResult::idle(CHECKER.name, "no calls");
     }
-    Opinion::of(CHECKER.name, format!("{calls} ledger entries"), findings)
+    CheckResult::of(CHECKER.name, format!("{calls} ledger entries"), findings)
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
 
     fn entry(anomalies: &[&str]) -> EntryRecord {
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn detects_a_481_and_a_stray_message() {
-        let with = |anomalies: &[&str]| Forge::default().fact("caller-call", &entry(anomalies));
+        let with = |anomalies: &[&str]| HistoryBuilder::default().fact("caller-call", &entry(anomalies));
         assert_eq!(check(&with(&[]).done()).verdict, Verdict::Valid);
         assert_eq!(check(&with(&["does-not-exist: BYE"]).done()).verdict, Verdict::Invalid);
         let stray =
@@ -81,7 +81,7 @@ mod tests {
     fn an_unanswered_call_allows_stray_cancels_on_one_leg() {
         let verdict = |legs: &[&str]| {
             let history =
-                legs.iter().fold(Forge::default().fact("caller-call", &entry(&[])), |all, leg| {
+                legs.iter().fold(HistoryBuilder::default().fact("caller-call", &entry(&[])), |all, leg| {
                     let (side, kind, call_id) = ("callee".into(), "CANCEL".into(), (*leg).into());
                     all.fact("stray", &StrayRecord { side, at: 1, kind, call_id })
                 });

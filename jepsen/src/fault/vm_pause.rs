@@ -5,34 +5,34 @@ use async_trait::async_trait;
 use tokio::time::Instant;
 
 use super::kill::MOVE_LIMIT;
-use super::{Aim, Choice, Evidence, Fault, FaultTarget, clocks};
+use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget, clocks};
 use crate::world::{Needs, World};
 
-pub(super) const CHOICES: [Choice; 2] = [
-    choice(
-        "machine-paused",
+pub(super) const SPECS: [FaultSpec; 2] = [
+    spec(
+        "vm-pause",
         "freeze the process and monotonic clock of a follower that owns the calls",
-        Aim::Follower,
+        TargetRole::Follower,
     ),
-    choice(
-        "machine-paused-leader",
+    spec(
+        "vm-pause-leader",
         "freeze the process and monotonic clock of the leader, which owns the calls",
-        Aim::Leader,
+        TargetRole::Leader,
     ),
 ];
 
-const fn choice(name: &'static str, about: &'static str, aim: Aim) -> Choice {
-    let make = || -> Box<dyn Fault> { Box::new(Still { since: None }) };
-    Choice::new((name, about), aim, &[Needs::Clocks], 5_000, make)
+const fn spec(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
+    let make = || -> Box<dyn Fault> { Box::new(VmPause { since: None }) };
+    FaultSpec::new((name, about), role, &[Needs::Clocks], 5_000, make)
 }
 
 #[derive(Debug)]
-struct Still {
+struct VmPause {
     since: Option<Instant>,
 }
 
 #[async_trait]
-impl Fault for Still {
+impl Fault for VmPause {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         world.cluster.node(target.node)?.pause().await?;
         self.since = Some(Instant::now());
@@ -47,8 +47,8 @@ impl Fault for Still {
         let pid = world.cluster.node(target.node)?.pid().unwrap_or_default();
         let preloaded = std::fs::read_to_string(format!("/proc/{pid}/maps"))?.contains("clocks.so");
         let moved = super::slots_moved(world, target.node, MOVE_LIMIT).await;
-        let what = format!("clock shim loaded: {preloaded}; {}", moved.what);
-        Ok(Evidence::new(preloaded && moved.took_effect, what))
+        let detail = format!("clock shim loaded: {preloaded}; {}", moved.detail);
+        Ok(Evidence::new(preloaded && moved.took_effect, detail))
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {

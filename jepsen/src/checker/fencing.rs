@@ -7,7 +7,7 @@
 //! (drain, undrain, rolling restart), in which both nodes may serve a slot for a few milliseconds,
 //! so samples taken then are ignored.
 
-use super::{Checker, Finding, Opinion};
+use super::{Checker, Finding, CheckResult};
 use crate::fact::{Acting, Converged, Inject, Slots};
 use crate::history::{History, HistoryOp, OpType, pairs};
 
@@ -18,20 +18,20 @@ const GAP_NS: u64 = 400_000_000;
 const MOVING_NS: u64 = 1_500_000_000;
 
 pub(super) const CHECKER: Checker =
-    Checker { name: "acting", about: "no two nodes serve the same slot at the same time", check };
+    Checker { name: "fencing", about: "no two nodes serve the same slot at the same time", check };
 
-fn check(history: &History) -> Opinion {
+fn check(history: &History) -> CheckResult {
     let total = history.facts::<Slots>("slots").map(|(_, seen)| seen.slots.len() as u64).max();
     let all: Vec<(&HistoryOp, Acting)> = history.facts("acting").collect();
     let Some(total) = total.filter(|_| !all.is_empty()) else {
-        return Opinion::idle(CHECKER.name, "no samples");
+        return CheckResult::idle(CHECKER.name, "no samples");
     };
     let mut nodes: Vec<u64> = all.iter().map(|(_, acting)| acting.node).collect();
     nodes.sort_unstable();
     nodes.dedup();
     let planned = planned_moves(history);
     let mut findings = Vec::new();
-    for (place, (op, one)) in all.iter().enumerate() {
+    for (position, (op, one)) in all.iter().enumerate() {
         let moving = planned.iter().any(|(from, to)| (*from..=*to).contains(&op.time));
         if !one.lease || one.slots == 0 || moving {
             continue;
@@ -42,10 +42,10 @@ fn check(history: &History) -> Opinion {
             let of_node = |(other_op, other): &&(&HistoryOp, Acting)| {
                 other.node == *node && other_op.time.abs_diff(op.time) < GAP_NS
             };
-            let before = all[..place].iter().rev().find(of_node);
-            let before = before.filter(|(other_op, _)| other_op.time <= one.asked);
+            let before = all[..position].iter().rev().find(of_node);
+            let before = before.filter(|(other_op, _)| other_op.time <= one.requested_at);
             let after =
-                all[place..].iter().find(|entry| of_node(entry) && entry.1.asked >= op.time);
+                all[position..].iter().find(|entry| of_node(entry) && entry.1.requested_at >= op.time);
             if let (Some((first, a)), Some((last, b))) = (before, after)
                 && a.lease
                 && b.lease
@@ -55,11 +55,11 @@ fn check(history: &History) -> Opinion {
             }
         }
         if sum > total {
-            let what = format!("nodes serve {sum} slots in total, but only {total} exist");
-            findings.push(Finding::new(what, &lines));
+            let detail = format!("nodes serve {sum} slots in total, but only {total} exist");
+            findings.push(Finding::new(detail, &lines));
         }
     }
-    Opinion::of(CHECKER.name, format!("{} samples", all.len()), findings)
+    CheckResult::of(CHECKER.name, format!("{} samples", all.len()), findings)
 }
 
 /// Returns the time intervals of planned slot moves.
@@ -91,18 +91,18 @@ const PLANNED: [&str; 2] = ["drain", "rolling-restart"];
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::forge::Forge;
+    use super::super::builder::HistoryBuilder;
     use super::*;
 
     fn history(samples: &[(u64, bool, u64)]) -> History {
-        let mut forge =
-            Forge::default().fact("slots", &Slots { node: 1, slots: vec![(0, 1, 1), (1, 1, 1)] });
-        for (place, (node, lease, slots)) in samples.iter().enumerate() {
-            let asked = (place as u64 + 1) * 1_000_000;
-            let acting = Acting { node: *node, lease: *lease, slots: *slots, asked };
-            forge = forge.fact("acting", &acting);
+        let mut builder =
+            HistoryBuilder::default().fact("slots", &Slots { node: 1, slots: vec![(0, 1, 1), (1, 1, 1)] });
+        for (position, (node, lease, slots)) in samples.iter().enumerate() {
+            let requested_at = (position as u64 + 1) * 1_000_000;
+            let acting = Acting { node: *node, lease: *lease, slots: *slots, requested_at };
+            builder = builder.fact("acting", &acting);
         }
-        forge.done()
+        builder.done()
     }
 
     #[test]

@@ -15,7 +15,7 @@ use holdline_model::{CallChange, CallCommand, Command};
 
 /// The committed state of each call, and the messages sent so far.
 #[derive(Debug, Default)]
-pub struct RuleOne {
+pub struct CommitFirst {
     calls: BTreeMap<String, Committed>,
     /// Call ids by the caller's Call-ID.
     by_caller: BTreeMap<String, String>,
@@ -52,7 +52,7 @@ impl Committed {
     }
 }
 
-impl RuleOne {
+impl CommitFirst {
     /// Records a committed command.
     pub fn commit(&mut self, command: &Command) {
         let Command::Call(CallCommand { call, change, .. }) = command else { return };

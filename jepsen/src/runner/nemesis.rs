@@ -11,9 +11,9 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Run;
-use super::salvo::{Half, Salvo};
+use super::target_calls::{Half, TargetCalls};
 use crate::fact::{Effect, Heal, Inject};
-use crate::fault::{Aim, Choice, FaultTarget};
+use crate::fault::{TargetRole, FaultSpec, FaultTarget};
 use crate::runner::Workload;
 use crate::workload::{Kind, Registers};
 
@@ -29,17 +29,17 @@ const CLIENTS: u64 = 4;
 const CLIENTS_FIRST: Duration = Duration::from_millis(400);
 
 impl Run<'_> {
-    pub(super) async fn strike(&mut self, id: u64, choice: Choice) -> anyhow::Result<()> {
-        let target = self.target(choice.aim).await?;
-        let owner = if choice.aim == Aim::Bystander { target.leader } else { target.node };
+    pub(super) async fn run_fault(&mut self, id: u64, spec: FaultSpec) -> anyhow::Result<()> {
+        let target = self.target(spec.role).await?;
+        let owner = if spec.role == TargetRole::Bystander { target.leader } else { target.node };
         let planned = self.plan.faults.len();
-        (self.say)(&format!("fault {id} of {planned}: {} (node {})", choice.name, target.node));
+        (self.progress)(&format!("fault {id} of {planned}: {} (node {})", spec.name, target.node));
         let calls = Arc::clone(&self.calls);
         let via = (owner, self.world.cluster.sip(owner));
-        let mut salvo = Salvo::load(&calls, id, via).await?;
-        let mut clients = self.admin_clients(choice, target).await;
+        let mut target_calls = TargetCalls::set_up(&calls, id, via).await?;
+        let mut clients = self.admin_clients(spec, target).await;
 
-        if choice.name == crate::checker::TIMER_FAULT {
+        if spec.name == crate::checker::TIMER_FAULT {
             // Stagger the calls, so that some expire before the node detects the loss of quorum.
             for _ in 0..EXPIRING {
                 calls.place(Kind::EXPIRING, via, 1, Some(id)).await?;
@@ -48,24 +48,24 @@ impl Run<'_> {
             let last = Duration::from_millis(crate::world::SHORT_CALLS_MS);
             tokio::time::sleep(last - EXPIRE_APART * EXPIRING).await;
         }
-        let mut fault = choice.make();
+        let mut fault = spec.make();
         let recorder = self.world.recorder.clone();
         let began = Instant::now();
-        salvo.fire(Half::Before).await?;
+        target_calls.send_racing(Half::Before).await?;
         tokio::time::sleep(Duration::from_micros(self.rng.random_range(0..=FLIGHT_US))).await;
-        let (name, targets) = (choice.name.to_owned(), vec![target.node]);
+        let (name, targets) = (spec.name.to_owned(), vec![target.node]);
         let inject = Inject { id, fault: name, targets, leader: Some(target.leader) };
         recorder.fact("nemesis", "inject", &inject);
         fault.inject(&mut self.world, target).await.context("cannot inject the fault")?;
-        salvo.fire(Half::After).await?;
-        fault.go_on(&mut self.world, target).await.context("the fault's second step failed")?;
+        target_calls.send_racing(Half::After).await?;
+        fault.proceed(&mut self.world, target).await.context("the fault's second step failed")?;
         let seen = fault.evidence(&mut self.world, target).await.context("cannot verify the fault's effect")?;
-        (self.say)(&format!("  {}", seen.what));
-        let (took_effect, evidence) = (seen.took_effect, seen.what);
+        (self.progress)(&format!("  {}", seen.detail));
+        let (took_effect, evidence) = (seen.took_effect, seen.detail);
         recorder.fact("nemesis", "effect", &Effect { id, took_effect, evidence });
 
-        salvo.go_on().await?;
-        tokio::time::sleep_until(began + choice.lasts).await;
+        target_calls.proceed().await?;
+        tokio::time::sleep_until(began + spec.lasts).await;
         recorder.fact("nemesis", "heal", &Heal { id });
         fault.heal(&mut self.world, target).await.context("cannot heal the fault")?;
         recorder.fact("nemesis", "healed", &Heal { id });
@@ -75,16 +75,16 @@ impl Run<'_> {
             self.registers.clear(super::CLEAR_LIMIT).await.map_err(anyhow::Error::msg)?;
         }
         self.converged(Some(id)).await;
-        salvo.finish().await?;
+        target_calls.finish().await?;
         Ok(())
     }
 
     /// Starts clients that write and read one register during the fault. The register never belongs
     /// to a node that the fault may restart, because a restart clears the drain flag without a
     /// write in the history.
-    async fn admin_clients(&mut self, choice: Choice, target: FaultTarget) -> JoinSet<()> {
+    async fn admin_clients(&mut self, spec: FaultSpec, target: FaultTarget) -> JoinSet<()> {
         let mut clients = JoinSet::new();
-        if self.plan.workload == Workload::Admin && choice.name != "rolling-restart" {
+        if self.plan.workload == Workload::Admin && spec.name != "rolling-restart" {
             let keys: Vec<u64> = self.world.ids().filter(|id| *id != target.node).collect();
             let key = keys.choose(&mut self.rng).copied().unwrap_or(1);
             for _ in 0..CLIENTS {
@@ -97,14 +97,14 @@ impl Run<'_> {
     }
 
     /// Selects the target of a fault.
-    async fn target(&mut self, aim: Aim) -> anyhow::Result<FaultTarget> {
+    async fn target(&mut self, role: TargetRole) -> anyhow::Result<FaultTarget> {
         let leader = self.world.leader().await?;
         let others: Vec<u64> = self.world.ids().filter(|id| *id != leader).collect();
         let all: Vec<u64> = self.world.ids().collect();
-        let node = match aim {
-            Aim::Leader => leader,
-            Aim::Follower | Aim::Bystander => *others.choose(&mut self.rng).unwrap_or(&leader),
-            Aim::Any => *all.choose(&mut self.rng).unwrap_or(&leader),
+        let node = match role {
+            TargetRole::Leader => leader,
+            TargetRole::Follower | TargetRole::Bystander => *others.choose(&mut self.rng).unwrap_or(&leader),
+            TargetRole::Any => *all.choose(&mut self.rng).unwrap_or(&leader),
         };
         Ok(FaultTarget { node, leader })
     }
