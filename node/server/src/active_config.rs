@@ -1,10 +1,11 @@
 //! The version of the cluster configuration that is active on this node.
 //!
-//! A new version is an entry of the log. It is read beside apply, and then whole: whoever routes a call has one version
-//! or the next. What a program cannot read (a newer one has written it) stays out of force here, and is told.
+//! Each version is a Raft log entry. It is parsed outside the apply path and activated atomically,
+//! so a call is routed entirely by one version. A version that this binary cannot parse, because a
+//! newer one wrote it, is logged and not activated.
 //!
-//! Invariant: all nodes that have applied the same entries act by the same configuration: shards wait for it to be
-//! read ([`in_force`]).
+//! Invariant: nodes that have applied the same entries use the same configuration, because shards
+//! wait for a new version to be activated ([`wait_for_version`]).
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -29,26 +30,26 @@ use crate::protect::Protection;
 use crate::rate_cache::{DeckTables, RateCache, by_trunk};
 use crate::switch::tls_peers::TlsPeers;
 
-/// One version, ready for use.
+/// A parsed configuration version.
 #[derive(Clone, Debug)]
 pub(crate) struct ActiveConfig {
     /// 0 until the cluster is configured. All settings then have their defaults, and no calls are accepted.
     pub(crate) version: u64,
     pub(crate) shared: SharedConfig,
     pub(crate) routing: Arc<Routing>,
-    /// Of its rate decks.
+    /// The rate tables of its decks.
     pub(crate) tables: DeckTables,
-    /// Where they come from; the same for all versions.
+    /// The source of the rate tables, shared by all versions.
     pub(crate) rates: Arc<RateCache>,
 }
 
-/// Follows the versions.
+/// The task that activates each new configuration version.
 #[derive(Debug)]
 pub(crate) struct ConfigFollower {
     pub(crate) config: Arc<Config>,
     pub(crate) tasks: TaskTracker,
     pub(crate) state: StateReader,
-    /// Told that there may be another version.
+    /// Notified when there may be a new version.
     pub(crate) changed: Arc<Notify>,
     pub(crate) active: watch::Sender<Arc<ActiveConfig>>,
     pub(crate) protection: Arc<Protection>,
@@ -57,7 +58,7 @@ pub(crate) struct ConfigFollower {
 }
 
 impl ActiveConfig {
-    /// What counts when a node starts, for those who follow it.
+    /// Loads the stored configuration at startup and returns the channel that publishes it.
     pub(crate) fn at_start(
         config: &Config,
         state: &StateReader,
@@ -66,7 +67,7 @@ impl ActiveConfig {
         Ok(watch::Sender::new(Arc::new(Self::new(config, newest.as_deref(), rates)?)))
     }
 
-    /// What counts, given the newest version.
+    /// Parses `newest`, or returns the defaults if the cluster has no configuration.
     pub(crate) fn new(
         config: &Config,
         newest: Option<&ConfigVersion>,
@@ -81,7 +82,7 @@ impl ActiveConfig {
         Ok(Self { version, shared, routing, tables, rates })
     }
 
-    /// The trunks that have names.
+    /// Returns the DNS query of each trunk whose address is a host name.
     pub(crate) fn host_names(&self) -> BTreeMap<Name, LocateRequest> {
         let trunks = self.shared.trunks.iter();
         let named = trunks.filter_map(|trunk| match trunk.next().0 {
@@ -91,7 +92,7 @@ impl ActiveConfig {
         named.collect()
     }
 
-    /// The trunks, as their keeper sees them.
+    /// Returns the trunks in the form that the trunk monitor needs.
     pub(crate) fn watched(&self) -> Vec<WatchedTrunk> {
         let trunks = self.shared.trunks.iter().map(|trunk| WatchedTrunk {
             name: trunk.name.clone(),
@@ -103,7 +104,8 @@ impl ActiveConfig {
         trunks.collect()
     }
 
-    /// The node protects itself as this says from now on: trunks, and pages of its domains, are no strangers.
+    /// Applies this version's protection settings, and marks its trunks and domains as known
+    /// sources.
     pub(crate) fn protect(&self, protection: &Protection, ports: &Ports) {
         let sources = self.shared.sources();
         protection.configure(&self.shared.protection, &sources);
@@ -113,14 +115,14 @@ impl ActiveConfig {
         }
     }
 
-    /// Whether certificates prove whose a call is.
+    /// Returns whether any trunk is authenticated by its TLS certificate.
     pub(crate) fn knows_certificates(&self) -> bool {
         let mut trunks = self.shared.trunks.iter();
         trunks.any(|trunk| trunk.policy.proof.by_certificate.is_some())
     }
 }
 
-/// Waits until this node acts by a version or a later one; whether it does in time.
+/// Waits until `version` or a later one is active on this node. Returns false on timeout.
 pub(crate) async fn wait_for_version(
     active: &watch::Receiver<Arc<ActiveConfig>>,
     version: u64,
@@ -131,7 +133,7 @@ pub(crate) async fn wait_for_version(
     matches!(tokio::time::timeout(within, reached).await, Ok(Ok(_)))
 }
 
-/// What a stored text says.
+/// Decrypts the secrets in a stored configuration and parses it.
 fn read(config: &Config, text: &str) -> Result<SharedConfig, PlanError> {
     let text = SecretCipher::new(&config.cluster.key).decrypt(text)?;
     Ok(SharedConfig::from_toml(&text, Path::new("configuration"))?.0)
@@ -139,7 +141,7 @@ fn read(config: &Config, text: &str) -> Result<SharedConfig, PlanError> {
 
 /// Runs until `stop` is cancelled.
 pub(crate) async fn run(follower: ConfigFollower, stop: CancellationToken) {
-    // The newest version that was looked at, readable or not.
+    // The newest version seen so far, whether or not it could be parsed.
     let mut seen = follower.active.borrow().version;
     follower.export_metrics(&follower.active.borrow());
     loop {
@@ -150,7 +152,7 @@ pub(crate) async fn run(follower: ConfigFollower, stop: CancellationToken) {
         let rates = Arc::clone(&follower.active.borrow().rates);
         let Some(newest) = follower.state.config().filter(|newest| newest.version != seen) else {
             let tasks = follower.tasks.clone();
-            // What fails here is told when a version names it.
+            // A preload error is ignored here. It is logged when a version uses the table.
             follower.tasks.spawn(async move {
                 holdline_raft::low_priority(&tasks, move || rates.preload(seen)).await
             });
@@ -175,7 +177,8 @@ pub(crate) async fn run(follower: ConfigFollower, stop: CancellationToken) {
 }
 
 impl ConfigFollower {
-    /// What protects the node from strangers first: a new trunk is none.
+    /// Activates a version. Protection is updated first, so that a new trunk is never treated as an
+    /// unknown source.
     fn activate(&self, config: ActiveConfig, stop: &CancellationToken) {
         config.protect(&self.protection, &self.ports);
         let trunks = &config.shared.trunks;

@@ -1,13 +1,14 @@
-//! The node's one clock: the only place that asks the operating system for the time.
+//! The node's clock: the only code that reads the time from the operating system.
 //!
-//! Time in replicated state ([`Millis`]) begins as the wall clock's reading at start, and goes on as a clock that never
-//! jumps, and that counts while the machine is suspended. So a jump of the wall clock moves no deadline and no bill.
-//! Before the node acts, `holdline-raft` sets it by the cluster's time, and keeps it there ([`Timekeeper`]): what one
-//! node begins another ends.
+//! Time in the replicated state ([`Millis`]) starts from the wall clock and then advances with a
+//! clock that never steps and keeps counting during suspend. A step of the wall clock therefore
+//! affects no deadline and no bill. Before the node acts, `holdline-raft` sets the clock to the
+//! cluster's time and keeps it synchronized ([`Timekeeper`]), because a call may start on one node
+//! and end on another.
 //!
-//! It is not a source of order between nodes: order is the log's.
+//! The clock does not order events between nodes; the Raft log does.
 //!
-//! Invariant: [`Clock::now`] never goes back, but when it is set by the cluster's time.
+//! Invariant: [`Clock::now`] never decreases, except when it is set to the cluster's time.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
 
-/// The process's clock. Cheap to clone; all clones show the same time.
+/// The process's clock. It is cheap to clone, and all clones have the same time.
 #[derive(Clone, Debug)]
 pub struct Clock {
     started: Instant,
@@ -32,67 +33,69 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Starts the clock at the wall clock's time.
+    /// Starts the clock at the current wall-clock time.
     #[must_use]
     pub fn start() -> Self {
         let time = Arc::new(Mutex::new(OffsetClock::new(wall_ms(), boot_ms())));
         Self { started: monotonic(), time, is_set: Arc::default() }
     }
 
-    /// The time for stamps and deadlines.
+    /// Returns the time to use for timestamps and deadlines.
     #[must_use]
     pub fn now(&self) -> Millis {
         Millis(self.time.lock().read(boot_ms()))
     }
 
-    /// Whether it shows the cluster's time. Before, nothing is to be stamped with it.
+    /// Returns whether the clock has been set to the cluster's time. Until then it must not be used
+    /// for timestamps.
     #[must_use]
     pub fn is_set(&self) -> bool {
         self.is_set.load(Ordering::Acquire)
     }
 
-    /// How far the host's clock is ahead of it.
+    /// Returns how far the host's wall clock is ahead of this clock.
     pub(crate) fn host_ahead_ms(&self) -> i64 {
         wall_ms().wrapping_sub(self.now().0).cast_signed()
     }
 
-    /// Waits until it shows the cluster's time. Cancel-safe.
+    /// Waits until the clock is set to the cluster's time. Cancel-safe.
     pub async fn wait_until_set(&self) {
         while !self.is_set() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// The time by which what is old is removed for good: earlier than [`Clock::now`] by what the cluster's time leapt
-    /// when all nodes started. Machines whose clocks are wrong would remove everything.
+    /// Returns the time to use when permanently deleting old data. It lags [`Clock::now`] by the
+    /// amount that the cluster's time stepped forward when all nodes restarted, so that wrong host
+    /// clocks cannot cause everything to be deleted.
     #[must_use]
     pub fn for_removal(&self) -> Millis {
         let stepped_ms = self.time.lock().stepped_ms;
         Millis(self.now().0.saturating_sub(stepped_ms))
     }
 
-    /// Milliseconds since the process started its clock, by the monotonic clock alone.
+    /// Returns the monotonic milliseconds since the clock was started.
     #[must_use]
     pub fn elapsed_ms(&self) -> u64 {
         let elapsed = monotonic().saturating_duration_since(self.started);
         Millis::from(elapsed).0
     }
 
-    /// The same in nanoseconds.
+    /// Returns the monotonic nanoseconds since the clock was started.
     #[must_use]
     pub fn elapsed_ns(&self) -> u64 {
         let elapsed = monotonic().saturating_duration_since(self.started);
         u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// The monotonic clock, for measuring.
+    /// Returns the monotonic time, for measuring durations.
     #[must_use]
     pub fn monotonic(&self) -> Instant {
         monotonic()
     }
 
-    /// Notes the time in the data folder now and then, until `stop` is cancelled: the next start knows by it how long
-    /// nobody was there.
+    /// Writes the time to the data directory periodically until `stop` is cancelled, so that the
+    /// next start knows how long the node was down.
     pub(crate) async fn persist(self, directory: &Path, tasks: TaskTracker, stop: CancellationToken) {
         let time_file = time_file(directory);
         let mut pause = Duration::ZERO;
@@ -110,7 +113,7 @@ impl Clock {
     }
 }
 
-/// The clock as Raft follows and sets it, with the time that was kept last.
+/// The clock as Raft reads and sets it, with the last persisted time.
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterClock {
     clock: Clock,
@@ -154,11 +157,11 @@ fn time_file(directory: &Path) -> NumberFile {
     NumberFile::new(directory, "TIME")
 }
 
-/// The pure part: what is added to what the machine has counted.
+/// The pure part of the clock: an offset from the boot-time clock.
 #[derive(Clone, Copy, Debug)]
 struct OffsetClock {
     ahead_ms: i64,
-    /// The last reading: never fall below it.
+    /// The last reading, which later readings never fall below.
     last_ms: u64,
     /// See [`Timekeeper::set`].
     stepped_ms: u64,
@@ -182,28 +185,28 @@ impl OffsetClock {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "this is the node's one clock")]
+#[expect(clippy::disallowed_methods, reason = "this module is the node's only clock")]
 fn monotonic() -> Instant {
     Instant::now()
 }
 
-/// Milliseconds since the Unix epoch by the wall clock; 0 if it is set to before that.
-#[expect(clippy::disallowed_methods, reason = "this is the node's one clock")]
+/// Returns the wall-clock time in Unix milliseconds, or 0 if it is before 1970.
+#[expect(clippy::disallowed_methods, reason = "this module is the node's only clock")]
 fn wall_ms() -> u64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Millis::from(since_epoch).0
 }
 
-/// Milliseconds by the clock that never jumps and counts on while the machine is suspended.
+/// Returns `CLOCK_BOOTTIME` in milliseconds. It never steps, and it keeps counting during suspend.
 fn boot_ms() -> u64 {
     let counted = clock_gettime(ClockId::CLOCK_BOOTTIME).map_or(Duration::ZERO, Duration::from);
     Millis::from(counted).0
 }
 
-/// How often it is looked whether the clock was set.
+/// How often to check whether the clock has been set.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How often the time is kept in the data folder.
+/// How often the time is written to the data directory.
 const PERSIST_INTERVAL: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
@@ -211,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn goes_on_by_what_is_counted_and_is_set_by_the_cluster_back_too() {
+    fn follows_the_boot_clock_and_can_be_set_to_an_earlier_cluster_time() {
         let mut time = OffsetClock::new(1_000_000, 500);
         assert_eq!(time.read(1_500), 1_001_000);
         time.set(400_000, 0, 1_500);
@@ -219,16 +222,16 @@ mod tests {
     }
 
     #[test]
-    fn never_goes_back_when_it_is_corrected() {
+    fn never_decreases_when_steered() {
         let mut time = OffsetClock::new(1_000_000, 0);
         assert_eq!(time.read(1_000), 1_001_000);
         time.ahead_ms -= 5;
-        assert_eq!(time.read(1_002), 1_001_000, "it stands for a moment");
+        assert_eq!(time.read(1_002), 1_001_000, "the clock pauses briefly");
         assert_eq!(time.read(1_010), 1_001_005);
     }
 
     #[test]
-    fn what_is_removed_for_good_waits_for_as_long_as_time_leapt() {
+    fn removal_time_lags_by_the_size_of_the_step() {
         let directory = tempfile::tempdir().unwrap();
         let clock = Clock::start();
         assert!(clock.now() <= clock.now() && !clock.is_set());

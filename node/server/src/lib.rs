@@ -1,24 +1,27 @@
-//! A running node: the composition root, and the way of a message between the sockets and the pure call engines.
+//! A running node: the composition root, and the message path between the sockets and the sans-IO
+//! call engines.
 //!
-//! It decides nothing about calls (that is `node/call`), about the cluster's state (`raft/apply`) or about bytes
-//! (`node/sip`).
+//! Call logic is in `node/call`, the replicated state machine in `raft/apply`, and SIP parsing in
+//! `node/sip`.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | `active_config` | the configuration by which the node acts |
-//! | `admin_backend` | what the admin API asks of a node |
-//! | `alarms` | finds what is wrong, and notifies |
-//! | `controller` | what the leader has the cluster do |
+//! | `active_config` | the active cluster configuration |
+//! | `admin_backend` | the backend of the admin API |
+//! | `alarms` | raises alarms and sends notifications |
+//! | `audit_trail` | spools and commits audit events |
+//! | [`bootstrap`] | assembles a running node |
+//! | [`clock`] | the process's clock |
+//! | `controller` | the leader's tasks |
+//! | `diagnostics` | host checks, support reports and test calls |
+//! | [`node_runner`] | the interface between a process and its node |
+//! | [`open_files`] | the open file limit |
+//! | `protect` | per-source rate limits, bans, top talkers and overload control |
+//! | `rate_cache` | rate tables in memory |
 //! | `stats` | aggregates CDRs into call statistics |
-//! | `diagnostics` | the doctor's checks, reports for support, test calls |
-//! | [`clock`] | the process's one clock |
-//! | [`bootstrap`] | makes a running node of all the parts |
-//! | [`node_runner`] | the seam between a process and the node in it |
-//! | [`open_files`] | how many files the process may have open |
-//! | `protect` | shield, bans, heavy hitters, overload control |
-//! | `switch` | between the sockets and the pure call engines |
-//! | `traces` | from what shards observe to the ring and the collectors |
-//! | [`trust`] | certificates of nodes |
+//! | `switch` | connects the sockets to the call engines |
+//! | `traces` | records call traces and sends them to collectors |
+//! | [`trust`] | certificates and keys for connections between nodes |
 
 mod active_config;
 mod admin_backend;

@@ -1,5 +1,5 @@
-//! The seam between the command line and the node: `holdline node` prepares a process, the composition root runs a
-//! node in it.
+//! The interface between the command line and the node. `holdline node` prepares the process, and
+//! the composition root runs a node in it.
 
 use std::error::Error;
 
@@ -11,16 +11,16 @@ use tokio_util::task::TaskTracker;
 
 use crate::clock::Clock;
 
-/// What a node is given by its process. Log, metrics and panic hook are set up already.
+/// The resources that a process provides to its node. Logging, metrics and the panic hook are
+/// already set up.
 #[derive(Debug)]
 pub struct NodeContext {
-    /// Its configuration.
+    /// The node file.
     pub config: Config,
-    /// The process's one clock.
     pub clock: Clock,
-    /// Every task is started through this.
+    /// Tracks every task of the node.
     pub tasks: TaskTracker,
-    /// Cancelled when the process is asked to stop (SIGTERM, SIGINT); a second signal kills it.
+    /// Cancelled on SIGTERM or SIGINT. A second signal kills the process.
     pub stop: CancellationToken,
     /// Renders the metrics for the admin API.
     pub metrics: PrometheusHandle,
@@ -29,11 +29,11 @@ pub struct NodeContext {
 /// Runs a node.
 #[async_trait]
 pub trait NodeRunner: Send + Sync {
-    /// Starts a node and runs it until `context.stop` is cancelled. When it returns, everything that
-    /// it started through `context.tasks` has been told to end; the caller waits for that.
+    /// Starts a node and runs it until `context.stop` is cancelled. On return, all tasks started
+    /// through `context.tasks` have been cancelled, and the caller waits for them.
     ///
     /// # Errors
-    /// The node cannot start or go on. The text names what, where and what to do: it is the last
-    /// thing that an operator sees.
+    /// Fails if the node cannot start or keep running. The message is the last output that an
+    /// operator sees, so it states what failed, where, and what to do.
     async fn run(&self, context: NodeContext) -> Result<(), Box<dyn Error + Send + Sync>>;
 }

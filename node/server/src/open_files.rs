@@ -1,5 +1,5 @@
-//! The files that the process may have open. Connections are files, too, and those of strangers must not take the
-//! ones that the store writes its log to.
+//! The open file limit. Connections count against it, so they are limited to leave enough file
+//! descriptors for the store.
 
 use holdline_admin::AdminLimits;
 use holdline_config::Config;
@@ -7,7 +7,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::bootstrap::QUOTA;
 
-/// The limit is too low for a node.
+/// The open file limit is too low to run a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the open file limit is {limit}, but this node needs {least}: raise it \
@@ -16,20 +16,21 @@ use crate::bootstrap::QUOTA;
 pub struct TooFewFiles {
     /// The hard limit.
     limit: usize,
-    /// What is needed.
+    /// The minimum that the node needs.
     least: usize,
 }
 
-/// Raises the soft limit to the hard one, and has no more SIP connections than leave everything else its files.
+/// Raises the soft limit to the hard limit, and lowers the maximum number of SIP connections to fit
+/// within it.
 ///
 /// # Errors
-/// [`TooFewFiles`], if even the hard limit is too low.
+/// Returns [`TooFewFiles`] if even the hard limit is too low.
 pub fn raise_limit(config: &mut Config) -> Result<(), TooFewFiles> {
     let limits = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limits.maximum, maximum: limits.maximum };
-    // Where it fails the soft limit stays, and is what counts.
+    // If this fails, the old soft limit applies.
     let _without = setrlimit(Resource::Nofile, raised);
-    // A store without a limit of its own has a file for each table, which are few.
+    // A store without its own limit keeps one file open per table, and has few tables.
     let store = usize::try_from(config.storage.rocksdb.max_open_files).unwrap_or(DEFAULT_STORE_FILES);
     let room = for_connections(getrlimit(Resource::Nofile).current, store)?;
     let connections = &mut config.sip.connections;
@@ -55,7 +56,8 @@ fn for_connections(limit: Option<u64>, store: usize) -> Result<usize, TooFewFile
 
 const DEFAULT_STORE_FILES: usize = 4_096;
 
-/// Log, snapshots, sockets, connections to other nodes and to name servers.
+/// File descriptors for the log, snapshots, sockets, and connections to other nodes and name
+/// servers.
 const OTHER_FILES: usize = 256;
 
 const MIN_CONNECTIONS: usize = 256;
@@ -65,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_stores_files_are_kept_whatever_the_limit() {
+    fn reserves_the_files_of_the_store_at_any_limit() {
         let room = |limit| for_connections(limit, 512);
         assert_eq!(room(Some(65_536)).unwrap(), 64_000);
         assert_eq!(room(Some(1_792)).unwrap(), MIN_CONNECTIONS);

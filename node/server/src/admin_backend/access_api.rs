@@ -1,4 +1,4 @@
-//! Tokens and the audit log, for the admin API.
+//! Admin API backend: API tokens and the audit log.
 
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{AccessApi, ClusterApiError};

@@ -1,4 +1,4 @@
-//! Alarms, for the admin API.
+//! Admin API backend: alarms and silences.
 
 use async_trait::async_trait;
 use holdline_admin::alarm::NodeReport;

@@ -1,7 +1,7 @@
-//! The admin API's view of the cluster, over the replicated state and the Raft handle.
+//! Admin API backend: the cluster, its calls, members, trunks and listeners.
 //!
-//! Reads come from this node's own copy of the state, off the async threads. Who is there is found out by
-//! [`super::presence`].
+//! Reads come from this node's copy of the replicated state and run on blocking threads.
+//! [`super::presence`] determines which nodes are alive.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ use crate::switch::SharedTable;
 use crate::switch::ownership::OwnershipProgress;
 use crate::switch::tls_peers::TlsPeers;
 
-/// The cluster as this node knows it.
+/// The running node's implementation of the admin API traits.
 #[derive(Debug)]
 pub(crate) struct NodeApi {
     pub(crate) me: NodeId,
@@ -63,14 +63,14 @@ pub(crate) struct NodeApi {
     pub(crate) fill: Option<watch::Receiver<DiskFill>>,
     pub(crate) progress: watch::Receiver<OwnershipProgress>,
     pub(crate) stopping: watch::Receiver<bool>,
-    /// Why moves of slots are refused again and again, if this node leads.
+    /// On the leader, the reason why slot moves keep being rejected.
     pub(crate) rejected_moves: watch::Receiver<Option<String>>,
     pub(crate) view: watch::Receiver<ClusterView>,
     pub(crate) protection: Arc<Protection>,
     pub(crate) gossiped: watch::Receiver<Arc<NodeTexts>>,
     pub(crate) changes: MemberChanges,
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
-    /// What this node's file says.
+    /// The node file.
     pub(crate) node_config: Arc<Config>,
     pub(crate) stats: Arc<StatsService>,
     pub(crate) timing: RaftTiming,
@@ -78,7 +78,7 @@ pub(crate) struct NodeApi {
     pub(crate) locator: Locator,
     pub(crate) table: SharedTable,
     pub(crate) ports: Ports,
-    /// Ours: where it was read, and what it says.
+    /// This node's SIP certificate and the file that it was loaded from.
     pub(crate) certificate: Option<(PathBuf, Tls)>,
     pub(crate) tls_peers: Arc<TlsPeers>,
 }
@@ -178,7 +178,7 @@ impl ClusterApi for NodeApi {
 
     async fn hang_up(&self, call: CallId) -> Result<(), ClusterApiError> {
         let mut outcome = self.peer_service.hang_up(call).await;
-        // The slot may move while it is asked for: followed once.
+        // The slot may move while the request is in flight, so follow the redirect.
         for _ in 0..2 {
             let HangUpOutcome::Moved(owner) = outcome else { break };
             outcome = self
@@ -188,7 +188,7 @@ impl ClusterApi for NodeApi {
                 .map_err(|_| ClusterApiError::OwnerUnreachable { call, owner })?;
         }
         match outcome {
-            // A call that ended while it was asked for is what was asked for.
+            // A call that ended on its own in the meantime counts as success.
             HangUpOutcome::HungUp | HangUpOutcome::AlreadyOver => Ok(()),
             HangUpOutcome::NotFound => Err(ClusterApiError::UnknownCall(call)),
             HangUpOutcome::Moved(owner) => Err(ClusterApiError::OwnerUnreachable { call, owner }),
@@ -253,7 +253,7 @@ impl ClusterApi for NodeApi {
         change: MemberChange,
     ) -> Result<ChangedMembership, ClusterApiError> {
         let (raft, changes) = (self.raft.clone(), self.changes.clone());
-        // What was begun goes on if the one who asked has gone.
+        // The change runs in its own task, so a step in progress survives a client disconnect.
         let client_gone = CancellationToken::new();
         let _cancel_on_drop = client_gone.clone().drop_guard();
         let number = changes.begin(self.clock.now(), &change);
@@ -332,7 +332,7 @@ impl ClusterApi for NodeApi {
 }
 
 impl NodeApi {
-    /// The whole cluster from memory: no calls are counted.
+    /// Returns the cluster status from memory, with all call counts set to zero.
     pub(crate) fn status_without_calls(&self) -> ClusterStatus {
         let (status, slots) = (self.raft.status(), self.state.slots());
         let (presence, now) = (self.presence(), self.clock.now());
@@ -367,7 +367,7 @@ impl NodeApi {
             leader: status.leader,
             term: status.term,
             committed_index: status.committed.unwrap_or(0),
-            // Read last: what is shown is not newer than that.
+            // Read late, so that the status reflects no entry beyond this index.
             applied_index: self.raft.applied_index().unwrap_or(0),
             formed: self.state.cluster().is_some(),
             configured: self.state.config().is_some(),
@@ -385,7 +385,7 @@ impl NodeApi {
         }
     }
 
-    /// Where a trunk's name leads, or why nowhere; `None` if it has none.
+    /// Returns the last DNS result for a trunk, or `None` if its address is not a host name.
     fn resolves_to(&self, trunk: &TrunkConfig) -> Option<Result<Arc<Location>, String>> {
         let TrunkAddress::Name(query) = trunk.next().0 else { return None };
         Some(match self.locator.last(query) {
@@ -394,7 +394,7 @@ impl NodeApi {
         })
     }
 
-    /// Commits an administrator's change; the index of its entry.
+    /// Commits an administrator's change and returns its log index.
     async fn change(&self, command: &Command) -> Result<u64, ClusterApiError> {
         match self.commit(command).await?.entry() {
             Some(Ok(index)) => Ok(index),
@@ -427,7 +427,8 @@ impl NodeApi {
 }
 
 impl NodeApi {
-    /// To whom calls may fail over: as the leader knows; elsewhere as the nodes say in gossip.
+    /// Returns a predicate for whether calls can fail over to a node. The leader uses replication
+    /// lag; other nodes use gossip.
     fn safe(&self, status: &holdline_raft::RaftStatus) -> impl Fn(NodeId) -> bool + use<> {
         let leads = status.role == holdline_raft::Role::Leader;
         let (voters, lag, me) = (status.voters.clone(), status.lag.clone(), self.me);
@@ -446,8 +447,8 @@ impl NodeApi {
     }
 }
 
-/// Calls read at a time.
+/// The number of call records read at a time.
 const CHUNK: usize = 512;
 
-/// Calls looked at for one page.
+/// The maximum number of call records scanned for one page.
 const SCAN_LIMIT: usize = 20_000;

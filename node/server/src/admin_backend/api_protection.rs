@@ -1,4 +1,4 @@
-//! The admin API's view of bans, heavy hitters and overload.
+//! Admin API backend: bans, top talkers and overload status.
 
 use std::net::IpAddr;
 

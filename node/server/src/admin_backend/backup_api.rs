@@ -1,4 +1,4 @@
-//! Streams a backup to the admin API.
+//! Admin API backend: streams a backup.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -43,14 +43,14 @@ impl BackupApi for NodeApi {
                 Ok(Err(error)) => ClusterApiError::Unreadable(Box::new(error)),
                 Err(_) => ClusterApiError::Stopping,
             };
-            // A reader that has gone does not ask why.
+            // The client may have disconnected.
             let _ = ended.send(Err(error)).await;
         });
         Ok(chunks)
     }
 }
 
-/// Hands on what is written, in chunks, as fast as they are taken.
+/// A writer that sends its output to the client in chunks, with backpressure.
 struct Chunks {
     send: mpsc::Sender<Result<Bytes, ClusterApiError>>,
     buffer: Vec<u8>,
@@ -82,17 +82,17 @@ impl Write for Chunks {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "a thread that may block waits for a slow client")]
+#[expect(clippy::disallowed_methods, reason = "runs on a blocking thread, which may wait for a slow client")]
 fn pause() {
     std::thread::sleep(PAUSE);
 }
 
-/// Bytes of a chunk.
+/// The size of a chunk in bytes.
 const CHUNK: usize = 256 << 10;
 
-/// Chunks that wait for the client.
+/// The number of chunks that may be queued for the client.
 const QUEUE: usize = 4;
 
-/// How long, and how often, it is waited for a slow client: a minute in all.
+/// The pause between attempts to queue a chunk. `MAX_ATTEMPTS` pauses add up to one minute.
 const PAUSE: Duration = Duration::from_millis(5);
 const MAX_ATTEMPTS: u32 = 12_000;

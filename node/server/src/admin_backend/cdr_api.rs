@@ -1,4 +1,4 @@
-//! The admin API's view of how call detail records are kept.
+//! Admin API backend: CDR lookup, retention, export cursors and purging.
 
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{CdrApi, ClusterApi as _, ClusterApiError};

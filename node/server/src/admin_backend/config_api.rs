@@ -1,4 +1,4 @@
-//! The configuration that all nodes share, for the admin API.
+//! Admin API backend: the cluster configuration.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl ConfigApi for NodeApi {
 
     async fn config(&self) -> Result<ConfigRevision, ClusterApiError> {
         let history = self.config_history();
-        // What else is shown beside it, a trunk's state for one, is not older.
+        // Wait, so that data displayed next to it, such as trunk state, is at least as new.
         wait_for_version(&self.config, history.current(), ACTIVATION_TIMEOUT).await;
         self.read(move |_| ConfigRevision::of(&history, history.current())).await
     }
@@ -53,7 +53,8 @@ impl ConfigApi for NodeApi {
     ) -> Result<ConfigOutcome, ClusterApiError> {
         for _ in 0..MAX_ATTEMPTS {
             let history = self.config_history();
-            // A change of one thing is made again on top of somebody else's; a whole text would undo that.
+            // A partial edit can be reapplied on top of a concurrent change. A whole document would
+            // undo that change, so it requires the current version.
             if !change.to.is_partial() {
                 change.expected.get_or_insert_with(|| history.current());
             }
@@ -75,7 +76,8 @@ impl NodeApi {
         ConfigHistory::read(&self.node_config, &self.state)
     }
 
-    /// `None`: somebody else was faster, and this node knows of it now.
+    /// Plans and commits a change. Returns `None` if a concurrent change won; this node has then
+    /// applied that change.
     async fn try_change(
         &self,
         change: ConfigChange,
@@ -109,7 +111,7 @@ impl NodeApi {
         let ours = set.config.clone();
         match self.committed(&Command::SetConfig(Box::new(set))).await {
             Err(ClusterApiError::Rejected(Rejection::ConfigVersion { .. })) => {
-                // It may have been proposed twice, and have met itself.
+                // The proposal may have been submitted twice and conflicted with itself.
                 self.linearize().await.map_err(|_| ClusterApiError::Undecided)?;
                 let is_committed = self.state.configs().iter().any(|kept| **kept == ours);
                 Ok(self.raft.applied_index().filter(|_| is_committed))
@@ -118,7 +120,8 @@ impl NodeApi {
         }
     }
 
-    /// Waits until all members act by a version; those that do not say so in time.
+    /// Waits for all members to activate a version, and returns those that did not confirm it in
+    /// time.
     async fn nodes_behind(&self, config_version: u64) -> Vec<NodeId> {
         let query = Bytes::from(
             serde_json::to_vec(&ActivationQuery { config_version }).unwrap_or_default(),
@@ -138,7 +141,7 @@ impl NodeApi {
     }
 }
 
-/// What a node asks the others before it says that a version is in force.
+/// A query between nodes that succeeds once the receiver has activated a configuration version.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ActivationQuery {
@@ -157,9 +160,9 @@ impl ActivationQuery {
     }
 }
 
-/// How often a change is made again because others were faster.
+/// The maximum number of attempts to commit a change that conflicts with concurrent ones.
 const MAX_ATTEMPTS: usize = 8;
 
 
-/// How long a change waits to be in force at a node.
+/// How long to wait for a node to activate a version.
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(2);

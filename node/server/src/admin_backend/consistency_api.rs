@@ -1,4 +1,4 @@
-//! How fresh the admin API's answers are.
+//! Admin API backend: linearizable reads and the age of the local state.
 
 use std::time::Duration;
 
@@ -23,5 +23,5 @@ impl ConsistencyApi for NodeApi {
     }
 }
 
-/// Longer than an election, shorter than a client's patience.
+/// Longer than an election, and shorter than a client's timeout.
 const TIMEOUT: Duration = Duration::from_millis(2_000);

@@ -1,4 +1,5 @@
-//! Rate decks, for the admin API: staged through the log at a pace that leaves it to calls.
+//! Admin API backend: rate decks. Rates are staged through the Raft log in throttled chunks, so
+//! that an import does not delay calls.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +71,7 @@ impl DeckApi for NodeApi {
 }
 
 impl NodeApi {
-    /// The routing of a planned version; refused if its rates are not kept.
+    /// Builds the routing of a planned version. Fails if one of its rate tables is not stored.
     pub(super) async fn planned_routing(
         &self,
         shared: SharedConfig,
@@ -83,7 +84,8 @@ impl NodeApi {
         .await
     }
 
-    /// Before a version is proposed: the rates that it newly names are there, and stay.
+    /// Pins the rate tables that `version` adds, so that they are not deleted before it is
+    /// committed. Fails if one is missing.
     pub(super) async fn pin_rates(
         &self,
         ids: impl IntoIterator<Item = RatesId>,
@@ -95,7 +97,8 @@ impl NodeApi {
         Ok(())
     }
 
-    /// These commands may be repeated, so a staging outlasts a change of leader.
+    /// Commits a deck command, and retries once if the outcome is unknown. Deck commands are
+    /// idempotent, so staging survives a leader change.
     async fn commit_rates(&self, command: DeckCommand) -> Result<(), ClusterApiError> {
         let command = Command::Deck(Box::new(command));
         let reply = match self.commit(&command).await {
@@ -122,10 +125,11 @@ impl From<RatesError> for ClusterApiError {
     }
 }
 
-/// After a chunk the log is left to calls for so many times as long as its commit took.
+/// The pause after each chunk, as a multiple of the time that its commit took.
 const PAUSE_PER_COMMIT: u32 = 4;
 const MIN_PAUSE: Duration = Duration::from_millis(20);
 const MAX_PAUSE: Duration = Duration::from_millis(200);
 
-/// What the other nodes are given to load pinned rates: a second for a million, ten times what they need.
+/// The time allowed per chunk for other nodes to load pinned rates: one second per million rates,
+/// about ten times what they need.
 const LOAD_PER_CHUNK: Duration = Duration::from_millis(4);

@@ -1,4 +1,4 @@
-//! The limits for the admin API: reads from this node's copy, changes as entries of the log.
+//! Admin API backend: limits. Reads use the local state, and resets go through the Raft log.
 
 use holdline_admin::cluster_api::{ClusterApiError, LimitStatus};
 use holdline_model::{Command, Name, ResetLimits};

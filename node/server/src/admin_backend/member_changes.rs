@@ -1,4 +1,5 @@
-//! What became of the changes of the members that this node was asked for: whoever did not hear the answer asks again.
+//! The outcomes of recent membership changes requested through this node, for clients that missed
+//! the response.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,12 +9,12 @@ use holdline_model::Millis;
 use holdline_raft::{ChangeError, ChangedMembership, MemberChange};
 use parking_lot::Mutex;
 
-/// The latest of them. Clones share them. A field lock.
+/// The most recent membership changes, shared between clones.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemberChanges(Arc<Mutex<VecDeque<(u64, MemberChangeStatus)>>>);
 
 impl MemberChanges {
-    /// Notes that a change was asked for; its number.
+    /// Records that a change was requested, and returns its number.
     pub(crate) fn begin(&self, at: Millis, change: &MemberChange) -> u64 {
         let mut changes = self.0.lock();
         let number = changes.back().map_or(1, |(last, _)| last + 1);
@@ -25,7 +26,7 @@ impl MemberChanges {
         number
     }
 
-    /// Notes how it went.
+    /// Records the outcome of a change.
     pub(crate) fn finish(&self, number: u64, outcome: &Result<ChangedMembership, ChangeError>) {
         let mut changes = self.0.lock();
         if let Some((_, status)) = changes.iter_mut().find(|(other, _)| *other == number) {

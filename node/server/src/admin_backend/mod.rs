@@ -1,21 +1,24 @@
-//! What the admin API asks of a node: the traits of `node/admin`, answered by the running node.
+//! Implements the backend traits of `node/admin` for a running node.
 //!
-//! | file | what |
+//! | module | contents |
 //! |---|---|
-//! | `access_api` | tokens and the audit log |
+//! | `access_api` | API tokens and the audit log |
 //! | `alarm_api` | alarms and silences |
-//! | `api` | the cluster as this node knows it; changes that the cluster agrees on |
-//! | `api_protection` | the same for bans, heavy hitters and overload |
-//! | `backup_api` | streams a backup |
-//! | `cdr_api` | how call detail records are kept |
-//! | `config_api` | the configuration that all nodes share |
-//! | `consistency_api` | how fresh the answers are |
-//! | `limits_api` | the limits, and what is left of them |
-//! | `member_changes` | what became of changes of the members |
-//! | `presence` | who is there, and whose messages do not arrive |
-//! | `registrar_api` | users and their registrations |
-//! | `trace_api` | traces, gathered from all nodes |
-//! | `peer_service` | what only this node can do for an administrator, whichever node was asked |
+//! | `api` | cluster status, calls, members, trunks and listeners |
+//! | `api_protection` | bans, top talkers and overload status |
+//! | `backup_api` | backup streaming |
+//! | `cdr_api` | CDR retention, export cursors and purging |
+//! | `config_api` | the cluster configuration |
+//! | `consistency_api` | linearizable reads |
+//! | `deck_api` | rate decks |
+//! | `limits_api` | limits and their current usage |
+//! | `member_changes` | outcomes of recent membership changes |
+//! | `peer_service` | operations that must run on a specific node |
+//! | `presence` | node liveness and blocked ports |
+//! | `registrar_api` | users and registrations |
+//! | `route_api` | route tests and replay of recent calls |
+//! | `stats_api` | call statistics |
+//! | `trace_api` | call traces from all nodes |
 
 mod access_api;
 mod alarm_api;

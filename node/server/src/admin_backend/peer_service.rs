@@ -1,4 +1,5 @@
-//! What only this node can do for an administrator: end its calls, read its traces, check its host.
+//! Admin operations that must run on a specific node: hanging up its calls, reading its traces and
+//! checking its host.
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ use crate::switch::shard::ToShard;
 use crate::switch::shard_of;
 use crate::traces::Traces;
 
-/// Asked by our own admin API and by other nodes.
+/// Serves both the local admin API and requests from other nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerService {
     pub(crate) me: NodeId,
@@ -30,11 +31,10 @@ pub(crate) struct PeerService {
     pub(crate) state: StateReader,
     pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
     pub(crate) lease: Lease,
-    /// What this node has found wrong, for the leader.
+    /// This node's latest alarm report, which the leader collects.
     pub(crate) alarm_report: watch::Sender<Option<NodeReport>>,
     pub(crate) clock: Clock,
     pub(crate) tasks: TaskTracker,
-    /// What else other nodes ask for.
     pub(crate) traces: Arc<Traces>,
     pub(crate) keys: KeyRotation,
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,

@@ -1,7 +1,8 @@
-//! Who is there, and whose messages do not arrive: what operators are told. Nothing is decided by it.
+//! Determines which nodes are alive and which kinds of their traffic are lost. The result is only
+//! displayed to operators; no decision depends on it.
 //!
-//! The leader knows by the leases who is alive. Other nodes go by whom they reach over TCP and by gossip, which goes
-//! over UDP; a firewall may know one of the two only.
+//! The leader derives liveness from leases. Other nodes use RPC responses (TCP) and gossip (UDP),
+//! because a firewall may block just one of the two.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,13 +12,13 @@ use holdline_cluster::gossip::ClusterView;
 use holdline_model::{Millis, NodeId, NodeRecord};
 use holdline_raft::{Contacts, Liveness};
 
-/// What this node has heard of the others.
+/// This node's evidence that the other nodes are alive.
 #[derive(Clone, Debug)]
 pub(super) struct Presence {
     pub(super) me: NodeId,
-    /// By leases, if this node leads.
+    /// Lease contacts, which only the leader has.
     pub(super) contacts: Contacts,
-    /// When each node answered last over TCP.
+    /// When each node last responded to an RPC.
     pub(super) last_response: BTreeMap<NodeId, Instant>,
     pub(super) view: ClusterView,
     pub(super) now: Instant,
@@ -35,8 +36,9 @@ impl Presence {
         contact.is_some_and(|contact| contact.verdict == Liveness::Alive)
     }
 
-    /// What does not arrive of a node that is there all the same. `ours` and `record`: what this node and that one said
-    /// at their starts; right after those, and after a death, nothing is known yet.
+    /// Returns the kind of traffic that is lost from a node that is otherwise alive. `ours` and
+    /// `record` are the startup announcements of the two nodes. Returns `None` shortly after either
+    /// has started, or after the node has died, because the evidence is then inconclusive.
     pub(super) fn lost(
         &self,
         ours: Option<&NodeRecord>,
@@ -62,10 +64,10 @@ impl Presence {
     }
 }
 
-/// Each node is asked every two seconds, and waited for one.
+/// Each node is probed every two seconds, with a timeout of one second.
 const RESPONSE_WINDOW: Duration = Duration::from_secs(4);
 
-/// Gossip needs some seconds to find out that somebody has come or gone.
+/// Gossip takes several seconds to detect that a node has joined or left.
 const SETTLED: Duration = Duration::from_millis(SETTLED_MS);
 const SETTLED_MS: u64 = 15_000;
 
@@ -115,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_arrive_is_told_from_a_node_that_is_down() {
+    fn distinguishes_blocked_traffic_from_a_node_that_is_down() {
         let begin = crate::clock::Clock::start().monotonic();
         let now = begin + Duration::from_secs(100);
         let found = |responded_ago: u64, gossips: bool, up_for_ms: u64| {
@@ -129,9 +131,9 @@ mod tests {
         };
         assert_eq!(found(1, true, 60_000), (true, None));
         assert_eq!(found(1, false, 60_000), (true, Some(LostMessages::Gossip)), "UDP is filtered");
-        assert_eq!(found(1, false, 9_000), (true, None), "it has just been started");
+        assert_eq!(found(1, false, 9_000), (true, None), "the node has just started");
         assert_eq!(found(60, true, 60_000), (true, Some(LostMessages::Rpc)), "TCP is filtered");
-        assert_eq!(found(5, true, 60_000), (true, None), "it may have died a moment ago");
+        assert_eq!(found(5, true, 60_000), (true, None), "the node may have just died");
         assert_eq!(found(5, false, 60_000), (false, None));
         assert_eq!(found(60, false, 60_000), (false, None));
     }

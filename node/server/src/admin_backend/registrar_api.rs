@@ -1,4 +1,4 @@
-//! Users and registrations for the admin API.
+//! Admin API backend: users and registrations.
 
 use std::time::Duration;
 
@@ -70,7 +70,7 @@ impl NodeApi {
         })
     }
 
-    /// Waits a moment until this node has applied an entry, so that whoever wrote it here reads it here.
+    /// Waits up to a second for this node to apply an entry, so that a client reads its own writes.
     pub(crate) async fn apply_up_to(&self, index: u64) {
         for _ in 0..APPLY_POLLS {
             if self.raft.applied_index().is_some_and(|applied| applied >= index) {
@@ -80,7 +80,7 @@ impl NodeApi {
         }
     }
 
-    /// Commits a change whose reply is its place in the log, and waits until this node has applied it.
+    /// Commits a command, waits for this node to apply it, and returns its log index.
     pub(crate) async fn committed(&self, command: &Command) -> Result<u64, ClusterApiError> {
         let entry = self.commit(command).await?.entry().ok_or(ClusterApiError::NoQuorum)?;
         let index = entry.map_err(ClusterApiError::Rejected)?;
@@ -97,6 +97,6 @@ impl NodeApi {
     }
 }
 
-/// How often, and how long apart, it is looked whether a write is applied.
+/// The maximum number of checks for whether a write has been applied.
 const APPLY_POLLS: u32 = 100;
 const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(10);

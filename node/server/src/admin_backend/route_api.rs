@@ -1,4 +1,4 @@
-//! Route tests, and what a plan would have done with recent calls, for the admin API.
+//! Admin API backend: route tests, and replay of recent calls against a planned configuration.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ impl RouteApi for NodeApi {
         let flow = Flow::udp(local, SocketAddr::new(source.unwrap_or_else(|| local.ip()), 5060));
         let options = CallOptions { pop: self.pop.clone(), ..config.shared.calls.clone() };
         let directory = StateDirectory { state: self.state.clone(), raft: self.raft.clone() };
-        // Nothing of this engine leaves the node, so it needs no secrets.
+        // This engine sends nothing, so it needs no real secrets.
         let mut engine = CallEngine::new(options, Arc::clone(&config.routing), [0; 32])
             .with_registrar(
                 config.shared.registrar.clone(),
@@ -54,7 +54,8 @@ impl RouteApi for NodeApi {
 }
 
 impl NodeApi {
-    /// Adds to a trial's outcome how many calls would have gone elsewhere. A plan is of use without that, too.
+    /// Adds to a dry run's outcome how many recent calls would be routed differently. A failure
+    /// only adds a warning.
     pub(super) async fn count_rerouted(&self, planned: Routing, outcome: &mut ConfigOutcome) {
         let active = Arc::clone(&self.config.borrow().routing);
         let (now, protection) = (self.clock.now(), Arc::clone(&self.protection));
@@ -71,7 +72,8 @@ impl NodeApi {
     }
 }
 
-/// Some calls of each part of the hour, so that a busy hour is not judged by its first minute.
+/// Replays the last hour's calls. It samples each interval separately, so that a busy hour is not
+/// represented by its first minute alone.
 fn rerouted(
     state: &StateReader,
     now: Millis,
@@ -80,7 +82,8 @@ fn rerouted(
     let (mut found, mut moves) = (ReroutedView::default(), BTreeMap::<_, u64>::new());
     let ago = |parts: u64| Some(Millis(now.0.saturating_sub(parts * INTERVAL_MS)));
     for part in 0..INTERVALS {
-        // Another node's clock may be a little ahead.
+        // The newest interval has no upper bound, because another node's clock may be slightly
+        // ahead.
         let (ended_from, ended_before) = (ago(part + 1), ago(part).filter(|_| part > 0));
         let page = state.cdrs(&CdrQuery {
             ended_from,

@@ -1,4 +1,4 @@
-//! The admin API's view of the figures of calls.
+//! Admin API backend: call statistics.
 
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{ClusterApiError, StatsApi};

@@ -1,4 +1,4 @@
-//! Traces of calls, gathered from all nodes for the admin API.
+//! Admin API backend: gathers call traces from all nodes.
 
 use async_trait::async_trait;
 use bytes::Bytes;

@@ -1,8 +1,8 @@
-//! The audit trail of a node: events go to its spool, and one task commits them from there, in order.
+//! A node's audit trail. Events are written to a local spool, and one task commits them in order.
 //!
-//! So what a node answers without a majority is in the log when the majority is back.
+//! Requests served without a quorum therefore appear in the audit log once the quorum is restored.
 //!
-//! Invariant: an event leaves the spool only when it is committed.
+//! Invariant: an event leaves the spool only after it is committed.
 
 mod repeats;
 
@@ -24,20 +24,20 @@ use crate::clock::Clock;
 use crate::node_runner::NodeContext;
 use repeats::AuditRepeats;
 
-/// See the module's page.
+/// The spool of audit events and the task that commits them.
 #[derive(Debug)]
 pub(crate) struct AuditTrail {
     me: NodeId,
     raft: RaftHandle,
     clock: Clock,
     tasks: TaskTracker,
-    /// Locked off the async threads.
+    /// Locked only on blocking threads.
     spool: Mutex<(AuditSpool, AuditRepeats)>,
     progress: watch::Sender<SpoolProgress>,
     pushed: Notify,
 }
 
-/// Events since the start.
+/// Event counts since startup.
 #[derive(Clone, Copy, Debug, Default)]
 struct SpoolProgress {
     spooled: usize,
@@ -45,7 +45,7 @@ struct SpoolProgress {
 }
 
 impl AuditTrail {
-    /// Goes on with what the last run has left in the spool.
+    /// Starts the commit task, beginning with the events that the previous run left in the spool.
     pub(crate) fn start(
         context: &NodeContext,
         raft: &RaftHandle,
@@ -70,7 +70,7 @@ impl AuditTrail {
         Ok(trail)
     }
 
-    /// Spools an event, or counts it as a repetition.
+    /// Spools an event, or counts it as a duplicate.
     pub(crate) async fn record(self: &Arc<Self>, event: AuditEvent) -> Result<(), ClusterApiError> {
         let event = AuditEvent { node: Some(self.me), ..event };
         self.on_disk(move |this| {
@@ -80,7 +80,7 @@ impl AuditTrail {
         .await
     }
 
-    /// Waits until all that is spooled now is committed.
+    /// Waits until every event spooled so far is committed.
     pub(crate) async fn committed(&self) -> Result<(), ClusterApiError> {
         let mut progress = self.progress.subscribe();
         let wanted = progress.borrow().spooled;
@@ -89,7 +89,8 @@ impl AuditTrail {
     }
 
     fn push(&self, spool: &mut AuditSpool, event: AuditEvent) -> Result<(), ClusterApiError> {
-        // Strangers leave room for readers, those for changes, and intents for results.
+        // Each kind of event leaves capacity for the more important ones: rejections for reads,
+        // reads for changes, and intents for results.
         let capacity = match (event.kind, event.status) {
             (AuditKind::Rejection, _) => SPOOL_EVENTS / 4,
             (AuditKind::Read, _) => SPOOL_EVENTS / 4 * 3,
@@ -132,7 +133,7 @@ impl AuditTrail {
         }
     }
 
-    /// Whether there was something to commit.
+    /// Commits the next batch. Returns whether there was anything to commit.
     async fn commit_next(self: &Arc<Self>) -> Result<bool, ClusterApiError> {
         if !self.raft.knows_time() {
             return Ok(false);
@@ -142,7 +143,7 @@ impl AuditTrail {
         let command = Command::Access(Box::new(AccessCommand::Audit { node: self.me, events, at }));
         let reply = self.raft.propose(&command).await.map_err(|_| ClusterApiError::Undecided)?;
         if let Reply::Rejected(rejection) = reply {
-            // Sent again they would hold up all others, and with them every change.
+            // Retrying would block all later events, and with them every change.
             tracing::error!(event = "audit.lost", %rejection, count, "audit events were lost");
         }
         let popped = self.on_disk(move |this| Ok(this.spool.lock().0.pop(count)?)).await;
@@ -150,7 +151,8 @@ impl AuditTrail {
         popped.map(|()| true)
     }
 
-    /// The oldest events; on the leader none will do if there is something to purge.
+    /// Returns the oldest spooled events. The leader also returns an empty batch when old entries
+    /// are due to be purged.
     fn next(&self) -> Result<Option<Vec<AuditEvent>>, ClusterApiError> {
         let events: Vec<_> = self.spool.lock().0.waiting().take(AuditLog::MAX_APPEND).cloned().collect();
         let is_due =
@@ -181,10 +183,10 @@ impl AuditTrail {
     }
 }
 
-/// Events in the spool, at most.
+/// The capacity of the spool, in events.
 const SPOOL_EVENTS: usize = 16_384;
 
-/// Longer than an election, shorter than a client's patience.
+/// Longer than an election, and shorter than a client's timeout.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

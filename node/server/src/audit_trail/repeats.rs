@@ -1,22 +1,24 @@
-//! Rate limiting of the audit log, as syslog's "last message repeated": within a window the first of equal reads
-//! or refusals is written at once, and the others as one entry with their count at its end. PURE.
+//! Deduplicates audit events, like syslog's "last message repeated". The first of several identical
+//! reads or rejections in a window is written immediately. The rest become one entry with a count
+//! when the window ends. Performs no I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdline_model::access::{AuditEvent, AuditKind};
 
-/// What was written in this window.
+/// The events written in the current window.
 #[derive(Debug, Default)]
 pub(super) struct AuditRepeats {
-    /// The last repetition of each, with their count.
+    /// For each written event, its latest duplicate, which carries the count.
     written: BTreeMap<String, Option<AuditEvent>>,
-    /// By token, strangers as one: how many refusals were written, and the last of those beyond.
+    /// For each API token, the number of rejections written and the latest one over the limit. All
+    /// unauthenticated clients share one entry.
     rejections: BTreeMap<String, (usize, Option<AuditEvent>)>,
 }
 
 impl AuditRepeats {
-    /// Has an event written, or counts it.
+    /// Writes an event through `write`, or counts it as a duplicate.
     pub(super) fn record<E>(
         &mut self,
         mut event: AuditEvent,
@@ -47,7 +49,7 @@ impl AuditRepeats {
         Ok(())
     }
 
-    /// Ends the window: what was only counted.
+    /// Ends the window and returns the summary events.
     pub(super) fn close(&mut self) -> impl Iterator<Item = AuditEvent> + use<> {
         let Self { written, rejections } = std::mem::take(self);
         written.into_values().chain(rejections.into_values().map(|(_, overflow)| overflow)).flatten()
@@ -58,7 +60,8 @@ fn count(sum: &mut Option<AuditEvent>, event: AuditEvent) {
     *sum = Some(AuditEvent { count: sum.as_ref().map_or(0, |sum| sum.count) + 1, ..event });
 }
 
-/// The pages of one list are one read.
+/// Returns the deduplication key. Cursors are ignored, so that all pages of a list count as one
+/// read.
 fn key(event: &AuditEvent) -> String {
     let parts = event.action.split(['?', '&']);
     let requests: Vec<_> =
@@ -68,17 +71,20 @@ fn key(event: &AuditEvent) -> String {
 
 pub(super) const WINDOW: Duration = Duration::from_secs(60);
 
-/// Different refusals that are written in a window, for each token and for all strangers together.
+/// The maximum number of distinct rejections written per window, for each API token and for all
+/// unauthenticated clients together.
 const MAX_REJECTIONS: usize = 20;
 
-/// Events whose repetitions are known as such; those of others are written each.
+/// The maximum number of events tracked per window. Duplicates of untracked events are written
+/// individually.
 const MAX_TRACKED: usize = 4096;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The counts of what is written at once, and at the window's end.
+    /// Returns the number of events written immediately, and the counts written at the end of the
+    /// window.
     fn counts(kind: AuditKind, requests: &[(&str, String)]) -> (usize, Vec<u64>) {
         let (mut repeats, mut written) = (AuditRepeats::default(), 0);
         for (actor, action) in requests.iter().cloned() {
@@ -93,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_one_read_other_questions_are_not_and_changes_never() {
+    fn merges_pages_of_one_read_but_not_other_queries_or_changes() {
         let requests =
             ["/a", "/a?cursor=1", "/a?cursor=2", "/a?caller=1"].map(|it| ("ann", it.into()));
         assert_eq!(counts(AuditKind::Read, &requests), (2, vec![2]));
@@ -101,14 +107,14 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_strangers_is_counted_and_hides_no_token_s_refusal() {
+    fn an_unauthenticated_flood_is_counted_and_does_not_hide_other_rejections() {
         let mut requests: Vec<_> = (0..10_000).map(|n| ("", format!("/{n}"))).collect();
         requests.push(("ann", "/a".into()));
         assert_eq!(counts(AuditKind::Rejection, &requests), (21, vec![9_980]));
     }
 
     #[test]
-    fn what_could_not_be_written_has_no_repetitions() {
+    fn an_event_that_could_not_be_written_is_not_treated_as_a_duplicate() {
         let mut repeats = AuditRepeats::default();
         let read = AuditEvent { kind: AuditKind::Read, ..AuditEvent::default() };
         assert!((0..2).all(|_| repeats.record(read.clone(), |_| Err(())).is_err()));

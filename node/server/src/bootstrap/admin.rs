@@ -1,4 +1,4 @@
-//! The admin port: its first token, its certificate, its server.
+//! Starts the admin port: its initial token, its certificate and its HTTP server.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -15,7 +15,8 @@ use super::tls::CERTIFICATE_POLL_INTERVAL;
 use crate::node_runner::NodeContext;
 use crate::trust::{ClusterKeyring, admin_identity};
 
-/// Listens for administrators. Its certificate and that file, if one is configured.
+/// Starts the admin server. Returns its certificate and the certificate's path, if one is
+/// configured.
 pub(super) async fn start(
     context: &NodeContext,
     api: Arc<dyn ClusterApi>,
@@ -57,7 +58,7 @@ pub(super) async fn start(
     Ok(certificate)
 }
 
-/// Makes the certificate from the cluster's key, now and when that is exchanged.
+/// Derives the admin certificate from the cluster key, now and after each key rotation.
 fn follow_key(config: &Config, keyring: &ClusterKeyring, tls: Tls) {
     let addresses = [config.admin.listen.ip(), config.cluster.rpc.ip()];
     let mut names = config.admin.tls_names.clone();

@@ -1,5 +1,5 @@
-//! A node that joins finds out who it is: from its data folder if it has been there before, else from
-//! the cluster, which gives it a number and a place.
+//! Determines the identity of a joining node: from its data directory if it has joined before,
+//! otherwise from the cluster, which admits it and assigns its node ID.
 
 use std::net::SocketAddr;
 
@@ -14,17 +14,18 @@ use super::machine::Machine;
 use super::{NodeError, keys};
 use crate::clock::Clock;
 
-/// The configuration as it is once the node knows who it is.
+/// The node's configuration, completed with its identity.
 #[derive(Debug)]
 pub(super) struct EnrolledNode {
     pub(super) config: Config,
-    /// Other nodes that may be asked.
+    /// The addresses of other nodes to contact.
     pub(super) seeds: Vec<SocketAddr>,
-    /// The cluster has let it in a moment ago.
+    /// Whether the cluster has just admitted this node.
     pub(super) is_new: bool,
 }
 
-/// Finds out who this node is; asks the cluster if it has to, until it is let in or turned away.
+/// Determines this node's identity. If necessary, requests to join until the cluster admits or
+/// rejects it.
 pub(super) async fn enroll<M: Machine>(
     machine: &M,
     mut config: Config,
@@ -40,14 +41,14 @@ pub(super) async fn enroll<M: Machine>(
         if config.cluster.name.is_empty() {
             config.cluster.name = identity.cluster;
         }
-        // That a seed's name is not known now does not keep a member from starting.
+        // An existing member must be able to start even if a seed does not resolve.
         let seeds = resolve(&config.cluster.join).await.unwrap_or_default();
         return Ok(EnrolledNode { config, seeds, is_new: false });
     }
     let seeds = resolve(&config.cluster.join).await?;
     if let Some(files) = &config.cluster.tls {
-        // Its certificate says which node it is; which cluster it is has to be said, too, so that
-        // it knows whom it speaks to.
+        // The certificate supplies the node ID. The cluster name must be configured, because it is
+        // needed to verify the peer's certificate.
         if config.node.id == NodeId(0) {
             config.node.id = node_of(&files.certificate).unwrap_or_default();
         }

@@ -1,5 +1,5 @@
-//! Why a node cannot start, or cannot go on. The text is the last thing that an operator sees: what,
-//! where, and what to do.
+//! Fatal errors of a node. The message is the last output that an operator sees, so it states what
+//! failed, where, and what to do.
 
 use std::net::SocketAddr;
 
@@ -14,168 +14,157 @@ use holdline_transport::dns::DnsError;
 
 use crate::trust::ClusterKeyringError;
 
-/// A node cannot start or go on.
+/// The reason why a node cannot start or keep running.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// The data folder cannot be used.
+    /// The data directory is unusable.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The store is damaged, and nobody else has what was in it.
+    /// The store is corrupt, and no other node has a copy.
     #[error(
         "the store in {} is corrupt ({what}), and no other node has a copy: restore a backup \
          into a new directory with `holdline snapshot restore`",
         path.display()
     )]
     Corrupt {
-        /// The data folder.
+        /// The data directory.
         path: std::path::PathBuf,
-        /// What is damaged.
+        /// A description of the corruption.
         what: String,
     },
-    /// The store is older than it was, and the others go on without this node's vote.
+    /// The store has lost acknowledged writes, so this node must not vote with it.
     #[error(
         "the store in {} has lost acknowledged writes ({what}): restart the node, and it \
          will fetch the state from the other nodes",
         path.display()
     )]
     RolledBack {
-        /// The data folder.
+        /// The data directory.
         path: std::path::PathBuf,
-        /// What is wrong with it.
+        /// A description of the loss.
         what: String,
     },
-    /// The cluster has gone on in a newer format than it was to have.
+    /// The store has a newer format than `cluster.max_format` allows.
     #[error(
-        "the store in {} has format {found}, and cluster.max_format is {max_format}: the cluster has been raised and cannot go back; remove max_format, or restore a backup of before with the program of before",
+        "the store in {} has format {found}, but cluster.max_format is {max_format}, and a \
+         format upgrade cannot be undone: remove cluster.max_format, or restore a backup from \
+         before the upgrade with the previous Holdline version",
         path.display()
     )]
     Format {
-        /// The data folder.
+        /// The data directory.
         path: std::path::PathBuf,
-        /// What it has.
         found: Format,
-        /// What was configured.
         max_format: Format,
     },
-    /// Something could not be noted in the data folder.
+    /// A file in the data directory cannot be written.
     #[error("cannot write {}: {cause}", path.display())]
     Write {
-        /// The folder, or the file in it.
+        /// The file, or the directory that contains it.
         path: std::path::PathBuf,
-        /// What the system said.
         cause: std::io::Error,
     },
-    /// The data folder's keys do not fit.
+    /// The configured encryption keys do not match the data directory.
     #[error(transparent)]
     Keys(#[from] holdline_storage::encryption::KeyringError),
-    /// The log cannot be opened.
+    /// The Raft log cannot be opened.
     #[error("cannot open the Raft log in the data directory: {0}")]
     Log(#[from] LogError),
-    /// The snapshots cannot be opened.
+    /// The snapshot store cannot be opened.
     #[error("cannot open the snapshots in the data directory: {0}")]
     Snapshots(#[from] SnapshotError),
-    /// The state cannot be opened.
+    /// The state store cannot be opened.
     #[error("cannot open the state store in the data directory: {0}")]
     State(#[from] StateError),
     /// Raft cannot start.
     #[error("{}", with_causes(.0))]
     Raft(#[from] StartError),
-    /// The address for other nodes cannot be listened on.
+    /// The RPC address cannot be bound.
     #[error(
         "cluster.rpc: cannot listen on {address}: {source}; stop the process that uses it, \
          or change the address here and in cluster.members of every node"
     )]
     Rpc {
-        /// Where.
         address: SocketAddr,
-        /// What the operating system says.
         source: std::io::Error,
     },
-    /// A SIP address is in use by something that is no Holdline node.
+    /// A SIP address cannot be bound, for example because another application uses it.
     #[error(
         "sip.addresses: cannot bind UDP {address}: {source}; stop the process that uses it, or change the address"
     )]
     Sip {
-        /// Where.
         address: SocketAddr,
-        /// What the operating system says.
         source: std::io::Error,
     },
-    /// The certificate for TLS cannot be used.
+    /// The SIP certificate is unusable.
     #[error("sip.tls: {0}")]
     Tls(#[from] TlsError),
-    /// A trunk has a name, and there is nobody to ask where it leads.
+    /// A trunk has a host name, but no name server is available.
     #[error(transparent)]
     Dns(#[from] DnsError),
-    /// The certificate for other nodes cannot be used.
+    /// The cluster certificate is unusable.
     #[error("cluster.tls: {0}")]
     ClusterTls(TlsError),
-    /// The certificate of the admin port cannot be used.
+    /// The admin certificate is unusable.
     #[error("admin.tls: {0}")]
     AdminTls(TlsError),
-    /// The cluster's keys in the data folder cannot be used.
+    /// The cluster keyring in the data directory is unusable.
     #[error(transparent)]
     ClusterKeys(#[from] ClusterKeyringError),
-    /// The certificate for other nodes is not this node's.
+    /// The cluster certificate was issued for another node or cluster.
     #[error(
         "cluster.tls: {} is not the certificate of node {node} of cluster \"{cluster}\": \
          issue one with `holdline ca issue {node}`",
         path.display()
     )]
     WrongCertificate {
-        /// The certificate's file.
+        /// The certificate file.
         path: std::path::PathBuf,
-        /// This node.
         node: NodeId,
-        /// Its cluster.
         cluster: String,
     },
-    /// The cluster's configuration is not for this program.
+    /// This binary cannot parse the cluster configuration.
     #[error(
         "cannot load version {version} of the cluster configuration: {cause}; run the same \
          Holdline version as the other nodes"
     )]
     Config {
-        /// Which version.
         version: u64,
-        /// Why not.
         cause: PlanError,
     },
-    /// Trunks and routes contradict each other.
+    /// The trunks and routes are inconsistent.
     #[error(transparent)]
     Routing(#[from] RoutingError),
     /// The rates of a deck cannot be loaded.
     #[error(transparent)]
     Rates(#[from] crate::rate_cache::RatesError),
-    /// The admin API cannot listen.
+    /// The admin server cannot start.
     #[error(transparent)]
     Admin(#[from] AdminServerError),
     /// The gossip socket cannot be opened.
     #[error("cluster.gossip: {0}")]
     Gossip(String),
-    /// The operating system gives no random numbers.
+    /// The operating system's random number generator failed.
     #[error("cannot read random numbers from the operating system: {0}")]
     Random(#[from] getrandom::Error),
-    /// With certificates, a node that joins has to know which cluster it joins.
+    /// A node that joins with configured certificates must know the cluster's name.
     #[error("cluster.name is required to join with cluster.tls: set it to the name of the cluster")]
     ClusterNameRequired,
-    /// A seed's name is unknown.
+    /// The host name of a seed does not resolve.
     #[error(
         "cluster.join: cannot resolve \"{name}\": {source}; correct the name, or use an IP address"
     )]
     Seed {
-        /// The seed.
         name: String,
-        /// What the operating system says.
         source: std::io::Error,
     },
-    /// The cluster does not let this node in.
+    /// The request to join failed.
     #[error("cluster.join: {0}")]
     Join(#[from] JoinError),
-    /// The cluster has no place for this node, or none any more.
+    /// The cluster has rejected this node or removed it.
     #[error("{0}")]
     Rejected(String),
-    /// Another node has refused this one's certificate as revoked.
+    /// Another node rejected this node's certificate as revoked.
     #[error(
         "node {by} reports that node {node} was removed from the cluster and its certificate \
          revoked: empty the data directory and join with a new node id"
@@ -183,20 +172,20 @@ pub enum NodeError {
     Revoked {
         /// This node.
         node: NodeId,
-        /// Who has said so.
+        /// The node that reported the revocation.
         by: NodeId,
     },
-    /// Raft has stopped by itself.
+    /// Raft stopped with a fatal error.
     #[error(
         "{0}. The node exits so that another node can take over. After an I/O error, check the disk in the system log before you restart it"
     )]
     Stopped(RaftStopped),
-    /// Some other part cannot go on.
+    /// Another component failed.
     #[error("{0}")]
     Failed(String),
 }
 
-/// An error and its causes in one line.
+/// Formats an error and its causes as one line.
 fn with_causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();

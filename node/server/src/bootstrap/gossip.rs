@@ -1,4 +1,4 @@
-//! Starts gossip, and tells it once a second how busy this node is.
+//! Starts gossip and publishes this node's load once a second.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,14 +21,14 @@ use crate::node_runner::NodeContext;
 use crate::protect::disk::DiskFill;
 use crate::trust::ClusterKeys;
 
-/// Where it is read how busy this node is.
+/// The sources of this node's load report.
 pub(super) struct LoadSources {
     pub(super) calls: Vec<Arc<AtomicUsize>>,
     pub(super) fill: Option<watch::Receiver<DiskFill>>,
     pub(super) stats: Arc<StatsService>,
 }
 
-/// Starts gossip about this run of the node; its view of the others, and its broadcast.
+/// Starts gossip for this incarnation of the node.
 pub(super) async fn start(
     network: GossipNetwork,
     context: &NodeContext,
@@ -42,12 +42,12 @@ pub(super) async fn start(
     let keyring = GossipKeyring::new(cluster, &[]);
     let subscriber = keyring.clone();
     keys.keyring.subscribe(move |ring| subscriber.set(&secrets(ring)));
-    // A later run has a larger generation, even if the clock was set back a little meanwhile: the
-    // other nodes take the larger incarnation of consensus for the truth, not this one.
+    // A restart normally has a higher generation. If the clock has stepped backward, no harm
+    // results, because other nodes treat the incarnation in the replicated state as authoritative.
     let generation = context.clock.now().0;
     let mut options = GossipOptions::new(cluster, node, generation, keyring, config.cluster.gossip);
     options.network = network;
-    // The configuration may name nodes of long ago: those that the state knows are asked, too.
+    // The configured seeds may be out of date, so add the nodes in the replicated state.
     let known = keys.raft.state().nodes().into_iter();
     let known = known.filter(|it| it.node != node && it.removed.is_none()).map(|it| it.gossip);
     let mut seeds: Vec<_> = config.cluster.seeds.iter().copied().chain(known).collect();
@@ -72,7 +72,7 @@ pub(super) async fn start(
     Ok(gossip)
 }
 
-/// The secrets of gossip, that of the key which is spoken first.
+/// Returns the gossip keys, starting with the one derived from the active cluster key.
 fn secrets(ring: &ClusterKeys) -> Vec<GossipKey> {
     let others = ring.accepted().filter(|key| *key != ring.active());
     let all = std::iter::once(ring.active()).chain(others).map(gossip_key);
@@ -104,5 +104,5 @@ fn failed(error: impl std::fmt::Display) -> NodeError {
     NodeError::Gossip(error.to_string())
 }
 
-/// How often the load is told.
+/// How often the load is published.
 const LOAD_INTERVAL: Duration = Duration::from_secs(1);

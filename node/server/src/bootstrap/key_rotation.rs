@@ -1,9 +1,10 @@
-//! Exchanges the cluster's key while all goes on: tells the new one to members that lack it, and asks them how
-//! far they are. Who takes and who speaks which key is decided in [`ClusterKeys`].
+//! Rotates the cluster key online: distributes the new key to members that lack it, and polls their
+//! progress. [`ClusterKeys`] decides which keys are accepted and which one is active.
 //!
-//! An exchange has not ended before all members take part: until then the old key is good, and whoever has it
-//! could try to get the new one. So that is told to nobody who asks: the leader takes it to the members, where
-//! they are; and a member asks back, where that is, whoever brings one.
+//! The old key remains valid until every member has taken part, so an attacker who holds it could
+//! try to obtain the new one. The new key is therefore never returned in a response. The leader
+//! pushes it to the members at their known addresses, and a member confirms it by calling the
+//! sender back at the sender's known address.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -28,7 +29,7 @@ use crate::clock::Clock;
 use crate::node_runner::NodeContext;
 use crate::trust::{ClusterKeyring, ClusterKeys, Revocations, KeyringStatus};
 
-/// The keys of this node and of the others. Clones are the same.
+/// This node's part in key rotation. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyRotation {
     pub(crate) me: NodeId,
@@ -38,11 +39,11 @@ pub(crate) struct KeyRotation {
     pub(crate) raft: RaftHandle,
     pub(crate) clock: Clock,
     tasks: TaskTracker,
-    /// Members that have not said that they take the newest key, and no other.
+    /// The members that have not yet reported that they accept only the newest key.
     pending_nodes: watch::Sender<BTreeSet<NodeId>>,
 }
 
-/// What a node asks another: to take these keys, if any, and to say what it has.
+/// A request that the receiver accept these keys, if any, and return its keyring status.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct KeyRequest {
@@ -50,7 +51,7 @@ struct KeyRequest {
 }
 
 impl KeyRotation {
-    /// Takes part in each exchange until `halt` is cancelled.
+    /// Starts the task that takes part in every rotation until `halt` is cancelled.
     pub(super) fn start(
         context: &NodeContext,
         links: &PeerLinks,
@@ -72,7 +73,7 @@ impl KeyRotation {
         rotation
     }
 
-    /// Answers another node.
+    /// Handles a `KeyRequest` from another node.
     pub(crate) async fn handle(
         &self,
         from: Option<CertifiedNode>,
@@ -134,7 +135,7 @@ impl KeyRotation {
         }
     }
 
-    /// What a member says, after it was told the keys if it lacks the newest.
+    /// Returns a member's keyring status, after sending it `keys` if it lacks the newest one.
     async fn sync_peer(
         &self,
         node: NodeId,
@@ -150,14 +151,15 @@ impl KeyRotation {
     async fn step(&self) -> io::Result<()> {
         let leadership = self.raft.leadership().borrow().clone();
         if !leadership.members.contains_key(&self.me) {
-            // It has not heard yet who the members are: it is not alone.
+            // The membership is not known yet, so this node must not conclude that it is alone.
             return Ok(());
         }
         let leader = leadership.leader.map(|(node, _)| node);
         let holds_lease = self.raft.lease().is_valid(self.clock.monotonic());
         let keys: Vec<_> = self.keyring.ring().accepted().copied().collect();
         let newest = keys.last().map(ClusterKey::id).unwrap_or_default();
-        // Only the leader knows for certain who is a member; it hears of a key from whoever has it.
+        // Only the leader knows the membership for certain. Other nodes send keys only to the
+        // leader.
         let may_send_keys = |node| holds_lease && (leader == Some(self.me) || leader == Some(node));
         let others = leadership.members.keys().filter(|node| **node != self.me);
         let queries =
@@ -201,5 +203,5 @@ impl KeyApi for NodeApi {
     }
 }
 
-/// How often the others are asked while a key is exchanged.
+/// How often the other members are polled during a rotation.
 const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(200);

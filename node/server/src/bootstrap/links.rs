@@ -1,5 +1,5 @@
-//! How this node is connected with others: over TLS, with certificates that follow from the cluster's key or
-//! are configured.
+//! Connections between nodes: mutual TLS, with certificates that are configured or derived from the
+//! cluster key.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,17 +20,18 @@ use super::{NodeError, rpc};
 use crate::node_runner::NodeContext;
 use crate::trust::{ClusterKeyring, ConnectionInspector, NodeTls, Revocations, name, secure};
 
-/// How this node connects to others, and what it expects of those that connect to it.
+/// The keys and certificates for connections to and from other nodes.
 #[derive(Debug)]
 pub(super) struct PeerLinks {
     pub(super) keyring: ClusterKeyring,
     pub(super) connect: Connect,
-    /// With the files that it is read from, if there are any; `None` in a simulation.
+    /// The TLS state and its certificate files, if configured. `None` in the simulation.
     pub(super) trust: Option<(NodeTls, Option<TlsFiles>)>,
 }
 
 impl PeerLinks {
-    /// Reads the certificates, if any are configured, which must be this node's; else makes one.
+    /// Loads the configured certificate, which must name this node, or derives one from the cluster
+    /// key.
     pub(super) fn new<M: Machine>(machine: &M, config: &Config) -> Result<Self, NodeError> {
         let keyring = ClusterKeyring::open(&config.node.data_dir, config.cluster.key)?;
         if let Some(connect) = machine.simulated_links() {
@@ -64,19 +65,19 @@ impl PeerLinks {
         Ok(Self { keyring, connect: trust.connect(), trust: Some((trust, Some(files.clone()))) })
     }
 
-    /// This node's certificate and its file, if one is configured.
+    /// Returns the configured cluster certificate and its path, if any.
     pub(super) fn certificate(&self) -> Option<(PathBuf, Tls)> {
         let (trust, files) = self.trust.as_ref()?;
         Some((files.as_ref()?.certificate.clone(), trust.tls.clone()))
     }
 
-    /// What ends connections.
+    /// Returns the revocation list, which closes connections to removed nodes.
     pub(super) fn revocations(&self) -> Revocations {
         self.trust.as_ref().map(|(trust, _)| trust.revocations.clone()).unwrap_or_default()
     }
 }
 
-/// Which node a certificate's file is for.
+/// Returns the node that a certificate file was issued for.
 pub(super) fn node_of(path: &Path) -> Option<NodeId> {
     named(path).map(|named| named.node)
 }
@@ -85,7 +86,7 @@ fn named(path: &Path) -> Option<name::CertificateName> {
     name::of_certificate(&CertificateDer::from_pem_file(path).ok()?)
 }
 
-/// Answers other nodes: those that show a certificate of the cluster.
+/// Serves RPCs to peers that present a certificate of this cluster.
 pub(super) fn serve<M: Machine>(
     trust: Option<(NodeTls, Option<TlsFiles>)>,
     incoming: M::Incoming,
@@ -108,6 +109,6 @@ pub(super) fn serve<M: Machine>(
     rpc::serve(Box::pin(incoming), routes, tasks, halt.clone());
 }
 
-/// How often it is looked whether certificates changed.
+/// How often the certificate files are checked for changes.
 const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 

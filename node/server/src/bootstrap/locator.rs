@@ -1,4 +1,4 @@
-//! Where names lead: by the name servers of the configuration, or of the machine.
+//! Builds the DNS locator from the configured name servers, or from those of the host.
 
 use holdline_config::DnsConfig;
 use holdline_transport::dns::Locator;
@@ -22,7 +22,7 @@ pub(super) fn locator<M: Machine>(
     let resolver = match machine.resolver(servers) {
         Ok(resolver) => resolver,
         Err(error) if has_names => return Err(error),
-        // A host without name servers is no fault as long as nothing has a name.
+        // A host without name servers is acceptable as long as no trunk has a host name.
         Err(_) => None,
     };
     Ok(match resolver {

@@ -1,9 +1,9 @@
-//! The machine beneath a node: its disk and its networks.
+//! The machine that a node runs on: its disk and its networks.
 //!
-//! There are two: [`RealMachine`], which is the real one, and the simulation's (`cluster-tests/sim`).
-//! Everything here is asked for while the node is made, nothing per message; [`RealMachine`] is known to
-//! the compiler, so production pays nothing for the choice. Time and randomness are not here:
-//! the simulation replaces them beneath the standard library (docs/adr/0008).
+//! There are two implementations: [`RealMachine`] and the simulated one in `cluster-tests/sim`. The
+//! trait is used only at startup and is dispatched statically, so it costs nothing per message.
+//! Time and randomness are not part of it, because the simulation replaces them below the standard
+//! library (docs/adr/0008).
 
 use std::fmt::Debug;
 use std::io;
@@ -39,18 +39,18 @@ use tonic::transport::server::Connected;
 use super::{NodeError, raft_timing, rpc, sip_probe, store};
 use crate::alarms::{AlarmSender, HttpSender};
 
-/// What a node runs on.
+/// The disk and networks of a node.
 #[async_trait]
 pub trait Machine: Debug + Send + Sync + 'static {
-    /// A connection from another node.
+    /// An incoming connection from another node.
     type Connection: AsyncRead + AsyncWrite + Connected + Send + Unpin + 'static;
-    /// Such connections, as they come.
+    /// The stream of incoming connections.
     type Incoming: Stream<Item = io::Result<Self::Connection>> + Send + 'static;
 
-    /// Opens what `group` keeps on disk. Its tasks, if any, run on `tasks`.
+    /// Opens the storage of `group`. Background work runs on `tasks`.
     ///
     /// # Errors
-    /// The data folder or what is in it cannot be used.
+    /// Fails if the data directory or its contents are unusable.
     fn open_storage(
         &self,
         config: &Config,
@@ -58,57 +58,58 @@ pub trait Machine: Debug + Send + Sync + 'static {
         tasks: &TaskTracker,
     ) -> Result<(DataDir, Storage), NodeError>;
 
-    /// The room on the data folder's disk, on a machine whose disk can be full.
+    /// Returns a handle to the free space on the data disk, or `None` if the disk cannot fill up.
     fn space(&self, _data_dir: &DataDir) -> Option<Space> {
         None
     }
 
-    /// Listens for other nodes.
+    /// Listens for connections from other nodes.
     ///
     /// # Errors
-    /// The address cannot be had.
+    /// Fails if the address cannot be bound.
     async fn listen(&self, rpc: SocketAddr) -> Result<Self::Incoming, NodeError>;
 
-    /// Where a connection comes from, for words about it.
+    /// Returns the remote address of a connection, for logging.
     fn peer_of(_connection: &Self::Connection) -> Option<SocketAddr> {
         None
     }
 
-    /// The place that a connection has, if they are few.
+    /// Returns the connection's quota permit, if connections are limited.
     fn permit_of(_connection: &Self::Connection) -> Option<Arc<ConnectionPermit>> {
         None
     }
 
-    /// How far away the farthest of these nodes is, on a machine that can find out before it runs.
+    /// Measures the round-trip time to the farthest of these nodes, if that is possible before
+    /// startup.
     async fn round_trip(&self, _to: &[SocketAddr]) -> Option<Duration> {
         None
     }
 
-    /// How Raft and the forwarder connect to other nodes over a network that is not real: in clear.
+    /// Returns the plaintext connector that Raft and the forwarder use on a simulated network.
     fn simulated_links(&self) -> Option<Connect> {
         None
     }
 
-    /// How notifications of alarms leave it.
+    /// Returns the sender of alarm notifications.
     fn alarm_sender(&self) -> Arc<dyn AlarmSender>;
 
-    /// Where gossip's socket comes from.
+    /// Returns the network that gossip uses.
     fn gossip(&self) -> GossipNetwork;
 
-    /// Refuses a configuration whose SIP addresses can never be had.
+    /// Checks that the configured SIP addresses can be bound.
     ///
     /// # Errors
-    /// Which address, and why.
+    /// Returns the first address that cannot be bound, and the reason.
     fn check_sip(&self, config: &Config) -> Result<(), NodeError>;
 
-    /// The SIP sockets.
+    /// Creates the SIP UDP sockets.
     fn sockets(
         &self,
         tasks: TaskTracker,
         stop: CancellationToken,
     ) -> (Sockets, mpsc::Receiver<Vec<Datagram>>);
 
-    /// The SIP connections, on a machine that has any.
+    /// Creates the connection-oriented SIP transports, if the machine supports them.
     fn streams(
         &self,
         _options: StreamOptions,
@@ -119,22 +120,22 @@ pub trait Machine: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Whom to ask for names; `None` on a machine without name servers.
+    /// Returns the DNS resolver, or `None` on a machine without name servers.
     ///
     /// # Errors
-    /// They cannot be found out.
+    /// Fails if the name servers cannot be determined.
     fn resolver(&self, _options: &DnsOptions) -> Result<Option<Arc<dyn Resolver>>, NodeError> {
         Ok(None)
     }
 
-    /// Is shown the node that was started; says whether to listen for the admin API, too.
+    /// Called once the node has started. Returns whether to start the admin server.
     fn started(&self, raft: &RaftHandle, api: &Arc<dyn ClusterApi>) -> bool;
 }
 
-/// A database, and the keys that it is sealed with, if it is.
+/// A storage engine and, if it is encrypted, its keys.
 pub type OpenedEngine = (Arc<dyn Engine>, Option<Arc<Keyring>>);
 
-/// Opens the database of a node in its data folder, or makes it; sealed if keys are configured.
+/// Opens or creates the database in a data directory. It is encrypted if keys are configured.
 pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, NodeError> {
     let db = directory.join("db");
     let mut random = [0; 72];
@@ -152,7 +153,8 @@ pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, No
     Ok((encrypted, Some(keys)))
 }
 
-/// Seals anew what older keys have sealed, beside everything else, until it is done or the node ends.
+/// Starts a background thread that re-encrypts values written with older keys. The thread ends when
+/// it is done or the engine is dropped.
 fn spawn_reencryption(engine: &Arc<EncryptedEngine>) {
     let engine = Arc::downgrade(engine);
     let work = move || {
@@ -162,7 +164,7 @@ fn spawn_reencryption(engine: &Arc<EncryptedEngine>) {
             if let Err(error) = engine.reencrypt(&mut at, REENCRYPT_BATCH) {
                 tracing::error!(
                     event = "storage.reencryption_failed", %error,
-                    "cannot start re-encrypting data that uses older keys"
+                    "re-encryption of data that uses older keys failed"
                 );
                 return;
             }
@@ -178,17 +180,17 @@ fn spawn_reencryption(engine: &Arc<EncryptedEngine>) {
     if let Err(error) = std::thread::Builder::new().name("reencrypt".to_owned()).spawn(work) {
         tracing::error!(
             event = "storage.reencryption_failed", %error,
-            "re-encryption of data that uses older keys failed"
+            "cannot start re-encrypting data that uses older keys"
         );
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "a thread of its own, for work that may take hours")]
+#[expect(clippy::disallowed_methods, reason = "runs on a dedicated thread, for work that may take hours")]
 fn pause(time: Duration) {
     std::thread::sleep(time);
 }
 
-/// Values looked at between two pauses: writes wait for about a millisecond.
+/// The number of values scanned between pauses. A batch blocks writes for about a millisecond.
 const REENCRYPT_BATCH: usize = 256;
 const REENCRYPT_PAUSE: Duration = Duration::from_millis(5);
 
@@ -245,7 +247,7 @@ impl Machine for RealMachine {
                 let udp = udp.filter(|listener| listener.transport == Transport::Udp);
                 sip_probe::check(&udp.map(|listener| listener.addr).collect::<Vec<_>>())
             }
-            // What netlink or a program brings here is not here yet.
+            // An address that netlink or a command adds is not on this host yet.
             VirtualIpConfig::Netlink { .. } | VirtualIpConfig::Command { .. } => Ok(()),
         }
     }

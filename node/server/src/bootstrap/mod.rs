@@ -1,30 +1,32 @@
-//! The composition root: makes a running node out of a configuration.
+//! The composition root: builds a running node from a configuration.
 //!
-//! Everything is made here and nothing is decided here. Start order: data folder, storage, Raft, RPC
-//! server, sockets, shards, admin API. Stop order: hand the slots away, hand leadership away, stop
+//! This module contains wiring, not policy. Startup order: data directory, storage, Raft, RPC
+//! server, sockets, shards, admin API. Shutdown order: drain the slots, transfer leadership, stop
 //! everything else.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
-//! | `runner` | runs a node until it is told to stop or cannot go on |
-//! | `machine` | the disk and the networks beneath: the host's, or a simulation's |
-//! | `links` | how nodes are connected: over TLS |
-//! | `locator` | where names lead |
-//! | `store` | opens what is on the disk; what is damaged is set aside |
-//! | `scrub` | reads all that is stored, again and again, so that damage is found in time |
-//! | `raft_timing` | fits Raft's times to how far away the others are |
-//! | `round_trips` | tells how far away the others are |
-//! | `enroll` | a node that joins finds out who it is |
-//! | `options` | what the parts are told, from the configuration |
-//! | `start` | makes the parts |
-//! | `error` | why a node cannot start or go on |
-//! | `keys` | what is derived from the cluster key |
-//! | `key_exchange` | exchanges that key while all goes on |
-//! | `rpc` | the server that other nodes call |
-//! | `admin` | the server that administrators call |
-//! | `gossip` | starts gossip and tells it the load |
-//! | `sip_probe` | refuses SIP addresses that something else uses |
-//! | `peers` | who the other nodes are, for the forwarder |
+//! | `runner` | runs a node until it is stopped or fails |
+//! | `machine` | the disk and networks, real or simulated |
+//! | `links` | mutual TLS between nodes |
+//! | `locator` | DNS resolution |
+//! | `store` | opens the store, and quarantines it if it is corrupt |
+//! | `scrub` | rereads the store periodically to detect corruption early |
+//! | `raft_timing` | auto-tunes Raft timeouts to the round-trip time |
+//! | `round_trips` | publishes round-trip times between nodes |
+//! | `enroll` | determines the identity of a joining node |
+//! | `initial_config` | commits the first cluster configuration |
+//! | `options` | converts the configuration into component options |
+//! | `start` | creates the components |
+//! | `error` | fatal errors |
+//! | `keys` | secrets derived from the cluster key |
+//! | `key_rotation` | online rotation of the cluster key |
+//! | `rpc` | the RPC server for other nodes |
+//! | `admin` | the admin server |
+//! | `gossip` | starts gossip and publishes the load |
+//! | `sip_probe` | detects SIP addresses that another application uses |
+//! | `peers` | keeps the forwarder's peer list current |
+//! | `tls` | SIP certificates |
 
 mod admin;
 mod enroll;

@@ -1,4 +1,4 @@
-//! What the parts of a node are told, from its configuration.
+//! Converts a node's configuration into the options of its components.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,7 +64,7 @@ pub(super) fn forward_options(
     Ok(ForwardOptions { connect, active_format: ActiveFormat::new(move || state.format()), ..options })
 }
 
-/// The first members that own calls, in order.
+/// Returns the initial members that may own slots, in order.
 pub(super) fn owners(cluster: &ClusterConfig) -> Vec<NodeId> {
     let full = cluster.members.iter().filter(|member| member.role == NodeRole::Full);
     full.map(|member| member.id).collect()
@@ -101,5 +101,5 @@ pub(super) fn announcement(config: &Config) -> Result<NodeUp, NodeError> {
     })
 }
 
-/// The one Raft group there is so far; it is part of every key and every call between nodes.
+/// The only Raft group so far. Its ID is part of every storage key and every RPC.
 pub(super) const GROUP: GroupId = GroupId(0);

@@ -1,5 +1,5 @@
-//! Tells the forwarder who the other nodes are: the members that Raft knows, and which of them gossip
-//! hears (that only cuts pauses between attempts to connect short).
+//! Keeps the forwarder's peer list in sync with the Raft membership. Liveness from gossip only
+//! shortens the delay before reconnecting.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use holdline_raft::Leadership;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// Follows the membership and the view until `stop` is cancelled.
+/// Follows the membership and the gossip view until `stop` is cancelled.
 pub(super) async fn follow(
     forwarder: Forwarder,
     mut leadership: watch::Receiver<Leadership>,

@@ -1,9 +1,10 @@
-//! Fits Raft's times to how far away the other voters are, unless the configuration says how far that is.
+//! Auto-tunes Raft timeouts to the round-trip time between voters, unless the configuration sets
+//! that time.
 //!
-//! Times do not change while a node runs. The round trip between the farthest voters is kept in the data
-//! folder, and the next start takes times that fit it; a first start measures by connecting. Nodes whose
-//! times differ, because they started at different moments, are no danger to each other: leaders wait for
-//! each other's leases (`holdline_raft`, `lease`).
+//! Timeouts do not change while a node runs. The round-trip time between the farthest voters is
+//! stored in the data directory and used at the next start. The first start measures it with TCP
+//! connects. Nodes with different timeouts are safe together, because a new leader waits for the
+//! leases of its predecessor to expire (see `lease` in `holdline_raft`).
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,26 +22,27 @@ use tracing::{info, warn};
 use super::NodeError;
 use super::machine::Machine;
 
-/// How far voters are to be apart for this node's times, and where what is measured is kept.
+/// The round-trip time that this node's timeouts allow for, and the stored measurement.
 #[derive(Clone, Debug)]
 pub(crate) struct RaftTiming {
-    /// What the times that are in force fit.
+    /// The longest round-trip time that the active timeouts allow for.
     pub(crate) max_round_trip: Duration,
-    /// `None` if the configuration says how far away the others are.
+    /// `None` if the configuration sets the round-trip time.
     auto_tune: Option<MeasuredTiming>,
 }
 
 #[derive(Clone, Debug)]
 struct MeasuredTiming {
     file: NumberFile,
-    /// What the configured times fit, without having been adapted.
+    /// The longest round-trip time that the configured timeouts allow for before tuning.
     configured: Duration,
-    /// What is kept, in milliseconds; 0: what is configured will do. `None`: nothing yet.
+    /// The stored round-trip time in milliseconds. 0 means that the configured timeouts suffice,
+    /// and `None` that nothing is stored yet.
     ms: Option<u64>,
 }
 
 impl RaftTiming {
-    /// Adapts the times in `config`. `seeds`: other nodes, besides the members.
+    /// Tunes the timeouts in `config`. `seeds` are nodes to measure in addition to the members.
     pub(crate) async fn new<M: Machine>(
         machine: &M,
         config: &mut Config,
@@ -82,17 +84,19 @@ impl RaftTiming {
         Ok(Self { max_round_trip, auto_tune: Some(MeasuredTiming { file, configured, ms: known }) })
     }
 
-    /// What the times in force fit, and whether the next start takes times that fit what is measured.
+    /// Returns the round-trip time that the active timeouts allow for, and whether auto-tuning is
+    /// on.
     pub(crate) const fn status(&self) -> TimerTuning {
         TimerTuning { fit: self.max_round_trip, adapt: self.auto_tune.is_some() }
     }
 
-    /// Keeps what was measured for the next start, if times that fit it differ from those that were
-    /// to be taken. `of_all`: no voter was left out. Blocks on the disk then.
+    /// Stores a measurement for the next start if it calls for different timeouts. `is_complete`
+    /// means that every voter was measured. May block on the disk.
     pub(crate) fn record(&mut self, farthest: Duration, is_complete: bool) {
         let Some(auto_tune) = &mut self.auto_tune else { return };
         let needed = needed(farthest, auto_tune.configured);
-        // Shorter times are taken only if they are much shorter: distances vary.
+        // Round-trip times fluctuate, so the stored value shrinks only when it is at least twice
+        // what is needed.
         let differs = match auto_tune.ms {
             Some(ms) => needed > ms || is_complete && needed < ms && needed * 2 <= ms,
             None => is_complete || needed > 0,
@@ -112,24 +116,24 @@ impl RaftTiming {
     }
 }
 
-/// The round trip that times are to fit, in milliseconds; 0 if those that are `configured` will do.
+/// Returns the round-trip time to tune for, in milliseconds, or 0 if `configured` suffices.
 fn needed(farthest: Duration, configured: Duration) -> u64 {
     if farthest <= configured {
         return 0;
     }
     let ms = Millis::from(farthest).0;
-    // The same on nodes that measure a little more or less.
+    // Round up, so that nodes with slightly different measurements agree.
     (ms / STEP_MS + 1).saturating_mul(STEP_MS).min(MAX_ROUND_TRIP_MS)
 }
 
-/// How far the farthest of some nodes is: the time in which a connection is made or refused. `None` if
-/// none of them says anything.
+/// Measures the round-trip time to the farthest of these nodes by timing TCP connects. Returns
+/// `None` if no node responds.
 pub(crate) async fn probe_round_trip(to: &[SocketAddr]) -> Option<Duration> {
     let all = join_all(to.iter().map(|address| async move {
         let mut best = None;
         for _ in 0..ATTEMPTS {
             let started = Instant::now();
-            // A refusal has come from there, too.
+            // "Connection refused" also takes one round trip.
             match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {}
@@ -146,7 +150,7 @@ pub(crate) async fn probe_round_trip(to: &[SocketAddr]) -> Option<Duration> {
 const ATTEMPTS: usize = 4;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const STEP_MS: u64 = 5;
-/// Beyond this, proposals would have to wait longer than they may.
+/// A longer round-trip time would require timeouts beyond the maximum age of a proposal.
 const MAX_ROUND_TRIP_MS: u64 = 500;
 
 #[cfg(test)]
@@ -156,7 +160,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn near_nodes_need_nothing_and_far_ones_some_more_than_was_measured() {
+    fn near_nodes_need_no_tuning_and_far_ones_are_rounded_up() {
         assert_eq!(needed(Duration::ZERO, 25 * MS), 0);
         assert_eq!(needed(25 * MS, 25 * MS), 0);
         assert_eq!(needed(26 * MS, 25 * MS), 30);
@@ -167,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_grows_at_once_and_shrinks_when_it_is_far_too_long() {
+    fn stored_round_trip_grows_at_once_and_shrinks_only_when_far_too_long() {
         let directory = tempfile::tempdir().unwrap();
         let file = NumberFile::new(directory.path(), "ROUND_TRIP");
         let auto_tune = MeasuredTiming { file: file.clone(), configured: 25 * MS, ms: Some(0) };
@@ -185,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn that_all_are_near_is_kept_too_but_not_while_a_voter_is_away() {
+    fn a_short_round_trip_is_stored_only_if_every_voter_was_measured() {
         let directory = tempfile::tempdir().unwrap();
         let file = NumberFile::new(directory.path(), "ROUND_TRIP");
         let auto_tune = MeasuredTiming { file: file.clone(), configured: 25 * MS, ms: None };
@@ -197,12 +201,12 @@ mod tests {
         assert_eq!(after(1 * MS, false), None);
         assert_eq!(after(1 * MS, true), Some(0), "the next start need not measure");
         assert_eq!(after(61 * MS, false), Some(65));
-        assert_eq!(after(1 * MS, false), Some(65), "the far one is away");
+        assert_eq!(after(1 * MS, false), Some(65), "the far voter was not measured");
         assert_eq!(after(1 * MS, true), Some(0));
     }
 
     #[tokio::test]
-    async fn a_refusal_is_an_answer_and_silence_is_none() {
+    async fn measures_open_and_closed_ports_and_returns_none_without_peers() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let open = listener.local_addr().unwrap();
         let closed = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -1,8 +1,8 @@
-//! Tells the other nodes how far away this node finds them, by gossip, and reads what they tell:
-//! together the matrix of round trips.
+//! Publishes this node's round-trip times by gossip, and combines the reports of all nodes into a
+//! matrix.
 //!
-//! A text is `node:microseconds`, with blanks between. Times are rounded, so that gossip does not
-//! carry every microsecond of difference.
+//! A report is a space-separated list of `node:microseconds` pairs. Times are rounded, so that
+//! jitter does not cause gossip traffic.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use tracing::warn;
 
 use super::raft_timing::RaftTiming;
 
-/// What telling takes.
+/// The task that publishes round-trip times.
 pub(crate) struct RttReporter {
     pub(crate) me: NodeId,
     pub(crate) raft: RaftHandle,
@@ -26,8 +26,8 @@ pub(crate) struct RttReporter {
     pub(crate) tasks: TaskTracker,
 }
 
-/// Tells until `stop` is cancelled; keeps for the next start how far the farthest voters are from each
-/// other, and warns once if this node's times do not fit that.
+/// Publishes round-trip times until `stop` is cancelled. Also stores the longest time between
+/// voters for the next start, and warns once if it exceeds what this node's timeouts allow for.
 pub(crate) async fn run(mut reporter: RttReporter, stop: CancellationToken) {
     let gossiped = reporter.broadcast.remote();
     let mut warned = false;
@@ -57,7 +57,7 @@ pub(crate) async fn run(mut reporter: RttReporter, stop: CancellationToken) {
     }
 }
 
-/// Warns if this node's times do not fit voters that are so far apart; says whether it did.
+/// Logs a warning if this node's timeouts are too short for `farthest`. Returns whether it did.
 fn warn_if_too_short(timing: &RaftTiming, farthest: RoundTrip) -> bool {
     let times = timing.status();
     let Some(apart_ms) = times.exceeded_by(farthest) else { return false };
@@ -71,7 +71,7 @@ fn warn_if_too_short(timing: &RaftTiming, farthest: RoundTrip) -> bool {
     true
 }
 
-/// What this node measures, and what the others tell.
+/// Combines this node's measurements with those of the other nodes.
 pub(crate) fn matrix(
     me: NodeId,
     measured: &BTreeMap<NodeId, Duration>,
@@ -98,7 +98,7 @@ fn pair(text: &str) -> Option<(NodeId, u64)> {
     Some((node.parse().ok()?, micros.parse().ok()?))
 }
 
-/// To two digits.
+/// Rounds down to two significant digits.
 fn rounded(micros: u64) -> u64 {
     let mut step = 1;
     while micros / step >= 100 {
@@ -113,7 +113,7 @@ fn micros(time: Duration) -> u64 {
 
 const TOPIC: &str = "rtt";
 
-/// What is believed of one node: more members than there may be.
+/// The maximum number of pairs read from one report. It exceeds the maximum cluster size.
 const MAX_PEERS: usize = 256;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_told_is_rounded_and_makes_the_matrix() {
+    fn reports_are_rounded_and_combined_into_a_matrix() {
         let micros = Duration::from_micros;
         let measured = BTreeMap::from([(NodeId(1), micros(12_345)), (NodeId(3), micros(99))]);
         let encoded = text(&measured);

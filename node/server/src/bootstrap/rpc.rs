@@ -1,4 +1,4 @@
-//! The server that other nodes call: Raft and forwarding on one port.
+//! The RPC server for other nodes. Raft and message forwarding share one port.
 
 use std::io;
 use std::net::SocketAddr;
@@ -21,12 +21,11 @@ use tracing::error;
 
 use super::NodeError;
 
-/// A connection from another node, or from whoever else found the port.
+/// An incoming connection that is not yet authenticated.
 #[derive(Debug)]
 pub struct NodeConnection(QuotaStream<TcpStream>);
 
 impl NodeConnection {
-    /// Where it comes from.
     pub(super) fn peer_addr(&self) -> Option<SocketAddr> {
         self.0.peer_addr()
     }
@@ -36,7 +35,7 @@ impl NodeConnection {
     }
 }
 
-/// Opens the port; nothing is answered yet.
+/// Binds the port. Connections are not served until [`serve`] is called.
 pub(super) async fn listen(
     address: SocketAddr,
 ) -> Result<BoxStream<'static, io::Result<NodeConnection>>, NodeError> {
@@ -45,14 +44,14 @@ pub(super) async fn listen(
     let quota = ConnectionQuota::new(QUOTA, Vec::new());
     let callers = unfold((listener, quota), |(listener, quota)| async move {
         let (socket, _) = quota.accept(&listener).await;
-        // On a dead socket the first read says so.
+        // If the socket is dead, the first read reports it.
         let _without = socket.socket().set_nodelay(true);
         Some((Ok(NodeConnection(socket)), (listener, quota)))
     });
     Ok(callers.boxed())
 }
 
-/// Answers on connections until `stop` is cancelled.
+/// Serves RPCs on `incoming` until `stop` is cancelled.
 pub(super) fn serve<C>(
     incoming: impl Stream<Item = io::Result<C>> + Send + 'static,
     routes: Routes,
@@ -124,17 +123,18 @@ impl AsyncWrite for NodeConnection {
     }
 }
 
-/// A node has about ten connections to each other one.
+/// A node opens about ten connections to each other node.
 pub(crate) const QUOTA: QuotaOptions = QuotaOptions {
     name: "cluster",
     total: 512,
     per_source: 256,
-    // A handshake and the first call.
+    // Enough for the handshake and the first RPC.
     unauthenticated_timeout: Duration::from_secs(5),
 };
 
-/// How long a node that stops still answers. The streams of other nodes never end by themselves.
+/// How long a stopping node keeps serving. A limit is needed because streams from other nodes never
+/// end on their own.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
-/// A node that does not answer a ping for so long is cut off; it connects again.
+/// The HTTP/2 ping interval and timeout. A peer that misses a ping is disconnected and reconnects.
 const KEEPALIVE: Duration = Duration::from_secs(1);

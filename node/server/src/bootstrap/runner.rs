@@ -1,4 +1,4 @@
-//! Runs a node until it is told to stop or cannot go on.
+//! Runs a node until it is stopped or fails.
 
 use std::error::Error;
 use std::path::Path;
@@ -21,14 +21,15 @@ use crate::node_runner::{NodeContext, NodeRunner};
 use crate::switch::egress::Egress;
 use crate::switch::unanswered;
 
-/// A real node, on a real machine unless it is given another.
+/// A node on a [`Machine`], by default the real one.
 #[derive(Clone, Debug, Default)]
 pub struct Node<M = RealMachine> {
     machine: M,
 }
 
 impl Node {
-    /// The real one. Made here, so that it is compiled once and not in each program.
+    /// Returns a node on the real machine. It is instantiated here so that it is compiled once, not
+    /// in every binary.
     #[inline(never)]
     pub fn real() -> Box<dyn NodeRunner> {
         Box::new(Self::on(RealMachine))
@@ -36,7 +37,7 @@ impl Node {
 }
 
 impl<M> Node<M> {
-    /// A node on `machine`.
+    /// Returns a node on `machine`.
     pub const fn on(machine: M) -> Self {
         Self { machine }
     }
@@ -54,7 +55,7 @@ impl<M: Machine> NodeRunner for Node<M> {
         let context = NodeContext { config, ..context };
         let join_state = JoinState { seeds, is_new, timing };
         let halt = CancellationToken::new();
-        // Whatever ends this function ends what it started.
+        // Stop all tasks however this function returns.
         let _halt = halt.clone().drop_guard();
         let mut parts = RunningNode::start(&self.machine, &context, join_state, &halt).await?;
         let outcome = tokio::select! {
@@ -73,7 +74,8 @@ impl<M: Machine> NodeRunner for Node<M> {
     }
 }
 
-/// Why this node has to stop. A store that was set back is set aside at the next start, as a damaged one is.
+/// Converts an eviction into a fatal error. A store that was rolled back is marked as corrupt, so
+/// that the next start quarantines it.
 fn eviction_error(why: Eviction, data_dir: &Path) -> NodeError {
     let what = match why {
         Eviction::Rejected(why) => return NodeError::Rejected(why),
@@ -86,8 +88,8 @@ fn eviction_error(why: Eviction, data_dir: &Path) -> NodeError {
 }
 
 impl RunningNode {
-    /// Hands the slots to the other nodes, so that nobody has to find out that this one has gone.
-    /// A node that is alone, or without a majority, just goes.
+    /// Drains this node's slots, so that the other nodes need not detect a failure. The drain is
+    /// skipped in a single-node cluster, and times out without a quorum.
     async fn leave(&mut self) {
         self.stopping.send_replace(true);
         let others = self.raft.leadership().borrow().members.len() > 1;
@@ -106,7 +108,7 @@ impl RunningNode {
                 tokio::time::sleep(unanswered::POLL_INTERVAL).await;
             }
         };
-        // Nobody else says again what came over connections of this node.
+        // No other node can redeliver requests that arrived on this node's connections.
         let _late = tokio::time::timeout(RESPONSE_TIMEOUT, answered).await;
     }
 
@@ -122,13 +124,15 @@ impl RunningNode {
             return;
         }
         let mut progress = self.progress.clone();
-        // Fails only if the task that publishes it has ended.
+        // This fails only if the publishing task has ended.
         let _ended = progress.wait_for(|progress| progress.slots == 0).await;
     }
 }
 
-/// How long a node that is told to stop waits until others have its slots: they may wait for calls in set-up.
+/// How long a stopping node waits for its slots to move. A move may itself wait for calls that are
+/// being set up.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// How long it then waits until its peers have closed their connections, and what came over them is answered.
+/// How long it then waits for peers to close their connections and for their pending requests to
+/// get responses.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,6 +1,5 @@
-//! Reads all that is stored, slowly, again and again: so that a damaged block is found while the other
-//! nodes still have what was in it, and not when somebody asks for it. What is found is told by the
-//! engine itself.
+//! Rereads the whole store periodically at a low rate, so that a corrupt block is found while other
+//! nodes still have a copy. The storage engine itself reports any corruption.
 
 use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
@@ -11,14 +10,14 @@ use holdline_storage::engine::{KeyRange, ScanOrder};
 use holdline_storage::{Engine, EngineError, Table};
 use tracing::{debug, error};
 
-/// Starts a thread that ends with the engine.
+/// Starts the scrub thread, which ends when the engine is dropped.
 pub(super) fn start(engine: &Arc<dyn Engine>, group: GroupId, every: Duration) {
     let engine = Arc::downgrade(engine);
     let work = move || {
         while wait(&engine, every) {
             match pass(&engine, group) {
                 Ok(Some(bytes)) => debug!(bytes, "storage scrub completed"),
-                // The node ends.
+                // The node is stopping.
                 Ok(None) => return,
                 Err(error) => {
                     error!(event = "storage.unreadable", %error, "storage scrub found unreadable data");
@@ -32,7 +31,7 @@ pub(super) fn start(engine: &Arc<dyn Engine>, group: GroupId, every: Duration) {
     }
 }
 
-/// Waits; false if the engine has gone.
+/// Sleeps for `time`. Returns false if the engine was dropped.
 fn wait(engine: &Weak<dyn Engine>, time: Duration) -> bool {
     let mut left = time;
     while engine.strong_count() > 0 {
@@ -46,7 +45,7 @@ fn wait(engine: &Weak<dyn Engine>, time: Duration) -> bool {
     false
 }
 
-/// Reads every table once; how many bytes that were, or nothing if the engine has gone.
+/// Reads every table once. Returns the number of bytes read, or `None` if the engine was dropped.
 fn pass(engine: &Weak<dyn Engine>, group: GroupId) -> Result<Option<u64>, EngineError> {
     let first = group.0.to_be_bytes();
     let Some(after) = group.0.checked_add(1) else { return Ok(Some(0)) };
@@ -64,7 +63,7 @@ fn pass(engine: &Weak<dyn Engine>, group: GroupId) -> Result<Option<u64>, Engine
     Ok(Some(bytes))
 }
 
-/// Reads one lot; where the next one begins.
+/// Reads one batch and returns the key at which the next one starts.
 fn read_batch(
     engine: &dyn Engine,
     table: Table,
@@ -72,7 +71,7 @@ fn read_batch(
     bytes: &mut u64,
 ) -> Result<Option<Vec<u8>>, EngineError> {
     let (mut left, mut next) = (BATCH_BYTES, None);
-    // A view does not push what is used out of the cache.
+    // Reading through a view does not evict hot blocks from the cache.
     engine.view().scan(table, range, ScanOrder::Forward, &mut |key, value| {
         let length = key.len() + value.len();
         *bytes += length as u64;
@@ -88,16 +87,16 @@ fn read_batch(
     Ok(next)
 }
 
-#[expect(clippy::disallowed_methods, reason = "a thread of its own, for work that takes hours")]
+#[expect(clippy::disallowed_methods, reason = "runs on a dedicated thread, for work that takes hours")]
 fn pause(time: Duration) {
     std::thread::sleep(time);
 }
 
-/// Read between two pauses: five megabytes a second at most.
+/// The number of bytes read between pauses, which limits the scrub to about 5 MB/s.
 const BATCH_BYTES: usize = 256 << 10;
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// How soon the thread notices that the node has ended.
+/// How often the waiting thread checks whether the node has stopped.
 const STEP: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
@@ -120,14 +119,14 @@ mod tests {
     }
 
     #[test]
-    fn a_pass_reads_every_record_once_in_lots() {
+    fn a_pass_reads_every_record_once_in_batches() {
         let engine = filled(600);
         let read = pass(&Arc::downgrade(&engine), GroupId(0)).unwrap();
         assert_eq!(read, Some(600 * ((1 << 10) + 4)));
     }
 
     #[test]
-    fn a_pass_ends_with_the_engine() {
+    fn a_pass_ends_when_the_engine_is_dropped() {
         let engine = filled(1);
         let weak = Arc::downgrade(&engine);
         drop(engine);

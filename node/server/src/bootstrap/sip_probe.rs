@@ -1,9 +1,9 @@
-//! Before a node starts: is one of its SIP addresses in use by something that is no Holdline node?
+//! Checks at startup that no other application uses the node's SIP addresses.
 //!
-//! Another node of the cluster may rightly hold our address at this moment, on the same host when
-//! addresses are moved by binding alone. Its sockets share (`SO_REUSEADDR`), foreign ones do not: that
-//! tells them apart. Only asked for addresses that are bound and nothing else; those that are moved
-//! by netlink or a program are not on this host yet.
+//! Another node on the same host may legitimately hold the address when addresses fail over by
+//! binding alone. Holdline's sockets set `SO_REUSEADDR` and those of other applications do not,
+//! which distinguishes the two cases. Addresses managed by netlink or a command are not checked,
+//! because they are not on this host yet.
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, UdpSocket};
@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 
 use super::NodeError;
 
-/// Refuses an address that can never be bound here.
+/// Fails if one of the addresses can never be bound on this host.
 pub(super) fn check(addresses: &[SocketAddr]) -> Result<(), NodeError> {
     for address in addresses {
         match UdpSocket::bind(address) {
@@ -26,8 +26,8 @@ pub(super) fn check(addresses: &[SocketAddr]) -> Result<(), NodeError> {
     Ok(())
 }
 
-/// Whether the holder shares the address. A datagram that arrives in this instant is lost; its sender
-/// repeats it.
+/// Checks that the current holder shares the address. A datagram that arrives during the check is
+/// lost, and its sender retransmits it.
 fn check_shared(address: SocketAddr) -> Result<(), NodeError> {
     let stop = CancellationToken::new();
     let (sockets, _datagrams) = Sockets::new(SocketOptions::default(), TaskTracker::new(), stop);
@@ -37,7 +37,8 @@ fn check_shared(address: SocketAddr) -> Result<(), NodeError> {
             Ok(())
         }
         Err(BindError::Io { addr, source }) => Err(NodeError::Sip { address: addr, source }),
-        // Neither can happen: the configuration refuses wildcards, and nothing is stopping.
+        // Neither can happen: the configuration rejects wildcard addresses, and nothing is
+        // stopping.
         Err(BindError::Wildcard { .. } | BindError::Stopping { .. }) => Ok(()),
     }
 }
@@ -47,7 +48,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_foreign_holder_is_refused_and_named() {
+    async fn an_address_held_by_another_application_is_rejected_and_named() {
         let foreign = UdpSocket::bind("127.0.0.1:0").unwrap();
         let address = foreign.local_addr().unwrap();
         let text = check(&[address]).unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! Makes the parts of a node, in order, and starts their tasks.
+//! Creates the components of a node in order, and starts their tasks.
 
 mod api;
 
@@ -75,18 +75,17 @@ pub(super) struct RunningNode {
     pub(super) egress: Egress,
 }
 
-/// How this node stands in the cluster when it starts.
+/// This node's relation to the cluster at startup.
 #[derive(Debug)]
 pub(super) struct JoinState {
-    /// Other nodes that may be asked, besides the members.
+    /// Nodes to contact in addition to the members.
     pub(super) seeds: Vec<SocketAddr>,
-    /// The cluster has let it in a moment ago.
+    /// Whether the cluster has just admitted this node.
     pub(super) is_new: bool,
-    /// How far voters are to be apart for its times.
     pub(super) timing: RaftTiming,
 }
 
-/// What the tasks share.
+/// The handles that the node's tasks share.
 struct NodeShared<'a> {
     context: &'a NodeContext,
     halt: &'a CancellationToken,
@@ -103,25 +102,25 @@ struct NodeShared<'a> {
     traces: Arc<Traces>,
     stats: Arc<StatsService>,
     tls_peers: Arc<TlsPeers>,
-    /// Ours.
+    /// This node's SIP certificates.
     tls: Tls,
     peer_certificate: Option<(std::path::PathBuf, Tls)>,
     active: watch::Sender<Arc<ActiveConfig>>,
     config_changed: Arc<Notify>,
-    /// How full the disk is, if that is watched.
+    /// The disk fill level, if it is monitored.
     fill: Option<watch::Receiver<DiskFill>>,
     timing: RaftTiming,
     keys: KeyRotation,
 }
 
-/// Where the shards count their calls.
+/// The active call counts of each shard.
 #[derive(Default)]
 struct ShardCounts {
     calls: Vec<Arc<AtomicUsize>>,
     trunk_calls: Vec<watch::Receiver<BTreeMap<Name, u64>>>,
 }
 
-/// What the API shows of what changes.
+/// The changing status that the admin API reports.
 struct ApiViews {
     progress: watch::Receiver<OwnershipProgress>,
     stopping: watch::Receiver<bool>,
@@ -132,7 +131,7 @@ struct ApiViews {
 }
 
 impl RunningNode {
-    /// Makes and starts everything. What was started ends when `halt` is cancelled.
+    /// Creates and starts all components. Their tasks end when `halt` is cancelled.
     pub(super) async fn start<M: Machine>(
         machine: &M,
         context: &NodeContext,
@@ -255,7 +254,7 @@ impl NodeShared<'_> {
         }
     }
 
-    /// Starts the shards; for each, where it counts its calls.
+    /// Starts the shards and returns their call counters.
     fn start_shards(
         &self,
         inputs: Vec<mpsc::Receiver<ToShard>>,
@@ -306,7 +305,7 @@ impl NodeShared<'_> {
         Ok(counts)
     }
 
-    /// Tells the forwarder who the others are.
+    /// Keeps the forwarder's peer list current.
     fn start_peers(&self, view: watch::Receiver<ClusterView>) {
         let (forwarder, leadership) = (self.forwarder.clone(), self.raft.leadership());
         let follow = peers::follow(forwarder, leadership, view, self.halt.clone());
@@ -319,7 +318,7 @@ impl NodeShared<'_> {
         self.context.tasks.spawn(follow);
     }
 
-    /// Starts the keeper of the trunks.
+    /// Starts the trunk monitor.
     fn start_trunks(
         &self,
         channels: TrunkChannels,
@@ -390,7 +389,7 @@ impl NodeShared<'_> {
         tasks.spawn(token_leases::run(task, halt.clone()));
     }
 
-    /// Puts new versions of the configuration in force.
+    /// Starts the task that activates new configuration versions.
     fn follow_config(&self) {
         let follower = ConfigFollower {
             config: Arc::new(self.config().clone()),
@@ -441,7 +440,8 @@ impl NodeShared<'_> {
         progress
     }
 
-    /// Every address that this node may ever hold, or may have held: those of all nodes.
+    /// Returns the SIP addresses of all nodes, any of which this node may hold now or may have held
+    /// before.
     fn all_addresses(&self) -> BTreeSet<IpAddr> {
         let sip = &self.config().sip;
         let ours = sip.listeners.iter().map(|it| it.addr).chain(sip.addresses.iter().copied());
@@ -466,7 +466,8 @@ impl NodeShared<'_> {
         data_dir
     }
 
-    /// Starts what the node does by itself. Why moves of slots are refused while it leads.
+    /// Starts the background controllers. Returns a channel that carries the reason why slot moves
+    /// are rejected while this node leads.
     fn start_controllers(
         &self,
         view: &watch::Receiver<ClusterView>,
@@ -514,7 +515,7 @@ impl NodeShared<'_> {
     }
 }
 
-/// Guards against a full disk, if there is one.
+/// Starts the disk guard, if the machine has a disk.
 fn guard_disk(
     space: Option<Space>,
     context: &NodeContext,
@@ -525,7 +526,7 @@ fn guard_disk(
     Some(guard.start(Arc::clone(protection), &context.tasks, halt.clone()))
 }
 
-/// What nobody may guess is made of.
+/// Returns a CSPRNG seed from the operating system.
 fn seed() -> Result<[u8; 32], NodeError> {
     let mut seed = [0; 32];
     getrandom::fill(&mut seed)?;
@@ -550,5 +551,6 @@ fn shard_queues(count: usize) -> (Vec<mpsc::Sender<ToShard>>, Vec<mpsc::Receiver
     (0..count).map(|_| mpsc::channel(SHARD_QUEUE)).unzip()
 }
 
-/// Inputs that may wait for a shard; more are dropped and counted, and the peer sends them again.
+/// The capacity of a shard's input queue. Excess datagrams are dropped and counted, and the peer
+/// retransmits them.
 const SHARD_QUEUE: usize = 8_192;

@@ -1,9 +1,9 @@
-//! Opens what a node keeps on its disk. A store that is found to be damaged is set aside, and the
-//! node goes on without: as one that has lost its data, it gets it from the others.
+//! Opens a node's store. A corrupt store is quarantined, and the node continues with an empty one
+//! and fetches the state from the other nodes.
 //!
-//! Damage is found when the store is opened, when it is read or written, and by `scrub`. Whoever finds
-//! it notes it in the data folder; the database takes no more writes then, so that the node ends; and
-//! it is set aside at the next start.
+//! Corruption can be detected at open, on a read or write, or by `scrub`. It is then recorded in
+//! the data directory and the database stops accepting writes, which stops the node. The next start
+//! quarantines the store.
 
 use std::fs;
 use std::path::Path;
@@ -23,14 +23,15 @@ use super::NodeError;
 use super::machine::open_engine;
 use super::scrub;
 
-/// Opens the store in the data folder, or makes it.
+/// Opens or creates the store in the data directory.
 pub(super) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage), NodeError> {
     let data_dir = DataDir::open(&config.node.data_dir, &config.identity())?;
     let (found, max_format) = (data_dir.format(), config.cluster.max_format);
     if found > max_format {
         return Err(NodeError::Format { path: data_dir.path().to_owned(), found, max_format });
     }
-    // Opening writes, and the disk may have filled meanwhile. Its guard takes the reserve again if there is room.
+    // Opening the store writes to a disk that may have filled up. The disk guard recreates the
+    // reserve when there is space.
     let space = data_dir.space();
     if space.usage().is_ok_and(|usage| usage.free_bytes < config.storage.watermarks.reserve_bytes) {
         let path = data_dir.path().to_owned();
@@ -68,7 +69,7 @@ fn open_without_recovery(
     Ok(Storage { log, state, snapshots, lease: data_dir.lease() })
 }
 
-/// What is damaged, if that is why the store cannot be opened.
+/// Describes the corruption, if that is why the store failed to open.
 fn damage(failed: &NodeError, logs: &str) -> Option<String> {
     match failed {
         NodeError::DataDir(DataDirError::Engine(EngineError::Corrupt { cause, .. })) => {
@@ -79,7 +80,8 @@ fn damage(failed: &NodeError, logs: &str) -> Option<String> {
     }
 }
 
-/// The names of the write-ahead logs, for words about them: opening the database replaces them.
+/// Lists the write-ahead log files for error messages. Call it before opening the database, which
+/// replaces them.
 fn write_ahead_logs(db: &Path) -> String {
     let Ok(entries) = fs::read_dir(db) else { return String::new() };
     let names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
@@ -88,7 +90,7 @@ fn write_ahead_logs(db: &Path) -> String {
     logs.join(", ")
 }
 
-/// Moves a damaged store aside, if another node has what was in it.
+/// Quarantines a corrupt store. Fails if no other node can have a copy.
 fn quarantine(data_dir: &DataDir, config: &Config, what: &str) -> Result<(), NodeError> {
     let cluster = &config.cluster;
     if cluster.members.len() < 2 && cluster.join.is_empty() {
@@ -106,7 +108,7 @@ fn quarantine(data_dir: &DataDir, config: &Config, what: &str) -> Result<(), Nod
     Ok(())
 }
 
-/// Notes damage that is found while the node runs.
+/// Returns the callback that records corruption detected while the node runs.
 pub(super) fn damage_handler(directory: &Path) -> OnCorruption {
     let directory = directory.to_owned();
     Box::new(move |what| {

@@ -1,4 +1,4 @@
-//! The certificates of a node's SIP, and whom it expects behind TLS.
+//! SIP TLS: this node's certificates and the expected identities of trunks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::active_config::ActiveConfig;
 use crate::node_runner::NodeContext;
 use crate::switch::tls_peers::{TlsPeer, TlsPeers, TrunkCertificates};
 
-/// The certificates, followed when their files change.
+/// Loads this node's SIP certificates and reloads them when their files change.
 pub(super) fn tls(
     config: &Config,
     tasks: &TaskTracker,
@@ -29,7 +29,7 @@ pub(super) fn tls(
     Ok(tls)
 }
 
-/// Whom we expect behind TLS when the node starts.
+/// Loads the TLS settings of the trunks at startup.
 pub(super) fn tls_peers(
     config: &Config,
     active: &ActiveConfig,
@@ -46,8 +46,8 @@ pub(super) fn tls_peers(
     Ok(Arc::new(peers))
 }
 
-/// What a configuration says of TLS with trunks, and what could not be read of it. `ours`: the certificates of
-/// `[sip.tls]`, whose authorities count for all.
+/// Loads the TLS settings of the trunks, and returns them with any load errors. `ours` is
+/// `[sip.tls]`, whose CA is the default for every trunk.
 pub(crate) fn trunk_certificates(
     trunks: &[TrunkConfig],
     ours: Option<&TlsFiles>,
@@ -80,10 +80,10 @@ pub(crate) fn trunk_certificates(
     (all, errors)
 }
 
-/// How often it is looked whether certificates changed.
+/// How often the certificate files are checked for changes.
 pub(super) const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The SIP sockets and connections, and what comes over these.
+/// Creates the SIP ports, and returns them with the event stream of their connections.
 pub(super) fn ports<M: Machine>(
     machine: &M,
     context: &NodeContext,

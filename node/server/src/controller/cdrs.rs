@@ -1,9 +1,9 @@
-//! Keeps call detail records findable and their number bounded: makes the index, and, where this node
-//! leads, has records purged that are older than the retention.
+//! CDR maintenance: every node indexes its own CDRs, and the leader purges those that are older
+//! than the retention period.
 //!
-//! Whoever leads looks which records are old enough; that they go is an entry of the log, so they go
-//! at the same place everywhere. A purge that was decided by a retention, or a floor, that is no more
-//! does nothing, so one that is late or repeated does no harm.
+//! The leader selects the expired records and proposes the purge as a log entry, so all nodes
+//! delete the same records at the same log position. A purge based on an outdated retention or
+//! floor has no effect, so a late or duplicate one is harmless.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use tracing::{error, info, warn};
 
 use crate::clock::Clock;
 
-/// What the task needs.
+/// The task that indexes, purges and compacts CDRs.
 #[derive(Debug)]
 pub(crate) struct CdrMaintenance {
     pub(crate) raft: RaftHandle,
@@ -62,7 +62,8 @@ pub(crate) async fn run(maintenance: CdrMaintenance, stop: CancellationToken) {
 }
 
 impl CdrMaintenance {
-    /// Indexes a few records, or many of a backlog; whether there are more. Those that are lacking are fetched first.
+    /// Indexes one batch, a large one if there is a backlog, and returns whether more remain. Does
+    /// nothing until missing CDRs have been fetched.
     async fn index(&self, is_backlog: bool) -> bool {
         if !self.state.cdr_gaps().is_empty() || !self.raft.has_free_space(1).await {
             return false;
@@ -86,18 +87,18 @@ impl CdrMaintenance {
         }
     }
 
-    /// `None`: the node is stopping.
+    /// Indexes one batch of the backlog. Returns `None` if the node is stopping.
     async fn index_backlog(&self) -> Option<Result<IndexState, StateError>> {
         let (sorter, state) = (self.state.clone(), self.state.clone());
         let sorted = low_priority(&self.tasks, move || sorter.sort_cdr_backlog(BACKLOG_BATCH)).await.ok()?;
         offload(&self.tasks, move || state.index_cdr_backlog(sorted?)).await.ok()
     }
 
-    /// Has those purged that are too old, a bounded lot an entry, as long as there are whole lots.
+    /// Purges expired CDRs, one bounded batch per log entry, until a batch is not full.
     async fn purge_old(&self) {
         let retention = self.state.cdr_retention();
         holdline_metrics::cdr_sinks().set(count(retention.sinks.len()));
-        // A retention that may yet be taken back removes nothing.
+        // Delete nothing under a retention period that may still be rolled back.
         if retention.keep_ms == 0 || self.state.config().is_some_and(|it| it.confirm_by.is_some()) {
             return;
         }
@@ -115,8 +116,9 @@ impl CdrMaintenance {
         }
     }
 
-    /// Gives back the room of purged records, and that of their index if it pays. Takes, and returns, how large the
-    /// records have been at most since the index was written anew; `None` if there is no room for that yet.
+    /// Reclaims the disk space of purged CDRs, and of their index if that is worthwhile. Takes and
+    /// returns the peak size of the CDRs since the index was last compacted. Returns `None` if
+    /// there is not enough free space to compact the index.
     async fn compact(&self, peak_bytes: u64) -> Option<u64> {
         self.compact_by(StateReader::compact_cdrs).await;
         let bytes = self.state.estimated_cdr_bytes();
@@ -138,42 +140,41 @@ impl CdrMaintenance {
     }
 }
 
-/// The room that writing the index anew takes, if that pays: when the records have shrunk by a tenth. Where they go as
-/// they come, RocksDB's own compactions drop their entries. PURE.
+/// Returns the free space needed to compact the index, or `None` unless the CDRs have shrunk by a
+/// tenth. In a steady state, RocksDB's own compactions drop the stale index entries.
 fn index_compaction_space(peak_bytes: u64, bytes: u64) -> Option<u64> {
     (bytes < peak_bytes - peak_bytes / 10).then_some(bytes.min(LARGEST_COMPACTION_BYTES))
 }
 
-/// What a purge took.
+/// The result of one purge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PurgedBatch {
-    /// How many records.
+    /// The number of CDRs deleted.
     pub(crate) records: usize,
-    /// The entry that took them, if any.
+    /// The log index of the purge, if one was committed.
     pub(crate) index: Option<u64>,
 }
 
-/// Why a lot was not purged.
+/// The reason why a purge failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PurgeError {
-    /// The records cannot be looked at.
+    /// The CDRs cannot be read.
     #[error(transparent)]
     State(#[from] StateError),
-    /// The node is stopping.
     #[error("this node is stopping")]
     Stopping,
-    /// It was not decided.
+    /// The proposal was not committed, or its outcome is unknown.
     #[error(transparent)]
     Propose(#[from] holdline_raft::ProposeError),
-    /// It was decided that nothing happens.
+    /// The state machine rejected the purge.
     #[error("{0}")]
     Rejected(holdline_model::Rejection),
-    /// The reply is not one to this command.
+    /// The reply does not match the command.
     #[error("the outcome is unknown")]
     Unknown,
 }
 
-/// Has a lot of the oldest records purged, of calls that ended before `cutoff`.
+/// Purges one batch of the oldest CDRs whose calls ended before `cutoff`.
 pub(crate) async fn purge(
     raft: &RaftHandle,
     state: &StateReader,
@@ -185,7 +186,7 @@ pub(crate) async fn purge(
     let retention = state.cdr_retention();
     let last = retention.slowest().map(|sink| sink.cursor).filter(|_| !forced);
     let reader = state.clone();
-    // What no node has any more is given up by force only.
+    // Only a forced purge skips CDRs that no node has any more.
     let scan = move || reader.oldest_cdrs(cutoff, last, PURGE_BATCH, forced);
     let found = offload(tasks, scan).await.map_err(|_| PurgeError::Stopping)?;
     let OldestCdrs { before, records } = found?;
@@ -202,7 +203,7 @@ pub(crate) async fn purge(
     Ok(PurgedBatch { records: records as usize, index: Some(index) })
 }
 
-/// Until this node has applied a purge, the next lot would be decided by an old floor.
+/// Waits until this node has applied a purge, so that the next batch is not based on the old floor.
 async fn wait_for_floor(state: &StateReader, floor: CdrId) {
     for _ in 0..FLOOR_POLLS {
         if state.cdr_retention().floor >= floor {
@@ -217,37 +218,38 @@ const fn count(number: usize) -> f64 {
     number as f64
 }
 
-/// How often it is looked for records that are not indexed.
+/// How often to check for unindexed CDRs.
 const INDEX_EVERY: Duration = Duration::from_secs(1);
 
-/// How often the leader looks for records that are too old.
+/// How often the leader checks for expired CDRs.
 const PURGE_EVERY: Duration = Duration::from_secs(10);
 
-/// How often the room of purged records is given back, at most.
+/// The minimum interval between compactions.
 const COMPACT_EVERY: Duration = Duration::from_secs(3_600);
 
-/// What RocksDB writes before it frees anything: 25 files of 64 MiB, and what overlaps them.
+/// The most that RocksDB writes before it frees any space: 25 files of 64 MiB plus the files that
+/// overlap them.
 const LARGEST_COMPACTION_BYTES: u64 = 4 << 30;
 
-/// Records that are indexed in one step.
+/// The number of CDRs indexed in one step.
 const INDEX_BATCH: usize = 64;
 
-/// After so many steps without an end, what is left is a backlog.
+/// The number of consecutive steps after which the remaining CDRs are treated as a backlog.
 const BACKLOG_FROM: u32 = 256;
 
-/// Records of a backlog in one file, of some 10 MB.
+/// The number of backlog CDRs indexed into one file, of about 10 MB.
 const BACKLOG_BATCH: usize = 100_000;
 
-/// For such files, a flush and a merge; with less, a backlog is indexed in small steps.
+/// The free space needed for backlog files, a flush and a merge. With less, a backlog is indexed in
+/// small steps.
 const BACKLOG_FREE_BYTES: u64 = 1 << 30;
 
-/// Between two looks at the floor.
 const FLOOR_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How often it is looked whether a purge is applied here.
+/// The maximum number of checks for whether a purge has been applied locally.
 const FLOOR_POLLS: u32 = 100;
 
-/// Records in a lot.
+/// The maximum number of CDRs purged by one log entry.
 const PURGE_BATCH: usize = {
     assert!(4_096 <= limits::PURGE_LIMIT, "a batch must fit into one purge entry");
     4_096
@@ -258,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_index_is_written_anew_after_a_large_purge_and_not_every_hour() {
+    fn compacts_the_index_only_after_a_large_purge() {
         const GIB: u64 = 1 << 30;
         assert_eq!(index_compaction_space(100 * GIB, 100 * GIB), None);
         assert_eq!(index_compaction_space(100 * GIB, 91 * GIB), None);

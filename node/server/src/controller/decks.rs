@@ -1,4 +1,4 @@
-//! Garbage collection of the rates of decks: abandoned stagings, and what no rollback needs.
+//! Garbage collection of rate tables: abandoned imports, and tables that no rollback needs.
 
 use holdline_model::Command;
 use holdline_model::deck::StoredRates;
@@ -8,7 +8,7 @@ use super::leader::LeaderLoop;
 use crate::rate_cache::stored_rates;
 
 impl LeaderLoop {
-    /// Drops one at a time: the leader has more urgent duties.
+    /// Deletes at most one unused rate table, so that more urgent leader tasks are not delayed.
     pub(crate) async fn collect_rates(&self) {
         let (state, now) = (self.state.clone(), self.clock.for_removal());
         let garbage = move || {

@@ -1,8 +1,9 @@
-//! Planned moves of slots (a drain, a hand-back) that wait for calls in set-up.
+//! Defers planned slot moves (drain and failback) while calls are being set up over connections.
 //!
-//! A home's address moves with its slots, and its connections end with that. Calls that are up notice nothing; but a
-//! phone whose connection breaks before the answer often gives its call up, and one that rings forgets who called. So
-//! such a move waits for a moment without them, though not for ever: there may be none.
+//! A preferred owner's address moves with its slots, which closes its connections. Established
+//! calls are not affected. However, a phone whose connection breaks before the answer often
+//! abandons the call, and a ringing phone forgets it. A planned move therefore waits, for a limited
+//! time, until no such call exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -15,12 +16,13 @@ use tracing::info;
 
 use super::leader::LeaderLoop;
 
-/// The homes whose slots are to move, each with when it was to do so first, and when it is looked at again.
+/// For each preferred owner whose slots should move: when the move was first deferred, and when to
+/// check again.
 #[derive(Debug, Default)]
 pub(crate) struct DeferredMoves(BTreeMap<NodeId, (Instant, Instant)>);
 
 impl LeaderLoop {
-    /// Of moves that are planned those that are due now.
+    /// Returns the planned moves that need not be deferred any longer.
     pub(super) async fn due(
         &self,
         deferred: &mut DeferredMoves,
@@ -53,22 +55,22 @@ impl LeaderLoop {
         let state = self.state.clone();
         let slots: Vec<SlotId> = moves.iter().map(|step| step.slot).collect();
         let scan = move || slots.into_iter().any(|slot| has_call_in_setup(&state, slot));
-        // It fails only when the node is stopping.
+        // This fails only when the node is stopping.
         holdline_raft::offload(&self.tasks, scan).await.unwrap_or(false)
     }
 }
 
-/// What is to be done about a home whose slots are to move, and which may wait still.
+/// The next step for a move that may still be deferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Deferral {
-    /// It is to be looked whether there are calls in set-up.
+    /// Check for calls that are being set up.
     Check,
-    /// That was done a moment ago.
+    /// The last check is recent, so keep waiting.
     RecentlyChecked,
 }
 
 impl DeferredMoves {
-    /// Forgets homes whose slots are to stay.
+    /// Forgets preferred owners whose slots no longer need to move.
     pub(super) fn follow(
         &mut self,
         preferred_owners: &BTreeMap<SlotId, NodeId>,
@@ -80,12 +82,12 @@ impl DeferredMoves {
         self.0.retain(|preferred_owner, _| moving.contains(preferred_owner));
     }
 
-    /// `None` if the home has waited for as long as it may.
+    /// Returns `None` once the move has been deferred for `max_delay`.
     fn wait(&mut self, preferred_owner: NodeId, now: Instant, max_delay: Duration) -> Option<Deferral> {
         let (since, check_at) = self.0.entry(preferred_owner).or_insert_with(|| {
             info!(
                 event = "slots.move_deferred", %preferred_owner,
-                "failback of this node's slots is deferred until no call is being set up over a connection"
+                "moving this node's slots is deferred until no call is being set up over a connection"
             );
             (now, now)
         });
@@ -100,7 +102,7 @@ impl DeferredMoves {
     }
 }
 
-/// How long a move may wait; `None`: not at all.
+/// Returns how long a move may be deferred, or `None` if it must happen immediately.
 fn max_delay(reason: TransferReason, options: &PlanOptions) -> Option<Duration> {
     match reason {
         TransferReason::Drain => Some(MAX_DRAIN_DELAY),
@@ -109,7 +111,7 @@ fn max_delay(reason: TransferReason, options: &PlanOptions) -> Option<Duration> 
     }
 }
 
-/// A state that cannot be read holds nothing up.
+/// A read error does not defer the move.
 fn has_call_in_setup(state: &StateReader, slot: SlotId) -> bool {
     let mut found = false;
     let read = state.for_each_call(slot, |call| {
@@ -119,17 +121,17 @@ fn has_call_in_setup(state: &StateReader, slot: SlotId) -> bool {
     read.is_ok() && found
 }
 
-/// Whether a call is being set up, and one of its peers is reached over a connection.
+/// Returns whether a call is being set up with a peer that is reached over a connection.
 fn needs_connection(call: &CallRecord) -> bool {
     let callees = call.round().filter_map(|attempt| call.targets.get(usize::from(attempt)));
     let mut hops = std::iter::once(call.admission.flow).chain(callees.map(|target| target.flow));
     call.phase == Phase::Inviting && hops.any(|flow| flow.transport.is_reliable())
 }
 
-/// How long a drain waits: whoever removes a node, or stops it, waits for the drain.
+/// The limit is short because stopping or removing a node waits for its drain.
 const MAX_DRAIN_DELAY: Duration = Duration::from_secs(5);
 
-/// How often it is looked: all calls of the slots are read for it.
+/// The interval between checks, each of which reads all calls of the slots.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
@@ -139,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_home_is_looked_at_now_and_then_until_its_patience_is_over() {
+    fn checks_periodically_until_the_maximum_delay_has_passed() {
         let begin = crate::clock::Clock::start().monotonic();
         let mut deferred = DeferredMoves::default();
         let max_delay = Duration::from_secs(1);
@@ -152,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn only_calls_that_a_broken_connection_would_cost_hold_a_move_up() {
+    fn only_calls_being_set_up_over_a_connection_defer_a_move() {
         let address = "192.0.2.1:5060".parse().unwrap();
         let over = |transport| Flow { transport, ..Flow::udp(address, address) };
         let call = |caller, callee| {

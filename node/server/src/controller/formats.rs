@@ -1,9 +1,11 @@
-//! The cluster's format: raised by the leader when every member reads a newer one, and followed by the
-//! data folder of each node.
+//! Format upgrades. The leader upgrades the cluster's format once every member supports a newer
+//! one, and each node records the format in its data directory.
 //!
-//! Who reads what is told by gossip, by each run of a node; what a run before has said does not count.
+//! Each node publishes its supported format by gossip. Reports from earlier incarnations are
+//! ignored.
 //!
-//! Invariant: a format is proposed only when all members, learners too, are alive and read it.
+//! Invariant: a format is proposed only when all members, including learners, are alive and support
+//! it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +22,7 @@ use tracing::{error, info, warn};
 use super::leader::LeaderLoop;
 use crate::protect::Protection;
 
-/// What each member reads, as far as is known of its present run.
+/// Returns the newest format that each member's current incarnation supports, if known.
 pub(crate) fn readers(
     members: &BTreeMap<NodeId, Member>,
     state: &StateReader,
@@ -34,14 +36,14 @@ pub(crate) fn readers(
     members.keys().map(|node| (*node, read(node))).collect()
 }
 
-/// The newest format that all of them read, if it is newer than the present one.
+/// Returns the newest format that all members support, if it is newer than `now`.
 fn next(readers: &BTreeMap<NodeId, Option<Format>>, now: Format) -> Option<Format> {
     let common = readers.values().copied().min().flatten()?;
     (common > now).then_some(common)
 }
 
 impl LeaderLoop {
-    /// Raises the format if all members read a newer one.
+    /// Upgrades the format if all members support a newer one.
     pub(crate) async fn upgrade_format(&self) {
         let members = self.raft.status().members;
         let readers = readers(&members, &self.state, &self.view.borrow());
@@ -49,16 +51,17 @@ impl LeaderLoop {
         if let Some(format) = next(&readers, now) {
             info!(
                 event = "format.upgraded", %now, %format,
-                "all members read a newer format: the cluster goes on in that"
+                "all members support a newer format; upgrading the cluster"
             );
             let set = SetFormat { format, at: self.clock.now() };
-            self.propose(Command::SetFormat(set), "raise the format").await;
+            self.propose(Command::SetFormat(set), "upgrade the format").await;
         }
     }
 }
 
-/// Lets the data folder say which format the state has, and the dispatcher know the key of tokens, until `stop`
-/// is cancelled. A format that this program does not know ends the node by `failed`.
+/// Records the cluster's format in the data directory, and passes the call identifier key to the
+/// dispatcher, until `stop` is cancelled. A format that this binary does not support stops the node
+/// through `failed`.
 pub(crate) async fn follow(
     state: StateReader,
     data_dir: Arc<DataDir>,
@@ -76,13 +79,14 @@ pub(crate) async fn follow(
         if format > Format::newest() {
             let newest = Format::newest();
             let why = format!(
-                "the cluster has format {format}, and this program reads up to {newest}: start a newer program"
+                "the cluster uses format {format}, but this Holdline version supports only \
+                 up to {newest}: upgrade this node"
             );
             error!(
                 event = "format.unsupported", %format, %why,
-                "this node cannot go on in the cluster's format"
+                "this node does not support the cluster's format"
             );
-            // Full if something else has failed before.
+            // A full channel means that the node is already stopping for another reason.
             let _stopping = failed.try_send(why);
             return;
         }
@@ -94,8 +98,9 @@ pub(crate) async fn follow(
     }
 }
 
-/// Lets the data folder say it; if it cannot now (a full disk), the node goes on and tries again. Each value says its
-/// own format, so an older program that opens the folder meanwhile refuses what it does not know.
+/// Records the format in the data directory. Returns false if that fails, for example on a full
+/// disk. Retrying later is safe: every value carries its own format, so an older binary rejects
+/// values that it cannot decode.
 fn record(data_dir: &DataDir, format: Format, has_warned: bool) -> bool {
     if format <= data_dir.format() {
         return true;
@@ -104,7 +109,7 @@ fn record(data_dir: &DataDir, format: Format, has_warned: bool) -> bool {
         Ok(()) => {
             info!(
                 event = "format.recorded", %format,
-                "the data folder has a newer format: older programs refuse it from now on"
+                "format upgrade recorded; older Holdline versions can no longer open the data directory"
             );
             true
         }
@@ -112,7 +117,7 @@ fn record(data_dir: &DataDir, format: Format, has_warned: bool) -> bool {
             if !has_warned {
                 warn!(
                     event = "format.write_failed", %format, %error,
-                    "the data folder does not say its new format yet; trying again"
+                    "cannot record the new format in the data directory; retrying"
                 );
             }
             false
@@ -120,7 +125,7 @@ fn record(data_dir: &DataDir, format: Format, has_warned: bool) -> bool {
     }
 }
 
-/// How often it is looked.
+/// How often the format is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[cfg(test)]
@@ -135,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_format_that_cannot_be_noted_now_is_noted_later() {
+    fn a_format_that_cannot_be_recorded_now_is_recorded_later() {
         let directory = tempfile::tempdir().unwrap();
         let identity = DataDirIdentity { cluster: "c".to_owned(), node: NodeId(1) };
         let data_dir = DataDir::open(directory.path(), &identity).unwrap();
@@ -149,14 +154,14 @@ mod tests {
     }
 
     #[test]
-    fn the_format_is_raised_when_every_member_reads_the_newer_one() {
+    fn upgrades_the_format_when_every_member_supports_the_newer_one() {
         let now = Format(2);
         assert_eq!(next(&readers(&[Some(3), Some(3), Some(3)]), now), Some(Format(3)));
-        assert_eq!(next(&readers(&[Some(3), Some(2), Some(3)]), now), None, "one reads it not");
-        assert_eq!(next(&readers(&[Some(3), None, Some(3)]), now), None, "one is not there");
-        assert_eq!(next(&readers(&[Some(3), Some(3)]), Format(3)), None, "it has it already");
-        assert_eq!(next(&readers(&[Some(2), Some(2)]), Format(3)), None, "it is never lowered");
-        assert_eq!(next(&readers(&[Some(5), Some(4)]), now), Some(Format(4)), "over one at once");
+        assert_eq!(next(&readers(&[Some(3), Some(2), Some(3)]), now), None, "one lacks support");
+        assert_eq!(next(&readers(&[Some(3), None, Some(3)]), now), None, "one is down");
+        assert_eq!(next(&readers(&[Some(3), Some(3)]), Format(3)), None, "already upgraded");
+        assert_eq!(next(&readers(&[Some(2), Some(2)]), Format(3)), None, "never downgraded");
+        assert_eq!(next(&readers(&[Some(5), Some(4)]), now), Some(Format(4)), "skips a format");
         assert_eq!(next(&readers(&[]), now), None);
     }
 }

@@ -1,9 +1,9 @@
-//! The Raft leader's duties: form the cluster, move slots, sweep tombstones, let time pass for limits, raise
-//! the format.
+//! The Raft leader's control loop. It forms the cluster, moves slots, sweeps tombstones, advances
+//! the clock of the rate limits and upgrades the format.
 //!
-//! The task runs on every node and does nothing unless the node leads. It proposes and forgets:
-//! every command it makes names what it expects (epochs, a cluster not yet formed), so one that is
-//! late, repeated, or made by a leader of yesterday does nothing.
+//! The task runs on every node and is idle unless the node leads. Every command states its
+//! preconditions, such as slot epochs, so one that is late, duplicated or proposed by a former
+//! leader has no effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -25,34 +25,34 @@ use super::deferred_moves::DeferredMoves;
 use super::rejected_moves::RejectedMoves;
 use crate::clock::Clock;
 
-/// What the duties need.
+/// The leader's control loop.
 #[derive(Debug)]
 pub(crate) struct LeaderLoop {
     pub(crate) me: NodeId,
     pub(crate) cluster: ClusterId,
     pub(crate) slots: u16,
-    /// The first members that own calls, in order of id.
+    /// The initial members that may own slots, in order of ID.
     pub(crate) owners: Vec<NodeId>,
-    /// Whether a node that joined gets a vote by itself.
+    /// Whether a joined node is promoted to voter automatically.
     pub(crate) auto_promote: bool,
     /// The node file.
     pub(crate) config: std::sync::Arc<holdline_config::Config>,
-    /// Sites from which the leader should come, the best first.
+    /// The PoPs in which the leader should run, in order of preference.
     pub(crate) leader_pops: Vec<Name>,
     pub(crate) plan: PlanOptions,
     pub(crate) raft: RaftHandle,
     pub(crate) state: StateReader,
-    /// What the nodes say of themselves.
+    /// The status that each node publishes by gossip.
     pub(crate) view: watch::Receiver<ClusterView>,
     pub(crate) clock: Clock,
     pub(crate) tasks: TaskTracker,
 }
 
-/// Since when each node has been up without a break, as this leader saw it.
+/// Since when this leader has seen each node continuously alive.
 #[derive(Debug, Default)]
 pub(crate) struct UpSince(BTreeMap<NodeId, (holdline_model::Incarnation, Instant)>);
 
-/// Runs the duties until `stop` is cancelled.
+/// Runs the loop until `stop` is cancelled.
 pub(crate) async fn run(leader_loop: LeaderLoop, mut rejected_moves: RejectedMoves, stop: CancellationToken) {
     let mut up = UpSince::default();
     let mut deferred = DeferredMoves::default();
@@ -76,7 +76,7 @@ pub(crate) async fn run(leader_loop: LeaderLoop, mut rejected_moves: RejectedMov
             continue;
         }
         if !leader_loop.raft.knows_time() {
-            // What is stamped, or removed, by a wrong clock is so on all nodes.
+            // A timestamp or deletion based on a wrong clock would be replicated to all nodes.
             continue;
         }
         if leader_loop.state.cluster().is_none() {
@@ -121,7 +121,7 @@ impl LeaderLoop {
         self.propose(Command::FormCluster(form), "form the cluster").await;
     }
 
-    /// Moves the slots that should move. Why one of the moves was refused, if one was.
+    /// Proposes the slot moves that are due. Returns a rejection if any move was rejected.
     async fn move_slots(&self, up: &mut UpSince, deferred: &mut DeferredMoves) -> Option<Rejection> {
         let mut rejection = None;
         let nodes = self.nodes(up);
@@ -142,8 +142,8 @@ impl LeaderLoop {
                 ?to,
                 "moving slots"
             );
-            // Kept until the move is decided: neither a dead node that comes back meanwhile nor one that is alive
-            // gets another lease before it knows which slots it has lost.
+            // Hold the fences until the move is decided, so that no owner, alive or returning, gets
+            // a new lease before it knows which slots it has lost.
             let Some(_fences) = self.fence_owners(&slots, &moves, &nodes) else { continue };
             let transfer = TransferSlots { moves, reason, at: self.clock.now() };
             rejection =
@@ -152,8 +152,8 @@ impl LeaderLoop {
         rejection
     }
 
-    /// Fences the owners of the slots that are to move. `None` if a dead one was heard again
-    /// since it was judged: the next turn judges anew.
+    /// Fences the owners of the slots that are about to move. Returns `None` if an owner that was
+    /// considered dead has made contact again; the next iteration then makes a new plan.
     fn fence_owners(
         &self,
         slots: &[SlotRecord],
@@ -171,7 +171,7 @@ impl LeaderLoop {
         owners.map(fence).collect()
     }
 
-    /// The members as this leader sees them: contact from `raft`, marks from the state.
+    /// Returns the state of each member, from Raft contacts, the replicated state and gossip.
     pub(crate) fn nodes(&self, up: &mut UpSince) -> Vec<NodeState> {
         let contacts = self.raft.contacts();
         let status = self.raft.status();
@@ -216,7 +216,7 @@ impl LeaderLoop {
         }
     }
 
-    /// Time passes for buckets that are not full, whether or not calls come.
+    /// Refills rate-limit buckets that are not full, even when no calls arrive.
     async fn tick(&self) {
         if self.state.limits(|table| table.needs_tick()).unwrap_or(false) {
             let tick = LimitTick { node: self.me, at: self.clock.now() };
@@ -224,7 +224,7 @@ impl LeaderLoop {
         }
     }
 
-    /// Proposes something. Why the state has refused it, if it has.
+    /// Proposes a command. Returns the rejection if the state machine rejected it.
     pub(crate) async fn propose(&self, command: Command, what: &'static str) -> Option<Rejection> {
         match self.raft.propose(&command).await {
             Ok(holdline_model::Reply::Rejected(rejection)) => {
@@ -243,7 +243,8 @@ impl LeaderLoop {
 }
 
 impl UpSince {
-    /// How long the present run of `node` has been alive without a break, in milliseconds.
+    /// Returns how long the current incarnation of `node` has been continuously alive, in
+    /// milliseconds.
     fn follow(
         &mut self,
         node: NodeId,
@@ -265,13 +266,14 @@ impl UpSince {
     }
 }
 
-/// A node that may own slots votes, and is no witness.
+/// Returns whether a node may own slots: it must be a voter and not a witness.
 fn may_own(status: &RaftStatus, node: NodeId) -> bool {
     let full = status.members.get(&node).is_some_and(|member| member.role == NodeRole::Full);
     full && status.voters.contains(&node)
 }
 
-/// A node that never announced itself is no candidate, whatever its contact: it cannot own.
+/// Classifies a node. One that has never announced itself cannot own slots, so it is at best
+/// suspect.
 fn presence_of(contact: Option<&NodeContact>, record: Option<&NodeRecord>) -> Presence {
     let verdict = match contact.map(|contact| contact.verdict) {
         None | Some(Liveness::Alive) => Presence::Alive,
@@ -284,19 +286,19 @@ fn presence_of(contact: Option<&NodeContact>, record: Option<&NodeRecord>) -> Pr
     }
 }
 
-/// Marks a node as draining, or no longer.
+/// Returns the command that sets or clears a node's draining flag.
 pub(crate) const fn drain(node: NodeId, draining: bool, clock: holdline_model::Millis) -> Command {
     Command::SetDraining(SetDraining { node, draining, at: clock })
 }
 
-/// How often the leader looks after its duties.
+/// The pause between iterations of the loop.
 const LOOP_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How often tombstones are swept, and time passes for the limits.
+/// How often tombstones are swept and the clock of the rate limits is advanced.
 const SWEEP_EVERY: Duration = Duration::from_millis(holdline_model::limits::LIMIT_TICK_MS);
 
-/// How often old rates are looked for.
+/// How often unused rate tables are collected.
 const COLLECT_EVERY: Duration = Duration::from_secs(3);
 
-/// A follower that is behind by no more entries than this is caught up.
+/// The maximum lag, in log entries, of a follower that counts as caught up.
 pub(crate) const CAUGHT_UP: u64 = 1_000;

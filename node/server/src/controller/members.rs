@@ -1,5 +1,5 @@
-//! The leader looks after the members: gives votes to those that have caught up, spreads slots to new
-//! ones, and finishes the removal of those that are gone.
+//! The leader's membership tasks: promoting learners that have caught up, rebalancing slots, and
+//! completing removals.
 
 use holdline_cluster::ownership::{NodeState, PlanOptions, Presence, balance};
 use holdline_model::{Command, Name, NodeId, NodeRole, RemoveNode, SetPreferredOwners};
@@ -9,7 +9,7 @@ use tracing::{debug, info};
 use super::leader::{LeaderLoop, UpSince};
 
 impl LeaderLoop {
-    /// Once a second, while this node leads.
+    /// Runs the membership tasks. Called once a second on the leader.
     pub(crate) async fn reconcile_members(&self, up: &mut UpSince, waits: &mut Option<NodeId>) {
         let status = self.raft.status();
         let nodes = self.nodes(up);
@@ -25,7 +25,7 @@ impl LeaderLoop {
         }
     }
 
-    /// Has another node lead that is a better place for it.
+    /// Transfers leadership to `node` in the background.
     fn transfer_leadership(&self, node: NodeId) {
         let raft = self.raft.clone();
         info!(
@@ -40,10 +40,10 @@ impl LeaderLoop {
         });
     }
 
-    /// Slots find other homes, so that every member has its share.
+    /// Reassigns preferred owners so that every member has an equal share of slots.
     async fn rebalance(&self, nodes: &[NodeState]) {
         let slots = self.state.slots();
-        // One thing at a time: while slots are on their way home, nothing is dealt out anew.
+        // Do not rebalance while a failback is pending.
         let back = |preferred_owner| nodes.iter().any(|it| it.node == preferred_owner && it.verdict == Presence::Alive);
         if slots.iter().any(|slot| slot.owner != slot.preferred_owner && back(slot.preferred_owner)) {
             return;
@@ -61,7 +61,8 @@ impl LeaderLoop {
         self.propose(Command::SetPreferredOwners(set), "rebalance the slots").await;
     }
 
-    /// Gives a vote to a node that has joined and caught up. `waits`: who was last said to wait for one.
+    /// Promotes a learner that has caught up. `waits` is the last node whose deferred promotion was
+    /// logged.
     fn promote(&self, status: &RaftStatus, nodes: &[NodeState], waits: &mut Option<NodeId>) {
         let Some(cluster) = self.state.cluster() else { return };
         let eligible = |state: &&NodeState| {
@@ -90,7 +91,7 @@ impl LeaderLoop {
             return;
         };
         let raft = self.raft.clone();
-        // Beside the other duties: it waits for two entries.
+        // A promotion commits two entries, so it must not block the loop.
         self.tasks.spawn(async move {
             match raft.change_members_now(MemberChange::Promote { node }).await {
                 Ok(_) => info!(
@@ -103,8 +104,8 @@ impl LeaderLoop {
         });
     }
 
-    /// A leader may have died between taking a node out of the membership and writing down that it is
-    /// gone: the next one finishes that. Says whether there was something to do.
+    /// Completes a removal that a failed leader left unfinished: the node is out of the Raft
+    /// membership but not yet recorded as removed. Returns whether there was one.
     async fn finish_removal(&self, status: &RaftStatus, nodes: &[NodeState]) -> bool {
         let slots = self.state.slots();
         let is_gone = |node: &NodeId| {
@@ -121,14 +122,14 @@ impl LeaderLoop {
     }
 }
 
-/// Whether one more vote beside dead voters only raises the majority: no more may fail with it, and every commit would
-/// wait for the new voter. PURE.
+/// Returns whether another voter would only enlarge the quorum while voters are down. The failure
+/// tolerance would not improve, and every commit would wait for the new voter.
 const fn vote_can_wait(voters: usize, alive: usize, learners: usize) -> bool {
     learners == 1 && alive < voters && alive * 2 == voters + 1
 }
 
-/// A healthy voter that is a better place to lead from than this node: no witness, and of a site that
-/// is preferred. PURE.
+/// Returns a healthy voter that should lead instead of this node. Full nodes rank above witnesses,
+/// and then by the order of `pops`.
 fn better_leader(
     me: NodeId,
     nodes: &[NodeState],
@@ -165,7 +166,7 @@ mod tests {
 
     const OPTIONS: PlanOptions = PlanOptions { failback_delay: Duration::from_secs(1) };
 
-    /// Nodes 1, 2, … at these sites; a capital letter is a witness.
+    /// Builds nodes 1, 2, … with one PoP letter each. A capital letter is a witness.
     fn cluster(pops: &str) -> (Vec<NodeState>, RaftStatus) {
         let mut members = BTreeMap::new();
         let mut nodes = Vec::new();
@@ -212,17 +213,17 @@ mod tests {
     }
 
     #[test]
-    fn leadership_goes_to_the_best_site_with_a_healthy_voter_and_stays_there() {
+    fn leadership_moves_to_the_most_preferred_pop_with_a_healthy_voter() {
         assert_eq!(found(1, "abc", &[]), None);
         assert_eq!(found(1, "abc", &["c", "b"]), Some(3));
         assert_eq!(found(2, "abc", &["c", "b"]), Some(3));
         assert_eq!(found(3, "abc", &["c", "b"]), None);
-        assert_eq!(found(1, "aabb", &["b"]), Some(3), "the lowest of several");
-        assert_eq!(found(1, "abc", &["d"]), None, "a site without members");
+        assert_eq!(found(1, "aabb", &["b"]), Some(3), "the lowest ID wins a tie");
+        assert_eq!(found(1, "abc", &["d"]), None, "a PoP without members");
     }
 
     #[test]
-    fn only_a_vote_that_gains_nothing_beside_dead_voters_can_wait() {
+    fn defers_only_a_promotion_that_adds_no_failure_tolerance() {
         assert!(vote_can_wait(3, 2, 1) && vote_can_wait(5, 3, 1));
         for (voters, alive, learners) in
             [(1, 1, 1), (2, 2, 1), (3, 3, 1), (3, 2, 2), (4, 3, 1), (5, 4, 1)]
@@ -234,11 +235,11 @@ mod tests {
     #[test]
     fn a_witness_does_not_lead_if_another_can() {
         assert_eq!(found(3, "abC", &[]), Some(1));
-        assert_eq!(found(1, "abC", &["c"]), None, "not even at the best site");
+        assert_eq!(found(1, "abC", &["c"]), None, "not even in the preferred PoP");
     }
 
     #[test]
-    fn who_is_not_fit_does_not_get_it() {
+    fn an_ineligible_node_does_not_receive_leadership() {
         let preferred = [Name::from("b")];
         for change in [
             (|node| node.caught_up = false) as fn(&mut NodeState),

@@ -1,14 +1,15 @@
-//! What the cluster has to be told to do: each of these tasks proposes commands while its node leads.
+//! Controllers: tasks that propose commands while their node is the leader.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
-//! | `leader` | forms the cluster, moves slots away from the dead, sweeps tombstones |
-//! | `held_moves` | has planned moves wait for calls that are being set up over connections |
-//! | `refused_moves` | says that the state refuses moves again and again |
-//! | `members` | gives votes to nodes that have caught up |
-//! | `formats` | raises the cluster's format, and has the data folder of each node say which it is |
-//! | `config` | takes a configuration back that was not confirmed |
-//! | `cdrs` | has call detail records purged that are old enough; indexes those of its own node |
+//! | `leader` | forms the cluster, moves slots off dead nodes, sweeps tombstones |
+//! | `deferred_moves` | defers planned moves while calls are being set up over connections |
+//! | `rejected_moves` | reports slot moves that keep being rejected |
+//! | `members` | promotes learners, rebalances slots, completes removals |
+//! | `formats` | upgrades the cluster's format and records it in each data directory |
+//! | `config` | rolls back a configuration that was not confirmed |
+//! | `decks` | deletes unused rate tables |
+//! | `cdrs` | purges expired CDRs, and indexes the local ones |
 
 pub(crate) mod cdrs;
 mod config;

@@ -1,14 +1,14 @@
-//! Moves of slots that the state refuses although the leader has planned them: whoever operates the cluster is told.
+//! Reports planned slot moves that the state machine keeps rejecting.
 //!
-//! Once is a race, which the next plan knows of. Again and again means that slots stay where they must not, and that
-//! only a person can help.
+//! A single rejection is a race, which the next plan accounts for. Persistent rejection leaves
+//! slots on the wrong node and needs an operator.
 
 use std::time::{Duration, Instant};
 
 use holdline_model::Rejection;
 use tokio::sync::watch;
 
-/// Why moves are refused, if they are again and again.
+/// Publishes the reason for the rejection once it has persisted.
 #[derive(Debug)]
 pub(crate) struct RejectedMoves {
     since: Option<Instant>,
@@ -20,7 +20,7 @@ impl RejectedMoves {
         Self { since: None, reason }
     }
 
-    /// What became of the moves that were planned at `now`.
+    /// Records the outcome of the moves that were planned at `now`.
     pub(super) fn follow(&mut self, now: Instant, rejection: Option<&Rejection>) {
         let since = rejection.map(|_| self.since.unwrap_or(now));
         self.since = since;
@@ -34,7 +34,7 @@ impl RejectedMoves {
     }
 }
 
-/// A race is over sooner.
+/// A race resolves in less time than this.
 const REPORT_AFTER: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_refusal_that_lasts_is_told_and_no_longer_than_it_does() {
+    fn reports_a_rejection_only_while_it_persists() {
         let (publish, reason) = watch::channel(None);
         let mut rejected = RejectedMoves::new(publish);
         let begin = crate::clock::Clock::start().monotonic();

@@ -1,6 +1,6 @@
-//! The doctor's checks of one host: clock, ports, DNS, MTU, floating addresses.
+//! The checks of `holdline doctor` for one host: clock, ports, DNS, MTU and virtual IPs.
 //!
-//! They change nothing, and send only to the cluster's own addresses.
+//! They change nothing, and send traffic only to the cluster's own addresses.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -23,10 +23,10 @@ use tokio::time::timeout;
 use super::user_agent::UserAgent;
 use crate::admin_backend::api::NodeApi;
 
-/// Takes [`PROBE_TIMEOUT`] if a port is filtered.
+/// Runs all checks. Takes [`PROBE_TIMEOUT`] if a port is filtered.
 pub(super) async fn run(api: &NodeApi) -> Checkup {
     let config = &api.node_config;
-    // A witness need not be in the network of calls.
+    // A witness need not be connected to the SIP network.
     let takes_calls = !config.sip.addresses.is_empty();
     let listeners = if takes_calls { api.listeners() } else { Vec::new() };
     let (mut findings, ports) =
@@ -57,7 +57,7 @@ fn clock(ahead_ms: i64) -> Option<FindingView> {
     (seconds > 0).then(|| FindingView::new("clock", detail, next_step))
 }
 
-/// Whether a listener answers from here. Over UDP a refusal is an answer, too.
+/// Checks that a listener responds to this host. Over UDP, any SIP response counts.
 async fn port(status: &ListenerStatus) -> Option<FindingView> {
     let (Listener { transport, addr, .. }, holder) = (status.listener, status.owner?);
     let probe = async {
@@ -79,7 +79,8 @@ async fn port(status: &ListenerStatus) -> Option<FindingView> {
     ))
 }
 
-/// Whether this host could take these addresses over. `own`: where other nodes reach it.
+/// Checks that this host could take over `addresses`. `own` is the address at which other nodes
+/// reach it.
 fn virtual_ips(how: &VirtualIpConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> Vec<FindingView> {
     let mut found = Vec::new();
     let mut report = |detail, next_step| found.push(FindingView::new("virtual_ip", detail, next_step));
@@ -128,7 +129,7 @@ fn virtual_ips(how: &VirtualIpConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr)
     found
 }
 
-/// Whether a trunk's name leads somewhere, and an INVITE gets there in one piece.
+/// Checks that a trunk's host name resolves, and that an INVITE reaches it without fragmentation.
 fn trunk(status: &TrunkStatus, transport: Transport) -> Option<FindingView> {
     let TrunkView { name, address, resolves_to, lookup_error, .. } = status.into();
     if let Some(error) = lookup_error {
@@ -145,7 +146,7 @@ fn trunk(status: &TrunkStatus, transport: Transport) -> Option<FindingView> {
     route_finding(&name, mtu).filter(|_| mtu.is_none() || transport == Transport::Udp)
 }
 
-/// `mtu`: of the best way to a trunk; `None` if there is no way.
+/// Checks the MTU of the best route to a trunk. `mtu` is `None` if there is no route.
 fn route_finding(trunk: &str, mtu: Option<u32>) -> Option<FindingView> {
     match mtu {
         None => Some(FindingView::new(
@@ -165,13 +166,13 @@ fn route_finding(trunk: &str, mtu: Option<u32>) -> Option<FindingView> {
     }
 }
 
-/// As the kernel knows it; nothing is sent.
+/// Returns the path MTU that the kernel knows. Sends nothing.
 fn path_mtu(to: SocketAddr) -> io::Result<u32> {
     let socket = socket_to(to)?;
     Ok(if to.is_ipv4() { ip_mtu(&socket)? } else { ipv6_mtu(&socket)? })
 }
 
-/// A UDP socket that hears only `to`.
+/// Returns a UDP socket that is connected to `to`.
 pub(super) fn socket_to(to: SocketAddr) -> io::Result<UdpSocket> {
     let any: IpAddr =
         if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
@@ -180,10 +181,11 @@ pub(super) fn socket_to(to: SocketAddr) -> io::Result<UdpSocket> {
     Ok(socket)
 }
 
-/// Less than another node waits for the whole checkup.
+/// Shorter than the time that another node waits for the whole checkup.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The 1300 bytes that SIP sends over UDP (RFC 3261 section 18.1.1), with the headers of UDP and IPv6.
+/// The 1300 bytes that SIP may send over UDP (RFC 3261 section 18.1.1), plus the UDP and IPv6
+/// headers.
 const SIP_MTU: u32 = 1_348;
 
 #[cfg(test)]
@@ -193,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_is_wrong_from_a_second_on() {
+    fn reports_a_clock_offset_of_one_second_or_more() {
         assert_eq!(clock(999), None);
         assert_eq!(
             clock(-7_200).unwrap().detail,
@@ -202,14 +204,14 @@ mod tests {
     }
 
     #[test]
-    fn a_narrow_way_to_a_trunk_is_named() {
+    fn reports_a_small_mtu_or_a_missing_route_to_a_trunk() {
         assert_eq!(route_finding("a", path_mtu(([127, 0, 0, 1], 5060).into()).ok()), None);
         assert_eq!(route_finding("a", Some(1_280)).unwrap().check, "mtu");
         assert_eq!(route_finding("a", None).unwrap().check, "ports");
     }
 
     #[test]
-    fn each_way_of_floating_is_checked() {
+    fn checks_each_virtual_ip_mode() {
         let (here, far): (IpAddr, IpAddr) = ([127, 0, 0, 1].into(), [203, 0, 113, 9].into());
         let first = |how, own| virtual_ips(&how, &[here, far].into(), own).remove(0).detail;
         assert_eq!(virtual_ips(&VirtualIpConfig::Bind, &[here].into(), here), []);
@@ -225,7 +227,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_port_that_swallows_datagrams_is_named() {
+    async fn reports_a_port_that_drops_datagrams() {
         let filtered = UdpSocket::bind("127.0.0.1:0").unwrap();
         let (addr, preferred_owner) = (filtered.local_addr().unwrap(), NodeId(2));
         let listener = Listener { transport: Transport::Udp, addr, advertised: None };

@@ -1,6 +1,6 @@
-//! Diagnostics: the doctor's checks of this host, the report for support, test calls.
+//! Diagnostics: host checks for `holdline doctor`, support reports and test calls.
 //!
-//! Any node's admin API asks for them over the connections between nodes, so no other admin port need be open.
+//! Requests for another node travel over cluster RPC, so only one admin port has to be reachable.
 
 mod checkup;
 mod test_call;
@@ -23,16 +23,16 @@ use tokio::time::Instant;
 use crate::admin_backend::api::NodeApi;
 use test_call::TestCalls;
 
-/// Answers for this node, once it is started. Clones share everything.
+/// Serves diagnostic requests once the node has started. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Diagnostics {
     node: Arc<OnceLock<(Weak<NodeApi>, PrometheusHandle)>>,
     test_calls: TestCalls,
-    /// The last checkup, and when it ended: all who ask within a second share it.
+    /// The last checkup and when it finished. Requests within the next second reuse it.
     checkup: Arc<Mutex<Option<(Instant, Checkup)>>>,
 }
 
-/// What a node is asked, in JSON.
+/// A diagnostic request to a node, encoded as JSON.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum DiagnosticRequest {
     Checkup,
@@ -41,7 +41,7 @@ pub(crate) enum DiagnosticRequest {
 }
 
 impl Diagnostics {
-    /// Shares a node that is started, and answers for it from now on.
+    /// Wraps `api` in an `Arc` and starts serving requests with it.
     pub(crate) fn attach(api: NodeApi, metrics: &PrometheusHandle) -> Arc<NodeApi> {
         let api = Arc::new(api);
         api.peer_service.diagnostics.node.get_or_init(|| (Arc::downgrade(&api), metrics.clone()));
@@ -57,7 +57,7 @@ impl Diagnostics {
         last.insert((Instant::now(), found)).1.clone()
     }
 
-    /// A `Result` with [`DiagnosticsError`], in JSON.
+    /// Returns a JSON-encoded `Result` whose error is a [`DiagnosticsError`].
     pub(crate) async fn handle(&self, me: NodeId, request: DiagnosticRequest) -> Bytes {
         fn json<T: Serialize>(result: &Result<T, DiagnosticsError>) -> Bytes {
             serde_json::to_vec(result).unwrap_or_default().into()
@@ -130,7 +130,7 @@ fn report(metrics: &PrometheusHandle) -> NodeReportView {
     ];
     let text = metrics.render() + &process::render();
     let samples = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-    // A prefix may be a whole extension.
+    // A destination prefix can be a complete phone number, which is personal data.
     let samples = samples.filter(|line| !line.contains("dimension=\"destination\""));
     NodeReportView {
         host: host.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect(),

@@ -1,6 +1,8 @@
-//! Test calls: placed by this node's user agent, and judged by what that hears and by the call's record.
+//! Test calls. This node's user agent places the call, and the result is derived from the responses
+//! and the CDR.
 //!
-//! The INVITE is handed to its shard, which is what spares it credentials. All else goes through the sockets.
+//! The INVITE is injected directly into its shard, so it needs no credentials. All other messages
+//! go through the sockets.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,7 +25,7 @@ use crate::admin_backend::api::NodeApi;
 use crate::switch::shard::ToShard;
 use crate::switch::shard_of;
 
-/// The latest test calls of this node, newest first. Clones share them.
+/// This node's recent test calls, newest first. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TestCalls(Arc<Mutex<VecDeque<NamedTest>>>);
 
@@ -93,7 +95,8 @@ fn place(api: &NodeApi, call: TestCallBody) -> Result<UserAgent, DiagnosticsErro
     let addresses = table.addresses_of(api.me);
     let open =
         addresses.iter().copied().filter(|address| api.ports.is_open(Transport::Udp, *address));
-    // An address may have slots of other nodes, too: Call-IDs are drawn until one falls to ours.
+    // An address may also serve slots of other nodes, so generate Call-IDs until one hashes to a
+    // slot of ours.
     let mut draws = open.cycle().take(MAX_DRAWS);
     let drawn = draws.find_map(|address| {
         let mut agent = UserAgent::new(socket_to(address).ok()?, TestInvite::TENANT).ok()?;
@@ -144,7 +147,7 @@ async fn evaluate(api: &NodeApi, mut agent: UserAgent) -> TestCallView {
     }
 }
 
-/// Waits for the record of the call with this tag; `None` if that was never admitted.
+/// Waits for the CDR of the call with this tag. Returns `None` if the call was never admitted.
 async fn record(api: &NodeApi, tag: Option<&str>) -> Option<Cdr> {
     let call =
         CallIdentifier::from_tag(tag?.as_bytes()).filter(|it| it.kind != IdentifierKind::Stateless)?.call;
@@ -156,11 +159,11 @@ async fn record(api: &NodeApi, tag: Option<&str>) -> Option<Cdr> {
     }
 }
 
-/// How long an answer is waited for.
+/// How long to wait for the callee to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long hanging up may take, and then the record.
+/// The time allowed for hanging up, and again for the CDR to appear.
 const GRACE: Duration = Duration::from_secs(5);
-/// Carriers charge for them.
+/// Test calls are rate-limited because carriers charge for them.
 const PER_MINUTE: usize = 60;
 const MAX_KEPT: usize = 256;
 const MAX_DRAWS: usize = 64;

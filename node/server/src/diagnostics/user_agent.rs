@@ -1,6 +1,7 @@
-//! The user agent of test calls and probes (RFC 3261 section 8): one call over UDP, to a switch of ours and nobody else.
+//! A minimal user agent for test calls and probes (RFC 3261 section 8). It makes one call over UDP,
+//! and only to a node of this cluster.
 //!
-//! It is the callee, too, of a call that comes back to it. It has no audio.
+//! It also acts as the callee when the call loops back. It sends no audio.
 
 use std::io;
 use std::net::SocketAddr;
@@ -25,22 +26,22 @@ pub(super) struct UserAgent {
     pub(super) progress: CallProgress,
 }
 
-/// What a caller has heard.
+/// The progress of the call, as the user agent has observed it.
 #[derive(Debug, Default)]
 pub(super) struct CallProgress {
-    /// When the first answer but 100 came.
+    /// When the first response other than 100 arrived.
     pub(super) first_at: Option<Instant>,
     pub(super) has_rung: bool,
-    /// The final answer to its INVITE.
+    /// The final response to the INVITE.
     pub(super) final_response: Option<Message>,
-    /// It has answered as the callee, and heard no BYE.
+    /// Whether the agent has answered as the callee and not yet received a BYE.
     is_called: bool,
-    /// Its BYE or OPTIONS was answered.
+    /// Whether its BYE or OPTIONS has received a response.
     is_done: bool,
 }
 
 impl UserAgent {
-    /// `socket`: connected to the switch.
+    /// Creates a user agent on a socket that is connected to the switch.
     pub(super) fn new(socket: std::net::UdpSocket, user: &str) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
@@ -55,7 +56,7 @@ impl UserAgent {
         })
     }
 
-    /// As the switch sees it.
+    /// Returns the flow from the switch's point of view.
     pub(super) fn flow(&self) -> Flow {
         Flow::udp(self.switch, self.ours)
     }
@@ -64,13 +65,14 @@ impl UserAgent {
         self.with_session(self.request(&Method::Invite, 1, "invite"))
     }
 
-    /// Sends OPTIONS until anything answers.
+    /// Sends OPTIONS until any response arrives.
     pub(super) async fn ping(mut self) -> io::Result<()> {
         let options = self.request(&Method::Options, 1, "options").finish();
         self.until(Some(options), |progress| progress.is_done).await
     }
 
-    /// Follows the INVITE, which the switch has got: hangs up at an answer, cancels after `patience`.
+    /// Completes a call whose INVITE the switch already has: hangs up when it is answered, or
+    /// cancels it after `answer_timeout`.
     pub(super) async fn follow(&mut self, answer_timeout: Duration) -> io::Result<()> {
         let is_final = |progress: &CallProgress| progress.final_response.is_some();
         match timeout(answer_timeout, self.until(None, is_final)).await {
@@ -87,7 +89,7 @@ impl UserAgent {
         Ok(())
     }
 
-    /// Listens until something is so, and meanwhile sends a request every T1.
+    /// Processes messages until `is_reached` returns true, and sends `request` every T1.
     async fn until(
         &mut self,
         request: Option<Bytes>,
@@ -156,7 +158,7 @@ impl UserAgent {
             .header(HeaderName::CSeq, format!("{cseq} {}", method.as_str()))
     }
 
-    /// G.711 to the discard port.
+    /// Adds a Contact header and an SDP body for G.711 on the discard port.
     fn with_session(&self, message: Builder) -> Bytes {
         let host = format!("IN IP{} {}", if self.ours.is_ipv4() { 4 } else { 6 }, self.switch.ip());
         let sdp = format!(
@@ -174,7 +176,7 @@ impl CallProgress {
         self.final_response.as_ref()?.status()
     }
 
-    /// The switch's tag, which names the call.
+    /// Returns the switch's To tag, which identifies the call.
     pub(super) fn tag(&self) -> Option<&str> {
         self.final_response.as_ref()?.to().tag
     }

@@ -1,4 +1,4 @@
-//! The last part of a node's start: what administrators ask, and the alarms.
+//! The last stage of startup: the admin API and alarms.
 
 use std::sync::Arc;
 
@@ -15,7 +15,8 @@ use crate::bootstrap::{NodeError, admin, initial_config};
 use crate::diagnostics::Diagnostics;
 
 impl NodeShared<'_> {
-    /// Shows the machine the node that was started, and listens for administrators if it is to.
+    /// Notifies the machine that the node has started, then starts the admin server, if wanted, and
+    /// the alarms.
     pub(super) async fn start_api<M: Machine>(
         &self,
         machine: &M,
@@ -34,7 +35,7 @@ impl NodeShared<'_> {
         Ok(())
     }
 
-    /// What administrators ask.
+    /// Builds the backend of the admin API.
     pub(super) fn api(
         &self,
         peer_service: PeerService,
