@@ -1,4 +1,5 @@
-//! The rate tables that this node has in memory: each once, for as long as a configuration or a request uses it.
+//! This node's in-memory rate tables. Each is loaded once and kept while a configuration or a
+//! request uses it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -11,25 +12,25 @@ use holdline_routing::TrunkDeck;
 use holdline_storage::{StateError, StateReader};
 use parking_lot::Mutex;
 
-/// Loads rate tables from the state, which blocks.
+/// Loads rate tables from the replicated state. Loading blocks.
 #[derive(Debug)]
 pub(crate) struct RateCache {
     state: StateReader,
     tables: Mutex<BTreeMap<RatesId, Weak<RateTable>>>,
-    /// Loaded before the version that they are pinned for, so that no call waits for them.
+    /// Tables loaded ahead of the version that they are pinned for, so that no call waits for them.
     upcoming: Mutex<BTreeMap<RatesId, (u64, Arc<RateTable>)>>,
 }
 
-/// Rates cannot be loaded.
+/// The reason why a rate table cannot be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum RatesError {
-    /// They are not stored whole.
+    /// The table is missing or incomplete.
     #[error("rate table {0} is not stored: remove `rates` from the deck, and import its file again")]
     Missing(RatesId),
-    /// They are not what their id says, or of a newer format.
+    /// The table does not match its ID, or has a newer format.
     #[error("cannot read rate table {0}: {1}")]
     Corrupt(RatesId, CorruptRates),
-    /// The disk.
+    /// The state cannot be read.
     #[error(transparent)]
     State(#[from] StateError),
 }
@@ -39,13 +40,13 @@ impl RateCache {
         Arc::new(Self { state, tables: Mutex::default(), upcoming: Mutex::default() })
     }
 
-    /// The tables of decks, by their names.
+    /// Returns the rate table of each deck.
     pub(crate) fn of_decks(&self, decks: &[DeckConfig]) -> Result<DeckTables, RatesError> {
         let rated = decks.iter().filter_map(|deck| Some((&deck.name, deck.rates?)));
         rated.map(|(name, id)| Ok((name.clone(), self.table(id)?))).collect()
     }
 
-    /// The table to use for these rates: this one, unless there is one.
+    /// Returns the cached table for `id` if there is one. Otherwise caches and returns `table`.
     pub(crate) fn share(&self, id: RatesId, table: Arc<RateTable>) -> Arc<RateTable> {
         let mut tables = self.tables.lock();
         tables.retain(|_, table| table.strong_count() > 0);
@@ -54,7 +55,7 @@ impl RateCache {
         table
     }
 
-    /// Loads what is pinned for a version after this one.
+    /// Loads the tables that are pinned for versions after `version`.
     pub(crate) fn preload(&self, version: u64) -> Result<(), RatesError> {
         for rates in stored_rates(&self.state)?.iter().filter(|rates| rates.pinned_for > version) {
             let table = self.table(rates.id)?;
@@ -63,7 +64,7 @@ impl RateCache {
         Ok(())
     }
 
-    /// Lets go of what was preloaded and is in force now, or has not come.
+    /// Releases preloaded tables that are now active, or whose version was never committed.
     pub(crate) fn release(&self, version: u64, decks: &[DeckConfig]) {
         self.upcoming.lock().retain(|id, (pinned_for, _)| {
             version < *pinned_for + MAX_PIN_AGE_VERSIONS && decks.iter().all(|deck| deck.rates != Some(*id))
@@ -86,10 +87,10 @@ impl RateCache {
     }
 }
 
-/// By the names of their decks.
+/// Rate tables by deck name.
 pub(crate) type DeckTables = BTreeMap<Name, Arc<RateTable>>;
 
-/// The decks as routing wants them.
+/// Returns the deck of each trunk, for routing.
 pub(crate) fn by_trunk(decks: &[DeckConfig], tables: &DeckTables) -> BTreeMap<Name, TrunkDeck> {
     let trunks = decks.iter().flat_map(|deck| deck.trunks.iter().map(move |trunk| (trunk, deck)));
     let rated = trunks.filter_map(|(trunk, deck)| {
@@ -104,5 +105,6 @@ pub(crate) fn stored_rates(state: &StateReader) -> Result<Vec<StoredRates>, Stat
     Ok(state.scan_keyed(&[], MAX_STORED_RATES)?.into_iter().map(|(_, rates)| rates).collect())
 }
 
-/// Versions by other administrators that may come between a pin and its switch.
+/// The number of concurrent configuration versions that may be committed between a pin and the
+/// version that uses it.
 const MAX_PIN_AGE_VERSIONS: u64 = 8;

@@ -1,9 +1,9 @@
-//! Tokens that this node has leased, for what rides on no admission: REGISTER, OPTIONS, MESSAGE,
-//! SUBSCRIBE and requests of the management API.
+//! Rate-limit tokens that this node has leased for requests that are not calls: REGISTER, OPTIONS,
+//! MESSAGE, SUBSCRIBE and admin API requests.
 //!
-//! There are [`LeasedTokens`] for each class of the limits in force, spent from by any task, in nanoseconds; the
-//! task in `token_leases` fills them. A class that had one keeps it when the limits change, and has it back
-//! when it comes back after it was gone, so that what it holds is always accounted for.
+//! Each class of the active limits has one [`LeasedTokens`]. Any task can spend from it within
+//! nanoseconds, and the task in `token_leases` refills it. A class keeps its tokens when the limits
+//! change, even if it is removed and added again, so leased tokens are always accounted for.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,29 +26,29 @@ use crate::clock::Clock;
 pub(crate) struct Allowances {
     clock: Clock,
     limits: ArcSwap<LeasedLimits>,
-    /// Those of all classes there were. At most [`MAX_CLASSES`].
+    /// The tokens of every class seen so far, up to [`MAX_CLASSES`].
     leased_tokens: Mutex<BTreeMap<Name, Arc<LeasedTokens>>>,
-    /// Somebody wants tokens that are not here.
+    /// Notified when a request needs tokens that have not been leased yet.
     pub(super) wanted: Notify,
 }
 
-/// The limits in force, with what is leased of each class.
+/// The active limits, with the leased tokens of each class.
 #[derive(Debug, Default)]
 pub(crate) struct LeasedLimits {
-    /// `None` before the first limits.
+    /// `None` until limits are configured.
     plan: Option<Arc<LimitPlan>>,
     /// In the order of the plan.
     pub(super) classes: Vec<ClassTokens>,
 }
 
-/// A class of which tokens can be leased.
+/// A limit class whose tokens can be leased.
 #[derive(Clone, Debug)]
 pub(crate) struct ClassTokens {
     pub(super) name: Name,
     pub(super) leased_tokens: Arc<LeasedTokens>,
-    /// What is leased at least.
+    /// The minimum size of a lease.
     pub(super) least: Tokens,
-    /// The status of refusals; `None`: it passes all the same.
+    /// The status code for rejections, or `None` if requests over the limit are allowed.
     status: Option<u16>,
 }
 
@@ -62,7 +62,7 @@ impl Allowances {
         }
     }
 
-    /// Takes the classes of the limits in force.
+    /// Switches to the classes of the active limits.
     pub(super) fn follow(&self, table: &LimitTable) {
         if table.settings().version == 0 {
             return;
@@ -79,7 +79,8 @@ impl Allowances {
             })
             .collect();
         if leased_tokens.len() > MAX_CLASSES {
-            // What those that are gone hold counts as spent when nothing was heard of them for long.
+            // The tokens of removed classes count as spent once they have gone unreported for long
+            // enough.
             *leased_tokens =
                 classes.iter().map(|one| (one.name.clone(), one.leased_tokens.clone())).collect();
         }
@@ -91,7 +92,7 @@ impl Allowances {
         self.limits.load_full()
     }
 
-    /// What is leased of each class of which anything ever was, or was wanted.
+    /// Returns the lease status of each class for which tokens were ever granted or requested.
     pub(crate) fn status(&self) -> Vec<LeaseStatus> {
         let now_ns = self.clock.elapsed_ns();
         let limits = self.limits.load();
@@ -104,7 +105,7 @@ impl Allowances {
         lease.filter(|lease| used(&lease.counts)).collect()
     }
 
-    /// Spends what a request costs, in one class of each tree.
+    /// Spends the cost of a request from one class in each tree.
     pub(crate) fn take(&self, request: &LimitRequest<'_>, again: bool) -> Allowed {
         let limits = self.limits.load();
         let Some(plan) = &limits.plan else { return Allowed::Pass };
@@ -156,15 +157,15 @@ impl Allowance for Protection {
     }
 }
 
-/// Counts a request that is refused because there are no leased tokens for it.
+/// Counts a request that was rejected for lack of leased tokens.
 pub(crate) fn count_rejection(operation: holdline_model::limit::Operation, status: u16) {
     holdline_metrics::limit_requests_rejected_total(operation.as_str(), status.to_string()).increment(1);
 }
 
-/// Classes whose tokens are kept at the same time, those of classes that are gone included.
+/// The maximum number of classes whose tokens are tracked, including removed classes.
 pub(super) const MAX_CLASSES: usize = 4 * holdline_model::limits::MAX_LIMIT_CLASSES;
 
-/// When to come again if the cluster has not said how it stands.
+/// The retry delay to report while the cluster has not replied to a lease request.
 const UNKNOWN_RETRY_MS: u64 = 1_000;
 
 #[cfg(test)]

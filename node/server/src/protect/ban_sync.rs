@@ -1,8 +1,9 @@
-//! The task that keeps the bans: takes what the shield and operators say, merges what other nodes
-//! say, and tells them everything it knows, so that a node that restarts gets it back.
+//! The task that maintains the ban list. It takes bans from the per-source rate limiter and from
+//! operators, merges those of other nodes, and gossips the whole list so that a restarted node
+//! recovers it.
 //!
-//! Each ban is logged by every node when it learns of it: the line is what fail2ban's filter
-//! (`deploy/fail2ban/holdline.conf`) reads, and its form is tested.
+//! Every node logs each ban when it learns of it. The fail2ban filter
+//! (`deploy/fail2ban/holdline.conf`) matches that line, so its format is tested.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,30 +18,24 @@ use tokio_util::sync::CancellationToken;
 
 use super::Protection;
 
-/// What the keeper is told.
+/// An input to the ban task.
 #[derive(Debug)]
 pub(crate) enum BanEvent {
-    /// A shield has had enough of a source.
+    /// A source has exceeded its rate limit often enough to be banned.
     Offender {
-        /// Which.
         source: IpAddr,
-        /// Of what.
         cause: SourceLimitCause,
     },
-    /// An operator bans a block.
+    /// An operator bans a CIDR prefix.
     Add {
-        /// Which, until when, from what.
         block: Cidr,
         until: Millis,
         scope: BanScope,
-        /// Where the outcome goes.
         reply: oneshot::Sender<Result<Ban, BanError>>,
     },
     /// An operator lifts a ban.
     Remove {
-        /// Which.
         block: Cidr,
-        /// Where the outcome goes.
         reply: oneshot::Sender<Result<(), BanError>>,
     },
 }
@@ -57,7 +52,7 @@ pub(crate) async fn run(
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut count = 0_u64;
-    // Whom the configuration trusts is never banned: not at the start, and not in the moment after a change.
+    // A trusted source must never be banned, so the allow list is refreshed before every change.
     let mut known = None;
     let mut follow_config = |bans: &mut Bans| {
         let allow = protection.allow.load_full();
@@ -92,7 +87,7 @@ pub(crate) async fn run(
 fn handle(protection: &Protection, bans: &mut Bans, event: BanEvent) -> bool {
     let now = protection.clock.now();
     match event {
-        // Its guesses may come in another's name, as many as he likes: one line in the log is enough.
+        // An attacker can keep offending after the ban, and one log line is enough.
         BanEvent::Offender { source, .. } if bans.find(now, source).is_some() => false,
         BanEvent::Offender { source, cause } => {
             let block = Cidr::around(source, 64);
@@ -118,7 +113,7 @@ fn handle(protection: &Protection, bans: &mut Bans, event: BanEvent) -> bool {
                 log(block.network(), &ban, now);
                 holdline_metrics::bans_created_total("operator").increment(1);
             }
-            // Whoever asked may have gone; the ban stays.
+            // The ban stands even if the client has disconnected.
             let _or_gone = reply.send(outcome);
             done
         }
@@ -145,7 +140,7 @@ const fn ban(
     Ban { block, until, at, by: protection.me, reason, scope, lifted: false }
 }
 
-/// Takes what others say; whether anything was new.
+/// Merges the bans that other nodes have gossiped. Returns whether anything changed.
 pub(super) fn merge(protection: &Protection, bans: &mut Bans, gossiped: &NodeTexts) -> bool {
     let now = protection.clock.now();
     let mut changed = false;
@@ -172,7 +167,7 @@ fn read(line: &str) -> Option<Ban> {
     Ban::from_text(block.parse().ok()?, rest)
 }
 
-/// The line that fail2ban's filter reads. `source` is an address, never a block.
+/// Logs the line that the fail2ban filter matches. `source` is an address, never a prefix.
 pub(super) fn log(source: IpAddr, ban: &Ban, now: Millis) {
     let for_s = ban.until.since(now) / 1000;
     let (block, by, reason) = (ban.block, ban.by, ban.reason);
@@ -188,7 +183,8 @@ fn publish(protection: &Protection, bans: &Bans, broadcast: &GossipBroadcast) {
     }
 }
 
-/// All bans, in as many texts as there are topics; what has no room is told when there is.
+/// Encodes the bans as one text per gossip topic. Bans that do not fit are published once there is
+/// space.
 pub(super) fn texts(bans: &Bans) -> Vec<String> {
     let mut texts = vec![String::new(); TOPICS.len()];
     let mut at = 0;
@@ -219,14 +215,14 @@ fn publish_tops(protection: &Protection, broadcast: &GossipBroadcast) {
     }
 }
 
-/// Where bans are told.
+/// The gossip topics that carry bans.
 const TOPICS: [&str; 3] = ["bans/0", "bans/1", "bans/2"];
 
-/// How often expiry is looked at; bans that are over do not count meanwhile.
+/// How often expired bans are removed. An expired ban has no effect in the meantime.
 const TICK: Duration = Duration::from_secs(1);
 
-/// Heavy hitters are told once in so many ticks.
+/// The number of ticks between publications of the top talkers.
 const TOPS_EVERY: u64 = 5;
 
-/// Names the log lines about bans, whatever module they come from.
+/// The log target of all lines about bans.
 pub(crate) const LOG_TARGET: &str = "holdline::ban";

@@ -1,12 +1,13 @@
-//! Guards against a full disk: warns, then admits no calls, and keeps a reserve for those that are up.
+//! Guards against a full disk: warns first, then rejects new calls, and keeps a reserve for active
+//! calls.
 //!
-//! The leader hears of it by gossip, and moves the node's slots to nodes that have room, as in a drain: new calls are
-//! refused only where no disk has any.
+//! The leader learns of a full disk by gossip and drains the node's slots to nodes with free space.
+//! New calls are therefore rejected only if every disk is full.
 //!
-//! A log that cannot be written stops the node; before that, it is better that nothing new begins.
-//! Calls that are up end, and their CDRs are written: from the room between the watermark and the
-//! end, and then from the reserve, which is given back when little else is left. When there is room
-//! again, all of it is undone.
+//! A node stops when it cannot write its log, so it stops accepting calls well before that. Active
+//! calls can still end and write their CDRs, using the space above the watermark and then the
+//! reserve file, which is deleted when little else is left. All of this is reversed when space is
+//! freed.
 
 use std::io;
 use std::sync::Arc;
@@ -21,21 +22,21 @@ use tracing::{error, info, warn};
 
 use super::Protection;
 
-/// How full the disk is.
+/// The fill level of the data disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DiskFill {
-    /// There is room.
+    /// There is enough free space.
     #[default]
     Enough,
-    /// Somebody should look.
+    /// Usage is above the warning watermark.
     Warn,
-    /// Nothing new begins.
+    /// New calls are rejected.
     Protect,
-    /// The reserve is given back, so that what is up can end.
+    /// The reserve is released so that active calls can end.
     Last,
 }
 
-/// The guard of one disk.
+/// Monitors the data disk.
 #[derive(Clone, Debug)]
 pub(crate) struct DiskGuard {
     pub(crate) space: Space,
@@ -43,7 +44,8 @@ pub(crate) struct DiskGuard {
 }
 
 impl DiskGuard {
-    /// Looks at the disk until `stop` is cancelled, and closes and opens the gate for new calls.
+    /// Checks the disk until `stop` is cancelled, and closes or opens the admission gate
+    /// accordingly.
     pub(crate) fn start(
         self,
         protection: Arc<Protection>,
@@ -78,7 +80,7 @@ impl DiskGuard {
                 Ok(Err(error)) => {
                     warn!(event = "disk.check_failed", %error, "cannot determine the free disk space")
                 }
-                // Only while the node ends.
+                // The node is stopping.
                 Err(_) => return,
             }
             tokio::select! {
@@ -88,7 +90,7 @@ impl DiskGuard {
         }
     }
 
-    /// Judges, and takes or gives back the reserve. Blocks on the disk.
+    /// Determines the fill level, and creates or releases the reserve. Blocks on the disk.
     fn check(&self, before: DiskFill) -> io::Result<(DiskFill, DiskUsage)> {
         let usage = self.space.usage()?;
         let has = self.space.has_reserve();
@@ -96,7 +98,7 @@ impl DiskGuard {
         if now == DiskFill::Last && has {
             self.space.release_reserve()?;
         } else if now < DiskFill::Protect && !has && self.marks.reserve_bytes > 0 {
-            // It is tried again: somebody else may just have taken the room.
+            // Another process may just have used the space. The next check retries.
             if let Err(error) = self.space.take_reserve(self.marks.reserve_bytes) {
                 if before < DiskFill::Warn {
                     warn!(
@@ -111,8 +113,8 @@ impl DiskGuard {
     }
 }
 
-/// Judges; a level is left only when the fill is clearly below it. A reserve that is not taken
-/// counts as used, because it is going to be.
+/// Returns the fill level, with hysteresis. A reserve that does not exist yet counts as used space,
+/// because it is about to be created.
 fn classify(before: DiskFill, usage: DiskUsage, has_reserve: bool, marks: &Watermarks) -> DiskFill {
     let owed = if has_reserve { 0 } else { marks.reserve_bytes };
     let used = usage.with(owed).used_percent();
@@ -140,7 +142,7 @@ fn classify(before: DiskFill, usage: DiskUsage, has_reserve: bool, marks: &Water
 }
 
 fn export_metrics(now: DiskFill, usage: DiskUsage) {
-    #[expect(clippy::cast_precision_loss, reason = "a gauge of percents")]
+    #[expect(clippy::cast_precision_loss, reason = "a percentage is exact as a float")]
     holdline_metrics::disk_used_ratio().set(usage.used_percent() as f64 / 100.0);
     let protects = if now >= DiskFill::Protect { 1.0 } else { 0.0 };
     holdline_metrics::disk_protection_active().set(protects);
@@ -176,7 +178,7 @@ fn log_change(now: DiskFill, usage: DiskUsage) {
     }
 }
 
-/// How far below a level the fill must be to leave it, in percent.
+/// How far usage must fall below a watermark to leave its level, in percentage points.
 const HYSTERESIS: u64 = 2;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -194,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn warns_then_protects_and_leaves_a_level_only_clearly_below_it() {
+    fn warns_then_rejects_with_hysteresis() {
         for (before, used, expected) in [
             (DiskFill::Enough, 79, DiskFill::Enough),
             (DiskFill::Enough, 80, DiskFill::Warn),
@@ -210,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reserve_is_kept_released_until_there_is_room_for_twice_of_it() {
+    fn the_reserve_stays_released_until_twice_its_size_is_free() {
         let usage = |free_bytes| DiskUsage { used_bytes: 100_000 - free_bytes, free_bytes };
         assert_eq!(classify(DiskFill::Protect, usage(501), true, &MARKS), DiskFill::Protect);
         assert_eq!(classify(DiskFill::Protect, usage(500), true, &MARKS), DiskFill::Last);
@@ -219,26 +221,26 @@ mod tests {
     }
 
     #[test]
-    fn a_reserve_that_is_to_be_taken_again_counts_as_used() {
+    fn a_missing_reserve_counts_as_used_space() {
         let marks = Watermarks { reserve_bytes: 5_000, ..MARKS };
         let usage = DiskUsage { used_bytes: 86_000, free_bytes: 14_000 };
         assert_eq!(
             classify(DiskFill::Protect, usage, false, &marks),
             DiskFill::Protect,
-            "it would be 91 %"
+            "usage would be 91 %"
         );
         assert_eq!(classify(DiskFill::Protect, usage, true, &marks), DiskFill::Warn);
     }
 
     #[test]
-    fn a_hundred_percent_never_protects() {
+    fn a_watermark_of_100_percent_never_rejects_calls() {
         let marks = Watermarks { reject_percent: 100, ..MARKS };
         let full = DiskUsage { used_bytes: 100_000, free_bytes: 0 };
         assert_eq!(classify(DiskFill::Enough, full, true, &marks), DiskFill::Warn);
     }
 
     #[test]
-    fn the_reserve_is_taken_when_there_is_room_and_given_back_when_there_is_none() {
+    fn creates_the_reserve_when_there_is_space_and_releases_it_when_there_is_none() {
         let directory = tempfile::TempDir::new().unwrap();
         let identity = holdline_storage::DataDirIdentity {
             cluster: "test".to_owned(),
@@ -250,7 +252,7 @@ mod tests {
         let guard = DiskGuard { space: space.clone(), marks };
         let (fill, _) = guard.check(DiskFill::Enough).unwrap();
         assert_eq!((fill, space.has_reserve()), (DiskFill::Enough, true));
-        // As on a disk with hardly anything left.
+        // A huge reserve simulates a nearly full disk.
         let marks = Watermarks { reserve_bytes: 1 << 60, ..marks };
         let (fill, _) = DiskGuard { space: space.clone(), marks }.check(fill).unwrap();
         assert_eq!((fill, space.has_reserve()), (DiskFill::Last, false));

@@ -1,10 +1,12 @@
-//! Emergency calls: which of them pass the shield, bans, overload control and the limits.
+//! The emergency bypass: which emergency calls are exempt from per-source rate limits, bans,
+//! overload control and call limits.
 //!
-//! Those of whoever could place them, and so many: of each source and of all together. What is beyond is a call like
-//! any other.
+//! Only calls from trunks and registered users are exempt, up to a rate per source and a total
+//! rate. Calls above those rates are treated like any other call.
 //!
-//! Everybody can write the number of emergency, a user's name and that user's address into a datagram. So who does not
-//! prove to be there takes none of these places: he is asked for a password, and gets no further.
+//! An attacker can forge a datagram with an emergency number, a user's name and that user's
+//! address. A request from an unverified source therefore does not count against these rates. It
+//! only receives a digest challenge.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -15,15 +17,15 @@ use holdline_sip::message::Uri;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
 
-/// Who is registered.
+/// Looks up where users are registered.
 pub(crate) trait RegisteredSources: fmt::Debug + Send + Sync {
-    /// Whether a user has a device at a source address.
+    /// Returns whether `user` has a live binding at `source`.
     fn is_at(&self, now: Millis, user: &Aor, source: IpAddr) -> bool;
 }
 
 impl RegisteredSources for StateReader {
     fn is_at(&self, now: Millis, user: &Aor, source: IpAddr) -> bool {
-        // What cannot be read is not known.
+        // A read error counts as not registered.
         let known = self.location(user).ok().flatten();
         known.is_some_and(|known| {
             known.live(now).any(|binding| binding.flow.peer.ip().to_canonical() == source)
@@ -32,7 +34,7 @@ impl RegisteredSources for StateReader {
 }
 
 impl dyn RegisteredSources {
-    /// Whether the user that a URI names is registered at a source address.
+    /// Returns whether the user named by the URI `from` is registered at `source`.
     pub(super) fn is_registered(&self, now: Millis, from: &str, source: IpAddr) -> bool {
         let uri = Uri::parse(from).ok().filter(Uri::is_sip);
         let user = uri.and_then(|uri| Aor::new(uri.user?, uri.host).ok());
@@ -40,10 +42,10 @@ impl dyn RegisteredSources {
     }
 }
 
-/// How many emergency calls pass, of each source and of all.
+/// Limits the rate of emergency calls, per source and in total.
 #[derive(Debug)]
 pub(crate) struct EmergencyLimiter {
-    /// By source; what all have taken, and may.
+    /// The per-source limiter, the total meter and the total rate.
     taken: Mutex<(SourceLimiter, Meter, MeterRate)>,
 }
 
@@ -64,9 +66,8 @@ impl EmergencyLimiter {
         *self.taken.lock() = other;
     }
 
-    /// Takes one, if there is one left for its source and for all.
+    /// Counts one call. Returns false if it exceeds the per-source or total rate.
     pub(super) fn take(&self, now_ns: u64, source: IpAddr) -> bool {
-        // A panic in between would abort the process.
         let mut taken = self.taken.lock();
         let (each, all, rate) = &mut *taken;
         each.datagram(now_ns, source, Traffic::Other) == SourceVerdict::Pass
@@ -74,5 +75,5 @@ impl EmergencyLimiter {
     }
 }
 
-/// Sources of emergency calls that are remembered.
+/// The maximum number of sources tracked.
 const SOURCES: usize = 4_096;

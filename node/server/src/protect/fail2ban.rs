@@ -1,4 +1,4 @@
-//! The filter in `deploy/fail2ban` against the lines that a node logs.
+//! Tests the filter in `deploy/fail2ban` against real log lines.
 
 use std::io::{self, Write};
 use std::net::IpAddr;
@@ -28,7 +28,7 @@ impl Write for LogLines {
     }
 }
 
-/// The filter's expressions, with what fail2ban puts in for its words.
+/// Returns the filter's regular expressions with fail2ban's placeholders expanded.
 fn expressions() -> Vec<Regex> {
     let value = |key: &str| {
         let line = FILTER.lines().find_map(|line| line.strip_prefix(key)?.trim().strip_prefix('='));
@@ -41,9 +41,9 @@ fn expressions() -> Vec<Regex> {
         .map(|line| line.trim_start_matches("failregex ="));
     lines
         .map(|line| {
-            // Rust's expressions know no look-ahead: that part is tested by its own rule below.
+            // The regex crate has no look-ahead, so `found` implements that part.
             let (head, ahead) =
-                line.trim().rsplit_once("(?!operator)").expect("operators' bans are left out");
+                line.trim().rsplit_once("(?!operator)").expect("the filter excludes operator bans");
             assert_eq!(ahead, "");
             let head = head.replace("%(_text)s", &text).replace("%(_json)s", &json);
             Regex::new(&head.replace("<HOST>", r"(?P<host>[0-9A-Fa-f:.]+)")).unwrap()
@@ -51,7 +51,7 @@ fn expressions() -> Vec<Regex> {
         .collect()
 }
 
-/// What fail2ban would ban, by one line.
+/// Returns the address that fail2ban would ban for a log line.
 fn found(line: &str) -> Option<IpAddr> {
     expressions().iter().find_map(|expression| {
         let found = expression.captures(line)?;
@@ -85,19 +85,19 @@ fn logged(json: bool, source: &str, reason: BanReason) -> String {
 }
 
 #[test]
-fn the_filter_finds_the_source_in_both_formats_of_the_log() {
+fn the_filter_finds_the_source_in_both_log_formats() {
     for source in ["198.51.100.7", "2001:db8:1:2::7"] {
         for json in [false, true] {
             let line = logged(json, source, BanReason::RateLimit(SourceLimitCause::AuthFailures));
             assert_eq!(found(&line), Some(source.parse().unwrap()), "{line}");
             let line = logged(json, source, BanReason::Operator);
-            assert_eq!(found(&line), None, "an operator's ban may be for another reason: {line}");
+            assert_eq!(found(&line), None, "an operator's ban must not match: {line}");
         }
     }
 }
 
 #[test]
-fn the_filter_leaves_other_lines_alone() {
+fn the_filter_ignores_other_lines() {
     for line in [
         "2026-11-25T17:00:00.0Z  INFO holdline::ban: ban lifted block=198.51.100.7/32",
         "2026-11-25T17:00:00.0Z  WARN holdline::sip: banned source=198.51.100.7 reason=packets",

@@ -1,22 +1,22 @@
-//! What this node does by itself against noisy neighbours and overload, around the pure parts of
-//! `holdline_guard`. Nothing here is replicated, and nothing here decides about a call that is up.
+//! Local protection against abusive sources and overload, built on the sans-IO types of
+//! `holdline_guard`. None of it goes through Raft, and none of it ends an active call.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
-//! | `screen` | what the dispatcher asks for each datagram, before it is parsed: bans and the shield |
-//! | `shields` | limits by source, apart for sources that are proved |
-//! | `peek` | what a datagram is, without parsing it where that can be avoided |
-//! | `help` | which emergency calls pass all of it |
-//! | `ban_sync` | the task that keeps the bans, merges those of other nodes, and tells them ours |
-//! | `tops` | heavy hitters here, and what other nodes tell of theirs |
-//! | `pressure` | the delays of this node's queues and commits |
-//! | `allowances` | leased tokens, for what rides on no admission |
-//! | `token_leases` | the task that leases them |
-//! | `disk` | the task that guards against a full disk |
-//! | `pace` | the task that turns delays into the pace of new calls |
+//! | `screen` | applies bans and per-source rate limits to each message before parsing |
+//! | `source_limiters` | separate rate limits for verified and unverified sources |
+//! | `peek` | classifies a message, if possible without parsing it |
+//! | `emergency` | the emergency bypass |
+//! | `ban_sync` | maintains the ban list and shares it by gossip |
+//! | `tops` | top talkers, local and cluster-wide |
+//! | `pressure` | measures queue and commit delays |
+//! | `allowances` | leased rate-limit tokens for requests that are not calls |
+//! | `token_leases` | the task that leases those tokens |
+//! | `disk` | guards against a full disk |
+//! | `overload` | converts delays into a CPS limit for new calls |
 //!
-//! Invariant: requests within a dialog, answers to our requests and emergency calls of whoever could place them
-//! pass all of it, up to the ceilings that keep the node alive for the others'.
+//! Invariant: in-dialog requests, responses to our requests, and emergency calls from known callers
+//! are exempt from all of this, up to ceilings that keep the node available.
 
 pub(crate) mod allowances;
 pub(crate) mod ban_sync;
@@ -60,7 +60,7 @@ use tops::TopTalkers;
 
 use crate::clock::Clock;
 
-/// The protection of this node. Shared by the dispatcher, the shards and the admin API.
+/// This node's protection state, shared by the dispatcher, the shards and the admin API.
 #[derive(Debug)]
 pub(crate) struct Protection {
     pub(crate) me: NodeId,
@@ -69,35 +69,36 @@ pub(crate) struct Protection {
     seed: u64,
     /// Locked once per batch of datagrams.
     source_limiters: Mutex<Option<SourceLimiters>>,
-    /// Tells who has heard a challenge.
+    /// Verifies that a sender has received one of our digest challenges.
     nonces: NonceKey,
-    /// Sources that are neither limited by the shield nor banned.
+    /// Sources that are never rate-limited or banned.
     pub(crate) allow: ArcSwap<CidrSet>,
     pub(crate) bans: ArcSwap<Bans>,
     pub(crate) emergency: ArcSwap<EmergencyNumbers>,
-    /// Emergency calls that bans and the shield let pass, overload control, the limits.
+    /// The emergency rates for bypassing, in order: the screen, overload control and call limits.
     emergency_bypass: [EmergencyLimiter; 3],
-    /// Those that are refused otherwise, and were read to see whose they are.
+    /// Limits how many otherwise dropped emergency calls are parsed to identify the caller.
     inspections: Mutex<Meter>,
-    /// Those of them that are a registered user's, but prove nothing, and so are answered with a challenge.
+    /// Limits emergency calls that claim to be from a registered user but are unverified, and so
+    /// only receive a challenge.
     challenged: EmergencyLimiter,
     registered: OnceLock<Box<dyn RegisteredSources>>,
-    /// Tells the tokens of calls from forged ones, once this node knows it.
+    /// Verifies call identifiers. Unset until this node has learned the key.
     pub(crate) identifier_key: OnceLock<IdentifierKey>,
-    /// Messages that the screen has dropped.
+    /// The number of messages that the screen has dropped.
     pub(crate) dropped: AtomicU64,
     pub(crate) tops: TopTalkers,
     pub(crate) gate: AdmissionGate,
     pub(crate) allowances: Allowances,
     pub(crate) pressure: Pressure,
-    /// What the gate does, and why.
+    /// The overload state and the delays that caused it.
     overload: Mutex<(OverloadState, MinDelays)>,
     ban_events: mpsc::Sender<BanEvent>,
 }
 
 impl Protection {
-    /// Makes it; what the keeper of bans is told comes out of the queue. `shards` is how many
-    /// queues there are besides the dispatcher's.
+    /// Returns the protection state and the receiver for the ban task. `shards` is the number of
+    /// queues besides the dispatcher's.
     pub(crate) fn new(
         me: NodeId,
         clock: Clock,
@@ -135,8 +136,9 @@ impl Protection {
         (Arc::new(this), receiver)
     }
 
-    /// A new call asks to be let in; what its 503 is to say if it is not. `is_known`: whether its caller is a trunk, or
-    /// a user who is registered there; passwords are not looked at yet.
+    /// Passes a new call through overload control. The error carries the Retry-After for its 503.
+    /// `is_known` returns whether the caller is a trunk or a user registered at `source`;
+    /// credentials are checked later.
     pub(crate) fn enter(
         &self,
         request_uri: &str,
@@ -154,10 +156,10 @@ impl Protection {
         entered
     }
 
-    /// Takes the emergency numbers and the classes of the limits in force.
+    /// Loads the emergency numbers and the classes of the active limits.
     ///
     /// # Errors
-    /// If the state cannot be read; what is known so far goes on.
+    /// Fails if the state cannot be read. The previous values then remain active.
     pub(crate) fn follow_limits(&self, state: &StateReader) -> Result<(), StateError> {
         let numbers = state.limits(|table| {
             self.allowances.follow(table);
@@ -168,7 +170,8 @@ impl Protection {
         Ok(())
     }
 
-    /// Goes by this from now on; `trusted` are neither limited nor banned. Meters whose rates change begin anew.
+    /// Applies new settings. `trusted` sources are never limited or banned. Limiters whose rates
+    /// change are reset.
     pub(crate) fn configure(&self, config: &ProtectionConfig, trusted: &[Cidr]) {
         self.allow.store(Arc::new(trusted.iter().copied().collect()));
         self.gate.set_retry_after(config.retry_after_s, config.retry_after_s);
@@ -187,24 +190,23 @@ impl Protection {
         }
     }
 
-    /// Whether a dialled URI is one of the emergency numbers.
+    /// Returns whether a Request-URI is an emergency number.
     pub(crate) fn is_emergency(&self, request_uri: &str) -> bool {
         self.emergency.load().matches(request_uri)
     }
 
-    /// Whether a user is registered where it calls from.
+    /// Returns whether the user in `from` is registered at `source`.
     pub(crate) fn is_registered(&self, from: &str, source: IpAddr) -> bool {
         let registered = self.registered.get();
         registered.is_some_and(|known| known.is_registered(self.clock.now(), from, source))
     }
 
-    /// Whether one more emergency call may be read, to see whose it is.
+    /// Returns whether another emergency call may be parsed to identify its caller.
     fn may_inspect(&self, now_ns: u64) -> bool {
         self.inspections.lock().take(now_ns, INSPECTION_RATE)
     }
 
-    /// Whoever heard a challenge at `source` has answered it with wrong credentials. For whoever checks
-    /// them.
+    /// Records that a verified `source` responded to a challenge with wrong credentials.
     pub(crate) fn auth_failed(&self, source: IpAddr) {
         holdline_metrics::auth_failures_total().increment(1);
         if self.allow.load().contains(source) {
@@ -217,12 +219,12 @@ impl Protection {
         }
     }
 
-    /// How many sources the shield remembers, and how many it could.
+    /// Returns the number of sources that the rate limiters track, and their capacity.
     pub(crate) fn sources(&self) -> (usize, usize) {
         self.source_limiters.lock().as_ref().map_or((0, 0), SourceLimiters::sources)
     }
 
-    /// What the gate does, and the delays by which that was decided.
+    /// Returns the overload state and the delays that caused it.
     pub(crate) fn overload(&self) -> (OverloadState, MinDelays) {
         *self.overload.lock()
     }
@@ -231,7 +233,8 @@ impl Protection {
         *self.overload.lock() = (state, load);
     }
 
-    /// Tells the keeper; an offender that finds no room will offend again.
+    /// Queues an event for the ban task. Dropping an offender is harmless, because it will offend
+    /// again.
     pub(crate) fn submit(&self, event: BanEvent) {
         if self.ban_events.try_send(event).is_err() {
             holdline_metrics::bans_dropped_total("queue_full").increment(1);
@@ -239,19 +242,21 @@ impl Protection {
     }
 }
 
-/// Bans at the same time, in the whole cluster: as many as gossip can carry.
+/// The maximum number of bans in the cluster, limited by what gossip can carry.
 pub(crate) const MAX_BANS: usize = 128;
 
-/// Emergency calls that are read although nothing else of their source is: some hundredths of a processor.
+/// The rate at which otherwise dropped emergency calls are parsed. It costs a few percent of one
+/// CPU core.
 const INSPECTION_RATE: MeterRate = MeterRate::new(10_000, 2_000);
 
-/// Challenges to one source, and to all: as many as others get, since they go to whoever is named as the sender.
+/// The rates of challenges to unverified emergency calls, per source and in total. They match the
+/// ordinary limits, because a challenge goes to an address that may be forged.
 const CHALLENGE_RATES: (MeterRate, MeterRate) = (MeterRate::new(200, 600), MeterRate::new(2_000, 4_000));
 
-/// What the keeper may have to look at.
+/// The capacity of the ban task's queue.
 const BAN_EVENT_QUEUE: usize = 1024;
 
-/// The engine asks when it chooses the trunks of a call.
+/// The call engine uses this when it routes a call.
 impl holdline_call::Emergency for Protection {
     fn matches(&self, request_uri: &str) -> bool {
         self.is_emergency(request_uri)

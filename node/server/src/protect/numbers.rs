@@ -1,5 +1,5 @@
-//! The emergency numbers of the replicated limits, in the node's own protection: with a real state,
-//! without sockets.
+//! Tests that the node's protection follows the replicated emergency numbers, using a real state
+//! store and no sockets.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::*;
 
 const GROUP: GroupId = GroupId(0);
 
-/// The state of a node.
+/// The replicated state of one node.
 struct TestNode {
     _directory: TempDir,
     snapshots: SnapshotStore,
@@ -29,7 +29,7 @@ impl TestNode {
         Self { _directory: directory, snapshots, state }
     }
 
-    /// An operator's change of the limits, applied; what follows from it.
+    /// Applies a change of the emergency numbers and returns the resulting actions.
     fn set(&self, expected: u64, emergency: &[&str]) -> Vec<Action> {
         let emergency = emergency.iter().map(|number| (*number).to_owned()).collect();
         let limits = LimitConfig { emergency, ..LimitConfig::default() };
@@ -43,7 +43,7 @@ impl TestNode {
         actions
     }
 
-    /// Has this node's state replaced by a snapshot of another's.
+    /// Replaces this node's state with a snapshot of another node's.
     fn install(&self, other: &Self) {
         let built = other.state.build_snapshot(&other.snapshots).unwrap();
         let mut receiver = self.snapshots.receive(GROUP).unwrap();
@@ -56,7 +56,8 @@ impl TestNode {
     }
 }
 
-/// A shield that lets one request of a source through, and a gate that is as good as shut.
+/// Returns a protection with a ban, a limit of one request per source, and an almost closed
+/// admission gate.
 fn strict() -> Arc<Protection> {
     let limiter = SourceLimitOptions {
         transactions: Some(MeterRate::new(1, 1)),
@@ -114,7 +115,7 @@ fn enter(protection: &Protection, number: &str) -> bool {
     protection.enter(&format!("sip:{number}@h"), [192, 0, 2, 9].into(), || true).is_ok()
 }
 
-/// Everybody is registered everywhere.
+/// Treats every user as registered at every address.
 #[derive(Debug)]
 struct AllRegistered;
 
@@ -124,10 +125,11 @@ impl emergency::RegisteredSources for AllRegistered {
     }
 }
 
-/// Which of the numbers pass: the shield, a ban, and overload control, which must agree.
+/// Returns the numbers that bypass the rate limiter, a ban and overload control, and asserts that
+/// the three agree.
 fn passing(protection: &Protection) -> Vec<&'static str> {
     let passes_all = |number: &&str| {
-        // What a source, and the gate, may have at once is used up.
+        // Exhaust the burst allowance of the source and of the gate.
         for _ in 0..10 {
             let _used_up = (passes(protection, "0"), enter(protection, "0"));
         }
@@ -141,7 +143,7 @@ fn passing(protection: &Protection) -> Vec<&'static str> {
 }
 
 #[test]
-fn the_emergency_numbers_of_the_limits_pass_shield_bans_and_overload_control() {
+fn emergency_numbers_bypass_source_limits_bans_and_overload_control() {
     let (node, protection) = (TestNode::new(), strict());
     let follow = || protection.follow_limits(&node.state.reader()).unwrap();
     follow();
@@ -151,14 +153,14 @@ fn the_emergency_numbers_of_the_limits_pass_shield_bans_and_overload_control() {
     assert_eq!(passing(&protection), ["112", "911", "9112"]);
     assert_eq!(node.set(1, &["110"]), [Action::LimitsChanged(2)]);
     follow();
-    assert_eq!(passing(&protection), ["110"], "those of before are none any more");
+    assert_eq!(passing(&protection), ["110"], "the previous numbers are no longer exempt");
     let restarted = strict();
     restarted.follow_limits(&node.state.reader()).unwrap();
-    assert_eq!(passing(&restarted), ["110"], "known from the state at the start");
+    assert_eq!(passing(&restarted), ["110"], "loaded from the state at startup");
 }
 
 #[test]
-fn emergency_numbers_are_those_of_the_snapshot_that_replaced_the_state() {
+fn emergency_numbers_follow_an_installed_snapshot() {
     let (behind, ahead, protection) = (TestNode::new(), TestNode::new(), strict());
     behind.set(0, &["110"]);
     ahead.set(0, &["112"]);

@@ -1,5 +1,5 @@
-//! Turns delays into the pace of new calls: once an interval, the controller is told the least
-//! delays, and sets the gate.
+//! The overload control task. Once per interval it passes the minimum delays to the controller and
+//! applies the resulting CPS limit to the admission gate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub(crate) async fn run(protection: Arc<Protection>, ports: Ports, stop: Cancell
     }
 }
 
-/// For as long as these options are in force; then the gate is open.
+/// Runs the controller until its options change, then opens the gate.
 async fn control(
     protection: &Protection,
     ports: &Ports,
@@ -31,7 +31,7 @@ async fn control(
     stop: &CancellationToken,
 ) {
     let mut control = OverloadController::new(options);
-    // What was before says nothing of the first interval.
+    // Discard earlier measurements, which do not describe the first interval.
     load(protection, ports.kernel_queues(), 0);
     control.interval(
         protection.clock.elapsed_ns(),
@@ -59,7 +59,7 @@ async fn control(
     apply(protection, MinDelays::default(), control.state(), OverloadState::Open);
 }
 
-/// What this interval was like.
+/// Returns and resets the delays of this interval.
 fn load(protection: &Protection, kernel: KernelQueues, lag_ns: u64) -> MinDelays {
     let own = protection.pressure.take();
     let wait_ns = u64::try_from(kernel.least_wait.as_nanos()).unwrap_or(u64::MAX);
@@ -108,9 +108,9 @@ fn float(count: u64) -> f64 {
     f64::from(u32::try_from(count).unwrap_or(u32::MAX))
 }
 
-/// How often the lateness of a timer is looked at, and how often per interval.
+/// The period of the timer whose lag is measured. An interval has `TICKS` periods.
 const TICK: Duration = Duration::from_millis(20);
 const TICKS: usize = 5;
 
-/// How often it is looked whether overload control was switched on.
+/// How often to check whether overload control has been enabled.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

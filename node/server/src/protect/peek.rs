@@ -1,4 +1,4 @@
-//! What a datagram is, without parsing it where that can be avoided. PURE.
+//! Classifies a message, if possible without parsing it. Performs no I/O.
 
 use std::net::IpAddr;
 
@@ -10,7 +10,7 @@ use holdline_sip::message::Message;
 
 use crate::switch::destination::identifier_of;
 
-/// What a datagram is by its first bytes.
+/// Classifies a message by its first bytes.
 pub(super) fn traffic(bytes: &[u8]) -> Traffic {
     let is_request = !bytes.starts_with(b"SIP/2.0 ")
         && !bytes.starts_with(b"ACK ")
@@ -18,27 +18,27 @@ pub(super) fn traffic(bytes: &[u8]) -> Traffic {
     if is_request { Traffic::Request } else { Traffic::Other }
 }
 
-/// Whether a datagram is an emergency call, by the number.
+/// Returns whether a message is addressed to an emergency number.
 pub(super) fn is_emergency(bytes: &[u8], emergency: &EmergencyNumbers) -> bool {
     request_uri(bytes).is_some_and(|uri| emergency.matches(uri))
 }
 
-/// Whether a datagram belongs to a call that is up. Asked only about what would be refused; parses only what has a
-/// mark of ours in it.
+/// Returns whether a message belongs to one of our calls. Called only for messages that would be
+/// dropped, and parses only those that contain our marker.
 pub(super) fn is_in_dialog(bytes: &Bytes, key: Option<&IdentifierKey>) -> bool {
     has_marker(bytes)
         && Message::parse(bytes.clone()).is_ok_and(|message| has_call_identifier(&message, key))
 }
 
-/// Whether whoever sent a datagram has heard a challenge at this address. Asked only about what would be
-/// refused; parses only what has credentials in it.
+/// Returns whether a message responds to a challenge that we sent to `address`. Called only for
+/// messages that would be dropped, and parses only those that contain credentials.
 pub(super) fn was_heard_at(bytes: &Bytes, now: Millis, address: IpAddr, key: &NonceKey) -> bool {
     bytes.windows(CREDENTIALS.len()).any(|window| window.eq_ignore_ascii_case(CREDENTIALS))
         && Message::parse(bytes.clone())
             .is_ok_and(|message| key.verifies_source(now, address, &message))
 }
 
-/// The Request-URI of an INVITE and of what belongs to its transaction.
+/// Returns the Request-URI of an INVITE, CANCEL or ACK.
 fn request_uri(bytes: &[u8]) -> Option<&str> {
     let rest = [b"INVITE ".as_slice(), b"CANCEL ", b"ACK "]
         .into_iter()
@@ -47,12 +47,13 @@ fn request_uri(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(rest.get(..end)?).ok()
 }
 
-/// A tag, branch or Call-ID of ours begins so.
+/// Returns whether the bytes contain the prefix of our tags, branches and Call-IDs.
 fn has_marker(bytes: &[u8]) -> bool {
     bytes.windows(MARKER.len()).any(|window| window == MARKER)
 }
 
-/// Whether its token is one of a call's. Once there is a key, those without a seal are no proof any more.
+/// Returns whether a message carries a call identifier. Once the key is known, the identifier must
+/// have a valid signature.
 fn has_call_identifier(message: &Message, key: Option<&IdentifierKey>) -> bool {
     identifier_of(message).is_some_and(|token| {
         let is_signed = |key: &IdentifierKey| token.is_signed() && !key.is_forged(&token);
@@ -82,7 +83,7 @@ mod tests {
     const CALL: CallId = CallId { slot: SlotId(3), nonce: 0x1234_5678_9abc_def0 };
 
     #[test]
-    fn requests_are_told_from_the_rest_by_their_first_bytes() {
+    fn recognizes_requests_by_their_first_bytes() {
         for (bytes, traffic) in [
             (b"INVITE sip:a@b SIP/2.0\r\n".as_slice(), Traffic::Request),
             (b"OPTIONS sip:a@b SIP/2.0\r\n", Traffic::Request),
@@ -96,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_a_call_is_exempt() {
+    fn messages_of_our_calls_are_exempt() {
         let is_in_dialog = |bytes: &Bytes| is_in_dialog(bytes, None);
         let tokens = CallIdentifiers { call: CALL, signing_key: IdentifierKey::new([7; 16]).for_call(CALL) };
         let ours = format!("<sip:b@c>;tag={}", tokens.caller_tag());
@@ -113,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forged_token_is_no_way_around_a_ban() {
+    fn a_forged_call_identifier_does_not_bypass_a_ban() {
         let key = IdentifierKey::new([7; 16]);
         let passes = |signing_key| {
             let tokens = CallIdentifiers { call: CALL, signing_key };
@@ -127,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn emergency_calls_are_known_by_their_number() {
+    fn recognizes_emergency_calls_by_their_number() {
         let numbers = EmergencyNumbers::new(vec!["112".to_owned()]);
         for (method, uri, exempt) in [
             ("INVITE", "sip:112@b", true),

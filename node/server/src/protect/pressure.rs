@@ -1,33 +1,33 @@
-//! The delays of this node: how long what has come waits, and how long commits take. Kept as the
-//! least of each interval, because a queue that is empty now and then only evens out bursts.
+//! Measures this node's queue and commit delays. Only the minimum of each interval is kept, because
+//! a queue that sometimes empties is merely absorbing bursts.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use holdline_guard::MinDelays;
 
-/// All delays that are measured.
+/// The delay measurements of the current interval.
 #[derive(Debug)]
 pub(crate) struct Pressure {
-    /// Of the dispatcher and of each shard.
+    /// One entry for the dispatcher, then one per shard.
     queues: Vec<LeastDelay>,
     commits: LeastDelay,
-    /// Calls whose admission was decided.
+    /// The number of call admissions decided.
     admissions: AtomicU64,
-    /// Proposals for which there was no room.
+    /// The number of proposals that could not be submitted.
     unproposed: AtomicU64,
 }
 
-/// The least since it was asked last.
+/// The minimum delay since the last reading.
 #[derive(Debug)]
 struct LeastDelay(AtomicU64);
 
-/// Measures one queue by how it is emptied: what waits when a batch is taken has come, at the
-/// earliest, when the batch before was taken, or later if the queue was empty since.
+/// Estimates a queue's delay from how it is drained. An item in a batch arrived no earlier than the
+/// last time that the queue was empty.
 #[derive(Debug)]
 pub(crate) struct QueueWatch {
     queue: usize,
-    /// Since when the queue has not been seen empty.
+    /// When the queue was last seen empty, or `None` while its consumer is idle.
     since: Option<Instant>,
 }
 
@@ -41,32 +41,32 @@ impl Pressure {
         }
     }
 
-    /// Watches the dispatcher's queue.
+    /// Returns the watch for the dispatcher's queue.
     pub(crate) const fn dispatcher() -> QueueWatch {
         QueueWatch { queue: 0, since: None }
     }
 
-    /// Watches a shard's queue.
+    /// Returns the watch for a shard's queue.
     pub(crate) const fn shard(index: usize) -> QueueWatch {
         QueueWatch { queue: index + 1, since: None }
     }
 
-    /// A proposal was decided after so long.
+    /// Records the latency of a commit.
     pub(crate) fn committed(&self, after_ns: u64) {
         self.commits.note(after_ns);
     }
 
-    /// The admission of a call was decided.
+    /// Counts a decided call admission.
     pub(crate) fn admitted(&self) {
         self.admissions.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// There was no room for a proposal.
+    /// Counts a proposal that could not be submitted.
     pub(crate) fn unproposed(&self) {
         self.unproposed.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// What was since the last time, without the timer's lateness.
+    /// Returns and resets the measurements. Timer lag is not included.
     pub(super) fn take(&self) -> MinDelays {
         MinDelays {
             queue_ns: self.queues.iter().map(LeastDelay::take).max().unwrap_or(0),
@@ -85,17 +85,17 @@ impl Pressure {
 }
 
 impl QueueWatch {
-    /// A batch was taken from the queue now; `left` says whether something stayed behind.
+    /// Records that a batch was taken at `now`. `left` is whether items remain in the queue.
     pub(crate) fn taken(&mut self, pressure: &Pressure, now: Instant, left: bool) {
         let waited = self.since.map_or(0, |since| nanos(now, since));
         pressure.note(self.queue, waited);
-        // What was there has been taken: whatever comes now, comes after this moment.
+        // The queue is empty, so any later item arrives after `now`.
         if !left || self.since.is_none() {
             self.since = Some(now);
         }
     }
 
-    /// The queue was found empty, and is waited for.
+    /// Records that the queue is empty and its consumer is waiting.
     pub(crate) const fn idle(&mut self) {
         self.since = None;
     }
@@ -112,7 +112,7 @@ impl LeastDelay {
         self.0.fetch_min(value, Ordering::Relaxed);
     }
 
-    /// 0 if nothing was noted.
+    /// Returns and resets the minimum, which is 0 if nothing was recorded.
     fn take(&self) -> u64 {
         let least = self.0.swap(NONE, Ordering::Relaxed);
         if least == NONE { 0 } else { least }
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_queue_that_is_empty_now_and_then_has_no_delay() {
+    fn a_queue_that_sometimes_empties_has_no_delay() {
         let pressure = Pressure::new(1);
         let mut watch = Pressure::shard(0);
         let start = crate::clock::Clock::start().monotonic();
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_standing_queue_shows_the_least_wait_of_the_interval() {
+    fn a_standing_queue_reports_the_minimum_delay_of_the_interval() {
         let pressure = Pressure::new(1);
         let mut watch = Pressure::shard(0);
         let start = crate::clock::Clock::start().monotonic();
@@ -156,15 +156,15 @@ mod tests {
         watch.taken(&pressure, at(25), true);
         assert_eq!(pressure.take().queue_ns, 10_000_000);
         watch.taken(&pressure, at(40), true);
-        assert_eq!(pressure.take().queue_ns, 40_000_000, "it has been standing since");
+        assert_eq!(pressure.take().queue_ns, 40_000_000, "the queue has never emptied");
         watch.taken(&pressure, at(50), false);
         pressure.take();
         watch.taken(&pressure, at(75), false);
-        assert_eq!(pressure.take().queue_ns, 25_000_000, "a batch takes so long");
+        assert_eq!(pressure.take().queue_ns, 25_000_000, "the time to process one batch");
     }
 
     #[test]
-    fn the_worst_queue_counts_and_commits_are_apart() {
+    fn reports_the_slowest_queue_and_measures_commits_separately() {
         let pressure = Pressure::new(2);
         let start = crate::clock::Clock::start().monotonic();
         let (mut slow, mut fast) = (Pressure::shard(1), Pressure::dispatcher());

@@ -1,4 +1,4 @@
-//! What the dispatcher asks for each datagram from a socket, before it is parsed.
+//! Applies bans and per-source rate limits to each incoming message before it is parsed.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering;
@@ -17,7 +17,7 @@ use super::source_limiters::SourceLimiters;
 use super::tops::SourcesGuard;
 use super::{Protection, peek};
 
-/// The screen, for one batch of datagrams: time is read and locks are taken once.
+/// The screen for one batch of datagrams. It reads the time and takes its locks only once.
 pub(crate) struct DatagramScreen<'a> {
     protection: &'a Protection,
     now_ns: u64,
@@ -30,7 +30,7 @@ pub(crate) struct DatagramScreen<'a> {
 }
 
 impl Protection {
-    /// The screen for a batch. Hold it across no wait.
+    /// Returns the screen for a batch. Do not hold it across an `await`.
     pub(crate) fn screen(&self) -> DatagramScreen<'_> {
         DatagramScreen {
             protection: self,
@@ -46,12 +46,12 @@ impl Protection {
 }
 
 impl DatagramScreen<'_> {
-    /// Whether what came over a hop may go on. What may not is dropped and counted: nothing is answered,
-    /// because a refusal would cost more than it is worth.
+    /// Returns whether a message may proceed. Other messages are dropped and counted without a
+    /// response, which would cost too much under a flood.
     pub(crate) fn passes(&mut self, transport: Transport, peer: SocketAddr, bytes: &Bytes) -> bool {
         let source = peer.ip().to_canonical();
         self.sources.observe(self.now_ns, source);
-        // What a browser says is said by the page that is open in it, wherever the browser is.
+        // WebSocket traffic is controlled by a web page, so the browser's address earns no trust.
         if !matches!(transport, Transport::Ws | Transport::Wss) && self.allow.contains(source) {
             return true;
         }
@@ -77,14 +77,14 @@ impl DatagramScreen<'_> {
         if is_verified || !peek::was_heard_at(bytes, self.now, address, &self.protection.nonces) {
             return self.drop_message(cause.as_str());
         }
-        // Somebody else may send in its name: it has room of its own.
+        // An attacker may be spoofing this address, so verified traffic has its own limit.
         match self.limit_cause((address, true), peek::traffic(bytes)) {
             None => true,
             Some(cause) => self.drop_message(cause.as_str()),
         }
     }
 
-    /// Why the shield refuses something, if it does.
+    /// Counts a message against its source's rate limit. Returns the cause if it must be dropped.
     fn limit_cause(&mut self, source: ScreenedSource, traffic: Traffic) -> Option<SourceLimitCause> {
         match self.source_limiters.as_mut()?.check(self.now_ns, source, traffic) {
             SourceVerdict::Pass => None,
@@ -96,8 +96,9 @@ impl DatagramScreen<'_> {
         }
     }
 
-    /// Whether it is an emergency call of a user who is registered there; a trunk's are let through before. One that
-    /// proves nothing leads to a challenge alone, and takes nothing from those that answer theirs.
+    /// Returns whether a message is an emergency call from a user registered at its source. Trunks
+    /// were allowed earlier. An unverified call can only trigger a challenge, and does not use the
+    /// allowance of verified calls.
     fn is_emergency_call(&self, (source, is_verified): ScreenedSource, bytes: &Bytes) -> bool {
         let Self { protection, now_ns, now, .. } = self;
         if !peek::is_emergency(bytes, &self.emergency) || !protection.may_inspect(*now_ns) {
@@ -124,7 +125,7 @@ impl DatagramScreen<'_> {
         peek::is_in_dialog(bytes, self.protection.identifier_key.get())
     }
 
-    /// What is never limited has a ceiling of its own.
+    /// Counts exempt traffic against its own, higher ceiling.
     fn exempt(&mut self, source: ScreenedSource) -> bool {
         if self.limit_cause(source, Traffic::Exempt).is_some() {
             return self.drop_message(SourceLimitCause::Exempt.as_str());
@@ -134,5 +135,5 @@ impl DatagramScreen<'_> {
     }
 }
 
-/// An address, and whether it is proved that something comes from there.
+/// A source address, and whether it is verified.
 type ScreenedSource = (IpAddr, bool);

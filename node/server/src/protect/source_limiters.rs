@@ -1,16 +1,16 @@
-//! The shield twice: once for what says to come from a source, once for what does.
+//! Two per-source rate limiters: one for verified source addresses and one for unverified ones.
 //!
-//! Anybody can write any source into a datagram. A source is proved by a connection, because both sides have
-//! spoken over it, and by the answer to a challenge that was given to it. What is not proved is limited by
-//! itself and never leads to a ban; what is proved has limits of its own, whatever else comes in its name.
+//! The source address of a datagram can be forged. It is verified by a connection handshake, or by
+//! a response to a digest challenge that was sent to it. Unverified traffic is limited separately
+//! and never causes a ban, so spoofed traffic cannot use up the allowance of the real source.
 //!
-//! Invariant: no datagram has anybody banned, or limited who proves to be there, but one whose source is proved.
+//! Invariant: only verified traffic can get a source banned or limit its verified traffic.
 
 use std::net::IpAddr;
 
 use holdline_guard::{HashSeed, SourceLimiter, SourceLimitOptions, SourceVerdict, Traffic};
 
-/// See the module's page.
+/// The rate limiters for unverified and verified sources.
 #[derive(Debug)]
 pub(super) struct SourceLimiters {
     unverified: SourceLimiter,
@@ -23,7 +23,7 @@ impl SourceLimiters {
         Self { unverified: SourceLimiter::new(unverified, seed), verified: SourceLimiter::new(options, seed) }
     }
 
-    /// Something came from `source`, or says so.
+    /// Counts a message from `source`.
     pub(super) fn check(
         &mut self,
         now_ns: u64,
@@ -34,12 +34,12 @@ impl SourceLimiters {
         limiter.datagram(now_ns, source, traffic)
     }
 
-    /// Whoever heard a challenge at `source` has answered it with a wrong password.
+    /// Counts a wrong password from a verified `source`.
     pub(super) fn auth_failed(&mut self, now_ns: u64, source: IpAddr) -> SourceVerdict {
         self.verified.auth_failed(now_ns, source)
     }
 
-    /// How many sources are remembered, and how many could be.
+    /// Returns the number of tracked sources and the capacity.
     pub(super) fn sources(&self) -> (usize, usize) {
         let (unverified, verified) = (self.unverified.sources(), self.verified.sources());
         (unverified.0 + verified.0, unverified.1 + verified.1)

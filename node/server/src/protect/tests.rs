@@ -1,4 +1,4 @@
-//! The screen and the keeper together, without sockets.
+//! Tests of the screen together with the ban task, without sockets.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -42,7 +42,7 @@ fn protection() -> (Arc<Protection>, mpsc::Receiver<BanEvent>) {
     Protection::new(NodeId(1), Clock::start(), config(), 1, (key(), 7))
 }
 
-/// One user, who is registered at one address.
+/// One user who is registered at one address.
 #[derive(Debug)]
 struct At(&'static str, &'static str);
 
@@ -52,7 +52,7 @@ impl emergency::RegisteredSources for At {
     }
 }
 
-/// A running keeper.
+/// A running ban task.
 struct BanTask {
     protection: Arc<Protection>,
     tasks: TaskTracker,
@@ -80,7 +80,7 @@ impl BanTask {
         outcome.await.unwrap().map(drop)
     }
 
-    /// Whether the keeper has banned an address, once it has done all that it was told.
+    /// Returns whether an address is banned after the task has handled all queued events.
     async fn banned_by_now(&self, address: &str) -> bool {
         self.add("203.0.113.99", BanScope::New).await.unwrap();
         let address = address.parse().unwrap();
@@ -124,7 +124,7 @@ fn bye() -> Bytes {
     request("BYE", "sip:b@c", &format!("<sip:b@c>;tag={}", tokens.caller_tag()))
 }
 
-/// A request with credentials that answer a challenge which was given to an address.
+/// Adds credentials for a challenge that was sent to `given_to`.
 fn with_credentials(request: &Bytes, now: Millis, issued_to: &str) -> Bytes {
     let issued_to = issued_to.parse().unwrap();
     let (slot, epoch) = (SlotId(0), holdline_model::Epoch(1));
@@ -148,7 +148,7 @@ fn passes_over(transport: Transport, protection: &Protection, peer: &str, bytes:
 }
 
 #[tokio::test]
-async fn a_banned_source_is_heard_no_more_but_for_calls_that_are_up_and_emergencies() {
+async fn a_ban_drops_everything_except_active_calls_and_emergency_calls() {
     let task = start();
     task.protection.emergency.store(Arc::new(EmergencyNumbers::new(vec!["112".to_owned()])));
     task.add("198.51.100.0/24", BanScope::New).await.unwrap();
@@ -157,26 +157,26 @@ async fn a_banned_source_is_heard_no_more_but_for_calls_that_are_up_and_emergenc
     assert!(!passes(&Bytes::from_static(b"junk")));
     assert!(passes(&bye()));
     let emergency = request("INVITE", "sip:112@h", "<sip:112@h>");
-    assert!(!passes(&emergency), "nobody is registered there");
+    assert!(!passes(&emergency), "no user is registered there");
     let registered = Box::new(At("a@b", "198.51.100.7"));
     task.protection.registered.set(registered).unwrap();
     let forged = String::from_utf8(emergency.to_vec()).unwrap().replace("sip:a@b", "sip:x@b");
-    assert!((0..20).all(|_| !passes(&forged.clone().into())), "of nobody who is registered there");
-    // Whoever writes its name and address into datagrams hears nothing of the challenge that they lead to.
+    assert!((0..20).all(|_| !passes(&forged.clone().into())), "this user is not registered there");
+    // An attacker who forges the user's name and address never receives the challenge.
     let challenged = (0..2_000).filter(|_| passes(&emergency)).count();
-    assert!((600..1_000).contains(&challenged), "{challenged} times it is asked for its password");
+    assert!((600..1_000).contains(&challenged), "challenged {challenged} times");
     let now = task.protection.clock.now();
     let verified = with_credentials(&emergency, now, "198.51.100.7");
-    assert_eq!((0..10).filter(|_| passes(&verified)).count(), 3, "the ceiling of each source");
-    assert!(!self::passes(&task.protection, "198.51.100.8", &emergency), "from elsewhere");
+    assert_eq!((0..10).filter(|_| passes(&verified)).count(), 3, "the per-source emergency rate");
+    assert!(!self::passes(&task.protection, "198.51.100.8", &emergency), "from another address");
     assert!(self::passes(&task.protection, "203.0.113.1", &invite()), "another source");
     task.add("198.51.100.7", BanScope::All).await.unwrap();
-    assert!(!passes(&bye()), "an operator may cut a source off");
+    assert!(!passes(&bye()), "an operator can block all traffic from a source");
     task.end().await;
 }
 
 #[tokio::test]
-async fn a_flood_is_dropped_and_banned_and_its_calls_go_on() {
+async fn a_flooding_source_is_banned_but_its_active_calls_continue() {
     let task = start();
     let over_tcp =
         |_: &i32| passes_over(Transport::Tcp, &task.protection, "198.51.100.7", &invite());
@@ -194,19 +194,19 @@ async fn a_flood_is_dropped_and_banned_and_its_calls_go_on() {
     task.end().await;
 }
 
-/// Whoever forges a source has nobody banned, and limits nobody who proves to be there.
+/// Spoofed traffic causes no ban, and does not limit verified traffic.
 #[tokio::test]
-async fn a_flood_in_anothers_name_is_dropped_and_the_other_goes_on() {
+async fn a_spoofed_flood_is_dropped_without_affecting_the_real_source() {
     let task = start();
     let victim = "198.51.100.7";
     let passed = (0..5_000).filter(|_| passes(&task.protection, victim, &invite())).count();
     assert!((5..=10).contains(&passed), "{passed}");
     let now = task.protection.clock.now();
     let with_credentials = |issued_to: &str| self::with_credentials(&invite(), now, issued_to);
-    assert!(!passes(&task.protection, victim, &with_credentials("203.0.113.66")), "heard elsewhere");
+    assert!(!passes(&task.protection, victim, &with_credentials("203.0.113.66")), "the challenge went to another address");
     assert!((0..5).all(|_| passes(&task.protection, victim, &with_credentials(victim))));
     assert!(!task.banned_by_now(victim).await);
-    // Its own flood is another thing.
+    // A flood from the verified source does cause a ban.
     while passes(&task.protection, victim, &with_credentials(victim)) {}
     for _ in 0..10 {
         passes(&task.protection, victim, &with_credentials(victim));
@@ -215,9 +215,9 @@ async fn a_flood_in_anothers_name_is_dropped_and_the_other_goes_on() {
     task.end().await;
 }
 
-/// A page in a browser next to a trunk is not the trunk.
+/// A web page in a browser on a trunk's network is not the trunk.
 #[tokio::test]
-async fn a_web_socket_is_limited_wherever_it_comes_from() {
+async fn websocket_traffic_is_limited_even_from_a_trusted_address() {
     let task = start();
     let over = |transport| {
         let passes = |_: &i32| passes_over(transport, &task.protection, "192.0.2.7", &invite());
@@ -253,22 +253,22 @@ async fn guessing_passwords_leads_to_a_ban() {
 }
 
 #[tokio::test]
-async fn bans_are_told_heard_and_had_back_after_a_restart() {
+async fn bans_are_gossiped_and_recovered_after_a_restart() {
     let task = start();
     for n in 0..MAX_BANS {
         task.add(&format!("2001:db8:1:{n:x}::/64"), BanScope::New).await.unwrap();
     }
     let texts = ban_sync::texts(&task.protection.bans.load());
     let all: usize = texts.iter().map(|text| text.lines().count()).sum();
-    assert_eq!(all, MAX_BANS, "gossip has room for all");
+    assert_eq!(all, MAX_BANS, "all bans fit into gossip");
     let topics = (0..).map(|n| format!("bans/{n}")).zip(texts).collect();
     let gossiped: NodeTexts = [(NodeId(2), topics)].into();
     let (restarted, _events) = protection();
     let mut bans = Bans::clone(&restarted.bans.load());
     assert!(ban_sync::merge(&restarted, &mut bans, &gossiped));
     let before: Vec<_> = task.protection.bans.load().all().copied().collect();
-    assert_eq!(bans.all().copied().collect::<Vec<_>>(), before, "the same until the same time");
-    assert!(!ban_sync::merge(&restarted, &mut bans, &gossiped), "told again, it is no news");
+    assert_eq!(bans.all().copied().collect::<Vec<_>>(), before, "the same bans with the same expiry");
+    assert!(!ban_sync::merge(&restarted, &mut bans, &gossiped), "merging again changes nothing");
     let gossiped: NodeTexts =
         [(NodeId(2), [("bans/0".to_owned(), "nonsense".to_owned())].into())].into();
     assert!(!ban_sync::merge(&restarted, &mut bans, &gossiped));
@@ -276,7 +276,7 @@ async fn bans_are_told_heard_and_had_back_after_a_restart() {
 }
 
 #[test]
-fn new_calls_are_let_in_at_the_pace_of_the_gate_and_emergencies_up_to_their_ceilings() {
+fn the_gate_limits_new_calls_and_emergency_calls_have_their_own_ceilings() {
     let (protection, _events) = protection();
     let enters = |uri: &str, source: u8, is_known: bool| {
         let enter = |_: &u8| protection.enter(uri, [192, 0, 2, source].into(), || is_known).is_ok();
@@ -286,6 +286,6 @@ fn new_calls_are_let_in_at_the_pace_of_the_gate_and_emergencies_up_to_their_ceil
     protection.gate.set(Some(1));
     let passed = enters("sip:+4969@h", 1, true);
     assert!(passed <= 3, "{passed}");
-    assert_eq!(enters("urn:service:sos", 1, false), 0, "of nobody who could place it");
+    assert_eq!(enters("urn:service:sos", 1, false), 0, "an unknown caller is not exempt");
     assert_eq!([1, 2, 3].map(|source| enters("urn:service:sos", source, true)), [3, 2, 0]);
 }

@@ -1,8 +1,8 @@
-//! The task that leases tokens: it proposes what each class's [`TokenLeaser`] asks for, and tells it the
-//! reply. A request whose outcome is not known is proposed again as it was until it is: apply answers
-//! a repeated one with its first reply.
+//! The task that leases rate-limit tokens. It proposes the requests of each class's [`TokenLeaser`]
+//! and passes back the replies. A request whose outcome is unknown is proposed again unchanged, and
+//! apply returns the original reply for a duplicate.
 //!
-//! Invariant: of each class at most one request is in flight.
+//! Invariant: each class has at most one request in flight.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use tracing::{debug, warn};
 use super::Protection;
 use super::allowances::{ClassTokens, MAX_CLASSES};
 
-/// What the task works with.
+/// The task that leases tokens.
 #[derive(Debug)]
 pub(crate) struct LeaseRenewer {
     pub(crate) me: NodeId,
@@ -30,24 +30,24 @@ pub(crate) struct LeaseRenewer {
     pub(crate) raft: RaftHandle,
 }
 
-/// What is asked for one class.
+/// The lease state of one class.
 #[derive(Debug)]
 struct LeasedClass {
     leaser: TokenLeaser,
     leased_tokens: Arc<LeasedTokens>,
-    /// When the request whose outcome is not known was proposed first.
+    /// When the pending request was first proposed.
     sent_ns: Option<u64>,
     in_flight: bool,
 }
 
-/// All classes of which tokens were ever wanted here.
+/// The classes for which this node has ever needed tokens.
 #[derive(Debug, Default)]
 struct LeasedClasses {
     by_name: BTreeMap<Name, LeasedClass>,
-    /// Which class a proposal was for.
+    /// The class of each proposal in flight.
     proposed: BTreeMap<u64, Name>,
     last_token: u64,
-    /// The highest number that any leaser has used: one that is made anew goes on from there.
+    /// The highest request number used by any leaser. A new leaser continues from it.
     last_request: u64,
 }
 
@@ -57,7 +57,7 @@ pub(crate) async fn run(renewer: LeaseRenewer, stop: CancellationToken) {
     let mut classes = LeasedClasses::default();
     let (mut counted_ns, mut polled_ns) = (0, 0);
     loop {
-        // While nothing was ever wanted here, there is nobody to ask.
+        // There is no leaser to poll until tokens are first needed.
         let pause = if classes.by_name.is_empty() { IDLE } else { POLL_INTERVAL };
         tokio::select! {
             biased;
@@ -71,7 +71,7 @@ pub(crate) async fn run(renewer: LeaseRenewer, stop: CancellationToken) {
         }
         let since_ns = renewer.protection.clock.elapsed_ns().saturating_sub(polled_ns);
         if since_ns < MIN_POLL_INTERVAL_NS {
-            // Many may want tokens at the same time.
+            // Coalesce the wake-ups of many concurrent requests.
             tokio::time::sleep(Duration::from_nanos(MIN_POLL_INTERVAL_NS - since_ns)).await;
         }
         let now_ns = renewer.protection.clock.elapsed_ns();
@@ -85,7 +85,7 @@ pub(crate) async fn run(renewer: LeaseRenewer, stop: CancellationToken) {
 }
 
 impl LeaseRenewer {
-    /// Asks every leaser, and proposes what it asks for.
+    /// Polls every leaser and proposes its request, if any.
     fn poll_leasers(&self, classes: &mut LeasedClasses, to: &mpsc::Sender<DecidedProposal>) {
         let limits = self.protection.allowances.limits();
         if classes.by_name.len() > MAX_CLASSES {
@@ -136,7 +136,7 @@ impl LeaseRenewer {
                     state.in_flight = true;
                 }
             }
-            // It is asked for again.
+            // The next poll retries.
             Err(rejected) => {
                 debug!(class = %class.name, error = %rejected, "cannot propose a token lease")
             }
@@ -160,7 +160,7 @@ impl LeaseRenewer {
                 state.leaser.replied(&state.leased_tokens, times, granted, valid_ms, retry_after_ms);
             }
             Ok(Reply::Rejected(Rejection::Limits(_))) => state.leaser.unknown(&state.leased_tokens),
-            // This run is not announced yet.
+            // This incarnation has not been announced yet.
             Ok(Reply::Rejected(
                 Rejection::StaleIncarnation { .. } | Rejection::UnknownNode { .. },
             )) => {}
@@ -195,7 +195,7 @@ impl LeaseRenewer {
 }
 
 impl LeasedClasses {
-    /// The line of a class; none while nobody has wanted anything of it.
+    /// Returns the lease state of a class, or `None` if its tokens have never been needed.
     fn of(&mut self, class: &ClassTokens, last_request: u64) -> Option<&mut LeasedClass> {
         let known = self.by_name.get(&class.name);
         if known.is_none_or(|state| !Arc::ptr_eq(&state.leased_tokens, &class.leased_tokens)) {
@@ -213,16 +213,16 @@ impl LeasedClasses {
     }
 }
 
-/// How often the leasers are asked, besides when tokens are wanted that are not here.
+/// How often the leasers are polled when no request is waiting for tokens.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 const IDLE: Duration = Duration::from_secs(1);
 
-/// How often at most.
+/// The minimum interval between polls.
 const MIN_POLL_INTERVAL_NS: u64 = 2_000_000;
 
-/// How often the metrics follow.
+/// How often the metrics are updated.
 const COUNT_EVERY_NS: u64 = 1_000_000_000;
 
-/// Leases proposed at the same time, at most.
+/// The maximum number of lease proposals in flight.
 const MAX_IN_FLIGHT: usize = 256;

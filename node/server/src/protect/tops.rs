@@ -1,8 +1,8 @@
-//! Heavy hitters: who sends most, who calls most, and who is called most. Counted here, and added
-//! up with what other nodes tell of theirs.
+//! Top talkers: the busiest sources, tenants, callers and destinations. They are counted locally
+//! and merged with the lists of other nodes.
 //!
-//! Numbers are personal: they are shown by the authenticated API only, go to other nodes sealed, and
-//! stand neither in logs nor in metrics.
+//! Phone numbers are personal data. They appear only in the authenticated API and in encrypted
+//! gossip, never in logs or metrics.
 
 use std::net::IpAddr;
 
@@ -12,15 +12,15 @@ use holdline_guard::{
 };
 use parking_lot::{Mutex, MutexGuard};
 
-/// The counts of this node.
+/// This node's counters.
 #[derive(Debug)]
 pub(crate) struct TopTalkers {
     sources: Mutex<HeavyHitters<IpAddr>>,
-    /// Tenants, callers, destinations.
+    /// Tenants, callers and destinations, in that order.
     calls: Mutex<[HeavyHitters<Box<str>>; 3]>,
 }
 
-/// The sources, locked.
+/// The locked source counters.
 pub(super) struct SourcesGuard<'a>(MutexGuard<'a, HeavyHitters<IpAddr>>);
 
 impl SourcesGuard<'_> {
@@ -40,7 +40,7 @@ impl TopTalkers {
         SourcesGuard(self.sources.lock())
     }
 
-    /// A new call came, whether it is admitted or not.
+    /// Counts a new call, whether or not it is admitted.
     pub(crate) fn call(&self, now_ns: u64, tenant: &str, from_uri: &str, request_uri: &str) {
         let mut tops = self.calls.lock();
         for (top, key) in tops.iter_mut().zip([tenant, user(from_uri), user(request_uri)]) {
@@ -50,7 +50,7 @@ impl TopTalkers {
         }
     }
 
-    /// The heaviest here.
+    /// Returns this node's top talkers.
     pub(crate) fn local(&self, dimension: TopDimension, now_ns: u64, limit: usize) -> TopList {
         let at = match dimension {
             TopDimension::Sources => {
@@ -65,7 +65,7 @@ impl TopTalkers {
         tops.get_mut(at).map_or_else(TopList::empty, |top| listed(top, now_ns, limit))
     }
 
-    /// The heaviest here and at the nodes that were heard.
+    /// Returns the top talkers of this node merged with those gossiped by other nodes.
     pub(crate) fn merged(
         &self,
         dimension: TopDimension,
@@ -87,7 +87,7 @@ impl TopTalkers {
         }
     }
 
-    /// What other nodes are told, by topic.
+    /// Returns the text to publish for each gossip topic.
     pub(super) fn to_gossip(&self, now_ns: u64) -> impl Iterator<Item = (&'static str, String)> {
         TopDimension::ALL.into_iter().map(move |dimension| {
             (dimension.topic(), self.local(dimension, now_ns, TopList::MAX_GOSSIPED).to_text())
@@ -112,17 +112,18 @@ fn listed<K: Clone + Eq + std::hash::Hash + Ord + ToString>(
     }
 }
 
-/// The user part of a URI, or the URI without its scheme if it has none; what is longer than a number is cut.
+/// Returns the user part of a URI, or the URI without its scheme if it has none, truncated to
+/// `MAX_KEY` characters.
 fn user(uri: &str) -> &str {
     let rest = uri.split_once(':').map_or(uri, |(_, rest)| rest);
     let user = rest.split(['@', ';', '?']).next().unwrap_or_default();
     let end = user.char_indices().nth(MAX_KEY).map_or(user.len(), |(at, _)| at);
     let user = user.get(..end).unwrap_or_default();
-    // A line of gossip is a line.
+    // The gossip format is line-based.
     if user.contains(['\n', '\r']) { "" } else { user }
 }
 
-/// Characters of a number that are looked at.
+/// The maximum length of a key, in characters.
 const MAX_KEY: usize = 48;
 
 #[cfg(test)]
@@ -156,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_add_up_what_they_tell_each_other() {
+    fn merges_the_gossiped_lists_of_other_nodes() {
         let (one, other) = (tops(), tops());
         one.call(SECOND, "acme", "sip:1@a", "sip:9@b");
         for _ in 0..3 {
@@ -174,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_is_the_user_part_and_one_line() {
+    fn a_key_is_the_user_part_without_line_breaks() {
         assert_eq!(user("sip:+49-69@example.com;x=y"), "+49-69");
         assert_eq!(user("tel:+4969;phone-context=x"), "+4969");
         assert_eq!(user("urn:service:sos"), "service:sos");

@@ -1,6 +1,7 @@
-//! Back-pressure: messages that came over connections and wait for room in a shard's queue.
+//! Backpressure: holds messages from connections while their shard's queue is full.
 //!
-//! A datagram is sent again if it is dropped; what came over a connection is not (RFC 3261 section 17).
+//! A dropped datagram is retransmitted, but a message sent over a connection is not (RFC 3261
+//! section 17).
 
 use std::collections::VecDeque;
 
@@ -11,16 +12,17 @@ use tokio::sync::mpsc::{Permit, Sender};
 
 use super::shard::ToShard;
 
-/// What waits, in order. The lock guards nothing but the queue.
+/// Inputs that are waiting for a shard, in order of arrival.
 #[derive(Debug, Default)]
 pub(crate) struct BackpressureQueue(Mutex<VecDeque<(usize, Input)>>);
 
 impl BackpressureQueue {
-    /// Gives an input to a shard, or keeps it until there is room; false if it is to be dropped.
+    /// Sends an input to a shard, or queues it if it will not be retransmitted. Returns false if it
+    /// is dropped.
     pub(crate) fn offer(&self, shards: &[Sender<ToShard>], shard: usize, input: Input) -> bool {
         let may_wait = is_sent_once(&input);
         if may_wait && !self.is_empty() {
-            // Not before those that came first.
+            // Do not overtake inputs that are already waiting.
             self.wait(shard, input);
             return true;
         }
@@ -39,7 +41,8 @@ impl BackpressureQueue {
         self.0.lock().is_empty()
     }
 
-    /// Waits until the shard of what waits first has room; `None` if there is none. Cancel-safe.
+    /// Waits for capacity in the shard of the first queued input. Returns `None` if nothing is
+    /// queued or the shard has stopped. Cancel-safe.
     pub(crate) async fn reserve<'a>(
         &self,
         shards: &'a [Sender<ToShard>],
@@ -49,7 +52,7 @@ impl BackpressureQueue {
         Some((shard, permit))
     }
 
-    /// Gives what waits first to its shard.
+    /// Sends the first queued input to its shard.
     pub(crate) fn deliver(&self, shard: usize, permit: Permit<'_, ToShard>) {
         let mut backlog = self.0.lock();
         if backlog.front().is_some_and(|(of, _)| *of == shard)
@@ -68,7 +71,7 @@ impl BackpressureQueue {
     }
 }
 
-/// Whether its sender will not say it again: it came over a connection.
+/// Returns whether an input came from a connection, and so will not be retransmitted.
 const fn is_sent_once(input: &Input) -> bool {
     match input {
         Input::Sip { flow, .. } | Input::Malformed { flow, .. } => flow.transport.is_reliable(),
@@ -104,7 +107,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_came_over_a_connection_waits_in_order_and_a_datagram_is_dropped() {
+    async fn messages_from_connections_wait_in_order_and_datagrams_are_dropped() {
         let (queue, mut shard) = mpsc::channel(1);
         let (shards, backlog) = ([queue], BackpressureQueue::default());
         assert!(backlog.offer(&shards, 0, input(Transport::Udp, "1")));
@@ -113,7 +116,7 @@ mod tests {
         assert!(backlog.offer(&shards, 0, input(Transport::Tls, "3")));
         assert!(!backlog.is_empty());
         assert_eq!(call_id(shard.recv().await.unwrap()), "1");
-        // There is room now, but not for what comes after those that wait.
+        // The shard has capacity now, but a new input must not overtake the queued ones.
         assert!(backlog.offer(&shards, 0, input(Transport::Ws, "4")));
         for expected in ["2", "3", "4"] {
             let (of, permit) = backlog.reserve(&shards).await.unwrap();

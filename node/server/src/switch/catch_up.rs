@@ -1,9 +1,10 @@
-//! Has this node apply everything that is committed before a request is refused by what it knows.
+//! Read barriers: before a request is rejected on the basis of local state, this node applies
+//! everything that is committed.
 //!
-//! One question to the leader serves all requests that came before it was asked; those that come meanwhile
-//! are asked for next, because what was committed for them may be later than its answer.
+//! One barrier serves all requests that arrived before it started. Later requests wait for the next
+//! barrier, because they may depend on later commits.
 //!
-//! Invariant: what waits is bounded, in number by the engine and in time here.
+//! Invariant: waiting requests are bounded, in number by the engine and in time by this module.
 
 use std::future::pending;
 use std::mem;
@@ -14,10 +15,10 @@ use futures::future::BoxFuture;
 use holdline_call::Input;
 use holdline_raft::RaftHandle;
 
-/// What waits in one shard.
+/// The requests of one shard that are waiting for a read barrier.
 pub(crate) struct CatchUp {
     raft: RaftHandle,
-    /// Asked for when the running question had been put already.
+    /// Tickets that arrived after the current barrier started.
     next: Vec<u64>,
     in_flight: Option<BoxFuture<'static, (Vec<u64>, bool)>>,
 }
@@ -27,7 +28,7 @@ impl CatchUp {
         Self { raft, next: Vec::new(), in_flight: None }
     }
 
-    /// Tells by [`CatchUp::ready`] when everything is applied that is committed by now.
+    /// Requests a read barrier. [`CatchUp::ready`] reports its completion.
     pub(crate) fn request(&mut self, ticket: u64) {
         self.next.push(ticket);
         if self.in_flight.is_none() {
@@ -42,7 +43,8 @@ impl CatchUp {
         self.in_flight = Some(in_flight.boxed());
     }
 
-    /// What the engine is to be told; pends while there is nothing. Cancel-safe.
+    /// Waits for the current barrier and returns the inputs for the engine. Pends if there is none.
+    /// Cancel-safe.
     pub(crate) async fn ready(&mut self) -> Vec<Input> {
         let Some(in_flight) = &mut self.in_flight else { return pending().await };
         let (tickets, is_current) = in_flight.await;
@@ -54,7 +56,8 @@ impl CatchUp {
     }
 }
 
-/// Waits until this node has applied everything that is committed by now; false if it does not get to it.
+/// Waits until this node has applied everything that is committed now. Returns false on failure or
+/// timeout.
 pub(crate) async fn caught_up(raft: &RaftHandle, within: Duration) -> bool {
     let is_current = raft.linearize(within).await.is_ok();
     let outcome = if is_current { "ok" } else { "failed" };
@@ -62,5 +65,5 @@ pub(crate) async fn caught_up(raft: &RaftHandle, within: Duration) -> bool {
     is_current
 }
 
-/// How long is waited: longer than an election inside a `PoP`, and much shorter than a caller waits.
+/// Longer than an election within a PoP, and much shorter than a caller's timeout.
 const TIMEOUT: Duration = Duration::from_secs(4);

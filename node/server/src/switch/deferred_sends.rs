@@ -1,13 +1,13 @@
-//! Messages to a registered device whose connection is gone, and of which this node knows no other.
+//! Defers messages for a registered device whose connection is gone and for which this node knows
+//! no other.
 //!
-//! A device that comes back registers at any node, and has its answer when that node has applied it; the
-//! others follow within milliseconds. What is for the device meanwhile, a BYE say, is not repeated over a
-//! connection: lost is lost. So it waits until this node has applied everything that is committed by now, and
-//! the device is looked for once more.
+//! A reconnecting device may register at any node, and this node may apply that registration some
+//! milliseconds later. A message sent in the meantime, such as a BYE, would be lost, because
+//! nothing is retransmitted over a connection. The message therefore waits for a read barrier, and
+//! the device is then looked up again. One barrier serves all messages queued before it.
 //!
-//! One question to the leader serves all messages that came before it was asked.
-//!
-//! Invariant: what waits is bounded, in number and in time; what comes beyond goes by what is known.
+//! Invariant: deferred messages are bounded in number and time. Beyond that, a message is sent
+//! using the local state.
 
 use std::time::Duration;
 
@@ -20,23 +20,23 @@ use tokio_util::sync::CancellationToken;
 use super::catch_up;
 use super::egress::Egress;
 
-/// What was put by.
+/// The receiving end of the queue.
 pub(crate) type DeferredReceiver = mpsc::Receiver<(Flow, Message)>;
 
-/// Where messages are put by. Clones share it.
+/// The queue of deferred messages. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct DeferredSends {
     to: mpsc::Sender<(Flow, Message)>,
 }
 
 impl DeferredSends {
-    /// With what is put by, for [`run`].
+    /// Returns the queue, and the receiver to pass to [`run`].
     pub(crate) fn new() -> (Self, DeferredReceiver) {
         let (to, waiting) = mpsc::channel(MAX_WAITING);
         (Self { to }, waiting)
     }
 
-    /// Puts a message by; false if there is no room.
+    /// Queues a message. Returns false if the queue is full.
     pub(crate) fn defer(&self, flow: Flow, message: &Message) -> bool {
         let is_queued = self.to.try_send((flow, message.clone())).is_ok();
         if is_queued {
@@ -46,7 +46,7 @@ impl DeferredSends {
     }
 }
 
-/// Sends what was put by, until `stop` is cancelled.
+/// Sends deferred messages until `stop` is cancelled.
 pub(crate) async fn run(
     mut waiting: DeferredReceiver,
     egress: Egress,
@@ -58,7 +58,8 @@ pub(crate) async fn run(
         let caught_up = async {
             let count = waiting.recv_many(&mut messages, MAX_WAITING).await;
             if count > 0 {
-                // If no majority answers it goes by what is known: nobody else would send it.
+                // Without a quorum, use the local state, because no other node would send the
+                // message.
                 catch_up::caught_up(&raft, MAX_DELAY).await;
             }
             count
@@ -77,8 +78,8 @@ pub(crate) async fn run(
     }
 }
 
-/// Messages that wait at the same time, at most.
+/// The maximum number of deferred messages.
 const MAX_WAITING: usize = 256;
 
-/// How long a message waits: longer than an election inside a `PoP`.
+/// Longer than an election within a PoP.
 const MAX_DELAY: Duration = Duration::from_secs(2);

@@ -1,9 +1,8 @@
-//! Whose a message is, from the message alone. PURE.
+//! Determines which slot a message belongs to, from the message alone. Performs no I/O.
 //!
-//! Our tags, branches and Call-IDs carry the call, and so the slot ([`CallIdentifier`]). What carries none is
-//! an initial INVITE, its CANCEL or its retransmission: these get their slot by the hash of the
-//! Call-ID over the slots of the address that they arrived at. A REGISTER gets the slot of its address of
-//! record, by its hash over all slots.
+//! Our tags, branches and Call-IDs encode the call and therefore its slot. An initial INVITE and
+//! its CANCEL carry none of these, so their Call-ID is hashed over the slots of the address that
+//! received them. A REGISTER's address of record is hashed over all slots.
 
 use std::net::SocketAddr;
 
@@ -12,23 +11,23 @@ use holdline_model::{Aor, CallIdentifier, SlotId, IdentifierKey, IdentifierKind}
 use holdline_routing::ProbeId;
 use holdline_sip::message::{Message, Method, Start, Uri};
 
-/// Where a message goes.
+/// The destination of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Destination {
-    /// To the owner of this slot.
+    /// The owner of this slot.
     Slot(SlotId),
-    /// It concerns no call: any node answers it.
+    /// Any node, because the message belongs to no call.
     Anywhere,
-    /// It answers a probe of a trunk.
+    /// The trunk monitor, because the message is a response to a probe.
     Probe(ProbeId),
-    /// It starts a call, but at an address that belongs to no slots.
+    /// The message arrived at an address that has no slots.
     UnknownAddress,
-    /// Its token was made by somebody else.
+    /// The message's call identifier has an invalid signature.
     Forged,
 }
 
-/// The token by which a message names a call: of an answer the branch; of a request within a dialog our tag, else
-/// the Call-ID, which is ours on the callee's leg.
+/// Returns a message's call identifier. For a response it is the branch. For an in-dialog request
+/// it is our tag, or else the Call-ID, which we generate on the callee's leg.
 pub(crate) fn identifier_of(message: &Message) -> Option<CallIdentifier<'_>> {
     if !message.is_request() {
         return CallIdentifier::from_branch(message.top_via().branch?.as_bytes());
@@ -37,7 +36,8 @@ pub(crate) fn identifier_of(message: &Message) -> Option<CallIdentifier<'_>> {
     tag.or_else(|| CallIdentifier::from_tag(message.call_id().as_bytes()))
 }
 
-/// Finds the destination of a message that was sent to `local`. `key`: that of the cluster's tokens, if it is known.
+/// Returns the destination of a message that arrived at `local`. `key` verifies call identifiers,
+/// if it is known.
 pub(crate) fn find(
     message: &Message,
     local: SocketAddr,
@@ -61,7 +61,7 @@ pub(crate) fn find(
         Method::Invite | Method::Cancel | Method::Ack => table
             .slot_for(local, message.call_id().as_bytes())
             .map_or(Destination::UnknownAddress, Destination::Slot),
-        // Whoever owns the slot of an address of record knows its bindings.
+        // The owner of an address of record's slot manages its bindings.
         Method::Register => table
             .slot_of_aor(&aor_text(message.to().uri))
             .map_or(Destination::UnknownAddress, Destination::Slot),
@@ -79,7 +79,8 @@ pub(crate) fn find(
     }
 }
 
-/// The address of record that a URI is, in its one form. What is none is refused by whoever gets it.
+/// Returns the canonical address of record for a URI. An invalid URI is returned unchanged, and the
+/// slot's owner rejects it.
 fn aor_text(uri: &str) -> String {
     let aor = Uri::parse(uri).ok().and_then(|uri| Aor::new(uri.user?, uri.host).ok());
     aor.map_or_else(|| uri.to_owned(), |aor| aor.as_str().to_owned())

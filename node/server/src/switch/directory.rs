@@ -1,12 +1,12 @@
-//! Users, bindings and calls for the engines, as this node has applied them.
+//! Gives the call engines access to users, bindings and calls in the local state.
 
 use holdline_call::{Directory, Unreadable};
 use holdline_model::{Aor, CallId, CallRecord, LocationRecord, IdentifierKey, UserRecord};
 use holdline_raft::RaftHandle;
 use holdline_storage::{StateError, StateReader};
 
-/// Reads the replicated state. Both reads are one look into a table, nearly always in memory, for a
-/// request that is then answered or committed: they are made where they are needed.
+/// Reads the replicated state synchronously. Each read is one key lookup, almost always served from
+/// memory.
 #[derive(Debug)]
 pub(crate) struct StateDirectory {
     pub(crate) state: StateReader,

@@ -1,16 +1,15 @@
-//! Takes datagrams from the sockets and from other nodes, parses each once, and hands it to the shard
-//! or to the node that owns its slot.
+//! Receives messages from the sockets and from other nodes, parses each once, and passes it to the
+//! shard or node that owns its slot.
 //!
-//! It keeps no state of calls and answers nothing itself. A datagram for a slot without an owner that
-//! can be reached, or for a shard whose queue is full, is dropped and counted: the peer sends it
-//! again.
+//! The dispatcher keeps no call state and sends no responses. A datagram is dropped and counted if
+//! its slot's owner is unreachable or its shard's queue is full, and the peer retransmits it.
 //!
-//! What came over a connection is not sent again. If its shard's queue is full it waits here, and
-//! until it has found its place nothing more is taken from connections and from other nodes: their
-//! queues fill up, connections are not read, and the peers' windows close.
+//! A message from a connection is not retransmitted, so it waits here if its shard's queue is full.
+//! Until it is delivered, nothing more is read from connections or other nodes, and TCP flow
+//! control slows the peers down.
 //!
-//! Invariant: nothing that came over a connection is dropped because a shard's queue is full. What waits
-//! is at most what one turn had taken.
+//! Invariant: a message from a connection is never dropped because a shard's queue is full. At most
+//! one batch is waiting.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -38,7 +37,7 @@ use crate::active_config::ActiveConfig;
 use crate::protect::Protection;
 use crate::protect::pressure::{Pressure, QueueWatch};
 
-/// What the dispatcher works with.
+/// The dispatcher task.
 #[derive(Debug)]
 pub(crate) struct Dispatcher {
     pub(crate) me: NodeId,
@@ -48,19 +47,19 @@ pub(crate) struct Dispatcher {
     pub(crate) egress: Egress,
     pub(crate) protection: Arc<Protection>,
     pub(crate) to_trunks: TrunkSender,
-    /// Says whether trunks are known by the certificates of their connections.
+    /// Used to check whether any trunk is authenticated by its TLS certificate.
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
-    /// What waits for room in a shard's queue, in order.
+    /// Inputs that are waiting for capacity in a shard's queue.
     pub(crate) backlog: BackpressureQueue,
 }
 
-/// Where datagrams come from.
+/// The dispatcher's inputs.
 #[derive(Debug)]
 pub(crate) struct Sources {
     pub(crate) sockets: mpsc::Receiver<Vec<Datagram>>,
-    /// The beginnings of datagrams that nobody received.
+    /// The leading bytes of our datagrams, as quoted by ICMP errors.
     pub(crate) undelivered: mpsc::Receiver<Datagram>,
-    /// `None` on a machine without connections.
+    /// `None` on a machine without connection-oriented transports.
     pub(crate) streams: Option<StreamEvents>,
     pub(crate) nodes: mpsc::Receiver<Vec<ReceivedDatagram>>,
 }
@@ -86,7 +85,7 @@ pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: Canc
                     dispatcher.arrived(&table, Flow::udp(local, peer), bytes, 0);
                 }
                 if !sources.sockets.is_empty() {
-                    // As in a shard: others must not wait until a flood is over.
+                    // Yield, so that a flood cannot starve other tasks.
                     tokio::task::yield_now().await;
                 }
             }
@@ -106,7 +105,7 @@ pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: Canc
     }
 }
 
-/// What a connection brings.
+/// An event from a connection.
 enum FromStream {
     Packet(Packet),
     Unsent(UnsentMessage),
@@ -121,7 +120,8 @@ async fn next(streams: &mut Option<StreamEvents>) -> Option<FromStream> {
 }
 
 impl Dispatcher {
-    /// Drops what the shield and the bans turn away. Datagrams from other nodes were looked at there.
+    /// Drops datagrams that are banned or over their rate limit. Forwarded datagrams were screened
+    /// by the node that received them.
     fn screen_batch(&self, batch: &mut Vec<Datagram>, watch: &mut QueueWatch, left: bool) {
         let protection = &self.protection;
         watch.taken(&protection.pressure, protection.clock.monotonic(), left);
@@ -129,12 +129,12 @@ impl Dispatcher {
         batch.retain(|datagram| screen.passes(Transport::Udp, datagram.peer, &datagram.bytes));
     }
 
-    /// Since the node's start, whatever the cluster's time does.
+    /// Returns the time since startup, which does not depend on the cluster's time.
     fn uptime(&self) -> Millis {
         Millis(self.protection.clock.elapsed_ms())
     }
 
-    /// Says again what came over connections and was not answered, and what could not go over them.
+    /// Redelivers unanswered requests from connections, and sends parked messages.
     fn redeliver(&self) {
         self.egress.send_parked(self.uptime());
         let due = self.egress.unanswered.due(self.uptime());
@@ -159,8 +159,8 @@ impl Dispatcher {
         }
     }
 
-    /// A message of a call of ours could not be sent. One that was sent for another node is lost, and
-    /// that node's timers find out.
+    /// Notifies a local call that its message could not be sent. If it was sent for another node,
+    /// that node's timers detect the loss.
     fn unsent(&self, table: &SlotTable, unsent: UnsentMessage) {
         let Ok(message) = Message::parse(unsent.bytes) else { return };
         if let Some(shard) = message.top_via().branch.and_then(|it| self.shard_for(table, it)) {
@@ -168,8 +168,8 @@ impl Dispatcher {
         }
     }
 
-    /// Nobody listens where a datagram went. Only who has seen an INVITE of ours knows its branch, so that a forged
-    /// error finds nothing.
+    /// Handles an ICMP error for one of our INVITEs. A forged error has no effect, because only the
+    /// INVITE's recipient knows its branch.
     fn undelivered(&self, undelivered: &Datagram) {
         let Some(branch) = quoted_invite(&undelivered.bytes) else { return };
         if let Some(shard) = self.shard_for(&self.table.load(), branch) {
@@ -177,7 +177,7 @@ impl Dispatcher {
         }
     }
 
-    /// The shard of a call of this node's, by the branch of a request of ours.
+    /// Returns the shard for the branch of one of our requests, if this node owns the call.
     fn shard_for(&self, table: &SlotTable, branch: &str) -> Option<usize> {
         let slot = CallIdentifier::from_branch(branch.as_bytes())?.call.slot;
         let is_ours = table.ownership(slot)?.owner == self.me;
@@ -214,7 +214,7 @@ impl Dispatcher {
         let slot = match destination::find(&message, flow.local, table, key) {
             Destination::Slot(slot) => slot,
             Destination::Anywhere => {
-                // Any slot of ours will do; without one, this node has nothing to say.
+                // Any local slot will do. A node without slots does not respond.
                 let Some((slot, _)) = table.owned_by(self.me).next() else {
                     dropped("unknown_slot");
                     return;
@@ -244,20 +244,21 @@ impl Dispatcher {
                 self.to_shard(shard, Input::Sip { flow, message, slot });
             }
             Some(_) if hops == 0 && self.is_authenticated_here(&message, flow) => {
-                // Its slot, and with it the address that it came to, has just moved: the connection is about
-                // to be closed, and whoever called says it again over the next one. The owner would take it
-                // for a stranger's.
+                // The slot and its address have just moved. The new owner cannot see this
+                // connection's certificate and would reject the call as an unknown source. The
+                // connection is about to close, and the caller retries on a new one.
                 dropped("slot_moved");
             }
             Some(owner) => {
-                // What cannot be forwarded is counted by the forwarder.
+                // The forwarder counts its own failures.
                 let _outcome = self.forwarder.ingress(owner, flow, bytes, hops);
             }
             None => dropped("unknown_slot"),
         }
     }
 
-    /// Whether only this node can know who starts this call, by the certificate of its connection.
+    /// Returns whether a message starts a call whose caller is identified by its connection's
+    /// certificate, which only this node can see.
     fn is_authenticated_here(&self, message: &Message, flow: Flow) -> bool {
         flow.transport.is_secure()
             && *message.method() == Method::Invite
@@ -267,7 +268,8 @@ impl Dispatcher {
             && self.egress.ports.identities(&flow).is_some()
     }
 
-    /// The answer to a probe of ours; one of another node came too late, its address has moved here.
+    /// Handles a response to a trunk probe. A response to another node's probe is stale, because
+    /// that node's address has since moved here.
     fn probe_response(&self, probe: ProbeId, flow: Flow, message: &Message) {
         match message.status().filter(|_| probe.matches_response(message)) {
             Some(status) if probe.node == self.me => {

@@ -1,5 +1,5 @@
-//! Sends a datagram from the address that the peer knows: here if this node holds it, else through
-//! the node that does.
+//! Sends a message from the address that the peer knows: directly if this node holds the address,
+//! otherwise through the node that does.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::tls_peers::{TlsPeer, TlsPeers};
 use super::unanswered::UnansweredRequests;
 use super::{SharedTable, next_hop};
 
-/// Where outgoing datagrams go. Clones share everything.
+/// The path of outgoing messages. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct Egress {
     pub(crate) me: NodeId,
@@ -27,20 +27,20 @@ pub(crate) struct Egress {
     pub(crate) tls_peers: Arc<TlsPeers>,
     pub(crate) flows: FlowLookup,
     pub(crate) deferred: DeferredSends,
-    /// What came over this node's connections.
+    /// Requests from this node's connections that have no response yet.
     pub(crate) unanswered: UnansweredRequests,
     pub(crate) parked: ParkedSends,
 }
 
 impl Egress {
-    /// Whether this node can send from every address that goes with its slots.
+    /// Returns whether this node has bound every address that belongs to its slots.
     pub(crate) fn holds_all_addresses(&self) -> bool {
         let addresses = self.table.load().addresses_of(self.me);
         addresses.into_iter().all(|address| self.ports.is_bound(address))
     }
 
-    /// The same hop from an address of ours where its transport is open, if it is not open where the
-    /// hop says: for what belongs to no call, and may leave from any.
+    /// Replaces a flow's local address with another of ours if its transport is not open there.
+    /// Only for messages that belong to no call.
     pub(crate) fn with_open_source(&self, flow: Flow) -> Flow {
         let is_open = |local: &SocketAddr| self.ports.is_open(flow.transport, *local);
         if is_open(&flow.local) {
@@ -51,11 +51,12 @@ impl Egress {
         other.map_or(flow, |local| Flow { local, ..flow })
     }
 
-    /// Sends; what cannot be sent is dropped and counted, as UDP allows, or left to [`RestingSends`]. Never waits.
-    /// `hops` is how often the datagram was forwarded before: 0 if it is this node's own.
+    /// Sends a message without blocking. If that is impossible, it is dropped and counted, or left
+    /// to [`ParkedSends`]. `hops` is the number of times that it has been forwarded: 0 for this
+    /// node's own messages.
     pub(crate) fn send(&self, flow: Flow, bytes: Bytes, hops: u8) {
-        // The address may go between the question and the send; every other outcome is counted
-        // where it is found out.
+        // The address may move between the check and the send. Other failures are counted where
+        // they are detected.
         let is_here = self.ports.is_open(flow.transport, flow.local);
         if is_here && flow.transport.is_reliable() {
             self.flush((flow.transport, flow.local));
@@ -65,7 +66,7 @@ impl Egress {
         }
     }
 
-    /// Sends what has waited for addresses that are open again.
+    /// Sends the parked messages of addresses that are open again.
     pub(crate) fn send_parked(&self, now: Millis) {
         let is_ours = |address| self.table.load().holder_of(address) == Some(self.me);
         let listeners = self.parked.expire(now, is_ours).into_iter();
@@ -76,8 +77,8 @@ impl Egress {
         self.parked.flush(listener, |flow, bytes| self.send_from_here(flow, bytes));
     }
 
-    /// Sends datagrams of this node's own, in order, with as few system calls as can be. The same holds as
-    /// for [`Egress::send`].
+    /// Sends this node's own datagrams in order, with as few system calls as possible. Otherwise
+    /// like [`Egress::send`].
     pub(crate) fn send_all(&self, outbox: &mut Vec<Datagram>) {
         self.ports.sockets().send_batch(outbox);
         for Datagram { local, peer, bytes } in outbox.drain(..) {
@@ -85,7 +86,7 @@ impl Egress {
         }
     }
 
-    /// False if the address is not here after all.
+    /// Returns false if this node no longer holds the address.
     fn send_from_here(&self, flow: Flow, bytes: &Bytes) -> bool {
         if flow.transport == Transport::Udp {
             let sockets = self.ports.sockets();
@@ -103,7 +104,7 @@ impl Egress {
         is_here
     }
 
-    /// Sends what was put by: this node has applied everything that was committed then.
+    /// Sends a deferred message after its read barrier.
     pub(crate) fn send_deferred(&self, flow: Flow, message: &Message) {
         match self.ports.streams().filter(|_| self.ports.is_open(flow.transport, flow.local)) {
             Some(streams) => self.without_connection(streams, flow, message, true),
@@ -111,9 +112,9 @@ impl Egress {
         }
     }
 
-    /// The connection of a message is gone: it goes over the one that the peer has opened since, else
-    /// over one that is opened to where the message says. `is_current`: the bindings known here are all that
-    /// were committed when it was to be sent.
+    /// Sends a message whose connection is gone: over the peer's new connection if there is one,
+    /// otherwise by connecting to the address in the message. `is_current` means that a read
+    /// barrier has already refreshed the bindings.
     fn without_connection(&self, streams: &Streams, flow: Flow, message: &Message, is_current: bool) {
         let bytes = message.bytes();
         let found = self.flows.find(message, flow);
@@ -138,7 +139,7 @@ impl Egress {
             return;
         }
         let TlsPeer { name, identity } = self.tls_peers.find(message, next.ip());
-        // What becomes of it is counted there.
+        // The transport counts the outcome.
         let _outcome = streams.dial_as(flow.to(next), name.as_deref(), identity, bytes.clone());
     }
 

@@ -1,12 +1,13 @@
-//! The connection over which a registered device can be reached now, when the one that a call knows is
-//! gone: the device has opened another one and registered over it (RFC 5626), at whichever node.
+//! Finds a registered device's current connection when the one that a call knows is gone. The
+//! device may have reconnected and registered again at any node (RFC 5626).
 //!
-//! A request within a dialog names the user in its To, and so does a call that begins. Of that user's bindings it is
-//! the one of the device that has the contact that the request is for, or had it: a device with an instance-id is known
-//! again when it registers another contact, and the registrar keeps those that it had. One without is the only one that
-//! uses this transport, or the only one at that address. It is looked up each time, so it is found after a second
-//! takeover as after the first; and once more when this node has applied all that is committed, if nothing is found
-//! ([`super::deferred_sends`]).
+//! The request's To header names the user. Among that user's bindings, the device is the one that
+//! has, or had, the contact in the Request-URI. The registrar keeps the former contacts of devices
+//! with an instance ID. A device without one is recognized only if it is the user's only device on
+//! this transport, or the only one at that address.
+//!
+//! The lookup is repeated for every message, so it works after any number of takeovers. If it finds
+//! nothing, it is retried after a read barrier ([`super::deferred_sends`]).
 
 use holdline_model::{Aor, Binding, Flow, LocationRecord, Millis};
 use holdline_sip::message::{Message, Method, Uri};
@@ -14,26 +15,26 @@ use holdline_storage::StateReader;
 
 use crate::clock::Clock;
 
-/// Finds them in the replicated bindings.
+/// Looks up flows in the replicated bindings.
 #[derive(Clone, Debug)]
 pub(crate) struct FlowLookup {
     pub(crate) state: StateReader,
     pub(crate) clock: Clock,
 }
 
-/// What is known of the device that a request is for.
+/// The result of looking up a request's target device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KnownFlow {
-    /// It can be reached over this connection.
+    /// The device is reachable over this flow.
     Flow(Flow),
-    /// It is a user's, who has no other connection as far as is known.
+    /// The target is a user with no other known connection.
     NotConnected,
-    /// The request is for none.
+    /// The request is not addressed to a registered device.
     NoDevice,
 }
 
 impl FlowLookup {
-    /// Another way to the device that a request is for, whose connection `flow` is gone.
+    /// Looks for another flow to the device that a request is addressed to.
     pub(crate) fn find(&self, message: &Message, flow: Flow) -> KnownFlow {
         if !is_to_a_device(message) || !flow.transport.is_reliable() {
             return KnownFlow::NoDevice;
@@ -43,7 +44,7 @@ impl FlowLookup {
         let (Some(aor), Some(contact)) = (aor, message.request_uri()) else {
             return KnownFlow::NoDevice;
         };
-        // What cannot be read is not known: then it goes as without registrations.
+        // A read error is treated as if the target were not a registered device.
         match self.state.location(&aor) {
             Ok(Some(known)) => pick(&known, self.clock.now(), contact, flow)
                 .map_or(KnownFlow::NotConnected, KnownFlow::Flow),
@@ -55,8 +56,8 @@ impl FlowLookup {
     }
 }
 
-/// A request within a dialog; a call that begins, for which a binding was chosen that the device has replaced
-/// meanwhile, and its CANCEL.
+/// Returns whether a request may be rerouted to a device's new flow: an in-dialog request, an
+/// initial INVITE or its CANCEL, without a Route header.
 fn is_to_a_device(message: &Message) -> bool {
     let is_within = message.to().tag.is_some() && *message.method() != Method::Cancel;
     let begins =
@@ -72,7 +73,7 @@ fn pick(known: &LocationRecord, now: Millis, contact: &str, flow: Flow) -> Optio
     let same_device = known.device_of(contact).filter(is_usable).map(|binding| binding.flow);
     let mut same_device = same_device.peekable();
     if same_device.peek().is_some() {
-        // The newest of its flows; none if it did not come back.
+        // Use the device's newest flow, or none if it has not reconnected.
         return same_device.filter(|found| *found != flow).last();
     }
     let live = known.bindings.iter().filter(is_usable);
@@ -122,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_within_a_dialog_and_calls_that_begin_go_to_a_device() {
+    fn in_dialog_requests_and_initial_invites_go_to_a_device() {
         let is = |method: &str, tag: &str, more: &str| {
             let text = format!(
                 "{method} sip:u@a.invalid SIP/2.0\r\nVia: SIP/2.0/WS h;branch=z9hG4bK1\r\n\
@@ -143,9 +144,9 @@ mod tests {
         }
     }
 
-    /// Two devices of one user behind one NAT, which both came back under new contacts.
+    /// Two devices of one user behind one NAT have both reconnected with new contacts.
     #[test]
-    fn a_device_with_an_instance_is_found_by_the_contact_that_it_had() {
+    fn finds_a_device_with_an_instance_id_by_its_former_contact() {
         let gone = flow("198.51.100.1:1000");
         let now_at = |key: &str, contact: &str, peer: &str| Binding {
             key: key.to_owned(),
@@ -161,7 +162,7 @@ mod tests {
         let find = |known: &LocationRecord, contact: &str| {
             pick(known, Millis(1), contact, gone).map(|flow| flow.peer.to_string())
         };
-        assert_eq!(find(&known, "sip:u@old-1.invalid"), None, "whose it is cannot be told");
+        assert_eq!(find(&known, "sip:u@old-1.invalid"), None, "the device is ambiguous");
         known.former = vec![was("one", "sip:u@old-1.invalid"), was("two", "sip:u@old-2.invalid")];
         assert_eq!(find(&known, "sip:u@old-1.invalid").as_deref(), Some("198.51.100.1:2000"));
         assert_eq!(find(&known, "sip:u@old-2.invalid").as_deref(), Some("198.51.100.1:3000"));
@@ -186,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_is_found_by_its_contact_or_as_the_only_one_or_by_its_source() {
+    fn finds_a_device_by_contact_as_the_only_binding_or_by_source_address() {
         let gone = flow("198.51.100.1:1000");
         let (a, b) = ("sip:u@a.invalid", "sip:u@b.invalid");
         let find = |bindings: &[Binding], contact: &str| {
@@ -200,8 +201,8 @@ mod tests {
         assert_eq!(find(&[other], a).as_deref(), Some("203.0.113.9:3000"), "under another contact");
         assert_eq!(find(&both, "sip:u@c.invalid").as_deref(), Some("198.51.100.1:2000"));
         let twice = [again.clone(), binding(b, "198.51.100.1:4000")];
-        assert_eq!(find(&twice, "sip:u@c.invalid"), None, "whose it is cannot be told");
-        assert_eq!(find(&[binding(a, "198.51.100.1:1000")], a), None, "it did not come back");
+        assert_eq!(find(&twice, "sip:u@c.invalid"), None, "the device is ambiguous");
+        assert_eq!(find(&[binding(a, "198.51.100.1:1000")], a), None, "the device has not reconnected");
         let over = Binding { until: Millis(1), ..again.clone() };
         assert_eq!(find(&[over], a), None);
         let udp = Binding { flow: Flow::udp(gone.local, gone.peer), ..again };

@@ -1,12 +1,14 @@
-//! Answers that wait until it is known where a name in them leads.
+//! Holds responses until a host name in them is resolved.
 //!
-//! The dialog that a 2xx makes is committed with the address of its peer. If that is a name which is not
-//! known yet, the 2xx waits for the name server, here and alone: its shard goes on with everything
-//! else. Names in requests are asked for as well, once their senders have been let in, but nothing waits for them:
-//! their dialog is made by an answer, later.
+//! A 2xx creates a dialog, which is committed with the peer's address. If that is an unresolved
+//! host name, the 2xx waits here while its shard continues with other work. Host names in requests
+//! are also resolved once the sender is accepted, but the request does not wait, because its dialog
+//! is created later.
 //!
-//! Invariant: what waits is bounded, in number and in time; then it goes on without the name.
-//! Invariant: no stranger has name servers asked for anything.
+//! Invariant: waiting responses are bounded in number and time. Beyond that, a response proceeds
+//! unresolved.
+//!
+//! Invariant: an unknown source cannot trigger a DNS query.
 
 use std::collections::VecDeque;
 use std::future::pending;
@@ -21,13 +23,13 @@ use holdline_sip::message::Message;
 use holdline_transport::dns::Locator;
 use tokio::time::timeout;
 
-/// What waits in one shard.
+/// The responses of one shard that are waiting for DNS.
 #[derive(Debug)]
 pub(crate) struct PendingLookups {
     locator: Locator,
     waiting: VecDeque<(LocateRequest, Input)>,
     in_flight: FuturesUnordered<BoxFuture<'static, LocateRequest>>,
-    /// What the last request names, until it is known whether its sender is let in.
+    /// The host name in the current request, held until its sender is accepted.
     pending: Option<LocateRequest>,
 }
 
@@ -36,7 +38,8 @@ impl PendingLookups {
         Self { locator, waiting: VecDeque::new(), in_flight: FuturesUnordered::new(), pending: None }
     }
 
-    /// Gives the input back if it need not wait. `is_expected`: whether an answer is to a request of ours.
+    /// Returns the input unless it has to wait. `is_expected` checks that a response matches one of
+    /// our requests.
     pub(crate) fn pass(
         &mut self,
         input: Input,
@@ -68,24 +71,24 @@ impl PendingLookups {
         None
     }
 
-    /// How many answers wait.
+    /// Returns the number of waiting responses.
     pub(crate) fn len(&self) -> usize {
         self.waiting.len()
     }
 
-    /// The sender of the last request is let in.
+    /// Starts resolving the host name in the current request, whose sender was accepted.
     pub(crate) fn sender_accepted(&mut self) {
         if let Some(query) = self.pending.take() {
             self.resolve(&query);
         }
     }
 
-    /// The last request is dealt with.
+    /// Discards the host name in the current request, which has been handled.
     pub(crate) fn forget(&mut self) {
         self.pending = None;
     }
 
-    /// Has a name server asked; false if too much is asked already.
+    /// Starts a DNS lookup. Returns false if too many are pending.
     fn resolve(&mut self, query: &LocateRequest) -> bool {
         let is_in_flight = self.waiting.iter().any(|(known, _)| known == query);
         if self.waiting.len() >= MAX_WAITING || self.in_flight.len() >= MAX_WAITING {
@@ -95,7 +98,7 @@ impl PendingLookups {
         if !is_in_flight {
             let (locator, query) = (self.locator.clone(), query.clone());
             self.in_flight.push(Box::pin(async move {
-                // What came of it is remembered there.
+                // The locator caches the result.
                 let _outcome = timeout(MAX_DELAY, locator.find(&query, Duration::ZERO)).await;
                 query
             }));
@@ -103,7 +106,8 @@ impl PendingLookups {
         true
     }
 
-    /// The inputs that need not wait any longer; pends while there are none. Cancel-safe.
+    /// Waits for a lookup to finish and returns the inputs that were waiting for it. Pends if there
+    /// is none. Cancel-safe.
     pub(crate) async fn ready(&mut self) -> Vec<Input> {
         let Some(query) = self.in_flight.next().await else { return pending().await };
         let (ready, waiting): (VecDeque<_>, _) =
@@ -113,8 +117,8 @@ impl PendingLookups {
     }
 }
 
-/// Answers that wait in a shard, and names that are asked for because of its messages.
+/// The maximum number of waiting responses, and of lookups in flight, per shard.
 const MAX_WAITING: usize = 64;
 
-/// How long a 2xx waits at most: shorter than its sender would wait for the ACK by far.
+/// The longest that a 2xx waits, which is far less than its sender waits for the ACK.
 const MAX_DELAY: Duration = Duration::from_secs(3);

@@ -1,24 +1,24 @@
-//! The switch itself: between the sockets and the pure call engines.
+//! The switch: connects the sockets to the sans-IO call engines.
 //!
-//! | part | what it does | its task |
+//! | module | purpose | tasks |
 //! |---|---|---|
-//! | [`dispatcher`] | parses each datagram once, finds its slot, hands it to a shard or to the owner's node | one |
+//! | [`dispatcher`] | parses each message once and passes it to a shard or to the slot's owner | one |
 //! | [`directory`] | reads users and bindings for the engines | none |
-//! | [`shard`] | runs one [`holdline_call::CallEngine`], carries out what it asks for | one each |
-//! | [`catch_up`] | has this node apply what is committed before a call is refused by what it knows | none |
-//! | [`deferred_sends`] | the same before something for a registered device is sent to where it is no more | one |
-//! | [`egress`] | sends from the address that the peer knows, here or through the node that holds it | none |
-//! | [`recovering_slots`] | keeps what comes for a slot until its calls are here | none |
-//! | [`resting_sends`] | keeps what is to go over a connection until its address is open again | none |
-//! | [`names`] | keeps it known where the trunks' names lead | one |
-//! | [`ownership`] | makes shards and floating addresses follow the replicated slot table and the lease | one |
-//! | [`trunks`] | probes trunks, keeps their breakers, tells the shards which of them may be called | one |
+//! | [`shard`] | runs one [`holdline_call::CallEngine`] and executes its outputs | one each |
+//! | [`catch_up`] | runs a read barrier before a call is rejected based on local state | none |
+//! | [`deferred_sends`] | runs a read barrier before sending to a disconnected device | one |
+//! | [`egress`] | sends from the address that the peer knows, through another node if needed | none |
+//! | [`recovering_slots`] | queues a slot's messages until its calls are loaded | none |
+//! | [`parked_sends`] | holds messages for a connection until its address is open again | none |
+//! | [`names`] | keeps the host names of trunks resolved | one |
+//! | [`ownership`] | reconciles shards and virtual IPs with the slot table and the lease | one |
+//! | [`trunks`] | probes trunks, runs their circuit breakers and publishes their state | one |
 //!
-//! Nothing here decides about calls (`node/call`), about ownership (`raft/apply`, by what the leader
-//! proposes) or about who is dead (`raft`). Queues are bounded: what does not fit is dropped and
-//! counted, and the SIP peer sends it again; but what came over a connection waits ([`backpressure`]).
+//! Call logic is in `node/call`, slot ownership in `raft/apply`, and failure detection in `raft`.
+//! All queues are bounded. An excess datagram is dropped and counted, and the peer retransmits it.
+//! A message from a connection waits instead ([`backpressure`]).
 //!
-//! Invariant: without a valid lease nothing is sent and no floating address is bound.
+//! Invariant: without a valid lease, nothing is sent and no virtual IP is bound.
 
 pub(crate) mod backpressure;
 pub(crate) mod catch_up;
@@ -47,8 +47,8 @@ pub(crate) use table::SharedTable;
 
 use holdline_model::SlotId;
 
-/// The shard that runs a slot, of `shards`. Mixed, because a node's slots are evenly spaced and
-/// might otherwise all fall to one shard.
+/// Returns the shard that runs a slot. The slot number is hashed, because a node's slots are evenly
+/// spaced and could otherwise all map to one shard.
 pub(crate) fn shard_of(slot: SlotId, shards: usize) -> usize {
     let mixed = u32::from(slot.0).wrapping_mul(0x9e37_79b1) >> 16;
     usize::try_from(mixed).unwrap_or(0) % shards.max(1)

@@ -1,6 +1,7 @@
-//! Where the trunks' names lead: asked for before a call needs it, and again before what is known ends.
+//! Resolves the host names of trunks before a call needs them, and refreshes them before they
+//! expire.
 //!
-//! Invariant: no message waits for a name server because of a trunk.
+//! Invariant: no message waits for DNS because of a trunk.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use tracing::{info, warn};
 
 use crate::active_config::ActiveConfig;
 
-/// What the engines know of names.
+/// The DNS cache as the call engines see it.
 #[derive(Clone, Debug)]
 pub(crate) struct KnownNames(pub(crate) Locator);
 
@@ -27,7 +28,8 @@ impl Names for KnownNames {
     }
 }
 
-/// What can be reached from these listeners; UDP before TCP before TLS where it is left to us.
+/// Returns the transports and address families that these listeners support. The order of
+/// preference is UDP, TCP, TLS.
 pub(crate) fn means(listeners: &[Listener]) -> LocateCapabilities {
     let mut transports: Vec<_> = listeners.iter().map(|listener| listener.transport).collect();
     transports.sort_unstable();
@@ -39,7 +41,7 @@ pub(crate) fn means(listeners: &[Listener]) -> LocateCapabilities {
     }
 }
 
-/// Keeps the names of the trunks known until `stop` is cancelled.
+/// Keeps the host names of trunks resolved until `stop` is cancelled.
 pub(crate) async fn follow(
     locator: Locator,
     mut config: watch::Receiver<Arc<ActiveConfig>>,
@@ -90,8 +92,8 @@ pub(crate) async fn follow(
     }
 }
 
-/// How long before its end something is asked for again.
+/// How long before its expiry a result is refreshed.
 const AHEAD: Duration = Duration::from_millis(500);
 
-/// How often it is looked what is due.
+/// How often to check for results that need refreshing.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,18 +1,19 @@
-//! Where a message goes whose connection is gone. PURE.
+//! Chooses where to send a message whose connection is gone. Performs no I/O.
 //!
-//! To the same host, at the port that the message names: an answer by its top Via (RFC 3261 section 18.2.2), a
-//! request within a dialog by its first Route or its Request-URI (section 12.2.1.1). Other requests go to the
-//! address that they were sent to.
+//! The message goes to the same host, at the port that it names: a response by its top Via (RFC
+//! 3261 section 18.2.2), and an in-dialog request by its first Route or its Request-URI (section
+//! 12.2.1.1). Other requests go to their original address.
 //!
-//! Invariant: no peer has us connect to another host than that of its connection, or the one that was chosen for
-//! it (`holdline_call`): what it wrote there would be read by whoever trusts us.
+//! Invariant: a peer cannot make us connect to any host but its own, or the one that
+//! `holdline_call` chose for it. Otherwise it could inject data into a service that trusts our
+//! address.
 
 use std::net::{IpAddr, SocketAddr};
 
 use holdline_model::{Flow, Transport};
 use holdline_sip::message::{Address, Message, Method, Uri};
 
-/// The address to connect to, in place of the connection `flow`.
+/// Returns the address to connect to in place of the lost connection.
 pub(crate) fn find(message: &Message, flow: Flow) -> SocketAddr {
     let (ip, default) = (flow.peer.ip(), flow.transport.default_port());
     if !message.is_request() {
@@ -36,8 +37,8 @@ pub(crate) fn find(message: &Message, flow: Flow) -> SocketAddr {
     }
 }
 
-/// The host that a request is sent to, as it says: of its first Route or of its Request-URI, without
-/// brackets; `None` for an answer.
+/// Returns the host in a request's first Route or its Request-URI, without brackets. Returns `None`
+/// for a response.
 pub(crate) fn host(message: &Message) -> Option<String> {
     if !message.is_request() {
         return None;
@@ -51,8 +52,9 @@ pub(crate) fn host(message: &Message) -> Option<String> {
     Some(uri.host.trim_matches(['[', ']']).to_owned())
 }
 
-/// Whether a request says that its peer is the host of a connection. Else it may be one of many behind an address
-/// translator, and another connection from there may be anybody's. A browser's name for itself says nothing.
+/// Returns whether a request's target is the connection's remote host itself. Otherwise the peer
+/// may be one of many behind a NAT, and another connection from that address may belong to a
+/// different device. A WebSocket client's host name is a placeholder, so it never matches.
 pub(crate) fn is_host(request: &Message, flow: Flow) -> bool {
     let Some(host) = host(request) else { return false };
     match host.parse::<IpAddr>() {
@@ -79,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn another_connection_is_a_peers_only_if_the_peer_is_the_host() {
+    fn reuses_another_connection_only_if_the_peer_is_the_remote_host() {
         let is_host = |transport, uri: &str| {
             let flow = Flow {
                 transport,
@@ -94,12 +96,12 @@ mod tests {
         };
         assert!(is_host(Transport::Tcp, "sip:b@192.0.2.7:5070"));
         assert!(is_host(Transport::Tls, "sips:pbx.example.com"));
-        assert!(!is_host(Transport::Tls, "sip:b@10.0.0.7:5070"), "behind an address translator");
+        assert!(!is_host(Transport::Tls, "sip:b@10.0.0.7:5070"), "behind a NAT");
         assert!(!is_host(Transport::Wss, "sip:b@df7jal23ls0d.invalid"));
     }
 
     #[test]
-    fn an_answer_goes_to_its_via_where_it_was_seen() {
+    fn a_response_goes_to_the_via_port_on_the_same_host() {
         let response = |via: &str| {
             found(&format!(
                 "SIP/2.0 200 OK\r\nVia: SIP/2.0/TCP {via}\r\nTo: <sip:b@h>;tag=2\r\nCSeq: 1 BYE"
@@ -111,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_in_a_dialog_goes_to_its_route_or_target_and_another_where_it_was_sent() {
+    fn an_in_dialog_request_follows_its_route_or_target_and_others_keep_their_address() {
         let via = "Via: SIP/2.0/TCP 192.0.2.1;branch=z9hG4bK2";
         let bye = |uri: &str, route: &str| {
             found(&format!(

@@ -1,40 +1,39 @@
-//! Which slots this node acts for, compared with the replicated table. PURE.
+//! Tracks the slots that this node serves, by comparing them with the replicated slot table.
+//! Performs no I/O.
 //!
-//! Invariant: it follows the table as it *is*, not the events that changed it. So a replayed, a
-//! missed or a repeated event does no harm, nor does a snapshot that replaced many.
+//! Invariant: it follows the current table, not the events that changed it. Missed or duplicate
+//! events and snapshots are therefore harmless.
 
 use std::collections::BTreeMap;
 
 use holdline_model::{Epoch, NodeId, SlotId, SlotRecord, TransferReason};
 
-/// The slots that this node acts for, with the epoch in which it does.
+/// The slots that this node serves, each with its epoch.
 #[derive(Debug, Default)]
 pub(crate) struct OwnedSlots {
     slots: BTreeMap<SlotId, Epoch>,
 }
 
-/// What has to change.
+/// A change in the set of owned slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SlotChange {
-    /// Act for a slot from now on, in this epoch.
+    /// Start serving a slot in this epoch.
     Gained {
-        /// Which slot.
         slot: SlotId,
-        /// In which epoch.
         epoch: Epoch,
-        /// Why it was given to us.
+        /// Why the slot was transferred to this node.
         reason: TransferReason,
     },
-    /// Act for it no longer.
+    /// Stop serving a slot.
     Lost {
-        /// Which slot.
         slot: SlotId,
     },
 }
 
 impl OwnedSlots {
-    /// Follows the table. `is_live` says that the table knows of this run of the process: what an
-    /// earlier run owned is not ours until then.
+    /// Updates the set from the table and returns the changes. `is_live` means that this
+    /// incarnation has been announced. Until then, the slots of an earlier incarnation are not
+    /// ours.
     pub(crate) fn follow(
         &mut self,
         me: NodeId,
@@ -58,7 +57,6 @@ impl OwnedSlots {
         changes
     }
 
-    /// How many slots this node acts for.
     pub(crate) fn len(&self) -> usize {
         self.slots.len()
     }
@@ -82,14 +80,14 @@ mod tests {
     }
 
     #[test]
-    fn owns_nothing_until_the_table_knows_of_this_run() {
+    fn owns_nothing_until_this_incarnation_is_announced() {
         let mut holdings = OwnedSlots::default();
         assert_eq!(holdings.follow(ME, false, &[slot(0, ME, 1)]), []);
         assert_eq!(holdings.follow(ME, true, &[slot(0, ME, 2)]), [gained(0, 2)]);
     }
 
     #[test]
-    fn says_each_change_once() {
+    fn reports_each_change_once() {
         let mut holdings = OwnedSlots::default();
         let table = [slot(0, ME, 1), slot(1, OTHER, 1)];
         assert_eq!(holdings.follow(ME, true, &table), [gained(0, 1)]);
@@ -103,14 +101,14 @@ mod tests {
     }
 
     #[test]
-    fn a_new_epoch_of_an_own_slot_is_a_gain() {
+    fn a_new_epoch_of_an_owned_slot_is_a_gain() {
         let mut holdings = OwnedSlots::default();
         holdings.follow(ME, true, &[slot(0, ME, 1)]);
         assert_eq!(holdings.follow(ME, true, &[slot(0, ME, 3)]), [gained(0, 3)]);
     }
 
     #[test]
-    fn loses_everything_when_another_run_took_its_place() {
+    fn loses_all_slots_when_another_incarnation_replaces_it() {
         let mut holdings = OwnedSlots::default();
         holdings.follow(ME, true, &[slot(0, ME, 1)]);
         let lost = [SlotChange::Lost { slot: SlotId(0) }];

@@ -1,13 +1,14 @@
-//! Makes shards and floating addresses follow the replicated slot table and the lease, has the node's
-//! protection follow the limits in force, and announces this run of the process to the cluster.
+//! Reconciles the shards and virtual IPs with the replicated slot table and the lease. It also
+//! keeps the node's protection in sync with the active limits, and announces this incarnation to
+//! the cluster.
 //!
-//! It is level-triggered: whatever was applied only wakes it up, and then it compares what the state
-//! says with what the shards were told ([`OwnedSlots`]). Its order for gained slots is: have the shards
-//! expect them, take the addresses, then read the calls of one slot after the other and give them to the
-//! shard. The state it reads may already hold later entries; none of them concerns the slot's calls,
-//! because only this node may change these now.
+//! The reconciler is level-triggered: an applied entry only wakes it, and it then compares the
+//! state with the slots that the shards serve ([`OwnedSlots`]). For gained slots it first notifies
+//! the shards, then acquires the addresses, and then loads each slot's calls into its shard. The
+//! state may already contain later entries, but none of them affects those calls, because only this
+//! node may change them now.
 //!
-//! Invariant: no floating address is wished for without a valid lease.
+//! Invariant: no virtual IP is requested without a valid lease.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -34,7 +35,7 @@ use super::shard_of;
 use crate::clock::Clock;
 use crate::protect::Protection;
 
-/// What the task works with.
+/// The reconciler task.
 #[derive(Debug)]
 pub(crate) struct SlotReconciler {
     pub(crate) me: NodeId,
@@ -48,27 +49,27 @@ pub(crate) struct SlotReconciler {
     pub(crate) virtual_ips: VirtualIps,
     pub(crate) ports: Ports,
     pub(crate) protection: Arc<Protection>,
-    /// Told that the configuration may have changed.
+    /// Notified when the configuration may have changed.
     pub(crate) config_changed: Arc<Notify>,
     pub(crate) clock: Clock,
     pub(crate) tasks: TaskTracker,
     pub(crate) progress: watch::Sender<OwnershipProgress>,
-    /// Told once if the node cannot go on.
+    /// Stops the node with an error message.
     pub(crate) failed: mpsc::Sender<String>,
 }
 
-/// What the rest of the node may know of it.
+/// The reconciler's status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct OwnershipProgress {
-    /// The table knows of this run of the process.
+    /// Whether this incarnation has been announced.
     pub(crate) is_live: bool,
-    /// Slots that this node acts for.
+    /// The number of slots that this node serves.
     pub(crate) slots: usize,
-    /// Slots whose calls are being read.
+    /// The number of slots whose calls are being loaded.
     pub(crate) recovering: usize,
-    /// Floating addresses that should be bound but are not.
+    /// The number of virtual IPs that should be bound but are not.
     pub(crate) addresses_missing: usize,
-    /// Floating addresses that are here and on another host, too.
+    /// The number of virtual IPs that are held both here and on another host.
     pub(crate) addresses_elsewhere: usize,
 }
 
@@ -78,7 +79,7 @@ pub(crate) async fn run(mut reconciler: SlotReconciler, stop: CancellationToken)
     let mut listeners = Arc::default();
     let mut announced: Option<Instant> = None;
     let mut checked_at = reconciler.clock.monotonic();
-    // Numbers of emergency first: they are not to wait for the calls of the slots.
+    // Load the emergency numbers first, so that they do not wait for slot recovery.
     let mut limits_read = reconciler.follow_limits(true);
     reconciler.reconcile(&mut holdings, &mut listeners).await;
     loop {
@@ -118,21 +119,21 @@ pub(crate) async fn run(mut reconciler: SlotReconciler, stop: CancellationToken)
 }
 
 impl SlotReconciler {
-    /// Whether the replicated table knows of this run of the process.
+    /// Returns whether the replicated state contains this incarnation.
     fn is_live(&self) -> bool {
         let me = self.state.node(self.me);
         me.is_some_and(|record| record.incarnation == self.announcement.incarnation)
     }
 
-    /// How long there is nothing to look after: until the lease ends, if it is not renewed before.
-    /// Nobody says when a lease begins.
+    /// Returns how long to sleep: at most until the lease expires. There is no notification when a
+    /// lease starts, so that is polled.
     fn pause(&self) -> Duration {
         let now = self.clock.monotonic();
         let left = self.lease.valid_until().map(|end| end.saturating_duration_since(now));
         left.unwrap_or_default().clamp(LEASE_POLL, STEADY_POLL)
     }
 
-    /// Tells the cluster that this process has started, until it knows.
+    /// Proposes this incarnation's announcement until it is committed.
     fn announce(&self, announced: &mut Option<Instant>) {
         let now = self.clock.monotonic();
         let waiting =
@@ -157,7 +158,8 @@ impl SlotReconciler {
         });
     }
 
-    /// Leaves the slots to others while nobody can be reached at their addresses, though the nodes reach each other.
+    /// Declines the lease while the SIP interface is down, so that other nodes take over the slots
+    /// even though the cluster network works.
     fn follow_interface(&self, checked_at: &mut Instant) {
         let now = self.clock.monotonic();
         if now.saturating_duration_since(*checked_at) < INTERFACE_POLL {
@@ -176,8 +178,8 @@ impl SlotReconciler {
         }
     }
 
-    /// Has the protection follow the limits in force; whether they could be read. It is said once
-    /// that they cannot, and tried again.
+    /// Loads the active limits into the protection, and returns whether that succeeded. A failure
+    /// is logged only if the previous attempt succeeded (`could`).
     fn follow_limits(&self, could: bool) -> bool {
         match self.protection.follow_limits(&self.state) {
             Ok(()) => true,
@@ -217,7 +219,7 @@ impl SlotReconciler {
         self.publish(is_live, holdings.len(), 0);
     }
 
-    /// Has the shards act for slots, for each as soon as its calls are read.
+    /// Passes each gained slot to its shard as soon as its calls are loaded.
     async fn gain(&self, gains: &[(SlotId, Epoch)]) {
         let seen = self.clock.monotonic();
         for (index, shard) in self.shards.iter().enumerate() {
@@ -225,13 +227,13 @@ impl SlotReconciler {
             let slots: Vec<_> =
                 slots.filter(|slot| shard_of(*slot, self.shards.len()) == index).collect();
             if !slots.is_empty() {
-                // Closed only when the node is stopping.
+                // The channel closes only when the node is stopping.
                 let _closed = shard.send(ToShard::Expect(slots)).await;
             }
         }
         self.take_addresses().await;
-        // As many are read at once as shards rebuild: each keeps a processor busy, and those that are here
-        // already have messages to answer.
+        // Load as many slots at once as there are shards. Each load occupies a core, and the slots
+        // that are already loaded have messages to process.
         let reads: Vec<_> =
             gains.iter().map(|(slot, epoch)| self.read(*slot, *epoch, seen)).collect();
         let mut reads = stream::iter(reads).buffered(self.shards.len().max(1));
@@ -242,7 +244,8 @@ impl SlotReconciler {
         }
     }
 
-    /// Has everything opened at an address that listens there, and tells the shards.
+    /// Updates the transports to open at each address, and notifies the shards if the listeners
+    /// changed.
     async fn follow_listeners(&self, known: &mut Arc<Listeners>) {
         let table = self.table.load();
         let mut plan = ListenerTransports::new();
@@ -257,7 +260,7 @@ impl SlotReconciler {
         }
         *known = Arc::new(found);
         for shard in &self.shards {
-            // Closed only when the node is stopping.
+            // The channel closes only when the node is stopping.
             let _closed = shard.send(ToShard::Listeners(Arc::clone(known))).await;
         }
     }
@@ -267,8 +270,8 @@ impl SlotReconciler {
         self.send_to_shard(slot, ToShard::Engine(holdline_call::Input::Lost { slot })).await;
     }
 
-    /// Reads a slot's calls. A state that cannot be read is fatal to the node, because the calls
-    /// would be lost with nobody noticing.
+    /// Loads a slot's calls. A read error stops the node, because the calls would otherwise be lost
+    /// silently.
     async fn read(&self, slot: SlotId, epoch: Epoch, seen: Instant) -> Option<(SlotId, ToShard)> {
         let state = self.state.clone();
         let read = holdline_raft::offload(&self.tasks, move || state.calls_of_slot(slot)).await;
@@ -276,7 +279,7 @@ impl SlotReconciler {
             Ok(Ok(calls)) => Some((slot, ToShard::Gained { slot, epoch, calls, seen })),
             Ok(Err(error)) => {
                 error!(event = "slot.read_failed", %slot, %error, "cannot read the slot's calls");
-                // Full if it was told before; closed only when the node is stopping.
+                // This fails only if the node is already stopping.
                 let _stopping = self.failed.try_send(format!(
                     "cannot read the calls of slot {slot}: {error}; stopping so that another node takes over"
                 ));
@@ -288,13 +291,13 @@ impl SlotReconciler {
 
     async fn send_to_shard(&self, slot: SlotId, what: ToShard) {
         if let Some(shard) = self.shards.get(shard_of(slot, self.shards.len())) {
-            // Closed only when the node is stopping.
+            // The channel closes only when the node is stopping.
             let _closed = shard.send(what).await;
         }
     }
 
-    /// Takes the addresses that go with the slots, and waits a little until they are here, so that
-    /// what the shards send first has an address to leave from.
+    /// Acquires the slots' addresses and waits briefly for them, so that the shards' first messages
+    /// have a source address.
     async fn take_addresses(&self) {
         let wanted = self.follow_lease();
         let mut held = self.virtual_ips.held();
@@ -309,7 +312,8 @@ impl SlotReconciler {
         }
     }
 
-    /// Wishes for the addresses that go with this node's slots while it holds its lease, else none.
+    /// Requests the addresses of this node's slots while it holds its lease, and releases them
+    /// otherwise. Returns the requested addresses.
     fn follow_lease(&self) -> BTreeSet<SocketAddr> {
         let may = self.progress.borrow().is_live && self.lease.is_valid(self.clock.monotonic());
         let wanted = if may { self.table.load().addresses_of(self.me) } else { BTreeSet::new() };
@@ -333,8 +337,9 @@ impl SlotReconciler {
         wanted
     }
 
-    /// Whether the lease has ended just now, as it does everywhere when the leader dies: nobody else can have the
-    /// addresses for long, and peers behind translators could not be reached again without their connections.
+    /// Returns whether the lease expired only recently, as it does on every node when the leader
+    /// dies. Connections stay open during that time, because peers behind a NAT are unreachable
+    /// without them.
     fn is_lease_recent(&self) -> bool {
         let ended = self.lease.valid_until();
         let gone = ended.map(|end| self.clock.monotonic().saturating_duration_since(end));
@@ -351,14 +356,14 @@ impl SlotReconciler {
     }
 }
 
-/// What may have changed by what was applied.
+/// The parts of the state that applied entries may have changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct AppliedConcerns {
-    /// Who owns what.
+    /// Slot ownership.
     ownership: bool,
-    /// The limits in force.
+    /// The active limits.
     limits: bool,
-    /// The configuration that nodes share.
+    /// The cluster configuration.
     config: bool,
 }
 
@@ -389,27 +394,28 @@ fn count_change(slot: SlotId, epoch: Epoch, reason: TransferReason) {
     info!(event = "slot.gained", %slot, %epoch, reason = reason.as_str(), "slot acquired");
 }
 
-/// Makes the announcement of this run.
+/// Generates the random ID of this incarnation.
 pub(crate) fn incarnation() -> Result<Incarnation, getrandom::Error> {
     getrandom::u64().map(Incarnation)
 }
 
-/// How often it is looked whether there is a lease, while there is none.
+/// The poll interval while this node has no lease.
 const LEASE_POLL: Duration = Duration::from_millis(10);
 
-/// How often the wanted addresses are compared with those that are here, while there is a lease.
+/// The poll interval while this node has a lease.
 const STEADY_POLL: Duration = Duration::from_millis(100);
 
-/// How long an announcement may take before it is made again.
+/// How long to wait before repeating an announcement.
 const ANNOUNCE_EVERY: Duration = Duration::from_millis(500);
 
-/// How long connections stay open without a lease: longer than an election and the leases after it take.
+/// How long connections stay open without a lease: longer than an election and the lease renewal
+/// after it.
 const CONNECTIONS_WAIT: Duration = Duration::from_secs(3);
 
-/// How often it is looked whether the interface for SIP works.
+/// How often the SIP interface is checked.
 const INTERFACE_POLL: Duration = Duration::from_millis(200);
 
-/// How long slots wait for their addresses.
+/// How long gained slots wait for their addresses.
 const ADDRESS_WAIT: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
@@ -417,7 +423,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_applied_concerns_those_who_follow_it() {
+    fn maps_applied_effects_to_the_affected_state() {
         let actions = |actions| AppliedEffect::Actions { index: 7, actions };
         let none = AppliedConcerns::default();
         let ownership = AppliedConcerns { ownership: true, ..none };

@@ -1,9 +1,11 @@
-//! What was to go over a connection at an address of this node's that is not open just now.
+//! Parks messages for a connection while this node's address is temporarily closed.
 //!
-//! A lease may end between an engine's decision and the send. Nothing is said twice over a connection, and without a
-//! takeover nobody resends. So the message waits for the address; to its peer that is a slow network.
+//! The lease may expire between an engine's decision and the send. Nothing is retransmitted over a
+//! connection, and without a takeover no other node resends the message. It therefore waits for the
+//! address to reopen, which the peer sees as network delay.
 //!
-//! Invariant: what waits is bounded in number and time, and never leaves after its address has been another node's.
+//! Invariant: parked messages are bounded in number and time, and are never sent after another node
+//! has held their address.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,25 +17,25 @@ use parking_lot::Mutex;
 
 use super::report;
 
-/// What waits, by listener. Clones share it; a field lock.
+/// The parked messages of each listener. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ParkedSends {
     queues: Arc<Mutex<BTreeMap<Listener, ParkedQueue>>>,
     flushing: Arc<Mutex<()>>,
 }
 
-/// Transport and address of ours.
+/// A local transport and address.
 pub(crate) type Listener = (Transport, SocketAddr);
 
 #[derive(Debug, Default)]
 struct ParkedQueue {
-    /// When it was first looked at.
+    /// When `expire` first saw this queue.
     since: Option<Millis>,
     messages: Vec<(Flow, Bytes)>,
 }
 
 impl ParkedSends {
-    /// Keeps a message; false if there is no room.
+    /// Parks a message. Returns false if its queue is full.
     pub(crate) fn park(&self, flow: Flow, bytes: Bytes) -> bool {
         let mut queues = self.queues.lock();
         let messages = &mut queues.entry((flow.transport, flow.local)).or_default().messages;
@@ -45,8 +47,8 @@ impl ParkedSends {
         has_capacity
     }
 
-    /// Sends what has waited for a listener, in order; what `send` refuses waits on. Whoever comes meanwhile returns
-    /// only after that, so that his message overtakes none.
+    /// Sends a listener's parked messages in order, until `send` returns false. A concurrent caller
+    /// blocks until the flush is done, so that its own message cannot overtake them.
     pub(crate) fn flush(&self, listener: Listener, mut send: impl FnMut(Flow, &Bytes) -> bool) {
         let _turn = self.flushing.lock();
         let Some(mut queue) = self.queues.lock().remove(&listener) else { return };
@@ -60,7 +62,8 @@ impl ParkedSends {
         }
     }
 
-    /// Gives up what is too old or at another node's address; the listeners that are still waited for.
+    /// Drops the messages that are too old or whose address has moved to another node. Returns the
+    /// listeners that still have some.
     pub(crate) fn expire(&self, now: Millis, is_ours: impl Fn(SocketAddr) -> bool) -> Vec<Listener> {
         let mut queues = self.queues.lock();
         queues.retain(|(_, address), ParkedQueue { since, messages }| {
@@ -77,10 +80,10 @@ impl ParkedSends {
 
 const REASON: &str = "address";
 
-/// Messages for one listener: more than all shards say in a turn.
+/// The maximum per listener, which is more than all shards send in one iteration.
 const MAX_QUEUED: usize = 8_192;
 
-/// Half of 64 × T1: a request leaves while its transaction still waits for the answer.
+/// Half of 64 × T1, so that a request is sent while its transaction is still alive.
 const MAX_DELAY_MS: u64 = 16_000;
 
 #[cfg(test)]
@@ -93,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_wait_in_order_while_their_address_is_ours_and_not_for_ever() {
+    fn parks_messages_in_order_until_they_expire_or_their_address_moves() {
         let parked = ParkedSends::default();
         let listener = |port| (Transport::Tcp, flow(port).local);
         for (port, text) in [(1, "a"), (2, "b"), (1, "c"), (3, "d")] {

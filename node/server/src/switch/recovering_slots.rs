@@ -1,8 +1,9 @@
-//! Slots whose owner this node is but whose calls it has not read yet, and what comes for them meanwhile.
+//! Queues messages for slots that this node owns but whose calls are not loaded yet.
 //!
-//! With many calls reading takes some tenths of a second. An engine without a slot's calls would take what comes for
-//! them for something strange, and what is not answered is said again half a second later at the earliest, or, over a
-//! connection, not at all. So it waits here, in order, and goes to the engine right after the calls.
+//! Loading many calls takes several hundred milliseconds. Until then the engine would not recognize
+//! their messages, and a dropped message is retransmitted after 500 ms at the earliest, or never if
+//! it came over a connection. Messages therefore wait here in order, and reach the engine right
+//! after the calls.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use holdline_model::SlotId;
 
 use super::dispatcher::dropped;
 
-/// The slots that are expected, and what waits for each.
+/// The slots that are being loaded, and their queued inputs.
 #[derive(Debug, Default)]
 pub(crate) struct RecoveringSlots {
     waiting: BTreeMap<SlotId, Vec<Input>>,
@@ -19,16 +20,16 @@ pub(crate) struct RecoveringSlots {
 }
 
 impl RecoveringSlots {
-    /// From now on what comes for these slots waits.
+    /// Starts queuing inputs for these slots.
     pub(crate) fn expect(&mut self, slots: impl IntoIterator<Item = SlotId>) {
         for slot in slots {
             self.waiting.entry(slot).or_default();
         }
     }
 
-    /// Keeps what is for an expected slot, and gives anything else back.
+    /// Queues an input for a slot that is being loaded, and returns any other input.
     pub(crate) fn pass(&mut self, input: Input) -> Option<Input> {
-        // Nearly always.
+        // The common case.
         if self.waiting.is_empty() {
             return Some(input);
         }
@@ -54,12 +55,12 @@ impl RecoveringSlots {
         None
     }
 
-    /// How many messages wait.
+    /// Returns the number of queued inputs.
     pub(crate) const fn len(&self) -> usize {
         self.held
     }
 
-    /// The slot's calls are here: what has waited for them, in order.
+    /// Marks a slot as loaded and returns its queued inputs in order.
     pub(crate) fn arrived(&mut self, slot: SlotId) -> Vec<Input> {
         let waiting = self.waiting.remove(&slot).unwrap_or_default();
         self.held = self.held.saturating_sub(waiting.len());
@@ -67,7 +68,8 @@ impl RecoveringSlots {
     }
 }
 
-/// Messages that wait in one shard, at most: what 3,000 calls a second say within half a second. Each takes a few KiB.
+/// The maximum number of queued messages per shard: half a second of traffic at 3,000 CPS. Each
+/// takes a few KiB.
 const MAX_QUEUED: usize = 8_192;
 
 #[cfg(test)]
@@ -97,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_for_a_slot_whose_calls_are_awaited_waits_in_order_and_nothing_else_does() {
+    fn queues_only_inputs_for_recovering_slots_and_keeps_their_order() {
         let mut expected = RecoveringSlots::default();
         assert!(expected.pass(input(1, "before")).is_some());
         expected.expect([SlotId(1), SlotId(2)]);
@@ -117,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_wait_than_there_is_room_for() {
+    fn the_queue_is_bounded() {
         let mut expected = RecoveringSlots::default();
         expected.expect([SlotId(1)]);
         for _ in 0..MAX_QUEUED + 5 {

@@ -1,5 +1,6 @@
-//! Who is refused leaves a line in the log: who, and why. Bounded, because strangers are refused by the thousand: one
-//! line a minute for each sender and reason, and not more than a few a second in all. The counters know all of them.
+//! Rate-limits the log lines for rejected requests, because unknown sources can send thousands. It
+//! allows one line a minute per sender and reason, and a few lines a second in total. The metrics
+//! count every rejection.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -7,16 +8,16 @@ use std::net::IpAddr;
 use holdline_guard::{Meter, MeterRate};
 use holdline_model::Millis;
 
-/// Whose refusals were told lately.
+/// The rejections that were logged recently.
 #[derive(Debug, Default)]
 pub(crate) struct RejectionLog {
-    /// When each was told, by sender and reason.
+    /// When each sender and reason was last logged.
     logged: HashMap<(IpAddr, &'static str), Millis>,
     all: Meter,
 }
 
 impl RejectionLog {
-    /// Whether a refusal gets a line.
+    /// Returns whether a rejection should be logged.
     pub(crate) fn may_log(&mut self, now: Millis, from: IpAddr, reason: &'static str) -> bool {
         let is_recent = |at: &Millis| now.since(*at) < REPEAT_INTERVAL_MS;
         if self.logged.get(&(from, reason)).is_some_and(is_recent) {
@@ -37,7 +38,7 @@ impl RejectionLog {
 const REPEAT_INTERVAL_MS: u64 = 60_000;
 const MAX_ENTRIES: usize = 1_024;
 
-/// Of each shard: 20 at once, then 2 a second.
+/// The rate per shard: a burst of 20 lines, then 2 per second.
 const LINES: MeterRate = MeterRate::new(2, 20);
 
 #[cfg(test)]
@@ -45,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_sender_has_a_line_for_each_reason_and_a_flood_of_them_few() {
+    fn logs_each_sender_and_reason_once_a_minute_and_limits_floods() {
         let mut log = RejectionLog::default();
         let at = |last: u8| IpAddr::from([192, 0, 2, last]);
         assert!(log.may_log(Millis(1), at(1), "unknown_source"));

@@ -1,4 +1,4 @@
-//! What the engines report, as metrics and log lines. No numbers, addresses or Call-IDs of peers.
+//! Converts engine events into metrics and log lines, which contain no phone numbers or Call-IDs.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tracing::{debug, error, info, warn};
 
 use crate::protect::allowances;
 
-/// Counts and logs an event of an engine.
+/// Counts and logs an engine event.
 pub(crate) fn event(event: &Event) {
     match event {
         Event::Request { method } => {
@@ -72,12 +72,12 @@ pub(crate) fn event(event: &Event) {
                 "timed out waiting for the peer's acknowledgment"
             );
         }
-        // The keeper of the trunks counts what it makes of them.
+        // The trunk monitor counts these.
         Event::Trunk(_) => {}
     }
 }
 
-/// Logs who was refused.
+/// Logs a rejected request.
 pub(crate) fn rejected(trunk: Option<&Name>, from: IpAddr, method: &str, reason: &str) {
     match trunk {
         Some(trunk) => info!(
@@ -88,7 +88,7 @@ pub(crate) fn rejected(trunk: Option<&Name>, from: IpAddr, method: &str, reason:
     }
 }
 
-/// Counts and logs how far a call got.
+/// Counts and logs the progress of a call.
 fn progress(event: &Event) {
     match event {
         Event::Admitted { call, trunk } => {
@@ -121,13 +121,13 @@ fn progress(event: &Event) {
     }
 }
 
-/// Counts a slot's calls as recovered, and how long it took from seeing the change of owner.
+/// Records a slot's recovery, and the time since its change of owner was seen.
 pub(crate) fn recovered(slot: SlotId, epoch: Epoch, calls: usize, took: Duration) {
     holdline_metrics::call_recovery_duration_seconds().record(took.as_secs_f64());
     info!(event = "slot.recovered", %slot, %epoch, calls, ?took, "slot recovered");
 }
 
-/// Of the messages that wait for something there were `before` in a shard, and are `now`.
+/// Updates the gauge of queued messages after a count changed from `before` to `now`.
 pub(crate) fn waiting(reason: &'static str, before: usize, now: usize) {
     if before != now {
         let count = |count| f64::from(u32::try_from(count).unwrap_or(u32::MAX));
@@ -135,8 +135,8 @@ pub(crate) fn waiting(reason: &'static str, before: usize, now: usize) {
     }
 }
 
-/// Counts and logs what the keeper of the trunks tells. Trunks are named by the configuration: their
-/// names are no personal data, and there are few.
+/// Counts and logs an event of the trunk monitor. Trunk names are safe as labels, because they are
+/// few and are not personal data.
 pub(crate) fn trunk_event(event: &TrunkEvent) {
     match event {
         TrunkEvent::Probed { trunk, is_alive } => {

@@ -1,11 +1,12 @@
-//! A shard: one task with one [`CallEngine`], for the slots whose number falls to it.
+//! A shard: one task that runs one [`CallEngine`] for a subset of the slots.
 //!
-//! It carries out what the engine asks for: proposals and timers at once, sends in order at the end of
-//! each turn, so that many share a system call. It has no opinion on calls. Proposals never block it:
-//! one that the batcher refuses comes back to the engine as undecided, and is made again.
+//! It executes the engine's outputs and contains no call logic. Proposals and timers take effect
+//! immediately. Datagrams are sent in order at the end of each iteration, so that they share a
+//! system call. Proposals never block: one that cannot be submitted is returned to the engine as
+//! undecided, and the engine retries it.
 //!
-//! Invariant: the lease is looked at whenever the task wakes, before the engine is; without a valid
-//! lease the engine is suspended, so nothing is sent.
+//! Invariant: the lease is checked on every wake-up, before the engine runs. Without a valid lease
+//! the engine is suspended and sends nothing.
 
 use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
@@ -40,35 +41,32 @@ use crate::protect::Protection;
 use crate::protect::pressure::{QueueWatch, nanos};
 use crate::traces::tap::{TappedProposal, TraceTap};
 
-/// What a shard is told.
+/// A message to a shard.
 #[derive(Debug)]
 #[expect(
     clippy::large_enum_variant,
     reason = "nearly all are engine inputs, and a box would cost an allocation for each message"
 )]
 pub(crate) enum ToShard {
-    /// Something for the engine.
+    /// An input for the engine.
     Engine(Input),
     /// The INVITE of a test call.
     TestCall(Box<holdline_call::TestInvite>),
-    /// What listens at the cluster's addresses, from now on.
+    /// The new listeners at the cluster's addresses.
     Listeners(Arc<Listeners>),
-    /// Slots of this shard are ours; their calls follow.
+    /// This node has gained these slots, and their calls will follow.
     Expect(Vec<SlotId>),
-    /// A slot of this shard is ours.
+    /// The calls of a gained slot.
     Gained {
-        /// Which.
         slot: SlotId,
-        /// In which epoch.
         epoch: Epoch,
-        /// Its calls.
         calls: Vec<CallRecord>,
-        /// When the change of owner was seen here.
+        /// When this node saw the change of owner.
         seen: Instant,
     },
 }
 
-/// The parts that a shard works with.
+/// The dependencies of a shard.
 #[derive(Debug)]
 pub(crate) struct ShardParts {
     pub(crate) engine: CallEngine,
@@ -80,19 +78,19 @@ pub(crate) struct ShardParts {
     pub(crate) protection: Arc<Protection>,
     /// Measures how long inputs wait.
     pub(crate) watch: QueueWatch,
-    /// How many calls are up, for whoever wants to know.
+    /// Publishes the number of active calls.
     pub(crate) calls: Arc<AtomicUsize>,
-    /// By which trunks and routes calls go.
+    /// The active configuration.
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
-    /// What is known of the trunks.
+    /// The health of the trunks.
     pub(crate) trunks: watch::Receiver<Arc<TrunksView>>,
-    /// How many calls each trunk has here.
+    /// Publishes this shard's number of calls per trunk.
     pub(crate) trunk_calls: watch::Sender<BTreeMap<Name, u64>>,
-    /// Where what calls find out about trunks goes.
+    /// Reports call outcomes to the trunk monitor.
     pub(crate) to_trunks: TrunkSender,
-    /// Answers that wait for a name.
+    /// Responses that are waiting for DNS.
     pub(crate) lookups: PendingLookups,
-    /// Is shown all that goes into the engine and comes out of it.
+    /// Observes the engine's inputs and outputs for tracing.
     pub(crate) tap: TraceTap,
 }
 
@@ -125,13 +123,13 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
     shard.run(stop).await;
 }
 
-/// What a proposal was made for.
+/// The origin of a proposal.
 #[derive(Debug)]
 enum ProposedFor {
     Call {
         call: CallId,
         step: Step,
-        /// It is the call's admission.
+        /// Whether the proposal is the call's admission.
         admits: bool,
         tapped: TappedProposal,
     },
@@ -149,32 +147,32 @@ impl ProposedFor {
 
 struct Shard {
     state: holdline_storage::StateReader,
-    /// The newest version of the configuration that was waited for.
+    /// The newest configuration version that this shard has waited for.
     awaited: u64,
     /// Whether the engine has a version of the cluster configuration.
     is_configured: bool,
     parts: ShardParts,
     decided_to: mpsc::Sender<DecidedProposal>,
     decided: mpsc::Receiver<DecidedProposal>,
-    /// Proposals in flight, by token; at most one per call, and the engine bounds its calls and its
-    /// REGISTERs.
+    /// Proposals in flight, by token. The map is bounded because the engine limits its calls and
+    /// REGISTERs, and each has at most one.
     proposed: HashMap<u64, (ProposedFor, Instant)>,
     last_token: u64,
     suspended: bool,
-    /// Since when the lease is held again, while the engine is still suspended.
+    /// When the lease was regained, while the engine is still suspended.
     valid_since: Option<Instant>,
-    /// What is to be sent at the end of this turn, at the latest.
+    /// Datagrams to send by the end of this iteration.
     outbox: Vec<Datagram>,
-    /// When calls by trunk, and what waits, may be told again.
+    /// The earliest time at which to publish the counts again.
     publish_counts_at: Instant,
-    /// Calls that are refused only by what is current.
+    /// Requests that are waiting for a read barrier.
     catch_up: CatchUp,
-    /// What waits for a slot's calls.
+    /// Inputs that are waiting for a slot's calls to load.
     expected: RecoveringSlots,
-    /// What nobody says twice, while the engine is suspended.
+    /// Inputs that will not be retransmitted, buffered while the engine is suspended.
     buffered: Vec<Input>,
     buffered_bytes: usize,
-    /// What was told of what waits.
+    /// Queue depths as last reported.
     waiting: [usize; 9],
     rejections: RejectionLog,
 }
@@ -186,7 +184,8 @@ impl Shard {
         let mut ready = Vec::new();
         let (mut stopped, mut timer) = (pin!(stop.cancelled()), pin!(sleep(Duration::ZERO)));
         loop {
-            // It is never put off: that would cost more, in each turn, than a turn for nothing.
+            // Only ever move the timer earlier. Resetting it on every iteration costs more than a
+            // spurious wake-up.
             let due = tokio::time::Instant::now() + self.pause();
             if timer.is_elapsed() || due + TIMER_GRAIN < timer.deadline() {
                 timer.as_mut().reset(due);
@@ -229,13 +228,15 @@ impl Shard {
         }
     }
 
-    /// Whether something waits already. The runtime lets a task that always finds something go on for a hundred
-    /// turns: where there are few processors, leases and commits would wait for so long.
+    /// Returns whether more work is queued. The shard then yields, because Tokio lets a busy task
+    /// run for over a hundred iterations, which would delay leases and commits on a host with few
+    /// cores.
     fn has_more(&self) -> bool {
         !self.parts.inputs.is_empty() || !self.decided.is_empty()
     }
 
-    /// How long nothing is due. Bounded, because nobody says when a lease ends.
+    /// Returns how long to sleep. The time is bounded, because there is no notification when a
+    /// lease expires.
     fn pause(&self) -> Duration {
         if self.suspended {
             return LEASE_POLL;
@@ -245,8 +246,9 @@ impl Shard {
         due.unwrap_or(IDLE_POLL).min(IDLE_POLL)
     }
 
-    /// A version is in force from its entry on: what comes after that waits until the text is read. Once, and not for
-    /// long, since this program may be unable to read it.
+    /// Waits for a newly applied configuration version to be activated, because it governs
+    /// everything after its log entry. Waits only once and briefly, since this binary may be unable
+    /// to parse it.
     async fn await_config(&mut self) {
         let applied = self.state.config().map_or(0, |newest| newest.version);
         if std::mem::replace(&mut self.awaited, applied) < applied {
@@ -273,7 +275,8 @@ impl Shard {
         }
     }
 
-    /// Before the inputs, so that a call is given to a trunk by what is known of it now.
+    /// Applies changes of the configuration and of trunk health. Runs before the inputs, so that
+    /// calls are routed with current data.
     fn follow_trunks(&mut self) {
         if self.parts.config.has_changed().unwrap_or(false) {
             let config = Arc::clone(&self.parts.config.borrow_and_update());
@@ -290,7 +293,7 @@ impl Shard {
         }
     }
 
-    /// At most ten times a second: the counts change with every call.
+    /// Publishes call counts and queue depths, at most ten times a second.
     fn publish_counts(&mut self) {
         let now = self.parts.clock.monotonic();
         if now < self.publish_counts_at {
@@ -308,8 +311,9 @@ impl Shard {
         }
     }
 
-    /// Whether a node that holds its lease again may speak. Its addresses, which went with the lease,
-    /// come back a moment later: what is said before is lost, and an ACK is said only once.
+    /// Returns whether the engine may resume after the lease is regained. The addresses return
+    /// slightly later, and anything sent before that is lost, including ACKs, which are not
+    /// retransmitted.
     fn may_resume(&mut self, now: Instant) -> bool {
         let since = *self.valid_since.get_or_insert(now);
         self.parts.egress.holds_all_addresses() || now.saturating_duration_since(since) >= ADDRESS_WAIT
@@ -365,8 +369,9 @@ impl Shard {
         }
     }
 
-    /// Keeps for a suspended engine what nobody says twice: an answer over a connection (RFC 3261 section 17.2.1), the
-    /// word that a message did not leave. Requests are said again by [`super::unanswered`].
+    /// Buffers inputs that will not be repeated while the engine is suspended: responses over a
+    /// connection (RFC 3261 section 17.2.1) and send failures. Requests are redelivered by
+    /// [`super::unanswered`].
     fn buffer_if_suspended(&mut self, input: Input) -> Option<Input> {
         let message = match &input {
             _ if !self.suspended => return Some(input),
@@ -375,7 +380,7 @@ impl Shard {
             _ => return Some(input),
         };
         let bytes = self.buffered_bytes + message.bytes().len();
-        // Strangers have no branch of ours.
+        // An unknown source cannot fill the buffer, because it does not know our branches.
         if bytes > MAX_BUFFERED_BYTES || !self.parts.engine.expects(message) {
             return Some(input);
         }
@@ -409,7 +414,7 @@ impl Shard {
         self.drain(now);
     }
 
-    /// Counts a new call; if the node is overloaded, what Retry-After is to say.
+    /// Counts a new call. Returns the Retry-After value if overload control rejects it.
     fn check_overload(&self, input: &Input) -> Option<Duration> {
         if self.suspended {
             return None;
@@ -427,7 +432,7 @@ impl Shard {
         Some(Duration::from_secs(closed.retry_after_s.into()))
     }
 
-    /// Inputs were taken, if any were: how long they have waited.
+    /// Records the queue delay, if any inputs were taken.
     fn measure(&mut self, taken: bool) {
         if taken {
             let now = self.parts.clock.monotonic();
@@ -436,7 +441,7 @@ impl Shard {
         }
     }
 
-    /// Carries out what the engine asks for.
+    /// Executes the engine's outputs.
     fn drain(&mut self, now: Millis) {
         while let Some(output) = self.parts.engine.poll() {
             match output {
@@ -464,7 +469,7 @@ impl Shard {
         }
     }
 
-    /// Counts and logs an event of the engine.
+    /// Counts and logs an engine event.
     fn report(&mut self, now: Millis, event: &Event) {
         match event {
             Event::Authenticated { outcome: Authentication::Wrong { heard_at } } => {
@@ -517,32 +522,33 @@ impl Shard {
     }
 }
 
-/// Of messages that wait for the lease; a suspended engine drops and counts the others.
+/// The size limit for messages that wait for the lease. A suspended engine drops and counts the
+/// rest.
 const MAX_BUFFERED_BYTES: usize = 8 << 20;
 
-/// Inputs and outcomes handled per wake-up.
+/// The maximum number of inputs, and of outcomes, handled per wake-up.
 const BATCH: usize = 256;
 
-/// Datagrams that wait for the end of a turn at most.
+/// The number of datagrams at which the outbox is flushed early.
 const OUTBOX: usize = 64;
 
-/// Outcomes that may wait for a shard; then the batcher waits.
+/// The capacity of a shard's outcome queue. When it is full, the batcher waits.
 const DECIDED_QUEUE: usize = 16_384;
 
-/// How often counts are told at most.
+/// The minimum interval between publications of the counts.
 const PUBLISH_COUNTS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long addresses are waited for; then it is better to speak without some of them.
+/// How long to wait for addresses before resuming without some of them.
 const ADDRESS_WAIT: Duration = Duration::from_millis(500);
 
-/// How long a new version of the configuration is waited for: less than T1.
+/// How long to wait for a new configuration version. It is less than T1.
 const CONFIG_WAIT: Duration = Duration::from_millis(250);
 
-/// The engine's times are whole milliseconds.
+/// The resolution of the engine's timers.
 const TIMER_GRAIN: Duration = Duration::from_millis(1);
 
-/// How often a suspended shard looks whether it holds the lease again.
+/// How often a suspended shard checks the lease.
 const LEASE_POLL: Duration = Duration::from_millis(10);
 
-/// How often a shard with nothing to do looks at its lease.
+/// How often an idle shard checks the lease.
 const IDLE_POLL: Duration = Duration::from_millis(100);

@@ -1,9 +1,9 @@
-//! Whom we expect behind a TLS connection that we open, and with which certificate we come; and who peers are
-//! by the certificates that they have shown.
+//! TLS identities of SIP peers: the name to verify and the certificate to present on outgoing
+//! connections, and the certificates that peers have presented.
 //!
-//! A trunk is found by the host in the request's Route or Request-URI, which is what its configuration
-//! names; else by its address. Everybody else is expected to have the name that the request was
-//! addressed to (RFC 5922 section 4).
+//! A trunk is matched by the host in the request's Route or Request-URI, and otherwise by its
+//! address. Any other peer must have the name that the request is addressed to (RFC 5922 section
+//! 4).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -19,7 +19,7 @@ use tokio_util::sync::DropGuard;
 
 use super::next_hop;
 
-/// The certificates that peers have shown on the connections of this node.
+/// The certificates that peers have presented on this node's connections.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerCertificates(pub(crate) Ports);
 
@@ -29,48 +29,48 @@ impl Certificates for PeerCertificates {
     }
 }
 
-/// What is known of TLS peers; replaced as a whole with the configuration.
+/// The TLS settings of the trunks, replaced atomically with the configuration.
 #[derive(Debug, Default)]
 pub(crate) struct TlsPeers(ArcSwap<TrunkCertificates>);
 
-/// What one configuration says of them.
+/// The TLS settings of the trunks in one configuration version.
 #[derive(Debug, Default)]
 pub(crate) struct TrunkCertificates {
     by_host: BTreeMap<String, TlsPeer>,
-    /// What we show to single trunks, and where it was read.
+    /// The per-trunk client certificates and their paths.
     pub(crate) presented: Vec<(PathBuf, Tls)>,
-    /// Ends with it what follows those files.
+    /// Stops the file watchers when dropped.
     pub(crate) followed: Option<DropGuard>,
 }
 
-/// One of them.
+/// The TLS settings of one peer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TlsPeer {
-    /// Whose certificate is expected; `None`: its address's.
+    /// The name that its certificate must have, or `None` to verify its IP address.
     pub(crate) name: Option<String>,
-    /// The certificate that we show it, if it is not ours.
+    /// The certificate to present to it, if not the node's default.
     pub(crate) identity: Option<Tls>,
 }
 
 impl TrunkCertificates {
-    /// Adds a trunk that is reached at `host`, a name or an address.
+    /// Adds a trunk. `host` is a host name or an IP address.
     pub(crate) fn add(&mut self, host: &str, peer: TlsPeer) {
         self.by_host.insert(host.to_ascii_lowercase(), peer);
     }
 }
 
 impl TlsPeers {
-    /// What the configuration says now.
+    /// Switches to the settings of a new configuration version.
     pub(crate) fn replace(&self, certificates: TrunkCertificates) {
         self.0.store(Arc::new(certificates));
     }
 
-    /// The certificates that we show to single trunks, and where they were read.
+    /// Returns the per-trunk client certificates and their paths.
     pub(crate) fn presented(&self) -> Vec<(PathBuf, Tls)> {
         self.0.load().presented.clone()
     }
 
-    /// Whom to expect at the far end of a connection over which a message is to be sent to `ip`.
+    /// Returns the TLS settings for sending a message to `ip`.
     pub(crate) fn find(&self, message: &Message, ip: IpAddr) -> TlsPeer {
         let host = next_hop::host(message);
         let all = self.0.load();
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_configured_name_is_expected_else_that_of_the_request() {
+    fn expects_the_configured_name_or_else_the_host_of_the_request() {
         let (peers, mut trunks) = (TlsPeers::default(), TrunkCertificates::default());
         let named = |name: &str| TlsPeer { name: Some(name.to_owned()), identity: None };
         trunks.add("Carrier.test", named("sip.carrier.test"));

@@ -1,10 +1,9 @@
-//! Runs the keeper of the trunks ([`Trunks`]): one task, between the engines, the probes on the wire,
-//! gossip and the replicated state.
+//! The trunk monitor: one task that connects the sans-IO [`Trunks`] to the shards, the OPTIONS
+//! probes, gossip and the replicated state.
 //!
-//! It decides nothing. Engines tell what calls found out and get a view of all trunks back;
-//! neither waits for the other.
+//! Shards report call outcomes and receive a view of all trunks. Neither side waits for the other.
 //!
-//! Invariant: without a valid lease no probe is sent.
+//! Invariant: no probe is sent without a valid lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -27,28 +26,26 @@ use super::report;
 use crate::active_config::ActiveConfig;
 use crate::clock::Clock;
 
-/// What the keeper is told by shards and dispatcher.
+/// A message to the trunk monitor.
 #[derive(Debug)]
 pub(crate) enum ToTrunks {
-    /// A call found something out.
+    /// The outcome of a call attempt.
     Outcome(CallOutcome),
-    /// An answer to a probe came.
+    /// A response to a probe.
     ProbeResponse {
-        /// Which probe.
+        /// The probe's sequence number.
         number: u64,
-        /// Its status.
         status: u16,
-        /// Where it came from.
         from: IpAddr,
     },
 }
 
-/// Where the keeper is told something. Never waits: what does not fit is dropped and counted, since a
-/// later call tells it again.
+/// Sends to the trunk monitor without blocking. If the queue is full, the message is dropped and
+/// counted; later calls provide the same information.
 #[derive(Clone, Debug)]
 pub(crate) struct TrunkSender(mpsc::Sender<ToTrunks>);
 
-/// What goes between the keeper and the shards.
+/// The channels between the trunk monitor and the shards.
 #[derive(Debug)]
 pub(crate) struct TrunkChannels {
     pub(crate) sender: TrunkSender,
@@ -57,14 +54,14 @@ pub(crate) struct TrunkChannels {
     pub(crate) publish: watch::Sender<Arc<TrunksView>>,
 }
 
-/// What the task works with.
+/// The trunk monitor task.
 #[derive(Debug)]
 pub(crate) struct TrunkMonitor {
     pub(crate) me: NodeId,
     pub(crate) pop: Name,
     pub(crate) trunks: Trunks,
     pub(crate) inbox: mpsc::Receiver<ToTrunks>,
-    /// Of each shard, its calls by trunk.
+    /// Each shard's number of calls per trunk.
     pub(crate) calls: Vec<watch::Receiver<BTreeMap<Name, u64>>>,
     pub(crate) publish: watch::Sender<Arc<TrunksView>>,
     pub(crate) gossip: Arc<Gossip>,
@@ -86,7 +83,6 @@ impl TrunkChannels {
 }
 
 impl TrunkSender {
-    /// Tells; see [`TellTrunks`].
     pub(crate) fn send(&self, what: ToTrunks) {
         if self.0.try_send(what).is_err() {
             holdline_metrics::trunk_events_dropped_total().increment(1);
@@ -96,7 +92,8 @@ impl TrunkSender {
 
 /// Runs until `stop` is cancelled.
 pub(crate) async fn run(mut monitor: TrunkMonitor, stop: CancellationToken) {
-    // Its deadlines would not come if the clock were set back.
+    // Wait for the cluster's time. Setting the clock could move it backward and postpone every
+    // deadline.
     tokio::select! {
         () = monitor.clock.wait_until_set() => {}
         () = stop.cancelled() => return,
@@ -135,7 +132,7 @@ impl TrunkMonitor {
         due.unwrap_or(POLL_INTERVAL).clamp(Duration::from_millis(1), POLL_INTERVAL)
     }
 
-    /// Looks at everything that changes without telling.
+    /// Polls the inputs that have no change notification.
     fn poll_sources(&mut self) {
         if self.config.has_changed().unwrap_or(false) {
             let config = Arc::clone(&self.config.borrow_and_update());
@@ -167,7 +164,7 @@ impl TrunkMonitor {
         self.feed(TrunkInput::Calls(calls));
     }
 
-    /// The addresses that probes may leave from: ours, and held.
+    /// Returns the addresses that probes may be sent from: those that this node owns and has bound.
     fn addresses(&self) -> Vec<SocketAddr> {
         if !self.lease.is_valid(self.clock.monotonic()) {
             return Vec::new();
@@ -213,11 +210,11 @@ impl TrunkMonitor {
     }
 }
 
-/// News that may wait for the keeper.
+/// The capacity of the monitor's queue.
 const QUEUE: usize = 8_192;
 
-/// News handled per wake-up.
+/// The maximum number of messages handled per wake-up.
 const BATCH: usize = 256;
 
-/// How often the keeper looks at gossip, the replicated state, the lease and the shards' counts.
+/// How often the monitor polls gossip, the replicated state, the lease and the shards' counts.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

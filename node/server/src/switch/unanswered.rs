@@ -1,10 +1,12 @@
-//! Requests that came over connections, until they are answered.
+//! Tracks requests from connections until they get a response.
 //!
-//! Over UDP a peer repeats its request until it hears an answer, and so the next owner of a call hears of it.
-//! Over a connection it says it once (RFC 3261 section 17.1.2.2). So the node that took it says it again in the
-//! peer's place, as often and for as long, to whoever owns the call by then. Owners know repetitions.
+//! Over UDP a peer retransmits its request, so the call's next owner receives it after a takeover.
+//! Over a connection the peer sends it only once (RFC 3261 section 17.1.2.2). The node that read
+//! the request therefore redelivers it to the call's current owner on the UDP retransmission
+//! schedule. Owners recognize duplicates.
 //!
-//! Invariant: what is kept is bounded, in number, bytes and time; a request beyond that is said once.
+//! Invariant: tracked requests are bounded in number, size and time. An excess request is delivered
+//! only once.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -19,7 +21,7 @@ use holdline_sip::transaction::{
 };
 use parking_lot::Mutex;
 
-/// What is not answered. Clones share it; a field lock.
+/// The requests that have no response yet. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UnansweredRequests {
     requests: Arc<Mutex<UnansweredTable>>,
@@ -36,12 +38,12 @@ struct UnansweredTable {
 struct UnansweredRequest {
     flow: Flow,
     bytes: usize,
-    /// What its sender would have over UDP.
+    /// The client transaction that the sender would run over UDP.
     client: NonInviteClient,
 }
 
 impl UnansweredRequests {
-    /// Keeps a request that came over a connection, if there is an answer to be waited for.
+    /// Tracks a request if it came over a connection and expects a response.
     pub(crate) fn track(&self, now: Millis, flow: Flow, message: &Message) {
         let is_answered = message.is_request() && *message.method() != Method::Ack;
         if !is_answered || !flow.transport.is_reliable() {
@@ -57,12 +59,12 @@ impl UnansweredRequests {
         requests.bytes += bytes;
         let timers = TimerConfig::default();
         let mut client = NonInviteClient::new(now, timers, false, message.bytes().clone());
-        // Its sender has said it once.
+        // Discard the first transmission, which the sender has already made.
         client.poll();
         requests.by_transaction.insert(key, UnansweredRequest { flow, bytes, client });
     }
 
-    /// An answer goes to a peer: after a final one, or any to an INVITE, nothing more hangs on the request.
+    /// Stops tracking a request when a final response, or any response to an INVITE, is sent.
     pub(crate) fn answered(&self, bytes: &Bytes) {
         if !bytes.starts_with(b"SIP/2.0 ") || self.is_empty() {
             return;
@@ -78,7 +80,7 @@ impl UnansweredRequests {
         }
     }
 
-    /// What is to be said again now; what was given up is forgotten.
+    /// Returns the requests to redeliver now, and forgets those that have timed out.
     pub(crate) fn due(&self, now: Millis) -> Vec<(Flow, Bytes)> {
         let mut requests = self.requests.lock();
         let UnansweredTable { by_transaction, bytes } = &mut *requests;
@@ -102,12 +104,12 @@ impl UnansweredRequests {
         due
     }
 
-    /// Whether all were answered.
     pub(crate) fn is_empty(&self) -> bool {
         self.requests.lock().by_transaction.is_empty()
     }
 
-    /// An answer has the branch, the Call-ID and the CSeq of its request (section 17.1.3).
+    /// Returns the transaction key. A response has the branch, Call-ID and CSeq of its request (RFC
+    /// 3261 section 17.1.3).
     fn key(&self, message: &Message) -> u64 {
         let branch = message.top_via().branch;
         let cseq = message.cseq();
@@ -115,10 +117,10 @@ impl UnansweredRequests {
     }
 }
 
-/// How often it is looked what is due.
+/// How often to check for requests to redeliver.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Requests that are kept at the same time, and their bytes.
+/// The maximum number of tracked requests.
 const MAX_REQUESTS: usize = 16_384;
 const MAX_BYTES: usize = 64 << 20;
 
@@ -142,14 +144,14 @@ mod tests {
         Message::parse(text.into_bytes().into()).unwrap()
     }
 
-    /// How often what came is said again within 40 s.
+    /// Counts the redeliveries within 40 s.
     fn repeats(requests: &UnansweredRequests, from: Millis) -> usize {
         let moments = (0..400).map(|tenths| from.plus_ms(tenths * 100));
         moments.map(|at| requests.due(at).len()).sum()
     }
 
     #[test]
-    fn a_request_is_said_again_for_as_long_as_its_sender_would() {
+    fn redelivers_a_request_on_the_udp_retransmission_schedule() {
         let (requests, now) = (UnansweredRequests::default(), Millis(7));
         requests.track(now, flow(Transport::Tcp), &message("BYE sip:h SIP/2.0", "BYE"));
         assert_eq!(repeats(&requests, now), 10, "timer E fires ten times within 32 s");
@@ -158,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_ends_it_and_what_has_none_or_is_repeated_anyhow_is_not_kept() {
+    fn a_response_ends_tracking_and_acks_and_datagrams_are_not_tracked() {
         let (requests, now) = (UnansweredRequests::default(), Millis(7));
         requests.track(now, flow(Transport::Udp), &message("BYE sip:h SIP/2.0", "BYE"));
         requests.track(now, flow(Transport::Tcp), &message("ACK sip:h SIP/2.0", "ACK"));
@@ -167,7 +169,7 @@ mod tests {
             let start = format!("{method} sip:h SIP/2.0");
             requests.track(now, flow(Transport::Tls), &message(&start, method));
             requests.answered(message("SIP/2.0 200 OK", "OPTIONS").bytes());
-            assert!(!requests.is_empty(), "another one's answer");
+            assert!(!requests.is_empty(), "the response belongs to another request");
             requests.answered(message("SIP/2.0 100 Trying", method).bytes());
             assert_eq!(requests.is_empty(), provisional_ends_it, "{method}");
             requests.answered(message("SIP/2.0 481 Gone", method).bytes());

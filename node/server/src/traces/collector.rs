@@ -1,4 +1,5 @@
-//! Sends HEP3 to one collector. Packets are made only when they can be sent, so one that hangs costs nothing.
+//! Sends HEP3 to one collector. Packets are encoded only when they can be sent, so a stalled
+//! collector costs nothing.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -19,7 +20,7 @@ use tokio_rustls::TlsConnector;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use tracing::warn;
 
-/// The way to one collector; its task ends with it.
+/// The link to one collector. Dropping it stops its task.
 pub(super) struct CollectorLink {
     pub(super) to: HepCollector,
     queue: mpsc::Sender<Arc<TraceBatch>>,
@@ -28,7 +29,8 @@ pub(super) struct CollectorLink {
 }
 
 enum HepSocket {
-    /// With the time at which its name is looked up again: nothing tells that it has moved.
+    /// A UDP socket and when to resolve the collector again, because UDP does not reveal that it
+    /// has moved.
     Datagrams(UdpSocket, Instant),
     Stream(Box<dyn AsyncWrite + Send + Unpin>),
 }
@@ -41,7 +43,7 @@ impl CollectorLink {
         Self { to, queue, dropped, _task: AbortOnDropHandle::new(task) }
     }
 
-    /// Never waits.
+    /// Queues a batch without blocking, or drops and counts it.
     pub(super) fn offer(&self, batch: &Arc<TraceBatch>) {
         if self.queue.try_send(Arc::clone(batch)).is_err() {
             self.dropped.increment(batch.messages().count() as u64);
@@ -144,10 +146,10 @@ async fn tls(to: &HepCollector) -> io::Result<TlsConnector> {
     Ok(Arc::new(config.with_no_client_auth()).into())
 }
 
-/// About 8 MiB of batches, which all collectors share.
+/// About 8 MiB of batches, which are shared between all collectors.
 const QUEUE: usize = 32;
 
-/// Datagrams that a receiver's buffer of the default size takes at once.
+/// The number of datagrams that fit into a receive buffer of the default size.
 const BURST: usize = 64;
 const SEND_WITHIN: Duration = Duration::from_secs(30);
 const RETRY_AFTER: Duration = Duration::from_secs(1);

@@ -1,4 +1,5 @@
-//! The thread that writes the ring. Nobody joins it: a node can stop while its disk hangs.
+//! The thread that writes the trace ring. It is never joined, so a node can stop while its disk
+//! hangs.
 
 use std::io;
 use std::sync::Arc;
@@ -22,12 +23,12 @@ pub(super) enum RingJob {
         oldest: Millis,
     },
     Write(Millis, Arc<TraceBatch>),
-    /// Says that all jobs before are done.
+    /// Signals when all earlier jobs are done.
     Flush(oneshot::Sender<()>),
 }
 
 impl RingThread {
-    /// It ends when this is dropped.
+    /// Starts the thread, which ends when the handle is dropped.
     pub(super) fn start(ring: TraceReader, loss: Arc<UnwrittenLoss>) -> Self {
         let (jobs, queued) = mpsc::sync_channel(QUEUE);
         let lost = Arc::clone(&loss);
@@ -41,7 +42,7 @@ impl RingThread {
         Self { jobs, loss }
     }
 
-    /// Never waits; false if the job is dropped.
+    /// Queues a job without blocking. Returns false if it is dropped.
     pub(super) fn offer(&self, job: RingJob) -> bool {
         let Err(TrySendError::Full(job) | TrySendError::Disconnected(job)) =
             self.jobs.try_send(job)

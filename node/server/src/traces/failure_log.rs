@@ -1,6 +1,8 @@
-//! One line in the log for each call that failed, whether it is traced or not. No numbers, no peer's words.
+//! Logs one line per failed call, whether or not it is traced. Lines contain no phone numbers and
+//! no text from peers.
 //!
-//! Bounded: what a flood has beyond the rates is counted in the next line. Strangers have a rate of their own.
+//! The log is rate-limited, and each line reports how many were suppressed before it. Unknown
+//! sources have a separate rate.
 
 use std::collections::VecDeque;
 
@@ -12,13 +14,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::info;
 
-/// Of one shard.
+/// The failure log of one shard.
 #[derive(Debug)]
 pub(super) struct FailureLog {
     lines: mpsc::Sender<FailedCall>,
     known: Meter,
     unknown: Meter,
-    /// An INVITE that is sent again is refused again.
+    /// Recently logged calls, because a retransmitted INVITE is rejected again.
     recent: VecDeque<CallId>,
     suppressed: u64,
 }
@@ -64,7 +66,7 @@ impl FailureLog {
     }
 }
 
-/// Writes the lines of all shards until `stop` is cancelled.
+/// Starts the task that writes the lines of all shards until `stop` is cancelled.
 pub(super) fn start(tasks: &TaskTracker, stop: CancellationToken) -> mpsc::Sender<FailedCall> {
     let ((lines, mut queued), blocking) = (mpsc::channel(QUEUE), tasks.clone());
     tasks.spawn(stop.run_until_cancelled_owned(async move {

@@ -1,14 +1,16 @@
-//! The tasks around `node/trace`: from what shards observe to the ring and the collectors, and back to who asks.
+//! The tasks around `node/trace`: they record what shards observe, write it to the ring, send it to
+//! collectors, and serve queries.
 //!
-//! | part | what it does | runs on |
+//! | module | purpose | runs on |
 //! |---|---|---|
-//! | [`tap`] | copies what a shard sees and decides | the shard |
-//! | [`failure_log`] | one line for each failed call | a task, since the log may block |
+//! | [`tap`] | observes a shard's inputs and outputs | the shard |
+//! | [`failure_log`] | logs one line per failed call | a task, since logging may block |
 //! | [`recording`] | runs the recorder five times a second | one task |
-//! | [`disk`] | writes the ring | a thread, so that a disk that hangs holds up nothing |
-//! | [`collector`] | sends HEP3 | a task each |
+//! | [`disk`] | writes the ring | a thread, so that a hung disk blocks nothing |
+//! | [`collector`] | sends HEP3 | one task per collector |
 //!
-//! Invariant: no part waits for the next. What does not fit is dropped and counted, and ladders name that gap.
+//! Invariant: no stage waits for the next. Excess data is dropped and counted, and ladder diagrams
+//! show the gap.
 
 mod collector;
 mod disk;
@@ -44,22 +46,23 @@ use crate::protect::disk::DiskFill;
 #[derive(Debug)]
 pub(crate) struct Traces {
     reader: TraceReader,
-    /// `None` on a machine without a disk: nothing is kept.
+    /// `None` on a machine without a disk, where nothing is stored.
     fill: Option<watch::Receiver<DiskFill>>,
     state: StateReader,
     config: watch::Receiver<Arc<ActiveConfig>>,
     clock: Clock,
     tasks: TaskTracker,
     queue: Mutex<ObservationQueue>,
-    /// What was dropped since the ring was last told.
+    /// The period of dropped data that is not yet recorded in the ring.
     loss: Arc<UnwrittenLoss>,
-    /// Has everything written that was observed so far.
+    /// Requests that everything observed so far be written.
     flush: mpsc::Sender<oneshot::Sender<()>>,
     readers: Arc<Semaphore>,
     failed: mpsc::Sender<failure_log::FailedCall>,
 }
 
-/// What waits for the recorder. It is no channel, so that a shard wakes nobody.
+/// Observations that are waiting for the recorder. This is not a channel, so that shards wake no
+/// task.
 #[derive(Debug, Default)]
 struct ObservationQueue {
     items: Vec<(Millis, Observation)>,
@@ -70,7 +73,7 @@ struct ObservationQueue {
 struct UnwrittenLoss(Mutex<Option<TraceLoss>>);
 
 impl Traces {
-    /// Records until `stop` is cancelled.
+    /// Starts recording until `stop` is cancelled.
     pub(crate) fn start(
         context: &NodeContext,
         state: StateReader,
@@ -98,7 +101,7 @@ impl Traces {
         traces
     }
 
-    /// What this node has, all that it has observed by now included. Cancel-safe.
+    /// Queries this node's traces, including everything observed so far. Cancel-safe.
     pub(crate) async fn read(&self, request: TraceRequest) -> io::Result<NodeTraces> {
         if self.fill.is_none() {
             return Ok(NodeTraces::default());
@@ -121,13 +124,13 @@ impl Traces {
         tokio::time::timeout(READ_TIMEOUT, read).await?
     }
 
-    /// The same for another node.
+    /// Serves a trace query from another node.
     pub(crate) async fn handle(&self, request: TraceRequest) -> Result<Bytes, QueryRejection> {
         let response = self.read(request).await.and_then(|found| found.encode());
         response.map(Bytes::from).map_err(|error| QueryRejection { reason: error.to_string() })
     }
 
-    /// Takes all that a shard has observed in one turn.
+    /// Queues the observations of one shard iteration, or drops them if the queue is full.
     fn offer(&self, turn: &mut Vec<(Millis, Observation)>) {
         let Some(&(at, _)) = turn.last() else { return };
         let bytes: usize = turn.iter().map(|(_, it)| it.bytes()).sum();
@@ -160,7 +163,8 @@ impl UnwrittenLoss {
     }
 }
 
-/// Sealed like the data folder; if that is in clear, by the root of the cluster's key, which outlives exchanges.
+/// Derives the trace keys from the storage keys. Without storage encryption, it uses the root of
+/// the cluster key, which survives key rotation.
 fn keys(config: &Config) -> TraceKeys {
     let root = EncryptionKey::new(*config.cluster.key.bytes());
     let hashing = root.derive(b"holdline trace hash v1").first_chunk().copied().unwrap_or_default();
@@ -170,9 +174,9 @@ fn keys(config: &Config) -> TraceKeys {
 
 const QUEUE_BYTES: usize = 32 << 20;
 
-/// Questions that are answered at the same time; others wait.
+/// The maximum number of concurrent queries. Further queries wait.
 const READERS: usize = 2;
 
-/// As long as another node waits for an answer.
+/// Equal to the time that another node waits for the response.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 const SEARCH_TIMEOUT: Duration = Duration::from_millis(2_500);

@@ -1,4 +1,5 @@
-//! The recorder's task: takes what shards have observed, and hands what is kept to the disk and the collectors.
+//! The recorder task: processes the shards' observations and passes the resulting batches to the
+//! disk and the collectors.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +18,10 @@ use crate::protect::disk::DiskFill;
 pub(super) struct Recording {
     traces: Arc<Traces>,
     me: NodeId,
-    /// As configured.
+    /// The configured size of the ring.
     ring_bytes: u64,
     disk: Option<RingThread>,
-    /// The budget that the ring was told last, and when.
+    /// The size limit last sent to the ring, and when.
     last_bound: Option<(u64, Millis)>,
     collectors: Vec<CollectorLink>,
 }
@@ -62,7 +63,7 @@ impl Recording {
         let _or_hangs = tokio::time::timeout(LAST_WRITE_WITHIN, written).await;
     }
 
-    /// `None`: the runtime ends.
+    /// Processes the queued observations. Returns `None` if the runtime is shutting down.
     async fn round(
         &mut self,
         mut recorder: Box<Recorder>,
@@ -95,7 +96,7 @@ impl Recording {
         }
     }
 
-    /// On a disk that fills up, traces make room for calls.
+    /// Updates the ring's limits. As the disk fills up, the ring shrinks to leave space for calls.
     fn bound(&mut self, now: Millis, options: &TraceOptions) {
         let Some((disk, fill)) = self.disk.as_ref().zip(self.traces.fill.as_ref()) else { return };
         let bytes = match *fill.borrow() {
@@ -104,14 +105,14 @@ impl Recording {
             DiskFill::Protect | DiskFill::Last => 0,
         };
         if self.last_bound.is_none_or(|(last_bound, at)| last_bound != bytes || now.since(at) >= TRIM_EVERY_MS) {
-            // A machine's own clock may be wrong by years.
+            // Until the clock is set, it may be wrong by years.
             let oldest =
                 if self.traces.clock.is_set() { self.traces.oldest(options) } else { Millis(0) };
             self.last_bound = disk.offer(RingJob::Bound { bytes, oldest }).then_some((bytes, now));
         }
     }
 
-    /// Collectors that stay as they are keep their connections.
+    /// Updates the collectors. Unchanged ones keep their connections.
     fn connect(&mut self, options: &TraceOptions) {
         self.collectors.retain(|link| options.collectors.contains(&link.to));
         for to in &options.collectors {
@@ -122,7 +123,7 @@ impl Recording {
     }
 }
 
-/// So much of a trace is lost with a node that is killed.
+/// The most trace data that is lost when a node is killed.
 const RECORD_EVERY: Duration = Duration::from_millis(200);
 const TRIM_EVERY_MS: u64 = 10_000;
 const LAST_WRITE_WITHIN: Duration = Duration::from_secs(1);

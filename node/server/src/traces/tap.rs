@@ -1,4 +1,5 @@
-//! The tap in a shard: copies what its engine hears, says and decides. Messages are shared, not copied or read.
+//! The trace tap of a shard: observes the engine's inputs, outputs and decisions. Message buffers
+//! are shared, not copied.
 
 use std::sync::Arc;
 
@@ -15,25 +16,25 @@ use super::Traces;
 use super::failure_log::FailureLog;
 use crate::active_config::ActiveConfig;
 
-/// Of one shard.
+/// The trace tap of one shard.
 #[derive(Debug)]
 pub(crate) struct TraceTap {
     traces: Arc<Traces>,
     config: Arc<ActiveConfig>,
     turn: Vec<(Millis, Observation)>,
-    /// The last observation is the message that the engine handles.
+    /// Whether the last observation is the message that the engine is handling.
     has_message: bool,
-    /// Why the response that follows is given.
+    /// The reason for the rejection that is about to be sent.
     rejection: Option<&'static str>,
     failures: FailureLog,
 }
 
-/// What the tap has to know of a proposal when that is decided.
+/// The details of a proposal that the tap needs when it is decided.
 #[derive(Clone, Debug)]
 pub(crate) struct TappedProposal {
     call: CallId,
     change: &'static str,
-    /// Of an admission: where the call came from.
+    /// The source trunk, if the proposal is an admission.
     trunk: Option<Name>,
 }
 
@@ -53,7 +54,7 @@ impl TraceTap {
         self.config = config;
     }
 
-    /// Before the engine gets an input.
+    /// Observes an input before the engine handles it.
     pub(crate) fn input(&mut self, now: Millis, input: &Input) {
         (self.has_message, self.rejection) = (false, None);
         match input {
@@ -132,7 +133,7 @@ impl TraceTap {
 
     pub(crate) fn event(&mut self, now: Millis, engine: &CallEngine, event: &Event) {
         match event {
-            // A limit's refusal was told when it was decided.
+            // A rejection by a limit was already recorded when it was decided.
             Event::Refused { reason, method: "INVITE", .. } if *reason != Refusal::Limited => {
                 self.rejection = Some(reason.as_str());
             }
@@ -157,7 +158,7 @@ impl TraceTap {
             }
             Event::Attempted { call, .. } => {
                 let Some(event) = engine.record(*call).map(TraceEvent::failed_over) else { return };
-                // The engine tells each target of a round.
+                // The engine emits this event for each target of a parallel attempt.
                 if !matches!(self.turn.last(), Some((_, Observation::Call(_, last))) if *last == event)
                 {
                     self.note(now, *call, event);
@@ -188,7 +189,7 @@ impl TraceTap {
         }
     }
 
-    /// At the end of a turn.
+    /// Passes the observations to the recorder at the end of an iteration.
     pub(crate) fn hand_over(&mut self) {
         self.traces.offer(&mut self.turn);
     }
@@ -232,7 +233,7 @@ impl TraceTap {
     }
 }
 
-/// As in docs/architecture/commit.md.
+/// Returns the name of a change as it appears in traces.
 const fn name_of(change: &CallChange) -> &'static str {
     match change {
         CallChange::Admit(_) => "Admit",

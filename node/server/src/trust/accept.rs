@@ -16,8 +16,8 @@ use tokio_rustls::server::TlsStream;
 use super::guarded::GuardedConnection;
 use super::{NodeTls, PeerRejection};
 
-/// The connections whose peers have shown that they belong to the cluster. The others are counted
-/// and named.
+/// Returns the connections whose peers authenticate as cluster members. Other connections are
+/// counted, logged and closed.
 pub(crate) fn secure<C>(
     incoming: impl Stream<Item = io::Result<C>> + Send + 'static,
     trust: NodeTls,
@@ -50,15 +50,15 @@ where
         .filter_map(ready)
 }
 
-/// A connection that another node has opened.
+/// An authenticated incoming connection.
 pub(crate) type Accepted<C> = GuardedConnection<TlsStream<C>>;
 
-/// What a connection tells before anything is read from it.
+/// Accessors for a connection's properties before the handshake.
 #[derive(Debug)]
 pub(crate) struct ConnectionInspector<C> {
-    /// Where it comes from, for words about it.
+    /// Returns the remote address, for logging.
     pub(crate) peer_of: fn(&C) -> Option<SocketAddr>,
-    /// Its place, which is its own once it has shown that it belongs to the cluster.
+    /// Returns the quota permit, which is marked as trusted after authentication.
     pub(crate) permit_of: fn(&C) -> Option<Arc<ConnectionPermit>>,
 }
 
@@ -93,14 +93,13 @@ impl NodeTls {
     }
 }
 
-/// Whether a handshake failed because the certificate was revoked.
+/// Returns whether a handshake failed because the peer's certificate is revoked.
 fn is_revoked(error: &io::Error) -> bool {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     inner == Some(&rustls::Error::InvalidCertificate(rustls::CertificateError::Revoked))
 }
 
-/// Handshakes at a time: more than there can be strangers, so that whoever says nothing holds nobody up.
+/// Exceeds the connection quota, so that silent peers cannot delay other handshakes.
 const MAX_HANDSHAKES: usize = 1_024;
 
-/// How long one may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);

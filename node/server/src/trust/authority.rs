@@ -1,8 +1,8 @@
-//! The cluster's own authority: made once, kept by the operator, never on a node. It signs one
-//! certificate per node.
+//! The cluster's certificate authority (CA). The operator creates it once and keeps it off the
+//! nodes. It signs one certificate per node.
 //!
-//! A folder holds `ca.pem`, `ca.key`, `node-N.pem` and `node-N.key`, and `issued`: a line for each
-//! certificate. Keys are readable by their owner alone.
+//! Its directory holds `ca.pem`, `ca.key`, `node-N.pem`, `node-N.key`, and `issued`, which has one
+//! line per certificate. Keys are readable only by their owner.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -19,13 +19,13 @@ use time::{Duration, OffsetDateTime};
 
 use super::name;
 
-/// The authority's certificate: every node has it.
+/// The file name of the CA certificate, which every node needs.
 pub const CA: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";
 const ISSUED: &str = "issued";
 const AUTHORITY_DAYS: i64 = 3_650;
 
-/// A folder with an authority.
+/// A CA stored in a directory.
 #[derive(Debug)]
 pub struct CertificateAuthority {
     directory: PathBuf,
@@ -33,35 +33,34 @@ pub struct CertificateAuthority {
     id: ClusterId,
 }
 
-/// A certificate that was issued.
+/// An issued node certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IssuedCertificate {
-    /// For which node.
     pub node: NodeId,
-    /// Its serial number, in hexadecimal.
+    /// The serial number, in hexadecimal.
     pub serial: String,
-    /// When it ends (RFC 3339).
+    /// The expiry time, in RFC 3339 format.
     pub not_after: String,
     /// SHA-256 of the certificate, in hexadecimal.
     pub fingerprint: String,
 }
 
-/// The authority could not do it.
+/// The reason why a CA operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
-    /// There is one already.
+    /// The directory already contains a CA.
     #[error("{} already contains a certificate authority: use it, or choose another directory", .0.display())]
     Exists(PathBuf),
-    /// There is none.
+    /// The directory contains no CA.
     #[error("{} contains no certificate authority: create one with `holdline ca init --cluster NAME`", .0.display())]
     None(PathBuf),
-    /// A file of it is not as it should be.
+    /// A file of the CA is malformed.
     #[error("{} is not a valid `holdline ca` file: {}", .0.display(), .1)]
     Malformed(PathBuf, String),
-    /// The file system failed.
+    /// A file cannot be read or written.
     #[error("{}: {}", .0.display(), .1)]
     Io(PathBuf, io::Error),
-    /// A certificate could not be made.
+    /// A certificate cannot be generated.
     #[error("cannot create the certificate: {0}")]
     Make(#[from] rcgen::Error),
 }
@@ -69,10 +68,10 @@ pub enum AuthorityError {
 type AuthorityResult<T> = Result<T, AuthorityError>;
 
 impl CertificateAuthority {
-    /// Makes an authority for the cluster of that name in a folder that has none.
+    /// Creates a CA for `cluster` in `directory`.
     ///
     /// # Errors
-    /// There is one, or it cannot be written.
+    /// Fails if the directory already contains a CA or cannot be written.
     pub fn init(
         directory: &Path,
         cluster: &str,
@@ -92,27 +91,27 @@ impl CertificateAuthority {
         Ok(Self { directory: directory.to_owned(), cluster: cluster.to_owned(), id })
     }
 
-    /// Opens a folder. `id_of` says what id a cluster of that name has.
+    /// Opens the CA in `directory`. `id_of` maps a cluster name to its ID.
     ///
     /// # Errors
-    /// There is no authority in it.
+    /// Fails if the directory contains no valid CA.
     pub fn open(directory: &Path, id_of: impl FnOnce(&str) -> ClusterId) -> AuthorityResult<Self> {
         let (cluster, _) = header(directory)?;
         let id = id_of(&cluster);
         Ok(Self { directory: directory.to_owned(), cluster, id })
     }
 
-    /// The cluster's name.
+    /// Returns the cluster's name.
     #[must_use]
     pub fn cluster(&self) -> &str {
         &self.cluster
     }
 
-    /// Issues a certificate for a node, valid for so many days; an older one's files are replaced.
-    /// `hosts`: the names and addresses under which its admin port is reached.
+    /// Issues a node certificate that is valid for `days`, replacing the files of any earlier one.
+    /// `hosts` are the names and addresses of the node's admin port.
     ///
     /// # Errors
-    /// A file cannot be read or written.
+    /// Fails if a file cannot be read or written.
     pub fn issue(
         &self,
         node: NodeId,
@@ -135,7 +134,7 @@ impl CertificateAuthority {
         serial[0] &= 0x7f;
         let names = [&[name::of_cluster(self.id), name::of_node(self.id, node)], hosts].concat();
         let mut params = of_node(names, &format!("holdline {} node {node}", self.cluster))?;
-        // A clock that is behind a little must not refuse a certificate that was made just now.
+        // Backdate the certificate, so that a node whose clock is slightly behind accepts it.
         params.not_before = now - Duration::hours(1);
         params.not_after = now + Duration::days(days.into());
         params.serial_number = Some(SerialNumber::from_slice(&serial));
@@ -147,17 +146,18 @@ impl CertificateAuthority {
             not_after: rfc3339(params.not_after),
             fingerprint: hex::encode(Sha256::digest(certificate.der())),
         };
-        // The key first: a node that reads the files in between finds the old pair or no pair.
+        // Write the key first. A node that reloads in between finds a mismatched pair and keeps the
+        // old one.
         write(&self.folder.join(format!("node-{node}.key")), &key.serialize_pem(), 0o600)?;
         write(&self.folder.join(format!("node-{node}.pem")), &certificate.pem(), 0o644)?;
         self.record(&issued)?;
         Ok(issued)
     }
 
-    /// The certificates that were issued, in order.
+    /// Returns the issued certificates, oldest first.
     ///
     /// # Errors
-    /// The list cannot be read.
+    /// Fails if the list cannot be read.
     pub fn list(&self) -> AuthorityResult<Vec<IssuedCertificate>> {
         let path = self.folder.join(ISSUED);
         let text = read(&path)?;
@@ -185,7 +185,7 @@ impl CertificateAuthority {
     }
 }
 
-/// The cluster's name, and when its authority was made.
+/// Reads the cluster's name and the CA's creation time.
 fn header(directory: &Path) -> AuthorityResult<(String, OffsetDateTime)> {
     let path = directory.join(ISSUED);
     if !path.exists() {
@@ -202,7 +202,8 @@ fn header(directory: &Path) -> AuthorityResult<(String, OffsetDateTime)> {
     }
 }
 
-/// The authority's certificate, the same each time for the same name and time.
+/// Returns the parameters of the CA certificate, which depend only on the name and the creation
+/// time.
 fn authority(cluster: &str, created_at: OffsetDateTime) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = common_name(&format!("holdline {cluster} authority"));
@@ -213,7 +214,8 @@ fn authority(cluster: &str, created_at: OffsetDateTime) -> CertificateParams {
     params
 }
 
-/// What a node's certificate says, whoever signs it: both ends of a connection show it.
+/// Returns the parameters of a node certificate, which serves as both a server and a client
+/// certificate.
 pub(super) fn of_node(names: Vec<String>, name: &str) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(names)?;
     params.distinguished_name = common_name(name);
@@ -260,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_issued_names_its_node_and_is_signed_by_the_authority() {
+    fn an_issued_certificate_names_its_node_and_is_signed_by_the_ca() {
         let directory = tempfile::TempDir::new().unwrap();
         CertificateAuthority::init(directory.path(), "acme", ID, now()).unwrap();
         let again = CertificateAuthority::init(directory.path(), "acme", ID, now());
@@ -270,7 +272,7 @@ mod tests {
             ID
         });
         let authority = authority.unwrap();
-        // Later, with the authority's parameters made anew.
+        // Issue later, so that the CA's parameters have to be rebuilt.
         let later = now() + Duration::days(30);
         let first = authority.issue(NodeId(4), &["10.0.0.4".into()], 365, later).unwrap();
         let second = authority.issue(NodeId(4), &["10.0.0.4".into()], 365, later).unwrap();
@@ -291,11 +293,11 @@ mod tests {
         let node = der("node-4.pem");
         assert!(verifier.verify_client_cert(&node, &[], at(later)).is_ok());
         let over = verifier.verify_client_cert(&node, &[], at(later + Duration::days(366)));
-        assert!(over.is_err(), "it ends");
+        assert!(over.is_err(), "the certificate has expired");
     }
 
     #[test]
-    fn a_folder_without_an_authority_says_how_to_make_one() {
+    fn the_error_for_a_missing_ca_explains_how_to_create_one() {
         let directory = tempfile::TempDir::new().unwrap();
         let error = CertificateAuthority::open(directory.path(), |_| ID).unwrap_err().to_string();
         assert!(error.contains("holdline ca init --cluster NAME"), "{error}");

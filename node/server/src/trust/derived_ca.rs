@@ -1,8 +1,8 @@
-//! Certificates that nodes make for themselves out of the cluster's key, where none are configured.
+//! Certificates that nodes derive from the cluster key when none are configured.
 //!
-//! Whoever has the key can make the same authority from it, and with that a certificate for itself: so a
-//! certificate proves that its holder has the key, and the key itself never leaves a node. It does not prove
-//! which node that is; for that there are certificates by hand (`holdline ca`).
+//! Every holder of the key can derive the same CA and issue itself a certificate. A certificate
+//! therefore proves possession of the key without revealing it, but does not prove which node holds
+//! it. That requires certificates from `holdline ca`.
 
 use std::error::Error;
 
@@ -22,11 +22,12 @@ use super::authority::of_node;
 use super::name;
 use super::ring::ClusterKeys;
 
-/// The name that all such certificates have, whatever node and cluster they are for: what is asked for by
-/// a node that does not know yet which cluster it joins.
+/// The name in every derived certificate. It lets a joining node verify a peer before it knows the
+/// cluster's ID.
 pub(super) const COMMON_NAME: &str = "kin.holdline";
 
-/// What a node shows, and whom it trusts: who has one of the ring's keys.
+/// Returns a node's certificate, signed by the active key's CA, and trusts the CAs of all accepted
+/// keys.
 pub(super) fn identity(
     ring: &ClusterKeys,
     cluster: ClusterId,
@@ -40,7 +41,7 @@ pub(super) fn identity(
     let (params, pair) = authority(ring.active(), NODES)?;
     let issuer = Issuer::new(params, pair);
     let names = vec![COMMON_NAME.to_owned(), name::of_cluster(cluster), name::of_node(cluster, node)];
-    // It lasts as long as the key: from 1975 to 4096.
+    // The default validity, 1975 to 4096, makes the certificate last as long as the key.
     let params = of_node(names, &format!("holdline node {node}"))?;
     let key = KeyPair::generate()?;
     let certificate = params.signed_by(&key, &issuer)?;
@@ -52,8 +53,8 @@ pub(super) fn identity(
     })
 }
 
-/// What a node shows on its admin port, and in PEM the authority by which clients know it. That is one of its own:
-/// it vouches for no member.
+/// Returns the admin port's certificate and its CA in PEM format. That CA is separate, so it cannot
+/// authenticate cluster members.
 pub(crate) fn admin_identity(
     key: &ClusterKey,
     names: Vec<String>,
@@ -72,28 +73,28 @@ pub(crate) fn admin_identity(
     Ok((identity, pem))
 }
 
-/// The authority that follows from a key.
+/// Derives a CA from a cluster key.
 fn authority(
     key: &ClusterKey,
     (label, common_name): (&str, &str),
 ) -> Result<(CertificateParams, KeyPair), rcgen::Error> {
-    let mac = <Hmac<Sha256> as Mac>::new_from_slice(key.link()).expect("HMAC takes any key");
+    let mac = <Hmac<Sha256> as Mac>::new_from_slice(key.link()).expect("HMAC accepts keys of any length");
     let seed = mac.chain_update(label).finalize().into_bytes();
     let der = PrivatePkcs8KeyDer::from([ED25519_PKCS8, seed.as_slice()].concat());
     let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)?;
     let mut params = CertificateParams::default();
-    // By their names the authorities of an old and a new key are told apart.
+    // The key ID in the name distinguishes the CAs of the old and the new key.
     params.distinguished_name.push(DnType::CommonName, format!("{common_name} {}", key.id()));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     Ok((params, pair))
 }
 
-/// The two authorities: the label by which each is derived, and what it is called.
+/// The derivation label and the common name of each of the two CAs.
 const NODES: (&str, &str) = ("holdline node authority v1", "holdline key");
 const ADMIN_PORTS: (&str, &str) = ("holdline admin authority v1", "holdline admin authority");
 
-/// What stands before the 32 bytes of a private key of Ed25519 in PKCS #8 (RFC 8410, section 7).
+/// The PKCS #8 prefix of a 32-byte Ed25519 private key (RFC 8410, section 7).
 const ED25519_PKCS8: &[u8] = &[
     0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
 ];

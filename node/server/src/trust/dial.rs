@@ -13,11 +13,11 @@ use tokio_rustls::client::TlsStream;
 use super::guarded::GuardedConnection;
 use super::{NodeTls, PeerRejection};
 
-/// A connection that this node has opened.
+/// An authenticated outgoing connection.
 type DialledConnection = GuardedConnection<TlsStream<TcpStream>>;
 
 impl NodeTls {
-    /// How this node connects to others.
+    /// Returns the connector for connections to other nodes.
     pub(crate) fn connect(&self) -> Connect {
         let trust = Arc::new(self.clone());
         Connect::new(move |address| {
@@ -27,14 +27,15 @@ impl NodeTls {
     }
 
     pub(super) async fn dial(&self, address: SocketAddr) -> io::Result<DialledConnection> {
-        // Before the certificates: who is trusted by older ones is not to be kept by newer ones.
+        // Read the generation before the certificates, so that a connection trusted under a dropped
+        // key is closed.
         let generation = self.revocations.generation();
         let client = self.tls.plain_client().ok_or_else(|| io::Error::other("no certificate"))?;
         let name = ServerName::try_from(self.server_name()).map_err(io::Error::other)?;
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let secured = TlsConnector::from(client).connect(name, stream).await.map_err(|error| {
-            // A refused or broken connection is no stranger's doing.
+            // Only a TLS error counts as a rejected peer; a network error does not.
             if error.kind() == io::ErrorKind::InvalidData {
                 self.report_rejection(&PeerRejection::Handshake(error.to_string()), Some(address));
             }
@@ -54,7 +55,7 @@ impl NodeTls {
     }
 }
 
-/// Whether a handshake failed because the other side's certificate is of no authority of ours.
+/// Returns whether a handshake failed because the peer's certificate has an unknown issuer.
 fn is_unknown(error: &io::Error) -> bool {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     inner == Some(&rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer))

@@ -1,5 +1,5 @@
-//! A connection whose peer is known, and which ends when that node is removed or the key that it was opened
-//! with is dropped.
+//! An authenticated connection that closes when its peer is removed from the cluster or an old
+//! cluster key is dropped.
 
 use std::io;
 use std::pin::Pin;
@@ -12,14 +12,14 @@ use tonic::transport::server::Connected;
 
 use super::Revocations;
 
-/// A connection with another node.
+/// A connection to or from another node.
 #[derive(Debug)]
 pub(crate) struct GuardedConnection<S> {
     stream: S,
     /// The node that the peer's certificate names.
     peer: NodeId,
     revocations: Revocations,
-    /// [`Revocations::age`] before it was opened.
+    /// The value of [`Revocations::generation`] before the connection was opened.
     generation: u64,
 }
 
@@ -57,7 +57,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedConnection<S> {
     }
 }
 
-/// Whether the peer ended the connection because our certificate is revoked.
+/// Returns whether the peer closed the connection because our certificate is revoked.
 pub(super) fn is_revocation_alert(error: &io::Error) -> bool {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     inner == Some(&rustls::Error::AlertReceived(AlertDescription::CertificateRevoked))

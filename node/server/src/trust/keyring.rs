@@ -1,4 +1,4 @@
-//! The cluster's keys in force at this node, and on its disk: a change counts when it is durable.
+//! This node's cluster keys, in memory and on disk. A change takes effect only once it is durable.
 
 use std::fmt;
 use std::io;
@@ -13,16 +13,16 @@ use tokio::sync::watch;
 
 use super::{ClusterKeys, NodeTls, derived_ca};
 
-/// Its name in the data folder, where it is only after the first exchange.
+/// The keyring's file in the data directory. It exists only after the first rotation.
 pub(crate) const KEY_FILE: &str = "cluster.key";
 
-/// The keys of a node. Clones are the same.
+/// This node's cluster keys. Clones share them.
 #[derive(Clone)]
 pub(crate) struct ClusterKeyring {
     shared: Arc<KeyringShared>,
 }
 
-/// What is kept of the cluster's keys cannot be used.
+/// The stored keyring is unusable.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot load the cluster keyring: {0}; replace it with a copy from another node")]
 pub struct ClusterKeyringError(String);
@@ -30,17 +30,17 @@ pub struct ClusterKeyringError(String);
 struct KeyringShared {
     path: PathBuf,
     ring: watch::Sender<ClusterKeys>,
-    /// What is told of each change before it counts, in the order of the changes.
+    /// Called in order for each change, before it is published.
     listeners: Mutex<Vec<RingListener>>,
 }
 
 type RingListener = Box<dyn Fn(&ClusterKeys) + Send>;
 
 impl ClusterKeyring {
-    /// Opens what is kept in the data folder, if it is newer than the configuration. Blocks on the disk.
+    /// Loads the stored keyring, unless the configured key supersedes it. Blocks on the disk.
     ///
     /// # Errors
-    /// What is kept cannot be read.
+    /// Fails if the stored keyring cannot be read.
     pub(crate) fn open(directory: &Path, configured: ClusterKey) -> Result<Self, ClusterKeyringError> {
         let path = directory.join(KEY_FILE);
         let stored = if path.exists() {
@@ -71,22 +71,22 @@ impl ClusterKeyring {
         self.shared.ring.borrow().clone()
     }
 
-    /// Changes with the ring.
+    /// Returns a channel that follows the keys.
     pub(crate) fn watch(&self) -> watch::Receiver<ClusterKeys> {
         self.shared.ring.subscribe()
     }
 
-    /// Tells somebody the keys, now and whenever they change.
+    /// Calls `listener` with the keys now and after every change.
     pub(crate) fn subscribe(&self, listener: impl Fn(&ClusterKeys) + Send + 'static) {
         let mut listeners = self.shared.listeners.lock();
         listener(&self.shared.ring.borrow());
         listeners.push(Box::new(listener));
     }
 
-    /// Changes the ring; it counts when this returns. Blocks on the disk.
+    /// Changes the keys durably. Blocks on the disk.
     ///
     /// # Errors
-    /// It cannot be written; then nothing has changed.
+    /// Fails, without changing anything, if the file cannot be written.
     pub(crate) fn change(&self, act: impl FnOnce(&mut ClusterKeys)) -> io::Result<()> {
         let listeners = self.shared.listeners.lock();
         let mut ring = self.ring();
@@ -116,11 +116,11 @@ impl fmt::Debug for ClusterKeyring {
 }
 
 impl NodeTls {
-    /// Takes the certificates that follow from the keys. Connections that an older key has opened end when
-    /// that is dropped.
+    /// Derives new certificates from the keys. Once the old key is dropped, existing connections
+    /// are closed.
     ///
     /// # Errors
-    /// They cannot be made; those of before stay.
+    /// Fails if the certificates cannot be generated. The previous ones then remain in use.
     pub(crate) fn renew(
         &self,
         ring: &ClusterKeys,

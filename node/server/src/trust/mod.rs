@@ -1,25 +1,27 @@
-//! Who may speak to this node, and to whom it speaks: nodes that show each other certificates.
+//! Mutual TLS between nodes.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
-//! | `name` | which node of which cluster a certificate is for; PURE |
-//! | `authority` | makes the cluster's authority and certificates by hand (`holdline ca`) |
-//! | `kin` | certificates that nodes make for themselves out of the cluster's key |
-//! | `ring` | which of the cluster's keys count: how one is exchanged; PURE |
-//! | `keyring` | the same in force, and on the disk |
-//! | `revocations` | what ends connections: who was removed |
-//! | `accept` | connections from other nodes |
-//! | `dial` | connections to other nodes |
-//! | `guarded` | a connection that ends when its peer is removed |
+//! | `name` | encodes the cluster and node in a certificate's names |
+//! | `authority` | the operator's CA (`holdline ca`) |
+//! | `derived_ca` | certificates derived from the cluster key |
+//! | `ring` | the key rotation protocol, without I/O |
+//! | `keyring` | this node's keys, in memory and on disk |
+//! | `revocations` | the revocation list of removed nodes |
+//! | `accept` | incoming connections |
+//! | `dial` | outgoing connections |
+//! | `guarded` | a connection that closes when its peer is revoked |
 //!
-//! A certificate names the cluster and the node. Both sides show one, signed by an authority that follows from the
-//! cluster's key or, if certificates are configured, by the operator's; their files are read again when they change
-//! (`holdline_transport::Tls`), for connections that are opened then. Removing a member revokes its certificate: its
-//! connections end, and new ones are refused.
+//! A certificate names the cluster and the node. Both sides present one, signed by the operator's
+//! CA if certificates are configured, and otherwise by a CA derived from the cluster key.
+//! Certificate files are reloaded when they change (`holdline_transport::Tls`) and apply to new
+//! connections. Removing a member revokes its certificate, which closes its connections and rejects
+//! new ones.
 //!
-//! Gossip is not here: its datagrams are encrypted and authenticated with the cluster's key.
+//! Gossip does not use TLS. Its datagrams are encrypted and authenticated with the cluster key.
 //!
-//! Invariant: nothing but the TLS handshake is read from a peer that has no certificate of this cluster.
+//! Invariant: nothing but the TLS handshake is read from a peer without a certificate of this
+//! cluster.
 
 mod accept;
 pub mod authority;
@@ -49,36 +51,37 @@ pub(crate) use derived_ca::admin_identity;
 pub(crate) use revocations::Revocations;
 pub(crate) use ring::{ClusterKeys, KeyringStatus};
 
-/// What connections between nodes are secured with. Clones are the same.
+/// The TLS state for connections between nodes. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeTls {
-    /// Whose certificates count, if they are an operator's; else everybody's who has the key.
+    /// The cluster that an operator-issued certificate must name. `None` with derived certificates,
+    /// where possession of the key suffices.
     cluster: Option<ClusterId>,
     pub(crate) tls: Tls,
     pub(crate) revocations: Revocations,
-    /// When it was last said who was refused.
+    /// When a rejected peer was last logged.
     last_logged: Arc<Mutex<Option<Instant>>>,
 }
 
-/// Why a peer is refused.
+/// The reason why a peer is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum PeerRejection {
-    /// It shows no certificate of the cluster's: it has another key, or another authority's.
+    /// The handshake failed, typically because the peer has another key or CA.
     #[error("it could not authenticate as a cluster member: {0}")]
     Handshake(String),
-    /// It went before it said anything, as somebody does who measures how far away we are.
+    /// The peer disconnected without sending data, as a round-trip probe does.
     #[error("it sent no data")]
     Silent,
-    /// The certificate names no node of a cluster.
+    /// The certificate names no node.
     #[error("its certificate contains no node id")]
     NoIdentity,
-    /// The certificate is of another cluster.
+    /// The certificate belongs to another cluster.
     #[error("its certificate belongs to another cluster")]
     OtherCluster,
-    /// The node was removed.
+    /// The node was removed from the cluster.
     #[error("node {0} was removed from the cluster")]
     Removed(holdline_model::NodeId),
-    /// The same, seen in its handshake.
+    /// The handshake rejected the certificate of a removed node.
     #[error("it was removed from the cluster: its certificate is revoked")]
     Revoked,
 }
@@ -95,7 +98,7 @@ impl PeerRejection {
 }
 
 impl NodeTls {
-    /// `tls`, not loaded yet, with which nothing that was removed gets through a handshake.
+    /// Wraps `tls`, which is not loaded yet, so that handshakes with removed nodes fail.
     pub(crate) fn new(cluster: Option<ClusterId>, tls: Tls) -> Self {
         let revocations = Revocations::default();
         let removed = revocations.clone();
@@ -108,8 +111,8 @@ impl NodeTls {
         Self { cluster, tls: tls.with_revocation(Arc::new(is_revoked)), revocations, last_logged: Arc::default() }
     }
 
-    /// Counts who was refused, and says it, but not more than once a second: anybody can come as often as
-    /// he likes.
+    /// Counts a rejected peer and logs it, at most once a second because any host can connect
+    /// repeatedly.
     fn report_rejection(&self, rejection: &PeerRejection, peer: Option<SocketAddr>) {
         let reason = rejection.as_str();
         holdline_metrics::peer_connections_rejected_total(reason).increment(1);
@@ -123,12 +126,12 @@ impl NodeTls {
         tracing::warn!(event = "peer.rejected", %peer, reason, "unauthenticated peer rejected: {rejection}");
     }
 
-    /// What the certificate of whoever is connected to must be for.
+    /// Returns the name that a server's certificate must contain.
     fn server_name(&self) -> String {
         self.cluster.map_or_else(|| derived_ca::COMMON_NAME.to_owned(), name::of_cluster)
     }
 
-    /// Which node a certificate is for, if it may speak to this one.
+    /// Returns the node that a certificate names, if that node may connect.
     fn authorize(&self, certificate: Option<&[u8]>) -> Result<holdline_model::NodeId, PeerRejection> {
         let named = certificate.and_then(name::of_certificate).ok_or(PeerRejection::NoIdentity)?;
         if self.cluster.is_some_and(|cluster| named.cluster != cluster) {

@@ -1,33 +1,31 @@
-//! Which node of which cluster a certificate is for: two names of its own kind.
+//! The DNS names that identify a cluster and a node in a certificate.
 //!
-//! `c` and the cluster's id in hexadecimal, `.holdline`: what is asked of whoever is connected to; and
-//! the same with `node-` and the node's number in front.
+//! The cluster name is `c<cluster ID in hexadecimal>.holdline`, and is verified on outgoing
+//! connections. The node name is `node-<node ID>.` followed by the cluster name.
 
 use holdline_model::{ClusterId, NodeId};
 use rustls::pki_types::CertificateDer;
 
-/// Who a certificate is for.
+/// The identity in a node certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CertificateName {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The node.
     pub node: NodeId,
 }
 
-/// The name that every node of a cluster has.
+/// Returns the name that all nodes of a cluster share.
 #[must_use]
 pub fn of_cluster(cluster: ClusterId) -> String {
     format!("c{:016x}.holdline", cluster.0)
 }
 
-/// The name that one node has.
+/// Returns the name of one node.
 #[must_use]
 pub fn of_node(cluster: ClusterId, node: NodeId) -> String {
     format!("node-{}.{}", node.0, of_cluster(cluster))
 }
 
-/// Who a certificate (DER) is for; `None` if it names no node.
+/// Returns the identity in a DER certificate, or `None` if it names no node.
 #[must_use]
 pub fn of_certificate(der: &[u8]) -> Option<CertificateName> {
     let der = CertificateDer::from(der);
@@ -40,7 +38,7 @@ fn parse(name: &str) -> Option<CertificateName> {
     let cluster = rest.strip_prefix('c')?.strip_suffix(".holdline")?;
     let node = NodeId(node.parse().ok()?);
     let cluster = ClusterId(u64::from_str_radix(cluster, 16).ok()?);
-    // Only what is written as we write it.
+    // Accept only the canonical spelling.
     (of_node(cluster, node) == name).then_some(CertificateName { cluster, node })
 }
 
@@ -49,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_is_read_back_and_nothing_else_is_one() {
+    fn parses_only_canonical_names() {
         let (cluster, node) = (ClusterId(0xbeef), NodeId(4));
         assert_eq!(of_node(cluster, node), "node-4.c000000000000beef.holdline");
         assert_eq!(parse(&of_node(cluster, node)), Some(CertificateName { cluster, node }));

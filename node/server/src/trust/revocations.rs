@@ -1,8 +1,8 @@
-//! Who was removed, and whether the key was exchanged. Asked for every read of
-//! every connection, so it is a load or two.
+//! The revocation list: removed nodes, and the key generation. It is checked on every read of every
+//! connection, so a check is just two atomic loads.
 //!
-//! A removal counts here some seconds after it was decided: the removed node, which nobody tells, can
-//! ask meanwhile, and end by itself.
+//! A removal takes effect here after a grace period, during which the removed node can learn of its
+//! removal and exit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
 
-/// What ends connections. Clones are the same.
+/// The revocation list. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Revocations {
     removed: Arc<ArcSwap<BTreeSet<NodeId>>>,
-    /// Who has told this node that its own certificate is revoked.
+    /// The node that reported this node's own certificate as revoked.
     revoked_by: Arc<watch::Sender<Option<NodeId>>>,
-    /// How often one of the cluster's keys was dropped.
+    /// Incremented whenever an old cluster key is dropped.
     generation: Arc<AtomicU64>,
 }
 
@@ -32,22 +32,24 @@ impl Revocations {
         self.removed.load().contains(&node)
     }
 
-    /// Connections that were begun before the last key was dropped have another number.
+    /// Returns the key generation. Connections opened in an earlier generation must close.
     pub(super) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// Ends all connections: they may have been opened with a key that counts no more.
+    /// Closes all connections, because they may have been authenticated with a key that is no
+    /// longer accepted.
     pub(super) fn close_all(&self) {
         self.generation.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Another node has refused this one's certificate: it was removed.
+    /// Records that `peer` rejected this node's certificate as revoked.
     pub(super) fn set_revoked_by(&self, peer: NodeId) {
         self.revoked_by.send_replace(Some(peer));
     }
 
-    /// Waits until this node hears that its certificate is revoked, and from whom. Cancel-safe.
+    /// Waits until a peer reports this node's certificate as revoked, and returns that peer.
+    /// Cancel-safe.
     pub(crate) async fn revoked(&self) -> NodeId {
         let mut revoked_by = self.revoked_by.subscribe();
         match revoked_by.wait_for(Option::is_some).await.ok().and_then(|peer| *peer) {
@@ -84,7 +86,7 @@ impl Revocations {
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a removed node may still ask whether it was removed.
+/// How long a removed node may stay connected, so that it can learn of its removal.
 const GRACE: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
@@ -94,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_removed_node_is_cut_off_after_a_grace() {
+    fn a_removed_node_is_revoked_after_a_grace_period() {
         let entry = |node, state| RosterEntry {
             node: NodeId(node),
             state,

@@ -1,16 +1,17 @@
-//! Which of the cluster's keys a node takes, and by which one it proves who it is itself: how a key is
-//! exchanged while all goes on. PURE.
+//! The key rotation protocol: which cluster keys a node accepts, and which one is active and
+//! authenticates it. Performs no I/O.
 //!
-//! Each node decides by itself, from what it and the others have *said*, which is durable where it was said:
+//! Each node decides alone, from its own keys and the status reported by the others. A node reports
+//! only what it has stored durably.
 //!
-//! 1. It takes a new key beside those that it has.
-//! 2. When every member takes a newer key than the one that it speaks, it speaks that.
-//! 3. When every member speaks a newer key, the older ones are dropped.
+//! 1. It accepts a new key in addition to its current ones.
+//! 2. When every member accepts a newer key, it makes that key active.
+//! 3. When every member has activated a newer key, it drops the older ones.
 //!
-//! All of this only goes forward, so it does not matter how old what was said is, who dies in between, or
-//! whether two keys are made at once.
+//! Every step is monotonic, so the protocol tolerates stale reports, crashes and concurrent
+//! rotations.
 //!
-//! Invariant: every member takes the key that any other one speaks.
+//! Invariant: every member accepts the active key of every other member.
 
 use std::collections::BTreeSet;
 
@@ -21,11 +22,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClusterKeys {
     active: ClusterKey,
-    /// The one that is spoken, too.
+    /// Includes the active key.
     accepted: BTreeSet<ClusterKey>,
 }
 
-/// What a node tells of its ring: names of keys alone.
+/// The status of a node's keys. It contains key IDs, never the keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KeyringStatus {
     pub(crate) active: String,
@@ -37,22 +38,22 @@ impl ClusterKeys {
         Self { active: key, accepted: BTreeSet::from([key]) }
     }
 
-    /// What counts when a node starts: what it had kept, unless the configuration has a newer key or
-    /// another cluster's.
+    /// Returns the keys to use at startup: the stored ones, unless the configured key is newer or
+    /// belongs to another cluster.
     pub(crate) fn resume(configured: ClusterKey, stored: Option<Self>) -> Self {
         let newest = |ring: &Self| ring.accepted.last().copied().unwrap_or(ring.active);
         stored.filter(|ring| ring.active.has_same_root(&configured) && configured <= newest(ring))
             .unwrap_or_else(|| Self::new(configured))
     }
 
-    /// Reads what [`ClusterKeys::to_text`] wrote.
+    /// Parses the output of [`ClusterKeys::to_text`].
     pub(crate) fn from_text(text: &str) -> Option<Self> {
         let accepted: Option<Vec<_>> = text.lines().map(|line| ClusterKey::read(line).ok()).collect();
         let accepted = accepted?;
         Some(Self { active: *accepted.first()?, accepted: accepted.into_iter().collect() })
     }
 
-    /// A line for each key, the one that is spoken first: so the file can stand in the place of
+    /// Encodes one key per line, the active key first, so that the file can replace
     /// `cluster.key_file`.
     pub(crate) fn to_text(&self) -> String {
         let others = self.accepted.iter().filter(|key| **key != self.active);
@@ -63,12 +64,12 @@ impl ClusterKeys {
         &self.active
     }
 
-    /// All keys that count, the oldest first.
+    /// Returns the accepted keys, oldest first.
     pub(crate) fn accepted(&self) -> impl Iterator<Item = &ClusterKey> {
         self.accepted.iter()
     }
 
-    /// Whether an exchange is under way, as far as this node knows.
+    /// Returns whether this node knows of a rotation in progress.
     pub(crate) fn is_rotating(&self) -> bool {
         self.accepted.len() > 1
     }
@@ -78,22 +79,23 @@ impl ClusterKeys {
         KeyringStatus { active: self.active.id(), accepted }
     }
 
-    /// Begins an exchange with new random bytes.
+    /// Starts a rotation to a new key made from `random`.
     pub(crate) fn begin(&mut self, random: [u8; 32]) {
         let newest = self.accepted.last().unwrap_or(&self.active);
         self.accepted.insert(newest.next(random));
     }
 
-    /// Step 1. Older keys than the one that is spoken never come back.
+    /// Performs step 1. A key older than the active one is never accepted again.
     pub(crate) fn learn(&mut self, key: ClusterKey) {
         if key > self.active && key.has_same_root(&self.active) && self.accepted.len() < MAX_KEYS {
             self.accepted.insert(key);
         }
     }
 
-    /// Steps 2 and 3, by what each other member has said, if it has said anything.
+    /// Performs steps 2 and 3, given the status of each other member that has reported one.
     pub(crate) fn advance(&mut self, others: &[Option<KeyringStatus>]) {
-        // What anybody speaks, all take: whoever speaks it, too, is understood by those who came later.
+        // A key that is active on any member is accepted by all, so it is safe to activate here.
+        // Members that joined later may accept only that key.
         let active = |key: &&ClusterKey| {
             let mut status = others.iter().flatten();
             status.any(|status| status.active == key.id())
@@ -110,14 +112,15 @@ impl ClusterKeys {
         }
         let known =
             |status: &&KeyringStatus| self.accepted.iter().find(|key| key.id() == status.active).copied();
-        // Who speaks a key that is not known here has gone on, and its key is on the way.
+        // A member whose active key is unknown here is ahead of this node, and that key will
+        // arrive.
         let oldest = others.iter().filter_map(known).min().unwrap_or(self.active);
         let oldest = oldest.min(self.active);
         self.accepted.retain(|key| *key >= oldest);
     }
 }
 
-/// Keys that count at a time: one exchange after the other, and some that were begun at once.
+/// The maximum number of accepted keys, which allows for consecutive and concurrent rotations.
 const MAX_KEYS: usize = 8;
 
 #[cfg(test)]
@@ -132,13 +135,13 @@ mod tests {
     }
 
     #[test]
-    fn all_take_what_any_speaks_whatever_comes_late_and_whoever_begins() {
+    fn every_member_accepts_every_active_key_despite_delays_and_concurrent_rotations() {
         let times = std::env::var("HOLDLINE_FUZZ").map_or(1, |times| times.parse().unwrap());
         for seed in 0..30 * times {
             let mut rng = SplitMix64::seed_from_u64(seed);
             let members = rng.random_range(2..6_usize);
             let mut rings = vec![ClusterKeys::new(key()); members];
-            // What each has heard of each, which may be from long ago.
+            // The last status that each member received from each other, which may be stale.
             let mut received = vec![vec![Some(ClusterKeys::new(key()).status()); members]; members];
             let mut begun = 0;
             let quiet = 300;
@@ -169,7 +172,7 @@ mod tests {
                     assert!(receiver.accepted.contains(&sender.active), "seed {seed}, round {round}");
                 }
             }
-            // Then everybody hears everybody, until nothing changes.
+            // Deliver everything to every member until the keys converge.
             for _ in 0..8 {
                 let all: BTreeSet<_> = rings.iter().flat_map(|ring| ring.accepted.clone()).collect();
                 for ring in &mut rings {
@@ -192,44 +195,44 @@ mod tests {
     }
 
     #[test]
-    fn who_returns_speaks_what_the_others_speak_though_one_does_not_understand_it() {
+    fn a_returning_node_activates_the_key_of_the_others_while_a_member_is_silent() {
         let mut ring = ClusterKeys::new(key());
         ring.begin([2; 32]);
         let mut others = ring.clone();
         others.advance(&[]);
         ring.advance(&[Some(others.status()), None]);
         assert_eq!(ring.active, others.active);
-        assert!(ring.is_rotating(), "the other one may speak the old key");
+        assert!(ring.is_rotating(), "the silent member may still use the old key");
     }
 
-    /// A key that everybody knows, as a later one, would keep all real ones out.
+    /// Otherwise a leaked key, relabeled with a high generation, could displace all real keys.
     #[test]
-    fn a_key_has_another_name_under_another_number() {
+    fn the_key_id_depends_on_the_generation() {
         let first = key();
         let again = ClusterKey::read(&format!("9:{0}:{0}", first.to_text())).unwrap();
         assert!(again > first && again.id() != first.id());
     }
 
     #[test]
-    fn nothing_goes_on_while_a_member_says_nothing() {
+    fn a_rotation_does_not_advance_while_a_member_is_silent() {
         let mut ring = ClusterKeys::new(key());
         ring.begin([2; 32]);
         let before = ring.clone();
         ring.advance(&[Some(before.status()), None]);
         assert_eq!(ring, before);
         ring.advance(&[]);
-        assert!(!ring.is_rotating() && ring.active > key(), "a node that is alone");
+        assert!(!ring.is_rotating() && ring.active > key(), "a single node completes the rotation");
     }
 
     #[test]
-    fn a_ring_is_kept_until_the_configuration_has_a_newer_key() {
+    fn stored_keys_are_used_until_the_configuration_has_a_newer_key() {
         let mut ring = ClusterKeys::new(key());
         ring.begin([2; 32]);
         assert_eq!(ClusterKeys::from_text(&ring.to_text()), Some(ring.clone()));
         let newest = *ring.accepted().last().unwrap();
         ring.advance(&[]);
         let stored = || Some(ring.clone());
-        assert_eq!(ClusterKey::read(&ring.to_text()), Ok(newest), "it can be configured");
+        assert_eq!(ClusterKey::read(&ring.to_text()), Ok(newest), "the keyring works as a key file");
         assert_eq!(ClusterKeys::resume(key(), stored()), ring, "the configuration was not changed");
         assert_eq!(ClusterKeys::resume(newest, stored()), ring);
         let later = newest.next([3; 32]);
@@ -241,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_dropped_or_is_another_cluster_s_is_not_learnt() {
+    fn does_not_accept_a_dropped_key_or_a_key_of_another_cluster() {
         let mut ring = ClusterKeys::new(key());
         ring.begin([2; 32]);
         ring.advance(&[]);

@@ -1,4 +1,5 @@
-//! Connections on real sockets: who gets one, whom it is from, and when it ends.
+//! Tests over real sockets of which peers may connect, how they are identified, and when their
+//! connections close.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -22,7 +23,7 @@ use super::{ClusterKeys, ConnectionInspector, NodeTls, accept, secure};
 
 const CLUSTER: ClusterId = ClusterId(7);
 
-/// A folder with an authority for this cluster, which has issued for nodes 1 and 2.
+/// Creates a CA directory for `cluster` with certificates for nodes 1 and 2.
 fn certificates(cluster: ClusterId) -> TempDir {
     let directory = TempDir::new().unwrap();
     let now = OffsetDateTime::now_utc();
@@ -42,14 +43,14 @@ fn files(directory: &Path, ca: &Path, node: u64) -> TlsFiles {
     }
 }
 
-/// What node `node` with a certificate from `folder` trusts, if it trusts the authority of `ca`.
+/// Returns the TLS state of a node with a certificate from `directory` that trusts the CA in `ca`.
 fn trust(directory: &Path, ca: &Path, node: u64) -> NodeTls {
     let trust = NodeTls::new(Some(CLUSTER), Tls::for_port("cluster"));
     trust.tls.load(&files(directory, ca, node)).unwrap();
     trust
 }
 
-/// What node `node` trusts that has nothing but a key.
+/// Returns the TLS state of a node whose certificate is derived from `key`.
 fn derived(key: ClusterKey, node: u64) -> NodeTls {
     let trust = NodeTls::new(None, Tls::for_port("cluster"));
     trust.renew(&ClusterKeys::new(key), CLUSTER, NodeId(node)).unwrap();
@@ -58,7 +59,7 @@ fn derived(key: ClusterKey, node: u64) -> NodeTls {
 
 type AcceptedStreams = accept::Accepted<TcpStream>;
 
-/// Node 1 listens; what it accepts comes from the stream.
+/// Starts listening, and returns the address and the stream of accepted connections.
 async fn listening(
     trust: NodeTls,
 ) -> (SocketAddr, Pin<Box<dyn Stream<Item = std::io::Result<AcceptedStreams>> + Send>>) {
@@ -72,7 +73,7 @@ async fn listening(
     (address, Box::pin(accepted))
 }
 
-/// The next connection that is accepted; `None` if there is none in time.
+/// Returns the next accepted connection, or `None` on timeout.
 async fn next(
     accepted: &mut Pin<Box<dyn Stream<Item = std::io::Result<AcceptedStreams>> + Send>>,
 ) -> Option<AcceptedStreams> {
@@ -81,7 +82,7 @@ async fn next(
 }
 
 #[tokio::test]
-async fn both_sides_know_the_other_by_its_certificate_until_it_is_removed() {
+async fn peers_are_identified_by_certificate_until_they_are_removed() {
     let directory = certificates(CLUSTER);
     let [one, two] = [1, 2].map(|node| trust(directory.path(), directory.path(), node));
     let revocations = one.revocations.clone();
@@ -100,7 +101,7 @@ async fn both_sides_know_the_other_by_its_certificate_until_it_is_removed() {
     dialled.flush().await.unwrap();
     let error = served.read_exact(&mut read).await.unwrap_err();
     assert!(error.to_string().contains("node 2 was removed"), "{error}");
-    // Nor does it get another connection, and a program that has just been started hears why.
+    // The removed node cannot reconnect either, and learns why after a restart.
     let again = trust(directory.path(), directory.path(), 2);
     let notified = async {
         let mut dialled = again.dial(address).await.unwrap();
@@ -126,15 +127,15 @@ fn removed(node: u64) -> Roster {
 }
 
 #[tokio::test]
-async fn strangers_get_no_connection() {
+async fn unauthenticated_peers_are_rejected() {
     let directory = certificates(CLUSTER);
     let (address, mut accepted) = listening(trust(directory.path(), directory.path(), 1)).await;
-    // Another authority's certificate, whose holder trusts ours.
+    // A peer that trusts our CA but has a certificate from another one.
     let other = certificates(CLUSTER);
     let forger = trust(other.path(), directory.path(), 2);
     let (_dialled, served) = tokio::join!(forger.dial(address), next(&mut accepted));
-    assert!(served.is_none(), "a certificate of another authority");
-    // Our authority has issued for another cluster, too.
+    assert!(served.is_none(), "a certificate from another CA");
+    // A certificate from our CA, but for another cluster.
     let mixed = TempDir::new().unwrap();
     for name in ["ca.pem", "ca.key", "issued"] {
         std::fs::copy(directory.path().join(name), mixed.path().join(name)).unwrap();
@@ -144,18 +145,18 @@ async fn strangers_get_no_connection() {
     let elsewhere = trust(mixed.path(), mixed.path(), 2);
     let (_dialled, served) = tokio::join!(elsewhere.dial(address), next(&mut accepted));
     assert!(served.is_none(), "a certificate of another cluster");
-    // The other way round: whoever dials meets a stranger.
+    // The other direction: the server belongs to another cluster.
     let (address, mut incoming) = listening(elsewhere).await;
     let two = trust(directory.path(), directory.path(), 2);
     let (dialled, _served) = tokio::join!(two.dial(address), next(&mut incoming));
-    assert!(dialled.is_err(), "it is asked for a name that its certificate does not have");
-    // In clear.
+    assert!(dialled.is_err(), "the server's certificate lacks our cluster's name");
+    // A plaintext client.
     let mut plaintext = TcpStream::connect(address).await.unwrap();
     plaintext.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
     assert!(next(&mut incoming).await.is_none());
 }
 
-/// Whether a byte gets from one to the other.
+/// Returns whether a byte sent on `from` arrives at `to`.
 async fn arrives(from: &mut (impl AsyncWrite + Unpin), to: &mut (impl AsyncRead + Unpin)) -> bool {
     let mut read = [0];
     let sent = from.write_all(b"x").await.is_ok() && from.flush().await.is_ok();
@@ -163,7 +164,7 @@ async fn arrives(from: &mut (impl AsyncWrite + Unpin), to: &mut (impl AsyncRead 
 }
 
 #[tokio::test]
-async fn whoever_has_the_key_is_known_until_it_is_exchanged() {
+async fn a_holder_of_the_key_is_accepted_until_the_key_is_rotated() {
     let old = ClusterKey::first([1; 32]);
     let one = derived(old, 1);
     let (address, mut accepted) = listening(one.clone()).await;
@@ -176,16 +177,16 @@ async fn whoever_has_the_key_is_known_until_it_is_exchanged() {
     let (mut dialled, mut served) = (dialled.unwrap(), served.unwrap());
     assert_eq!(served.connect_info(), CertifiedNode(NodeId(2)));
     assert!(arrives(&mut dialled, &mut served).await);
-    // Node 1 takes a new key, too, then speaks it, then drops the old one.
+    // Node 1 accepts a new key, activates it, and then drops the old one.
     let mut ring = ClusterKeys::new(old);
     ring.begin([3; 32]);
     one.renew(&ring, CLUSTER, NodeId(1)).unwrap();
-    assert!(arrives(&mut dialled, &mut served).await, "nothing ends before the old key is dropped");
+    assert!(arrives(&mut dialled, &mut served).await, "connections stay open until the old key is dropped");
     let (again, _served) = tokio::join!(two.dial(address), next(&mut accepted));
     assert!(again.is_ok());
     ring.advance(&[]);
     one.renew(&ring, CLUSTER, NodeId(1)).unwrap();
-    assert!(!arrives(&mut dialled, &mut served).await, "who came in by the old key is cut off");
+    assert!(!arrives(&mut dialled, &mut served).await, "connections made with the old key are closed");
     let (again, served) = tokio::join!(two.dial(address), next(&mut accepted));
     assert!(again.is_err() && served.is_none());
     let three = derived(*ring.active(), 3);

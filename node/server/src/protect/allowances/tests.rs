@@ -1,4 +1,4 @@
-//! Leased tokens of the classes in force: what a request spends, and who keeps what when the limits change.
+//! Tests of how requests spend leased tokens, and of what happens to them when the limits change.
 
 use holdline_guard::{TokenLeaser, TokenLeaserOptions};
 use holdline_model::Millis;
@@ -9,7 +9,7 @@ use super::*;
 fn table(version: u64, text: &str) -> LimitTable {
     let config: LimitConfig = toml::from_str(text).unwrap();
     let mut table = LimitTable::default();
-    // Earlier versions.
+    // Advance the table to the requested version.
     for _ in 0..version - 1 {
         table.set(&LimitConfig::default(), Millis(1)).unwrap();
     }
@@ -35,7 +35,7 @@ fn allowances(text: &str) -> Allowances {
     allowances
 }
 
-/// Has a class's tokens filled, as its leaser would.
+/// Grants tokens to a class, as its leaser would.
 fn fill(allowances: &Allowances, class: &str, tokens: u64) {
     let limits = allowances.limits();
     let class = limits.classes.iter().find(|known| known.name.as_str() == class).unwrap();
@@ -56,12 +56,12 @@ fn short_of(allowed: Allowed) -> (String, u16) {
     match allowed {
         Allowed::Wait(Throttled { class, status, .. })
         | Allowed::Refused(Throttled { class, status, .. }) => (class.to_string(), status),
-        Allowed::Pass => panic!("it passed"),
+        Allowed::Pass => panic!("the request was allowed"),
     }
 }
 
 #[test]
-fn before_the_first_limits_everything_passes() {
+fn allows_everything_until_limits_are_configured() {
     let allowances = Allowances::new(Clock::start());
     allowances.follow(&LimitTable::default());
     assert_eq!(allowances.take(&request(Operation::Register, "x"), false), Allowed::Pass);
@@ -69,12 +69,12 @@ fn before_the_first_limits_everything_passes() {
 }
 
 #[test]
-fn a_request_spends_in_each_tree_that_means_it_or_nowhere() {
+fn a_request_spends_from_every_matching_tree_or_from_none() {
     let allowances = allowances(TWO_TREES);
     let register = request(Operation::Register, "x");
     fill(&allowances, "all", 2);
     assert_eq!(short_of(allowances.take(&register, false)), ("phones".to_owned(), 429));
-    assert_eq!(left(&allowances, "all"), 2, "it was put back");
+    assert_eq!(left(&allowances, "all"), 2, "the token was returned");
     fill(&allowances, "phones", 5);
     for all in [1, 0] {
         assert_eq!(allowances.take(&register, false), Allowed::Pass);
@@ -85,7 +85,7 @@ fn a_request_spends_in_each_tree_that_means_it_or_nowhere() {
 }
 
 #[test]
-fn a_class_that_marks_lets_pass() {
+fn a_marking_class_allows_requests_over_the_limit() {
     let allowances = allowances(TWO_TREES);
     fill(&allowances, "all", 1);
     assert_eq!(allowances.take(&request(Operation::Message, "x"), false), Allowed::Pass);
@@ -93,14 +93,14 @@ fn a_class_that_marks_lets_pass() {
 }
 
 #[test]
-fn what_costs_nothing_passes() {
+fn allows_a_request_that_costs_nothing() {
     let allowances = allowances(TWO_TREES);
     assert_eq!(allowances.take(&request(Operation::Options, "x"), false), Allowed::Pass);
-    assert_eq!(allowances.status(), [], "and nothing is asked for");
+    assert_eq!(allowances.status(), [], "no lease is requested");
 }
 
 #[test]
-fn what_is_no_call_is_no_emergency() {
+fn only_calls_are_exempt_as_emergencies() {
     let allowances = allowances(TWO_TREES);
     for number in ["112", "urn:service:sos"] {
         let taken = allowances.take(&request(Operation::Register, number), false);
@@ -109,7 +109,7 @@ fn what_is_no_call_is_no_emergency() {
 }
 
 #[test]
-fn waiting_is_one_demand() {
+fn retries_of_a_waiting_request_count_as_one_demand() {
     let allowances = allowances(TWO_TREES);
     let register = request(Operation::Register, "x");
     allowances.take(&register, false);
@@ -120,7 +120,7 @@ fn waiting_is_one_demand() {
 }
 
 #[test]
-fn a_class_keeps_its_tokens_when_the_limits_change_and_when_it_comes_back() {
+fn a_class_keeps_its_tokens_when_it_is_removed_and_added_again() {
     let allowances = allowances(TWO_TREES);
     fill(&allowances, "all", 7);
     allowances.follow(&table(2, "[[class]]\nname = \"other\"\nassured = \"1/s\"\nburst = 1"));
