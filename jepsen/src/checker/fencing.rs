@@ -26,6 +26,10 @@ fn check(history: &History) -> CheckResult {
     let Some(total) = total.filter(|_| !all.is_empty()) else {
         return CheckResult::idle(CHECKER.name, "no samples");
     };
+    // A missing metric reads as 0, which would make every history valid.
+    if !all.iter().any(|(_, sample)| sample.lease && sample.slots > 0) {
+        return CheckResult::idle(CHECKER.name, "no sample shows a node serving slots");
+    }
     let mut nodes: Vec<u64> = all.iter().map(|(_, acting)| acting.node).collect();
     nodes.sort_unstable();
     nodes.dedup();
@@ -103,6 +107,14 @@ mod tests {
             builder = builder.fact("acting", &acting);
         }
         builder.done()
+    }
+
+    #[test]
+    fn is_idle_if_no_node_ever_serves_a_slot() {
+        let no_lease = [(1, false, 2), (2, false, 2), (1, false, 2)];
+        assert_eq!(check(&history(&no_lease)).verdict, Verdict::Idle);
+        let no_slots = [(1, true, 0), (2, true, 0), (1, true, 0)];
+        assert_eq!(check(&history(&no_slots)).verdict, Verdict::Idle);
     }
 
     #[test]

@@ -161,9 +161,10 @@ async fn pages(admin: &Admin, path: &str) -> anyhow::Result<Vec<Value>> {
     loop {
         let after = cursor.as_ref().map(|cursor| format!("&cursor={cursor}")).unwrap_or_default();
         let mut page = admin.document(&format!("{path}&limit=1000{after}")).await?;
-        if let Some(Value::Array(items)) = page.get_mut("items").map(Value::take) {
-            all.extend(items);
-        }
+        let Some(Value::Array(items)) = page.get_mut("items").map(Value::take) else {
+            anyhow::bail!("the response to GET {path} has no `items` array");
+        };
+        all.extend(items);
         cursor = page.get("next").and_then(Value::as_str).map(str::to_owned);
         if cursor.is_none() {
             return Ok(all);

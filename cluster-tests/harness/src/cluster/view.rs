@@ -9,10 +9,8 @@ pub struct Health {
     pub status: String,
     /// The leader known to the responding node.
     pub leader: Option<u64>,
-    #[serde(default)]
     pub term: u64,
     /// The last log index applied by the responding node.
-    #[serde(default)]
     pub applied_index: u64,
     /// Number of further node failures that the cluster can survive.
     pub failure_tolerance: u64,

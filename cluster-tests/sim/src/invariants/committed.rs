@@ -147,6 +147,8 @@ impl Committed {
 
 #[cfg(test)]
 mod tests {
+    use holdline_model::Format;
+
     use super::*;
 
     const NODES: [HostId; 3] = [HostId(0), HostId(1), HostId(2)];
@@ -157,11 +159,11 @@ mod tests {
 
     /// Returns an empty entry: version, term 1, node 1, index, kind.
     fn entry(index: u8) -> Bytes {
-        Bytes::from(vec![2, 1, 1, index, 0])
+        Bytes::from(vec![Format::OLDEST.0, 1, 1, index, 0])
     }
 
     fn mark(index: u8) -> [u8; 4] {
-        [2, 1, 1, index]
+        [Format::OLDEST.0, 1, 1, index]
     }
 
     #[test]
