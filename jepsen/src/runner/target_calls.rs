@@ -77,8 +77,8 @@ impl<'a> TargetCalls<'a> {
             if half == Half::Before { first.to_vec() } else { second.to_vec() }
         };
         self.invite().await?;
-        self.calls.tell_caller(&of(&self.bye), Trigger::HangUp).await?;
-        self.calls.tell_caller(&of(&self.cancel), Trigger::Cancel).await
+        self.calls.trigger_caller(&of(&self.bye), Trigger::HangUp).await?;
+        self.calls.trigger_caller(&of(&self.cancel), Trigger::Cancel).await
     }
 
     /// Places, answers and hangs up calls while the fault is active.
@@ -87,9 +87,9 @@ impl<'a> TargetCalls<'a> {
     /// Fails if a user agent has stopped.
     pub(super) async fn proceed(&mut self) -> Result<(), AgentError> {
         self.invite().await?;
-        self.calls.tell_callee(&self.ringing, Trigger::Answer).await?;
+        self.calls.trigger_callee(&self.ringing, Trigger::Answer).await?;
         let (now, _) = self.answered.split_at(CALLS);
-        self.calls.tell_caller(now, Trigger::HangUp).await
+        self.calls.trigger_caller(now, Trigger::HangUp).await
     }
 
     /// Hangs up the remaining calls without waiting for them to end.
@@ -98,7 +98,7 @@ impl<'a> TargetCalls<'a> {
     /// Fails if a user agent has stopped.
     pub(super) async fn finish(&self) -> Result<(), AgentError> {
         for numbers in [&self.invite, &self.ringing, &self.answered] {
-            self.calls.tell_caller(numbers, Trigger::HangUp).await?;
+            self.calls.trigger_caller(numbers, Trigger::HangUp).await?;
         }
         Ok(())
     }

@@ -175,16 +175,16 @@ impl Calls {
     ///
     /// # Errors
     /// Fails if the user agent has stopped.
-    pub async fn tell_caller(&self, numbers: &[String], tell: Trigger) -> Result<(), AgentError> {
-        self.agents.caller.order(orders(numbers, tell)).await
+    pub async fn trigger_caller(&self, numbers: &[String], trigger: Trigger) -> Result<(), AgentError> {
+        self.agents.caller.order(orders(numbers, trigger)).await
     }
 
     /// Sends a command to the callee of each call.
     ///
     /// # Errors
     /// Fails if the user agent has stopped.
-    pub async fn tell_callee(&self, numbers: &[String], tell: Trigger) -> Result<(), AgentError> {
-        self.agents.callee.order(orders(numbers, tell)).await
+    pub async fn trigger_callee(&self, numbers: &[String], trigger: Trigger) -> Result<(), AgentError> {
+        self.agents.callee.order(orders(numbers, trigger)).await
     }
 
     /// Returns whether, in the caller's ledger, all of `ringing` have rung and all of `up` are
@@ -258,8 +258,8 @@ impl Calls {
 /// The first process number for calls. Lower numbers are admin API clients.
 const CALLS_FROM: u64 = 1000;
 
-fn orders(numbers: &[String], tell: Trigger) -> Vec<Order> {
-    numbers.iter().map(|number| Order::Trigger(number.clone(), tell)).collect()
+fn orders(numbers: &[String], trigger: Trigger) -> Vec<Order> {
+    numbers.iter().map(|number| Order::Trigger(number.clone(), trigger)).collect()
 }
 
 /// Returns the completion of a call, or `None` while it is open.
