@@ -119,8 +119,8 @@ impl CertificateAuthority {
         days: u32,
         now: OffsetDateTime,
     ) -> AuthorityResult<IssuedCertificate> {
-        let (_, created_at) = header(&self.folder)?;
-        let key_path = self.folder.join(CA_KEY);
+        let (_, created_at) = header(&self.directory)?;
+        let key_path = self.directory.join(CA_KEY);
         let text = read(&key_path)?;
         let malformed =
             |error: rcgen::Error| AuthorityError::Malformed(key_path.clone(), error.to_string());
@@ -130,7 +130,7 @@ impl CertificateAuthority {
         );
         let mut serial = [0; 8];
         getrandom::fill(&mut serial)
-            .map_err(|error| AuthorityError::Io(self.folder.clone(), io::Error::other(error)))?;
+            .map_err(|error| AuthorityError::Io(self.directory.clone(), io::Error::other(error)))?;
         serial[0] &= 0x7f;
         let names = [&[name::of_cluster(self.id), name::of_node(self.id, node)], hosts].concat();
         let mut params = of_node(names, &format!("holdline {} node {node}", self.cluster))?;
@@ -148,8 +148,8 @@ impl CertificateAuthority {
         };
         // Write the key first. A node that reloads in between finds a mismatched pair and keeps the
         // old one.
-        write(&self.folder.join(format!("node-{node}.key")), &key.serialize_pem(), 0o600)?;
-        write(&self.folder.join(format!("node-{node}.pem")), &certificate.pem(), 0o644)?;
+        write(&self.directory.join(format!("node-{node}.key")), &key.serialize_pem(), 0o600)?;
+        write(&self.directory.join(format!("node-{node}.pem")), &certificate.pem(), 0o644)?;
         self.record(&issued)?;
         Ok(issued)
     }
@@ -159,7 +159,7 @@ impl CertificateAuthority {
     /// # Errors
     /// Fails if the list cannot be read.
     pub fn list(&self) -> AuthorityResult<Vec<IssuedCertificate>> {
-        let path = self.folder.join(ISSUED);
+        let path = self.directory.join(ISSUED);
         let text = read(&path)?;
         let line = |line: &str| {
             let malformed = || AuthorityError::Malformed(path.clone(), line.to_owned());
@@ -176,7 +176,7 @@ impl CertificateAuthority {
     }
 
     fn record(&self, issued: &IssuedCertificate) -> AuthorityResult<()> {
-        let path = self.folder.join(ISSUED);
+        let path = self.directory.join(ISSUED);
         let IssuedCertificate { node, serial, not_after, fingerprint } = issued;
         let opened = OpenOptions::new().append(true).open(&path);
         let written =
