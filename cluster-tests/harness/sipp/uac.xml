@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- Caller that follows Contact and Record-Route, as RFC 3261 asks, and hangs up. The built-in scenario ignores both. -->
+<!-- A caller that follows Contact and Record-Route (the built-in scenario ignores both), and hangs up. -->
 <scenario name="uac">
   <send retrans="500" start_rtd="invite" start_txn="invite"><![CDATA[
 
@@ -23,7 +23,7 @@
       a=rtpmap:0 PCMU/8000
 
     ]]></send>
-  <!-- By its branch: a proxy with several workers may forward the 180 after the 200, and that is no error. -->
+  <!-- Match by branch, because a proxy with several workers may forward the 180 after the 200. -->
   <recv response="100" optional="true" response_txn="invite"/>
   <recv response="180" optional="true" response_txn="invite"/>
   <recv response="183" optional="true" response_txn="invite"/>
@@ -55,7 +55,7 @@
       Content-Length: 0
 
     ]]></send>
-  <!-- By its branch: a repeated answer to the INVITE is none to this. -->
+  <!-- Match by branch, so that a retransmitted 200 for the INVITE is not taken as the response to the BYE. -->
   <recv response="200" rtd="bye" response_txn="bye"/>
   <ResponseTimeRepartition value="1, 2, 5, 10, 20, 50, 100, 200, 500, 1000"/>
 </scenario>

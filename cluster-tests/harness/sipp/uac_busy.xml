@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- Caller that is to hear that the callee is busy. -->
+<!-- A caller that expects 486. -->
 <scenario name="uac busy">
   <send retrans="500" start_rtd="invite"><![CDATA[
 

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- Caller that hears ringing, waits and takes its INVITE back (RFC 3261 section 9.1: same branch, same CSeq number). -->
+<!-- A caller that waits for ringing, pauses and sends CANCEL (RFC 3261 section 9.1: same branch and CSeq number). -->
 <scenario name="uac cancel">
   <send retrans="500" start_rtd="invite"><![CDATA[
 

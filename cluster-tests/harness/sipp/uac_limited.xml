@@ -1,6 +1,6 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- Caller whose calls are answered, and hung up by it, or refused with 503. Both end well; the times by the names "invite" and
-     "refused" tell how many there were of each. -->
+<!-- A caller that accepts two outcomes: the call is answered and it hangs up, or the call is rejected with 503.
+     The response timers "invite" and "rejected" count each outcome. -->
 <scenario name="uac_limited">
   <send retrans="500" start_rtd="invite" start_txn="invite"><![CDATA[
 
@@ -27,7 +27,7 @@
   <recv response="100" optional="true" response_txn="invite"/>
   <recv response="180" optional="true" response_txn="invite"/>
   <recv response="183" optional="true" response_txn="invite"/>
-  <recv response="503" optional="true" next="refused" response_txn="invite"/>
+  <recv response="503" optional="true" next="rejected" response_txn="invite"/>
   <recv response="200" rtd="invite" rrs="true" response_txn="invite"/>
   <send ack_txn="invite"><![CDATA[
 
@@ -56,11 +56,11 @@
       Content-Length: 0
 
     ]]></send>
-  <!-- By its branch: a repeated answer to the INVITE is none to this. -->
+  <!-- Match by branch, so that a retransmitted 200 for the INVITE is not taken as the response to the BYE. -->
   <recv response="200" next="over" response_txn="bye"/>
-  <label id="refused"/>
-  <!-- The ACK of a failure belongs to the INVITE's transaction: its branch is that of the INVITE, ten steps before. -->
-  <send start_rtd="refused"><![CDATA[
+  <label id="rejected"/>
+  <!-- The ACK for a failure belongs to the INVITE transaction, so it uses the INVITE's branch, ten steps earlier. -->
+  <send start_rtd="rejected"><![CDATA[
 
       ACK sip:[service]@[remote_ip]:[remote_port] SIP/2.0
       Via: SIP/2.0/[transport] [local_ip]:[local_port];branch=[branch-10]
@@ -72,6 +72,6 @@
       Content-Length: 0
 
     ]]></send>
-  <pause milliseconds="1" rtd="refused"/>
+  <pause milliseconds="1" rtd="rejected"/>
   <label id="over"/>
 </scenario>

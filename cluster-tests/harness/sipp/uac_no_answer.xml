@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- Caller that waits until the switch gives up and answers 408. -->
+<!-- A caller that waits until the switch times out and responds with 408. -->
 <scenario name="uac no answer">
   <send retrans="500" start_rtd="invite"><![CDATA[
 

@@ -1,8 +1,8 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- Caller that changes its call in every way: PRACK, hold, UPDATE, INFO, REFER with its NOTIFY, resume; then it hangs up.
-     Answers are matched by transaction, because the new owner repeats those that the caller has not acknowledged.
-     The pauses are longer than acknowledgements wait to be replicated: after a kill within that time the new owner repeats the
-     ACK, and SIPp, which knows a repetition only of the message that it received last, then takes a repeated request for a new one. -->
+<!-- A caller that sends PRACK, hold, UPDATE, INFO, REFER (receiving its NOTIFY) and resume, and then hangs up.
+     Responses are matched by transaction, because a new owner retransmits those that were not acknowledged.
+     The pauses exceed the replication delay of ACKs. After a kill within that delay, the new owner retransmits the ACK.
+     SIPp detects a retransmission only of the last message received, so it would then treat a retransmitted request as new. -->
 <scenario name="uac_session">
   <send start_txn="invite1" retrans="500"><![CDATA[
 

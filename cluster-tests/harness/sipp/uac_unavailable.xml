@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- Caller that is to hear that the callee is unavailable. -->
+<!-- A caller that expects 503. -->
 <scenario name="uac unavailable">
   <send retrans="500" start_rtd="invite"><![CDATA[
 

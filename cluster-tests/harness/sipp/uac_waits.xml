@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- Caller that follows Contact and Record-Route; the callee hangs up. -->
+<!-- A caller that follows Contact and Record-Route, and waits for the callee to hang up. -->
 <scenario name="uac waits">
   <send retrans="500" start_rtd="invite"><![CDATA[
 

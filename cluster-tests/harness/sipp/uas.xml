@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- Callee that copies Record-Route into its answers and follows Contact; the caller hangs up. -->
+<!-- A callee that copies Record-Route into its responses, and waits for the caller to hang up. -->
 <scenario name="uas">
   <recv request="INVITE" rrs="true"/>
   <send><![CDATA[
@@ -37,9 +37,9 @@
       a=rtpmap:0 PCMU/8000
 
     ]]></send>
-  <!-- A repeated INVITE is absorbed (RFC 6026); without this, SIPp aborts the call once it has sent its second answer. -->
+  <!-- Absorb a retransmitted INVITE (RFC 6026). Otherwise SIPp aborts the call once it has sent its second response. -->
   <recv request="INVITE" optional="true"/>
-  <!-- The caller may hang up before its ACK has come through. -->
+  <!-- The BYE may arrive before the ACK. -->
   <recv request="BYE" optional="true" next="hung_up"/>
   <recv request="ACK"/>
   <recv request="BYE"/>
@@ -69,7 +69,7 @@
     ]]></send>
   <recv request="ACK" timeout="4000" ontimeout="over"/>
   <label id="over"/>
-  <!-- The next owner may say ACK and BYE again. During a pause SIPp would take that ACK for an error. -->
+  <!-- A new owner may retransmit the ACK and the BYE. During a pause, SIPp would treat that ACK as an error. -->
   <recv request="ACK" optional="true" next="over" timeout="4000" ontimeout="forgotten"/>
   <recv request="BYE" next="bye" timeout="4000" ontimeout="forgotten"/>
   <label id="forgotten"/>

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- Callee that is busy. -->
+<!-- A callee that responds with 486. -->
 <scenario name="uas busy">
   <recv request="INVITE" rrs="true"/>
   <send retrans="500"><![CDATA[

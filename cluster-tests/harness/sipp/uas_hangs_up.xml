@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- Callee that answers and hangs up after the pause. -->
+<!-- A callee that answers and hangs up after the pause. -->
 <scenario name="uas hangs up">
   <recv request="INVITE" rrs="true">
     <action>
@@ -42,7 +42,7 @@
       a=rtpmap:0 PCMU/8000
 
     ]]></send>
-  <!-- A repeated INVITE is absorbed (RFC 6026); without this, SIPp aborts the call once it has sent its second answer. -->
+  <!-- Absorb a retransmitted INVITE (RFC 6026). Otherwise SIPp aborts the call once it has sent its second response. -->
   <recv request="INVITE" optional="true"/>
   <recv request="ACK"/>
   <pause milliseconds="500"/>

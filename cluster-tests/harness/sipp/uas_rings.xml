@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- Callee that rings until it is cancelled. -->
+<!-- A callee that rings until the call is canceled. -->
 <scenario name="uas rings">
   <recv request="INVITE" rrs="true"/>
   <send><![CDATA[
@@ -38,7 +38,7 @@
       Content-Length: 0
 
     ]]></send>
-  <!-- SIPp knows a repetition only as long as it has sent one answer. -->
+  <!-- SIPp detects a retransmission only while it has sent a single response. -->
   <recv request="CANCEL" optional="true"/>
   <recv request="ACK"/>
   <timewait milliseconds="4000"/>

@@ -1,5 +1,6 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- Callee of uac_session.xml: it answers reliably, takes every change, and tells what became of the REFER. -->
+<!-- The callee for uac_session.xml. It sends a reliable provisional response, accepts every change and reports the
+     result of the REFER. -->
 <scenario name="uas_session">
   <recv request="INVITE" rrs="true">
     <action>
@@ -33,7 +34,7 @@
     ]]></send>
   <recv request="INVITE" optional="true"/>
   <recv request="PRACK"/>
-  <!-- It is repeated if the answer was lost, and both answers with it. -->
+  <!-- If the response was lost, this request is retransmitted, and both responses are sent again. -->
   <label id="1"/>
   <send><![CDATA[
 
@@ -155,7 +156,7 @@
       Content-Length: 0
 
     ]]></send>
-  <!-- If its owner dies with the 202, the REFER comes again within this time: NOTIFY is to come after the answer. -->
+  <!-- If the owner dies before relaying the 202, the REFER is retransmitted within this time. NOTIFY must follow the 202. -->
   <pause milliseconds="1600"/>
   <send retrans="500"><![CDATA[
 

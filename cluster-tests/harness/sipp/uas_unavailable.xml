@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8" ?>
-<!-- Callee that is unavailable. -->
+<!-- A callee that responds with 503. -->
 <scenario name="uas unavailable">
   <recv request="INVITE" rrs="true"/>
   <send retrans="500"><![CDATA[

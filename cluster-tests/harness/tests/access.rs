@@ -1,4 +1,5 @@
-//! Who may, and who did: HTTPS, tokens, client certificates and the audit log, while nodes die.
+//! Admin API access control and auditing: HTTPS, tokens, client certificates, and the audit log
+//! during node failures.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,20 +11,20 @@ use serde_json::{Value, json};
 
 use crate::until;
 
-/// What it printed, or its error.
+/// Runs a command. Returns its standard output on success, or its standard error.
 fn run(command: &mut Command) -> Result<String, String> {
     let output = command.output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap().trim().to_owned();
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
 }
 
-/// A command line with the first token.
+/// Runs a CLI command with the root token.
 fn root(cluster: &Cluster, line: &str) -> String {
     let words: Vec<_> = line.split(' ').collect();
     run(cluster.operator(&words).current_dir(cluster.dir())).unwrap()
 }
 
-/// A command line of somebody who has only his contexts.
+/// Runs a CLI command as a user who has only a contexts file.
 fn person(cluster: &Cluster, line: &str) -> Result<String, String> {
     let mut command = Command::new(cluster.program());
     command.env_clear().env("HOME", cluster.dir()).current_dir(cluster.dir());
@@ -40,18 +41,18 @@ fn audit_log(cluster: &Cluster) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tokens_and_certificates_count_at_every_node_over_https_until_they_end() {
+async fn tokens_and_certificates_work_on_every_node_until_expired_or_revoked() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
-    // Node 3 has a certificate of its own.
+    // Node 3 uses an operator-supplied certificate.
     root(&cluster, "ca init --cluster own --dir own");
     root(&cluster, &format!("ca issue 3 --dir own --host {}", cluster.sip(3).ip()));
     let config = cluster.node(3).unwrap().config.clone();
     let own = "\n[admin.tls]\ncertificate = \"own/node-3.pem\"\nkey = \"own/node-3.key\"\n";
     fs::write(&config, fs::read_to_string(&config).unwrap() + own).unwrap();
     cluster.start_all().await.unwrap();
-    let (ask, dir) = (|line: &str| person(&cluster, line), cluster.dir());
-    let refused = |line: &str, why: &str| {
-        let error = ask(line).unwrap_err();
+    let (as_user, dir) = (|line: &str| person(&cluster, line), cluster.dir());
+    let assert_rejected = |line: &str, why: &str| {
+        let error = as_user(line).unwrap_err();
         assert!(error.contains(why), "{line}: {error}");
     };
 
@@ -59,53 +60,53 @@ async fn tokens_and_certificates_count_at_every_node_over_https_until_they_end()
     fs::set_permissions(dir.join("ann"), fs::Permissions::from_mode(0o600)).unwrap();
     let login =
         format!("login a --token-file ann --url {},{}", https(&cluster, 2), https(&cluster, 1));
-    refused(&login, "--ca-file");
-    ask(&format!("{login} --ca-file node-1/admin-ca.pem")).unwrap();
+    assert_rejected(&login, "--ca-file");
+    as_user(&format!("{login} --ca-file node-1/admin-ca.pem")).unwrap();
     let contexts = dir.join(".config/holdline/contexts.toml");
     assert_eq!(fs::metadata(&contexts).unwrap().permissions().mode() & 0o777, 0o600);
-    assert!(!ask("status").unwrap().contains("no response from"));
-    refused("cdr list", "requires the role billing");
+    assert!(!as_user("status").unwrap().contains("no response from"));
+    assert_rejected("cdr list", "requires the role billing");
 
     let bob = rcgen::generate_simple_self_signed(["bob".to_owned()]).unwrap();
     fs::write(dir.join("bob.pem"), bob.signing_key.serialize_pem() + &bob.cert.pem()).unwrap();
     let login =
         format!("login b --client-cert bob.pem --ca-file own/ca.pem --url {}", https(&cluster, 3));
-    refused(&login, "the client certificate is unknown");
+    assert_rejected(&login, "the client certificate is unknown");
     root(&cluster, "token create bob --role admin --certificate bob.pem");
-    refused(&format!("{login} --client-key own/node-3.key"), "does not match the private key");
-    ask(&login).unwrap();
+    assert_rejected(&format!("{login} --client-key own/node-3.key"), "does not match the private key");
+    as_user(&login).unwrap();
     fs::write(dir.join("c.toml"), cluster.initial_config() + "# edited\n").unwrap();
-    ask("config apply c.toml").unwrap();
+    as_user("config apply c.toml").unwrap();
     assert_eq!(cluster.admin(1).document("/v1/config").await.unwrap()["author"], "bob");
     let trunk = json!({"address": "127.0.0.250:5060", "credentials": {"username": "u", "password": "hunter2"}});
     cluster.admin(3).put("/v1/trunks/new", &trunk).await.unwrap();
-    let told = ask("audit list").unwrap();
-    assert!(told.contains("127.0.0.250:5060") && !told.contains("hunter2"), "{told}");
+    let printed = as_user("audit list").unwrap();
+    assert!(printed.contains("127.0.0.250:5060") && !printed.contains("hunter2"), "{printed}");
 
-    ask("context use a").unwrap();
+    as_user("context use a").unwrap();
     cluster.admin(3).request("POST", "/v1/tokens/ann/renew?ttl_s=1").await.unwrap();
-    until("it expires", async || ask("whoami").is_err_and(|error| error.contains("expired at")))
+    until("the token expires", async || as_user("whoami").is_err_and(|error| error.contains("expired at")))
         .await;
-    ask("token renew ann --context b").unwrap();
-    assert!(ask("whoami").unwrap().starts_with("ann: viewer for all tenants, expires"));
-    ask("token revoke ann --context b").unwrap();
-    refused("whoami", "has been revoked");
+    as_user("token renew ann --context b").unwrap();
+    assert!(as_user("whoami").unwrap().starts_with("ann: viewer for all tenants, expires"));
+    as_user("token revoke ann --context b").unwrap();
+    assert_rejected("whoami", "has been revoked");
     fs::set_permissions(&contexts, fs::Permissions::from_mode(0o644)).unwrap();
-    refused("whoami", "chmod 600");
+    assert_rejected("whoami", "chmod 600");
     cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn neither_a_death_nor_a_lost_majority_nor_a_flood_takes_a_trace_away() {
+async fn audit_log_survives_node_loss_quorum_loss_and_a_flood() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let secret = root(&cluster, "token create ops --role operator");
     let (one, three) = (cluster.admin(1).with_token(&secret), cluster.admin(3).with_token(&secret));
-    let stranger = cluster.admin(1).with_token("hlt_guess");
+    let outsider = cluster.admin(1).with_token("hlt_guess");
     for n in 0..50 {
-        stranger.request("GET", &format!("/v1/users/{n}")).await.unwrap();
+        outsider.request("GET", &format!("/v1/users/{n}")).await.unwrap();
     }
 
-    // Node 3 dies in the middle of changes, and its spool does not come back.
+    // Node 3 is killed while it serves writes, and its audit spool is never recovered.
     let user = json!({"password": "correct horse battery"});
     let write = async |writer| {
         let mut n = 0;
@@ -120,7 +121,7 @@ async fn neither_a_death_nor_a_lost_majority_nor_a_flood_takes_a_trace_away() {
         cluster.kill(3).unwrap();
     });
 
-    // Node 1 shows personal data without a majority, and dies, too.
+    // Node 1 serves personal data without a quorum, and is then killed too.
     cluster.kill(2).unwrap();
     one.health().await.unwrap();
     one.document("/v1/cdrs?consistency=stale").await.unwrap();
@@ -142,17 +143,17 @@ async fn neither_a_death_nor_a_lost_majority_nor_a_flood_takes_a_trace_away() {
             "{action}"
         );
     }
-    let refusals = log.iter().filter(|it| it["kind"] == "rejection").count();
-    assert!((20..=42).contains(&refusals), "{refusals}");
+    let rejections = log.iter().filter(|it| it["kind"] == "rejection").count();
+    assert!((20..=42).contains(&rejections), "{rejections}");
     assert_eq!(root(&cluster, "audit verify").matches("none altered or missing").count(), 2);
     cluster.pass().unwrap();
 }
 
 /// The checks are in `schemathesis/hooks.py`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes, and needs Schemathesis: make chaos"]
-async fn schemathesis_finds_no_5xx_and_nothing_that_a_role_may_not_see() {
-    // One node: neither a busy host nor the admin takes its majority away, so every 5xx is a fault.
+#[ignore = "takes minutes and needs Schemathesis; run with make chaos"]
+async fn schemathesis_finds_no_5xx_and_no_data_leak_between_roles() {
+    // A single node cannot lose its quorum to CPU load or an admin request, so any 5xx is a bug.
     let mut stage =
         Stage::open(&ClusterOptions { nodes: 1, ..ClusterOptions::default() }, 1).await.unwrap();
     let numbers = stage.bring_up(4, 1).await.unwrap();
@@ -172,7 +173,7 @@ async fn schemathesis_finds_no_5xx_and_nothing_that_a_role_may_not_see() {
 
     let set = |name, or: &str| std::env::var(name).unwrap_or_else(|_| or.to_owned());
     let mut failed = Vec::new();
-    // Who may destroy the canaries comes last.
+    // Roles that can delete the canaries run last.
     let roles = "viewer:own billing:own operator:own admin:own viewer: billing: operator: admin:";
     for who in set("SCHEMATHESIS_ROLES", roles).split(' ') {
         let (role, tenant) = who.split_once(':').unwrap();
@@ -191,7 +192,7 @@ async fn schemathesis_finds_no_5xx_and_nothing_that_a_role_may_not_see() {
             .args(["-H", &format!("Authorization: Bearer {secret}")])
             .args(["--max-examples", &set("SCHEMATHESIS_EXAMPLES", "20")])
             .status()
-            .expect("Schemathesis is installed, and on the PATH or named in SCHEMATHESIS");
+            .expect("schemathesis must be on the PATH, or its path set in SCHEMATHESIS");
         failed.extend((!status.success()).then(|| who.to_owned()));
     }
     assert!(failed.is_empty(), "{failed:?}");
@@ -199,7 +200,7 @@ async fn schemathesis_finds_no_5xx_and_nothing_that_a_role_may_not_see() {
     stage.cluster.pass().unwrap();
 }
 
-const CHECKS: &str = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance,keeps_to_its_role";
+const CHECKS: &str = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance,respects_role";
 const OPTIONS: &str =
     "--tls-verify node-1/admin-ca.pem --suppress-health-check all --no-shrink --no-color";
 const HOOKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/schemathesis/hooks.py");

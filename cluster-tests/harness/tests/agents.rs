@@ -1,5 +1,5 @@
-//! The user agents against each other: they are the judges of the switch, so they are judged first.
-//! Virtual time, a wire that loses what the test says.
+//! Tests the user agents against each other, on virtual time and with scripted packet loss. The
+//! cluster tests rely on them to detect errors.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -40,7 +40,7 @@ impl Pair {
         pair
     }
 
-    /// Loses the first `count` datagrams that begin with `start`.
+    /// Drops the first `count` datagrams that begin with `start`.
     fn losing(mut self, start: &'static str, mut count: usize) -> Self {
         self.lose = Box::new(move |text| {
             let hit = text.starts_with(start) && count > 0;
@@ -82,13 +82,13 @@ impl Pair {
         }
     }
 
-    fn tell_caller(&mut self, tell: Trigger) {
-        let order = Order::Trigger("100".into(), tell);
+    fn trigger_caller(&mut self, trigger: Trigger) {
+        let order = Order::Trigger("100".into(), trigger);
         self.caller.0.order(self.now, &mut self.caller.1, order);
     }
 
-    fn tell_callee(&mut self, tell: Trigger) {
-        let order = Order::Trigger("100".into(), tell);
+    fn trigger_callee(&mut self, trigger: Trigger) {
+        let order = Order::Trigger("100".into(), trigger);
         self.callee.0.order(self.now, &mut self.callee.1, order);
     }
 
@@ -148,13 +148,13 @@ fn the_callee_hangs_up() {
 }
 
 #[test]
-fn the_2xx_is_resent_until_an_ack_withheld_is_sent() {
+fn final_200_is_retransmitted_until_the_ack_arrives() {
     let script = CalleeScript::answer_after_ms(0);
     let mut pair = Pair::new(script, CallerPlan { ack: When::OnTrigger, ..plan() });
     pair.run(secs(4));
     let answered = Kind::Response(200, UaMethod::Invite);
     assert_eq!(pair.callee.1.call("100").unwrap().count(Way::Sent, answered), 4);
-    pair.tell_caller(Trigger::Ack);
+    pair.trigger_caller(Trigger::Ack);
     pair.run(secs(40));
     assert_eq!(pair.callee.1.call("100").unwrap().count(Way::Sent, answered), 4);
     assert!(pair.caller.1.call("100").unwrap().up());
@@ -162,7 +162,7 @@ fn the_2xx_is_resent_until_an_ack_withheld_is_sent() {
 }
 
 #[test]
-fn without_an_ack_the_callee_gives_up_after_32_s() {
+fn callee_times_out_after_32_s_without_an_ack() {
     let script = CalleeScript::answer_after_ms(0);
     let mut pair = Pair::new(script, CallerPlan { ack: When::OnTrigger, ..plan() });
     pair.run(secs(40));
@@ -172,7 +172,7 @@ fn without_an_ack_the_callee_gives_up_after_32_s() {
 }
 
 #[test]
-fn refusals_are_acked_within_the_transaction() {
+fn failure_responses_are_acked_within_the_transaction() {
     for status in [486, 503] {
         let mut pair = Pair::new(CalleeScript::reject(status), plan()).losing("ACK", 2);
         pair.run(secs(60));
@@ -183,9 +183,9 @@ fn refusals_are_acked_within_the_transaction() {
 }
 
 #[test]
-fn a_cancel_waits_for_the_first_answer_and_ends_the_call() {
+fn cancel_waits_for_a_provisional_response_and_ends_the_call() {
     let mut pair = Pair::new(CalleeScript::wait(), plan()).losing("SIP/2.0 100", 1);
-    pair.tell_caller(Trigger::Cancel);
+    pair.trigger_caller(Trigger::Cancel);
     pair.run(Duration::from_millis(100));
     assert!(pair.caller.1.call("100").unwrap().sent(Kind::Request(UaMethod::Cancel)).is_none());
     pair.run(secs(60));
@@ -199,8 +199,8 @@ fn a_cancel_that_crosses_the_2xx_becomes_a_bye() {
     let mut pair = Pair::new(CalleeScript::ring_only(), plan());
     pair.run(secs(1));
     pair.lose = Box::new(|text| text.starts_with("CANCEL"));
-    pair.tell_caller(Trigger::Cancel);
-    pair.tell_callee(Trigger::Answer);
+    pair.trigger_caller(Trigger::Cancel);
+    pair.trigger_callee(Trigger::Answer);
     pair.run(secs(60));
     let caller = pair.caller.1.call("100").unwrap();
     assert_eq!(caller.final_status(), Some(200));
@@ -209,7 +209,7 @@ fn a_cancel_that_crosses_the_2xx_becomes_a_bye() {
 }
 
 #[test]
-fn nobody_there_is_noticed_after_32_s() {
+fn invite_times_out_after_32_s_without_a_response() {
     let mut pair = Pair::new(CalleeScript::silent(), plan());
     pair.run(secs(31));
     assert!(!pair.caller.1.call("100").unwrap().over);
@@ -232,7 +232,7 @@ fn early_media_and_a_late_offer_carry_sdp() {
 }
 
 #[test]
-fn a_refusal_may_come_after_ringing() {
+fn call_can_be_rejected_after_ringing() {
     let script =
         CalleeScript { last: Last::Reject(486, When::ms(500)), ..CalleeScript::ring_only() };
     let mut pair = Pair::new(script, plan());
@@ -244,7 +244,7 @@ fn a_refusal_may_come_after_ringing() {
 }
 
 #[test]
-fn orders_given_before_the_invite_are_obeyed_after_it() {
+fn triggers_before_the_invite_apply_when_it_arrives() {
     let now = Instant::now();
     let mut pair = Pair::new(CalleeScript::wait(), plan());
     pair.callee.0.order(now, &mut pair.callee.1, Order::Trigger("100".into(), Trigger::Ring));
@@ -254,9 +254,8 @@ fn orders_given_before_the_invite_are_obeyed_after_it() {
     pair.assert_clean();
 }
 
-/// What the switch must never do is seen if it does it.
 #[test]
-fn wrong_repetitions_are_noticed() {
+fn altered_and_merged_retransmissions_are_detected() {
     let mut pair = Pair::new(CalleeScript::ring_only(), plan());
     let invite = pair.caller.0.poll().unwrap().bytes;
     let text = String::from_utf8(invite.to_vec()).unwrap();

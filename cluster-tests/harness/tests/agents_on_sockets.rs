@@ -1,4 +1,4 @@
-//! The user agents on real sockets: thousands of calls at a time, orders and waits.
+//! Tests the user agents on real sockets.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ fn every(numbers: &[String], met: impl Fn(&Entry) -> bool) -> impl Fn(&Ledger) -
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_thousand_calls_at_a_time() {
+async fn two_thousand_concurrent_calls() {
     let site = Site::claim(0).unwrap();
     let caller = Agent::start(site.caller(), 1).unwrap();
     let callee = Agent::start(site.callee(), 2).unwrap();
@@ -27,14 +27,14 @@ async fn two_thousand_calls_at_a_time() {
         let place = |number: &String| Order::Place(CallerPlan::hold(number.clone(), site.callee()));
         caller.order(burst.iter().map(place).collect()).await.unwrap();
     }
-    caller.wait(LIMIT, "all up", every(&numbers, Entry::up)).await.unwrap();
-    callee.wait(LIMIT, "all up", every(&numbers, Entry::up)).await.unwrap();
+    caller.wait(LIMIT, "all calls established", every(&numbers, Entry::up)).await.unwrap();
+    callee.wait(LIMIT, "all calls established", every(&numbers, Entry::up)).await.unwrap();
     for burst in numbers.chunks(100) {
         let hang_up = |number: &String| Order::Trigger(number.clone(), Trigger::HangUp);
         caller.order(burst.iter().map(hang_up).collect()).await.unwrap();
     }
-    caller.wait(LIMIT, "all over", every(&numbers, |call| call.over)).await.unwrap();
-    callee.wait(LIMIT, "all over", every(&numbers, |call| call.over)).await.unwrap();
+    caller.wait(LIMIT, "all calls ended", every(&numbers, |call| call.over)).await.unwrap();
+    callee.wait(LIMIT, "all calls ended", every(&numbers, |call| call.over)).await.unwrap();
     for agent in [&caller, &callee] {
         let ledger = agent.ledger();
         assert!(ledger.anomalies().is_empty(), "{:?}", ledger.anomalies());
@@ -43,13 +43,13 @@ async fn two_thousand_calls_at_a_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_condition_that_is_not_met_says_what_was_waited_for() {
+async fn timeout_names_the_awaited_condition() {
     let site = Site::claim(0).unwrap();
     let caller = Agent::start(site.caller(), 1).unwrap();
     let plan = CallerPlan::hold("1", site.callee());
     caller.order(vec![Order::Place(plan)]).await.unwrap();
     let limit = Duration::from_millis(50);
-    let late = caller.wait(limit, "an answer", |ledger| ledger.entries()[0].over).await;
-    assert!(matches!(late, Err(AgentError::Late { what, .. }) if what == "an answer"));
-    assert!(Agent::start(site.caller(), 3).is_err(), "one address, two agents");
+    let late = caller.wait(limit, "a response", |ledger| ledger.entries()[0].over).await;
+    assert!(matches!(late, Err(AgentError::Late { what, .. }) if what == "a response"));
+    assert!(Agent::start(site.caller(), 3).is_err(), "two agents must not share an address");
 }

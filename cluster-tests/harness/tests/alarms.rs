@@ -1,4 +1,4 @@
-//! Alarms on real processes: found at any node, kept and delivered through a leader's death, shown without a majority.
+//! Alarms: detection on any node, delivery across leader changes, and display without a quorum.
 
 use std::net::UdpSocket;
 use std::process::Command;
@@ -12,7 +12,7 @@ use holdline_cluster_tests::webhook::WebhookSink;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::configuration::{refused, say, write};
+use crate::configuration::{assert_rejected, cli, write};
 
 const LIMIT: Duration = Duration::from_secs(100);
 const QUICK: &str = "[alarms]\nraise_after_ms = 200\nclear_after_ms = 200\n";
@@ -24,31 +24,31 @@ async fn until<T>(what: &str, found: impl AsyncFn() -> Option<T>) -> T {
         if let Some(found) = found().await {
             return found;
         }
-        assert!(Instant::now() < end, "not in time: {what}");
+        assert!(Instant::now() < end, "timed out waiting for: {what}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
-/// A committed alarm in `/v1/alarms` or beneath it.
+/// Finds a committed alarm in `/v1/alarms` or one of its subpaths.
 async fn find(cluster: &Cluster, beneath: &str, kind: &str, subject: &str) -> Option<Value> {
     let page = cluster.any_admin().ok()?.document(&format!("/v1/alarms{beneath}")).await.ok()?;
     let mut all = page["items"].as_array()?.iter();
     all.find(|it| it["kind"] == kind && it["subject"] == subject && it["id"].is_u64()).cloned()
 }
 
-async fn began(cluster: &Cluster, kind: &str, subject: &str) -> Value {
-    until(&format!("{kind} begins"), async || find(cluster, "", kind, subject).await).await
+async fn raised(cluster: &Cluster, kind: &str, subject: &str) -> Value {
+    until(&format!("{kind} is raised"), async || find(cluster, "", kind, subject).await).await
 }
 
-async fn ended(cluster: &Cluster, kind: &str, subject: &str) -> Value {
-    until(&format!("{kind} ends"), async || find(cluster, "/history", kind, subject).await).await
+async fn cleared(cluster: &Cluster, kind: &str, subject: &str) -> Value {
+    until(&format!("{kind} is cleared"), async || find(cluster, "/history", kind, subject).await).await
 }
 
-/// Starts the nodes with a receiver, and with a trunk `nobody` that does not answer.
+/// Starts the nodes with an alarm receiver and a trunk `silent` that never responds.
 async fn start(cluster: &mut Cluster, receiver: &str) {
-    let nobody = cluster.site().address(60, 5060);
+    let unused = cluster.site().address(60, 5060);
     let more = format!(
-        "[[trunk]]\nname = \"nobody\"\naddress = \"{nobody}\"\nsources = []\nprobe = true\n\
+        "[[trunk]]\nname = \"silent\"\naddress = \"{unused}\"\nsources = []\nprobe = true\n\
          [probe]\ninterval_ms = 1000\nsuspect_interval_ms = 200\ntimeout_ms = 500\ndown_after = 2\n\
          {QUICK}[[alarms.receiver]]\nname = \"pager\"\n{receiver}\n"
     );
@@ -57,7 +57,7 @@ async fn start(cluster: &mut Cluster, receiver: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_next_leader_sends_what_is_owed_and_the_last_node_tells_the_truth() {
+async fn new_leader_delivers_pending_alarms_and_the_last_node_reports_no_quorum() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
     let (at, dir) = (cluster.site().address(61, 8443), cluster.dir().to_owned());
     UaCertificates::make(&dir, &[at.ip()]).unwrap();
@@ -69,49 +69,49 @@ async fn the_next_leader_sends_what_is_owed_and_the_last_node_tells_the_truth() 
         &format!("url = \"https://{at}/\"\ntls_ca = {ca:?}\nsecret = \"{SECRET}\""),
     )
     .await;
-    let id = began(&cluster, "trunk_down", "nobody").await["id"].clone();
-    let failing = began(&cluster, "receiver_failing", "pager").await;
+    let id = raised(&cluster, "trunk_down", "silent").await["id"].clone();
+    let failing = raised(&cluster, "receiver_failing", "pager").await;
     assert!(failing.to_string().contains("HTTP status 503"), "{failing}");
-    say(&cluster, &format!("alarm ack {id} --comment ticket-7"));
-    assert!(!say(&cluster, "config show").contains(SECRET));
+    cli(&cluster, &format!("alarm ack {id} --comment ticket-7"));
+    assert!(!cli(&cluster, "config show").contains(SECRET));
 
     let leader = cluster.leader().await.unwrap();
     cluster.kill(leader).unwrap();
     sink.reject(false);
-    began(&cluster, "node_down", &format!("node-{leader}")).await;
-    began(&cluster, "quorum_at_risk", "cluster").await;
-    ended(&cluster, "receiver_failing", "pager").await;
-    assert_eq!(began(&cluster, "trunk_down", "nobody").await["id"], id);
-    assert!(say(&cluster, "alarm list").contains("by root: ticket-7"));
-    say(&cluster, "trunk disable nobody");
-    assert_eq!(ended(&cluster, "trunk_down", "nobody").await["id"], id);
-    assert!(say(&cluster, "alarm history").contains("OPTIONS ping timed out"));
+    raised(&cluster, "node_down", &format!("node-{leader}")).await;
+    raised(&cluster, "quorum_at_risk", "cluster").await;
+    cleared(&cluster, "receiver_failing", "pager").await;
+    assert_eq!(raised(&cluster, "trunk_down", "silent").await["id"], id);
+    assert!(cli(&cluster, "alarm list").contains("by root: ticket-7"));
+    cli(&cluster, "trunk disable silent");
+    assert_eq!(cleared(&cluster, "trunk_down", "silent").await["id"], id);
+    assert!(cli(&cluster, "alarm history").contains("OPTIONS ping timed out"));
     let admin = cluster.any_admin().unwrap();
-    let ledger = until("nothing is owed", async || sink.ledger(&admin).await).await;
+    let ledger = until("no delivery is pending", async || sink.ledger(&admin).await).await;
     assert_eq!(ledger.faults(), [""; 0]);
     assert!(ledger.posts.iter().all(|post| post.signature.starts_with("v1,")));
 
-    let id = &began(&cluster, "quorum_at_risk", "cluster").await["id"];
-    say(&cluster, &format!("alarm ack {id} --comment poison"));
-    let ledger = until("it blocks nothing", async || sink.ledger(&admin).await).await;
+    let id = &raised(&cluster, "quorum_at_risk", "cluster").await["id"];
+    cli(&cluster, &format!("alarm ack {id} --comment poison"));
+    let ledger = until("the rejected event leaves the queue", async || sink.ledger(&admin).await).await;
     assert!(ledger.faults().iter().any(|it| it.contains("never delivered")));
-    let said = say(&cluster, &format!("alarm silence {id} --for 2h"));
-    assert!(said.starts_with("silence 1: quorum_at_risk for cluster until "), "{said}");
-    assert!(say(&cluster, "alarm list").contains("silenced until"));
-    say(&cluster, "alarm unsilence 1");
-    refused(&cluster, "alarm silence 999", "alarm 999 is not active");
+    let printed = cli(&cluster, &format!("alarm silence {id} --for 2h"));
+    assert!(printed.starts_with("silence 1: quorum_at_risk for cluster until "), "{printed}");
+    assert!(cli(&cluster, "alarm list").contains("silenced until"));
+    cli(&cluster, "alarm unsilence 1");
+    assert_rejected(&cluster, "alarm silence 999", "alarm 999 is not active");
     let audit = admin.document("/v1/audit").await.unwrap().to_string();
     assert!(audit.contains("acknowledged alarm") && audit.contains("DELETE /v1/silences/1"));
 
     let leader = cluster.leader().await.unwrap();
     cluster.kill(leader).unwrap();
-    let said = say(&cluster, "alarm list");
-    assert!(said.contains("-    CRITICAL no_quorum") && said.contains("quorum_at_risk"), "{said}");
+    let printed = cli(&cluster, "alarm list");
+    assert!(printed.contains("-    CRITICAL no_quorum") && printed.contains("quorum_at_risk"), "{printed}");
     cluster.pass().unwrap();
 }
 
-/// Gives an admin port a certificate that is good for so many days.
-#[expect(clippy::disallowed_methods, reason = "certificates go by the time of day")]
+/// Writes an admin certificate that expires in `days` days.
+#[expect(clippy::disallowed_methods, reason = "certificate validity uses wall-clock time")]
 fn certify(cluster: &Cluster, key: &rcgen::KeyPair, days: u64) {
     let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
     params.not_after = (SystemTime::now() + Duration::from_secs(days * 86_400)).into();
@@ -120,7 +120,7 @@ fn certify(cluster: &Cluster, key: &rcgen::KeyPair, days: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_only_a_follower_sees_becomes_an_alarm_and_outlasts_its_silence() {
+async fn follower_conditions_raise_alarms_that_outlast_the_follower() {
     let storage = vec![("warn_percent".into(), 1), ("reject_percent".into(), 100)];
     let protection =
         ["transactions_per_second", "transactions_burst"].map(|it| (it.into(), "10".into())).into();
@@ -138,34 +138,34 @@ async fn what_only_a_follower_sees_becomes_an_alarm_and_outlasts_its_silence() {
     cluster.seed(QUICK).unwrap();
     cluster.start_all().await.unwrap();
     if cluster.leader().await.unwrap() == 2 {
-        say(&cluster, "leader transfer 1");
+        cli(&cluster, "leader transfer 1");
     }
-    let disk = began(&cluster, "disk_space_low", "node-2").await;
-    began(&cluster, "certificate_expiring", "node-2").await;
+    let disk = raised(&cluster, "disk_space_low", "node-2").await;
+    raised(&cluster, "certificate_expiring", "node-2").await;
     certify(&cluster, &key, 11);
-    let stranger = UdpSocket::bind(cluster.site().unknown_source()).unwrap();
+    let outsider = UdpSocket::bind(cluster.site().unknown_source()).unwrap();
     let flood = async || {
         for _ in 0..200 {
-            stranger.send_to(b"OPTIONS sip:a SIP/2.0\r\n\r\n", cluster.sip(2)).unwrap();
+            outsider.send_to(b"OPTIONS sip:a SIP/2.0\r\n\r\n", cluster.sip(2)).unwrap();
         }
         find(&cluster, "", "flood", "node-2").await
     };
-    until("flood begins", flood).await;
+    until("flood is raised", flood).await;
     clocks.set_ahead(-5_000).unwrap();
-    assert!(began(&cluster, "clock_skew", "node-2").await.to_string().contains("ms behind"));
+    assert!(raised(&cluster, "clock_skew", "node-2").await.to_string().contains("ms behind"));
     clocks.set_ahead(0).unwrap();
     for kind in ["flood", "clock_skew", "certificate_expiring"] {
-        ended(&cluster, kind, "node-2").await;
+        cleared(&cluster, kind, "node-2").await;
     }
     cluster.kill(2).unwrap();
-    began(&cluster, "node_down", "node-2").await;
-    assert_eq!(began(&cluster, "disk_space_low", "node-2").await, disk);
+    raised(&cluster, "node_down", "node-2").await;
+    assert_eq!(raised(&cluster, "disk_space_low", "node-2").await, disk);
     cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs Alertmanager: make chaos"]
-async fn alertmanager_fires_hears_again_after_its_restart_and_resolves() {
+#[ignore = "needs Alertmanager; run with make chaos"]
+async fn alertmanager_alert_fires_is_resent_after_a_restart_and_resolves() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
     let (at, dir) = (cluster.site().address(61, 9093), cluster.dir().to_owned());
     write(&cluster, "am.yml", "route: {receiver: a}\nreceivers: [{name: a}]\n");
@@ -185,22 +185,22 @@ async fn alertmanager_fires_hears_again_after_its_restart_and_resolves() {
         async || Admin::new(at).document("/api/v2/alerts?filter=kind%3Dtrunk_down").await.ok();
     let first = run();
     start(&mut cluster, &format!("url = \"http://{at}\"\nformat = \"alertmanager\"")).await;
-    let alarm = began(&cluster, "trunk_down", "nobody").await;
-    let alert = until("it fires", async || alerts().await?.get(0).cloned()).await;
+    let alarm = raised(&cluster, "trunk_down", "silent").await;
+    let alert = until("the alert fires", async || alerts().await?.get(0).cloned()).await;
     assert_eq!(alert["startsAt"], alarm["started_at"]);
     assert_eq!(alert["annotations"]["summary"], alarm["cause"]);
     assert_eq!(alert["labels"]["severity"], "critical");
     drop(first);
     let _second = run();
-    until("it fires again", async || alerts().await?.get(0).cloned()).await;
-    say(&cluster, "trunk disable nobody");
-    until("it is resolved", async || alerts().await.filter(|all| *all == json!([]))).await;
+    until("the alert fires again", async || alerts().await?.get(0).cloned()).await;
+    cli(&cluster, "trunk disable silent");
+    until("the alert is resolved", async || alerts().await.filter(|all| *all == json!([]))).await;
     cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "figures go by minutes: make chaos"]
-#[expect(clippy::disallowed_methods, reason = "minutes go by the time of day")]
+#[ignore = "statistics use one-minute buckets; run with make chaos"]
+#[expect(clippy::disallowed_methods, reason = "statistics buckets use wall-clock time")]
 async fn a_carrier_that_turns_busy_is_an_anomaly() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
     let (from, carrier) = (cluster.site().sipp_caller(), cluster.site().address(61, 5060));
@@ -222,7 +222,7 @@ async fn a_carrier_that_turns_busy_is_an_anomaly() {
     let good = minute();
     until("the next minute", async || (minute() > good).then_some(())).await;
     call("uac_busy.xml", "uas_busy.xml").await;
-    let alarm = began(&cluster, "anomaly", "+33 via b").await;
+    let alarm = raised(&cluster, "anomaly", "+33 via b").await;
     assert!(alarm.to_string().contains("→ 0 %, 486 since"), "{alarm}");
     cluster.pass().unwrap();
 }

@@ -1,8 +1,8 @@
-//! For `make chaos`: a stranger, a malicious user, another tenant and a hostile carrier at once, for a while, beside
-//! calls that must notice nothing. What each of them cannot do is tested one by one in `strangers`, `protection`,
-//! `registrations` and `web_sockets`.
+//! Runs four attackers at once (an unknown source, a malicious user, another tenant and a hostile
+//! carrier) and checks that normal calls are unaffected. The individual defenses are tested in
+//! `unknown_sources`, `protection`, `registrations` and `web_sockets`.
 
-#![allow(clippy::disallowed_methods, reason = "a test has no supervisor, and ends its tasks")]
+#![allow(clippy::disallowed_methods, reason = "tests have no supervisor and abort their own tasks")]
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,8 +16,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// Guesses at answers and requests within calls, calls for help, and connections that say nothing.
-async fn stranger(local: SocketAddr, nodes: Vec<SocketAddr>, ports: Vec<SocketAddr>) {
+/// Sends forged responses, forged in-dialog requests, emergency calls and garbage, and opens idle
+/// connections.
+async fn outsider(local: SocketAddr, nodes: Vec<SocketAddr>, ports: Vec<SocketAddr>) {
     let thief = Phone::new("thief", local).await;
     let mut silent = Vec::new();
     for n in 0_u64.. {
@@ -26,15 +27,15 @@ async fn stranger(local: SocketAddr, nodes: Vec<SocketAddr>, ports: Vec<SocketAd
         let (from, to) = (format!("<sip:a@h>;tag={call}b"), format!("<sip:b@h>;tag={call}a"));
         let dialog = ManualDialog { from, to, call_id: format!("{call}c"), peer: at };
         match n % 6 {
-            0 => thief.ask(&dialog, "BYE", 9, "").await,
-            1 => thief.say(at, &thief.invite("urn:service:sos", &n.to_string(), "")).await,
-            2 => thief.say(at, &thief.invite(&format!("sip:1001@{at}"), &n.to_string(), "")).await,
-            3 => thief.say(at, &"\r\n\0INVITE ".repeat(100)).await,
+            0 => thief.send_in_dialog(&dialog, "BYE", 9, "").await,
+            1 => thief.send(at, &thief.invite("urn:service:sos", &n.to_string(), "")).await,
+            2 => thief.send(at, &thief.invite(&format!("sip:1001@{at}"), &n.to_string(), "")).await,
+            3 => thief.send(at, &"\r\n\0INVITE ".repeat(100)).await,
             4 => {
                 let via = format!("Via: SIP/2.0/UDP {at};branch=z9hG4bK{call}.i0");
-                let asked = thief.invite("sip:1@h", "1", "");
-                let first = asked.lines().nth(1).unwrap();
-                thief.answer(&asked.replace(first, &via), at, "200 OK", SDP).await;
+                let invite = thief.invite("sip:1@h", "1", "");
+                let first = invite.lines().nth(1).unwrap();
+                thief.respond(&invite.replace(first, &via), at, "200 OK", SDP).await;
             }
             _ => {
                 let port = ports[usize::try_from(n / 6).unwrap() % ports.len()];
@@ -48,20 +49,21 @@ async fn stranger(local: SocketAddr, nodes: Vec<SocketAddr>, ports: Vec<SocketAd
     }
 }
 
-/// Registers wherever a carrier or a node is, and believes in a Path of its own.
+/// Registers contacts and Path headers that point at a carrier or a node.
 async fn user(local: SocketAddr, password: String, at: SocketAddr, carrier: SocketAddr) {
     let mut phone = Registering::new(local, "eve", "users.test", &password, local).await.unwrap();
     for n in 0_u64.. {
         let host = if n % 2 == 0 { carrier } else { at };
         let path = format!("Path: <sip:{carrier};lr>\r\n");
         phone.set_contact(&format!("sip:+1900{n}@{host}"), if n % 3 == 0 { &path } else { "" });
-        // Whether it may is tested elsewhere.
+        // Whether these registrations are rejected is tested elsewhere.
         let _answered = phone.register(at, 60).await;
         sleep(PAUSE).await;
     }
 }
 
-/// A trunk that calls the hostile carrier without end, in somebody else's name, and wants other people's calls.
+/// A trunk that keeps calling the hostile carrier, asserts a false identity and tries to replace
+/// other tenants' calls.
 async fn tenant(local: SocketAddr, at: SocketAddr) {
     let mallory = Phone::new("mallory", local).await;
     for n in 0_u64.. {
@@ -70,12 +72,13 @@ async fn tenant(local: SocketAddr, at: SocketAddr) {
             "Replaces: {call}c;to-tag={call}b;from-tag=x\r\nP-Asserted-Identity: <sip:+1911@h>\r\n"
         );
         let more = if n % 4 == 0 { names.as_str() } else { "" };
-        mallory.say(at, &mallory.invite(&format!("sip:66{n}@{at}"), &n.to_string(), more)).await;
+        mallory.send(at, &mallory.invite(&format!("sip:66{n}@{at}"), &n.to_string(), more)).await;
         sleep(PAUSE * 10).await;
     }
 }
 
-/// A carrier that redirects, answers for others, contradicts itself, and says too much.
+/// A carrier that sends redirects, responses for other calls, contradictory responses and oversized
+/// bodies.
 async fn carrier(local: SocketAddr, victim: SocketAddr) {
     let carrier = Phone::new("hostile", local).await;
     let mut buffer = vec![0; 65_535];
@@ -84,7 +87,7 @@ async fn carrier(local: SocketAddr, victim: SocketAddr) {
         let Ok((length, from)) = carrier.socket.recv_from(&mut buffer).await else { continue };
         let request = String::from_utf8_lossy(&buffer[..length]).into_owned();
         if !request.starts_with("INVITE ") {
-            carrier.answer(&request, from, "200 OK", "").await;
+            carrier.respond(&request, from, "200 OK", "").await;
             continue;
         }
         let moved = format!("302 Moved\r\nContact: <sip:+1900@{victim}>");
@@ -95,16 +98,16 @@ async fn carrier(local: SocketAddr, victim: SocketAddr) {
             3 => ("999 Whatever", SDP),
             _ => ("200 OK", SDP),
         };
-        carrier.answer(&request, from, status, sdp).await;
-        // The id of this call, and another one's name.
+        carrier.respond(&request, from, status, sdp).await;
+        // This transaction's branch, with another call's Call-ID.
         let other = request.replace(field(&request, "Call-ID"), "hl00010000000000000001c");
-        carrier.answer(&other, from, "200 OK", SDP).await;
+        carrier.respond(&other, from, "200 OK", SDP).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes: make chaos"]
-async fn calls_notice_no_attack() {
+#[ignore = "takes minutes; run with make chaos"]
+async fn calls_are_unaffected_by_attacks() {
     let seconds = std::env::var("HOLDLINE_ATTACK_SECONDS").ok();
     let seconds = seconds.and_then(|text| text.parse().ok()).unwrap_or(60);
     let site = Site::claim(3).unwrap();
@@ -125,7 +128,7 @@ async fn calls_notice_no_attack() {
     let ports =
         (1..=3).flat_map(|id| [SIP_PORT, RPC_PORT, ADMIN_PORT].map(|port| site.node(id, port)));
     let attacks = [
-        tokio::spawn(stranger(site.unknown_source(), nodes.clone(), ports.collect())),
+        tokio::spawn(outsider(site.unknown_source(), nodes.clone(), ports.collect())),
         tokio::spawn(user(site.phones(), password, nodes[1], site.callee())),
         tokio::spawn(tenant(site.sipp_caller(), nodes[0])),
         tokio::spawn(carrier(hostile, site.callee())),
@@ -139,12 +142,12 @@ async fn calls_notice_no_attack() {
         calls += numbers.len();
         let verdict = stage.verify_answered(numbers).await.unwrap();
         assert!(verdict.clean(), "{verdict:#?}");
-        assert!(attacks.iter().all(|attack| !attack.is_finished()), "an attacker has given up");
+        assert!(attacks.iter().all(|attack| !attack.is_finished()), "an attacker task has exited");
         if Instant::now() > end {
             break;
         }
     }
-    println!("{calls} calls beside four attackers: none noticed anything");
+    println!("{calls} calls were unaffected by four attackers");
     attacks.iter().for_each(tokio::task::JoinHandle::abort);
     stage.cluster.pass().unwrap();
 }

@@ -1,4 +1,4 @@
-//! A restore drill: a cluster is backed up while calls go on, lost with all its disks, and made anew.
+//! Backup and restore: a cluster is backed up during calls, loses all its disks and is restored.
 
 use std::fs;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -24,7 +24,7 @@ assured = "500/s"
 burst = 500
 "#;
 
-/// The command line, as an operator uses it.
+/// Runs a CLI command against the running nodes, if any.
 fn holdline(cluster: &Cluster, args: &[&str]) -> Output {
     let urls: Vec<_> = cluster.running().map(|id| cluster.admin(id).url().to_owned()).collect();
     let mut command = cluster.command();
@@ -34,13 +34,13 @@ fn holdline(cluster: &Cluster, args: &[&str]) -> Output {
     command.args(args).output().unwrap()
 }
 
-fn said(output: &Output) -> String {
+fn stdout(output: &Output) -> String {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// What a command said that must fail.
-fn complained(output: &Output) -> String {
+/// Returns the standard error of a command that must fail.
+fn stderr(output: &Output) -> String {
     assert!(!output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
@@ -53,7 +53,7 @@ fn secret(dir: &Path, name: &str, text: &str) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-/// Waits for a document that meets a condition at every running node.
+/// Waits until the document at `path` satisfies `known` on every running node.
 async fn wait_known(cluster: &Cluster, path: &str, known: impl Fn(&Value) -> bool) {
     let end = Instant::now() + Duration::from_secs(10);
     for node in cluster.running() {
@@ -68,7 +68,7 @@ async fn wait_known(cluster: &Cluster, path: &str, known: impl Fn(&Value) -> boo
     }
 }
 
-/// What must be the same afterwards.
+/// Returns the state that a restore must preserve.
 async fn documents(cluster: &Cluster) -> Vec<(&'static str, Value)> {
     let admin = cluster.any_admin().unwrap();
     let mut all = Vec::new();
@@ -89,7 +89,7 @@ async fn documents(cluster: &Cluster) -> Vec<(&'static str, Value)> {
     all
 }
 
-/// The ids of what a consumer gets that goes on after the last one that it has seen.
+/// Returns the IDs of the CDRs exported after `after`.
 fn exported(cluster: &Cluster, after: Option<&String>) -> Vec<String> {
     let after = after.map(|id| ["--after", id.as_str()]);
     let args: Vec<&str> =
@@ -106,12 +106,12 @@ async fn prepare(stage: &mut Stage, dir: &Path) {
     let users = dir.join("users.csv");
     fs::write(&users, format!("8001@users.test,{PASSWORD},acme\n8002@users.test,{PASSWORD}\n"))
         .unwrap();
-    said(&holdline(cluster, &["user", "import", users.to_str().unwrap()]));
+    stdout(&holdline(cluster, &["user", "import", users.to_str().unwrap()]));
     let limits = dir.join("limits.toml");
     fs::write(&limits, LIMITS).unwrap();
-    said(&holdline(cluster, &["limit", "set", limits.to_str().unwrap()]));
-    said(&holdline(cluster, &["cdr", "retention", "set", "30d", "--force"]));
-    said(&holdline(cluster, &["trunk", "disable", "backup"]));
+    stdout(&holdline(cluster, &["limit", "set", limits.to_str().unwrap()]));
+    stdout(&holdline(cluster, &["cdr", "retention", "set", "30d", "--force"]));
+    stdout(&holdline(cluster, &["trunk", "disable", "backup"]));
     let two = |page: &Value| page["items"].as_array().is_some_and(|items| items.len() == 2);
     wait_known(cluster, "/v1/users", two).await;
     let local = cluster.site().backup();
@@ -121,11 +121,12 @@ async fn prepare(stage: &mut Stage, dir: &Path) {
     wait_known(cluster, "/v1/registrations", one).await;
 }
 
-/// Files that are not whole backups, or of another key, are refused by name, and nothing is made.
-fn refuse_bad_files(cluster: &Cluster, file: &Path, key: &str, other: &str) {
+/// Checks that a truncated, damaged, foreign or missing backup, or a wrong key, is rejected with a
+/// specific error and creates nothing.
+fn assert_bad_backups_are_rejected(cluster: &Cluster, file: &Path, key: &str, other: &str) {
     let dir = cluster.dir();
     let whole = fs::read(file).unwrap();
-    let spoilt = |name: &str, bytes: &[u8]| -> PathBuf {
+    let write_variant = |name: &str, bytes: &[u8]| -> PathBuf {
         let path = dir.join(name);
         fs::write(&path, bytes).unwrap();
         path
@@ -135,25 +136,25 @@ fn refuse_bad_files(cluster: &Cluster, file: &Path, key: &str, other: &str) {
     let config = dir.join("node-1.toml");
     let restore = |file: &Path, key: &str| {
         let (file, config) = (file.to_str().unwrap(), config.to_str().unwrap());
-        complained(&holdline(
+        stderr(&holdline(
             cluster,
             &["snapshot", "restore", file, "--config", config, "--key-file", key],
         ))
     };
     for (text, what) in [
-        (restore(&spoilt("cut", &whole[..whole.len() - 1]), key), "is truncated at byte"),
-        (restore(&spoilt("flipped", &damaged), key), "is corrupt at byte"),
-        (restore(&spoilt("alien", b"PK\x03\x04 something else"), key), "not a Holdline backup"),
+        (restore(&write_variant("cut", &whole[..whole.len() - 1]), key), "is truncated at byte"),
+        (restore(&write_variant("flipped", &damaged), key), "is corrupt at byte"),
+        (restore(&write_variant("alien", b"PK\x03\x04 something else"), key), "not a Holdline backup"),
         (restore(file, other), "is encrypted with key"),
         (restore(&dir.join("missing"), key), "missing: No such file"),
     ] {
         assert!(text.contains(what), "{what}: {text}");
-        assert!(!dir.join("node-1").exists(), "{what}: nothing was made");
+        assert!(!dir.join("node-1").exists(), "{what}: no data directory may be created");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_that_lost_all_its_disks_is_made_anew_from_a_backup() {
+async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
     let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let dir = stage.cluster.dir().to_owned();
@@ -162,7 +163,7 @@ async fn a_cluster_that_lost_all_its_disks_is_made_anew_from_a_backup() {
     stage.hang_up(&finished).await.unwrap();
     let billed = stage.cdrs_of(&finished).await.unwrap();
     let last = billed.iter().map(|cdr| cdr.id.clone()).next_back().unwrap();
-    said(&holdline(&stage.cluster, &["cdr", "sink", "commit", "billing", &last]));
+    stdout(&holdline(&stage.cluster, &["cdr", "sink", "commit", "billing", &last]));
     let up = stage.bring_up(10, 2).await.unwrap();
 
     let key = secret(&dir, "backup.key", &"07".repeat(32));
@@ -172,21 +173,22 @@ async fn a_cluster_that_lost_all_its_disks_is_made_anew_from_a_backup() {
     let before = documents(&stage.cluster).await;
     let save = ["snapshot", "save", path, "--key-file", &key];
     let output = holdline(&stage.cluster, &save);
-    said(&output);
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(told.contains("encrypted with key") && told.contains("at log index"), "{told}");
-    assert!(complained(&holdline(&stage.cluster, &save)).contains("exists"));
+    stdout(&output);
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(printed.contains("encrypted with key") && printed.contains("at log index"), "{printed}");
+    assert!(stderr(&holdline(&stage.cluster, &save)).contains("exists"));
     let bytes = fs::read(&file).unwrap();
-    assert!(!bytes.windows(11).any(|it| it == b"@users.test"), "the file is sealed");
+    assert!(!bytes.windows(11).any(|it| it == b"@users.test"), "the backup must be encrypted");
     let piped = holdline(&stage.cluster, &["snapshot", "save", "-", "--key-file", &key]);
     assert!(piped.stdout.starts_with(b"HLBKUP\0"), "a backup on standard output");
-    let text = said(&holdline(&stage.cluster, &["snapshot", "inspect", path, "--key-file", &key]));
+    let text = stdout(&holdline(&stage.cluster, &["snapshot", "inspect", path, "--key-file", &key]));
     assert!(text.contains("cdrs       20\n") && text.contains("users      2\n"), "{text}");
     assert!(
-        said(&holdline(&stage.cluster, &["snapshot", "inspect", path])).contains("checksums verified")
+        stdout(&holdline(&stage.cluster, &["snapshot", "inspect", path])).contains("checksums verified")
     );
 
-    // Calls that are up when it is taken end with it; those of later are not in it.
+    // The restore ends the calls that were active at backup time. These later CDRs are not in the
+    // backup.
     stage.hang_up(&up).await.unwrap();
     stage.cluster.wait_cdrs(30, Duration::from_secs(10)).await.unwrap();
     let seen = exported(&stage.cluster, None);
@@ -195,17 +197,17 @@ async fn a_cluster_that_lost_all_its_disks_is_made_anew_from_a_backup() {
     }
     let config = dir.join("node-1.toml");
     let restore = ["snapshot", "restore", path, "--key-file", &key, "--config"];
-    let refused = holdline(&stage.cluster, &[&restore[..], &[config.to_str().unwrap()]].concat());
-    assert!(complained(&refused).contains("is not empty"), "a folder in use is left alone");
+    let rejected = holdline(&stage.cluster, &[&restore[..], &[config.to_str().unwrap()]].concat());
+    assert!(stderr(&rejected).contains("is not empty"), "an existing data directory must not be overwritten");
     for id in 1..=3 {
         fs::rename(dir.join(format!("node-{id}")), dir.join(format!("lost-{id}"))).unwrap();
     }
-    refuse_bad_files(&stage.cluster, &file, &key, &other);
+    assert_bad_backups_are_rejected(&stage.cluster, &file, &key, &other);
     for id in 1..=3 {
         let config = dir.join(format!("node-{id}.toml"));
         let output =
             holdline(&stage.cluster, &[&restore[..], &[config.to_str().unwrap()]].concat());
-        assert!(said(&output).contains("10 calls ended"), "{output:?}");
+        assert!(stdout(&output).contains("10 calls ended"), "{output:?}");
     }
     stage.cluster.start_all().await.unwrap();
 
@@ -216,9 +218,9 @@ async fn a_cluster_that_lost_all_its_disks_is_made_anew_from_a_backup() {
     let kept = after.iter().filter(|cdr| finished.iter().any(|n| n == cdr.number()));
     let kept: Vec<_> = kept.map(|cdr| format!("{cdr:?}")).collect();
     let billed: Vec<_> = billed.iter().map(|cdr| format!("{cdr:?}")).collect();
-    assert_eq!(kept, billed, "CDRs of calls that had ended before");
+    assert_eq!(kept, billed, "CDRs of calls that ended before the backup");
     let ended: Vec<_> = after.iter().filter(|cdr| up.iter().any(|n| n == cdr.number())).collect();
-    assert_eq!(ended.len(), 10, "each call that was up is billed once, up to the backup");
+    assert_eq!(ended.len(), 10, "each active call is billed once, up to the time of the backup");
     assert!(ended.iter().all(|cdr| cdr.hangup_by == "switch"), "{ended:?}");
     assert_eq!(stage.cluster.any_admin().unwrap().calls().await.unwrap().len(), 0);
     let fresh = stage.bring_up(5, 3).await.unwrap();
@@ -230,9 +232,9 @@ async fn a_cluster_that_lost_all_its_disks_is_made_anew_from_a_backup() {
     restore_again(stage, &restore, &new).await;
 }
 
-/// All is lost once more before another backup was saved; `seen` was billed meanwhile.
+/// Restores the same backup again. The CDRs in `seen` were exported between the two restores.
 async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
-    // The operator slips at the last one.
+    // The operator gives the last node the wrong generation.
     for (id, generation) in [(1, "2"), (2, "2"), (3, "3")] {
         stage.cluster.kill(id).unwrap();
         let node = stage.cluster.node(id).unwrap();
@@ -240,16 +242,16 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
         let config = node.config.to_str().unwrap().to_owned();
         let args = [restore, &[config.as_str(), "--generation", generation]].concat();
         assert!(
-            said(&holdline(&stage.cluster, &args)).contains(&format!("generation {generation}"))
+            stdout(&holdline(&stage.cluster, &args)).contains(&format!("generation {generation}"))
         );
     }
     (1..=3).for_each(|id| stage.cluster.restart(id).unwrap());
     let node = stage.cluster.node(3).unwrap();
-    until("node 3 is kept apart", async || node.log_tail(200).contains("another restore generation")).await;
+    until("node 3 is isolated", async || node.log_tail(200).contains("another restore generation")).await;
     node.kill().unwrap();
     fs::remove_dir_all(&node.data_dir).unwrap();
     let config = node.config.to_str().unwrap().to_owned();
-    said(&holdline(&stage.cluster, &[restore, &[config.as_str(), "--generation", "2"]].concat()));
+    stdout(&holdline(&stage.cluster, &[restore, &[config.as_str(), "--generation", "2"]].concat()));
     stage.cluster.start_all().await.unwrap();
     let fresh = stage.bring_up(5, 3).await.unwrap();
     stage.hang_up(&fresh).await.unwrap();
@@ -259,24 +261,24 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
         [(seen[0].as_str(), "was restored from a backup after record"), ("3000000000000.0", "of this cluster")]
     {
         let output = holdline(&stage.cluster, &["cdr", "export", "--after", after]);
-        let told = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(6) && told.contains(words), "{output:?}");
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(6) && printed.contains(words), "{output:?}");
     }
-    said(&holdline(&stage.cluster, &["cdr", "export", "--sink", "has-seen-nothing"]));
-    let none = ["cdr", "export", "--after", &seen[0], "--tenant", "nobody"];
+    stdout(&holdline(&stage.cluster, &["cdr", "export", "--sink", "has-seen-nothing"]));
+    let none = ["cdr", "export", "--after", &seen[0], "--tenant", "no-such-tenant"];
     let output = holdline(&stage.cluster, &none);
-    assert_eq!((output.status.code(), output.stdout.len()), (Some(6), 0), "told without a record");
-    for (after, is_told) in [(&seen[0], true), (&new[0], false)] {
+    assert_eq!((output.status.code(), output.stdout.len()), (Some(6), 0), "the restore is reported even if no CDR matches");
+    for (after, is_reported) in [(&seen[0], true), (&new[0], false)] {
         let line = format!("GET /v1/cdrs/export?after={after}");
         let admin = stage.cluster.admin(1);
-        let answer = exchange(&admin, &line, "Connection: close\r\n", "").await.unwrap();
-        assert_eq!(answer.contains("holdline-restored: 2\r\n"), is_told, "{answer}");
+        let response = exchange(&admin, &line, "Connection: close\r\n", "").await.unwrap();
+        assert_eq!(response.contains("holdline-restored: 2\r\n"), is_reported, "{response}");
     }
     stage.cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_was_removed_before_the_backup_takes_part_in_the_cluster_that_is_made_of_it() {
+async fn node_removed_before_the_backup_can_be_a_member_of_the_restored_cluster() {
     const LIMIT: Duration = Duration::from_secs(30);
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let dir = stage.cluster.dir().to_owned();
@@ -285,7 +287,7 @@ async fn who_was_removed_before_the_backup_takes_part_in_the_cluster_that_is_mad
     let key = secret(&dir, "backup.key", &"07".repeat(32));
     let file = dir.join("cluster.hlb");
     let path = file.to_str().unwrap();
-    said(&holdline(&stage.cluster, &["snapshot", "save", path, "--key-file", &key]));
+    stdout(&holdline(&stage.cluster, &["snapshot", "save", path, "--key-file", &key]));
     for id in 1..=3 {
         if id != 3 {
             stage.cluster.kill(id).unwrap();
@@ -296,13 +298,13 @@ async fn who_was_removed_before_the_backup_takes_part_in_the_cluster_that_is_mad
         let config = dir.join(format!("node-{id}.toml"));
         let config = config.to_str().unwrap();
         let args = ["snapshot", "restore", path, "--key-file", &key, "--config", config];
-        said(&holdline(&stage.cluster, &args));
+        stdout(&holdline(&stage.cluster, &args));
     }
     stage.cluster.start_all().await.unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let owned = stage.cluster.admin(1).document("/v1/nodes").await.unwrap();
     assert!(!owned.to_string().contains("removed"), "{owned}");
-    // Whoever it gave its slots to takes them when it dies.
+    // Its slots must fail over like those of any other member.
     let mut calls = stage.bring_up(20, 3).await.unwrap();
     stage.cluster.kill(3).unwrap();
     calls.extend(stage.bring_up(20, 1).await.unwrap());

@@ -1,5 +1,5 @@
-//! A bit flips in a write-ahead log, in a table file, in a snapshot, or a whole machine is set back: it is found, named,
-//! and what was lost comes back from the others.
+//! Corrupts one bit of a write-ahead log, SST file or snapshot, or rolls back a whole data
+//! directory. The node must detect and report the damage, and recover from its peers.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,16 +11,16 @@ use tokio::time::Instant;
 
 const LIMIT: Duration = Duration::from_secs(40);
 
-/// The files below a folder with that ending; none while there is no such folder.
+/// Returns the files in `dir` with the given extension, or none if `dir` does not exist.
 fn files(dir: &Path, ending: &str) -> impl Iterator<Item = PathBuf> {
     let files = fs::read_dir(dir).into_iter().flatten().map(|entry| entry.unwrap().path());
     files.filter(move |path| path.extension().is_some_and(|it| it == ending))
 }
 
-/// The file below a folder with that ending that has most in it, and how much.
+/// Returns the file with the given extension that holds the most data, and the length of that data.
 fn fullest(dir: &Path, ending: &str) -> (PathBuf, usize) {
     let full = |path: PathBuf| {
-        // What is only allocated is zero.
+        // Preallocated space is filled with zeros.
         let bytes = fs::read(&path).unwrap();
         let length = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1);
         (path, length)
@@ -30,7 +30,7 @@ fn fullest(dir: &Path, ending: &str) -> (PathBuf, usize) {
     (path, length)
 }
 
-/// Flips one bit of the fullest such file, at so many percent of it; the file's name.
+/// Flips one bit at `percent` of the largest such file, and returns the file's name.
 fn flip(dir: &Path, ending: &str, percent: usize) -> String {
     let (path, length) = fullest(dir, ending);
     let mut bytes = fs::read(&path).unwrap();
@@ -44,12 +44,13 @@ fn note(cluster: &mut Cluster, id: u64) -> String {
     fs::read_to_string(data.join("quarantine/CORRUPT")).unwrap()
 }
 
-/// Waits until a node votes again and has its slots and records, and compares what it has with another.
-async fn is_whole_again(stage: &mut Stage, id: u64, numbers: &[String]) {
+/// Waits until a node is a voter again and has its slots and CDRs, and compares the CDRs with
+/// another node's.
+async fn wait_recovered(stage: &mut Stage, id: u64, numbers: &[String]) {
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let deadline = Instant::now() + LIMIT;
     let admin = stage.cluster.admin(id);
-    // It votes while it fetches records, and lists none until it has them.
+    // The node votes while it backfills CDRs, but does not list them until it has them all.
     while admin.members().await.unwrap().state(id) != "voter" || admin.cdrs().await.is_err() {
         assert!(Instant::now() < deadline, "{}", stage.cluster.node(id).unwrap().log_tail(30));
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -64,7 +65,7 @@ async fn is_whole_again(stage: &mut Stage, id: u64, numbers: &[String]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bit_of_the_write_ahead_log_is_missed_and_the_node_comes_back_as_a_learner() {
+async fn corrupt_write_ahead_log_is_detected_and_the_node_rejoins_as_a_learner() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let over = stage.bring_up(40, 1).await.unwrap();
     stage.hang_up(&over).await.unwrap();
@@ -73,11 +74,11 @@ async fn a_bit_of_the_write_ahead_log_is_missed_and_the_node_comes_back_as_a_lea
     let data = stage.cluster.node(2).unwrap().data_dir.clone();
     let log = flip(&data.join("db"), "log", 50);
     stage.cluster.restart(2).unwrap();
-    is_whole_again(&mut stage, 2, &over).await;
+    wait_recovered(&mut stage, 2, &over).await;
     let note = note(&mut stage.cluster, 2);
     assert!(note.contains(&log) && note.contains("write-ahead log is corrupt"), "{note}");
-    let said = fs::read_to_string(&stage.cluster.node(2).unwrap().log).unwrap();
-    assert!(said.contains("was quarantined") && said.contains("requesting to rejoin"), "{said}");
+    let log_text = fs::read_to_string(&stage.cluster.node(2).unwrap().log).unwrap();
+    assert!(log_text.contains("was quarantined") && log_text.contains("requesting to rejoin"), "{log_text}");
     stage.hang_up(&held).await.unwrap();
     for numbers in [over, held] {
         let verdict = stage.verify_answered(numbers).await.unwrap();
@@ -87,7 +88,7 @@ async fn a_bit_of_the_write_ahead_log_is_missed_and_the_node_comes_back_as_a_lea
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_machine_that_was_set_back_is_noticed_and_the_node_comes_back_as_a_learner() {
+async fn rolled_back_disk_is_detected_and_the_node_rejoins_as_a_learner() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     stage.cluster.kill(2).unwrap();
     let data = stage.cluster.node(2).unwrap().data_dir.clone();
@@ -102,18 +103,18 @@ async fn a_machine_that_was_set_back_is_noticed_and_the_node_comes_back_as_a_lea
     let over = stage.bring_up(40, 1).await.unwrap();
     stage.hang_up(&over).await.unwrap();
     let held = stage.bring_up(20, 2).await.unwrap();
-    // The others are told once a second how much there is.
+    // A node reports its log position to its peers once per second.
     tokio::time::sleep(Duration::from_millis(1_200)).await;
     stage.cluster.kill(2).unwrap();
     fs::remove_dir_all(&data).unwrap();
     copy(&snapshot, &data);
     stage.cluster.restart(2).unwrap();
     let status = stage.cluster.node(2).unwrap().wait_exit(LIMIT).await.unwrap();
-    assert!(!status.success(), "it ended as if all were well");
-    let said = stage.cluster.node(2).unwrap().log_tail(5);
-    assert!(said.contains("restart the node, and it will fetch the state"), "{said}");
+    assert!(!status.success(), "the node must exit with an error");
+    let log_text = stage.cluster.node(2).unwrap().log_tail(5);
+    assert!(log_text.contains("restart the node, and it will fetch the state"), "{log_text}");
     stage.cluster.restart(2).unwrap();
-    is_whole_again(&mut stage, 2, &over).await;
+    wait_recovered(&mut stage, 2, &over).await;
     let note = note(&mut stage.cluster, 2);
     assert!(note.contains("reverted to a snapshot"), "{note}");
     stage.hang_up(&held).await.unwrap();
@@ -125,14 +126,14 @@ async fn a_machine_that_was_set_back_is_noticed_and_the_node_comes_back_as_a_lea
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bit_of_a_table_is_found_by_reading_all_and_the_node_comes_back_as_a_learner() {
+async fn corrupt_sst_file_is_found_by_the_scrub_and_the_node_rejoins_as_a_learner() {
     let storage = vec![("scrub_interval_s".to_owned(), 1), ("reject_percent".to_owned(), 100)];
     let raft = vec![("snapshot_threshold".to_owned(), 60), ("trailing_logs".to_owned(), 10)];
     let options = ClusterOptions { storage, raft, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let over = stage.bring_up(60, 1).await.unwrap();
     stage.hang_up(&over).await.unwrap();
-    // An end in order writes tables to their files.
+    // A graceful shutdown flushes the memtables to SST files.
     stage.cluster.node(3).unwrap().terminate(LIMIT).await.unwrap();
     let end = stage.cluster.node(3).unwrap().log_tail(5);
     assert!(!end.contains("node.tasks_abandoned"), "{end}");
@@ -140,9 +141,9 @@ async fn a_bit_of_a_table_is_found_by_reading_all_and_the_node_comes_back_as_a_l
     let table = flip(&data.join("db"), "sst", 10);
     stage.cluster.restart(3).unwrap();
     let status = stage.cluster.node(3).unwrap().wait_exit(LIMIT).await.unwrap();
-    assert!(!status.success(), "it ended as if all were well");
+    assert!(!status.success(), "the node must exit with an error");
     stage.cluster.restart(3).unwrap();
-    is_whole_again(&mut stage, 3, &over).await;
+    wait_recovered(&mut stage, 3, &over).await;
     let note = note(&mut stage.cluster, 3);
     assert!(note.contains(&table), "{table} is not named: {note}");
     let verdict = stage.verify_answered(over).await.unwrap();
@@ -151,13 +152,14 @@ async fn a_bit_of_a_table_is_found_by_reading_all_and_the_node_comes_back_as_a_l
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bit_of_a_snapshot_is_found_and_another_one_is_built() {
+async fn corrupt_snapshot_is_detected_and_rebuilt() {
     let raft = vec![("snapshot_threshold".to_owned(), 60), ("trailing_logs".to_owned(), 10)];
     let options = ClusterOptions { raft, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let snapshots = stage.cluster.node(1).unwrap().data_dir.join("snapshots");
     let mut over = Vec::new();
-    // One entry may carry many calls, so how many make a snapshot due is not known before.
+    // One log entry can carry many calls, so the number of calls that triggers a snapshot is not
+    // known in advance.
     while files(&snapshots, "snap").next().is_none() {
         assert!(over.len() < 2_000, "{} calls, and no snapshot", over.len());
         let some = stage.bring_up(20, 1).await.unwrap();
@@ -168,17 +170,17 @@ async fn a_bit_of_a_snapshot_is_found_and_another_one_is_built() {
     let damaged = flip(&snapshots, "snap", 50);
     stage.cluster.restart(1).unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
-    let said = fs::read_to_string(&stage.cluster.node(1).unwrap().log).unwrap();
-    assert!(said.contains(&damaged) && said.contains("checksum mismatch"), "{said}");
-    assert!(said.contains("building a new one"), "{said}");
-    assert!(!snapshots.join(&damaged).exists(), "the damaged one is gone");
+    let log_text = fs::read_to_string(&stage.cluster.node(1).unwrap().log).unwrap();
+    assert!(log_text.contains(&damaged) && log_text.contains("checksum mismatch"), "{log_text}");
+    assert!(log_text.contains("building a new one"), "{log_text}");
+    assert!(!snapshots.join(&damaged).exists(), "the damaged snapshot must be deleted");
     let verdict = stage.verify_answered(over).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_alone_does_not_throw_its_data_away() {
+async fn single_node_keeps_its_damaged_data() {
     let options = ClusterOptions { nodes: 1, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let over = stage.bring_up(20, 1).await.unwrap();
@@ -190,8 +192,8 @@ async fn a_node_that_is_alone_does_not_throw_its_data_away() {
         stage.cluster.restart(1).unwrap();
         let node = stage.cluster.node(1).unwrap();
         assert!(!node.wait_exit(LIMIT).await.unwrap().success());
-        let said = node.log_tail(3);
-        assert!(said.contains("no other node has a copy: restore a backup"), "{said}");
+        let log_text = node.log_tail(3);
+        assert!(log_text.contains("no other node has a copy: restore a backup"), "{log_text}");
     }
     assert!(data.join("db").exists() && !data.join("quarantine").exists());
     stage.cluster.set_quiet(true);

@@ -1,4 +1,4 @@
-//! Calls through a cluster in which nothing fails.
+//! Calls through a cluster with no failures.
 
 use std::time::Duration;
 
@@ -18,11 +18,11 @@ async fn record(stage: &Stage, number: &str) -> CdrView {
     let cdrs = stage.cdrs_of(&[number.to_owned()]).await.unwrap();
     let mut found = cdrs.into_iter().filter(|cdr| cdr.number() == number);
     let first = found.next().unwrap();
-    assert_eq!(found.next().map(|second| second.id), None, "billed twice");
+    assert_eq!(found.next().map(|second| second.id), None, "duplicate CDR");
     first
 }
 
-fn assert_nothing_odd(stage: &Stage) {
+fn assert_no_anomalies(stage: &Stage) {
     for agent in [&stage.caller, &stage.callee] {
         let ledger = agent.ledger();
         assert!(ledger.anomalies().is_empty(), "{:#?}", ledger.anomalies());
@@ -31,7 +31,7 @@ fn assert_nothing_odd(stage: &Stage) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn through_every_node_and_hung_up_by_either_side() {
+async fn calls_pass_through_every_node_and_either_party_can_hang_up() {
     let mut stage = open().await;
     for node in 1..=3 {
         let numbers = stage.bring_up(20, node).await.unwrap();
@@ -49,7 +49,7 @@ async fn through_every_node_and_hung_up_by_either_side() {
     assert_eq!(record(&stage, &numbers[0]).await.hangup_by, "callee");
     let verdict = stage.verify_answered(numbers).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
-    assert_nothing_odd(&stage);
+    assert_no_anomalies(&stage);
     stage.cluster.pass().unwrap();
 }
 
@@ -66,16 +66,16 @@ async fn early_media_and_late_offers_pass_through() {
     stage.place(numbers.iter().map(plan).collect()).await.unwrap();
     stage.wait_over(&numbers).await.unwrap();
     let early = Kind::Response(183, UaMethod::Invite);
-    let heard = |call: &Entry| call.received(early).is_some();
-    Stage::all(&stage.caller, &numbers, LIMIT, "183", heard).await.unwrap();
+    let received = |call: &Entry| call.received(early).is_some();
+    Stage::all(&stage.caller, &numbers, LIMIT, "183", received).await.unwrap();
     let verdict = stage.verify_answered(numbers).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
-    assert_nothing_odd(&stage);
+    assert_no_anomalies(&stage);
     stage.cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn refusals_reach_the_caller_and_the_cdr() {
+async fn rejections_reach_the_caller_and_the_cdr() {
     let mut stage = open().await;
     for (status, disposition) in [(486, "BUSY"), (603, "BUSY"), (480, "NO ANSWER"), (404, "FAILED")]
     {
@@ -90,12 +90,12 @@ async fn refusals_reach_the_caller_and_the_cdr() {
             assert_eq!(record(&stage, number).await.disposition, disposition);
         }
     }
-    assert_nothing_odd(&stage);
+    assert_no_anomalies(&stage);
     stage.cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_next_trunk_is_tried_after_503_and_after_silence() {
+async fn next_trunk_is_tried_after_a_503_or_a_timeout() {
     let options = ClusterOptions {
         target_timeout_ms: Some(1500),
         no_answer_timeout_ms: Some(20_000),
@@ -112,7 +112,7 @@ async fn the_next_trunk_is_tried_after_503_and_after_silence() {
     let plan = |number: &String| CallerPlan::hold(number.clone(), to).hang_up_after_ms(200);
     stage.place(numbers.iter().map(plan).collect()).await.unwrap();
     for agent in [&stage.caller, &backup] {
-        Stage::all(agent, &numbers, LIMIT, "every call over", |call| call.over).await.unwrap();
+        Stage::all(agent, &numbers, LIMIT, "all calls ended", |call| call.over).await.unwrap();
     }
     for number in &numbers {
         assert_eq!(stage.caller.ledger().call(number).and_then(Entry::final_status), Some(200));
@@ -122,7 +122,7 @@ async fn the_next_trunk_is_tried_after_503_and_after_silence() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_next_trunk_is_tried_at_once_where_the_host_says_that_nobody_listens() {
+async fn next_trunk_is_tried_immediately_after_icmp_port_unreachable() {
     let site = Site::claim(3).unwrap();
     let more = format!(
         "[[trunk]]\nname = \"closed\"\naddress = \"{}\"\nsources = []\n\
@@ -142,14 +142,14 @@ async fn the_next_trunk_is_tried_at_once_where_the_host_says_that_nobody_listens
             let invite = call.sent(Kind::Request(UaMethod::Invite)).unwrap();
             call.received(Kind::Response(200, UaMethod::Invite)).unwrap() - invite
         });
-        // Silence would have taken 4 s.
+        // A timeout would have taken 4 s.
         assert!(answered.unwrap() < Duration::from_secs(1), "{answered:?}");
     }
     stage.cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unanswered_call_is_given_up() {
+async fn unanswered_call_times_out() {
     let options = ClusterOptions { no_answer_timeout_ms: Some(2000), ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let numbers = stage.numbers(5, CalleeScript::ring_only()).await.unwrap();
@@ -163,16 +163,17 @@ async fn an_unanswered_call_is_given_up() {
             call.received(Kind::Response(408, UaMethod::Invite)).unwrap() - invite
         });
         let rang = rang.unwrap();
-        // The deadline is in the cluster's time, which a node that has just started still corrects by milliseconds.
+        // The deadline is in cluster time, which a newly started node still adjusts by a few
+        // milliseconds.
         assert!((1_950..4_000).contains(&rang.as_millis()), "{rang:?}");
         assert_eq!(record(&stage, number).await.disposition, "NO ANSWER");
     }
-    assert_nothing_odd(&stage);
+    assert_no_anomalies(&stage);
     stage.cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_to_another_nodes_address_is_served_and_answered_from_there() {
+async fn in_dialog_request_to_another_node_gets_its_response_from_that_node() {
     let mut stage = open().await;
     let script = CalleeScript::answer_after_ms(20);
     let numbers = stage.numbers(30, script).await.unwrap();
@@ -185,7 +186,7 @@ async fn a_request_to_another_nodes_address_is_served_and_answered_from_there() 
     stage.wait_over(&numbers).await.unwrap();
     let verdict = stage.verify_answered(numbers.clone()).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
-    assert_nothing_odd(&stage);
+    assert_no_anomalies(&stage);
     for number in &numbers {
         let owners = record(&stage, number).await.owners;
         assert!(owners.iter().all(|owner| owner.node == 1), "{owners:?}");
@@ -197,7 +198,7 @@ async fn a_request_to_another_nodes_address_is_served_and_answered_from_there() 
 async fn an_administrator_hangs_up_both_sides() {
     let mut stage = open().await;
     let numbers = stage.bring_up(4, 1).await.unwrap();
-    // Asked of a node that does not own the calls.
+    // Use a node that does not own the calls.
     let admin = stage.cluster.admin(3);
     let calls = admin.calls().await.unwrap();
     assert_eq!(calls.len(), 4);
@@ -211,7 +212,7 @@ async fn an_administrator_hangs_up_both_sides() {
     }
     let unknown = admin.request("DELETE", "/v1/calls/00000000000000000000").await.unwrap();
     assert_eq!((unknown.status, unknown.content_type.as_str()), (404, "application/problem+json"));
-    assert_nothing_odd(&stage);
+    assert_no_anomalies(&stage);
     stage.cluster.pass().unwrap();
 }
 
@@ -231,6 +232,6 @@ async fn a_late_busy_after_ringing_is_relayed() {
         assert!(call.rang());
         assert_eq!(call.final_status(), Some(486));
     }
-    assert_nothing_odd(&stage);
+    assert_no_anomalies(&stage);
     stage.cluster.pass().unwrap();
 }

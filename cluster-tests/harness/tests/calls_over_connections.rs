@@ -49,22 +49,23 @@ fn over_tcp(options: ClusterOptions) -> ClusterOptions {
     ClusterOptions { caller_over: SipTransport::Tcp, callee_over: SipTransport::Tcp, ..options }
 }
 
-/// Leases end whenever a leader dies, and no takeover follows at the nodes that live.
+/// Leases expire whenever a leader dies, but the surviving nodes keep their slots, so no takeover
+/// redelivers the response.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_comes_while_the_lease_is_gone_is_heard() {
+async fn response_received_without_a_lease_is_processed_later() {
     const LIMIT: Duration = Duration::from_secs(10);
     let mut stage = Stage::open(&over_tcp(ClusterOptions::default()), 1).await.unwrap();
     let owner = stage.cluster.leader().await.unwrap();
     let numbers = stage.numbers(1, CalleeScript::wait()).await.unwrap();
     stage.place(vec![CallerPlan::hold(&numbers[0], stage.cluster.sip(owner))]).await.unwrap();
-    Stage::all(&stage.callee, &numbers, LIMIT, "it is called", |_| true).await.unwrap();
+    Stage::all(&stage.callee, &numbers, LIMIT, "the callee receives the INVITE", |_| true).await.unwrap();
     let others = [owner % 3 + 1, (owner + 1) % 3 + 1];
     for id in others {
         stage.cluster.node(id).unwrap().pause().await.unwrap();
     }
     let admin = stage.cluster.admin(owner);
     let sum = async |name, labels: &[&str]| admin.metrics().await.unwrap().sum(name, labels);
-    until("the lease ends", async || sum("holdline_lease_held", &[]).await < 0.5).await;
+    until("the lease expires", async || sum("holdline_lease_held", &[]).await < 0.5).await;
     Stage::trigger_each(&stage.callee, &numbers, Trigger::Ring, Duration::ZERO).await.unwrap();
     let waits = async || sum("holdline_sip_queued_messages", &["reason=\"lease\""]).await > 0.5;
     let is_dropped =
@@ -74,13 +75,13 @@ async fn an_answer_that_comes_while_the_lease_is_gone_is_heard() {
         stage.cluster.node(id).unwrap().resume().unwrap();
     }
     let rings = |call: &Entry| call.received(Kind::Response(180, UaMethod::Invite)).is_some();
-    Stage::all(&stage.caller, &numbers, LIMIT, "it rings", rings).await.unwrap();
+    Stage::all(&stage.caller, &numbers, LIMIT, "the caller receives the 180", rings).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 
-/// The node stands still for longer than a lease, in the middle of its work.
+/// The node is paused for longer than a lease while it is processing calls.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_decided_as_the_lease_ends_is_sent() {
+async fn messages_committed_as_the_lease_expires_are_still_sent() {
     let alone = ClusterOptions { nodes: 1, ..ClusterOptions::shipped() };
     let mut stage = Stage::open(&over_tcp(alone), 1).await.unwrap();
     let numbers = stage.numbers(400, CalleeScript::answer_after_ms(20)).await.unwrap();
@@ -96,7 +97,7 @@ async fn what_is_decided_as_the_lease_ends_is_sent() {
         sleep(Duration::from_millis(400)).await;
         node.resume().unwrap();
     }
-    Stage::all(&stage.caller, &numbers, Duration::from_secs(20), "all up", Entry::up)
+    Stage::all(&stage.caller, &numbers, Duration::from_secs(20), "all calls established", Entry::up)
         .await
         .unwrap();
     stage.cluster.pass().unwrap();
@@ -111,7 +112,7 @@ fn by_certificate(domain: &str) -> ClusterOptions {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trunk_is_known_by_its_certificate() {
+async fn trunk_is_authenticated_by_its_certificate() {
     let mut stage = Stage::open(&by_certificate(DOMAIN), 1).await.unwrap();
     let numbers = stage.bring_up(5, 2).await.unwrap();
     stage.hang_up(&numbers).await.unwrap();
@@ -122,20 +123,21 @@ async fn a_trunk_is_known_by_its_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trunk_with_another_certificate_than_its_own_is_refused() {
-    let mut stage = Stage::open(&by_certificate("somebody.test"), 1).await.unwrap();
+async fn trunk_with_the_wrong_certificate_is_rejected() {
+    let mut stage = Stage::open(&by_certificate("other.test"), 1).await.unwrap();
     stage.place(vec![CallerPlan::hold("1001", stage.cluster.sip(2))]).await.unwrap();
     let status = || stage.caller.ledger().call("1001")?.final_status();
-    until("the caller hears 403", async || status() == Some(403)).await;
+    until("the caller receives 403", async || status() == Some(403)).await;
     let metrics = stage.cluster.admin(2).metrics().await.unwrap();
-    let refused = metrics.sum("holdline_sip_requests_rejected_total", &["reason=\"unknown_source\""]);
-    assert!(refused > 0.0, "{refused}");
+    let rejected = metrics.sum("holdline_sip_requests_rejected_total", &["reason=\"unknown_source\""]);
+    assert!(rejected > 0.0, "{rejected}");
     stage.cluster.set_quiet(true);
 }
 
-/// As in every upgrade. The peer is far away: it spoke before it could know, and will not again.
+/// This happens in every rolling upgrade: a distant peer sends a request before it sees the
+/// connection close, and does not retransmit it over TCP.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_on_its_way_to_a_node_that_stops_is_heard() {
+async fn request_in_flight_to_a_stopping_node_is_processed() {
     const LIMIT: Duration = Duration::from_secs(10);
     let mut stage = Stage::open(&over_tcp(ClusterOptions::default()), 1).await.unwrap();
     let numbers = stage.numbers(1, CalleeScript::wait()).await.unwrap();
@@ -155,7 +157,7 @@ async fn a_request_on_its_way_to_a_node_that_stops_is_heard() {
     };
     let (stopped, ()) = tokio::join!(stage.cluster.node(2).unwrap().terminate(LIMIT), late);
     assert!(stopped.unwrap().success());
-    Stage::all(&stage.callee, &numbers, LIMIT, "it is called", |_| true).await.unwrap();
+    Stage::all(&stage.callee, &numbers, LIMIT, "the callee receives the INVITE", |_| true).await.unwrap();
     stage.cluster.forget(2);
     stage.cluster.pass().unwrap();
 }

@@ -1,7 +1,8 @@
-//! Kamailio as a carrier in front of the switch and behind it, linphone as a registered phone, and what
-//! tshark thinks of the packets.
-//! Part of `make chaos`, for its programs are large; run one by hand with
-//! `cargo nextest run -p holdline-cluster-tests --run-ignored ignored-only carriers::`.
+//! Interoperability with Kamailio as an upstream and downstream proxy and with linphone as a
+//! registered phone, and packet validation with tshark.
+//!
+//! These tests need large packages, so only `make chaos` runs them. To run them by hand: `cargo
+//! nextest run -p holdline-cluster-tests --run-ignored ignored-only carriers::`.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -16,7 +17,7 @@ const CALLS: u32 = 50;
 const RATE: u32 = 25;
 const LIMIT: Duration = Duration::from_secs(45);
 
-/// SIPp → Kamailio → switch → Kamailio → SIPp, both proxies on the path by Record-Route.
+/// SIPp → Kamailio → Holdline → Kamailio → SIPp. Both proxies record-route.
 async fn through_two_proxies(kill_the_owner: bool) {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let (dir, site) = (cluster.dir().to_owned(), cluster.site());
@@ -35,7 +36,7 @@ async fn through_two_proxies(kill_the_owner: bool) {
         let up = |all: &[holdline_cluster_tests::cluster::Health]| {
             all.iter().any(|health| health.calls >= 20)
         };
-        cluster.wait(LIMIT, "calls up", up).await.unwrap();
+        cluster.wait(LIMIT, "calls are active", up).await.unwrap();
         cluster.kill(1).unwrap();
     }
     let report = caller.wait(LIMIT).await.unwrap();
@@ -53,18 +54,18 @@ async fn through_two_proxies(kill_the_owner: bool) {
 }
 
 #[tokio::test]
-#[ignore = "needs kamailio: part of make chaos"]
-async fn calls_pass_kamailio_in_front_and_behind() {
+#[ignore = "needs Kamailio; run with make chaos"]
+async fn calls_pass_through_upstream_and_downstream_kamailio() {
     through_two_proxies(false).await;
 }
 
 #[tokio::test]
-#[ignore = "needs kamailio: part of make chaos"]
-async fn calls_between_two_kamailios_outlive_their_owner() {
+#[ignore = "needs Kamailio; run with make chaos"]
+async fn calls_between_two_kamailio_proxies_survive_a_takeover() {
     through_two_proxies(true).await;
 }
 
-/// SIPp changes its calls in every way that goes through.
+/// Runs SIPp calls that use every supported in-dialog method.
 async fn changes_of_calls() {
     const CHANGED: u32 = 20;
     let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
@@ -79,9 +80,9 @@ async fn changes_of_calls() {
     cluster.pass().unwrap();
 }
 
-/// What is on the wire, by another dissector: no packet of ours is malformed.
+/// Uses Wireshark's dissector as an independent check that no packet is malformed.
 #[tokio::test]
-#[ignore = "needs kamailio, tshark and the right to capture: part of make chaos"]
+#[ignore = "needs Kamailio, tshark and capture privileges; run with make chaos"]
 async fn tshark_finds_no_malformed_packet() {
     let dir = tempfile::tempdir().unwrap();
     let capture = dir.path().join("sip.pcap");
@@ -125,10 +126,10 @@ async fn tshark_finds_no_malformed_packet() {
     assert_eq!(malformed, Vec::<String>::new());
 }
 
-/// linphone registers, calls baresip, holds and resumes, and hangs up; is called and hangs up. In between the
-/// node that it is registered at dies, once with a call up.
+/// linphone registers, calls baresip, holds, resumes and hangs up, and then receives a call. The
+/// node that it registered with is killed during the second call.
 #[tokio::test]
-#[ignore = "needs linphone-cli, 110 packages: part of make chaos"]
+#[ignore = "needs linphone-cli (110 packages); run with make chaos"]
 async fn linphone_registers_calls_holds_and_is_called() {
     let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
     let mut cluster = Cluster::start(&options).await.unwrap();
@@ -159,10 +160,10 @@ async fn linphone_registers_calls_holds_and_is_called() {
         if kill {
             cluster.kill(1).unwrap();
         }
-        for (change, said) in [("pause", "is now paused"), ("resume", "Media streams")] {
+        for (change, expected) in [("pause", "is now paused"), ("resume", "Media streams")] {
             phone.send_command(change).unwrap();
             far.wait_for("CALL_REMOTE_SDP", "offer", LIMIT).await.unwrap();
-            phone.wait(said, LIMIT).await.unwrap();
+            phone.wait(expected, LIMIT).await.unwrap();
         }
         phone.send_command("terminate").unwrap();
         far.wait("CALL_CLOSED", LIMIT).await.unwrap();

@@ -1,6 +1,6 @@
-/* Gives a process the clocks of a machine of its own. $CLOCKS names a file with two numbers of 20 characters: the
- * milliseconds for which the machine stood still so far, which its monotonic clocks have not counted, and those by which its
- * time of day is ahead. They may change while the process runs. To be preloaded. */
+/* An LD_PRELOAD library that offsets a process's clocks. $CLOCKS names a file with two 20-character numbers, both in
+ * milliseconds: the time spent suspended, which is subtracted from the monotonic clocks, and the offset of the wall
+ * clock. They may change while the process runs. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
@@ -21,9 +21,9 @@ __attribute__((constructor)) static void begin(void) {
     if (mapped != MAP_FAILED) text = mapped;
 }
 
-static long long number(int place) {
+static long long number(int index) {
     char digits[21] = {0};
-    memcpy(digits, text + 20 * place, 20);
+    memcpy(digits, text + 20 * index, 20);
     return atoll(digits);
 }
 

@@ -1,5 +1,5 @@
-//! Machines whose clocks are wrong, or have stood still: what two nodes stamp comes from one clock, and nobody acts by a
-//! lease of before.
+//! Nodes with wrong clocks or on suspended machines. Timestamps from different nodes must be
+//! consistent, and no node may act on an expired lease.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use tokio::time::Instant;
 const LIMIT: Duration = Duration::from_secs(30);
 const DAY_MS: i64 = 86_400_000;
 
-/// How far a bill may be from the truth: a BYE may have to wait for a leader on a busy machine.
+/// Tolerance for CDR durations. On a busy host, a BYE may have to wait for a leader election.
 const BILLED_WITHIN: Duration = Duration::from_secs(10);
 
-/// For how long a machine stands still: much longer than that.
+/// How long a machine is suspended. It must be well above `BILLED_WITHIN`.
 const STILL: Duration = Duration::from_secs(20);
 
-/// Three nodes, each with clocks of its own; `None` without a C compiler.
+/// Starts three nodes, each with its own fake clocks.
 async fn open(options: &ClusterOptions) -> (Stage, Vec<FakeClocks>) {
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), options, 1).unwrap();
     let mut all = Vec::new();
@@ -31,7 +31,7 @@ async fn open(options: &ClusterOptions) -> (Stage, Vec<FakeClocks>) {
     (stage, all)
 }
 
-/// Ends calls, and looks that each is billed, for as long as it lasted.
+/// Ends the calls and checks that each has one CDR with the correct duration.
 async fn end(stage: &Stage, numbers: Vec<String>) {
     stage.hang_up(&numbers).await.unwrap();
     let verdict = stage.verify_answered(numbers).await.unwrap();
@@ -40,7 +40,7 @@ async fn end(stage: &Stage, numbers: Vec<String>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_restarts_with_a_wrong_clock_bills_right_and_deletes_nothing_as_leader() {
+async fn node_restarted_with_a_wrong_clock_bills_correctly_and_deletes_nothing_as_leader() {
     let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
     let (mut stage, clocks) = open(&options).await;
     let file = stage.cluster.dir().join("users.csv");
@@ -62,25 +62,25 @@ async fn a_node_that_restarts_with_a_wrong_clock_bills_right_and_deletes_nothing
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let begun = Instant::now();
     while stage.cluster.leader().await.unwrap() != off {
-        assert!(begun.elapsed() < LIMIT, "node {off} does not lead");
+        assert!(begun.elapsed() < LIMIT, "node {off} did not become leader");
         let to = ["leader", "transfer", &off.to_string()].map(str::to_owned);
         let to: Vec<&str> = to.iter().map(String::as_str).collect();
         let _may_be_busy = stage.cluster.operator(&to).output().unwrap();
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     let during = stage.bring_up(5, off).await.unwrap();
-    // The leader looks every ten seconds for records that are old.
+    // The leader checks for expired records every ten seconds.
     tokio::time::sleep(Duration::from_secs(12)).await;
     end(&stage, during).await;
     end(&stage, held).await;
-    assert_eq!(stage.cdrs_of(&old).await.unwrap().len(), 20, "no record is deleted");
+    assert_eq!(stage.cdrs_of(&old).await.unwrap().len(), 20, "no CDR may be deleted");
     let page = stage.cluster.admin(1).document("/v1/registrations").await.unwrap();
     assert_eq!(page["items"].as_array().map(Vec::len), Some(1), "{page}");
     stage.cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_wrong_clock_of_three_that_start_again_decides_nothing() {
+async fn one_wrong_clock_does_not_set_cluster_time_after_a_full_restart() {
     let (mut stage, clocks) = open(&ClusterOptions::default()).await;
     let held = stage.bring_up(6, 1).await.unwrap();
     for id in 1..=3 {
@@ -100,12 +100,12 @@ async fn one_wrong_clock_of_three_that_start_again_decides_nothing() {
     let year = |cdr: &Value| cdr["started_at"].as_str().unwrap()[..10].to_owned();
     let days: std::collections::BTreeSet<_> =
         cdrs["items"].as_array().unwrap().iter().map(year).collect();
-    assert!(days.len() <= 2, "they began at the same time: {days:?}");
+    assert!(days.len() <= 2, "the calls must have similar start dates: {days:?}");
     stage.cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn when_all_clocks_leap_no_record_is_deleted() {
+async fn no_cdr_is_deleted_when_all_clocks_step_forward() {
     let (mut stage, clocks) = open(&ClusterOptions::default()).await;
     let old = stage.bring_up(6, 1).await.unwrap();
     end(&stage, old.clone()).await;
@@ -117,13 +117,13 @@ async fn when_all_clocks_leap_no_record_is_deleted() {
         stage.cluster.restart(id).unwrap();
     }
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
-    // The leader looks every ten seconds for records that are old.
+    // The leader checks for expired records every ten seconds.
     tokio::time::sleep(Duration::from_secs(12)).await;
     assert_eq!(stage.cdrs_of(&old).await.unwrap().len(), 6);
     stage.cluster.pass().unwrap();
 }
 
-/// The machine of a node that owns calls stands still for seconds, and its clocks do, too.
+/// Suspends the machine of a node that owns calls, including its clocks.
 async fn stand_still(leads: bool) {
     let options = ClusterOptions { failback_delay_ms: 4_000, ..ClusterOptions::default() };
     let (mut stage, clocks) = open(&options).await;
@@ -133,7 +133,8 @@ async fn stand_still(leads: bool) {
     let since = Instant::now();
     stage.cluster.node(still).unwrap().pause().await.unwrap();
     tokio::time::sleep(STILL).await;
-    // Calls that the node has never heard of, in slots that it believes to be its own.
+    // These calls are unknown to the suspended node, but are in slots that it still believes it
+    // owns.
     let new = stage.bring_up(10, still).await.unwrap();
     let ms = u64::try_from(since.elapsed().as_millis()).unwrap();
     clocks[usize::try_from(still).unwrap() - 1].stand_still(ms).unwrap();
@@ -147,11 +148,11 @@ async fn stand_still(leads: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_machine_that_stood_still_says_nothing_of_calls_that_are_another_s_and_bills_right() {
+async fn suspended_follower_ignores_calls_that_moved_and_bills_correctly() {
     stand_still(false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_s_machine_that_stood_still_does_neither() {
+async fn suspended_leader_ignores_calls_that_moved_and_bills_correctly() {
     stand_still(true).await;
 }

@@ -15,25 +15,25 @@ use tokio::time::Instant;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// What the command line printed, if it went well.
-fn done(command: &mut Command) -> String {
+/// Runs a command that must succeed, and returns its output.
+fn run_ok(command: &mut Command) -> String {
     let Output { status, stdout, stderr } = command.output().unwrap();
-    let (said, errors) = (String::from_utf8(stdout).unwrap(), String::from_utf8_lossy(&stderr));
-    assert!(status.success(), "{command:?}: {said}{errors}");
-    said
+    let (printed, errors) = (String::from_utf8(stdout).unwrap(), String::from_utf8_lossy(&stderr));
+    assert!(status.success(), "{command:?}: {printed}{errors}");
+    printed
 }
 
-/// Runs a command as it is typed.
-pub(crate) fn say(cluster: &Cluster, line: &str) -> String {
-    done(cluster.operator(&line.split(' ').collect::<Vec<_>>()).current_dir(cluster.dir()))
+/// Runs a CLI command line that must succeed, and returns its output.
+pub(crate) fn cli(cluster: &Cluster, line: &str) -> String {
+    run_ok(cluster.operator(&line.split(' ').collect::<Vec<_>>()).current_dir(cluster.dir()))
 }
 
-/// Sees that a command is refused, and why.
-pub(crate) fn refused(cluster: &Cluster, line: &str, why: &str) {
+/// Checks that a CLI command fails with an error that contains `why`.
+pub(crate) fn assert_rejected(cluster: &Cluster, line: &str, why: &str) {
     let mut command = cluster.operator(&line.split(' ').collect::<Vec<_>>());
     let output = command.current_dir(cluster.dir()).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && said.contains(why), "{line}: {said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && printed.contains(why), "{line}: {printed}");
 }
 
 pub(crate) fn write(cluster: &Cluster, name: &str, text: &str) {
@@ -42,26 +42,26 @@ pub(crate) fn write(cluster: &Cluster, name: &str, text: &str) {
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).unwrap();
 }
 
-/// Waits until all nodes act by this version or a later one; by which.
-async fn in_force(cluster: &Cluster, version: u64) -> u64 {
+/// Waits until all nodes use the same configuration version, at least `version`, and returns it.
+async fn wait_active(cluster: &Cluster, version: u64) -> u64 {
     let until = Instant::now() + LIMIT;
     loop {
         let mut versions = BTreeSet::new();
         for id in cluster.running() {
-            // A node that starts has no metrics yet.
+            // A starting node has no metrics yet.
             let metrics = cluster.admin(id).metrics().await;
             let found = metrics.map_or(0.0, |metrics| metrics.sum("holdline_config_version", &[]));
             versions.insert(found as u64);
         }
         match versions.first() {
             Some(found) if versions.len() == 1 && *found >= version => return *found,
-            _ => assert!(Instant::now() < until, "{versions:?} are in force, not {version}"),
+            _ => assert!(Instant::now() < until, "active versions are {versions:?}, expected {version}"),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
-/// Calls a number through a node, and says how it went.
+/// Calls a number through a node, and returns whether the call succeeded.
 async fn call(cluster: &Cluster, through: u64, number: &str, name: &str) -> bool {
     let site = cluster.site();
     let scenario = Scenario::Ours("uac.xml");
@@ -72,7 +72,7 @@ async fn call(cluster: &Cluster, through: u64, number: &str, name: &str) -> bool
 }
 
 #[tokio::test]
-async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
+async fn one_command_adds_a_carrier_on_all_nodes_and_can_be_rolled_back() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let (file, text) = (cluster.dir().join("cluster.toml"), cluster.initial_config());
     let path = file.to_str().unwrap().to_owned();
@@ -81,38 +81,38 @@ async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), carrier);
     let callee = callee.start(&dir, "carrier").unwrap();
     // Applying the initial configuration again creates no version.
-    let taken = done(&mut cluster.operator(&["config", "apply", &path]));
+    let taken = run_ok(&mut cluster.operator(&["config", "apply", &path]));
     assert_eq!(taken, "version 1 is active\n");
-    assert_eq!(in_force(&cluster, 1).await, 1);
+    assert_eq!(wait_active(&cluster, 1).await, 1);
     let more = format!(
         "[[trunk]]\nname = \"carrier-c\"\naddress = \"{carrier}\"\nsources = []\n\
          [[route]]\nprefix = \"77\"\ntrunks = [\"carrier-c\"]\n"
     );
     std::fs::write(&file, format!("{text}{more}")).unwrap();
-    let planned = done(&mut cluster.operator(&["config", "plan", &path]));
+    let planned = run_ok(&mut cluster.operator(&["config", "plan", &path]));
     assert!(planned.contains("added: route \"77\": trunks carrier-c\n"), "{planned}");
-    assert!(!call(&cluster, 2, "771", "too-early").await, "nothing was changed yet");
+    assert!(!call(&cluster, 2, "771", "too-early").await, "a plan must not change anything");
     let applied =
-        done(&mut cluster.operator(&["config", "apply", &path, "--comment", "carrier C"]));
+        run_ok(&mut cluster.operator(&["config", "apply", &path, "--comment", "carrier C"]));
     assert!(applied.ends_with("version 2 is active\n"), "{applied}");
     for through in 1..=3 {
         assert!(call(&cluster, through, "771", &format!("through-{through}")).await);
     }
-    // Two administrators: the later one hears what the earlier one did.
+    // A second administrator's stale change fails and shows the first one's change.
     let late = cluster.operator(&["config", "apply", &path, "--if-version", "1"]).output().unwrap();
-    let said = String::from_utf8_lossy(&late.stderr).into_owned();
-    assert!(!late.status.success() && said.contains("version 2"), "{said}");
-    assert!(said.contains("added: trunk \"carrier-c\""), "{said}");
-    // A fault names its line, and changes nothing.
+    let printed = String::from_utf8_lossy(&late.stderr).into_owned();
+    assert!(!late.status.success() && printed.contains("version 2"), "{printed}");
+    assert!(printed.contains("added: trunk \"carrier-c\""), "{printed}");
+    // An invalid file is rejected with a suggestion, and changes nothing.
     std::fs::write(
         &file,
         format!("{text}{more}[[route]]\nprefix = \"78\"\ntrunks = [\"carier-c\"]\n"),
     )
     .unwrap();
     let faulty = cluster.operator(&["config", "apply", &path]).output().unwrap();
-    let said = String::from_utf8_lossy(&faulty.stderr).into_owned();
-    assert!(!faulty.status.success() && said.contains("did you mean \"carrier-c\"?"), "{said}");
-    // All of it outlives the death of every node.
+    let printed = String::from_utf8_lossy(&faulty.stderr).into_owned();
+    assert!(!faulty.status.success() && printed.contains("did you mean \"carrier-c\"?"), "{printed}");
+    // The configuration survives a restart of all nodes.
     for id in 1..=3 {
         cluster.kill(id).unwrap();
     }
@@ -120,20 +120,20 @@ async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
         cluster.restart(id).unwrap();
     }
     cluster.wait_healthy(LIMIT).await.unwrap();
-    in_force(&cluster, 2).await;
+    wait_active(&cluster, 2).await;
     assert!(call(&cluster, 3, "771", "after-all").await);
-    let back = done(&mut cluster.operator(&["config", "rollback"]));
+    let back = run_ok(&mut cluster.operator(&["config", "rollback"]));
     assert!(back.contains("removed: trunk \"carrier-c\""), "{back}");
-    in_force(&cluster, 3).await;
+    wait_active(&cluster, 3).await;
     assert!(!call(&cluster, 1, "771", "taken-back").await);
-    let history = done(&mut cluster.operator(&["config", "history"]));
+    let history = run_ok(&mut cluster.operator(&["config", "history"]));
     assert!(history.contains("carrier C\n  added: route \"77\""), "{history}");
     callee.end().await.unwrap();
     cluster.pass().unwrap();
 }
 
 #[tokio::test]
-async fn what_nobody_confirms_is_taken_back_although_the_leader_dies() {
+async fn unconfirmed_change_is_rolled_back_even_if_the_leader_dies() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let text = cluster.initial_config();
     let change = |text: &str, within: u64| json!({"text": text, "confirm_within_s": within});
@@ -143,12 +143,12 @@ async fn what_nobody_confirms_is_taken_back_although_the_leader_dies() {
         let set = admin.put("/v1/config", &change(&text, within)).await.unwrap();
         assert_eq!(set.status, 200, "{}", set.body);
         if version == 2 {
-            done(&mut cluster.operator(&["config", "confirm"]));
+            run_ok(&mut cluster.operator(&["config", "confirm"]));
         }
     }
     let leader = cluster.leader().await.unwrap();
     cluster.kill(leader).unwrap();
-    assert_eq!(in_force(&cluster, 4).await, 4);
+    assert_eq!(wait_active(&cluster, 4).await, 4);
     let other = cluster.running().next().unwrap();
     let now: Value = cluster.admin(other).document("/v1/config").await.unwrap();
     assert!(now["text"].as_str().unwrap().ends_with("# 2\n"), "{now}");
@@ -156,23 +156,24 @@ async fn what_nobody_confirms_is_taken_back_although_the_leader_dies() {
     let kept = cluster.admin(other).document("/v1/cdrs/retention").await.unwrap();
     assert_eq!(kept["retention_s"], 200 * 86_400, "{kept}");
     cluster.restart(leader).unwrap();
-    in_force(&cluster, 4).await;
+    wait_active(&cluster, 4).await;
     cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_call_is_lost_to_changes_and_every_version_is_there_once() {
+async fn no_call_is_lost_during_changes_and_each_version_is_stored_once() {
     changes_beside_calls(10, 12).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs an optimised program and a quiet machine: make chaos"]
-async fn three_hundred_calls_a_second_beside_a_change_each_second_and_two_dead_leaders() {
+#[ignore = "needs a release build and an idle machine; run with make chaos"]
+async fn no_call_is_lost_at_300_cps_with_a_change_per_second_and_two_leader_kills() {
     changes_beside_calls(100, 60).await;
 }
 
-/// Calls come in at `rate` through each node, a new version every second, and two leaders die. Each version has other
-/// names for the caller's tenant and for the callee's trunk, so a record says which has decided what.
+/// Sends `rate` CPS to each node, applies a new version every second and kills two leaders. Each
+/// version renames the caller's tenant and the callee's trunk, so a CDR shows which version made
+/// each decision.
 async fn changes_beside_calls(rate: u32, seconds: u32) {
     let mut cluster = Cluster::start(&ClusterOptions::shipped()).await.unwrap();
     let text = cluster.initial_config();
@@ -213,7 +214,7 @@ async fn changes_beside_calls(rate: u32, seconds: u32) {
             report.errors
         );
     }
-    let newest = in_force(&cluster, accepted.last().unwrap().0).await;
+    let newest = wait_active(&cluster, accepted.last().unwrap().0).await;
     for id in 1..=3 {
         let kept: Value = cluster.admin(id).document("/v1/config/versions").await.unwrap();
         let kept = kept["items"].as_array().unwrap();
@@ -228,13 +229,15 @@ async fn changes_beside_calls(rate: u32, seconds: u32) {
     let report = callee.end().await.unwrap();
     assert_eq!((report.failed, report.unfinished), (0, 0), "{}", report.errors);
     eprintln!(
-        "{} calls/s for {seconds} s, 2 leaders killed, none lost; {newest} versions, {deciders} decided calls",
+        "{} CPS for {seconds} s, 2 leaders killed, no call lost; {newest} versions, of which \
+         {deciders} routed calls",
         3 * rate
     );
     cluster.pass().unwrap();
 }
 
-/// The version that a text has become, if that is known. Without any wait, it is in force wherever the answer says so.
+/// Applies a configuration and returns its version, if known. Checks that it is already active on
+/// every node that the response does not list as behind.
 async fn apply(cluster: &Cluster, turn: u32, text: &str) -> Option<u64> {
     let running: Vec<u64> = cluster.running().collect();
     let admin = cluster.admin(running[turn as usize % running.len()]);
@@ -246,7 +249,7 @@ async fn apply(cluster: &Cluster, turn: u32, text: &str) -> Option<u64> {
     assert!(turn > 0 || behind.is_empty(), "{set}");
     for id in (1..=3).filter(|id| !behind.contains(&json!(id))) {
         assert!(running.contains(&id), "{set}");
-        // A node that starts may have no metrics yet.
+        // A starting node may have no metrics yet.
         if let Ok(metrics) = cluster.admin(id).metrics().await {
             assert_eq!(metrics.sum("holdline_config_version", &[]) as u64, version, "node {id}");
         }
@@ -254,9 +257,10 @@ async fn apply(cluster: &Cluster, turn: u32, text: &str) -> Option<u64> {
     Some(version)
 }
 
-/// Sees that each call has one record, and was decided by one version; how many versions those were.
+/// Checks that each call has one CDR and was routed entirely by one version. Returns the number of
+/// versions used.
 fn deciders(cluster: &Cluster, calls: u32, accepted: &[(u64, u32)]) -> usize {
-    let records = say(cluster, "cdr export");
+    let records = cli(cluster, "cdr export");
     assert_eq!(records.lines().count(), calls as usize);
     let marks = records.lines().map(|line| {
         let record: Value = serde_json::from_str(line).unwrap();
@@ -282,16 +286,16 @@ async fn domains_timers_protection_and_limits_change_without_a_restart() {
     let local = cluster.site().address(62, 5060);
     let mut phone = Phone::new(local, "8001", "users.test", PASSWORD, local).await.unwrap();
     assert_ne!(phone.register(cluster.sip(1), 600).await.unwrap().status, 200);
-    say(cluster, "domain add users.test tenant=acme");
+    cli(cluster, "domain add users.test tenant=acme");
     write(cluster, "users.csv", &format!("8001@users.test,{PASSWORD}\n"));
-    say(cluster, "user import users.csv");
-    assert!(say(cluster, "user list").contains("acme"));
+    cli(cluster, "user import users.csv");
+    assert!(cli(cluster, "user list").contains("acme"));
     assert_eq!(phone.register(cluster.sip(1), 600).await.unwrap().status, 200);
-    // Their own commands write into the document.
+    // The limit and retention commands edit the configuration document.
     write(cluster, "limits.toml", "emergency = [\"112\"]\n[[concurrent]]\nname = \"lines\"\ncalls = 7\n");
-    say(cluster, "limit set limits.toml");
-    say(cluster, "cdr retention set forever");
-    let text = say(cluster, "config show").replace("calls = 7", "calls = 8");
+    cli(cluster, "limit set limits.toml");
+    cli(cluster, "cdr retention set forever");
+    let text = cli(cluster, "config show").replace("calls = 7", "calls = 8");
     assert!(
         text.contains("[emergency]\nnumbers = [\"112\"]") && text.contains("\"forever\""),
         "{text}"
@@ -300,15 +304,15 @@ async fn domains_timers_protection_and_limits_change_without_a_restart() {
         + "[sip]\nmax_call_duration_ms = 1000\n[registrar]\nmin_expires_s = 900\n";
     write(cluster, "c.toml", &text);
     assert_ne!(admin.document("/v1/protection").await.unwrap()["max_sources"], 0);
-    say(cluster, "config apply c.toml");
+    cli(cluster, "config apply c.toml");
     assert_eq!(admin.document("/v1/protection").await.unwrap()["max_sources"], 0);
     assert_eq!(admin.document("/v1/limits").await.unwrap()["config"]["concurrent"][0]["calls"], 8);
     assert_eq!(phone.register(cluster.sip(1), 600).await.unwrap().status, 423);
     let starved = "[[limits.class]]\nname = \"x\"\nassured = \"1/h\"\nburst = 1\nmatch.operation = [\"api\"]\n";
     write(cluster, "c.toml", &(text + starved));
-    refused(cluster, "config apply c.toml", "Lockout: ");
-    say(cluster, "config apply c.toml --confirm 5m");
-    say(cluster, "config rollback");
+    assert_rejected(cluster, "config apply c.toml", "Lockout: ");
+    cli(cluster, "config apply c.toml --confirm 5m");
+    cli(cluster, "config rollback");
     let after = stage.bring_up(1, 1).await.unwrap();
     stage.wait_over(&after).await.unwrap();
     assert_eq!(stage.cdrs_of(&after).await.unwrap()[0].hangup_by, "timer");
@@ -317,7 +321,7 @@ async fn domains_timers_protection_and_limits_change_without_a_restart() {
     stage.cluster.pass().unwrap();
 }
 
-/// Whether some words lie in a file, or in any beneath a folder.
+/// Returns whether a file, or any file under a directory, contains `words`.
 fn holds(path: &Path, words: &str) -> bool {
     match std::fs::read_dir(path) {
         Ok(mut files) => files.any(|file| holds(&file.unwrap().path(), words)),
@@ -326,17 +330,17 @@ fn holds(path: &Path, words: &str) -> bool {
 }
 
 #[tokio::test]
-async fn secrets_of_the_first_configuration_are_sealed_and_outlive_a_new_key_and_a_restore() {
+async fn initial_secrets_are_encrypted_and_survive_key_rotation_and_restore() {
     let mut cluster = Cluster::prepare(&ClusterOptions { nodes: 1, ..Default::default() }).unwrap();
     let trunk = format!(
         "[[trunk]]\nname = \"c\"\naddress = \"127.0.0.1:9\"\ncredentials = {{ username = \"its-user\", password = \"{PASSWORD}\" }}\n"
     );
     cluster.seed(&trunk).unwrap();
     cluster.start_all().await.unwrap();
-    in_force(&cluster, 1).await;
-    say(&cluster, "key rotate --cluster");
+    wait_active(&cluster, 1).await;
+    cli(&cluster, "key rotate --cluster");
     write(&cluster, "backup.key", &"07".repeat(32));
-    say(&cluster, "snapshot save c.hlb --key-file backup.key");
+    cli(&cluster, "snapshot save c.hlb --key-file backup.key");
     cluster.kill(1).unwrap();
     let (data, lost) = (cluster.dir().join("node-1"), cluster.dir().join("lost"));
     assert!(holds(&data, "its-user") && !holds(&data, PASSWORD));
@@ -344,15 +348,15 @@ async fn secrets_of_the_first_configuration_are_sealed_and_outlive_a_new_key_and
     let file = std::fs::read_to_string(&cluster.node(1).unwrap().config).unwrap();
     write(&cluster, "node-1.toml", &file.replace(&"5e".repeat(32), &"6f".repeat(32)));
     let restore = "snapshot restore c.hlb --key-file backup.key --config node-1.toml";
-    refused(&cluster, restore, "--old-cluster-key-file");
+    assert_rejected(&cluster, restore, "--old-cluster-key-file");
     write(&cluster, "password", PASSWORD);
     for (how, is_lost) in
         [("--old-cluster-key-file lost/cluster.key", false), ("--without-secrets", true)]
     {
-        say(&cluster, &format!("{restore} {how}"));
+        cli(&cluster, &format!("{restore} {how}"));
         cluster.start_all().await.unwrap();
-        let said = say(&cluster, "trunk set c credentials.password=@password");
-        assert_eq!(said.contains("is replaced"), is_lost, "{said}");
+        let printed = cli(&cluster, "trunk set c credentials.password=@password");
+        assert_eq!(printed.contains("is replaced"), is_lost, "{printed}");
         cluster.kill(1).unwrap();
         std::fs::remove_dir_all(&data).unwrap();
     }
@@ -363,7 +367,7 @@ async fn secrets_of_the_first_configuration_are_sealed_and_outlive_a_new_key_and
 #[tokio::test]
 async fn the_initial_configuration_is_committed_once_and_then_ignored() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    say(&cluster, "tenant add added-later");
+    cli(&cluster, "tenant add added-later");
     for id in 1..=3 {
         cluster.kill(id).unwrap();
     }
@@ -421,8 +425,8 @@ async fn a_node_is_not_ready_and_processes_no_sip_until_the_cluster_is_configure
         String::from_utf8(buffer).ok()
     };
     assert_eq!(response(Duration::from_millis(500)).await, None);
-    refused(&cluster, "tenant add acme", "has no configuration yet");
-    say(&cluster, "config apply cluster.toml");
+    assert_rejected(&cluster, "tenant add acme", "has no configuration yet");
+    cli(&cluster, "config apply cluster.toml");
     // The caller's retransmission is now accepted.
     let trying = loop {
         if let Some(text) = response(Duration::from_millis(500)).await {
@@ -445,19 +449,19 @@ async fn limit_and_retention_commands_create_versions_that_can_be_rolled_back() 
         (limits["config"].clone(), retention["retention_s"].clone())
     };
     let initial = enforced().await;
-    refused(&cluster, "cdr retention set 30d", "--force");
+    assert_rejected(&cluster, "cdr retention set 30d", "--force");
     write(&cluster, "limits.toml", "[[class]]\nname = \"all\"\nassured = \"10/s\"\nburst = 10\n");
     for (command, change, version) in [
         ("limit set limits.toml", "limits.class \"all\"", 2),
         ("limit concurrent add lines calls=7", "\"lines\": calls 7", 4),
         ("cdr retention set 30d --force", "[retention]", 6),
     ] {
-        say(&cluster, &format!("{command} --comment why --if-version {}", version - 1));
+        cli(&cluster, &format!("{command} --comment why --if-version {}", version - 1));
         assert_ne!(enforced().await, initial, "{command}");
         let newest = &admin.document("/v1/config/versions").await.unwrap()["items"][0];
         assert_eq!((&newest["version"], &newest["comment"]), (&json!(version), &json!("why")));
         assert!(newest["changes"][0].as_str().unwrap().contains(change), "{newest}");
-        say(&cluster, "config rollback");
+        cli(&cluster, "config rollback");
         assert_eq!(enforced().await, initial, "{command}");
     }
     cluster.pass().unwrap();

@@ -1,4 +1,4 @@
-//! Ten thousand connections and ten thousand calls on three nodes, and what they cost in memory.
+//! Measures the memory used by 10,000 connections and 10,000 calls on three nodes.
 
 use std::time::Duration;
 
@@ -6,15 +6,15 @@ use holdline_cluster_tests::cluster::{ClusterOptions, SIP_PORT, SipTransport, Si
 use holdline_cluster_tests::stage::Stage;
 use tokio::net::{TcpSocket, TcpStream};
 
-/// Takes minutes and as many file descriptors as there are connections: `make chaos` runs it.
+/// Needs one file descriptor per connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes; make chaos runs it"]
+#[ignore = "takes minutes; run with make chaos"]
 async fn ten_thousand_connections_and_calls_fit_into_memory() {
     let site = Site::claim(3).unwrap();
     let options = ClusterOptions {
         caller_over: SipTransport::Tcp,
         log_level: "warn".into(),
-        // They say nothing for minutes, which strangers may not.
+        // The connections stay idle for minutes, which is not allowed for unknown sources.
         protection: vec![("allow".into(), format!("[\"{}/24\"]", site.address(0, 0).ip()))],
         ..ClusterOptions::default()
     };
@@ -33,13 +33,13 @@ async fn ten_thousand_connections_and_calls_fit_into_memory() {
         numbers.extend(stage.bring_up(BATCH, node).await.unwrap());
     }
     let used: Vec<u64> = stage.cluster.nodes().map(|node| node.usage().rss_bytes >> 20).collect();
-    #[allow(clippy::print_stderr, reason = "the measurement is what the test is for")]
+    #[allow(clippy::print_stderr, reason = "the test reports a measurement")]
     {
         eprintln!("{} connections, {} calls: {used:?} MiB per node", idle.len(), numbers.len());
     }
     assert!(used.iter().all(|mib| (1..MAX_MIB).contains(mib)), "{used:?} MiB");
     let open = idle.iter().filter(|stream| is_open(stream)).count();
-    assert_eq!(open, CONNECTIONS, "no connection was lost");
+    assert_eq!(open, CONNECTIONS, "no connection may be lost");
     for numbers in numbers.chunks(BATCH) {
         stage.hang_up(numbers).await.unwrap();
     }
@@ -48,7 +48,7 @@ async fn ten_thousand_connections_and_calls_fit_into_memory() {
     stage.cluster.pass().unwrap();
 }
 
-/// From one of several addresses, because connections from one are limited.
+/// Connects from one of several addresses, because connections per source are limited.
 async fn connect(stage: &Stage, node: u64, index: usize) -> TcpStream {
     let host = 200 + u8::try_from(index % SOURCES).unwrap();
     let socket = TcpSocket::new_v4().unwrap();

@@ -1,4 +1,5 @@
-//! Rate decks: calls go to the cheapest carrier, and the rates outlive rollbacks, restarts, snapshots and backups.
+//! Rate decks: least-cost routing, and persistence of rates across rollbacks, restarts, snapshots
+//! and backups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -16,16 +17,16 @@ use tokio::time::{Instant, sleep};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// What the command line printed, if it went well.
-fn done(command: &mut Command) -> String {
+/// Runs a command that must succeed, and returns its output.
+fn run_ok(command: &mut Command) -> String {
     let Output { status, stdout, stderr } = command.output().unwrap();
-    let (said, errors) = (String::from_utf8(stdout).unwrap(), String::from_utf8_lossy(&stderr));
-    assert!(status.success(), "{command:?}: {said}{errors}");
-    said
+    let (printed, errors) = (String::from_utf8(stdout).unwrap(), String::from_utf8_lossy(&stderr));
+    assert!(status.success(), "{command:?}: {printed}{errors}");
+    printed
 }
 
 fn run(cluster: &Cluster, line: &str) -> String {
-    done(cluster.operator(&line.split(' ').collect::<Vec<_>>()).current_dir(cluster.dir()))
+    run_ok(cluster.operator(&line.split(' ').collect::<Vec<_>>()).current_dir(cluster.dir()))
 }
 
 fn apply(cluster: &Cluster, deck: &str, csv: &str) -> String {
@@ -33,7 +34,7 @@ fn apply(cluster: &Cluster, deck: &str, csv: &str) -> String {
     run(cluster, &format!("deck apply {deck} deck.csv"))
 }
 
-/// As long as carriers' decks are, with a default.
+/// Generates a deck with realistic prefix lengths and a default rate.
 fn deck_of(prefixes: usize) -> String {
     let mut rng = SplitMix64::seed_from_u64(1);
     let mut random = |below: u64| rng.random_range(0..below);
@@ -51,7 +52,7 @@ fn deck_of(prefixes: usize) -> String {
     csv
 }
 
-/// Waits until a node is ready and routes by so many prefixes.
+/// Waits until a node is ready and has loaded `prefixes` prefixes.
 async fn has_prefixes(cluster: &Cluster, id: u64, prefixes: usize) {
     let (admin, until) = (cluster.admin(id), Instant::now() + LIMIT);
     loop {
@@ -64,7 +65,8 @@ async fn has_prefixes(cluster: &Cluster, id: u64, prefixes: usize) {
     }
 }
 
-/// Makes the cluster anew from a backup. Its log has no beginning then: who joins needs a snapshot.
+/// Restores the cluster from a backup and adds a node. The restored log has no early entries, so
+/// the new node needs a snapshot.
 async fn restore_and_join(cluster: &mut Cluster, prefixes: usize) {
     let (dir, nodes) = (cluster.dir().to_owned(), cluster.running().collect::<Vec<_>>());
     fs::write(dir.join("key"), "07".repeat(32)).unwrap();
@@ -74,7 +76,7 @@ async fn restore_and_join(cluster: &mut Cluster, prefixes: usize) {
         cluster.kill(*id).unwrap();
         fs::remove_dir_all(&cluster.node(*id).unwrap().data_dir).unwrap();
         let restore = format!("snapshot restore backup --key-file key --config node-{id}.toml");
-        done(cluster.command().args(restore.split(' ')).current_dir(&dir));
+        run_ok(cluster.command().args(restore.split(' ')).current_dir(&dir));
     }
     cluster.start_all().await.unwrap();
     let (joiner, seed) = (nodes.len() as u64 + 1, cluster.site().node(1, RPC_PORT));
@@ -85,7 +87,7 @@ async fn restore_and_join(cluster: &mut Cluster, prefixes: usize) {
     assert!(cluster.node(joiner).unwrap().log_tail(1_000).contains("installing a snapshot"));
 }
 
-/// Calls a number through a node; its record, if it was answered.
+/// Calls a number through a node. Returns the CDR if the call was answered.
 async fn call(cluster: &Cluster, through: u64, number: &str) -> Option<Value> {
     let (scenario, from) = (Scenario::Ours("uac.xml"), cluster.site().sipp_caller());
     let mut plan = SippPlan::caller(scenario, from, cluster.sip(through), 1, 1);
@@ -97,7 +99,7 @@ async fn call(cluster: &Cluster, through: u64, number: &str) -> Option<Value> {
 
 #[tokio::test]
 async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
-    // No leader dies here: a busy machine is not to depose one.
+    // No leader is killed here, so use long timers to avoid elections on a busy host.
     let options = ClusterOptions { round_trip_ms: Some(125), ..ClusterOptions::default() };
     let mut cluster = Cluster::start(&options).await.unwrap();
     let carriers = [("a", 61), ("b", 62)].map(|(name, host)| {
@@ -112,11 +114,11 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     let first = call(&cluster, 1, "7711").await.unwrap();
     assert_eq!((&first["trunk_out"], &first["config_version"]), (&"b".into(), &7.into()));
     assert_eq!(call(&cluster, 2, "7721").await.unwrap()["trunk_out"], "a");
-    assert_eq!(call(&cluster, 3, "7729").await, None, "blocked at one, unknown to the other");
+    assert_eq!(call(&cluster, 3, "7729").await, None, "blocked by deck a and missing from deck b");
     let tested = run(&cluster, "route test 7711 --trunk caller");
     assert!(tested.contains("deck \"a\" has +771 at 0.0200 EUR a minute"), "{tested}");
 
-    // Several chunks, and dearer.
+    // A deck that spans several chunks and raises the rate.
     fs::write(cluster.dir().join("new.csv"), deck_of(9_999) + "771,,0.5,1,1,\n").unwrap();
     let planned = run(&cluster, "deck plan b new.csv");
     assert!(planned.contains("1 increased") && planned.contains("b → a: 1"), "{planned}");
@@ -126,25 +128,27 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     assert_eq!(call(&cluster, 2, "7713").await.unwrap()["trunk_out"], "b");
     run(&cluster, "config rollback");
 
-    // The first deck of a is its fourth last now: it is collected, and no version can name it.
+    // Deck a's first upload is now its fourth newest, so it is garbage-collected and can no longer
+    // be rolled back to.
     for cents in 3..6 {
         apply(&cluster, "a", &format!("Code;EUR\n771;0,0{cents}\n"));
     }
     restore_and_join(&mut cluster, 10_001).await;
     assert_eq!(call(&cluster, 1, "7714").await.unwrap()["trunk_out"], "a");
     let until = Instant::now() + LIMIT;
-    let refusal =
+    let rejection =
         |args: &[&str]| String::from_utf8(cluster.operator(args).output().unwrap().stderr).unwrap();
-    while !refusal(&["config", "rollback", "7", "--dry-run"]).contains("is not stored") {
-        assert!(Instant::now() < until, "old rates are not collected");
+    while !rejection(&["config", "rollback", "7", "--dry-run"]).contains("is not stored") {
+        assert!(Instant::now() < until, "old rates were not garbage-collected");
         sleep(Duration::from_millis(200)).await;
     }
-    assert!(refusal(&["config", "rollback", "7"]).contains("is not stored"));
+    assert!(rejection(&["config", "rollback", "7"]).contains("is not stored"));
     drop(carriers);
     cluster.pass().unwrap();
 }
 
-/// The commits of all nodes so far, cumulated by the upper bound of their time in microseconds.
+/// Returns the commit latency histogram summed over all nodes, keyed by upper bound in
+/// microseconds.
 async fn commits(cluster: &Cluster) -> BTreeMap<u64, f64> {
     let mut all = BTreeMap::new();
     for id in cluster.running() {
@@ -157,7 +161,7 @@ async fn commits(cluster: &Cluster) -> BTreeMap<u64, f64> {
     all
 }
 
-/// Between two counts, in milliseconds; interpolated as Prometheus does.
+/// Returns the p99 between two histograms in milliseconds, interpolated as in Prometheus.
 fn p99(from: &BTreeMap<u64, f64>, to: &BTreeMap<u64, f64>) -> f64 {
     let counts = to.iter().map(|(bound, count)| (*bound as f64 / 1e3, count - from[bound]));
     let counts: Vec<_> = [(0.0, 0.0)].into_iter().chain(counts).collect();
@@ -167,10 +171,10 @@ fn p99(from: &BTreeMap<u64, f64>, to: &BTreeMap<u64, f64>) -> f64 {
     low + (high - low) * (rank - below) / (within - below)
 }
 
-/// `HOLDLINE_DECK_PREFIXES` and `HOLDLINE_DECK_CALLS` make it smaller.
+/// Set `HOLDLINE_DECK_PREFIXES` and `HOLDLINE_DECK_CALLS` for a smaller run.
 #[tokio::test]
-#[ignore = "needs an optimised program and a quiet machine: make chaos"]
-async fn a_million_prefixes_are_applied_beside_200_calls_a_second() {
+#[ignore = "needs a release build and an idle machine; run with make chaos"]
+async fn a_million_prefixes_are_applied_at_200_cps() {
     let size = |name, usual: u32| std::env::var(name).map_or(usual, |it| it.parse().unwrap());
     let (prefixes, rate) =
         (size("HOLDLINE_DECK_PREFIXES", 1_000_000) as usize, size("HOLDLINE_DECK_CALLS", 200));
@@ -195,22 +199,23 @@ async fn a_million_prefixes_are_applied_beside_200_calls_a_second() {
     let (warm, early) = (commits(&cluster).await, resident(&cluster));
     sleep(Duration::from_secs(15)).await;
     let (before, small, began) = (commits(&cluster).await, resident(&cluster), Instant::now());
-    // Not where the calls are, whose memory still grows.
+    // Upload to a node that owns no calls, because the owner's memory is still growing.
     let url = cluster.admin(3).url().to_owned();
     run(&cluster, &format!("deck apply sipp-callee million.csv --trunk sipp-callee --url {url}"));
     let (applied, after) = (began.elapsed(), commits(&cluster).await);
     let (usual, beside) = (p99(&warm, &before), p99(&before, &after));
     sleep(Duration::from_secs(3)).await;
     let large = resident(&cluster);
-    // Calls go on taking memory, at the pace of the 15 s before.
+    // Assume that memory for calls keeps growing at the rate of the previous 15 s.
     let of_calls =
         |node: usize| small[node].saturating_sub(early[node]) * began.elapsed().as_secs() / 15;
     let of_deck = [0, 1, 2].map(|node| large[node].saturating_sub(small[node] + of_calls(node)));
     println!(
-        "{prefixes} prefixes beside {rate} calls/s: applied in {applied:.1?}; p99 of commits {usual:.2} ms, then {beside:.2} ms"
+        "{prefixes} prefixes at {rate} CPS: applied in {applied:.1?}; commit p99 {usual:.2} \
+         ms before, {beside:.2} ms during"
     );
     println!(
-        "resident MiB of each node, calls included: {small:?}, then {large:?}; the deck: {of_deck:?}"
+        "RSS per node in MiB, including calls: {small:?} before, {large:?} after; deck alone: {of_deck:?}"
     );
     let report = caller.wait(LIMIT).await.unwrap();
     assert_eq!((report.failed, report.successful), (0, u64::from(55 * rate)), "{}", report.errors);
@@ -219,10 +224,10 @@ async fn a_million_prefixes_are_applied_beside_200_calls_a_second() {
     cluster.restart(2).unwrap();
     has_prefixes(&cluster, 2, prefixes).await;
     let restart = killed.elapsed();
-    println!("ready with them {restart:.1?} after SIGKILL");
+    println!("ready with all prefixes {restart:.1?} after SIGKILL");
     restore_and_join(&mut cluster, prefixes).await;
-    println!("a restored cluster has them, and a joining node by snapshot");
-    assert!(applied < Duration::from_secs(35), "the calls have ended before it");
+    println!("the restored cluster and a joining node have all prefixes");
+    assert!(applied < Duration::from_secs(35), "the calls ended before the deck was applied");
     assert!(beside <= 2.0 * usual && restart < Duration::from_secs(5));
     assert!(of_deck.iter().all(|mib| *mib < 100));
     cluster.pass().unwrap();

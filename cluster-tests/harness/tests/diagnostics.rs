@@ -1,4 +1,4 @@
-//! `selftest`, `doctor`, `support-bundle` and the log's export, against real nodes.
+//! `selftest`, `doctor`, `support-bundle` and OTLP log export.
 
 use std::time::Duration;
 
@@ -8,26 +8,26 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
-use crate::routing::says;
+use crate::routing::wait_output;
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 
-/// Runs a command once: its exit code, and all that it says.
+/// Runs a command once, and returns its exit code and combined output.
 fn run(cluster: &Cluster, command: &str) -> (i32, String) {
     let mut command = cluster.operator(&command.split(' ').collect::<Vec<_>>());
     let output =
         command.env("TRACEPARENT", format!("00-{TRACE}-b7ad6b7169203331-01")).output().unwrap();
-    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    eprintln!("{said}");
-    (output.status.code().unwrap(), said)
+    let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    eprintln!("{printed}");
+    (output.status.code().unwrap(), printed)
 }
 
 #[tokio::test]
-async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_names_nobody() {
+async fn diagnostics_find_a_broken_group_a_dns_failure_and_a_dead_node_and_the_bundle_is_redacted() {
     let more_per_node = "[dns]\nservers = ['127.0.0.1:9']\ntimeout_ms = 300\nretries = 0\n".to_owned();
     let mut cluster =
         Cluster::start(&ClusterOptions { more_per_node, ..ClusterOptions::default() }).await.unwrap();
-    says(&cluster, "doctor", &["3 of 3 nodes", "no problems found"]).await;
+    wait_output(&cluster, "doctor", &["3 of 3 nodes", "no problems found"]).await;
     let (a, b) = (cluster.site().address(61, 5060), cluster.site().address(62, 5060));
     let _callee =
         SippPlan::callee(Scenario::Ours("uas.xml"), a).start(cluster.dir(), "a").unwrap();
@@ -40,13 +40,13 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
     );
     let file = cluster.dir().join("cluster.toml");
     std::fs::write(&file, text).unwrap();
-    says(&cluster, &format!("config apply {}", file.display()), &["is active"]).await;
+    wait_output(&cluster, &format!("config apply {}", file.display()), &["is active"]).await;
     assert_eq!(run(&cluster, "trunk disable b").0, 0);
 
-    // No route leads to this number.
-    let (code, said) = run(&cluster, "selftest --callee +44777123");
+    // No route matches this number.
+    let (code, printed) = run(&cluster, "selftest --callee +44777123");
     let count = |parts: [&str; 2]| {
-        said.lines().filter(|it| parts.iter().all(|part| it.contains(part))).count()
+        printed.lines().filter(|it| parts.iter().all(|part| it.contains(part))).count()
     };
     let lines = [
         ["ok ", "loopback"],
@@ -55,8 +55,8 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
         ["group bad", "503"],
     ];
     assert_eq!((code, lines.map(count)), (5, [3; 4]));
-    let why = said.lines().find_map(|line| line.trim().strip_prefix("details: holdline ")).unwrap();
-    println!("{}", says(&cluster, why, &["INVITE", "404"]).await);
+    let why = printed.lines().find_map(|line| line.trim().strip_prefix("details: holdline ")).unwrap();
+    println!("{}", wait_output(&cluster, why, &["INVITE", "404"]).await);
     let cdrs = cluster.admin(1).document("/v1/cdrs?tenant=selftest").await.unwrap();
     assert_eq!(cdrs["items"].as_array().unwrap().len(), 9);
     assert!(run(&cluster, "selftest --callee 9999").1.contains("may be an emergency number"));
@@ -72,8 +72,8 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
     cluster.kill(3).unwrap();
     let found =
         ["dns (reported by node 1, 2", "trunk c does not resolve", "node 3 is down", "2 of 3 nodes"];
-    println!("{}", says(&cluster, "doctor", &found).await);
-    says(&cluster, "selftest", &["FAILED  node 3", "2 of 3 calls passed"]).await;
+    println!("{}", wait_output(&cluster, "doctor", &found).await);
+    wait_output(&cluster, "selftest", &["FAILED  node 3", "2 of 3 calls passed"]).await;
 
     cluster.kill(2).unwrap();
     let file = cluster.dir().join("bundle.json");
@@ -92,7 +92,7 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
 }
 
 #[tokio::test]
-async fn a_collector_that_hung_and_then_refused_gets_the_line_of_a_test_call_with_its_trace() {
+async fn test_call_log_reaches_a_collector_that_first_hung_and_then_returned_503() {
     let collector = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
     let file = cluster.node(1).unwrap().config.clone();
@@ -101,8 +101,8 @@ async fn a_collector_that_hung_and_then_refused_gets_the_line_of_a_test_call_wit
     cluster.start_all().await.unwrap();
     assert_eq!(run(&cluster, "selftest").0, 0);
     let collect = async {
-        let refused = take(&collector, 503).await;
-        assert_eq!(take(&collector, 200).await, refused);
+        let rejected = take(&collector, 503).await;
+        assert_eq!(take(&collector, 200).await, rejected);
         loop {
             let mut records = take(&collector, 200).await.into_iter();
             if let Some(record) = records.find(|it| it["eventName"] == "selftest.ended") {
@@ -117,7 +117,7 @@ async fn a_collector_that_hung_and_then_refused_gets_the_line_of_a_test_call_wit
     cluster.pass().unwrap();
 }
 
-/// The records of one request.
+/// Accepts one export request, responds with `status` and returns its log records.
 async fn take(collector: &TcpListener, status: u16) -> Vec<Value> {
     let (mut stream, mut head) =
         (BufReader::new(collector.accept().await.unwrap().0), String::new());
@@ -126,8 +126,8 @@ async fn take(collector: &TcpListener, status: u16) -> Vec<Value> {
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
     let mut body = vec![0; length.parse().unwrap()];
     stream.read_exact(&mut body).await.unwrap();
-    let answer = format!("HTTP/1.1 {status} \r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
-    let _gone = stream.write_all(answer.as_bytes()).await;
+    let response = format!("HTTP/1.1 {status} \r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
+    let _gone = stream.write_all(response.as_bytes()).await;
     let body: Value = serde_json::from_slice(&body).unwrap();
     body["resourceLogs"][0]["scopeLogs"][0]["logRecords"].as_array().unwrap().clone()
 }

@@ -1,6 +1,6 @@
-//! Disks that fail. One that is really full, on a file system of its own, in a file: others take the node's calls and
-//! new ones, all are billed, and all is well again when there is room. All full: nobody takes new calls. One that cannot
-//! sync: the node stops, and does not try again.
+//! Disk failures. A node with a full disk gives its slots to other nodes until space is freed, and
+//! all calls are billed. If all disks are full, new calls are rejected. A node whose `fsync` fails
+//! exits without retrying, and one whose disk hangs loses its slots.
 
 use std::fs;
 use std::net::{SocketAddr, UdpSocket};
@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Admin, ClusterOptions, Site, Volume, faulty_sync};
+use holdline_cluster_tests::report_skip;
 use holdline_cluster_tests::stage::Stage;
 use tokio::time::Instant;
 
@@ -22,16 +23,16 @@ fn options() -> ClusterOptions {
     ClusterOptions { storage, ..ClusterOptions::default() }
 }
 
-/// Waits until `/readyz` says of the room that it is as `well` as this.
-async fn wait_room(admin: &Admin, well: bool) {
+/// Waits until the `disk_full` check in `/readyz` passes (`well`) or fails.
+async fn wait_disk_check(admin: &Admin, well: bool) {
     let deadline = Instant::now() + LIMIT;
     loop {
-        let said = admin.request("GET", "/readyz?verbose").await.unwrap().body;
-        let line = said.lines().find(|line| line.contains("disk_full")).unwrap_or_default().to_owned();
+        let printed = admin.request("GET", "/readyz?verbose").await.unwrap().body;
+        let line = printed.lines().find(|line| line.contains("disk_full")).unwrap_or_default().to_owned();
         if line.contains("nearly full") != well && !line.is_empty() {
             return;
         }
-        assert!(Instant::now() < deadline, "well: {well}, /readyz: {said}");
+        assert!(Instant::now() < deadline, "expected the disk check to pass: {well}; /readyz: {printed}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -52,7 +53,8 @@ async fn wait_log(stage: &mut Stage, words: &str) {
     }
 }
 
-/// Waits until a node owns that many slots, as another one says.
+/// Waits until the number of slots that `node` owns, as reported by another node, satisfies
+/// `wanted`.
 async fn wait_slots(stage: &Stage, node: u64, wanted: impl Fn(usize) -> bool) {
     let deadline = Instant::now() + LIMIT;
     loop {
@@ -66,7 +68,7 @@ async fn wait_slots(stage: &Stage, node: u64, wanted: impl Fn(usize) -> bool) {
     }
 }
 
-/// What a node answers to an INVITE of the caller's trunk that nobody follows up.
+/// Sends one INVITE from the caller's trunk and returns the first response.
 fn invited(from: SocketAddr, to: SocketAddr) -> String {
     let socket = UdpSocket::bind(from).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
@@ -86,9 +88,9 @@ fn invited(from: SocketAddr, to: SocketAddr) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_leaves_its_calls_and_new_ones_to_nodes_that_have_room() {
+async fn node_with_a_full_disk_gives_its_calls_to_other_nodes() {
     if let Some(why) = Volume::unavailable() {
-        eprintln!("LEFT OUT: the full disk: {why}");
+        report_skip("one full disk", &why).unwrap();
         return;
     }
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options(), 1).unwrap();
@@ -97,24 +99,24 @@ async fn a_full_disk_leaves_its_calls_and_new_ones_to_nodes_that_have_room() {
     let volume = Volume::make(&image, &at, VOLUME_BYTES).unwrap();
     stage.cluster.start_all().await.unwrap();
     let admin = stage.cluster.admin(1);
-    wait_room(&admin, true).await;
+    wait_disk_check(&admin, true).await;
     let held = stage.bring_up(30, 1).await.unwrap();
 
     let all = volume.free_bytes().unwrap().max(VOLUME_BYTES * 9 / 10);
     volume.fill("to-85", all * 15 / 100).unwrap();
     wait_log(&mut stage, "is filling up").await;
     assert!(gauge(&admin, "holdline_disk_used_ratio").await >= 0.8);
-    assert!(gauge(&admin, "holdline_disk_protection_active").await < 0.5, "it only warns");
-    wait_room(&admin, true).await;
+    assert!(gauge(&admin, "holdline_disk_protection_active").await < 0.5, "only a warning is expected");
+    wait_disk_check(&admin, true).await;
 
     volume.fill("to-94", all * 6 / 100).unwrap();
-    wait_room(&admin, false).await;
+    wait_disk_check(&admin, false).await;
     assert!(gauge(&admin, "holdline_disk_protection_active").await > 0.5);
     wait_slots(&stage, 1, |owned| owned == 0).await;
-    // Its address has gone with its slots.
+    // Its address has moved with its slots.
     let elsewhere = stage.bring_up(5, 1).await.unwrap();
 
-    // Nothing at all is left; the reserve is what the calls end with.
+    // With no free space left, the node needs its reserve to end the calls.
     volume.fill("to-100", 0).unwrap();
     wait_log(&mut stage, "its reserve was released for active calls").await;
     assert!(!volume.path().join("RESERVE").exists());
@@ -126,23 +128,23 @@ async fn a_full_disk_leaves_its_calls_and_new_ones_to_nodes_that_have_room() {
         assert!(verdict.clean(), "{verdict:#?}");
     }
     let (here, there) = (admin.cdrs().await.unwrap(), stage.cluster.admin(2).cdrs().await.unwrap());
-    assert_eq!(here.len(), there.len(), "the full node has every record that the others have");
+    assert_eq!(here.len(), there.len(), "the full node must have all CDRs");
 
     for name in ["to-85", "to-94", "to-100"] {
         volume.empty(name).unwrap();
     }
-    wait_room(&admin, true).await;
+    wait_disk_check(&admin, true).await;
     wait_log(&mut stage, "disk usage is back to normal").await;
-    assert!(volume.path().join("RESERVE").exists(), "it is taken anew");
+    assert!(volume.path().join("RESERVE").exists(), "the reserve must be recreated");
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let after = stage.bring_up(5, 1).await.unwrap();
     bill(stage, vec![volume], after).await;
 }
 
-/// A cluster whose nodes have a small disk each.
+/// Starts a cluster with a small disk per node. Returns `None` if the host cannot mount volumes.
 async fn on_volumes(options: &ClusterOptions) -> Option<(Stage, Vec<Volume>)> {
     if let Some(why) = Volume::unavailable() {
-        eprintln!("LEFT OUT: full disks: {why}");
+        report_skip("all disks full", &why).unwrap();
         return None;
     }
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), options, 1).unwrap();
@@ -156,7 +158,7 @@ async fn on_volumes(options: &ClusterOptions) -> Option<(Stage, Vec<Volume>)> {
     Some((stage, volumes))
 }
 
-/// Ends the calls, looks that each is billed, and ends the test.
+/// Ends the calls, checks their CDRs and finishes the test.
 async fn bill(mut stage: Stage, volumes: Vec<Volume>, calls: Vec<String>) {
     stage.hang_up(&calls).await.unwrap();
     let verdict = stage.verify_answered(calls).await.unwrap();
@@ -170,7 +172,7 @@ async fn bill(mut stage: Stage, volumes: Vec<Volume>, calls: Vec<String>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_disks_are_filled_to_the_last_byte_at_once_and_calls_are_billed() {
+async fn calls_are_billed_when_all_disks_fill_at_once() {
     let Some((mut stage, volumes)) = on_volumes(&options()).await else { return };
     let held = stage.bring_up(30, 1).await.unwrap();
     volumes.iter().for_each(|volume| volume.fill("all", 0).unwrap());
@@ -191,22 +193,22 @@ async fn a_node_starts_on_a_disk_that_filled_while_it_was_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn disks_fill_in_turn_and_snapshots_without_room_raise_an_alarm_and_end_no_node() {
+async fn snapshots_without_disk_space_raise_an_alarm_and_stop_no_node() {
     let raft = vec![("snapshot_threshold".to_owned(), 20), ("trailing_logs".to_owned(), 19)];
-    // Less than snapshots leave for the log.
+    // Less than the space that snapshots must leave free for the log.
     let storage = vec![("reserve_bytes".to_owned(), RESERVE_BYTES / 2)];
     let options = ClusterOptions { raft, storage, ..options() };
     let Some((mut stage, volumes)) = on_volumes(&options).await else { return };
     let held = stage.bring_up(60, 1).await.unwrap();
     for (id, volume) in (1..).zip(&volumes) {
         volume.fill("most", RESERVE_BYTES / 2).unwrap();
-        wait_room(&stage.cluster.admin(id), false).await;
+        wait_disk_check(&stage.cluster.admin(id), false).await;
         volume.fill("all", 0).unwrap();
     }
     for call in held.chunks(1).take(30) {
         stage.hang_up(call).await.unwrap();
     }
-    until("an alarm says what is missing", async || {
+    until("an alarm reports the missing space", async || {
         let alarms = stage.cluster.admin(1).request("GET", "/v1/alarms").await.unwrap();
         alarms.body.contains("more disk space for a snapshot")
     })
@@ -219,7 +221,7 @@ async fn disks_fill_in_turn_and_snapshots_without_room_raise_an_alarm_and_end_no
         files.map(|it| it.path()).filter(|it| it.extension() == Some("snap".as_ref())).max()
     };
     let (before, admin) = (snapshots(), stage.cluster.admin(1));
-    until("snapshots are made again", async || {
+    until("snapshots resume", async || {
         admin.request("POST", "/v1/limits/reset").await.unwrap();
         snapshots() != before
     })
@@ -228,12 +230,12 @@ async fn disks_fill_in_turn_and_snapshots_without_room_raise_an_alarm_and_end_no
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn where_every_disk_is_full_nothing_moves_and_new_calls_are_refused_until_there_is_room() {
+async fn when_all_disks_are_full_slots_stay_and_new_calls_are_rejected() {
     let Some((mut stage, volumes)) = on_volumes(&options()).await else { return };
     for (id, volume) in (1..).zip(&volumes) {
         let all = volume.free_bytes().unwrap().max(VOLUME_BYTES * 9 / 10);
         volume.fill("to-94", all * 6 / 100).unwrap();
-        wait_room(&stage.cluster.admin(id), false).await;
+        wait_disk_check(&stage.cluster.admin(id), false).await;
         if id < 3 {
             wait_slots(&stage, id, |owned| owned == 0).await;
         }
@@ -246,9 +248,9 @@ async fn where_every_disk_is_full_nothing_moves_and_new_calls_are_refused_until_
     assert!(before.iter().all(|(owner, _)| *owner == 3), "{before:?}");
     let mut from = stage.cluster.site().caller();
     from.set_port(from.port() + 1);
-    let answer = invited(from, stage.cluster.sip(1));
-    assert!(answer.starts_with("SIP/2.0 503") && answer.contains("Retry-After: "), "{answer}");
-    // The leader plans a hundred times meanwhile.
+    let response = invited(from, stage.cluster.sip(1));
+    assert!(response.starts_with("SIP/2.0 503") && response.contains("Retry-After: "), "{response}");
+    // The leader re-plans about a hundred times in this period.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(owners(&stage).await, before);
     volumes[0].empty("to-94").unwrap();
@@ -258,7 +260,7 @@ async fn where_every_disk_is_full_nothing_moves_and_new_calls_are_refused_until_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_sync_fails_stops_and_does_not_sync_again() {
+async fn node_exits_after_a_failed_fsync_without_retrying() {
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &ClusterOptions::default(), 1).unwrap();
     let dir = stage.cluster.dir().to_owned();
     let library = faulty_sync(&dir).unwrap();
@@ -273,16 +275,16 @@ async fn a_node_whose_sync_fails_stops_and_does_not_sync_again() {
     stage.cluster.start_all().await.unwrap();
     let held = stage.bring_up(30, 2).await.unwrap();
     fs::write(&trigger, "").unwrap();
-    // The calls' ends have to be synced.
+    // Ending the calls forces an fsync.
     stage.hang_up(&held).await.unwrap();
     let status = stage.cluster.node(2).unwrap().wait_exit(LIMIT).await.unwrap();
-    assert!(!status.success(), "it ended as if all were well");
-    let said = stage.cluster.node(2).unwrap().log_tail(5);
-    assert!(said.contains("check the disk in the system log"), "{said}");
-    let refused = fs::read_to_string(trigger.with_extension("refused")).unwrap();
-    let logs = refused.lines().filter(|path| path.ends_with(".log")).count();
-    assert_eq!(logs, 1, "the sync that failed is not tried again: {refused}");
-    // Nobody missed anything, and with a good disk the node is back.
+    assert!(!status.success(), "the node must exit with an error");
+    let printed = stage.cluster.node(2).unwrap().log_tail(5);
+    assert!(printed.contains("check the disk in the system log"), "{printed}");
+    let failed = fs::read_to_string(trigger.with_extension("failed")).unwrap();
+    let logs = failed.lines().filter(|path| path.ends_with(".log")).count();
+    assert_eq!(logs, 1, "a failed fsync must not be retried: {failed}");
+    // With a working disk the node rejoins, and no call is lost.
     fs::remove_file(&trigger).unwrap();
     stage.cluster.restart(2).unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
@@ -291,9 +293,9 @@ async fn a_node_whose_sync_fails_stops_and_does_not_sync_again() {
     stage.cluster.pass().unwrap();
 }
 
-/// Everything about one node's disk stands still for a while, and the calls of all go on: they end, and new ones come.
+/// Hangs one node's disk. Existing calls must still end and new ones must succeed.
 async fn hang(leads: bool) {
-    // With one thread everything of the node would hang, and others would find it dead.
+    // With one thread the whole node would hang, and its peers would simply consider it dead.
     let options = ClusterOptions { threads: Some(4), ..ClusterOptions::shipped() };
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options, 1).unwrap();
     let dir = stage.cluster.dir().to_owned();
@@ -313,7 +315,7 @@ async fn hang(leads: bool) {
     let trigger = dir.join(format!("slow-{sick}"));
     fs::write(&trigger, "15000").unwrap();
     let begun = Instant::now();
-    // Something has to be committed for anybody to notice.
+    // The hang is noticed only when an entry has to be committed.
     let first = stage.bring_up(1, well).await.unwrap();
     loop {
         let slots = stage.cluster.admin(well).slots().await.unwrap_or_default();
@@ -321,11 +323,11 @@ async fn hang(leads: bool) {
         if !slots.is_empty() && left == 0 {
             break;
         }
-        assert!(begun.elapsed() < Duration::from_secs(8), "it still owns {left} slots");
+        assert!(begun.elapsed() < Duration::from_secs(8), "the node still owns {left} slots");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    eprintln!("leads: {leads}; its slots were gone after {:?}", begun.elapsed());
-    // The sick node may not know who leads.
+    eprintln!("leader: {leads}; its slots moved after {:?}", begun.elapsed());
+    // The affected node may not know the current leader.
     loop {
         let health = stage.cluster.admin(well).health().await.unwrap();
         if health.leader.is_some_and(|leader| leader != sick) {
@@ -333,7 +335,7 @@ async fn hang(leads: bool) {
             assert_ne!(health.status, "green");
             break;
         }
-        assert!(begun.elapsed() < LIMIT, "it still leads");
+        assert!(begun.elapsed() < LIMIT, "the node is still the leader");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     stage.hang_up(&held).await.unwrap();
@@ -350,11 +352,11 @@ async fn hang(leads: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_whose_disk_hangs_loses_its_slots_and_no_call() {
+async fn follower_with_a_hung_disk_loses_its_slots_but_no_call() {
     hang(false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whose_disk_hangs_loses_its_slots_and_no_call() {
+async fn leader_with_a_hung_disk_loses_its_slots_but_no_call() {
     hang(true).await;
 }

@@ -1,7 +1,6 @@
-//! Strangers at the edges of a cluster, beside calls that must not notice: datagrams in another's name, and
-//! connections that say nothing.
+//! Spoofed datagrams and idle connections from unknown sources must not affect legitimate traffic.
 
-#![allow(clippy::disallowed_methods, reason = "a test has no supervisor, and ends its tasks")]
+#![allow(clippy::disallowed_methods, reason = "tests have no supervisor and abort their own tasks")]
 
 use std::collections::VecDeque;
 use std::io::Write as _;
@@ -44,24 +43,24 @@ fn add_user(cluster: &Cluster, address: &str) {
     assert!(child.wait().unwrap().success());
 }
 
-/// Whoever writes a customer's address into datagrams has it neither banned nor kept from registering: not by
-/// wrong answers to a challenge that he was given himself, nor by a flood.
+/// Spoofing a customer's address must not get that customer banned or block its registration,
+/// whether by wrong responses to the attacker's own challenge or by a flood.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn forged_datagrams_get_nobody_banned() {
+async fn spoofed_datagrams_do_not_get_the_victim_banned() {
     let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     let (node, site) = (cluster.sip(1), cluster.site());
-    let (victim, stranger) = (site.address(130, 0), site.address(131, 0));
+    let (victim, outsider) = (site.address(130, 0), site.address(131, 0));
     let domain = node.ip().to_string();
     add_user(&cluster, &format!("8001@{domain}"));
-    let own = UdpSocket::bind(stranger).unwrap();
+    let own = UdpSocket::bind(outsider).unwrap();
     own.set_read_timeout(Some(LIMIT)).unwrap();
     own.send_to(register("8001", &domain, 1, None).as_bytes(), node).unwrap();
     let mut buffer = vec![0; 65_535];
     let length = own.recv(&mut buffer).unwrap();
     let challenge = String::from_utf8_lossy(&buffer[..length]).into_owned();
     let nonce = challenge.split("nonce=\"").nth(1).unwrap().split('"').next().unwrap();
-    // On one host, a source is forged by binding it.
+    // On a single host, binding the victim's address is enough to spoof it.
     let forged = UdpSocket::bind(victim).unwrap();
     for number in 2..100 {
         let guess = register("8001", &domain, number, Some(nonce));
@@ -75,10 +74,10 @@ async fn forged_datagrams_get_nobody_banned() {
     assert_eq!(phone.register(node, 600).await.unwrap().status, 200);
     let metrics = cluster.admin(1).metrics().await.unwrap();
     let dropped = metrics.sum("holdline_source_limit_dropped_total", &[]);
-    assert!(dropped > 1_000.0, "{dropped} were dropped: the flood is turned away all the same");
-    // The guesses count where the nonce was heard.
+    assert!(dropped > 1_000.0, "only {dropped} were dropped: the flood must still be rate-limited");
+    // Failed attempts count against the address that received the nonce.
     let started = Instant::now();
-    let expected = format!("{}/32", stranger.ip());
+    let expected = format!("{}/32", outsider.ip());
     for number in 4_000.. {
         let guess = register("8001", &domain, number, Some(nonce));
         forged.send_to(guess.as_bytes(), node).unwrap();
@@ -88,16 +87,16 @@ async fn forged_datagrams_get_nobody_banned() {
         if !bans.is_empty() {
             break;
         }
-        assert!(started.elapsed() < LIMIT, "whoever guesses is not banned");
+        assert!(started.elapsed() < LIMIT, "the attacker was not banned");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     cluster.pass().unwrap();
 }
 
-/// Thousands of connections that say nothing, at every port of every node, started with the usual limit on open
-/// files: calls come up over TCP, probes are answered, and a node that dies comes back.
+/// Opens thousands of idle connections to every port of nodes that have the usual open-file limit.
+/// TCP calls, health checks and a node restart must still work.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connections_that_say_nothing_keep_nobody_out() {
+async fn idle_connections_do_not_lock_out_other_clients() {
     let limits = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limits.maximum, ..limits }).unwrap();
     let options = ClusterOptions { caller_over: SipTransport::Tcp, ..ClusterOptions::default() };
@@ -111,12 +110,12 @@ async fn connections_that_say_nothing_keep_nobody_out() {
     let site = stage.cluster.site();
     let ports = [SIP_PORT, RPC_PORT, ADMIN_PORT];
     let targets = (1..=3).flat_map(|id| ports.map(|port| site.node(id, port))).collect();
-    let crowd = tokio::spawn(say_nothing(targets, site.address(131, 0)));
+    let crowd = tokio::spawn(hold_idle_connections(targets, site.address(131, 0)));
     let started = Instant::now();
     while started.elapsed() < Duration::from_secs(5) {
         for id in 1..=3 {
-            let answer = stage.cluster.admin(id).request("GET", "/livez").await.unwrap();
-            assert_eq!(answer.status, 200, "node {id}");
+            let response = stage.cluster.admin(id).request("GET", "/livez").await.unwrap();
+            assert_eq!(response.status, 200, "node {id}");
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
@@ -133,13 +132,13 @@ async fn connections_that_say_nothing_keep_nobody_out() {
     crowd.abort();
     let metrics = stage.cluster.admin(1).metrics().await.unwrap();
     let silent = metrics.sum("holdline_connections_rejected_total", &["port=\"admin\""]);
-    let strangers = metrics.sum("holdline_peer_connections_rejected_total", &[]);
-    assert!(silent > 50.0 && strangers > 50.0, "{silent} and {strangers} were turned away");
+    let peers = metrics.sum("holdline_peer_connections_rejected_total", &[]);
+    assert!(silent > 50.0 && peers > 50.0, "only {silent} admin and {peers} cluster connections were rejected");
     stage.cluster.pass().unwrap();
 }
 
-/// Connects everywhere again and again, and holds the last connections.
-async fn say_nothing(targets: Vec<SocketAddr>, from: SocketAddr) {
+/// Keeps connecting to all targets and holds the most recent connections open.
+async fn hold_idle_connections(targets: Vec<SocketAddr>, from: SocketAddr) {
     let mut held = VecDeque::new();
     loop {
         for to in &targets {
@@ -156,5 +155,5 @@ async fn say_nothing(targets: Vec<SocketAddr>, from: SocketAddr) {
     }
 }
 
-/// More than a thousand for each node.
+/// More than 1,000 connections per node.
 const HELD: usize = 3_600;

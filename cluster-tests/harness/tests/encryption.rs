@@ -1,4 +1,4 @@
-//! A stolen disk: nothing in a sealed data folder tells whose calls there were.
+//! Encryption at rest: an encrypted data directory must reveal nothing about calls.
 
 use std::fs;
 use std::io::Write as _;
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 const KEYS: [&str; 2] = ["11", "22"];
 
-/// Where a test may keep keys: the folder of a cluster is made only with it.
+/// Writes the key files. They need their own directory, because the cluster's does not exist yet.
 fn keys(dir: &Path) -> Vec<PathBuf> {
     let write = |(name, byte): (usize, &str)| {
         let path = dir.join(format!("storage-{name}.key"));
@@ -27,7 +27,7 @@ fn encryption(keys: &[&PathBuf]) -> String {
     format!("[storage.encryption]\nkey_files = {keys:?}\n")
 }
 
-/// All files of a folder, with their bytes.
+/// Returns all files under a directory, with their contents.
 fn files(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut all = Vec::new();
     for entry in fs::read_dir(dir).unwrap() {
@@ -35,14 +35,14 @@ fn files(dir: &Path) -> Vec<(PathBuf, Vec<u8>)> {
         if path.is_dir() {
             all.extend(files(&path));
         } else if let Ok(bytes) = fs::read(&path) {
-            // What a running node has just removed is no longer there to be stolen.
+            // A running node may have just deleted the file.
             all.push((path, bytes));
         }
     }
     all
 }
 
-/// The files that hold a text.
+/// Returns the files that contain `text`.
 fn with(dir: &Path, text: &str) -> Vec<PathBuf> {
     let files = files(dir).into_iter();
     let holds = |bytes: &[u8]| bytes.windows(text.len()).any(|it| it == text.as_bytes());
@@ -55,16 +55,16 @@ fn rewrite(config: &Path, from: &str, to: &str) {
     fs::write(config, text.replace(from, to)).unwrap();
 }
 
-/// Waits until a node has said something.
-async fn wait_said(log: &Path, text: &str) {
+/// Waits until a log file contains `text`.
+async fn wait_logged(log: &Path, text: &str) {
     let end = Instant::now() + Duration::from_secs(30);
     while !fs::read_to_string(log).unwrap_or_default().contains(text) {
-        assert!(Instant::now() < end, "{}: not said: {text}", log.display());
+        assert!(Instant::now() < end, "{} does not contain: {text}", log.display());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
-/// Entries until there are a snapshot and, because the log is purged then, flushed tables.
+/// Commits entries until every node has a snapshot and, after the resulting log purge, SST files.
 async fn fill_log(stage: &Stage) {
     let admin = stage.cluster.admin(1);
     for _ in 0..60 {
@@ -74,17 +74,17 @@ async fn fill_log(stage: &Stage) {
     let end = Instant::now() + Duration::from_secs(20);
     let has = |id: u64, ending: &str| {
         let data = stage.cluster.dir().join(format!("node-{id}"));
-        let folders = ["db", "snapshots"].into_iter().flat_map(|it| data.join(it).read_dir());
-        folders.flatten().flatten().any(|it| it.path().to_string_lossy().ends_with(ending))
+        let dirs = ["db", "snapshots"].into_iter().flat_map(|it| data.join(it).read_dir());
+        dirs.flatten().flatten().any(|it| it.path().to_string_lossy().ends_with(ending))
     };
     while !(1..=3).all(|id| has(id, ".snap") && has(id, ".sst")) {
-        assert!(Instant::now() < end, "no snapshot, or nothing is flushed");
+        assert!(Instant::now() < end, "no snapshot or SST file was written");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sealed_folder_holds_no_number_and_no_call_id() {
+async fn encrypted_directory_contains_no_number_or_call_id() {
     let secrets = tempfile::tempdir().unwrap();
     let keys = keys(secrets.path());
     let (first, second) = (&keys[0], &keys[1]);
@@ -114,7 +114,7 @@ async fn a_sealed_folder_holds_no_number_and_no_call_id() {
         }
     }
 
-    // With another key, or none, a node does not start, and says which it needs.
+    // With the wrong key or no key, the node fails to start and names the key that it needs.
     let config = dir.join("node-1.toml");
     let (one, two) = (encryption(&[first]), encryption(&[second]));
     for (keys, what) in
@@ -122,19 +122,19 @@ async fn a_sealed_folder_holds_no_number_and_no_call_id() {
     {
         rewrite(&config, &one, &keys_or_mark(&keys));
         stage.cluster.restart(1).unwrap();
-        wait_said(&dir.join("node-1.log"), what).await;
+        wait_logged(&dir.join("node-1.log"), what).await;
         stage.cluster.kill(1).unwrap();
         rewrite(&config, &keys_or_mark(&keys), &one);
     }
 
-    // The key is changed: the new one in front, everything sealed anew, the old one away.
+    // Rotate the key: list the new key first, wait for re-encryption, then remove the old key.
     let both = encryption(&[second, first]);
     for id in 1..=3 {
         rewrite(&dir.join(format!("node-{id}.toml")), &one, &both);
     }
     stage.cluster.start_all().await.unwrap();
     for id in 1..=3 {
-        wait_said(&dir.join(format!("node-{id}.log")), "no data is encrypted with older keys")
+        wait_logged(&dir.join(format!("node-{id}.log")), "no data is encrypted with older keys")
             .await;
     }
     for id in 1..=3 {
@@ -153,7 +153,8 @@ async fn a_sealed_folder_holds_no_number_and_no_call_id() {
     stage.cluster.pass().unwrap();
 }
 
-/// The same as an operator does it, with one file: `holdline key rotate`, a restart, `holdline key prune`.
+/// Rotates the key as an operator does, with one file: `holdline key rotate`, a restart, then
+/// `holdline key prune`.
 async fn rotate(stage: &mut Stage, file: &Path) {
     let dir = stage.cluster.dir().to_owned();
     let program = stage.cluster.program().to_owned();
@@ -163,32 +164,33 @@ async fn rotate(stage: &mut Stage, file: &Path) {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     };
     let log = dir.join("node-1.log");
-    let said_before = fs::read_to_string(&log).unwrap().matches(NO_OLDER).count();
+    let count_before = fs::read_to_string(&log).unwrap().matches(NO_OLDER).count();
     key("rotate");
     stage.cluster.kill(1).unwrap();
     stage.cluster.restart(1).unwrap();
     let end = Instant::now() + Duration::from_secs(30);
-    while fs::read_to_string(&log).unwrap().matches(NO_OLDER).count() == said_before {
-        assert!(Instant::now() < end, "not said again: {NO_OLDER}");
+    while fs::read_to_string(&log).unwrap().matches(NO_OLDER).count() == count_before {
+        assert!(Instant::now() < end, "not logged again: {NO_OLDER}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     stage.cluster.kill(1).unwrap();
     key("prune");
     stage.cluster.restart(1).unwrap();
-    // The file is now that of node 1 alone: the others have the keys that it had before, in FILE.old.
+    // Only node 1 has reloaded the file. The other nodes still use the previous keys, now in
+    // FILE.old.
     stage.cluster.wait_healthy(Duration::from_secs(30)).await.unwrap();
 }
 
 const NO_OLDER: &str = "no data is encrypted with older keys";
 
-/// Something to find again where nothing is to stand.
+/// Substitutes a placeholder for an empty section, so that it can be replaced again later.
 fn keys_or_mark(keys: &str) -> String {
     if keys.is_empty() { "# no keys\n".to_owned() } else { keys.to_owned() }
 }
 
-/// The search finds what it looks for, where nothing is sealed.
+/// Control test: the same search finds the number in an unencrypted directory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_folder_in_clear_holds_numbers() {
+async fn plaintext_directory_contains_numbers() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let numbers = stage.bring_up(3, 1).await.unwrap();
     stage.hang_up(&numbers).await.unwrap();

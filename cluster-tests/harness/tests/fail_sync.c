@@ -1,6 +1,6 @@
-/* Refuses fsync and fdatasync of files under $FAIL_SYNC_UNDER while the file $FAIL_SYNC exists, and
- * notes the path of each that was refused in $FAIL_SYNC.refused. While the file $SLOW_SYNC exists, each sync
- * takes as many milliseconds longer as it says. To be preloaded. */
+/* An LD_PRELOAD library that injects fsync and fdatasync faults.
+ * While the file $FAIL_SYNC exists, syncs of files under $FAIL_SYNC_UNDER fail with EIO, and their paths are appended
+ * to $FAIL_SYNC.failed. While the file $SLOW_SYNC exists, each sync is delayed by the milliseconds that it contains. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -10,7 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
-static int refused(int fd) {
+static int should_fail(int fd) {
     const char *trigger = getenv("FAIL_SYNC"), *under = getenv("FAIL_SYNC_UNDER");
     if (!trigger || !under || access(trigger, F_OK) != 0) return 0;
     char link[64], path[4096], note[4096];
@@ -19,11 +19,11 @@ static int refused(int fd) {
     if (length < 0) return 0;
     path[length] = 0;
     if (strncmp(path, under, strlen(under)) != 0) return 0;
-    snprintf(note, sizeof note, "%s.refused", trigger);
-    int told = open(note, O_WRONLY | O_APPEND | O_CREAT, 0644);
-    if (told >= 0) {
-        dprintf(told, "%s\n", path);
-        close(told);
+    snprintf(note, sizeof note, "%s.failed", trigger);
+    int log_fd = open(note, O_WRONLY | O_APPEND | O_CREAT, 0644);
+    if (log_fd >= 0) {
+        dprintf(log_fd, "%s\n", path);
+        close(log_fd);
     }
     errno = EIO;
     return 1;
@@ -41,14 +41,14 @@ static void slow(void) {
 
 int fsync(int fd) {
     slow();
-    if (refused(fd)) return -1;
+    if (should_fail(fd)) return -1;
     int (*next)(int) = (int (*)(int))dlsym(RTLD_NEXT, "fsync");
     return next(fd);
 }
 
 int fdatasync(int fd) {
     slow();
-    if (refused(fd)) return -1;
+    if (should_fail(fd)) return -1;
     int (*next)(int) = (int (*)(int))dlsym(RTLD_NEXT, "fdatasync");
     return next(fd);
 }

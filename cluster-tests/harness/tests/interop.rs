@@ -1,5 +1,4 @@
-//! Software by other people against the switch: a pinger and two real phones. The carriers' proxies
-//! are in `carriers.rs`.
+//! Interoperability with sipsak and two baresip phones. Kamailio is tested in `carriers.rs`.
 
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ const LIMIT: Duration = Duration::from_secs(10);
 const SIPSAK: &str = "[[trunk]]\nname = \"sipsak\"\naddress = \"127.0.0.1:5099\"\n";
 
 #[tokio::test]
-async fn every_node_answers_the_options_of_sipsak() {
+async fn every_node_responds_to_options_from_sipsak() {
     let options = ClusterOptions { more: SIPSAK.to_owned(), ..ClusterOptions::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     for id in 1..=3 {
@@ -27,7 +26,7 @@ async fn two_phones_talk_and_either_hangs_up() {
     let (dir, site) = (cluster.dir().to_owned(), cluster.site());
     let plan =
         |user: &str, address| PhonePlan { user: user.to_owned(), address, proxy: cluster.sip(1) };
-    // The switch sends the number on, so it is the callee's user.
+    // The switch forwards the called number, so it must be the callee's user name.
     let mut callee = Baresip::start(&plan("19", site.callee()), &dir).await.unwrap();
     let mut caller = Baresip::start(&plan("alice", site.caller()), &dir).await.unwrap();
     for hangs_up in ["caller", "callee"] {

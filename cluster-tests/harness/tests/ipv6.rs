@@ -1,4 +1,4 @@
-//! Calls over IPv6, through a real cluster: over UDP and TCP, and with the owner killed.
+//! Calls over IPv6, on UDP and TCP, including a takeover.
 
 use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -18,7 +18,7 @@ fn at(port: u16) -> SocketAddr {
 }
 
 async fn open() -> Cluster {
-    // Everybody is at one address: calls of whoever is there are the first trunk's.
+    // All parties share `::1`, so all inbound calls match the first trunk.
     let (callee, callee_tcp) = (at(CALLEE), at(CALLEE_TCP));
     let options = ClusterOptions {
         v6: true,
@@ -39,7 +39,7 @@ async fn wait(agent: &Agent, number: &str, what: &str, met: impl Fn(&Entry) -> b
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_go_through_and_outlive_their_owner() {
+async fn calls_connect_and_survive_a_takeover() {
     let mut cluster = open().await;
     let script = CalleeScript::answer_after_ms(20);
     let caller = Agent::start(at(CALLER), 1).unwrap();
@@ -49,14 +49,14 @@ async fn calls_go_through_and_outlive_their_owner() {
         agent.order(vec![Order::Script("6".to_owned(), script)]).await.unwrap();
         let plan = CallerPlan::hold(number, at(v6_port(1)));
         caller.order(vec![Order::Place(plan)]).await.unwrap();
-        wait(&caller, number, "the call up", Entry::up).await;
-        wait(agent, number, "the call up", Entry::up).await;
+        wait(&caller, number, "the call is established", Entry::up).await;
+        wait(agent, number, "the call is established", Entry::up).await;
     }
     cluster.kill(1).unwrap();
     for (agent, number) in [(&udp, "6001"), (&tcp, "6601")] {
         caller.order(vec![Order::Trigger(number.to_owned(), Trigger::HangUp)]).await.unwrap();
-        wait(&caller, number, "the call over", |call| call.over).await;
-        wait(agent, number, "the call over", |call| call.over).await;
+        wait(&caller, number, "the call has ended", |call| call.over).await;
+        wait(agent, number, "the call has ended", |call| call.over).await;
     }
     for agent in [&caller, &udp, &tcp] {
         assert!(agent.ledger().anomalies().is_empty(), "{:#?}", agent.ledger().anomalies());

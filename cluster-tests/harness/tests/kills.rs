@@ -1,4 +1,4 @@
-//! The owner of calls is killed in every phase of a call, as leader and as follower.
+//! Kills the owner of calls in every call phase, both as leader and as follower.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use holdline_cluster_tests::stage::{Scene, Stage, StagePhase, Victim};
 
 const CALLS: usize = 20;
 
-/// Kills a follower, brings it back, kills the leader, and judges both.
+/// Kills and restarts a follower and then the leader, and verifies both batches.
 async fn kill_in(phase: StagePhase) {
     let mut stage = Stage::open(&ClusterOptions::shipped(), 1).await.unwrap();
     let mut batches = Vec::new();
@@ -61,15 +61,15 @@ async fn cancel_in_flight() {
     kill_in(StagePhase::Canceling).await;
 }
 
-/// CPU seconds of a node's process so far.
+/// Returns the CPU seconds used by a node so far.
 async fn cpu_s(stage: &Stage, node: u64) -> f64 {
     let metrics = stage.cluster.admin(node).metrics().await.unwrap();
     metrics.sum("process_cpu_seconds_total", &[])
 }
 
-/// What a survivor spends on a dead member is missing for the calls that it has just taken over.
+/// CPU spent on a dead member is not available for the calls that a survivor has just taken over.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_member_keeps_nobody_busy() {
+async fn dead_member_causes_no_busy_loop() {
     let mut stage = Stage::open(&ClusterOptions::shipped(), 1).await.unwrap();
     for leads in [false, true] {
         let leader = stage.cluster.leader().await.unwrap();
@@ -84,8 +84,8 @@ async fn a_dead_member_keeps_nobody_busy() {
         for (node, spent) in survivors.iter().zip(&mut spent) {
             *spent += cpu_s(&stage, *node).await;
         }
-        // One that asks the dead one without a pause takes all of 2 s.
-        assert!(spent.iter().all(|spent| *spent < 0.6), "{survivors:?} of 2 s: {spent:?}");
+        // A node that retried without backoff would use the full 2 s.
+        assert!(spent.iter().all(|spent| *spent < 0.6), "CPU seconds used by nodes {survivors:?} in 2 s: {spent:?}");
         Scene::bring_back(&mut stage, victim).await.unwrap();
     }
     stage.cluster.pass().unwrap();

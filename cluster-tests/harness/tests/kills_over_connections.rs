@@ -1,5 +1,5 @@
-//! The owner of calls is killed in every phase of a call, over TCP and TLS: its connections die, the
-//! peers come back over new ones to whichever node has the address, and find their calls.
+//! Kills the owner of calls in every call phase, over TCP and TLS. The peers must reconnect to the
+//! node that takes over the address, and their calls must continue.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const PHASES: [StagePhase; 7] = [
     StagePhase::Canceling,
 ];
 
-/// Kills the owner in each of `phases` and judges what became of the calls.
+/// Kills the owner in each of `phases` and verifies the calls.
 async fn kill_in(
     caller: SipTransport,
     callee: SipTransport,
@@ -54,19 +54,19 @@ async fn between_200_and_ack_from_udp_to_tls() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn while_it_rings_from_tls_to_udp() {
+async fn while_ringing_from_tls_to_udp() {
     kill_in(SipTransport::Tls, SipTransport::Udp, &[StagePhase::Ringing], &[Victim::Follower])
         .await;
 }
 
-/// A connection of the caller's to a node's address, as soon as somebody has that.
+/// Connects from the caller's address to a node's SIP address, retrying until some node holds it.
 async fn connect(stage: &Stage, node: u64) -> TcpStream {
     let caller = stage.cluster.site().caller().ip();
     let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
     loop {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(SocketAddr::new(caller, 0)).unwrap();
-        // On a busy machine a node may be without its lease for a moment.
+        // On a busy host, a node may briefly be without its lease.
         match socket.connect(stage.cluster.sip(node)).await {
             Ok(connection) => return connection,
             Err(error) => assert!(tokio::time::Instant::now() < deadline, "{error}"),
@@ -75,22 +75,22 @@ async fn connect(stage: &Stage, node: u64) -> TcpStream {
     }
 }
 
-/// Says something over a connection, and reads until a line that begins so has come.
-async fn say(connection: &mut TcpStream, text: &str, until: &str) {
+/// Sends `text`, then reads until a line starts with `until`.
+async fn send_until(connection: &mut TcpStream, text: &str, until: &str) {
     connection.write_all(text.as_bytes()).await.unwrap();
-    let mut heard = String::new();
-    while !heard.lines().any(|line| line.starts_with(until)) {
+    let mut received = String::new();
+    while !received.lines().any(|line| line.starts_with(until)) {
         let mut buffer = [0; 4_096];
         let read = tokio::time::timeout(Duration::from_secs(15), connection.read(&mut buffer));
-        let length = read.await.unwrap_or_else(|_| panic!("no {until}: {heard}")).unwrap();
-        assert!(length > 0, "closed before {until}: {heard}");
-        heard.push_str(&String::from_utf8_lossy(&buffer[..length]));
+        let length = read.await.unwrap_or_else(|_| panic!("no {until}: {received}")).unwrap();
+        assert!(length > 0, "closed before {until}: {received}");
+        received.push_str(&String::from_utf8_lossy(&buffer[..length]));
     }
 }
 
-/// Most stacks begin another transaction then, and hear nothing that is said to the first.
+/// After reconnecting, most stacks start a new transaction and ignore responses to the first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_caller_whose_connection_died_with_the_owner_begins_its_invite_anew() {
+async fn caller_can_restart_its_invite_after_its_connection_dies_with_the_owner() {
     let options = ClusterOptions { caller_over: SipTransport::Tcp, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let node = stage.choose(Victim::Follower).await.unwrap();
@@ -108,17 +108,17 @@ async fn a_caller_whose_connection_died_with_the_owner_begins_its_invite_anew() 
     };
     let mut first = connect(&stage, node).await;
     let text = invite(first.local_addr().unwrap(), "first");
-    say(&mut first, &text, "SIP/2.0 180").await;
+    send_until(&mut first, &text, "SIP/2.0 180").await;
     stage.kill(node).await.unwrap();
     let mut second = connect(&stage, node).await;
     let text = invite(second.local_addr().unwrap(), "second");
-    say(&mut second, &text, "SIP/2.0 200").await;
-    assert_eq!(stage.callee.ledger().calls(&numbers[0]).count(), 1, "it was called once");
+    send_until(&mut second, &text, "SIP/2.0 200").await;
+    assert_eq!(stage.callee.ledger().calls(&numbers[0]).count(), 1, "the callee must be called once");
     stage.cluster.set_quiet(true);
 }
 
-/// Asks over a connection, and reads the answer from it.
-async fn ask(connection: &mut TcpStream, from: SocketAddr, number: u32) -> std::io::Result<String> {
+/// Sends OPTIONS over a connection and returns the response.
+async fn ping(connection: &mut TcpStream, from: SocketAddr, number: u32) -> std::io::Result<String> {
     let to = connection.peer_addr()?;
     let request = format!(
         "OPTIONS sip:{to} SIP/2.0\r\nVia: SIP/2.0/TCP {from};branch=z9hG4bKstay{number}\r\n\
@@ -132,7 +132,7 @@ async fn ask(connection: &mut TcpStream, from: SocketAddr, number: u32) -> std::
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_s_death_closes_no_connection_of_the_others() {
+async fn leader_failure_closes_no_connection_on_other_nodes() {
     let options = ClusterOptions { caller_over: SipTransport::Tcp, ..ClusterOptions::shipped() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let leader = stage.cluster.leader().await.unwrap();
@@ -140,24 +140,23 @@ async fn the_leader_s_death_closes_no_connection_of_the_others() {
     for node in (1..=3).filter(|node| *node != leader) {
         let mut connection = connect(&stage, node).await;
         let from = connection.local_addr().unwrap();
-        let answer = ask(&mut connection, from, 1).await.unwrap();
-        assert!(answer.starts_with("SIP/2.0 200"), "{answer}");
+        let response = ping(&mut connection, from, 1).await.unwrap();
+        assert!(response.starts_with("SIP/2.0 200"), "{response}");
         kept.push((node, from, connection));
     }
     stage.cluster.kill(leader).unwrap();
     tokio::time::sleep(Duration::from_secs(3)).await;
     for (node, from, mut connection) in kept {
-        let asked = tokio::time::timeout(Duration::from_secs(5), ask(&mut connection, from, 2));
-        let answer = asked.await.expect("an answer").unwrap();
-        assert!(answer.starts_with("SIP/2.0 200"), "node {node}: {answer:?}");
+        let pending = tokio::time::timeout(Duration::from_secs(5), ping(&mut connection, from, 2));
+        let response = pending.await.expect("a response").unwrap();
+        assert!(response.starts_with("SIP/2.0 200"), "node {node}: {response:?}");
     }
     Scene::bring_back(&mut stage, leader).await.unwrap();
     stage.cluster.pass().unwrap();
 }
 
-/// The whole matrix takes minutes: `make chaos` runs it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes; make chaos runs it"]
+#[ignore = "takes minutes; run with make chaos"]
 async fn in_every_phase_over_every_transport() {
     for transport in [SipTransport::Udp, SipTransport::Tcp, SipTransport::Tls] {
         kill_in(transport, transport, &PHASES, &[Victim::Follower, Victim::Leader]).await;

@@ -1,7 +1,8 @@
-//! Leased tokens on real processes: what rides on no admission is spent by each node from what it has leased,
-//! and never more than rate × time + burst over any window, though a node dies with its slice.
+//! Token leases, which rate-limit operations that are not committed through Raft. Each node spends
+//! tokens that it has leased. No window may exceed rate × time + burst, even if a node dies with
+//! unspent tokens.
 
-#![allow(clippy::disallowed_methods, reason = "a test has no supervisor, and waits for its tasks")]
+#![allow(clippy::disallowed_methods, reason = "tests have no supervisor and await their own tasks")]
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,53 +14,54 @@ use tokio::net::UdpSocket;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-/// What came of a storm.
+/// The combined result of a request storm.
 struct Storm {
     passed: Vec<Span>,
-    refused: usize,
+    rejected: usize,
 }
 
-/// From when to when each request that passed was under way, and how many were refused.
-type AskedLeases = (Vec<(Instant, Instant)>, usize);
+/// The start and end of each accepted request, and the number of rejected requests.
+type Outcomes = (Vec<(Instant, Instant)>, usize);
 
 impl Storm {
-    /// Waits until all who ask have ended.
-    async fn end(begun: Instant, probers: Vec<JoinHandle<AskedLeases>>) -> Self {
-        let mut storm = Self { passed: Vec::new(), refused: 0 };
-        for asker in probers {
-            let (passed, refused) = asker.await.unwrap();
+    /// Waits for all clients and combines their results.
+    async fn end(begun: Instant, probers: Vec<JoinHandle<Outcomes>>) -> Self {
+        let mut storm = Self { passed: Vec::new(), rejected: 0 };
+        for prober in probers {
+            let (passed, rejected) = prober.await.unwrap();
             let since = |(from, to)| (ms_since(begun, from), ms_since(begun, to));
             storm.passed.extend(passed.into_iter().map(since));
-            storm.refused += refused;
+            storm.rejected += rejected;
         }
         storm
     }
 
-    /// No window passed more than it may, and a dead node's slice and little else is lost.
+    /// Checks that no window exceeded the limit, and that at least `least_per_cent` of the
+    /// allowance was used.
     fn verify(&self, rate: u32, burst: u32, least_per_cent: u64) {
         let worst = excess(&self.passed, rate.into(), burst.into(), 0);
         let ends = || self.passed.iter().map(|(_, end)| *end);
         let span_ms = ends().max().unwrap() - ends().min().unwrap();
         let due = u64::from(rate) * span_ms / 1_000 + u64::from(burst);
-        let (passed, refused) = (self.passed.len(), self.refused);
-        eprintln!("{passed} of {due} due in {span_ms} ms, {refused} refused, worst window {worst}");
-        assert!(worst <= 0, "{worst} more than rate x time + burst");
-        assert!(passed as u64 * 100 >= due * least_per_cent, "{passed} of {due} that were due");
-        assert!(refused > passed, "it was no storm");
+        let (passed, rejected) = (self.passed.len(), self.rejected);
+        eprintln!("{passed} of {due} allowed in {span_ms} ms, {rejected} rejected, worst excess {worst}");
+        assert!(worst <= 0, "rate x time + burst was exceeded by {worst}");
+        assert!(passed as u64 * 100 >= due * least_per_cent, "only {passed} of the {due} allowed requests passed");
+        assert!(rejected > passed, "the offered load was too low");
     }
 }
 
-/// A cluster in which one operation is limited.
+/// Starts a cluster with a rate limit on one operation.
 async fn limited(operation: &str, rate: u32, burst: u32, options: ClusterOptions) -> Cluster {
     let cluster = Cluster::start(&options).await.unwrap();
     let matches = format!("match = {{ operation = [\"{operation}\"] }}\nstatus = 429\n");
     set_limits(&cluster, &format!("{}{matches}", one_class(rate, burst)));
-    // A node that has not applied them yet limits nothing.
+    // A node enforces the limits only after it has applied them.
     cluster.settle().await.unwrap();
     cluster
 }
 
-/// Kills a node that does not lead; which.
+/// Kills a follower and returns its ID.
 async fn kill_a_follower(cluster: &mut Cluster) -> u64 {
     let victim = cluster.leader().await.unwrap() % 3 + 1;
     cluster.kill(victim).unwrap();
@@ -72,15 +74,14 @@ async fn bring_back(mut cluster: Cluster, victim: u64) {
     cluster.pass().unwrap();
 }
 
-/// Sends OPTIONS evenly, from a port of its own of the trunk's; from when to when each that got a 200 was
-/// under way, and how many 429 came.
-async fn options(from: SocketAddr, to: SocketAddr, rate: u32, seconds: u32) -> AskedLeases {
+/// Sends OPTIONS at a constant rate from the trunk's address.
+async fn options(from: SocketAddr, to: SocketAddr, rate: u32, seconds: u32) -> Outcomes {
     let socket = UdpSocket::bind(from).await.unwrap();
-    let (mut answered, mut refused) = (Vec::new(), 0);
+    let (mut answered, mut rejected) = (Vec::new(), 0);
     let mut buffer = [0_u8; 2_048];
     let begun = Instant::now();
     let mut sent_at = Vec::new();
-    // The last answers may take a moment.
+    // Allow one more second for the last responses.
     while begun.elapsed() < Duration::from_secs(u64::from(seconds) + 1) {
         let due = begun.elapsed().as_millis() * u128::from(rate) / 1_000;
         while (sent_at.len() as u128) < due.min(u128::from(rate * seconds)) {
@@ -90,7 +91,7 @@ async fn options(from: SocketAddr, to: SocketAddr, rate: u32, seconds: u32) -> A
                  From: <sip:o@{from}>;tag=o\r\nTo: <sip:{to}>\r\nCall-ID: {sent}@{from}\r\n\
                  CSeq: 1 OPTIONS\r\nMax-Forwards: 70\r\nContent-Length: 0\r\n\r\n"
             );
-            // Nobody is there for a moment after a kill.
+            // The address is briefly unbound after a kill.
             let _lost = socket.send_to(request.as_bytes(), to).await;
             sent_at.push(Instant::now());
         }
@@ -105,26 +106,26 @@ async fn options(from: SocketAddr, to: SocketAddr, rate: u32, seconds: u32) -> A
                     text.starts_with("SIP/2.0 429") && text.contains("Retry-After: "),
                     "{text}"
                 );
-                refused += 1;
+                rejected += 1;
             }
         }
     }
-    (answered, refused)
+    (answered, rejected)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn options_are_never_answered_more_often_than_leased_though_a_node_dies() {
+async fn options_stay_within_the_limit_when_a_node_dies() {
     const RATE: u32 = 60;
     const SECONDS: u32 = 8;
     let mut cluster = limited("options", RATE, RATE, ClusterOptions::shipped()).await;
     let begun = Instant::now();
-    let asker = |node| {
+    let prober = |node| {
         let mut from = cluster.site().caller();
         from.set_port(from.port() + u16::try_from(node).unwrap());
         let to = cluster.sip(node);
         tokio::spawn(options(from, to, RATE, SECONDS))
     };
-    let probers: Vec<_> = (1..=3).map(asker).collect();
+    let probers: Vec<_> = (1..=3).map(prober).collect();
     tokio::time::sleep(Duration::from_secs(3)).await;
     let victim = kill_a_follower(&mut cluster).await;
     Storm::end(begun, probers).await.verify(RATE, RATE, 93);
@@ -138,25 +139,24 @@ async fn options_are_never_answered_more_often_than_leased_though_a_node_dies() 
     bring_back(cluster, victim).await;
 }
 
-/// Registers again and again at one node until `end`; from when to when each that was accepted was under
-/// way, and how many were refused.
-async fn register(mut phone: Phone, to: SocketAddr, end: Instant) -> AskedLeases {
-    let (mut accepted, mut refused) = (Vec::new(), 0);
+/// Registers repeatedly at one node until `end`.
+async fn register(mut phone: Phone, to: SocketAddr, end: Instant) -> Outcomes {
+    let (mut accepted, mut rejected) = (Vec::new(), 0);
     while Instant::now() < end {
         let begun = Instant::now();
-        let answer = phone.register(to, 600).await.unwrap();
-        match answer.status {
+        let response = phone.register(to, 600).await.unwrap();
+        match response.status {
             200 => accepted.push((begun, Instant::now())),
-            429 => refused += 1,
-            other => panic!("a REGISTER was answered with {other}"),
+            429 => rejected += 1,
+            other => panic!("unexpected response to REGISTER: {other}"),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    (accepted, refused)
+    (accepted, rejected)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn registrations_are_never_accepted_more_often_than_leased_though_a_node_dies() {
+async fn registrations_stay_within_the_limit_when_a_node_dies() {
     const RATE: u32 = 20;
     const PHONES: usize = 12;
     let with_users = ClusterOptions { registrar: true, ..ClusterOptions::shipped() };
@@ -184,40 +184,40 @@ async fn registrations_are_never_accepted_more_often_than_leased_though_a_node_d
     bring_back(cluster, victim).await;
 }
 
-/// Asks for the nodes again and again until `end`, or the node is gone; as [`register`].
-async fn ask(admin: Admin, end: Instant) -> AskedLeases {
-    let (mut answered, mut refused) = (Vec::new(), 0);
+/// Requests `/v1/nodes` repeatedly until `end` or until the node is down.
+async fn query_nodes(admin: Admin, end: Instant) -> Outcomes {
+    let (mut answered, mut rejected) = (Vec::new(), 0);
     while Instant::now() < end {
         let begun = Instant::now();
-        let Ok(answer) = admin.request("GET", "/v1/nodes").await else { break };
-        match answer.status {
+        let Ok(response) = admin.request("GET", "/v1/nodes").await else { break };
+        match response.status {
             200 => answered.push((begun, Instant::now())),
             429 => {
-                assert!(answer.body.contains("class \\\"all\\\""), "{}", answer.body);
-                refused += 1;
+                assert!(response.body.contains("class \\\"all\\\""), "{}", response.body);
+                rejected += 1;
             }
-            other => panic!("GET /v1/nodes was answered with {other}: {}", answer.body),
+            other => panic!("unexpected response to GET /v1/nodes: {other}: {}", response.body),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    (answered, refused)
+    (answered, rejected)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_api_answers_no_more_often_than_leased_though_a_node_dies() {
+async fn api_requests_stay_within_the_limit_when_a_node_dies() {
     const RATE: u32 = 20;
     let mut cluster = limited("api", RATE, RATE, ClusterOptions::shipped()).await;
     let begun = Instant::now();
     let end = begun + Duration::from_secs(8);
     let probers: Vec<_> = (1..=3)
         .flat_map(|node| [cluster.admin(node), cluster.admin(node)])
-        .map(|admin| tokio::spawn(ask(admin, end)))
+        .map(|admin| tokio::spawn(query_nodes(admin, end)))
         .collect();
     tokio::time::sleep(Duration::from_secs(3)).await;
-    // Which node leads is asked of the API, and that has no tokens now.
+    // Finding the leader would need an API request, and the API has no tokens left.
     let victim = 2;
     cluster.kill(victim).unwrap();
-    // Whoever has locked himself out sees and changes the limits all the same.
+    // The limits endpoints are exempt, so that operators cannot lock themselves out.
     let limits = cluster.admin(1).request("GET", "/v1/limits").await.unwrap();
     assert_eq!(limits.status, 200, "{}", limits.body);
     Storm::end(begun, probers).await.verify(RATE, RATE, 80);

@@ -1,5 +1,5 @@
-//! Limits on real processes: whatever comes, from wherever, and whoever dies meanwhile, no more is admitted
-//! than rate × time + burst over any window, and hardly less; and a neighbour's storm is not felt.
+//! Call limits under load and node failures: no window admits more than rate × time + burst or much
+//! less, and one tenant's overload does not affect another.
 
 use std::time::Duration;
 
@@ -10,27 +10,27 @@ use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, Kind, Order, UaMethod, When};
 use tokio::time::Instant;
 
-/// So far two nodes may be apart on the limits' clock, by the way that their first entries took.
+/// Allowed skew between two nodes' limit clocks, caused by the latency of their first log entries.
 const NODES_APART_MS: u64 = 250;
 
-/// So long a program may take to start: its clock begins then.
+/// Allowed skew between SIPp clocks, each of which starts when its process has started.
 const PROGRAMS_APART_MS: u64 = 100;
 
-/// A time of the API in milliseconds since the first of its month.
+/// Converts an API timestamp to milliseconds since the start of its month.
 fn ms(time: &str) -> u64 {
     let number = |from: usize, to: usize| time[from..to].parse::<u64>().unwrap();
     let (day, hour, minute) = (number(8, 10), number(11, 13), number(14, 16));
     (((day * 24 + hour) * 60 + minute) * 60 + number(17, 19)) * 1_000 + number(20, 23)
 }
 
-/// When the calls were admitted, sorted.
+/// Returns the sorted admission times.
 fn admitted(cdrs: &[CdrView]) -> Vec<Span> {
     let mut times: Vec<u64> = cdrs.iter().map(|cdr| ms(&cdr.admitted_at)).collect();
     times.sort_unstable();
     times.into_iter().map(|at| (at, at)).collect()
 }
 
-/// SIPp callers, one at each node, each with the whole rate.
+/// Starts one SIPp caller per node, each at `rate` CPS.
 fn storm(cluster: &Cluster, rate: u32, seconds: u32) -> Vec<Sipp> {
     let start = |node: u64| {
         let mut local = cluster.site().sipp_caller();
@@ -42,7 +42,7 @@ fn storm(cluster: &Cluster, rate: u32, seconds: u32) -> Vec<Sipp> {
     (1..=3).map(start).collect()
 }
 
-/// Three times the rate, from callers at all nodes, while the leader is killed twice.
+/// Offers three times the limit across all nodes while the leader is killed twice.
 async fn storm_with_kills(rate: u32, seconds: u32) {
     let burst = 3 * rate;
     let mut cluster = Cluster::start(&ClusterOptions::shipped()).await.unwrap();
@@ -67,58 +67,58 @@ async fn storm_with_kills(rate: u32, seconds: u32) {
         let of = reports.iter().filter_map(|report| report.measured.get(name));
         of.flatten().map(|(from, to)| (ms_since(begun, *from), ms_since(begun, *to))).collect()
     };
-    let (answered, refused) = (spans("invite"), spans("refused"));
+    let (answered, rejected) = (spans("invite"), spans("rejected"));
     let failed: u64 = reports.iter().map(|report| report.failed).sum();
     let errors: Vec<&str> = reports.iter().map(|report| report.errors.as_str()).collect();
     let offered = usize::try_from(3 * rate * seconds).unwrap();
-    assert_eq!((failed, answered.len() + refused.len()), (0, offered), "{errors:?}");
+    assert_eq!((failed, answered.len() + rejected.len()), (0, offered), "{errors:?}");
     drop(callee);
     let cdrs = cluster.wait_cdrs(answered.len(), Duration::from_secs(10)).await.unwrap();
-    assert_eq!(cdrs.len(), answered.len(), "a call was billed that its caller knows nothing of");
+    assert_eq!(cdrs.len(), answered.len(), "the number of CDRs differs from the number of answered calls");
     assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"));
     let admitted = admitted(&cdrs);
     let (rate, burst) = (u64::from(rate), u64::from(burst));
     let worst = excess(&admitted, rate, burst, NODES_APART_MS);
-    let heard = excess(&answered, rate, burst, PROGRAMS_APART_MS);
+    let worst_by_callers = excess(&answered, rate, burst, PROGRAMS_APART_MS);
     let span_ms = admitted.last().unwrap().1 - admitted[0].0;
     let due = rate * span_ms / 1_000 + burst;
     let used = admitted.len() as u64 * 1_000 / due;
     eprintln!(
-        "{offered} offered, {} admitted of {due} due in {span_ms} ms ({used} thousandths); \
-         worst windows {worst} by the records, {heard} by the callers",
+        "{offered} offered, {} admitted of {due} allowed in {span_ms} ms ({used} per mille); \
+         worst excess {worst} by CDRs, {worst_by_callers} by callers",
         admitted.len()
     );
-    assert!(worst <= 0, "{worst} more than rate x time + burst, by the records");
-    assert!(heard <= 0, "{heard} more than rate x time + burst, by the callers");
-    assert!(used >= 980, "under-use: {used} thousandths of {due}");
+    assert!(worst <= 0, "according to the CDRs, rate x time + burst was exceeded by {worst}");
+    assert!(worst_by_callers <= 0, "according to the callers, rate x time + burst was exceeded by {worst_by_callers}");
+    assert!(used >= 980, "only {used} per mille of the {due} allowed calls were admitted");
     let taken_over = cdrs.iter().filter(|cdr| cdr.takeovers > 0).count();
     eprintln!("{taken_over} calls changed owner");
     cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn at_three_times_the_limit_no_window_admits_more_though_the_leader_dies_twice() {
+async fn limit_holds_at_triple_load_with_two_leader_kills() {
     storm_with_kills(15, 18).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes; .ci/chaos runs it"]
-async fn the_same_for_minutes_at_a_higher_rate() {
+#[ignore = "takes minutes; run with make chaos"]
+async fn limit_holds_for_minutes_at_a_higher_rate() {
     storm_with_kills(40, 150).await;
 }
 
-/// What a tenant's calls came to.
+/// The outcome of one tenant's calls.
 #[derive(Debug)]
 struct Share {
     answered: usize,
-    /// From the INVITE to the ringing, in microseconds, the mean.
+    /// Mean time from INVITE to 180.
     delay_us: u128,
 }
 
 const RING_AFTER_MS: u64 = 500;
 
-/// A tenant's calls, one every so often, each answered after it rang for a moment.
-async fn calls_of_the_good(stage: &mut Stage, count: usize, apart: Duration) -> Share {
+/// Places the well-behaved tenant's calls at intervals of `apart`.
+async fn well_behaved_calls(stage: &mut Stage, count: usize, apart: Duration) -> Share {
     let ring = Some(When::ms(RING_AFTER_MS));
     let script = CalleeScript { ring, ..CalleeScript::answer_after_ms(100) };
     let numbers = stage.numbers(count, script).await.unwrap();
@@ -131,7 +131,7 @@ async fn calls_of_the_good(stage: &mut Stage, count: usize, apart: Duration) -> 
     }
     let over = |call: &holdline_cluster_tests::ua::Entry| call.over;
     let limit = Duration::from_secs(20);
-    Stage::all(&stage.caller, &numbers, limit, "every call over", over).await.unwrap();
+    Stage::all(&stage.caller, &numbers, limit, "all calls ended", over).await.unwrap();
     let ledger = stage.caller.ledger();
     let mut delays = Vec::new();
     for number in &numbers {
@@ -146,10 +146,10 @@ async fn calls_of_the_good(stage: &mut Stage, count: usize, apart: Duration) -> 
     Share { answered, delay_us: delays.iter().sum::<u128>() / delays.len().max(1) as u128 }
 }
 
-/// One tenant calls at ten times its share, the other within its own.
+/// One tenant offers ten times its share, while the other stays within its own.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes, and judges delays to 5 %; .ci/chaos runs it"]
-async fn a_tenant_does_not_feel_another_at_ten_times_its_share() {
+#[ignore = "takes minutes and measures delays to within 5%; run with make chaos"]
+async fn tenant_is_unaffected_by_another_at_ten_times_its_share() {
     let count = 200;
     let limits = "
         [[class]]\nname = \"all\"\nassured = \"6/s\"\nburst = 12
@@ -158,27 +158,27 @@ async fn a_tenant_does_not_feel_another_at_ten_times_its_share() {
     let mut stage = Stage::open(&ClusterOptions::default(), 7).await.unwrap();
     set_limits(&stage.cluster, limits);
     let apart = Duration::from_millis(400);
-    let alone = calls_of_the_good(&mut stage, count, apart).await;
+    let alone = well_behaved_calls(&mut stage, count, apart).await;
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), stage.cluster.site().sipp_callee());
     let callee = callee.start(stage.cluster.dir(), "callee").unwrap();
     let seconds = u32::try_from(count * 2 / 5 + 3).unwrap();
-    // Ten a second at each node: ten times its share. With a hundred, unoptimised nodes wait for the machine's two
-    // cores, and that would be measured.
+    // 10 CPS per node is ten times the tenant's share. At 100 CPS, debug builds on two cores are
+    // CPU-bound, and the test would measure that instead.
     let storm = storm(&stage.cluster, 10, seconds);
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let beside = calls_of_the_good(&mut stage, count, apart).await;
-    let (mut answered, mut refused) = (0, 0);
+    let beside = well_behaved_calls(&mut stage, count, apart).await;
+    let (mut answered, mut rejected) = (0, 0);
     for caller in storm {
         let report = caller.wait(Duration::from_secs(60)).await.unwrap();
         let count = |name: &str| report.measured.get(name).map_or(0, Vec::len);
         answered += count("invite");
-        refused += count("refused");
+        rejected += count("rejected");
     }
     drop(callee);
     eprintln!(
-        "alone {alone:?}; beside it {beside:?}; the other: {answered} answered, {refused} refused"
+        "alone: {alone:?}; under load: {beside:?}; other tenant: {answered} answered, {rejected} rejected"
     );
-    assert!(refused > 3 * answered, "it was no storm: {answered} answered, {refused} refused");
+    assert!(rejected > 3 * answered, "the offered load was too low: {answered} answered, {rejected} rejected");
     assert_eq!(alone.answered, count);
     assert!(beside.answered * 100 >= alone.answered * 95, "{beside:?}, alone {alone:?}");
     assert!(beside.delay_us * 100 <= alone.delay_us * 105, "{beside:?}, alone {alone:?}");

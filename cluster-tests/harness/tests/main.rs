@@ -1,4 +1,4 @@
-//! Tests with real processes. They are one program, so that the harness is compiled and linked once.
+//! Tests with real processes. They form one binary, so that the harness is linked only once.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -21,7 +21,6 @@ mod diagnostics;
 mod disk;
 mod edges;
 mod encryption;
-mod stats;
 mod format;
 mod interop;
 mod ipv6;
@@ -40,28 +39,29 @@ mod power;
 mod protection;
 mod reads;
 mod records;
-mod refusals;
 mod registrations;
 mod restart;
 mod retention;
 mod routing;
 mod sessions;
 mod sipp_calls;
-mod strangers;
+mod startup_errors;
+mod stats;
 mod traces;
 mod transfers;
 mod trunks;
 mod trust;
 mod undecodable_entry;
+mod unknown_sources;
 mod unwanted;
 mod web_sockets;
 
-/// Waits until something holds; fails after 30 s.
+/// Waits up to 30 s for a condition.
 async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     use tokio::time::{Duration, Instant, sleep};
     let deadline = Instant::now() + Duration::from_secs(30);
     while !holds().await {
-        assert!(Instant::now() < deadline, "not in time: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
         sleep(Duration::from_millis(50)).await;
     }
 }

@@ -1,4 +1,5 @@
-//! Members come and go while calls go on; who contradicts the cluster is turned away at the door.
+//! Membership changes during calls, and rejection of nodes whose settings conflict with the
+//! cluster's.
 
 use std::time::Duration;
 
@@ -13,12 +14,13 @@ use crate::until;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Callers that come and go: `count` calls, one every `apart`, each held for two seconds.
+/// Places `count` two-second calls at intervals of `apart`.
 async fn traffic(stage: &mut Stage, node: u64, count: usize, apart: Duration) -> Vec<String> {
     let numbers = stage.numbers(count, CalleeScript::answer_after_ms(50)).await.unwrap();
     let to = stage.cluster.sip(node);
     for number in &numbers {
-        // An ACK may be lost while its address moves: the callee asks again after T1 and 3 × T1.
+        // An ACK may be lost while its address moves. The callee retransmits the 200 after T1 and 3
+        // × T1.
         let plan = CallerPlan::hold(number.clone(), to).hang_up_after_ms(2000);
         stage.place(vec![plan]).await.unwrap();
         tokio::time::sleep(apart).await;
@@ -26,7 +28,7 @@ async fn traffic(stage: &mut Stage, node: u64, count: usize, apart: Duration) ->
     numbers
 }
 
-/// Waits until what a node says of the members meets a condition.
+/// Waits until the member list on node `id` satisfies `met`.
 async fn wait_members(
     cluster: &mut Cluster,
     id: u64,
@@ -38,19 +40,19 @@ async fn wait_members(
         let seen = cluster.admin(id).members().await;
         match seen {
             Ok(members) if met(&members) => return members,
-            seen => assert!(Instant::now() < deadline, "not within {LIMIT:?}: {what}: {seen:?}"),
+            seen => assert!(Instant::now() < deadline, "timed out after {LIMIT:?} waiting for: {what}; last seen: {seen:?}"),
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
-fn is_whole(members: &Members, id: u64) -> bool {
+fn is_full_member(members: &Members, id: u64) -> bool {
     members.one(id).is_some_and(|it| {
         it.state == "voter" && it.failover_ready && it.slots_owned > 0 && it.slots_owned == it.slots_preferred
     })
 }
 
-/// The buckets of the time that commits take: upper bounds, with cumulated counts.
+/// Returns the commit latency histogram as upper bounds and cumulative counts.
 async fn commits(admin: &holdline_cluster_tests::cluster::Admin) -> Vec<(f64, f64)> {
     let metrics = admin.metrics().await.unwrap();
     metrics.buckets("holdline_commit_duration_seconds").collect()
@@ -60,15 +62,15 @@ fn by(cluster: &Cluster, seed: u64) -> Joiner {
     Joiner::by(cluster.site().node(seed, RPC_PORT))
 }
 
-/// The admin API's refusal of a change.
-fn refusal(error: AdminError) -> (u16, String) {
+/// Returns the status and body of a rejected request.
+fn rejection(error: AdminError) -> (u16, String) {
     match error {
         AdminError::Rejected { status, body, .. } => (status, body),
         other => panic!("{other}"),
     }
 }
 
-/// A node joins while calls come; says how long it takes, and what that does to commits.
+/// Adds node 4 under load, and prints how long that takes and its effect on commit latency.
 async fn join_with_traffic(stage: &mut Stage, joiner: &Joiner) -> Vec<String> {
     let admin = stage.cluster.admin(1);
     let before = commits(&admin).await;
@@ -76,7 +78,7 @@ async fn join_with_traffic(stage: &mut Stage, joiner: &Joiner) -> Vec<String> {
     stage.cluster.join(4, joiner).unwrap();
     let voted = async {
         while admin.members().await.is_ok_and(|members| members.state(4) != "voter") {
-            assert!(began.elapsed() < LIMIT, "node 4 got no vote");
+            assert!(began.elapsed() < LIMIT, "node 4 did not become a voter");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         began.elapsed()
@@ -90,7 +92,7 @@ async fn join_with_traffic(stage: &mut Stage, joiner: &Joiner) -> Vec<String> {
     };
     let nothing: Vec<_> = before.iter().map(|(le, _)| (*le, 0.0)).collect();
     eprintln!(
-        "node 4 voted after {voted:?}; p99 of commits at node 1: {} s before, {} s meanwhile",
+        "node 4 became a voter after {voted:?}; commit p99 on node 1: {} s before, {} s during",
         p99(&nothing, &before),
         p99(&before, &during)
     );
@@ -98,17 +100,17 @@ async fn join_with_traffic(stage: &mut Stage, joiner: &Joiner) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_joins_takes_its_share_and_goes_again_while_calls_go_on() {
+async fn node_joins_takes_its_share_and_leaves_during_calls() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let apart = Duration::from_millis(15);
     let held = stage.bring_up(60, 2).await.unwrap();
     let mut all = traffic(&mut stage, 1, 40, apart).await;
     let joiner = by(&stage.cluster, 2);
     all.extend(join_with_traffic(&mut stage, &joiner).await);
-    // Every node says the same; the slots are spread, and the addresses have stayed.
+    // All nodes agree that the slots are evenly spread.
     for id in 1..=4 {
         let seen = wait_members(&mut stage.cluster, id, "node 4 has its share", |members| {
-            (1..=4).all(|id| is_whole(members, id))
+            (1..=4).all(|id| is_full_member(members, id))
         })
         .await;
         assert_eq!((seen.votes.voters, seen.votes.quorum, seen.votes.failure_tolerance), (4, 3, 1));
@@ -116,24 +118,24 @@ async fn a_node_joins_takes_its_share_and_goes_again_while_calls_go_on() {
         assert!(seen.warnings[0].contains("tolerate no more failures than 3"), "{:?}", seen.warnings);
     }
     until("the new node is ready", async || stage.cluster.admin(4).ready().await).await;
-    // Calls arrive at the new node's own address, too.
+    // The new node's own address accepts calls too.
     all.extend(traffic(&mut stage, 4, 40, apart).await);
     all.extend(traffic(&mut stage, 3, 40, apart).await);
-    // It goes again, for good.
+    // Remove the node permanently.
     let done = stage.cluster.admin(2).change_members("DELETE", "members/4").await.unwrap();
     assert_eq!((done.before.voters, done.after.voters, done.after.failure_tolerance), (4, 3, 1));
     all.extend(traffic(&mut stage, 1, 40, apart).await);
     let node = stage.cluster.node(4).unwrap();
     let status = node.wait_exit(LIMIT).await.unwrap();
-    assert!(!status.success(), "a removed node says that it was");
-    let said = node.log_tail(10);
-    assert!(said.contains("node 4 was removed from the cluster"), "{said}");
-    let seen = wait_members(&mut stage.cluster, 1, "node 4 is gone", |members| {
-        members.state(4) == "removed" && (1..=3).all(|id| is_whole(members, id))
+    assert!(!status.success(), "a removed node must exit with an error");
+    let log_text = node.log_tail(10);
+    assert!(log_text.contains("node 4 was removed from the cluster"), "{log_text}");
+    let seen = wait_members(&mut stage.cluster, 1, "node 4 is removed", |members| {
+        members.state(4) == "removed" && (1..=3).all(|id| is_full_member(members, id))
     })
     .await;
     assert_eq!(seen.highest_id, 4);
-    // Its address is its heir's now: calls that came there are not cut off.
+    // Its successor has taken over its address, so calls to that address still work.
     all.extend(traffic(&mut stage, 4, 20, apart).await);
     stage.wait_over(&all).await.unwrap();
     stage.hang_up(&held).await.unwrap();
@@ -142,26 +144,26 @@ async fn a_node_joins_takes_its_share_and_goes_again_while_calls_go_on() {
         assert!(verdict.clean(), "{verdict:#?}");
     }
     assert!(stage.strays().is_empty(), "{:#?}", stage.strays());
-    // Started again it finds out at once; and its number is never given to another.
+    // If restarted, it exits immediately. Its ID is never reused.
     stage.cluster.restart(4).unwrap();
     let node = stage.cluster.node(4).unwrap();
     assert!(!node.wait_exit(LIMIT).await.unwrap().success());
     assert!(node.log_tail(10).contains("node 4 was removed"), "{}", node.log_tail(10));
     let joiner = by(&stage.cluster, 1);
     stage.cluster.join(5, &joiner).unwrap();
-    wait_members(&mut stage.cluster, 5, "the next one is node 5", |members| is_whole(members, 5))
+    wait_members(&mut stage.cluster, 5, "the next node gets ID 5", |members| is_full_member(members, 5))
         .await;
     stage.cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_takes_another_ones_place_even_the_leaders() {
+async fn new_node_replaces_the_leader() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let old = stage.cluster.leader().await.unwrap();
     let held = stage.bring_up(30, old).await.unwrap();
     let joiner = by(&stage.cluster, old);
     stage.cluster.join(4, &joiner).unwrap();
-    wait_members(&mut stage.cluster, 1, "node 4 votes", |members| is_whole(members, 4)).await;
+    wait_members(&mut stage.cluster, 1, "node 4 votes", |members| is_full_member(members, 4)).await;
     let path = format!("members/{old}/replace?with=4");
     let done = stage.cluster.admin(old).change_members("POST", &path).await.unwrap();
     assert_eq!((done.node, done.before.voters, done.after.voters), (4, 4, 3));
@@ -169,10 +171,10 @@ async fn a_node_takes_another_ones_place_even_the_leaders() {
     assert!(!status.success());
     let other = (1..=3).find(|id| *id != old).unwrap();
     wait_members(&mut stage.cluster, other, "three nodes, with node 4", |members| {
-        members.votes.voters == 3 && members.state(old) == "removed" && is_whole(members, 4)
+        members.votes.voters == 3 && members.state(old) == "removed" && is_full_member(members, 4)
     })
     .await;
-    // The address of the one that went is there, and so are its calls.
+    // The replaced node's address and calls are still served.
     let again = traffic(&mut stage, old, 20, Duration::from_millis(15)).await;
     stage.wait_over(&again).await.unwrap();
     stage.hang_up(&held).await.unwrap();
@@ -184,10 +186,10 @@ async fn a_node_takes_another_ones_place_even_the_leaders() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn votes_are_given_and_taken_and_never_so_that_the_majority_is_lost() {
+async fn demotion_promotion_and_removal_never_lose_the_quorum() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let leader = cluster.leader().await.unwrap();
-    // The leader itself steps back, and stays without a vote until it is promoted by hand.
+    // The leader demotes itself, and stays a learner until it is promoted manually.
     let demote = format!("members/{leader}/demote");
     let done = cluster.admin(leader).change_members("POST", &demote).await.unwrap();
     assert_eq!((done.before.failure_tolerance, done.after.failure_tolerance, done.after.voters), (1, 0, 2));
@@ -197,63 +199,63 @@ async fn votes_are_given_and_taken_and_never_so_that_the_majority_is_lost() {
     })
     .await;
     assert_eq!(seen.state(leader), "learner");
-    // Its own view of itself comes a moment later than another's.
-    until("it says that it has no vote", async || {
-        let answer = cluster.admin(leader).request("GET", "/readyz?verbose").await.unwrap();
-        answer.body.contains("[-] failover: the node is not a voter")
+    // The node's own view is updated slightly later than another node's.
+    until("/readyz reports that the node is not a voter", async || {
+        let response = cluster.admin(leader).request("GET", "/readyz?verbose").await.unwrap();
+        response.body.contains("[-] failover: the node is not a voter")
     })
     .await;
-    // With two voters neither can be spared.
+    // With two voters, the quorum needs both.
     let third = (1..=3).find(|id| *id != leader && *id != other).unwrap();
     cluster.kill(third).unwrap();
-    let refused = cluster.admin(other).change_members("DELETE", &format!("members/{third}")).await;
-    let (status, body) = refusal(refused.unwrap_err());
+    let rejected = cluster.admin(other).change_members("DELETE", &format!("members/{third}")).await;
+    let (status, body) = rejection(rejected.unwrap_err());
     assert!([409, 503, 504].contains(&status), "{status} {body}");
     cluster.restart(third).unwrap();
     cluster.leader().await.unwrap();
     let promote = format!("members/{leader}/promote");
     let done = loop {
-        // The dead one was the leader, or its lease is not renewed yet.
+        // This may fail at first: the killed node was the leader, or its lease is not renewed yet.
         match cluster.admin(other).change_members("POST", &promote).await {
             Ok(done) => break done,
-            Err(error) => assert!(refusal(error).0 != 404),
+            Err(error) => assert!(rejection(error).0 != 404),
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     };
     assert_eq!((done.after.voters, done.after.failure_tolerance), (3, 1));
-    wait_members(&mut cluster, other, "all three are whole", |members| {
-        (1..=3).all(|id| is_whole(members, id))
+    wait_members(&mut cluster, other, "all three nodes are voters with their slots", |members| {
+        (1..=3).all(|id| is_full_member(members, id))
     })
     .await;
-    // Three voters, one dead: a second one must not go. It says how many may fail.
+    // With one of three voters dead, removing a second is rejected.
     cluster.kill(third).unwrap();
-    wait_members(&mut cluster, other, "the dead one is known to be", |members| {
+    wait_members(&mut cluster, other, "the killed node is reported as dead", |members| {
         members.votes.alive == 2
     })
     .await;
     cluster.leader().await.unwrap();
-    let refused = cluster.admin(other).change_members("DELETE", &format!("members/{leader}")).await;
-    let (status, body) = refusal(refused.unwrap_err());
+    let rejected = cluster.admin(other).change_members("DELETE", &format!("members/{leader}")).await;
+    let (status, body) = rejection(rejected.unwrap_err());
     assert_eq!(status, 409, "{body}");
     assert!(body.contains("the change would lose the quorum: it leaves 2 voters, 1 alive"), "{body}");
     cluster.restart(third).unwrap();
     cluster.wait_healthy(LIMIT).await.unwrap();
-    // Leadership goes where it is told to, and a number that is no member's is not found.
+    // Leadership can be transferred, and an unknown node ID gives 404.
     let now = cluster.leader().await.unwrap();
     let next = (1..=3).find(|id| *id != now).unwrap();
     let to = format!("leader/transfer?to={next}");
     assert_eq!(cluster.admin(now).change_members("POST", &to).await.unwrap().node, next);
     cluster
-        .wait(LIMIT, "it leads", |all| all.iter().all(|it| it.leader == Some(next)))
+        .wait(LIMIT, "the new leader is elected", |all| all.iter().all(|it| it.leader == Some(next)))
         .await
         .unwrap();
     let unknown = cluster.admin(1).change_members("POST", "members/9/promote").await;
-    assert_eq!(refusal(unknown.unwrap_err()).0, 404);
+    assert_eq!(rejection(unknown.unwrap_err()).0, 404);
     cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_lost_its_data_comes_back_as_a_learner_and_gets_its_vote_again() {
+async fn node_that_lost_its_data_rejoins_as_a_learner_and_is_promoted() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let held = stage.bring_up(30, 3).await.unwrap();
     stage.cluster.kill(3).unwrap();
@@ -265,7 +267,7 @@ async fn a_node_that_lost_its_data_comes_back_as_a_learner_and_gets_its_vote_aga
     assert!(log.contains("requesting to rejoin as a learner"), "{log}");
     let members = stage.cluster.admin(3).members().await.unwrap();
     assert_eq!((members.votes.voters, members.highest_id), (3, 3));
-    // It has everything: it takes over alone with another.
+    // It has all state, so it can form a quorum with one other node and take over.
     stage.cluster.kill(1).unwrap();
     let more = traffic(&mut stage, 3, 20, Duration::from_millis(15)).await;
     stage.wait_over(&more).await.unwrap();
@@ -277,47 +279,40 @@ async fn a_node_that_lost_its_data_comes_back_as_a_learner_and_gets_its_vote_aga
     stage.cluster.pass().unwrap();
 }
 
-/// Starts a node that must be turned away; what it said.
-async fn turned_away(cluster: &mut Cluster, joiner: &Joiner, env: &[(&str, &str)]) -> String {
+/// Starts a node whose join must be rejected, and returns the end of its log.
+async fn join_fails(cluster: &mut Cluster, joiner: &Joiner, env: &[(&str, &str)]) -> String {
     cluster.prepare_join(4, joiner).unwrap();
     let env = env.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     cluster.node(4).unwrap().env = env;
     cluster.restart(4).unwrap();
     let node = cluster.node(4).unwrap();
     let status = node.wait_exit(LIMIT).await.unwrap();
-    assert!(!status.success(), "it ended as if all were well");
-    let said = node.log_tail(20);
+    assert!(!status.success(), "the node must exit with an error");
+    let log_text = node.log_tail(20);
     cluster.forget(4);
-    said
+    log_text
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_contradicts_the_cluster_is_turned_away_by_name_and_changes_nothing() {
+async fn conflicting_node_is_rejected_with_the_reason_and_changes_nothing() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let before = cluster.admin(1).members().await.unwrap();
     let leader = cluster.leader().await.unwrap();
     let right = by(&cluster, leader);
     let other_key = Joiner { key: Some("6f".repeat(32)), ..right.clone() };
-    let said = turned_away(&mut cluster, &other_key, &[]).await;
-    assert!(said.contains("the cluster key does not match"), "{said}");
+    let log_text = join_fails(&mut cluster, &other_key, &[]).await;
+    assert!(log_text.contains("the cluster key does not match"), "{log_text}");
     let other_name = Joiner { name: Some("elsewhere".into()), ..right.clone() };
-    let said = turned_away(&mut cluster, &other_name, &[]).await;
-    assert!(said.contains("the cluster is named \"test\", which does not match cluster.name"), "{said}");
+    let log_text = join_fails(&mut cluster, &other_name, &[]).await;
+    assert!(log_text.contains("the cluster is named \"test\", which does not match cluster.name"), "{log_text}");
     let taken = Joiner { id: Some(2), ..right.clone() };
-    let said = turned_away(&mut cluster, &taken, &[]).await;
-    assert!(said.contains("node ID 2 was used before"), "{said}");
-    match faketime() {
-        Some(library) => {
-            let env = [
-                ("LD_PRELOAD", library),
-                ("FAKETIME", "+20s"),
-                ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-            ];
-            let said = turned_away(&mut cluster, &right, &env).await;
-            assert!(said.contains("ms ahead of the cluster's, and the limit is 5000 ms"), "{said}");
-        }
-        None => eprintln!("LEFT OUT: a clock that is off; libfaketime is not installed"),
-    }
+    let log_text = join_fails(&mut cluster, &taken, &[]).await;
+    assert!(log_text.contains("node ID 2 was used before"), "{log_text}");
+    let library = faketime().expect("libfaketime is not installed: run .ci/setup test");
+    let env =
+        [("LD_PRELOAD", library), ("FAKETIME", "+20s"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")];
+    let log_text = join_fails(&mut cluster, &right, &env).await;
+    assert!(log_text.contains("ms ahead of the cluster's, and the limit is 5000 ms"), "{log_text}");
     let after = cluster.admin(1).members().await.unwrap();
     assert_eq!(before.members.len(), after.members.len());
     assert_eq!((before.highest_id, after.highest_id), (3, 3));
@@ -326,8 +321,8 @@ async fn who_contradicts_the_cluster_is_turned_away_by_name_and_changes_nothing(
         let counted = metrics.sum("holdline_join_requests_total", &[&format!("outcome=\"{outcome}\"")]);
         assert!(counted >= 1.0, "{outcome} is not counted");
     }
-    let refused = metrics.sum("holdline_peer_connections_rejected_total", &["reason=\"certificate\""]);
-    assert!(refused >= 1.0, "a wrong key is not counted");
+    let rejected = metrics.sum("holdline_peer_connections_rejected_total", &["reason=\"certificate\""]);
+    assert!(rejected >= 1.0, "a wrong key is not counted");
     cluster.pass().unwrap();
 }
 
@@ -340,18 +335,18 @@ fn faketime() -> Option<&'static str> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_expected_gets_the_number_that_was_promised() {
+async fn expected_node_gets_its_reserved_id() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let rpc = cluster.site().node(4, RPC_PORT);
     let path = format!("members?rpc={rpc}&pop=fra");
     let done = cluster.admin(2).change_members("POST", &path).await.unwrap();
     assert_eq!(done.node, 4);
     wait_members(&mut cluster, 1, "node 4 is expected", |it| it.state(4) == "expected").await;
-    // Another one that joins meanwhile does not get it.
+    // A node that joins in the meantime does not get the reserved ID.
     let joiner = by(&cluster, 1);
     cluster.join(5, &joiner).unwrap();
-    wait_members(&mut cluster, 5, "the other one is node 5", |it| is_whole(it, 5)).await;
+    wait_members(&mut cluster, 5, "the other node gets ID 5", |it| is_full_member(it, 5)).await;
     cluster.join(4, &joiner).unwrap();
-    wait_members(&mut cluster, 4, "the expected one is node 4", |it| is_whole(it, 4)).await;
+    wait_members(&mut cluster, 4, "the expected node gets ID 4", |it| is_full_member(it, 4)).await;
     cluster.pass().map_err(|error: ClusterError| error.to_string()).unwrap();
 }

@@ -1,4 +1,4 @@
-//! Trunks by name on real processes: a name server of the test's own says where they lead.
+//! Trunks addressed by host name, resolved through the test's own DNS server.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// A cluster with the trunk `named`, for numbers beginning with 7, at `carrier.test`.
+/// Starts a cluster that routes numbers starting with 7 to the trunk `named` at `carrier.test`.
 async fn open(server: &NameServer, site: Site, more: &str) -> Cluster {
     let options = ClusterOptions {
         target_timeout_ms: Some(1_000),
@@ -31,7 +31,7 @@ async fn open(server: &NameServer, site: Site, more: &str) -> Cluster {
     cluster
 }
 
-/// Waits until what every node says of the trunk meets a condition.
+/// Waits until the trunk's status on every node satisfies `met`.
 async fn wait(cluster: &Cluster, what: &str, met: impl Fn(&Value) -> bool) {
     let until = Instant::now() + LIMIT;
     let nodes: Vec<u64> = cluster.running().collect();
@@ -53,20 +53,21 @@ fn resolves_to(trunk: &Value, address: SocketAddr) -> bool {
     servers.iter().any(|server| server["addresses"][0] == address.to_string())
 }
 
-/// The first of two servers is silent while the socket lives. A closed port would be passed over at once.
+/// Publishes two SRV targets. The first is silent while the returned socket is open; a closed port
+/// would fail over immediately.
 fn two_servers(server: &NameServer, site: &Site) -> std::net::UdpSocket {
-    let nobody = site.address(60, 5060);
+    let unused = site.address(60, 5060);
     server.srv(
         "_sip._udp.carrier.test",
-        &[(1, 0, nobody.port(), "a.test"), (2, 0, site.callee().port(), "b.test")],
+        &[(1, 0, unused.port(), "a.test"), (2, 0, site.callee().port(), "b.test")],
     );
-    server.host("a.test", &[nobody.ip()]);
+    server.host("a.test", &[unused.ip()]);
     server.host("b.test", &[site.callee().ip()]);
-    std::net::UdpSocket::bind(nobody).unwrap()
+    std::net::UdpSocket::bind(unused).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_goes_on_to_the_next_server_of_the_name_and_later_ones_are_spared_the_wait() {
+async fn call_fails_over_to_the_next_srv_target_and_later_calls_skip_the_dead_one() {
     let site = Site::claim(3).unwrap();
     let server = NameServer::start(site.address(53, 5353), 1).await.unwrap();
     let _silent = two_servers(&server, &site);
@@ -84,18 +85,18 @@ async fn a_call_goes_on_to_the_next_server_of_the_name_and_later_ones_are_spared
         caller.order(vec![Order::Place(plan)]).await.unwrap();
         let answered = |call: &Entry| call.final_status().is_some();
         let met = |ledger: &Ledger| ledger.call(number).is_some_and(answered);
-        caller.wait(LIMIT, "an answer", met).await.unwrap();
+        caller.wait(LIMIT, "a final response", met).await.unwrap();
         setups.push(began.elapsed());
         let over = |ledger: &Ledger| ledger.call(number).is_some_and(|call| call.over);
-        caller.wait(LIMIT, "the call over", over).await.unwrap();
+        caller.wait(LIMIT, "the call has ended", over).await.unwrap();
         assert_eq!(caller.ledger().call(number).unwrap().final_status(), Some(200));
     }
     assert!(
         setups[0] >= Duration::from_millis(1_000),
         "the first server was not tried: {setups:?}"
     );
-    assert!(setups[1] < Duration::from_millis(1_000), "the dead one was tried again: {setups:?}");
-    // One dead server of two does not shut the trunk.
+    assert!(setups[1] < Duration::from_millis(1_000), "the dead server was tried again: {setups:?}");
+    // The trunk stays up while one of its two servers works.
     wait(&cluster, "up", |trunk| trunk["state"] == "up").await;
     let metrics = cluster.admin(1).metrics().await.unwrap();
     let labels = ["trunk=\"named\"", "reason=\"address\""];
@@ -106,9 +107,10 @@ async fn a_call_goes_on_to_the_next_server_of_the_name_and_later_ones_are_spared
     cluster.pass().unwrap();
 }
 
-/// The name server stops answering; then the name leads elsewhere; then nowhere.
+/// The DNS server stops responding, then the name resolves to another address, then it does not
+/// resolve.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_known_is_used_while_nobody_answers_and_changes_are_followed() {
+async fn stale_records_are_used_during_a_dns_outage_and_changes_are_followed() {
     let site = Site::claim(3).unwrap();
     let server = NameServer::start(site.address(53, 5353), 1).await.unwrap();
     two_servers(&server, &site);
@@ -125,10 +127,10 @@ async fn what_is_known_is_used_while_nobody_answers_and_changes_are_followed() {
     };
     let until = Instant::now() + LIMIT;
     while metrics(&cluster).await < 1.0 {
-        assert!(Instant::now() < until, "nobody was asked again");
+        assert!(Instant::now() < until, "no DNS query failed");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    wait(&cluster, "used on", |trunk| resolves_to(trunk, callee)).await;
+    wait(&cluster, "resolved from stale records", |trunk| resolves_to(trunk, callee)).await;
     server.srv("_sip._udp.carrier.test", &[(1, 0, elsewhere.port(), "c.test")]);
     server.host("c.test", &[elsewhere.ip()]);
     server.drop_queries(false);
@@ -139,15 +141,15 @@ async fn what_is_known_is_used_while_nobody_answers_and_changes_are_followed() {
     cluster.pass().unwrap();
 }
 
-/// The INVITE went to the second server when its owner died. Meanwhile the name leads elsewhere: the
-/// next owner sends the very same INVITE to the server that was committed.
+/// The owner dies after sending the INVITE to the second server, and the DNS records then change.
+/// The new owner must send the same INVITE to the server that was committed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_committed_server_is_kept_by_the_next_owner() {
+async fn new_owner_keeps_the_committed_server() {
     let site = Site::claim(3).unwrap();
     let server = NameServer::start(site.address(53, 5353), 1).await.unwrap();
     two_servers(&server, &site);
     let (caller_at, callee_at, elsewhere) = (site.caller(), site.callee(), site.address(61, 5070));
-    // Bound, so that whatever goes there is seen.
+    // Bound so that any misdirected message is detected.
     let other = UdpSocket::bind(elsewhere).await.unwrap();
     let callee = UdpSocket::bind(callee_at).await.unwrap();
     let more = "sources = []\n";
@@ -157,18 +159,18 @@ async fn the_committed_server_is_kept_by_the_next_owner() {
     let to = cluster.sip(1);
     caller.order(vec![Order::Place(CallerPlan::hold("7001", to))]).await.unwrap();
     let (first, from) = invite(&callee).await;
-    // A provisional answer, so that the target is not given up.
-    callee.send_to(&answer(&first, "100 Trying"), from).await.unwrap();
+    // Send a provisional response, so that the target does not time out.
+    callee.send_to(&response(&first, "100 Trying"), from).await.unwrap();
     cluster.kill(1).unwrap();
     server.srv("_sip._udp.carrier.test", &[(1, 0, elsewhere.port(), "c.test")]);
     server.host("c.test", &[elsewhere.ip()]);
-    // What the dead node had sent is read away; the next one comes from its successor, at its address.
+    // The next INVITE comes from the successor, at the dead node's address.
     let mut again = invite(&callee).await;
-    assert_eq!(again.0, first, "not the same bytes");
+    assert_eq!(again.0, first, "the retransmitted INVITE differs");
     assert_eq!(again.1, from);
-    callee.send_to(&answer(&first, "100 Trying"), from).await.unwrap();
+    callee.send_to(&response(&first, "100 Trying"), from).await.unwrap();
     wait(&cluster, "elsewhere", |trunk| resolves_to(trunk, elsewhere)).await;
-    callee.send_to(&answer(&first, "486 Busy Here"), from).await.unwrap();
+    callee.send_to(&response(&first, "486 Busy Here"), from).await.unwrap();
     let mut buffer = vec![0; 65_536];
     while !again.0.starts_with("ACK ") {
         let (length, peer) = timeout(LIMIT, callee.recv_from(&mut buffer)).await.unwrap().unwrap();
@@ -194,7 +196,7 @@ async fn invite(socket: &UdpSocket) -> (String, SocketAddr) {
     }
 }
 
-fn answer(invite: &str, status: &str) -> Vec<u8> {
+fn response(invite: &str, status: &str) -> Vec<u8> {
     let kept = invite.lines().filter(|line| {
         ["via:", "from:", "to:", "call-id:", "cseq:"]
             .iter()

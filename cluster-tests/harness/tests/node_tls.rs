@@ -1,4 +1,4 @@
-//! Nodes show certificates to one another; strangers and removed nodes are refused, and named.
+//! Certificates between nodes. Unauthenticated peers and removed nodes are rejected.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -22,7 +22,7 @@ async fn traffic(stage: &mut Stage, node: u64, count: usize) -> Vec<String> {
     numbers
 }
 
-/// Waits until a metric of a node, summed over labels, is at least `least`.
+/// Waits until a node's metric with the given label is at least `least`.
 async fn counted(stage: &Stage, node: u64, name: &str, label: &str, least: f64) {
     let deadline = Instant::now() + LIMIT;
     loop {
@@ -36,21 +36,22 @@ async fn counted(stage: &Stage, node: u64, name: &str, label: &str, least: f64) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_fail_over_between_nodes_with_certificates_and_strangers_are_refused() {
+async fn calls_fail_over_with_node_certificates_and_unauthenticated_peers_are_rejected() {
     let options = ClusterOptions { node_tls: true, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let held = stage.bring_up(40, 2).await.unwrap();
     let mut all = traffic(&mut stage, 1, 40).await;
-    // Somebody who speaks in clear gets nothing but a closed connection.
-    let mut stranger = TcpStream::connect(stage.cluster.site().node(1, RPC_PORT)).unwrap();
-    stranger.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
-    stranger.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
-    let mut said = Vec::new();
-    // A TLS alert at most, never a frame of HTTP/2.
-    let _closed = stranger.read_to_end(&mut said);
-    assert!(said.len() < 16, "{said:?}");
+    // A plaintext client is disconnected.
+    let mut outsider = TcpStream::connect(stage.cluster.site().node(1, RPC_PORT)).unwrap();
+    outsider.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    outsider.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").unwrap();
+    let mut log_text = Vec::new();
+    // At most a TLS alert, never an HTTP/2 frame.
+    let _closed = outsider.read_to_end(&mut log_text);
+    assert!(log_text.len() < 16, "{log_text:?}");
     counted(&stage, 1, "holdline_peer_connections_rejected_total", "reason=\"certificate\"", 1.0).await;
-    // Certificates are exchanged while all runs: a node that starts later meets the new ones.
+    // Rotate the certificates while the nodes run. A node that restarts later must work with the
+    // new ones.
     for id in 1..=3 {
         stage.cluster.issue(id).unwrap();
     }
@@ -59,7 +60,7 @@ async fn calls_fail_over_between_nodes_with_certificates_and_strangers_are_refus
     all.extend(traffic(&mut stage, 2, 40).await);
     stage.cluster.restart(2).unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
-    // A node joins with a certificate of the number that it was promised.
+    // A node joins with a certificate for its reserved ID.
     let rpc = stage.cluster.site().node(4, RPC_PORT);
     let path = format!("members?rpc={rpc}");
     let promised = stage.cluster.admin(1).change_members("POST", &path).await.unwrap();
@@ -73,18 +74,18 @@ async fn calls_fail_over_between_nodes_with_certificates_and_strangers_are_refus
         assert!(Instant::now() < deadline, "{}", stage.cluster.node(4).unwrap().log_tail(20));
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    // Its removal is the end of its certificate.
+    // Removing the node revokes its certificate.
     stage.cluster.admin(1).change_members("DELETE", "members/4").await.unwrap();
     let status = stage.cluster.node(4).unwrap().wait_exit(LIMIT).await.unwrap();
     assert!(!status.success());
-    // Some seconds later it is cut off: its certificate opens no connection any more.
+    // After the grace period, the certificate is no longer accepted.
     tokio::time::sleep(Duration::from_secs(11)).await;
     stage.cluster.restart(4).unwrap();
     counted(&stage, 1, "holdline_peer_connections_rejected_total", "reason=\"removed\"", 1.0).await;
     let node = stage.cluster.node(4).unwrap();
     assert!(!node.wait_exit(LIMIT).await.unwrap().success());
-    let said = node.log_tail(10);
-    assert!(said.contains("reports that node 4 was removed from the cluster"), "{said}");
+    let log_text = node.log_tail(10);
+    assert!(log_text.contains("reports that node 4 was removed from the cluster"), "{log_text}");
     stage.wait_over(&all).await.unwrap();
     stage.hang_up(&held).await.unwrap();
     for numbers in [all, held] {
@@ -95,7 +96,7 @@ async fn calls_fail_over_between_nodes_with_certificates_and_strangers_are_refus
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_nodes_certificate_is_refused_at_start() {
+async fn another_nodes_certificate_is_rejected_at_startup() {
     let options = ClusterOptions { node_tls: true, ..ClusterOptions::default() };
     let mut cluster = holdline_cluster_tests::cluster::Cluster::prepare(&options).unwrap();
     let path = cluster.node(1).unwrap().config.clone();
@@ -108,7 +109,7 @@ async fn another_nodes_certificate_is_refused_at_start() {
     cluster.restart(1).unwrap();
     let node = cluster.node(1).unwrap();
     assert!(!node.wait_exit(LIMIT).await.unwrap().success());
-    let said = node.log_tail(10);
-    assert!(said.contains("is not the certificate of node 1 of cluster \"test\""), "{said}");
+    let log_text = node.log_tail(10);
+    assert!(log_text.contains("is not the certificate of node 1 of cluster \"test\""), "{log_text}");
     cluster.pass().unwrap();
 }

@@ -1,4 +1,4 @@
-//! Slots move: drained, handed back, taken from a node that only slept, denied to a minority.
+//! Slot ownership: drain, failback, takeover from a paused node, and loss of quorum.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::until;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Callers that come and go: `count` calls, one every `apart`, each held for a second.
+/// Places `count` one-second calls at intervals of `apart`.
 async fn traffic(stage: &mut Stage, node: u64, count: usize, apart: Duration) -> Vec<String> {
     let script = holdline_cluster_tests::ua::CalleeScript::answer_after_ms(50);
     let numbers = stage.numbers(count, script).await.unwrap();
@@ -59,14 +59,15 @@ async fn drain_and_undrain_under_load_fail_no_call() {
     };
     assert!(
         reasons("drain") >= 50 && reasons("failback") >= 50,
-        "the held calls have moved twice"
+        "the held calls must have moved twice"
     );
     stage.cluster.pass().unwrap();
 }
 
-/// Who hangs up over a connection says so once: that must be heard though its call moves at this moment.
+/// A BYE over a connection is not retransmitted, so it must be processed even if its call is moving
+/// at that moment.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn hang_ups_over_connections_are_heard_while_their_calls_move() {
+async fn byes_over_connections_are_processed_while_their_calls_move() {
     let (caller_over, callee_over) = (SipTransport::Tcp, SipTransport::Tcp);
     let options = ClusterOptions { caller_over, callee_over, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
@@ -78,14 +79,14 @@ async fn hang_ups_over_connections_are_heard_while_their_calls_move() {
         tokio::time::sleep(Duration::from_millis(300)).await;
         admin.drain(2).await.unwrap();
     };
-    let (told, ()) = tokio::join!(stage.hang_up_callers(&numbers), drain);
-    told.unwrap();
+    let (result, ()) = tokio::join!(stage.hang_up_callers(&numbers), drain);
+    result.unwrap();
     let billed = stage.cdrs_of(&numbers).await.unwrap().len();
-    assert_eq!(billed, numbers.len(), "a call that was hung up is up, and billed on");
+    assert_eq!(billed, numbers.len(), "a call is still active after its BYE");
     stage.cluster.pass().unwrap();
 }
 
-/// Many phones give a call up whose connection breaks while it rings.
+/// Many phones abandon a ringing call if its connection breaks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drain_waits_until_calls_that_ring_over_connections_are_answered() {
     let options = ClusterOptions { caller_over: SipTransport::Tcp, ..ClusterOptions::default() };
@@ -103,9 +104,9 @@ async fn a_drain_waits_until_calls_that_ring_over_connections_are_answered() {
     stage.cluster.admin(1).drain(2).await.unwrap();
     tokio::time::sleep(Duration::from_secs(1)).await;
     let health = stage.cluster.admin(1).health().await.unwrap();
-    assert!(owned(&[health], 2).is_some_and(|slots| slots > 0), "moved while phones ring");
-    Stage::all(&stage.caller, &numbers, LIMIT, "every call up", Entry::up).await.unwrap();
-    wait_slots(&mut stage.cluster, 2, "then the slots move", |slots| slots == 0).await;
+    assert!(owned(&[health], 2).is_some_and(|slots| slots > 0), "slots moved while calls were ringing");
+    Stage::all(&stage.caller, &numbers, LIMIT, "all calls established", Entry::up).await.unwrap();
+    wait_slots(&mut stage.cluster, 2, "the slots have moved", |slots| slots == 0).await;
     stage.hang_up(&numbers).await.unwrap();
     let verdict = stage.verify_answered(numbers).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
@@ -113,7 +114,7 @@ async fn a_drain_waits_until_calls_that_ring_over_connections_are_answered() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_returns_gets_slots_and_address_back_while_calls_go_on() {
+async fn restarted_node_gets_its_slots_and_address_back_during_calls() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let victim = stage.choose(Victim::Follower).await.unwrap();
     let apart = Duration::from_millis(20);
@@ -139,7 +140,8 @@ async fn a_node_that_returns_gets_slots_and_address_back_while_calls_go_on() {
     stage.cluster.pass().unwrap();
 }
 
-/// A node that is stopped until its slots have moved must find that it owns nothing, and say nothing.
+/// Pauses a node until its slots have moved. When it resumes, it must not send anything for its
+/// former calls.
 async fn sleeper(victim: Victim) {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let node = stage.choose(victim).await.unwrap();
@@ -169,24 +171,24 @@ async fn sleeper(victim: Victim) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_owner_that_slept_steps_back() {
+async fn paused_follower_gives_up_its_calls() {
     sleeper(Victim::Follower).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_slept_steps_back() {
+async fn paused_leader_gives_up_its_calls() {
     sleeper(Victim::Leader).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_minority_says_nothing_and_recovers_by_itself() {
+async fn minority_sends_nothing_and_recovers_when_the_quorum_returns() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let held = stage.bring_up(10, 1).await.unwrap();
     for id in [2, 3] {
         stage.cluster.kill(id).unwrap();
     }
     let admin = stage.cluster.admin(1);
-    until("/readyz says that the lease is gone", async || {
+    until("/readyz reports that the lease has expired", async || {
         let verbose = admin.request("GET", "/readyz?verbose").await.unwrap();
         verbose.status == 503 && verbose.body.contains("[-] lease")
     })
@@ -204,7 +206,7 @@ async fn a_minority_says_nothing_and_recovers_by_itself() {
     }
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     for agent in [&stage.caller, &stage.callee] {
-        Stage::all(agent, &numbers, LIMIT, "every call up", Entry::up).await.unwrap();
+        Stage::all(agent, &numbers, LIMIT, "all calls established", Entry::up).await.unwrap();
     }
     stage.hang_up(&numbers).await.unwrap();
     stage.hang_up(&held).await.unwrap();
@@ -219,7 +221,7 @@ fn assert_unanswered(caller: &Agent, numbers: &[String]) {
     let ledger = caller.ledger();
     for number in numbers {
         let call = ledger.call(number).unwrap();
-        let heard: Vec<_> = call.events.iter().filter(|event| event.way == Way::Received).collect();
-        assert!(heard.is_empty(), "{number} was told {heard:?} without a majority");
+        let received: Vec<_> = call.events.iter().filter(|event| event.way == Way::Received).collect();
+        assert!(received.is_empty(), "{number} received {received:?} without a quorum");
     }
 }

@@ -1,6 +1,5 @@
-//! Three sites, one of them with nothing but a witness: it votes and owns nothing, the leader is where
-//! it should be, and the matrix of round trips is there. And sites that are farther from each other than
-//! the default times fit.
+//! Clusters that span PoPs: a witness that votes but owns no slots, leader placement, the
+//! round-trip matrix, and timer auto-tuning for distant PoPs.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -20,7 +19,7 @@ async fn wait_leader(cluster: &mut Cluster, wanted: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_witness_keeps_the_majority_and_the_leader_is_at_the_best_site_that_lives() {
+async fn witness_keeps_the_quorum_and_the_leader_is_in_the_best_live_pop() {
     let options = ClusterOptions {
         pops: ["fra", "ams", "lon"].map(str::to_owned).into(),
         witness: Some(3),
@@ -31,7 +30,7 @@ async fn a_witness_keeps_the_majority_and_the_leader_is_at_the_best_site_that_li
     wait_leader(&mut stage.cluster, 2).await;
     let slots = stage.cluster.admin(3).slots().await.unwrap();
     assert!(slots.iter().all(|slot| slot.owner != 3 && slot.preferred_owner != 3), "{slots:?}");
-    // The site of the leader is gone: the witness votes, and does not lead.
+    // The leader's PoP fails. The witness votes but does not become leader.
     let held = stage.bring_up(20, 2).await.unwrap();
     let more = stage.bring_up(20, 1).await.unwrap();
     stage.cluster.kill(2).unwrap();
@@ -41,7 +40,7 @@ async fn a_witness_keeps_the_majority_and_the_leader_is_at_the_best_site_that_li
     stage.cluster.restart(2).unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     wait_leader(&mut stage.cluster, 2).await;
-    // The same with the other site.
+    // Then the other PoP fails.
     stage.cluster.kill(1).unwrap();
     stage.hang_up(&held).await.unwrap();
     stage.hang_up(&during).await.unwrap();
@@ -57,7 +56,7 @@ async fn a_witness_keeps_the_majority_and_the_leader_is_at_the_best_site_that_li
     stage.cluster.pass().unwrap();
 }
 
-/// Waits until every node knows how far every other one finds every other one.
+/// Waits until every node has the full round-trip matrix.
 async fn wait_matrix(cluster: &Cluster) {
     let deadline = Instant::now() + LIMIT;
     for id in 1..=3 {
@@ -84,7 +83,8 @@ async fn wait_matrix(cluster: &Cluster) {
     }
 }
 
-/// What a node says of its times: the round trip that they fit, and whether it advises something of them.
+/// Returns the round-trip time that a node's timers are tuned for, and whether it warns that they
+/// are too short.
 async fn times(cluster: &Cluster, id: u64) -> (u64, bool) {
     let view = cluster.admin(id).document("/v1/pops").await.unwrap();
     let warnings = view["warnings"].as_array().unwrap();
@@ -100,14 +100,14 @@ fn kept(cluster: &mut Cluster, id: u64, name: &str) -> Option<u64> {
 async fn until(what: &str, mut is: impl FnMut() -> bool) {
     let deadline = Instant::now() + LIMIT;
     while !is() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes most of a minute alone: make chaos"]
-async fn times_fit_how_far_the_sites_are_after_each_node_was_started_again_and_nothing_is_lost_meanwhile()
+#[ignore = "takes almost a minute; run with make chaos"]
+async fn timers_are_auto_tuned_by_a_rolling_restart_without_losing_calls()
  {
     let one_way = Duration::from_millis(14);
     let site = Site::claim(3).unwrap();
@@ -119,32 +119,33 @@ async fn times_fit_how_far_the_sites_are_after_each_node_was_started_again_and_n
     stage.cluster.start_all().await.unwrap();
     let mut calls = vec![stage.bring_up(20, 1).await.unwrap()];
     for id in 1..=3 {
-        until("the round trip is kept", || kept(&mut stage.cluster, id, "ROUND_TRIP").is_some())
+        until("the round-trip time is stored", || kept(&mut stage.cluster, id, "ROUND_TRIP").is_some())
             .await;
         let needed = kept(&mut stage.cluster, id, "ROUND_TRIP").unwrap();
         assert!((30..=60).contains(&needed), "{needed}");
         assert_eq!(times(&stage.cluster, id).await, (25, true));
     }
-    // One after the other, as they should be: meanwhile their leases differ.
+    // During the rolling restart, the nodes' lease durations differ.
     for id in 1..=3 {
         stage.cluster.node(id).unwrap().terminate(LIMIT).await.unwrap();
         stage.cluster.restart(id).unwrap();
         stage.cluster.wait_healthy(LIMIT).await.unwrap();
         assert!(times(&stage.cluster, id).await.0 >= 30);
-        // The first answers that a node hears took longer, because it was starting.
+        // The first round trips that a node measures are inflated by its startup.
         let deadline = Instant::now() + LIMIT;
         while times(&stage.cluster, id).await.1 {
-            assert!(Instant::now() < deadline, "node {id} says still that its times do not fit");
+            assert!(Instant::now() < deadline, "node {id} still warns about its timers");
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
         if id == 1 {
-            // It leads with long leases, which the others do not grant, and dies.
+            // Make it the leader while its leases are longer than those that the others would
+            // grant, then kill it.
             let to = stage.cluster.operator(&["leader", "transfer", "1"]).output().unwrap();
             assert!(to.status.success(), "{to:?}");
             wait_leader(&mut stage.cluster, 1).await;
             for other in [2, 3] {
                 let lease = || kept(&mut stage.cluster, other, "LEASE") >= Some(420);
-                until("the leader's leases are noted", lease).await;
+                until("the leader's lease duration is stored", lease).await;
             }
             calls.push(stage.bring_up(20, 1).await.unwrap());
             calls.push(stage.bring_up(20, 2).await.unwrap());

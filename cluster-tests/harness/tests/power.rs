@@ -1,15 +1,16 @@
-//! Nothing that was acknowledged is lost: neither by SIGKILL of all nodes, nor by a power cut of all.
+//! No acknowledged data is lost when all nodes are killed or lose power at once.
 
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Volume};
+use holdline_cluster_tests::report_skip;
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{CalleeScript, CallerPlan};
 
 const LIMIT: Duration = Duration::from_secs(40);
 const VOLUME_BYTES: u64 = 256 << 20;
 
-/// Callers that come and go: `count` calls, one every 15 ms, each held for half a second.
+/// Places `count` half-second calls, one every 15 ms.
 async fn traffic(stage: &mut Stage, count: usize) -> Vec<String> {
     let numbers = stage.numbers(count, CalleeScript::answer_after_ms(30)).await.unwrap();
     for (number, node) in numbers.iter().zip((1..=3).cycle()) {
@@ -21,8 +22,8 @@ async fn traffic(stage: &mut Stage, count: usize) -> Vec<String> {
     numbers
 }
 
-/// Calls are up, others end and begin: then all nodes are gone at the same moment, `strike` does what
-/// is done to their disks, and they start again.
+/// Stops all nodes at once with `strike` while calls are starting, active and ending, and then
+/// restarts them.
 async fn all_gone_at_once(
     mut stage: Stage,
     mut strike: impl FnMut(&mut Cluster),
@@ -31,14 +32,14 @@ async fn all_gone_at_once(
     for _ in 0..rounds {
         let held = stage.bring_up(40, 2).await.unwrap();
         let over = traffic(&mut stage, 60).await;
-        // Without a pause: the last calls are in every phase when it strikes.
+        // Do not wait, so that the last calls are in different phases when the nodes stop.
         let before = stage.cdrs().await.unwrap();
         strike(&mut stage.cluster);
         for id in 1..=3 {
             stage.cluster.restart(id).unwrap();
         }
         stage.cluster.wait_healthy(LIMIT).await.unwrap();
-        // What could be read before is there, as it was.
+        // Every CDR that was readable before is unchanged.
         let after = stage.cdrs().await.unwrap();
         for cdr in &before {
             let same = after.iter().find(|it| it.id == cdr.id).unwrap_or_else(|| {
@@ -46,7 +47,7 @@ async fn all_gone_at_once(
             });
             assert_eq!((&same.call, &same.ended_at), (&cdr.call, &cdr.ended_at));
         }
-        // And no call was lost, billed twice or not at all.
+        // No call is lost, and each has exactly one CDR.
         stage.wait_over(&over).await.unwrap();
         stage.hang_up(&held).await.unwrap();
         for numbers in [over, held] {
@@ -72,7 +73,7 @@ async fn all_nodes_killed_at_once_lose_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {
     if let Some(why) = Volume::unavailable() {
-        eprintln!("LEFT OUT: the power cut of all nodes: {why}");
+        report_skip("power loss on all nodes", &why).unwrap();
         return;
     }
     let site = holdline_cluster_tests::cluster::Site::claim(3).unwrap();
@@ -90,7 +91,7 @@ async fn a_power_cut_of_all_nodes_loses_nothing_that_was_acknowledged() {
             volume.cut_power().unwrap();
         }
         for id in 1..=3 {
-            // A node that has noticed may have ended by itself.
+            // The node may already have exited because of the I/O errors.
             let _killed = cluster.kill(id);
         }
         for volume in &mut volumes {

@@ -1,5 +1,4 @@
-//! What nodes do by themselves, on real processes: bans that all know and that outlive a node, and a
-//! flood that no call feels.
+//! Self-protection: cluster-wide bans, the per-source rate limiter and overload control.
 
 use std::fs;
 use std::net::UdpSocket;
@@ -28,7 +27,7 @@ async fn wait_banned(admin: &Admin, blocks: &[&str]) {
     }
 }
 
-/// Nodes tell each other their heavy hitters every five seconds.
+/// Waits until `source` is the top talker. Nodes exchange their top talkers every five seconds.
 async fn wait_top(admin: &Admin, source: &str) {
     let started = Instant::now();
     loop {
@@ -36,13 +35,13 @@ async fn wait_top(admin: &Admin, source: &str) {
         if top["items"][0]["key"] == source && top["nodes"].as_u64() > Some(1) {
             return;
         }
-        assert!(started.elapsed() < LIMIT, "{source} is not the heaviest elsewhere: {top}");
+        assert!(started.elapsed() < LIMIT, "{source} is not the top talker on another node: {top}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_ban_reaches_all_nodes_and_outlives_the_one_that_made_it() {
+async fn ban_reaches_all_nodes_and_survives_a_restart_of_its_origin() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let post = |path: &'static str| {
         let admin = cluster.admin(1);
@@ -52,8 +51,8 @@ async fn a_ban_reaches_all_nodes_and_outlives_the_one_that_made_it() {
     assert_eq!(post("/v1/bans/198.51.100.7?duration_s=600").await.status, 201);
     let trunk = cluster.site().caller().ip();
     let path = format!("/v1/bans/{trunk}");
-    let refused = cluster.admin(2).request("POST", &path).await.unwrap();
-    assert_eq!(refused.status, 409, "a trunk is never banned: {}", refused.body);
+    let rejected = cluster.admin(2).request("POST", &path).await.unwrap();
+    assert_eq!(rejected.status, 409, "a trunk must not be banned: {}", rejected.body);
     for id in 1..=3 {
         wait_banned(&cluster.admin(id), &["198.51.100.7/32", "203.0.113.0/24"]).await;
     }
@@ -63,7 +62,7 @@ async fn a_ban_reaches_all_nodes_and_outlives_the_one_that_made_it() {
     cluster.restart(1).unwrap();
     wait_banned(&cluster.admin(1), &["198.51.100.7/32", "203.0.113.0/24"]).await;
     let after = until(cluster.admin(1).document("/v1/bans").await.unwrap());
-    assert_eq!(before, after, "until the same moment");
+    assert_eq!(before, after, "the expiry time must not change");
     let lifted = cluster.admin(3).request("DELETE", "/v1/bans/203.0.113.0%2F24").await.unwrap();
     assert_eq!(lifted.status, 204);
     for id in 1..=3 {
@@ -72,19 +71,19 @@ async fn a_ban_reaches_all_nodes_and_outlives_the_one_that_made_it() {
     cluster.pass().unwrap();
 }
 
-/// A stranger sends OPTIONS as fast as it can: it is dropped, and calls that are up, and new ones, do not notice.
-/// It is not banned, because anybody could have written its address into datagrams.
+/// An OPTIONS flood from an unknown source is dropped without affecting active or new calls. The
+/// source is not banned, because its address could be spoofed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_flood_is_dropped_and_no_call_feels_it() {
+async fn flood_is_dropped_without_affecting_calls() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let held = stage.bring_up(20, 1).await.unwrap();
-    let (stranger, node) = (stage.cluster.site().unknown_source(), stage.cluster.sip(1));
+    let (outsider, node) = (stage.cluster.site().unknown_source(), stage.cluster.sip(1));
     let flood = tokio::task::spawn_blocking(move || {
-        let socket = UdpSocket::bind(stranger).unwrap();
+        let socket = UdpSocket::bind(outsider).unwrap();
         for n in 0..8_000_u32 {
             let request = format!(
-                "OPTIONS sip:{node} SIP/2.0\r\nVia: SIP/2.0/UDP {stranger};branch=z9hG4bK{n}\r\n\
-                 From: <sip:f@{stranger}>;tag=f\r\nTo: <sip:{node}>\r\nCall-ID: {n}@flood\r\n\
+                "OPTIONS sip:{node} SIP/2.0\r\nVia: SIP/2.0/UDP {outsider};branch=z9hG4bK{n}\r\n\
+                 From: <sip:f@{outsider}>;tag=f\r\nTo: <sip:{node}>\r\nCall-ID: {n}@flood\r\n\
                  CSeq: 1 OPTIONS\r\nMax-Forwards: 70\r\nContent-Length: 0\r\n\r\n"
             );
             socket.send_to(request.as_bytes(), node).unwrap();
@@ -95,7 +94,7 @@ async fn a_flood_is_dropped_and_no_call_feels_it() {
     let metrics = stage.cluster.admin(1).metrics().await.unwrap();
     let dropped = metrics.sum("holdline_source_limit_dropped_total", &[]);
     assert!(dropped > 1_000.0, "{dropped} of 8000 were dropped");
-    wait_top(&stage.cluster.admin(2), &stranger.ip().to_string()).await;
+    wait_top(&stage.cluster.admin(2), &outsider.ip().to_string()).await;
     assert_eq!(banned(&stage.cluster.admin(1)).await, Vec::<String>::new());
     for numbers in [held, during] {
         stage.hang_up(&numbers).await.unwrap();
@@ -105,10 +104,10 @@ async fn a_flood_is_dropped_and_no_call_feels_it() {
     stage.cluster.pass().unwrap();
 }
 
-/// The disks become slow, so commits take longer than at their best: new calls are refused, those that are up
-/// are not touched. It is not the calls that make them slow; when that turns out, calls are let in again.
+/// Slow disks raise commit latency, so new calls are rejected while active calls continue. Once the
+/// node finds that the load is not the cause, it admits calls again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_overloaded_node_refuses_new_calls_first() {
+async fn an_overloaded_node_rejects_new_calls_first() {
     let protection = vec![("overload_commit_ms".to_owned(), "10".to_owned())];
     let options = ClusterOptions { overload: true, protection, ..ClusterOptions::default() };
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options, 1).unwrap();
@@ -126,30 +125,31 @@ async fn an_overloaded_node_refuses_new_calls_first() {
     let script = CalleeScript::answer_after_ms(20);
     let numbers = stage.numbers(500, script).await.unwrap();
     let plan = |it: &String| CallerPlan::hold(it, stage.cluster.sip(1)).hang_up_after_ms(200);
-    // The pace begins near the most that was decided in any moment, which on a busy machine is above an even load.
+    // The CPS limit starts near the highest rate seen, which on a busy host is above the steady
+    // load. Only a burst is sure to exceed it.
     let mut burst = Some(numbers[..50].iter().map(plan).collect());
     let admin = stage.cluster.admin(1);
-    let is_paced =
+    let is_limited =
         async || admin.document("/v1/protection").await.unwrap()["overload"]["limited"] == true;
     for (place, number) in numbers[50..].iter().enumerate() {
         stage.place(vec![plan(number)]).await.unwrap();
         tokio::time::sleep(Duration::from_millis(20)).await;
-        if burst.is_some() && place % 10 == 9 && is_paced().await {
+        if burst.is_some() && place % 10 == 9 && is_limited().await {
             stage.place(burst.take().unwrap()).await.unwrap();
         }
     }
-    assert!(burst.is_none(), "new calls were never paced");
+    assert!(burst.is_none(), "new calls were never rate-limited");
     let is_over = |entry: &Entry| entry.final_status().is_some();
-    Stage::all(&stage.caller, &numbers, LIMIT, "every call has an outcome", is_over).await.unwrap();
+    Stage::all(&stage.caller, &numbers, LIMIT, "every call has a final response", is_over).await.unwrap();
     let status =
         |number: &String| stage.caller.ledger().call(number).and_then(Entry::final_status).unwrap();
     let late = numbers.iter().skip(450).filter(|number| status(number) == 503).count();
-    assert!(late < 10, "{late} of the last 50 are refused still");
-    let (refused, admitted): (Vec<String>, Vec<String>) =
+    assert!(late < 10, "{late} of the last 50 calls were still rejected");
+    let (rejected, admitted): (Vec<String>, Vec<String>) =
         numbers.into_iter().partition(|number| status(number) == 503);
-    assert!(refused.len() > 2 && admitted.len() > 100, "{} and {}", refused.len(), admitted.len());
+    assert!(rejected.len() > 2 && admitted.len() > 100, "{} and {}", rejected.len(), admitted.len());
     let protection = stage.cluster.admin(1).document("/v1/protection").await.unwrap();
-    assert!(protection["calls_rejected"].as_u64().unwrap() >= refused.len() as u64, "{protection}");
+    assert!(protection["calls_rejected"].as_u64().unwrap() >= rejected.len() as u64, "{protection}");
     stage.wait_over(&admitted).await.unwrap();
     stage.hang_up(&held).await.unwrap();
     for numbers in [held, admitted] {

@@ -1,4 +1,5 @@
-//! What a node answers when it has no majority: nothing that pretends to be current.
+//! Read consistency: reads are linearizable, and a node without a quorum serves only explicitly
+//! stale reads.
 
 use std::time::Duration;
 
@@ -9,19 +10,19 @@ use tokio::time::Instant;
 const READS: [&str; 6] =
     ["/v1/calls", "/v1/cdrs", "/v1/users", "/v1/registrations", "/v1/limits", "/v1/trunks"];
 
-/// The age of a stale answer.
+/// Returns the age of a stale read.
 fn age_ms(cluster: &Cluster, node: u64, path: &str) -> u64 {
     let admin = cluster.admin(node);
     let url = format!("{}{path}?consistency=stale", admin.url());
     let token = format!("Bearer {}", admin.token().unwrap());
-    let answer = ureq::get(&url).header("authorization", token).call().unwrap();
-    assert_eq!(answer.status(), 200);
-    answer.headers()["holdline-state-age-ms"].to_str().unwrap().parse().unwrap()
+    let response = ureq::get(&url).header("authorization", token).call().unwrap();
+    assert_eq!(response.status(), 200);
+    response.headers()["holdline-state-age-ms"].to_str().unwrap().parse().unwrap()
 }
 
-/// Every node shows a change that another one has confirmed, at once: nobody waits for it here.
+/// A write acknowledged by one node is immediately visible on every node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_one_node_has_confirmed_every_node_shows() {
+async fn acknowledged_write_is_visible_on_every_node() {
     let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     for (round, writer) in [1, 2, 3, 1, 2, 3].into_iter().enumerate() {
         let method = if round % 2 == 0 { "POST" } else { "DELETE" };
@@ -36,21 +37,21 @@ async fn what_one_node_has_confirmed_every_node_shows() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_cut_off_says_so_or_says_how_old_its_answer_is() {
+async fn isolated_node_rejects_reads_or_reports_their_age() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let numbers = stage.bring_up(4, 1).await.unwrap();
     for node in 1..=3 {
-        // Until it has asked the leader once, its age is unknown.
+        // The age is unknown until the node has contacted the leader once.
         stage.cluster.admin(node).calls().await.unwrap();
-        assert!(age_ms(&stage.cluster, node, "/v1/calls") < 2_000, "all is well");
+        assert!(age_ms(&stage.cluster, node, "/v1/calls") < 2_000, "state must be fresh in a healthy cluster");
     }
     stage.cluster.kill(2).unwrap();
     stage.cluster.kill(3).unwrap();
     let admin = stage.cluster.admin(1);
-    let asked = READS.map(async |path| (path, admin.request("GET", path).await.unwrap()));
-    for (path, refused) in futures::future::join_all(asked).await {
-        assert_eq!(refused.status, 503, "{path}: {}", refused.body);
-        assert!(refused.body.contains("consistency=stale"), "{}", refused.body);
+    let pending = READS.map(async |path| (path, admin.request("GET", path).await.unwrap()));
+    for (path, rejected) in futures::future::join_all(pending).await {
+        assert_eq!(rejected.status, 503, "{path}: {}", rejected.body);
+        assert!(rejected.body.contains("consistency=stale"), "{}", rejected.body);
     }
     let first = age_ms(&stage.cluster, 1, "/v1/calls");
     let waited = Instant::now();
@@ -59,7 +60,7 @@ async fn a_node_that_is_cut_off_says_so_or_says_how_old_its_answer_is() {
         tokio::time::sleep(Duration::from_millis(250)).await;
         ages.push(age_ms(&stage.cluster, 1, "/v1/cdrs"));
     }
-    assert!(ages.is_sorted() && ages.last() >= Some(&(first + 1_900)), "it grows: {ages:?}");
+    assert!(ages.is_sorted() && ages.last() >= Some(&(first + 1_900)), "the age must grow: {ages:?}");
     let url = stage.cluster.admin(1).url().to_owned();
     let list = |more: &[&str]| {
         let mut command = stage.cluster.command();
@@ -67,7 +68,7 @@ async fn a_node_that_is_cut_off_says_so_or_says_how_old_its_answer_is() {
     };
     assert!(!list(&[]).status.success());
     let shown = String::from_utf8(list(&["--stale", "-o", "json"]).stdout).unwrap();
-    assert_eq!(shown.matches("\"phase\"").count(), 4, "{shown}");
+    assert_eq!(shown.matches("\"state\"").count(), 4, "{shown}");
     stage.cluster.start_all().await.unwrap();
     stage.hang_up(&numbers).await.unwrap();
     assert_eq!(stage.cluster.admin(2).calls().await.unwrap().len(), 0);
@@ -77,7 +78,7 @@ async fn a_node_that_is_cut_off_says_so_or_says_how_old_its_answer_is() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_that_is_repeated_at_another_node_after_a_failure_does_nothing_twice() {
+async fn request_retried_on_another_node_after_a_failure_is_applied_once() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let path = "/v1/trunks/backup/disable";
     let first = cluster.admin(1).post_once(path, "k").await.unwrap();
@@ -86,8 +87,8 @@ async fn a_request_that_is_repeated_at_another_node_after_a_failure_does_nothing
     let deadline = Instant::now() + Duration::from_secs(30);
     let again = loop {
         match cluster.admin(3).post_once(path, "k").await {
-            Ok(answer) if answer.status < 500 => break answer,
-            answer => assert!(Instant::now() < deadline, "{answer:?}"),
+            Ok(response) if response.status < 500 => break response,
+            response => assert!(Instant::now() < deadline, "{response:?}"),
         }
     };
     assert_eq!((again.status, again.body), (first.status, first.body));

@@ -1,6 +1,6 @@
-//! Many call detail records, put into the nodes' tables as if calls had left them: neither a node that is away for
-//! long nor one that comes with an empty disk makes the others read them all. Commit latency during a join is
-//! measured by `bench --only join`.
+//! Clusters with many CDRs, written directly into the nodes' tables. A long-absent node must not
+//! make the leader scan them repeatedly, and an empty node must backfill them all. Commit latency
+//! during a join is measured by `bench --only join`.
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
@@ -17,15 +17,15 @@ use crate::until;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Log entries whose numbers the records have: of before there were calls.
+/// The CDR IDs use the first log indexes, which precede any call.
 const ENTRIES: u64 = 4;
 
-/// Records of each; `HOLDLINE_RECORDS` for more.
+/// Returns the number of CDRs per log index. Set `HOLDLINE_RECORDS` for more.
 fn records_per_entry() -> u32 {
     std::env::var("HOLDLINE_RECORDS").map_or(5_000, |text| text.parse().unwrap())
 }
 
-/// When their calls were.
+/// The timestamp of all generated CDRs.
 static NOW: LazyLock<Millis> = LazyLock::new(|| UNIX_EPOCH.elapsed().unwrap().into());
 
 fn record(id: CdrId) -> Cdr {
@@ -56,16 +56,16 @@ fn record(id: CdrId) -> Cdr {
     }
 }
 
-/// Puts the records into the tables of a node that does not run.
+/// Writes the CDRs into the tables of a stopped node.
 fn put_records(data_dir: &Path) {
     let engine = RocksEngine::open(&data_dir.join("db"), &RocksOptions::default()).unwrap();
     let snapshots = SnapshotStore::open(&data_dir.join("snapshots")).unwrap();
     let state = StateStore::open(Arc::new(engine), GroupId(0), &snapshots).unwrap();
     let mark = state.applied().unwrap();
     for index in 0..ENTRIES {
-        for lot in 0..records_per_entry() / 1_000 {
+        for chunk in 0..records_per_entry() / 1_000 {
             let mut batch = state.batch();
-            for position in lot * 1_000..(lot + 1) * 1_000 {
+            for position in chunk * 1_000..(chunk + 1) * 1_000 {
                 batch.put_cdr(&record(CdrId { index, position })).unwrap();
             }
             batch.commit(&mark).unwrap();
@@ -74,7 +74,7 @@ fn put_records(data_dir: &Path) {
     state.flush().unwrap();
 }
 
-/// Three nodes with many records.
+/// Starts three nodes with many CDRs.
 async fn cluster() -> Cluster {
     let raft = [("snapshot_threshold", 60), ("trailing_logs", 10), ("snapshot_bytes_per_s", 4 << 20)];
     let raft = raft.map(|(key, value)| (key.to_owned(), value)).to_vec();
@@ -83,51 +83,52 @@ async fn cluster() -> Cluster {
     for id in 1..=3 {
         cluster.node(id).unwrap().terminate(LIMIT).await.unwrap();
     }
-    let folders: Vec<_> = cluster.nodes().map(|node| node.data_dir.clone()).collect();
+    let dirs: Vec<_> = cluster.nodes().map(|node| node.data_dir.clone()).collect();
     std::thread::scope(|threads| {
-        folders.iter().for_each(|dir| drop(threads.spawn(move || put_records(dir))));
+        dirs.iter().for_each(|dir| drop(threads.spawn(move || put_records(dir))));
     });
     cluster.start_all().await.unwrap();
     for id in 1..=3 {
-        // That reads all of them once, which is not what is measured.
+        // Wait for the initial statistics scan, which must not be part of the measurement.
         crate::stats::once(&cluster.admin(id), "/v1/stats", |it| it["incomplete"].is_null())
             .await;
     }
     cluster
 }
 
-/// So many commits, one after the other.
+/// Commits `count` entries sequentially.
 async fn commits(admin: &Admin, count: u64) {
     for _ in 0..count {
         assert_eq!(admin.request("POST", "/v1/limits/reset").await.unwrap().status, 200);
     }
 }
 
-/// Bytes that a process has read so far, from files and connections.
+/// Returns the bytes that a node has read from files and sockets.
 fn bytes_read(cluster: &mut Cluster, id: u64) -> u64 {
     let pid = cluster.node(id).unwrap().pid().unwrap();
     let io = std::fs::read_to_string(format!("/proc/{pid}/io")).unwrap();
     io.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse().unwrap()
 }
 
-/// Waits until a node shows what comes after the last but one of the records: it lacks none before that.
+/// Waits until a node lists the last CDR, which it does only when it has all earlier ones.
 async fn wait_records(admin: &Admin) {
     let last = CdrId { index: ENTRIES - 1, position: records_per_entry() - 2 };
     let deadline = Instant::now() + LIMIT;
     loop {
-        let answer = admin.request("GET", &format!("/v1/cdrs?cursor={last}")).await;
-        match answer {
-            Ok(answer) if answer.status == 200 => {
-                assert!(answer.body.contains(&format!("\"{}.{}\"", last.index, last.position + 1)));
+        let response = admin.request("GET", &format!("/v1/cdrs?cursor={last}")).await;
+        match response {
+            Ok(response) if response.status == 200 => {
+                assert!(response.body.contains(&format!("\"{}.{}\"", last.index, last.position + 1)));
                 return;
             }
-            answer => assert!(Instant::now() < deadline, "{answer:?}"),
+            response => assert!(Instant::now() < deadline, "{response:?}"),
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
-/// A node has the records that it has fetched in its figures, and does not read them again when it restarts.
+/// Checks that backfilled CDRs are in the node's statistics and are not scanned again after a
+/// restart.
 async fn counts_them_once(cluster: &mut Cluster, id: u64) {
     let (admin, all) = (cluster.admin(id), ENTRIES * u64::from(records_per_entry()));
     let counted = async || {
@@ -143,7 +144,7 @@ async fn counts_them_once(cluster: &mut Cluster, id: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_read_for_a_dead_node_and_an_empty_one_gets_all_records() {
+async fn dead_node_causes_no_cdr_scans_and_an_empty_node_backfills_all_cdrs() {
     let mut cluster = cluster().await;
     let leader = cluster.leader().await.unwrap();
     let away = (1..=3).find(|id| *id != leader).unwrap();
@@ -152,28 +153,29 @@ async fn nothing_is_read_for_a_dead_node_and_an_empty_one_gets_all_records() {
     let read = bytes_read(&mut cluster, leader);
     commits(&admin, 60).await;
     let read_before = bytes_read(&mut cluster, leader) - read;
-    // The log is purged past the dead node by then.
+    // After these commits, the log is purged beyond the dead node's position.
     commits(&admin, 100).await;
     let read = bytes_read(&mut cluster, leader);
     commits(&admin, 60).await;
     let read_after = bytes_read(&mut cluster, leader) - read;
-    // What it hears of the others and of this test is in both. At each attempt to reach the dead node all records would
-    // be read, which is a hundred times as much.
-    assert!(read_after < read_before * 3, "the leader reads {read_after} bytes, not {read_before}");
+    // Both counts include traffic from peers and from this test. Scanning all CDRs on each attempt
+    // to reach the dead node would read a hundred times as much.
+    assert!(read_after < read_before * 3, "the leader read {read_after} bytes, compared with {read_before} before");
 
-    // Its disk is new: it gets a small snapshot, and fetches the records, whatever happens meanwhile.
+    // With an empty disk, the node gets a small snapshot and backfills the CDRs, even if it is
+    // interrupted.
     std::fs::remove_dir_all(&cluster.node(away).unwrap().data_dir).unwrap();
     cluster.restart(away).unwrap();
     let deadline = Instant::now() + LIMIT;
     loop {
-        // It has all after seconds, and answers nobody before it is a member.
+        // The backfill takes only seconds, and the node does not respond until it is a member.
         match cluster.admin(away).request("GET", "/v1/cdrs").await {
-            Ok(answer) if answer.status == 200 => break,
-            Ok(answer) if answer.body.contains("is still fetching CDRs") => {
-                assert_eq!(answer.status, 503);
+            Ok(response) if response.status == 200 => break,
+            Ok(response) if response.body.contains("is still fetching CDRs") => {
+                assert_eq!(response.status, 503);
                 break;
             }
-            answer => assert!(Instant::now() < deadline, "{answer:?}"),
+            response => assert!(Instant::now() < deadline, "{response:?}"),
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -188,21 +190,22 @@ async fn nothing_is_read_for_a_dead_node_and_an_empty_one_gets_all_records() {
     let whole = export(leader);
     let lines = whole.iter().filter(|byte| **byte == b'\n').count();
     assert_eq!(lines as u64, 1 + ENTRIES * u64::from(records_per_entry()));
-    assert!(export(away) == whole, "they are not the same records");
+    assert!(export(away) == whole, "the exports differ");
     counts_them_once(&mut cluster, away).await;
     cluster.wait_healthy(LIMIT).await.unwrap();
     joins_beside_a_dead_voter(&mut cluster).await;
     cluster.pass().unwrap();
 }
 
-/// Every commit would wait for a fourth voter, so it does its work first.
+/// With one voter dead, every commit would wait for a fourth voter, so the new node must finish its
+/// backfill before it is promoted.
 async fn joins_beside_a_dead_voter(cluster: &mut Cluster) {
     cluster.kill(3).unwrap();
     let leader = cluster.leader().await.unwrap();
     let admin = cluster.admin(leader);
-    until("one is dead", async || admin.members().await.is_ok_and(|it| it.votes.alive == 2)).await;
+    until("one voter is reported as dead", async || admin.members().await.is_ok_and(|it| it.votes.alive == 2)).await;
     cluster.join(4, &Joiner::by(cluster.site().node(leader, RPC_PORT))).unwrap();
-    until("it votes", async || admin.members().await.is_ok_and(|it| it.state(4) == "voter"))
+    until("node 4 is a voter", async || admin.members().await.is_ok_and(|it| it.state(4) == "voter"))
         .await;
     let warnings = admin.members().await.unwrap().warnings;
     assert!(warnings[0].contains("member remove 3"), "{warnings:?}");

@@ -1,4 +1,4 @@
-//! Phones that register, are called and go on when nodes die.
+//! Registrations and calls to registered users, including node failures.
 
 use std::net::SocketAddr;
 use std::process::Output;
@@ -18,19 +18,19 @@ fn options() -> ClusterOptions {
     ClusterOptions { registrar: true, ..ClusterOptions::default() }
 }
 
-/// A stage whose callees are registered phones.
+/// Starts a stage whose callee is at the address for registered phones.
 async fn open(options: &ClusterOptions) -> Stage {
     let mut stage = Stage::open(options, 1).await.unwrap();
     stage.callee = Agent::start(stage.cluster.site().phones(), 3).unwrap();
     stage
 }
 
-/// The command line, as an operator uses it.
+/// Runs a CLI command.
 fn holdline(cluster: &Cluster, args: &[&str]) -> Output {
     cluster.operator(args).output().unwrap()
 }
 
-fn said(output: &Output) -> String {
+fn stdout(output: &Output) -> String {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
@@ -40,17 +40,16 @@ async fn import(cluster: &Cluster, users: &[String], domain: &str) {
     let file = cluster.dir().join("users.csv");
     std::fs::write(&file, lines.collect::<String>()).unwrap();
     let output = holdline(cluster, &["user", "import", file.to_str().unwrap()]);
-    assert_eq!(said(&output), format!("{} users imported\n", users.len()));
+    assert_eq!(stdout(&output), format!("{} users imported\n", users.len()));
     wait_users(cluster, users.len()).await;
 }
 
-/// Waits until every node that runs has applied something: what one has committed, another knows a
-/// moment later.
+/// Waits until the document at `path` satisfies `known` on every running node.
 async fn wait_known(cluster: &Cluster, path: &str, what: &str, known: impl Fn(&Value) -> bool) {
     let end = Instant::now() + Duration::from_secs(5);
     for node in cluster.running() {
         while !known(&cluster.admin(node).document(path).await.unwrap()) {
-            assert!(Instant::now() < end, "node {node} does not know: {what}");
+            assert!(Instant::now() < end, "node {node} does not have: {what}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -83,9 +82,9 @@ async fn users_stay_registered_and_callable_when_a_node_dies() {
     let mut phones = Vec::new();
     for (user, node) in users.iter().zip([1, 2, 3].into_iter().cycle()) {
         let mut phone = Phone::new(callee, user, &domain, PASSWORD, callee).await.unwrap();
-        let answer = phone.register(stage.cluster.sip(node), 600).await.unwrap();
-        assert_eq!((answer.status, answer.challenges, answer.stale), (200, 1, false), "{answer:?}");
-        assert_eq!(answer.contacts, [format!("<sip:{user}@{callee}>;expires=600")]);
+        let response = phone.register(stage.cluster.sip(node), 600).await.unwrap();
+        assert_eq!((response.status, response.challenges, response.stale), (200, 1, false), "{response:?}");
+        assert_eq!(response.contacts, [format!("<sip:{user}@{callee}>;expires=600")]);
         phones.push((phone, node));
     }
     wait_bindings(&stage.cluster, USERS).await;
@@ -95,26 +94,26 @@ async fn users_stay_registered_and_callable_when_a_node_dies() {
     stage.cluster.kill(1).unwrap();
     let mut stale = 0;
     for (phone, node) in &mut phones {
-        let answer = phone.register(stage.cluster.sip(*node), 600).await.unwrap();
-        assert_eq!((answer.status, answer.contacts.len()), (200, 1), "{answer:?}");
-        stale += u32::from(answer.stale);
-        assert_eq!(answer.challenges, u32::from(answer.stale), "nobody is asked for a password");
+        let response = phone.register(stage.cluster.sip(*node), 600).await.unwrap();
+        assert_eq!((response.status, response.contacts.len()), (200, 1), "{response:?}");
+        stale += u32::from(response.stale);
+        assert_eq!(response.challenges, u32::from(response.stale), "only stale challenges are expected");
     }
-    assert!(stale > 0, "the dead node owned some of the users");
+    assert!(stale > 0, "the killed node must have owned some users");
     wait_bindings(&stage.cluster, USERS).await;
     call_all(&mut stage, &users[USERS / 2..], first).await;
-    assert!(said(&holdline(&stage.cluster, &["registration", "list"])).contains("8000@"));
+    assert!(stdout(&holdline(&stage.cluster, &["registration", "list"])).contains("8000@"));
     stage.cluster.pass().unwrap();
 }
 
-/// What one node has committed, another applies a moment later, here 90 ms: a call that
-/// comes to it meanwhile is not told that nobody is there.
+/// A follower applies a committed registration 90 ms late here. A call that reaches it in that
+/// window must not be rejected as unregistered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_has_just_registered_at_one_node_can_be_called_at_another() {
+async fn user_registered_on_one_node_is_immediately_callable_on_another() {
     let raft = vec![("non_quorum_delay_ms".to_owned(), 90)];
     let stage = open(&ClusterOptions { raft, ..options() }).await;
     let users: Vec<String> = (0..USERS).map(|n| format!("80{n:02}")).collect();
-    // Who is called at a node's address is a user of that domain.
+    // A user who is called at a node's address must belong to that domain.
     let pairs = [(1, 2), (2, 3), (3, 1), (1, 3), (3, 2), (2, 1)];
     let domain = |node| stage.cluster.sip(node).ip().to_string();
     let places: Vec<_> = users.iter().zip(pairs.into_iter().cycle()).collect();
@@ -123,7 +122,7 @@ async fn who_has_just_registered_at_one_node_can_be_called_at_another() {
         .map(|(user, (_, there))| format!("{user}@{},{PASSWORD},acme\n", domain(*there)));
     let file = stage.cluster.dir().join("users.csv");
     std::fs::write(&file, lines.collect::<String>()).unwrap();
-    said(&holdline(&stage.cluster, &["user", "import", file.to_str().unwrap()]));
+    stdout(&holdline(&stage.cluster, &["user", "import", file.to_str().unwrap()]));
     wait_users(&stage.cluster, USERS).await;
     let script = CalleeScript::answer_after_ms(20);
     stage.callee.order(vec![Order::Script("80".into(), script)]).await.unwrap();
@@ -131,8 +130,8 @@ async fn who_has_just_registered_at_one_node_can_be_called_at_another() {
     for (user, (here, there)) in places {
         let domain = domain(there);
         let mut phone = Phone::new(callee, user, &domain, PASSWORD, callee).await.unwrap();
-        let answer = phone.register(stage.cluster.sip(here), 600).await.unwrap();
-        assert_eq!(answer.status, 200);
+        let response = phone.register(stage.cluster.sip(here), 600).await.unwrap();
+        assert_eq!(response.status, 200);
         let plan = CallerPlan::hold(user.clone(), stage.cluster.sip(there));
         stage.place(vec![plan.hang_up_after_ms(100)]).await.unwrap();
     }
@@ -140,44 +139,44 @@ async fn who_has_just_registered_at_one_node_can_be_called_at_another() {
     let verdict = stage.verify_answered(users).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     assert!(
-        catch_ups(&stage).await > 0.0,
-        "no call came before its REGISTER was known: the test shows nothing"
+        read_barriers(&stage).await > 0.0,
+        "no call arrived before its REGISTER was applied, so the race was not tested"
     );
     stage.cluster.pass().unwrap();
 }
 
-/// A user is written when a majority has it, and its REGISTER comes before the others have applied it: its
-/// password is not wrong because a node does not know it yet.
+/// A new user is committed by a quorum, and its REGISTER reaches a node that has not applied it
+/// yet. That node must not reject the password.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_has_just_been_added_can_register_at_every_node() {
+async fn new_user_can_immediately_register_on_every_node() {
     let raft = vec![("non_quorum_delay_ms".to_owned(), 90)];
     let mut stage = Stage::open(&ClusterOptions { raft, ..options() }, 1).await.unwrap();
     let domain = stage.cluster.sip(1).ip().to_string();
     let callee = stage.cluster.site().phones();
-    // The leader has applied what it answers for; one of the others, whichever, has not for long.
+    // The leader applies a write before it responds, while the non-quorum follower lags.
     let leader = stage.cluster.leader().await.unwrap();
     let admin = stage.cluster.admin(leader);
     let written = json!({ "tenant": "acme", "password": PASSWORD });
     for (n, node) in (0..USERS).zip([1, 2, 3].into_iter().cycle()) {
         let user = format!("80{n:02}");
         let mut phone = Phone::new(callee, &user, &domain, PASSWORD, callee).await.unwrap();
-        let answer = admin.put(&format!("/v1/users/{user}@{domain}"), &written).await.unwrap();
-        assert_eq!(answer.status, 200, "{}", answer.body);
-        let answer = phone.register(stage.cluster.sip(node), 600).await.unwrap();
-        assert_eq!((answer.status, answer.challenges, answer.stale), (200, 1, false), "{answer:?}");
+        let response = admin.put(&format!("/v1/users/{user}@{domain}"), &written).await.unwrap();
+        assert_eq!(response.status, 200, "{}", response.body);
+        let response = phone.register(stage.cluster.sip(node), 600).await.unwrap();
+        assert_eq!((response.status, response.challenges, response.stale), (200, 1, false), "{response:?}");
     }
-    assert!(catch_ups(&stage).await > 0.0, "every node knew every user: the test shows nothing");
+    assert!(read_barriers(&stage).await > 0.0, "every node already had every user, so the race was not tested");
     stage.cluster.pass().unwrap();
 }
 
-/// How often nodes asked the leader before they refused something.
-async fn catch_ups(stage: &Stage) -> f64 {
-    let mut asked = 0.0;
+/// Returns the number of read barriers that nodes issued before rejecting a request.
+async fn read_barriers(stage: &Stage) -> f64 {
+    let mut count = 0.0;
     for node in stage.cluster.running() {
         let metrics = stage.cluster.admin(node).metrics().await.unwrap();
-        asked += metrics.sum("holdline_read_barriers_total", &[]);
+        count += metrics.sum("holdline_read_barriers_total", &[]);
     }
-    asked
+    count
 }
 
 async fn call_all(stage: &mut Stage, users: &[String], to: SocketAddr) {
@@ -189,7 +188,7 @@ async fn call_all(stage: &mut Stage, users: &[String], to: SocketAddr) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_one_node_accepted_no_node_accepts_again() {
+async fn credentials_accepted_by_one_node_cannot_be_replayed_on_any_node() {
     let mut cluster = Cluster::start(&options()).await.unwrap();
     let users: Vec<String> = (0..9).map(|n| format!("user{n}")).collect();
     import(&cluster, &users, "users.test").await;
@@ -220,23 +219,23 @@ async fn what_one_node_accepted_no_node_accepts_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn users_are_managed_by_the_command_line() {
     let mut cluster = Cluster::start(&options()).await.unwrap();
-    let made = said(&holdline(&cluster, &["user", "add", "eve@users.test", "--generate"]));
+    let made = stdout(&holdline(&cluster, &["user", "add", "eve@users.test", "--generate"]));
     wait_users(&cluster, 1).await;
     let local = cluster.site().backup();
     let mut phone = Phone::new(local, "eve", "users.test", made.trim(), local).await.unwrap();
     assert_eq!(phone.register(cluster.sip(2), 120).await.unwrap().status, 200);
-    assert!(said(&holdline(&cluster, &["user", "list"])).contains("eve@users.test"));
-    assert!(said(&holdline(&cluster, &["user", "show", "eve@users.test"])).contains("default"));
+    assert!(stdout(&holdline(&cluster, &["user", "list"])).contains("eve@users.test"));
+    assert!(stdout(&holdline(&cluster, &["user", "show", "eve@users.test"])).contains("default"));
     wait_bindings(&cluster, 1).await;
-    let shown = said(&holdline(&cluster, &["registration", "show", "eve@users.test"]));
+    let shown = stdout(&holdline(&cluster, &["registration", "show", "eve@users.test"]));
     assert!(shown.contains(&local.to_string()) && shown.contains("120 s granted"), "{shown}");
-    said(&holdline(&cluster, &["registration", "remove", "eve@users.test"]));
+    stdout(&holdline(&cluster, &["registration", "remove", "eve@users.test"]));
     wait_bindings(&cluster, 0).await;
     assert_eq!(phone.query(cluster.sip(3)).await.unwrap().contacts.len(), 0);
-    said(&holdline(&cluster, &["user", "remove", "eve@users.test"]));
+    stdout(&holdline(&cluster, &["user", "remove", "eve@users.test"]));
     wait_users(&cluster, 0).await;
-    let refused = phone.register(cluster.sip(1), 120).await.unwrap();
-    assert_eq!((refused.status, refused.stale), (401, false));
+    let rejected = phone.register(cluster.sip(1), 120).await.unwrap();
+    assert_eq!((rejected.status, rejected.stale), (401, false));
     let gone = holdline(&cluster, &["user", "show", "eve@users.test"]);
     assert_eq!(gone.status.code(), Some(4));
     for node in cluster.nodes() {

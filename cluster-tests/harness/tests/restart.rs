@@ -1,4 +1,4 @@
-//! The whole cluster loses power with calls up, and is started again.
+//! Kills all nodes while calls are active, and restarts them.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn kill_all(cluster: &mut Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_deadlines_and_cdrs_are_all_still_there() {
+async fn calls_deadlines_and_cdrs_survive_a_full_restart() {
     let max_call = u64::try_from(MAX_CALL.as_millis()).unwrap();
     let options =
         ClusterOptions { max_call_duration_ms: Some(max_call), ..ClusterOptions::default() };
@@ -39,12 +39,12 @@ async fn calls_deadlines_and_cdrs_are_all_still_there() {
     let after: Vec<String> =
         stage.cdrs_of(&finished).await.unwrap().into_iter().map(|cdr| cdr.id).collect();
     let before: Vec<String> = billed.into_iter().map(|cdr| cdr.id).collect();
-    assert_eq!(after, before, "CDRs of calls that had ended before");
+    assert_eq!(after, before, "CDRs of calls that ended before the restart");
     let calls = stage.cluster.admin(2).calls().await.unwrap();
-    assert_eq!(calls.len(), 50, "calls that were up");
+    assert_eq!(calls.len(), 50, "active calls");
     Stage::trigger_all(&stage.callee, &ringing, Trigger::Answer).await.unwrap();
     for agent in [&stage.caller, &stage.callee] {
-        Stage::all(agent, &ringing, LIMIT, "every call up", Entry::up).await.unwrap();
+        Stage::all(agent, &ringing, LIMIT, "all calls established", Entry::up).await.unwrap();
     }
     stage.hang_up(&ringing).await.unwrap();
     stage.hang_up(&ended_by_bye).await.unwrap();
@@ -57,7 +57,7 @@ async fn calls_deadlines_and_cdrs_are_all_still_there() {
     stage.cluster.pass().unwrap();
 }
 
-/// The deadline is absolute: the time without power counts.
+/// Checks that the maximum call duration includes the downtime.
 async fn check_deadlines(stage: &Stage, numbers: &[String]) {
     let cdrs = stage.cdrs_of(numbers).await.unwrap();
     for number in numbers {
@@ -74,7 +74,7 @@ async fn check_deadlines(stage: &Stage, numbers: &[String]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn callers_that_hang_up_while_all_nodes_are_dead_are_answered_afterwards() {
+async fn byes_sent_while_all_nodes_are_down_are_answered_after_the_restart() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let numbers = stage.bring_up(30, 2).await.unwrap();
     kill_all(&mut stage.cluster);

@@ -1,4 +1,4 @@
-//! Call detail records grow old: they go at the same place on every node, and what is younger stays.
+//! CDR retention: every node purges up to the same position and keeps newer records.
 
 use std::time::Duration;
 
@@ -6,18 +6,18 @@ use holdline_cluster_tests::cluster::ClusterOptions;
 use holdline_cluster_tests::stage::Stage;
 use tokio::time::Instant;
 
-/// The shortest retention is a minute; the leader looks every ten seconds.
+/// The shortest allowed retention. The leader checks for expired CDRs every ten seconds.
 const KEEP: Duration = Duration::from_secs(60);
 const LOOKS_WITHIN: Duration = Duration::from_secs(15);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_go_when_they_are_old_and_on_every_node_alike() {
+async fn expired_cdrs_are_purged_identically_on_every_node() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let minute = serde_json::json!({ "cdrs": "1min" });
     let set = stage.cluster.admin(2).put("/v1/cdrs/retention?force=true", &minute).await.unwrap();
     assert_eq!(set.status, 200, "{}", set.body);
     let old = stage.bring_up(12, 1).await.unwrap();
-    // Before the first of them ends: none may go earlier than a minute after that.
+    // Taken before the first call ends, so no CDR may be purged within a minute of this instant.
     let ended = Instant::now();
     stage.hang_up(&old).await.unwrap();
     let verdict = stage.verify_answered(old.clone()).await.unwrap();
@@ -25,7 +25,7 @@ async fn records_go_when_they_are_old_and_on_every_node_alike() {
     tokio::time::sleep_until(ended + KEEP / 2).await;
     let young = stage.bring_up(5, 2).await.unwrap();
     stage.hang_up(&young).await.unwrap();
-    assert_eq!(stage.cdrs_of(&young).await.unwrap().len(), 17, "none is old enough yet");
+    assert_eq!(stage.cdrs_of(&young).await.unwrap().len(), 17, "no CDR has expired yet");
     let purged = |id| {
         let admin = stage.cluster.admin(id);
         async move { admin.document("/v1/cdrs/retention").await.unwrap() }
@@ -45,6 +45,6 @@ async fn records_go_when_they_are_old_and_on_every_node_alike() {
         floors.iter().all(|it| it["purged_before"] == floors[0]["purged_before"]),
         "{floors:?}"
     );
-    assert!(Instant::now() > ended + KEEP, "they were kept for as long as was said");
+    assert!(Instant::now() > ended + KEEP, "CDRs were purged before the retention had passed");
     stage.cluster.pass().unwrap();
 }

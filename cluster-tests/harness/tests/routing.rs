@@ -1,4 +1,4 @@
-//! Rules and barrings through real nodes, and what the command line says of them before and after a call.
+//! Routing rules and call barring, and the CLI's explanation of them before and after a call.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use tokio::time::Instant;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Runs a command until it says all of these.
-pub(crate) async fn says(cluster: &Cluster, command: &str, parts: &[&str]) -> String {
+/// Repeats a command until its output contains all of `parts`.
+pub(crate) async fn wait_output(cluster: &Cluster, command: &str, parts: &[&str]) -> String {
     let until = Instant::now() + LIMIT;
     loop {
         let output = cluster.operator(&command.split(' ').collect::<Vec<_>>()).output().unwrap();
-        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        if parts.iter().all(|part| said.contains(part)) {
-            return said;
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        if parts.iter().all(|part| printed.contains(part)) {
+            return printed;
         }
-        assert!(Instant::now() < until, "{command} lacks one of {parts:?}:\n{said}");
+        assert!(Instant::now() < until, "{command} lacks one of {parts:?}:\n{printed}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -31,7 +31,7 @@ async fn call(cluster: &Cluster, number: &str) -> bool {
 }
 
 #[tokio::test]
-async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
+async fn call_follows_its_route_test_and_can_be_replayed_from_its_cdr() {
     let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let site = cluster.site();
     let (office, a, b) = (site.sipp_caller(), site.address(61, 5060), site.address(62, 5060));
@@ -50,7 +50,7 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
     );
     let file = cluster.dir().join("cluster.toml");
     std::fs::write(&file, &text).unwrap();
-    says(&cluster, &format!("config apply {}", file.display()), &["is active"]).await;
+    wait_output(&cluster, &format!("config apply {}", file.display()), &["is active"]).await;
     let test = "route test 90033123 --caller +4930555 --trunk office";
     let steps = [
         "callee 90033123 → +33123",
@@ -59,8 +59,8 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
         "apply: concurrent call limit \"to-a\" (9 calls)",
         "From: <sip:+4930555@sbc.example>",
     ];
-    says(&cluster, test, &steps).await;
-    says(
+    wait_output(&cluster, test, &steps).await;
+    wait_output(
         &cluster,
         "route test +33123",
         &["applies to other source trunks", "apply: none", ", trunk b\n"],
@@ -69,21 +69,21 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
 
     assert!(call(&cluster, "90033123").await);
     assert!(!call(&cluster, "90033899").await);
-    let cdrs = says(&cluster, "cdr list --output json", &["barred by premium: fraud"]).await;
+    let cdrs = wait_output(&cluster, "cdr list --output json", &["barred by premium: fraud"]).await;
     let cdrs: Value = serde_json::from_str(&cdrs).unwrap();
     let of = |index: usize, key: &str| cdrs["items"][index][key].as_str().unwrap();
     let version = format!("version {}", cdrs["items"][0]["config_version"].as_u64().unwrap());
-    says(&cluster, &format!("call show {}", of(0, "call")), &[&version, "ours", "sip:+33123@"])
+    wait_output(&cluster, &format!("call show {}", of(0, "call")), &[&version, "ours", "sip:+33123@"])
         .await;
 
     std::fs::write(&file, text.replace("['a']", "['b']")).unwrap();
     let moved = "1 of 2 calls in the last hour would have been routed differently\n  a → b: 1\n";
-    says(&cluster, &format!("config plan {}", file.display()), &[moved]).await;
-    says(&cluster, "barring add france prefixes=+33 --dry-run", &["a → refused (403): 1"]).await;
-    says(&cluster, &format!("config apply {}", file.display()), &["is active"]).await;
+    wait_output(&cluster, &format!("config plan {}", file.display()), &[moved]).await;
+    wait_output(&cluster, "barring add france prefixes=+33 --dry-run", &["a → refused (403): 1"]).await;
+    wait_output(&cluster, &format!("config apply {}", file.display()), &["is active"]).await;
     let today = [&format!("went to a by {version}"), "callee 90033123 → +33123", ", trunk b\n"];
-    says(&cluster, &format!("route test --cdr {}", of(0, "id")), &today).await;
-    says(&cluster, &format!("route test --cdr {}", of(1, "call")), &["refused with 603"]).await;
-    says(&cluster, "route test --cdr 99999999.0", &["does not exist"]).await;
+    wait_output(&cluster, &format!("route test --cdr {}", of(0, "id")), &today).await;
+    wait_output(&cluster, &format!("route test --cdr {}", of(1, "call")), &["refused with 603"]).await;
+    wait_output(&cluster, "route test --cdr 99999999.0", &["does not exist"]).await;
     cluster.pass().unwrap();
 }

@@ -1,7 +1,9 @@
-//! SIPp changes its calls in every way that goes through the switch: PRACK, hold and resume by re-INVITE,
-//! UPDATE, INFO, REFER with its NOTIFY. The owner dies in the middle, when calls are at every step.
-//! Registration with a password is in `registrations`: SIPp 3.6 knows MD5 only, and cannot choose among several
-//! challenges.
+//! SIPp modifies its calls with every method that the switch relays: PRACK, re-INVITE for hold and
+//! resume, UPDATE, INFO, and REFER with NOTIFY. The owner is killed while there are calls at every
+//! step.
+//!
+//! Digest registration is tested in `registrations`, because SIPp 3.6 supports only MD5 and cannot
+//! choose among several challenges.
 
 use std::time::Duration;
 
@@ -10,7 +12,7 @@ use holdline_cluster_tests::sipp::{Scenario, SippPlan};
 
 const LIMIT: Duration = Duration::from_secs(45);
 
-/// Calls that go through all steps, while their owner dies; all must, and be billed once.
+/// Kills the owner during the calls. All calls must complete and be billed once.
 async fn change_calls(leads: bool) {
     let (calls, rate) = (90, 20);
     let mut cluster = Cluster::start(&ClusterOptions::shipped()).await.unwrap();
@@ -18,7 +20,7 @@ async fn change_calls(leads: bool) {
     let owner = if leads { leading } else { leading % 3 + 1 };
     let site = cluster.site();
     let mut callee = SippPlan::callee(Scenario::Ours("uas_session.xml"), site.sipp_callee());
-    // It ends by itself when all have been hung up, which is after their callers have heard so.
+    // The callee exits after its last BYE, which is later than the callers' last 200.
     (callee.lenient, callee.calls, callee.rate) = (true, Some(calls), rate);
     let callee = callee.start(&dir, "callee").unwrap();
     let scenario = Scenario::Ours("uac_session.xml");
@@ -26,9 +28,9 @@ async fn change_calls(leads: bool) {
     let mut plan = SippPlan::caller(scenario, from, to, calls, rate);
     plan.lenient = true;
     let caller = plan.start(&dir, "caller").unwrap();
-    // The first ones are at their last steps then, and the last ones at their first.
+    // By then the first calls are at their last step and the newest at their first.
     let up = |all: &[Health]| all.iter().map(|node| node.calls).max() >= Some(65);
-    cluster.wait(LIMIT, "calls up", up).await.unwrap();
+    cluster.wait(LIMIT, "calls are active", up).await.unwrap();
     tokio::time::sleep(Duration::from_millis(600)).await;
     cluster.kill(owner).unwrap();
     let report = caller.wait(LIMIT).await.unwrap();
@@ -45,12 +47,12 @@ async fn change_calls(leads: bool) {
 }
 
 #[tokio::test]
-#[ignore = "needs the machine alone, and the death of an owner that leads asks more: make chaos"]
-async fn every_change_of_a_call_survives_the_death_of_its_owner() {
+#[ignore = "needs an idle machine, and the leader variant is the harder case; run with make chaos"]
+async fn in_dialog_requests_survive_a_follower_kill() {
     change_calls(false).await;
 }
 
 #[tokio::test]
-async fn every_change_of_a_call_survives_the_death_of_its_owner_that_leads() {
+async fn in_dialog_requests_survive_a_leader_kill() {
     change_calls(true).await;
 }

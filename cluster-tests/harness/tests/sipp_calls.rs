@@ -1,4 +1,4 @@
-//! SIPp as caller and callee: another implementation, by other people.
+//! Calls with SIPp, an independent SIP implementation, as caller and callee.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ const CALLS: u32 = 100;
 const RATE: u32 = 50;
 const LIMIT: Duration = Duration::from_secs(45);
 
-/// What a pair of scenarios did.
+/// The result of running a pair of scenarios.
 struct Outcome {
     cluster: Cluster,
     caller: SippReport,
@@ -27,7 +27,7 @@ async fn run(options: &ClusterOptions, caller: Scenario, callee: Scenario) -> Ou
 }
 
 impl Outcome {
-    /// Every call went as both scenarios say, and was billed once with that disposition.
+    /// Checks that every call followed both scenarios and has one CDR with the given outcome.
     async fn assert_all(self, disposition: &str, hangup_by: &str) {
         assert_eq!(self.caller.failed, 0, "caller: {}", self.caller.errors);
         assert_eq!(self.callee.failed, 0, "callee: {}", self.callee.errors);
@@ -76,7 +76,7 @@ async fn the_callee_is_busy() {
 }
 
 #[tokio::test]
-async fn nobody_answers() {
+async fn the_callee_does_not_answer() {
     let options = ClusterOptions { no_answer_timeout_ms: Some(3000), ..ClusterOptions::default() };
     let (caller, callee) = (Scenario::Ours("uac_no_answer.xml"), Scenario::Ours("uas_rings.xml"));
     run(&options, caller, callee).await.assert_all("NO ANSWER", "timer").await;
@@ -89,9 +89,9 @@ async fn the_caller_cancels() {
     outcome.assert_all("CANCELED", "caller").await;
 }
 
-/// The benchmark's peers are not to fail calls by the scenario's fault.
+/// The benchmarks use this scenario, so it must not fail calls on reordered responses.
 #[tokio::test]
-async fn the_caller_s_scenario_takes_a_180_after_the_200() {
+async fn caller_scenario_accepts_a_180_after_the_200() {
     let (site, dir) = (Site::claim(1).unwrap(), tempfile::tempdir().unwrap());
     let to = site.sipp_callee();
     let callee = tokio::net::UdpSocket::bind(to).await.unwrap();
@@ -102,25 +102,25 @@ async fn the_caller_s_scenario_takes_a_180_after_the_200() {
         while let Ok((length, from)) = callee.recv_from(&mut buffer).await {
             let request = str::from_utf8(&buffer[..length]).unwrap();
             let (line, rest) = request.split_once("\r\n").unwrap();
-            let answers = match line.split(' ').next() {
+            let responses = match line.split(' ').next() {
                 Some("INVITE") => &["200 OK", "180 Ringing"][..],
                 Some("BYE") => &["200 OK"],
                 _ => &[],
             };
-            for status in answers {
-                let answer = format!("SIP/2.0 {status}\r\n{rest}");
-                callee.send_to(answer.as_bytes(), from).await.unwrap();
+            for status in responses {
+                let response = format!("SIP/2.0 {status}\r\n{rest}");
+                callee.send_to(response.as_bytes(), from).await.unwrap();
             }
         }
     };
     let report = tokio::select! {
         report = caller.wait(LIMIT) => report.unwrap(),
-        () = answering => panic!("the callee's socket broke"),
+        () = answering => panic!("the callee's socket failed"),
     };
     assert_eq!((report.successful, report.failed), (5, 0), "{}", report.errors);
 }
 
-/// The owner dies while calls come up, are up and end.
+/// The owner is killed while calls are starting, active and ending.
 #[tokio::test]
 async fn the_owner_is_killed_mid_call() {
     const MANY: u32 = 200;
@@ -136,7 +136,7 @@ async fn the_owner_is_killed_mid_call() {
         let mut plan = SippPlan::caller(scenario, site.sipp_caller(), to, MANY, RATE);
         plan.hold_ms = 1500;
         let caller = plan.start(&dir, "caller").unwrap();
-        let up = |calls: u64| move |all: &[_]| calls_up(all) >= calls;
+        let up = |calls: u64| move |all: &[_]| active_calls(all) >= calls;
         cluster.wait(LIMIT, "calls up", up(60)).await.unwrap();
         cluster.kill(victim).unwrap();
         let report = caller.wait(LIMIT).await.unwrap();
@@ -153,6 +153,6 @@ async fn the_owner_is_killed_mid_call() {
     }
 }
 
-fn calls_up(all: &[holdline_cluster_tests::cluster::Health]) -> u64 {
+fn active_calls(all: &[holdline_cluster_tests::cluster::Health]) -> u64 {
     all.iter().map(|health| health.calls).max().unwrap_or_default()
 }

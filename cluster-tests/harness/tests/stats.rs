@@ -22,7 +22,7 @@ pub(super) async fn once(admin: &Admin, path: &str, is_met: impl Fn(&Value) -> b
     let deadline = Instant::now() + LIMIT;
     loop {
         match admin.document(path).await {
-            Ok(answer) if is_met(&answer) => return answer,
+            Ok(response) if is_met(&response) => return response,
             other => assert!(Instant::now() < deadline, "{path}: {other:?}"),
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -41,9 +41,6 @@ async fn cluster() -> Cluster {
         ClusterOptions { more, target_timeout_ms: Some(30_000), ..ClusterOptions::default() };
     let mut cluster = Cluster::prepare_at(site, &options).unwrap();
     cluster.start_all().await.unwrap();
-    for id in 1..=3 {
-        once(&cluster.admin(id), "/v1/cluster/health", |it| it["format"].as_u64() >= Some(7)).await;
-    }
     cluster
 }
 

@@ -1,4 +1,4 @@
-//! Ladders of real calls: across takeovers, of refusals, as pcapng and as HEP3.
+//! Call traces: ladder diagrams across takeovers and for rejected calls, pcapng export and HEP3.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -21,36 +21,37 @@ use crate::until;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-fn done(command: &mut Command) -> String {
+fn run_ok(command: &mut Command) -> String {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
 
 fn trace(cluster: &Cluster, args: &[&str]) -> String {
-    done(cluster.operator(&["call", "trace"]).args(args))
+    run_ok(cluster.operator(&["call", "trace"]).args(args))
 }
 
 fn ladder(cluster: &Cluster, call: &str) -> Value {
     serde_json::from_str(&trace(cluster, &[call, "-o", "json"])).unwrap()
 }
 
-/// The words stand in the text in this order.
-fn assert_says(text: &str, words: &[&str]) {
+/// Checks that `words` appear in `text` in order.
+fn assert_contains(text: &str, words: &[&str]) {
     let mut rest = text;
     for word in words {
         rest =
-            rest.split_once(word).unwrap_or_else(|| panic!("no {word:?} in its place:\n{text}")).1;
+            rest.split_once(word).unwrap_or_else(|| panic!("{word:?} is missing or out of order:\n{text}")).1;
     }
 }
 
-/// Each message that caller or callee got at such a time has an arrow of its own.
+/// Checks that the ladder has a row for each message that either party received at a time selected
+/// by `is_kept`.
 fn assert_complete(stage: &Stage, number: &str, is_kept: impl Fn(Instant) -> bool) -> Value {
-    let heard = [("caller", &stage.caller), ("callee", &stage.callee)]
+    let received = [("caller", &stage.caller), ("callee", &stage.callee)]
         .map(|(role, agent)| (role, agent.ledger().call(number).unwrap().events.clone()));
     let ladder = ladder(&stage.cluster, number);
     let mut rows = ladder["rows"].as_array().unwrap().clone();
-    for (role, events) in heard {
+    for (role, events) in received {
         for event in events.iter().filter(|it| it.way == Way::Received && is_kept(it.at)) {
             let (status, method) = match event.kind {
                 Kind::Request(method) => (None, method),
@@ -65,7 +66,7 @@ fn assert_complete(stage: &Stage, number: &str, is_kept: impl Fn(Instant) -> boo
                     && row["message"].as_str().unwrap().contains(&cseq)
             });
             rows.remove(found.unwrap_or_else(|| {
-                panic!("{role} got {event:?}:\n{}", trace(&stage.cluster, &[number]))
+                panic!("the ladder lacks {event:?} to the {role}:\n{}", trace(&stage.cluster, &[number]))
             }));
         }
     }
@@ -77,14 +78,15 @@ async fn kill_in(phases: &[StagePhase]) {
     for (&phase, victim) in
         phases.iter().zip([Victim::Follower, Victim::Leader].into_iter().cycle())
     {
-        // A node writes what it has before it answers: up to then nothing may be missing.
+        // A node flushes its traces before it serves a query, so nothing before that query may be
+        // missing.
         let owner = stage.choose(victim).await.unwrap();
-        let (mut ask, mut written) = (stage.cluster.command(), Instant::now());
-        ask.args(["call", "trace", "--url", stage.cluster.admin(owner).url()]);
+        let (mut cli, mut written) = (stage.cluster.command(), Instant::now());
+        cli.args(["call", "trace", "--url", stage.cluster.admin(owner).url()]);
         let mut before_the_kill = |step: &str| {
             if step.starts_with("killing") {
                 written = Instant::now();
-                done(&mut ask);
+                run_ok(&mut cli);
             }
         };
         let scene = Scene { phase, victim, calls: 2 };
@@ -99,10 +101,10 @@ async fn kill_in(phases: &[StagePhase]) {
         .await;
         for number in &batch.numbers {
             let ladder = assert_complete(&stage, number, |at| at > dead);
-            assert_says(&ladder["gaps"].to_string(), &[&format!("node {node} did not respond")]);
+            assert_contains(&ladder["gaps"].to_string(), &[&format!("node {node} did not respond")]);
         }
         Scene::bring_back(&mut stage, node).await.unwrap();
-        until("it answers", async || {
+        until("the restarted node responds", async || {
             !trace(&stage.cluster, &["-o", "json"]).contains("did not respond")
         })
         .await;
@@ -112,7 +114,7 @@ async fn kill_in(phases: &[StagePhase]) {
             let text = trace(&stage.cluster, &[number]);
             let goes_on = if phase == StagePhase::Received { "100 Trying" } else { "takes over" };
             let end = if phase == StagePhase::Canceling { "gave up" } else { "the caller hung up" };
-            assert_says(&text, &["INVITE", &format!("gap: node {node} failed"), goes_on, end]);
+            assert_contains(&text, &["INVITE", &format!("gap: node {node} failed"), goes_on, end]);
         }
     }
     stage.cluster.pass().unwrap();
@@ -124,8 +126,8 @@ async fn a_ladder_spans_a_takeover_and_names_its_gap() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes a minute: make chaos"]
-async fn so_it_does_in_each_phase() {
+#[ignore = "takes a minute; run with make chaos"]
+async fn a_ladder_spans_a_takeover_in_each_phase() {
     kill_in(&StagePhase::ALL).await;
 }
 
@@ -139,7 +141,7 @@ async fn one_node(site: Site, more: String) -> Stage {
 
 async fn call(agent: &Agent, to: SocketAddr, number: &str) {
     agent.order(vec![Order::Place(CallerPlan::hold(number, to))]).await.unwrap();
-    Stage::all(agent, &[number.to_owned()], LIMIT, "refused", |call| call.over).await.unwrap();
+    Stage::all(agent, &[number.to_owned()], LIMIT, "the call is rejected", |call| call.over).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -147,8 +149,8 @@ async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
     let mut stage = one_node(Site::claim(1).unwrap(), String::new()).await;
     let (to, limits) = (stage.cluster.sip(1), stage.cluster.dir().join("limits.toml"));
     fs::write(&limits, "[[class]]\nname = \"acme\"\nassured = \"1/h\"\nburst = 2\n").unwrap();
-    done(stage.cluster.operator(&["limit", "set"]).arg(limits));
-    let stranger = Agent::start(stage.cluster.site().unknown_source(), 7).unwrap();
+    run_ok(stage.cluster.operator(&["limit", "set"]).arg(limits));
+    let outsider = Agent::start(stage.cluster.site().unknown_source(), 7).unwrap();
     let backup = Agent::start(stage.cluster.site().backup(), 8).unwrap();
     for (agent, status) in [(&stage.callee, 503), (&backup, 502)] {
         agent.order(vec![Order::Script("2".into(), CalleeScript::reject(status))]).await.unwrap();
@@ -178,7 +180,7 @@ async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
             "trunk_in=caller status=503 cause=limited phase=admission",
         ),
         (
-            &stranger,
+            &outsider,
             "100077704",
             ["INVITE", "403", "Caller problem: the source address"],
             "status=403 cause=unknown_source phase=admission",
@@ -188,9 +190,9 @@ async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
         let call_id = agent.ledger().call(number).unwrap().call_id.clone();
         let id = ladder(&stage.cluster, &call_id)["call"]["id"].as_str().unwrap().to_owned();
         for name in [number, &id] {
-            assert_says(&trace(&stage.cluster, &[name]), &words);
+            assert_contains(&trace(&stage.cluster, &[name]), &words);
         }
-        until("it is logged", async || stage.cluster.node(1).unwrap().log_tail(99).contains(&id))
+        until("the call is logged", async || stage.cluster.node(1).unwrap().log_tail(99).contains(&id))
             .await;
         let log = stage.cluster.node(1).unwrap().log_tail(1_000).replace('"', "");
         assert_eq!(
@@ -203,15 +205,15 @@ async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
     for unknown in ["4711", "000100c0ffee00000001"] {
         let output = stage.cluster.operator(&["call", "trace", unknown]).output().unwrap();
         assert_eq!(output.status.code(), Some(4));
-        assert_says(&String::from_utf8_lossy(&output.stderr), &["no trace found for", "oldest trace is from 2"]);
+        assert_contains(&String::from_utf8_lossy(&output.stderr), &["no trace found for", "oldest trace is from 2"]);
     }
     let audit = async || stage.cluster.admin(1).request("GET", "/v1/audit").await.unwrap().body;
-    until("reading is audited", async || audit().await.contains("GET /v1/traces/ffff")).await;
+    until("the read is audited", async || audit().await.contains("GET /v1/traces/ffff")).await;
     stage.cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_number_is_followed_and_a_new_configuration_counts_at_once() {
+async fn follow_streams_a_call_and_trace_settings_apply_immediately() {
     let mut stage = one_node(Site::claim(1).unwrap(), String::new()).await;
     let mut follow =
         stage.cluster.operator(&["call", "trace", "100100000", "--follow", "--messages"]);
@@ -224,7 +226,7 @@ async fn a_number_is_followed_and_a_new_configuration_counts_at_once() {
     stage.hang_up(&numbers).await.unwrap();
     shown.read_to_string(&mut text).unwrap();
     assert!(follow.wait().unwrap().success());
-    assert_says(
+    assert_contains(
         &text,
         &["waiting", "X-Redacted-Body-Length", " BYE ", "Answered: the caller hung up."],
     );
@@ -233,7 +235,7 @@ async fn a_number_is_followed_and_a_new_configuration_counts_at_once() {
     assert_eq!(ladder(&stage.cluster, &of_callee)["call"]["to"], numbers[0]);
 
     stage.cluster.seed("[trace]\nfailures_only = true\nbodies = true\n").unwrap();
-    done(
+    run_ok(
         stage
             .cluster
             .operator(&["config", "apply"])
@@ -242,34 +244,34 @@ async fn a_number_is_followed_and_a_new_configuration_counts_at_once() {
     let good = stage.bring_up(1, 1).await.unwrap();
     stage.hang_up(&good).await.unwrap();
     call(&stage.caller, stage.cluster.sip(1), "500077705").await;
-    assert_says(&trace(&stage.cluster, &["500077705", "--messages"]), &["m=audio"]);
+    assert_contains(&trace(&stage.cluster, &["500077705", "--messages"]), &["m=audio"]);
     assert!(!trace(&stage.cluster, &[]).contains(&good[0]));
     stage.cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_ring_that_cannot_be_written_is_a_gap_and_a_flood_has_few_lines_in_the_log() {
+async fn unwritable_trace_store_leaves_a_gap_and_failure_logs_are_rate_limited() {
     let mut stage = one_node(Site::claim(1).unwrap(), String::new()).await;
     let (admin, ring) =
         (stage.cluster.admin(1), stage.cluster.node(1).unwrap().data_dir.join("traces"));
     let has = async |name: &str| admin.metrics().await.unwrap().sum(name, &[]) > 0.0;
     trace(&stage.cluster, &[]);
-    fs::write(&ring, "no folder").unwrap();
+    fs::write(&ring, "not a directory").unwrap();
     let numbers = stage.bring_up(1, 1).await.unwrap();
-    until("it drops", async || has("holdline_trace_dropped_total").await).await;
+    until("trace records are dropped", async || has("holdline_trace_dropped_total").await).await;
     fs::remove_file(&ring).unwrap();
     stage.hang_up(&numbers).await.unwrap();
-    until("it writes although nobody asks", async || has("holdline_trace_disk_bytes").await).await;
-    assert_says(
+    until("traces are written without a query", async || has("holdline_trace_disk_bytes").await).await;
+    assert_contains(
         &trace(&stage.cluster, &[&numbers[0]]),
         &["gap: node 1 dropped", " BYE ", "hung up"],
     );
 
-    let (stranger, mut number) = (Agent::start(stage.cluster.site().unknown_source(), 7).unwrap(), 0);
-    until("lines are left out", async || {
+    let (outsider, mut number) = (Agent::start(stage.cluster.site().unknown_source(), 7).unwrap(), 0);
+    until("log lines are suppressed", async || {
         for _ in 0..20 {
             number += 1;
-            call(&stranger, stage.cluster.sip(1), &number.to_string()).await;
+            call(&outsider, stage.cluster.sip(1), &number.to_string()).await;
         }
         has("holdline_call_failure_logs_suppressed_total").await
     })
@@ -284,7 +286,7 @@ fn collector(name: &str, address: SocketAddr, transport: &str) -> String {
     )
 }
 
-/// The packets up to the first BYE.
+/// Receives packets up to the first BYE.
 async fn datagrams(socket: &UdpSocket) -> Vec<Vec<u8>> {
     let mut packets: Vec<Vec<u8>> = Vec::new();
     while packets.last().is_none_or(|it| !String::from_utf8_lossy(it).contains("BYE sip:")) {
@@ -302,7 +304,7 @@ async fn assert_streams(mut stream: impl AsyncRead + Unpin, expected: &[u8]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn collectors_get_the_same_over_each_transport_while_one_hangs_and_one_is_away() {
+async fn hep_collectors_get_the_same_packets_on_each_transport_while_others_hang_or_are_down() {
     let (site, dir) = (Site::claim(1).unwrap(), tempfile::tempdir().unwrap());
     let [clear, secure, hanging, away] =
         [9060, 9061, 9062, 9063].map(|port| site.address(200, port));
@@ -324,9 +326,9 @@ async fn collectors_get_the_same_over_each_transport_while_one_hangs_and_one_is_
     stage.hang_up(&numbers).await.unwrap();
     let (packets, call_id) =
         (datagrams(&udp).await, stage.caller.ledger().entries()[0].call_id.clone());
-    assert!(packets.len() >= 10, "both legs");
+    assert!(packets.len() >= 10, "packets of both legs are expected");
     for packet in &packets {
-        assert_says(&String::from_utf8_lossy(packet), &["HEP3", "sesame", &call_id, "SIP/2.0"]);
+        assert_contains(&String::from_utf8_lossy(packet), &["HEP3", "sesame", &call_id, "SIP/2.0"]);
     }
     assert_streams(timeout(LIMIT, tcp.accept()).await.unwrap().unwrap().0, &packets.concat()).await;
     let (stream, _) = timeout(LIMIT, tls.accept()).await.unwrap().unwrap();
@@ -340,7 +342,7 @@ async fn collectors_get_the_same_over_each_transport_while_one_hangs_and_one_is_
             .unwrap()
             .sum("holdline_hep_dropped_total", &[&format!("collector=\"{name}\"")])
     };
-    until("a full queue drops", async || {
+    until("full queues drop packets", async || {
         for _ in 0..10 {
             number += 1;
             call(&stage.caller, stage.cluster.sip(1), &number.to_string()).await;
@@ -353,7 +355,7 @@ async fn collectors_get_the_same_over_each_transport_while_one_hangs_and_one_is_
     stage.cluster.pass().unwrap();
 }
 
-/// Fields of the SIP messages of a file, a line each.
+/// Returns the given tshark fields, one line per SIP message in the file.
 fn dissected(file: &std::path::Path, fields: &str) -> Vec<String> {
     let mut tshark = Command::new("tshark");
     tshark
@@ -361,11 +363,11 @@ fn dissected(file: &std::path::Path, fields: &str) -> Vec<String> {
         .arg(file)
         .args("-o ip.check_checksum:true -o udp.check_checksum:true".split(' '));
     tshark.args(["-Y", "sip", "-T", "fields"]).args(fields.split(' ').flat_map(|it| ["-e", it]));
-    done(&mut tshark).lines().map(str::to_owned).collect()
+    run_ok(&mut tshark).lines().map(str::to_owned).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs tshark and sngrep: make chaos"]
+#[ignore = "needs tshark and sngrep; run with make chaos"]
 async fn tshark_and_sngrep_read_the_pcapng_and_sngrep_collects_the_same_by_hep() {
     let (site, dir) = (Site::claim(1).unwrap(), tempfile::tempdir().unwrap());
     let (address, file) = (site.address(200, 9060), |name: &str| dir.path().join(name));
@@ -374,7 +376,7 @@ async fn tshark_and_sngrep_read_the_pcapng_and_sngrep_collects_the_same_by_hep()
     sngrep.current_dir(dir.path()).args("-F -f rc -N -q -O collected.pcap -L".split(' '));
     sngrep.arg(format!("udp:{address}"));
     let _sngrep = Program::start("sngrep", "sngrep", &mut sngrep, &file("log")).unwrap();
-    let sockets = || done(Command::new("ss").arg("-Hlun"));
+    let sockets = || run_ok(Command::new("ss").arg("-Hlun"));
     until("sngrep listens", async || sockets().contains(&address.to_string())).await;
     let mut stage = one_node(site, collector("sngrep", address, "udp")).await;
     let numbers = stage.bring_up(1, 1).await.unwrap();
@@ -391,17 +393,17 @@ async fn tshark_and_sngrep_read_the_pcapng_and_sngrep_collects_the_same_by_hep()
     let checks =
         dissected(&file("ours.pcapng"), "ip.checksum.status udp.checksum.status _ws.malformed");
     assert!(checks.iter().all(|it| it == "1\t1\t"), "{checks:?}");
-    assert_says(
+    assert_contains(
         &dissected(&file("ours.pcapng"), "frame.comment").concat(),
         &["Admit committed", "hung up"],
     );
-    done(
+    run_ok(
         Command::new("sngrep")
             .current_dir(dir.path())
             .args("-F -N -q -I ours.pcapng -O read.pcap".split(' ')),
     );
     assert_eq!(dissected(&file("read.pcap"), fields), ours);
-    until("sngrep has all", async || {
+    until("sngrep has collected all packets", async || {
         dissected(&file("collected.pcap"), fields).len() >= ours.len()
     })
     .await;

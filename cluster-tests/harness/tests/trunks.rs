@@ -1,4 +1,4 @@
-//! Trunk groups, probes and breakers on real processes.
+//! Trunk groups, OPTIONS pings and circuit breakers.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use tokio::time::Instant;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// What node `id` says of a trunk.
+/// Returns a trunk's status on node `id`.
 async fn trunk(cluster: &Cluster, id: u64, name: &str) -> Value {
     crate::stats::once(&cluster.admin(id), &format!("/v1/trunks/{name}"), |_| true).await
 }
 
-/// Waits until what these nodes say of a trunk meets a condition.
+/// Waits until a trunk's status on each of the nodes satisfies `met`.
 async fn wait(
     cluster: &Cluster,
     ids: &[u64],
@@ -36,40 +36,41 @@ async fn wait(
     }
 }
 
-/// One trunk is another node's address, which answers every OPTIONS; the other one is nobody's.
+/// One trunk points at a node's address, which responds to OPTIONS. The other points at an unused
+/// address.
 #[tokio::test]
-async fn one_node_asks_and_all_know_and_what_is_disabled_stays_so() {
+async fn one_node_pings_for_the_cluster_and_a_disabled_trunk_stays_disabled() {
     let mut options = ClusterOptions::default();
     let site = holdline_cluster_tests::cluster::Site::claim(3).unwrap();
-    let (mirror, nobody) = (site.node(2, 5060), site.address(60, 5060));
+    let (mirror, unused) = (site.node(2, 5060), site.address(60, 5060));
     options.more = format!(
         "[[trunk]]\nname = \"mirror\"\naddress = \"{mirror}\"\nsources = []\nprobe = true\n\
-         [[trunk]]\nname = \"nobody\"\naddress = \"{nobody}\"\nsources = []\nprobe = true\n\
+         [[trunk]]\nname = \"silent\"\naddress = \"{unused}\"\nsources = []\nprobe = true\n\
          [probe]\ninterval_ms = 1000\nsuspect_interval_ms = 200\ntimeout_ms = 500\ndown_after = 2\n"
     );
     let mut cluster = Cluster::prepare_at(site, &options).unwrap();
     cluster.start_all().await.unwrap();
     let all = [1, 2, 3];
-    wait(&cluster, &all, "nobody", "down", |is| is["state"] == "down").await;
+    wait(&cluster, &all, "silent", "down", |is| is["state"] == "down").await;
     wait(&cluster, &all, "mirror", "measured", |is| is["latency_ms"].is_u64()).await;
     wait(&cluster, &all, "mirror", "up", |is| is["state"] == "up").await;
-    let asker = trunk(&cluster, 1, "nobody").await["prober"].as_u64().unwrap();
-    wait(&cluster, &all, "nobody", "asked by one", |is| is["prober"] == asker).await;
+    let prober = trunk(&cluster, 1, "silent").await["prober"].as_u64().unwrap();
+    wait(&cluster, &all, "silent", "pinged by one node", |is| is["prober"] == prober).await;
     for id in all {
         let metrics = cluster.admin(id).metrics().await.unwrap();
-        let asked = metrics.sum("holdline_trunk_probes_total", &["trunk=\"nobody\""]);
-        assert_eq!(asked > 0.0, id == asker, "node {id} asked {asked} times, the asker is {asker}");
+        let count = metrics.sum("holdline_trunk_probes_total", &["trunk=\"silent\""]);
+        assert_eq!(count > 0.0, id == prober, "node {id} sent {count} pings, and the prober is node {prober}");
     }
-    // Another node goes on asking, and nobody forgets meanwhile.
-    cluster.kill(asker).unwrap();
-    let others: Vec<u64> = all.into_iter().filter(|id| *id != asker).collect();
-    wait(&cluster, &others, "nobody", "asked by another", |is| {
-        is["prober"].is_u64() && is["prober"] != asker && is["state"] == "down"
+    // Another node takes over the pings, and the trunk stays down.
+    cluster.kill(prober).unwrap();
+    let others: Vec<u64> = all.into_iter().filter(|id| *id != prober).collect();
+    wait(&cluster, &others, "silent", "pinged by another node", |is| {
+        is["prober"].is_u64() && is["prober"] != prober && is["state"] == "down"
     })
     .await;
-    cluster.restart(asker).unwrap();
+    cluster.restart(prober).unwrap();
     cluster.wait_healthy(LIMIT).await.unwrap();
-    // An administrator's word reaches all nodes and outlives a restart.
+    // Disabling a trunk applies to all nodes and survives a restart.
     let disabled = cluster.admin(1).request("POST", "/v1/trunks/mirror/disable").await.unwrap();
     assert_eq!(disabled.status, 202);
     wait(&cluster, &all, "mirror", "disabled", |is| is["state"] == "disabled").await;
@@ -83,18 +84,19 @@ async fn one_node_asks_and_all_know_and_what_is_disabled_stays_so() {
     cluster.pass().unwrap();
 }
 
-/// Half of the calls would go to a trunk that does not answer: two find out, the others are spared.
+/// Round robin would send half of the calls to a dead trunk. After two failures, the breaker opens
+/// and later calls skip it.
 #[tokio::test]
-async fn a_breaker_opens_and_calls_are_spared_the_wait() {
+async fn circuit_breaker_opens_and_later_calls_skip_the_dead_trunk() {
     const CALLS: u32 = 60;
     let site = holdline_cluster_tests::cluster::Site::claim(3).unwrap();
-    let nobody = site.address(60, 5060);
+    let unused = site.address(60, 5060);
     let options = ClusterOptions {
         target_timeout_ms: Some(700),
         more: format!(
-            "[[trunk]]\nname = \"nobody\"\naddress = \"{nobody}\"\nsources = []\n\
+            "[[trunk]]\nname = \"silent\"\naddress = \"{unused}\"\nsources = []\n\
              [[trunk_group]]\nname = \"out\"\npolicy = \"round_robin\"\n\
-             members = [{{ trunk = \"nobody\" }}, {{ trunk = \"sipp-callee\" }}]\n\
+             members = [{{ trunk = \"silent\" }}, {{ trunk = \"sipp-callee\" }}]\n\
              [[route]]\nprefix = \"8\"\ngroup = \"out\"\n\
              [circuit_breaker]\nfailures = 2\nopen_ms = 60000\n"
         ),
@@ -112,12 +114,12 @@ async fn a_breaker_opens_and_calls_are_spared_the_wait() {
     assert_eq!((report.failed, report.successful), (0, u64::from(CALLS)), "{}", report.errors);
     let report = callee.end().await.unwrap();
     assert_eq!((report.failed, report.unfinished), (0, 0), "{}", report.errors);
-    wait(&cluster, &[1], "nobody", "down", |is| is["state"] == "down").await;
-    wait(&cluster, &[2, 3], "nobody", "shut as node 1 says", |is| is["state"] == "down").await;
+    wait(&cluster, &[1], "silent", "down", |is| is["state"] == "down").await;
+    wait(&cluster, &[2, 3], "silent", "down on the other nodes", |is| is["state"] == "down").await;
     let metrics = cluster.admin(1).metrics().await.unwrap();
-    let failures = metrics.sum("holdline_trunk_failures_total", &["trunk=\"nobody\""]);
-    // Those that were under way when the second one failed found out by themselves.
-    assert!((2.0..15.0).contains(&failures), "{failures} calls had to find out");
+    let failures = metrics.sum("holdline_trunk_failures_total", &["trunk=\"silent\""]);
+    // Calls that were already in progress at the second failure fail over too.
+    assert!((2.0..15.0).contains(&failures), "{failures} calls tried the dead trunk");
     let cdrs = cluster.wait_cdrs(usize::try_from(CALLS).unwrap(), LIMIT).await.unwrap();
     assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"));
     cluster.pass().unwrap();

@@ -1,4 +1,5 @@
-//! What a user, a hostile far end and another tenant's trunk get out of the switch that others trust: nothing.
+//! A user, a hostile peer or another tenant's trunk must not be able to abuse the trust that others
+//! place in the switch.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use tokio::time::timeout;
 const LIMIT: Duration = Duration::from_secs(10);
 const PASSWORD: &str = "correct horse battery";
 
-/// A socket that should hear nothing, or speaks as it likes.
+/// A raw UDP socket that sends arbitrary messages or checks that none arrive.
 struct Peer(UdpSocket);
 
 impl Peer {
@@ -35,13 +36,13 @@ impl Peer {
         }
     }
 
-    /// Calls somebody; the answer's status.
+    /// Sends an INVITE and returns the status of the first response.
     async fn call(&self, to: SocketAddr, uri: &str, id: &str, more: &str) -> u16 {
         let from = self.0.local_addr().unwrap();
         let text = invite(from, &format!("+4930555@{from}"), uri, id, more);
         self.0.send_to(text.as_bytes(), to).await.unwrap();
-        let (answer, _) = self.receive().await;
-        answer[8..11].parse().unwrap()
+        let (reply, _) = self.receive().await;
+        reply[8..11].parse().unwrap()
     }
 }
 
@@ -53,8 +54,8 @@ fn invite(from: SocketAddr, who: &str, uri: &str, id: &str, more: &str) -> Strin
     )
 }
 
-/// A 200 that has its ACK and BYE sent somewhere.
-fn answer(invite: &str, contact: &str) -> String {
+/// Builds a 200 whose Contact tries to direct the ACK and BYE elsewhere.
+fn reply(invite: &str, contact: &str) -> String {
     let fields = ["Via", "From", "To", "Call-ID", "CSeq"].map(|name| {
         let line = invite.lines().find(|line| line.starts_with(&format!("{name}:"))).unwrap();
         let tag = if name == "To" { ";tag=callee" } else { "" };
@@ -75,7 +76,7 @@ fn operate(stage: &Stage, args: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_user_has_nobody_called_but_itself_and_learns_no_withheld_number() {
+async fn user_cannot_redirect_calls_by_registering_or_learn_a_withheld_number() {
     let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
     let stage = Stage::open(&options, 1).await.unwrap();
     let (site, first) = (stage.cluster.site(), stage.cluster.sip(1));
@@ -99,12 +100,12 @@ async fn a_user_has_nobody_called_but_itself_and_learns_no_withheld_number() {
         assert_eq!(phone.register(first, 600).await.unwrap().status, 200);
         stage.cluster.settle().await.unwrap();
         stage.caller.order(vec![Order::Place(CallerPlan::hold(user, first))]).await.unwrap();
-        let heard = phone.receive(None, LIMIT).await.unwrap();
-        assert!(heard.starts_with(&format!("INVITE {contact} ")), "{heard}");
+        let incoming = phone.receive(None, LIMIT).await.unwrap();
+        assert!(incoming.starts_with(&format!("INVITE {contact} ")), "{incoming}");
         phones.push(phone);
     }
-    carrier.assert_silence("a premium number is called");
-    inside.assert_silence("an inside service gets a user's lines");
+    carrier.assert_silence("a premium number was called");
+    inside.assert_silence("a user reached an internal service");
 
     let mut phone =
         Phone::new(site.phones(), "8004", &domain, PASSWORD, site.phones()).await.unwrap();
@@ -114,32 +115,32 @@ async fn a_user_has_nobody_called_but_itself_and_learns_no_withheld_number() {
     let trunk = Peer::at(site.sipp_caller()).await;
     let withheld = "P-Asserted-Identity: <tel:+4930555>\r\nPrivacy: id\r\n";
     assert_eq!(trunk.call(first, &format!("sip:8004@{domain}"), "w", withheld).await, 100);
-    let heard = phone.receive(None, LIMIT).await.unwrap();
-    assert!(heard.starts_with("INVITE ") && !heard.contains("4930555"), "{heard}");
+    let incoming = phone.receive(None, LIMIT).await.unwrap();
+    assert!(incoming.starts_with("INVITE ") && !incoming.contains("4930555"), "{incoming}");
 
-    // Banned, a user can still call for help, and a stranger cannot even say so.
-    let (own, stranger) = (site.phones(), site.unknown_source());
-    for address in [own, stranger] {
+    // A banned user's emergency call is still challenged, but an unknown source gets no response.
+    let (own, outsider) = (site.phones(), site.unknown_source());
+    for address in [own, outsider] {
         operate(&stage, &["ban", "add", &address.ip().to_string()]);
     }
     tokio::time::sleep(Duration::from_secs(2)).await;
     let who = format!("8004@{domain}");
     let help = |from, id| invite(from, &who, "urn:service:sos", id, "");
-    let mut heard = phone.receive(Some((first, &help(phone.address().unwrap(), "s1"))), LIMIT).await;
-    // The call of before rings on.
-    while heard.as_ref().is_ok_and(|heard| heard.starts_with("INVITE ")) {
-        heard = phone.receive(None, LIMIT).await;
+    let mut incoming = phone.receive(Some((first, &help(phone.address().unwrap(), "s1"))), LIMIT).await;
+    // Skip retransmissions of the previous call's INVITE.
+    while incoming.as_ref().is_ok_and(|incoming| incoming.starts_with("INVITE ")) {
+        incoming = phone.receive(None, LIMIT).await;
     }
-    assert!(heard.as_ref().unwrap().starts_with("SIP/2.0 407"), "{heard:?}");
-    let stranger = Phone::new(stranger, "8004", &domain, PASSWORD, stranger).await.unwrap();
-    let said = help(stranger.address().unwrap(), "s2");
-    let heard = stranger.receive(Some((first, &said)), Duration::from_secs(1)).await;
-    assert!(heard.is_err(), "{heard:?}");
+    assert!(incoming.as_ref().unwrap().starts_with("SIP/2.0 407"), "{incoming:?}");
+    let outsider = Phone::new(outsider, "8004", &domain, PASSWORD, outsider).await.unwrap();
+    let request = help(outsider.address().unwrap(), "s2");
+    let incoming = outsider.receive(Some((first, &request)), Duration::from_secs(1)).await;
+    assert!(incoming.is_err(), "{incoming:?}");
     stage.cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trunk_has_us_speak_to_nobody_else_and_calls_within_its_tenant() {
+async fn trunk_cannot_redirect_requests_or_call_outside_its_tenant() {
     let site = Site::claim(3).unwrap();
     let evil = site.address(67, 5060);
     let options = ClusterOptions {
@@ -155,16 +156,16 @@ async fn a_trunk_has_us_speak_to_nobody_else_and_calls_within_its_tenant() {
     stage.caller.order(vec![Order::Place(CallerPlan::hold(&number, first))]).await.unwrap();
     let (invite, from) = callee.receive().await;
     let contact = format!("sip:x@{}", site.address(66, 6379));
-    callee.0.send_to(answer(&invite, &contact).as_bytes(), from).await.unwrap();
+    callee.0.send_to(reply(&invite, &contact).as_bytes(), from).await.unwrap();
     while !callee.receive().await.0.starts_with(&format!("ACK {contact} ")) {}
     stage.caller.order(vec![Order::Trigger(number, Trigger::HangUp)]).await.unwrap();
     while !callee.receive().await.0.starts_with(&format!("BYE {contact} ")) {}
-    inside.assert_silence("an inside service gets a far end's lines");
+    inside.assert_silence("a remote peer reached an internal service");
 
     let evil = Peer::at(evil).await;
     assert_eq!(evil.call(first, &format!("sip:1001@{first}"), "t", "").await, 403);
     let metrics = stage.cluster.admin(1).metrics().await.unwrap();
-    let refused = metrics.sum("holdline_sip_requests_rejected_total", &["reason=\"transit\""]);
-    assert!(refused >= 1.0, "{metrics:?}");
+    let rejected = metrics.sum("holdline_sip_requests_rejected_total", &["reason=\"transit\""]);
+    assert!(rejected >= 1.0, "{metrics:?}");
     stage.cluster.pass().unwrap();
 }

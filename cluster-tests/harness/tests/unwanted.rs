@@ -1,4 +1,4 @@
-//! What nobody wants: strangers, noise, half a message.
+//! Unwanted traffic: unknown sources, random bytes and truncated messages.
 
 use std::net::UdpSocket;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use rand_xoshiro::SplitMix64;
 const LARGEST: usize = 65_507;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_invite_from_a_stranger_is_refused_counted_and_forgotten() {
+async fn invite_from_an_unknown_source_is_rejected_and_counted_and_leaves_no_state() {
     let stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
-    let stranger = Agent::start(stage.cluster.site().unknown_source(), 5).unwrap();
+    let outsider = Agent::start(stage.cluster.site().unknown_source(), 5).unwrap();
     let numbers: Vec<String> = (0..20).map(|n| format!("1999{n:02}")).collect();
     let place = |number: &String| {
         holdline_cluster_tests::ua::Order::Place(CallerPlan::hold(
@@ -23,11 +23,11 @@ async fn an_invite_from_a_stranger_is_refused_counted_and_forgotten() {
             stage.cluster.sip(1),
         ))
     };
-    stranger.order(numbers.iter().map(place).collect()).await.unwrap();
+    outsider.order(numbers.iter().map(place).collect()).await.unwrap();
     let limit = Duration::from_secs(10);
-    Stage::all(&stranger, &numbers, limit, "a final answer", |call| call.over).await.unwrap();
+    Stage::all(&outsider, &numbers, limit, "a final response", |call| call.over).await.unwrap();
     for number in &numbers {
-        assert_eq!(stranger.ledger().call(number).and_then(Entry::final_status), Some(403));
+        assert_eq!(outsider.ledger().call(number).and_then(Entry::final_status), Some(403));
         assert!(stage.callee.ledger().call(number).is_none(), "the callee was called");
     }
     let admin = stage.cluster.admin(1);
@@ -42,7 +42,7 @@ async fn an_invite_from_a_stranger_is_refused_counted_and_forgotten() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn noise_costs_nothing_else() {
+async fn garbage_datagrams_do_not_affect_calls() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let held = stage.bring_up(20, 1).await.unwrap();
     let before = malformed(&stage).await;
@@ -54,7 +54,7 @@ async fn noise_costs_nothing_else() {
         for _ in 0..100 {
             rng.fill_bytes(&mut noise);
             for node in 1..=3 {
-                // A full socket buffer drops noise, which is all the same.
+                // It does not matter if a full socket buffer drops some of them.
                 let _lost = socket.send_to(&noise, stage.cluster.sip(node));
             }
         }

@@ -1,5 +1,5 @@
-//! A client behind a WebSocket (RFC 7118), as a browser would be: it registers, is called, calls, and
-//! comes back when its node dies.
+//! A WebSocket client (RFC 7118), such as a browser, registers, receives and places calls, and
+//! reconnects when its node dies.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -20,7 +20,7 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::http::HeaderValue;
 use tokio_tungstenite::tungstenite::{Error, Message as Frame};
 
-/// Clients that this process has started.
+/// Counts the clients started by this process.
 static STARTS: AtomicU32 = AtomicU32::new(1);
 
 const LIMIT: Duration = Duration::from_secs(20);
@@ -32,14 +32,14 @@ struct Client {
     socket: WebSocketStream<TcpStream>,
     user: String,
     domain: String,
-    /// What it takes for its host.
+    /// The host name in its Via and Contact.
     name: String,
-    /// Which device it is.
+    /// The instance ID.
     device: String,
     cseq: u32,
     call: u32,
-    /// A client that connects anew is another one, with Call-IDs and branches of its own: its numbers
-    /// begin at 1 again, and a registrar refuses one that goes back within a Call-ID.
+    /// Makes Call-IDs and branches unique per connection. CSeq restarts at 1, and a registrar
+    /// rejects a lower CSeq within one Call-ID.
     start: u32,
 }
 
@@ -48,7 +48,7 @@ impl Client {
         Self::connect_as(to, user, domain, (user, &format!("{user}.invalid"))).await
     }
 
-    /// Connects as this device, which takes this for its host.
+    /// Connects with the given instance ID and host name.
     async fn connect_as(
         to: SocketAddr,
         user: &str,
@@ -79,10 +79,10 @@ impl Client {
         self.socket.send(Frame::text(text)).await.unwrap();
     }
 
-    /// The next message; `None` if the connection ends.
+    /// Returns the next message, or `None` if the connection closes.
     async fn next(&mut self) -> Option<UaMessage> {
         loop {
-            match timeout(LIMIT, self.socket.next()).await.expect("nothing comes") {
+            match timeout(LIMIT, self.socket.next()).await.expect("timed out waiting for a message") {
                 Some(Ok(Frame::Text(text))) => {
                     return Some(UaMessage::parse(&Bytes::from(text.to_string())).unwrap());
                 }
@@ -101,7 +101,7 @@ impl Client {
         }
     }
 
-    async fn answer(&mut self) -> (u16, UaMessage) {
+    async fn reply(&mut self) -> (u16, UaMessage) {
         loop {
             let message = self.next().await.expect("the connection ended");
             match message.start {
@@ -159,24 +159,24 @@ impl Client {
                 draft = draft.line("Authorization", value);
             }
             self.send(draft.end(None)).await;
-            match self.answer().await {
+            match self.reply().await {
                 (200, _) => return,
                 (401, challenge) => {
                     credentials = Some(self.credentials(&challenge, UaMethod::Register, &uri));
                 }
-                (status, _) => panic!("REGISTER was answered with {status}"),
+                (status, _) => panic!("unexpected response to REGISTER: {status}"),
             }
         }
-        panic!("three challenges to a REGISTER");
+        panic!("REGISTER was challenged three times");
     }
 
-    /// Takes a call and waits for its BYE.
+    /// Answers a call and waits for its BYE.
     async fn take_call(&mut self) {
         self.pick_up().await;
-        self.hear_bye().await;
+        self.receive_bye().await;
     }
 
-    /// Takes a call.
+    /// Answers a call.
     async fn pick_up(&mut self) {
         let invite = self.request(UaMethod::Invite).await;
         self.send(
@@ -188,7 +188,7 @@ impl Client {
         self.request(UaMethod::Ack).await;
     }
 
-    async fn hear_bye(&mut self) {
+    async fn receive_bye(&mut self) {
         let bye = self.request(UaMethod::Bye).await;
         self.send(Draft::response(&bye, 200, None).end(None)).await;
     }
@@ -199,7 +199,7 @@ impl Client {
         let (call, uri) = (format!("call{}", self.call), format!("sip:{number}@{}", self.domain));
         let to = format!("<{uri}>");
         let mut credentials: Option<String> = None;
-        let answer = loop {
+        let reply = loop {
             let contact = self.contact();
             let mut draft = self.head(UaMethod::Invite, &uri, &call, &to).line("Contact", &contact);
             if let Some(value) = &credentials {
@@ -207,27 +207,27 @@ impl Client {
             }
             let cseq = self.cseq;
             self.send(draft.end(Some(SDP))).await;
-            let (status, answer) = self.answer().await;
+            let (status, reply) = self.reply().await;
             if status == 200 {
-                break answer;
+                break reply;
             }
             assert_eq!((status, credentials.is_none()), (407, true));
-            // Of a failure: the same branch and number as the INVITE.
+            // The ACK for a failure has the INVITE's branch and CSeq number.
             self.cseq = cseq - 1;
-            let to = answer.header("to").unwrap().to_owned();
+            let to = reply.header("to").unwrap().to_owned();
             let ack = self.head(UaMethod::Ack, &uri, &call, &to);
             self.send(ack.end(None)).await;
-            credentials = Some(self.credentials(&answer, UaMethod::Invite, &uri));
+            credentials = Some(self.credentials(&reply, UaMethod::Invite, &uri));
         };
-        let target = answer.header("contact").unwrap();
+        let target = reply.header("contact").unwrap();
         let target = target.trim_start_matches('<').split('>').next().unwrap().to_owned();
-        let to = answer.header("to").unwrap().to_owned();
+        let to = reply.header("to").unwrap().to_owned();
         self.cseq -= 1;
         let ack = self.head(UaMethod::Ack, &target, &call, &to);
         self.send(ack.end(None)).await;
         let bye = self.head(UaMethod::Bye, &target, &call, &to);
         self.send(bye.end(None)).await;
-        assert_eq!(self.answer().await.0, 200);
+        assert_eq!(self.reply().await.0, 200);
     }
 }
 
@@ -235,7 +235,7 @@ fn md5(text: &str) -> String {
     hex::encode(Md5::digest(text))
 }
 
-/// The trunk `caller` calls the user, who has registered, and whose client takes the call.
+/// Calls a registered user from the trunk `caller`. The client answers.
 async fn called(stage: &Stage, client: &mut Client, user: &str) {
     let plan = CallerPlan::hold(user, stage.cluster.sip(1)).hang_up_after_ms(200);
     stage.caller.order(vec![Order::Place(plan)]).await.unwrap();
@@ -260,7 +260,7 @@ fn add_user(stage: &Stage, address: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_registers_is_called_calls_and_comes_back_when_its_node_dies() {
+async fn client_registers_calls_and_reconnects_when_its_node_dies() {
     let options =
         ClusterOptions { registrar: true, web_sockets: true, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
@@ -279,7 +279,8 @@ async fn a_client_registers_is_called_calls_and_comes_back_when_its_node_dies() 
     assert!(client.next().await.is_none(), "the connection outlived its node");
     let mut client = Client::connect(at, user, &domain).await;
     client.register().await;
-    // A binding that was replaced is looked for anew when the INVITE is sent, in what its node knows by then.
+    // The INVITE is sent to the binding that its node has applied, so wait for the replacement to
+    // reach all nodes.
     stage.cluster.settle().await.unwrap();
     called(&stage, &mut client, user).await;
     client.call("1777002").await;
@@ -292,7 +293,7 @@ async fn a_client_registers_is_called_calls_and_comes_back_when_its_node_dies() 
     stage.cluster.pass().unwrap();
 }
 
-/// Opens a WebSocket from this address as a browser does for a page, or as no browser does.
+/// Opens a WebSocket from `from`, with an Origin header as from a browser, or without one.
 async fn open(
     from: SocketAddr,
     to: SocketAddr,
@@ -313,19 +314,19 @@ async fn open(
     }
 }
 
-/// A page that is open in a browser next to a trunk: a stranger's gets no connection, and one of ours is a user
-/// like all others, who has to say who it is.
+/// A web page in a browser on a trunk's IP address gets no trunk privileges. A foreign origin
+/// cannot connect, and an allowed origin must authenticate like any user.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_web_page_is_no_trunk() {
+async fn web_page_is_not_treated_as_a_trunk() {
     let options =
         ClusterOptions { registrar: true, web_sockets: true, ..ClusterOptions::default() };
     let stage = Stage::open(&options, 1).await.unwrap();
     let node = stage.cluster.sip(1);
     let trunk = SocketAddr::new(stage.cluster.site().caller().ip(), 0);
     let to = SocketAddr::new(node.ip(), WS_PORT);
-    for stranger in ["https://evil.test", "null", "http://users.test.evil.test"] {
-        let refused = open(trunk, to, Some(stranger.to_owned())).await.err();
-        assert_eq!(refused, Some(Some(403)), "{stranger}");
+    for outsider in ["https://evil.test", "null", "http://users.test.evil.test"] {
+        let rejected = open(trunk, to, Some(outsider.to_owned())).await.err();
+        assert_eq!(rejected, Some(Some(403)), "{outsider}");
     }
     for origin in [None, Some("https://phone.users.test:8443".to_owned())] {
         let mut socket = open(trunk, to, origin).await.unwrap();
@@ -337,17 +338,17 @@ async fn a_web_page_is_no_trunk() {
             trunk.ip()
         );
         socket.send(Frame::text(invite)).await.unwrap();
-        let answer = timeout(LIMIT, socket.next()).await.unwrap().unwrap().unwrap();
-        assert!(answer.to_text().unwrap().starts_with("SIP/2.0 403 "), "{answer}");
+        let reply = timeout(LIMIT, socket.next()).await.unwrap().unwrap().unwrap();
+        assert!(reply.to_text().unwrap().starts_with("SIP/2.0 403 "), "{reply}");
     }
     stage.cluster.pass().unwrap();
 }
 
-/// Two devices of one user behind one address, both gone and back under other contacts: what belongs to the
-/// call of one goes to that one, because it says the same instance-id.
+/// Two devices of one user share an address and reconnect with new contacts. In-dialog requests
+/// must reach the device with the matching instance ID.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_device_that_comes_back_under_another_contact_is_found_by_its_call() {
-    // One node, whichever, applies what the others have committed 90 ms late.
+async fn reconnected_device_is_found_by_its_instance_id() {
+    // The non-quorum follower applies entries 90 ms late.
     let raft = vec![("non_quorum_delay_ms".to_owned(), 90)];
     let options =
         ClusterOptions { registrar: true, web_sockets: true, raft, ..ClusterOptions::default() };
@@ -369,8 +370,8 @@ async fn a_device_that_comes_back_under_another_contact_is_found_by_its_call() {
     desk.register().await;
     let number = [user.to_owned()];
     let hang_up = async { stage.hang_up_callers(&number).await.unwrap() };
-    let (heard, ()) = tokio::join!(timeout(LIMIT, desk.hear_bye()), hang_up);
-    heard.expect("the BYE came to the device");
+    let (received, ()) = tokio::join!(timeout(LIMIT, desk.receive_bye()), hang_up);
+    received.expect("the device must receive the BYE");
     let cdrs = stage.cdrs_of(&number).await.unwrap();
     assert_eq!(cdrs[0].hangup_by, "caller");
     stage.cluster.pass().unwrap();

@@ -110,7 +110,7 @@ fn evaluate(report: &SippReport) -> (Step, Sample) {
     let mut sample = Sample::default();
     sample.add("offered", "CPS", report.placed_per_s);
     sample.add("goodput", "CPS", goodput);
-    sample.add("rejected", "CPS", times("refused").len() as f64 / seconds);
+    sample.add("rejected", "CPS", times("rejected").len() as f64 / seconds);
     sample.add("failed", "calls", (report.failed + report.unfinished) as f64);
     // These times come from SIPp, and have a resolution of about 4 ms.
     sample.add_latency("invite_to_200", times("invite"));

@@ -63,8 +63,8 @@ impl Browser {
 
     /// Evaluates an expression. Returns `null` if it throws or the page navigates away.
     pub(super) async fn eval(&mut self, script: &str) -> Value {
-        let requests = json!({"expression": script, "returnByValue": true, "awaitPromise": true});
-        self.send("Runtime.evaluate", requests).await["result"]["result"]["value"].clone()
+        let params = json!({"expression": script, "returnByValue": true, "awaitPromise": true});
+        self.send("Runtime.evaluate", params).await["result"]["result"]["value"].clone()
     }
 
     /// Waits until a visible element matches the selector and contains the text.

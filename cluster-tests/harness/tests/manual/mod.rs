@@ -1,6 +1,6 @@
-//! Phones that say what they are told to, word by word, and what they know of their calls.
+//! Scripted phones that send and expect individual SIP messages.
 
-#![allow(dead_code, reason = "each test uses a part of it")]
+#![allow(dead_code, reason = "each test uses only some of the helpers")]
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,14 +12,14 @@ pub(crate) const LIMIT: Duration = Duration::from_secs(10);
 const T1: Duration = Duration::from_millis(500);
 pub(crate) const SDP: &str = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=-\r\n";
 
-/// A phone of few words: it says what it is told to, and hears what it waits for.
+/// A UDP socket with helpers for hand-written messages. It has no transaction layer.
 pub(crate) struct Phone {
     pub(crate) name: &'static str,
     pub(crate) local: SocketAddr,
     pub(crate) socket: UdpSocket,
 }
 
-/// What a phone knows of a call: its From and To in requests of its own, Call-ID and where to.
+/// A phone's dialog state: From, To and Call-ID for its own requests, and their destination.
 #[derive(Clone, Debug)]
 pub(crate) struct ManualDialog {
     pub(crate) from: String,
@@ -29,9 +29,9 @@ pub(crate) struct ManualDialog {
 }
 
 impl ManualDialog {
-    /// What its caller knows by an answer.
-    pub(crate) fn of_answer(answer: &str, peer: SocketAddr) -> Self {
-        let field = |name| field(answer, name).to_owned();
+    /// Returns the caller's dialog from a response.
+    pub(crate) fn from_response(response: &str, peer: SocketAddr) -> Self {
+        let field = |name| field(response, name).to_owned();
         Self { from: field("From"), to: field("To"), call_id: field("Call-ID"), peer }
     }
 
@@ -55,30 +55,30 @@ impl Phone {
         Self { name, local, socket: UdpSocket::bind(local).await.unwrap() }
     }
 
-    pub(crate) async fn say(&self, to: SocketAddr, text: &str) {
+    pub(crate) async fn send(&self, to: SocketAddr, text: &str) {
         self.socket.send_to(text.as_bytes(), to).await.unwrap();
     }
 
-    /// The next message that begins so; others are passed over.
+    /// Returns the next message that begins with `start`, skipping others.
     pub(crate) async fn receive(&self, start: &str) -> (String, SocketAddr) {
         let end = Instant::now() + LIMIT;
-        let mut heard = Vec::new();
+        let mut skipped = Vec::new();
         loop {
             let mut buffer = vec![0; 65_535];
             let left = end.saturating_duration_since(Instant::now());
             let Ok(received) = timeout(left, self.socket.recv_from(&mut buffer)).await else {
-                panic!("{} does not hear {start:?}, but {heard:#?}", self.name);
+                panic!("{} expected {start:?} but received {skipped:#?}", self.name);
             };
             let (length, from) = received.unwrap();
             let text = String::from_utf8(buffer[..length].to_vec()).unwrap();
             if text.starts_with(start) {
                 return (text, from);
             }
-            heard.push(text.split("\r\n").next().unwrap_or_default().to_owned());
+            skipped.push(text.split("\r\n").next().unwrap_or_default().to_owned());
         }
     }
 
-    pub(crate) async fn answer(
+    pub(crate) async fn respond(
         &self,
         request: &str,
         to: SocketAddr,
@@ -101,11 +101,11 @@ impl Phone {
             self.local,
             sdp.len()
         );
-        self.say(to, &text).await;
+        self.send(to, &text).await;
         to_field
     }
 
-    /// An INVITE; `more` are header fields.
+    /// Builds an INVITE with the additional headers in `more`.
     pub(crate) fn invite(&self, uri: &str, id: &str, more: &str) -> String {
         let Self { name, local, .. } = self;
         format!(
@@ -117,8 +117,8 @@ impl Phone {
         )
     }
 
-    /// A request within a dialog.
-    pub(crate) async fn ask(&self, dialog: &ManualDialog, method: &str, cseq: u32, more: &str) {
+    /// Sends an in-dialog request.
+    pub(crate) async fn send_in_dialog(&self, dialog: &ManualDialog, method: &str, cseq: u32, more: &str) {
         let Self { name, local, .. } = self;
         let ManualDialog { from, to, call_id, peer } = dialog;
         let text = format!(
@@ -128,11 +128,12 @@ impl Phone {
              Contact: <sip:{name}@{local}>\r\nMax-Forwards: 70\r\n{more}Content-Length: 0\r\n\r\n",
             ManualDialog::tag(from)
         );
-        self.say(*peer, &text).await;
+        self.send(*peer, &text).await;
     }
 }
 
-/// One phone calls another one; both ends of the call. The callee's INVITE, too.
+/// Establishes a call. Returns the caller's dialog, the callee's dialog and the INVITE that the
+/// callee received.
 pub(crate) async fn call(
     (caller, callee): (&Phone, &Phone),
     (uri, via): (&str, SocketAddr),
@@ -140,20 +141,21 @@ pub(crate) async fn call(
     more: &str,
 ) -> (ManualDialog, ManualDialog, String) {
     let repeated = async {
-        // RFC 3261, 17.1.1.2: a node that waits for its lease, as after an election, drops what comes.
+        // Retransmit (RFC 3261 section 17.1.1.2): a node without a lease, as after an election,
+        // drops requests.
         loop {
-            caller.say(via, &caller.invite(uri, id, more)).await;
+            caller.send(via, &caller.invite(uri, id, more)).await;
             sleep(T1).await;
         }
     };
     let (invite, peer) = tokio::select! {
-        heard = callee.receive("INVITE ") => heard,
+        invite = callee.receive("INVITE ") => invite,
         never = repeated => never,
     };
-    let local = callee.answer(&invite, peer, "200 OK", SDP).await;
+    let local = callee.respond(&invite, peer, "200 OK", SDP).await;
     let (ok, _) = caller.receive("SIP/2.0 200").await;
-    let at_caller = ManualDialog::of_answer(&ok, via);
-    caller.ask(&at_caller, "ACK", 1, "").await;
+    let at_caller = ManualDialog::from_response(&ok, via);
+    caller.send_in_dialog(&at_caller, "ACK", 1, "").await;
     callee.receive("ACK ").await;
     let at_callee = ManualDialog {
         from: local,

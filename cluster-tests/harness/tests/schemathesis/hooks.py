@@ -1,6 +1,6 @@
-"""What a role may not see or do, for Schemathesis; run by tests/access.rs.
+"""Schemathesis hooks that check what each role may read and change. Run by tests/access.rs.
 
-It goes by canaries in the cluster, and not only by what the document says of rights.
+The checks search responses for canary values, so they do not rely only on the permissions in the OpenAPI document.
 """
 
 import json
@@ -23,8 +23,8 @@ if TENANT or ROLE in ("viewer", "billing"):
 if TENANT or ROLE == "viewer":
     HIDDEN += RECORDS + [cdr["to"] for cdr in KNOWN["cdrs"]]
 
-# Random names find nothing: every other request asks for what is there.
-THERE = {
+# Random names match nothing, so half of the requests use an existing resource instead.
+EXISTING = {
     "calls": CALLS + RECORDS,
     "users": ["canary-person@users.test", "ann@own.test"],
     "registrations": ["canary-person@users.test", "ann@own.test"],
@@ -39,30 +39,30 @@ THERE = {
 def before_call(ctx, case, kwargs):
     subject = case.operation.path.removeprefix("/v1/").split("/")[0]
     for name, value in (case.path_parameters or {}).items():
-        dice = zlib.crc32(ascii((value, case.query)).encode())
-        if subject in THERE and dice % 2:
-            case.path_parameters[name] = THERE[subject][dice // 2 % len(THERE[subject])]
-        # The token that asks has to outlive the run.
+        digest = zlib.crc32(ascii((value, case.query)).encode())
+        if subject in EXISTING and digest % 2:
+            case.path_parameters[name] = EXISTING[subject][digest // 2 % len(EXISTING[subject])]
+        # Do not let the fuzzer revoke its own token.
         if subject == "tokens" and str(value).startswith("fuzz-"):
             case.path_parameters[name] = "ann"
 
 
 @schemathesis.check
-def keeps_to_its_role(ctx, response, case):
+def respects_role(ctx, response, case):
     path, method = case.operation.path, case.method.upper()
-    is_done = response.status_code < 300
+    succeeded = response.status_code < 300
     access = case.operation.definition.raw.get("x-access")
     if access and method == case.operation.method.upper():
         may = ROLE in access["roles"] and (not TENANT or access["one_tenant"])
-        assert may or not is_done, f"{ROLE} of {TENANT or 'all'} was let in"
-    assert ROLE != "viewer" or method in ("GET", "HEAD") or not is_done, "a viewer has changed something"
-    # A backup is all there is.
+        assert may or not succeeded, f"{ROLE} of {TENANT or 'all'} was granted access"
+    assert ROLE != "viewer" or method in ("GET", "HEAD") or not succeeded, "a viewer made a change"
+    # The OpenAPI document is public, and a backup contains everything.
     if path == "/v1/openapi.json" or (path, ROLE, TENANT) == ("/v1/snapshot", "admin", ""):
         return
     body = response.content.decode(errors="replace")
-    # An error may repeat what was asked, and so does the audit log.
-    asked = "" if is_done else str((case.path_parameters, case.query, case.body))
-    if path == "/v1/audit" and is_done:
+    # Errors and the audit log may echo the request.
+    echoed = "" if succeeded else str((case.path_parameters, case.query, case.body))
+    if path == "/v1/audit" and succeeded:
         body = json.dumps([{**entry, "action": None} for entry in json.loads(body)["items"]])
-    shown = [word for word in HIDDEN if word in body and word.strip('"') not in asked]
+    shown = [word for word in HIDDEN if word in body and word.strip('"') not in echoed]
     assert not shown, f"{ROLE} of {TENANT or 'all'} was shown {shown}"
