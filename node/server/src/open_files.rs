@@ -32,17 +32,17 @@ pub fn raise_limit(config: &mut Config) -> Result<(), TooFewFiles> {
     let _without = setrlimit(Resource::Nofile, raised);
     // A store without its own limit keeps one file open per table, and has few tables.
     let store = usize::try_from(config.storage.rocksdb.max_open_files).unwrap_or(DEFAULT_STORE_FILES);
-    let room = for_connections(getrlimit(Resource::Nofile).current, store)?;
+    let available = for_connections(getrlimit(Resource::Nofile).current, store)?;
     let connections = &mut config.sip.connections;
-    if connections.max_connections > room {
+    if connections.max_connections > available {
         let wanted = connections.max_connections;
         tracing::info!(
             event = "connections.limited",
             wanted,
-            room,
+            available,
             "the open file limit reduces the maximum number of SIP connections"
         );
-        connections.max_connections = room;
+        connections.max_connections = available;
     }
     Ok(())
 }
@@ -68,11 +68,11 @@ mod tests {
 
     #[test]
     fn reserves_the_files_of_the_store_at_any_limit() {
-        let room = |limit| for_connections(limit, 512);
-        assert_eq!(room(Some(65_536)).unwrap(), 64_000);
-        assert_eq!(room(Some(1_792)).unwrap(), MIN_CONNECTIONS);
-        assert!(room(None).unwrap() > 1_000_000);
-        let error = room(Some(1_024)).unwrap_err().to_string();
+        let connections = |limit| for_connections(limit, 512);
+        assert_eq!(connections(Some(65_536)).unwrap(), 64_000);
+        assert_eq!(connections(Some(1_792)).unwrap(), MIN_CONNECTIONS);
+        assert!(connections(None).unwrap() > 1_000_000);
+        let error = connections(Some(1_024)).unwrap_err().to_string();
         assert!(error.starts_with("the open file limit is 1024, but this node needs 1792:"));
     }
 }

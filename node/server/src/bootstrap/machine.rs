@@ -142,10 +142,10 @@ pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, No
     getrandom::fill(&mut random)?;
     let keys = Keyring::open(directory, &config.storage.keys, !db.exists(), random)?;
     let rocks = RocksEngine::open(&db, &config.storage.rocksdb).map_err(DataDirError::from)?;
-    let rocks = rocks.on_corruption(store::damage_handler(directory));
+    let rocks = rocks.on_corruption(store::corruption_handler(directory));
     let Some(keys) = keys.map(Arc::new) else { return Ok((Arc::new(rocks), None)) };
     let encrypted = EncryptedEngine::new(Arc::new(rocks), Arc::clone(&keys));
-    let encrypted = Arc::new(encrypted.on_corruption(store::damage_handler(directory)));
+    let encrypted = Arc::new(encrypted.on_corruption(store::corruption_handler(directory)));
     if keys.len() > 1 {
         SnapshotStore::reencrypt(&directory.join("snapshots"), &keys)?;
         spawn_reencryption(&encrypted);

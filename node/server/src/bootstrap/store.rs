@@ -42,8 +42,8 @@ pub(super) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage)
     }
     let logs = write_ahead_logs(&data_dir.db_path());
     let opened = open_without_recovery(&data_dir, config, group).or_else(|failed| {
-        let Some(what) = damage(&failed, &logs) else { return Err(failed) };
-        record_damage(data_dir.path(), &what)?;
+        let Some(what) = corruption(&failed, &logs) else { return Err(failed) };
+        record_corruption(data_dir.path(), &what)?;
         quarantine(&data_dir, config, &what)?;
         open_without_recovery(&data_dir, config, group)
     })?;
@@ -70,7 +70,7 @@ fn open_without_recovery(
 }
 
 /// Describes the corruption, if that is why the store failed to open.
-fn damage(failed: &NodeError, logs: &str) -> Option<String> {
+fn corruption(failed: &NodeError, logs: &str) -> Option<String> {
     match failed {
         NodeError::DataDir(DataDirError::Engine(EngineError::Corrupt { cause, .. })) => {
             Some(cause.to_string())
@@ -96,11 +96,11 @@ fn quarantine(data_dir: &DataDir, config: &Config, what: &str) -> Result<(), Nod
     if cluster.members.len() < 2 && cluster.join.is_empty() {
         return Err(NodeError::Corrupt { path: data_dir.path().to_owned(), what: what.to_owned() });
     }
-    let aside = data_dir.quarantine()?;
+    let path = data_dir.quarantine()?;
     error!(
         event = "storage.quarantined",
         damage = what,
-        aside = %aside.display(),
+        path = %path.display(),
         "the store is corrupt and was quarantined; this node rejoins as a learner and \
          fetches the state from the other nodes: check the disk, then delete the quarantined \
          directory"
@@ -109,7 +109,7 @@ fn quarantine(data_dir: &DataDir, config: &Config, what: &str) -> Result<(), Nod
 }
 
 /// Returns the callback that records corruption detected while the node runs.
-pub(super) fn damage_handler(directory: &Path) -> OnCorruption {
+pub(super) fn corruption_handler(directory: &Path) -> OnCorruption {
     let directory = directory.to_owned();
     Box::new(move |what| {
         error!(
@@ -117,7 +117,7 @@ pub(super) fn damage_handler(directory: &Path) -> OnCorruption {
             damage = what,
             "the store is corrupt; writes have stopped and this node will exit"
         );
-        if let Err(error) = record_damage(&directory, what) {
+        if let Err(error) = record_corruption(&directory, what) {
             warn!(
                 event = "storage.damage_marker_failed", %error,
                 "cannot record the corruption; it will be detected again after a restart"
@@ -126,6 +126,6 @@ pub(super) fn damage_handler(directory: &Path) -> OnCorruption {
     })
 }
 
-fn record_damage(directory: &Path, what: &str) -> Result<(), NodeError> {
+fn record_corruption(directory: &Path, what: &str) -> Result<(), NodeError> {
     mark_corrupt(directory, what).map_err(|cause| NodeError::Write { path: directory.to_owned(), cause })
 }

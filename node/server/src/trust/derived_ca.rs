@@ -24,7 +24,7 @@ use super::ring::ClusterKeys;
 
 /// The name in every derived certificate. It lets a joining node verify a peer before it knows the
 /// cluster's ID.
-pub(super) const COMMON_NAME: &str = "kin.holdline";
+pub(super) const SHARED_NAME: &str = "kin.holdline";
 
 /// Returns a node's certificate, signed by the active key's CA, and trusts the CAs of all accepted
 /// keys.
@@ -40,7 +40,7 @@ pub(super) fn identity(
     }
     let (params, pair) = authority(ring.active(), NODES)?;
     let issuer = Issuer::new(params, pair);
-    let names = vec![COMMON_NAME.to_owned(), name::of_cluster(cluster), name::of_node(cluster, node)];
+    let names = vec![SHARED_NAME.to_owned(), name::of_cluster(cluster), name::of_node(cluster, node)];
     // The default validity, 1975 to 4096, makes the certificate last as long as the key.
     let params = of_node(names, &format!("holdline node {node}"))?;
     let key = KeyPair::generate()?;

@@ -128,7 +128,7 @@ impl NodeTls {
 
     /// Returns the name that a server's certificate must contain.
     fn server_name(&self) -> String {
-        self.cluster.map_or_else(|| derived_ca::COMMON_NAME.to_owned(), name::of_cluster)
+        self.cluster.map_or_else(|| derived_ca::SHARED_NAME.to_owned(), name::of_cluster)
     }
 
     /// Returns the node that a certificate names, if that node may connect.
