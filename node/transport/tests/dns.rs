@@ -51,7 +51,7 @@ async fn a_domain_is_resolved_through_naptr_srv_and_address_records_and_cached()
     let locator = locator(&server, CacheOptions::default());
     let expected = ["tcp 192.0.2.1:5061", "tcp [2001:db8::1]:5061", "tcp 192.0.2.2:5062"];
     assert_eq!(find(&locator, "Example.test").await.unwrap(), expected);
-    let mut queries = server.asked();
+    let mut queries = server.queries();
     queries.sort();
     assert_eq!(
         queries,
@@ -65,7 +65,7 @@ async fn a_domain_is_resolved_through_naptr_srv_and_address_records_and_cached()
         ]
     );
     assert_eq!(find(&locator, "example.test").await.unwrap(), expected);
-    assert_eq!(server.asked().len(), queries.len(), "the second lookup sends no query");
+    assert_eq!(server.queries().len(), queries.len(), "the second lookup sends no query");
     let request = LocateRequest::name("example.test", None).unwrap();
     assert_eq!(locator.last(&request).unwrap().unwrap().addresses().count(), 3);
     assert!(locator.is_fresh(&request, Duration::from_secs(250)));
@@ -82,9 +82,9 @@ async fn a_missing_domain_is_cached_and_the_error_lists_the_queried_records() {
         "no.test: no DNS records found (queried NAPTR no.test, SRV _sip._udp.no.test, \
          SRV _sip._tcp.no.test, SRV _sips._tcp.no.test, A/AAAA no.test)"
     );
-    let count = server.asked().len();
+    let count = server.queries().len();
     assert_eq!(find(&locator, "no.test").await.unwrap_err(), why);
-    assert_eq!(server.asked().len(), count);
+    assert_eq!(server.queries().len(), count);
 }
 
 #[tokio::test]
@@ -96,7 +96,7 @@ async fn concurrent_lookups_share_one_query() {
     for found in futures::future::join_all(all).await {
         assert_eq!(found.unwrap(), ["udp 192.0.2.1:5060"]);
     }
-    assert_eq!(server.asked().len(), 2, "A and AAAA: {:?}", server.asked());
+    assert_eq!(server.queries().len(), 2, "A and AAAA: {:?}", server.queries());
 }
 
 #[tokio::test]
@@ -112,7 +112,7 @@ async fn expired_records_are_served_for_a_limited_time_while_dns_is_down() {
     let locator = locator(&server, cache);
     let began = tokio::time::Instant::now();
     find(&locator, "h.test:5060").await.unwrap();
-    server.be_silent(true);
+    server.drop_queries(true);
     let request = LocateRequest::name("h.test:5060", None).unwrap();
     let mut stale = 0;
     let why = loop {
@@ -134,7 +134,7 @@ async fn expired_records_are_served_for_a_limited_time_while_dns_is_down() {
     assert!(why.starts_with("h.test:5060: cannot resolve A/AAAA h.test: "), "{why}");
     // Once the server responds again, the name resolves to its new address.
     server.host("h.test", &["192.0.2.2".parse().unwrap()]);
-    server.be_silent(false);
+    server.drop_queries(false);
     loop {
         match find(&locator, "h.test:5060").await {
             Ok(found) => break assert_eq!(found, ["udp 192.0.2.2:5060"]),

@@ -79,7 +79,7 @@ fn nice_threads() -> io::Result<Handle> {
         return Ok(runtime.handle().clone());
     }
     let runtime = Builder::new_current_thread()
-        .thread_name("aside")
+        .thread_name("low-priority")
         .max_blocking_threads(MAX_THREADS)
         .on_thread_start(|| {
             // On Linux this affects only the calling thread. If it fails, the work runs at normal

@@ -179,7 +179,7 @@ fn describe(found: &StatsComparisonView) -> Vec<String> {
     let from = human::time(&found.from);
     lines.extend(found.anomalies.is_empty().then(|| match found.evaluated {
         0 => format!("too few calls since {from} UTC to compare; use a longer --since"),
-        judged => format!(
+        evaluated => format!(
             "no anomalies since {from} UTC ({evaluated} trunks and destinations evaluated)"
         ),
     }));

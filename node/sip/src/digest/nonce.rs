@@ -111,8 +111,8 @@ impl NonceKey {
             <[u8; 32]>::from(mac.chain_update(user).finalize().into_bytes())
         };
         let mut md5 = [0; 16];
-        md5.copy_from_slice(&mac(b"nobody md5")[..16]);
-        Ha1 { md5, sha256: mac(b"nobody sha256") }
+        md5.copy_from_slice(&mac(b"dummy md5")[..16]);
+        Ha1 { md5, sha256: mac(b"dummy sha256") }
     }
 
     fn mac(&self, payload: &[u8; PAYLOAD], realm: &str) -> Hmac<Sha256> {

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use tempfile::TempDir;
 
 use crate::engine::{
-    Durability, Engine as _, EngineBatch, KeyRange, MemoryEngine, RocksEngine, RocksOptions,
+    Durability, EngineBatch, KeyRange, MemoryEngine, RocksEngine, RocksOptions,
     ScanOrder, Table,
 };
 use crate::formats::samples::cdr;
