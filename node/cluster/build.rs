@@ -14,14 +14,26 @@ fn main() {
             .output_type(format!("crate::forward::wire::{output}"))
             .codec_path("holdline_rpc::WireCodec")
     };
-    let datagrams =
-        method("datagrams", "Datagrams", "DatagramBatch", "StreamHello", "Streams forwarded SIP messages in one direction.")
-            .client_streaming()
-            .server_streaming()
-            .build();
-    let hang_up = method("hang_up", "HangUp", "HangUp", "HangUpResponse", "Hangs up a call.").build();
-    let query =
-        method("query", "Query", "PeerQuery", "PeerQueryResponse", "Sends an opaque query, such as one from the admin API.").build();
+    let datagrams = method(
+        "datagrams",
+        "Datagrams",
+        "DatagramBatch",
+        "StreamHello",
+        "Streams forwarded SIP messages in one direction.",
+    )
+    .client_streaming()
+    .server_streaming()
+    .build();
+    let hang_up =
+        method("hang_up", "HangUp", "HangUp", "HangUpResponse", "Hangs up a call.").build();
+    let query = method(
+        "query",
+        "Query",
+        "PeerQuery",
+        "PeerQueryResponse",
+        "Sends an opaque query, such as one from the admin API.",
+    )
+    .build();
     let service = Service::builder()
         .name("Forward")
         .package("holdline.forward.v1")

@@ -24,22 +24,52 @@ const UNARY: [[&str; 5]; 9] = [
         "Returns the offset at which a snapshot transfer should start.",
     ],
     ["probe", "Probe", "Probe", "ProbeResponse", "Checks liveness and returns the node's clocks."],
-    ["members", "Members", "MembershipRequest", "MembershipResponse", "Requests a membership change from the leader."],
+    [
+        "members",
+        "Members",
+        "MembershipRequest",
+        "MembershipResponse",
+        "Requests a membership change from the leader.",
+    ],
     ["cdrs", "Cdrs", "CdrRequest", "CdrResponse", "Fetches a batch of CDRs."],
     ["cdr_gaps", "CdrGaps", "Probe", "CdrGaps", "Returns the CDR ranges that the node lacks."],
-    ["read_index", "ReadIndex", "ReadIndex", "ReadIndexResponse", "Returns the index that a linearizable read must wait for."],
+    [
+        "read_index",
+        "ReadIndex",
+        "ReadIndex",
+        "ReadIndexResponse",
+        "Returns the index that a linearizable read must wait for.",
+    ],
 ];
 /// The methods of the join service, in the same layout.
 const JOIN: [[&str; 5]; 3] = [
-    ["greet", "Greet", "JoinGreeting", "GreetingResponse", "Returns the node's view of the cluster."],
+    [
+        "greet",
+        "Greet",
+        "JoinGreeting",
+        "GreetingResponse",
+        "Returns the node's view of the cluster.",
+    ],
     ["join", "Join", "JoinRequest", "JoinResponse", "Requests admission to the cluster."],
-    ["check_rollback", "CheckRollback", "RollbackCheck", "RollbackCheckResponse", "Checks whether the sender's store was rolled back."],
+    [
+        "check_rollback",
+        "CheckRollback",
+        "RollbackCheck",
+        "RollbackCheckResponse",
+        "Checks whether the sender's store was rolled back.",
+    ],
 ];
 const SNAPSHOT: [&str; 5] =
     ["snapshot", "Snapshot", "SnapshotFrame", "SnapshotResult", "Transfers a snapshot in chunks."];
 /// The bidirectional streaming methods, in the same layout.
 const BOTH_WAYS: [[&str; 5]; 3] = [
-    ["appends", "Appends", "Append", "AppendOutcome", "Replicates log entries and heartbeats, in order."],
+    [
+        "appends",
+        "Appends",
+        "Append",
+        "AppendOutcome",
+        "Replicates log entries and heartbeats, in order.",
+    ],
     ["proposals", "Proposals", "Propose", "ProposeResponse", "Forwards commands to the leader."],
     ["leases", "Leases", "LeaseRequest", "LeaseResponse", "Renews the sender's lease."],
 ];

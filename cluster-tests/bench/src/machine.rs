@@ -38,7 +38,10 @@ impl Machine {
             cores: std::thread::available_parallelism().map_or(0, usize::from),
             memory_mib: procfs::field("/proc/meminfo", "MemTotal:").map(|kib| kib as u64 / 1024),
             kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
-            file_system: first_line("findmnt", &["-nro", "SOURCE,FSTYPE,OPTIONS", "-T", &directory]),
+            file_system: first_line(
+                "findmnt",
+                &["-nro", "SOURCE,FSTYPE,OPTIONS", "-T", &directory],
+            ),
             fsync_ms: fsync_ms(),
             load_average: read("/proc/loadavg").split(' ').next().unwrap_or_default().to_owned(),
             sipp: first_line("sipp", &["-v"]),

@@ -58,7 +58,11 @@ impl Probe {
     }
 
     /// Starts both user agents on a transport for which the cluster has listeners.
-    pub(crate) async fn over(cluster: &Cluster, transport: SipTransport, seed: u64) -> Result<Self> {
+    pub(crate) async fn over(
+        cluster: &Cluster,
+        transport: SipTransport,
+        seed: u64,
+    ) -> Result<Self> {
         let start = async |local: SocketAddr, seed: u64| {
             let deadline = Instant::now() + BIND_TIMEOUT;
             loop {

@@ -217,7 +217,8 @@ mod tests {
     #[test]
     fn repeated_runs_become_samples_of_one_result() {
         let report = report(&[("b", 3.0), ("b", 1.0), ("b", 1.5)]);
-        let cpu = json!({"name": "cpu", "unit": "ms/call", "value": 1.5, "samples": [3.0, 1.0, 1.5]});
+        let cpu =
+            json!({"name": "cpu", "unit": "ms/call", "value": 1.5, "samples": [3.0, 1.0, 1.5]});
         assert_eq!(
             serde_json::to_value(&report).unwrap()["results"],
             json!([{"scenario": "load", "parameters": {"system": "b"}, "measurements": [cpu]}])

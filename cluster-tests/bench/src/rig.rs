@@ -120,7 +120,8 @@ impl Rig {
         let before = self.counters().await?;
         let callee_before = Usage::of(&[self.callee.pid()]);
         let callers = self.start_callers(load)?;
-        let sipp_pids: Vec<u32> = callers.iter().map(Sipp::pid).chain([self.callee.pid()]).collect();
+        let sipp_pids: Vec<u32> =
+            callers.iter().map(Sipp::pid).chain([self.callee.pid()]).collect();
         let probe = Probe::udp(self.system.site(), self.runs.into()).await?;
         let at_end_of_load = async {
             sleep(load.span()).await;
@@ -189,7 +190,8 @@ impl Rig {
 
     async fn counters(&self) -> Result<Counters> {
         let metrics = self.system.metrics().await?;
-        let rpc_bytes = if metrics.is_empty() { None } else { procfs::rpc_bytes(self.system.site()) };
+        let rpc_bytes =
+            if metrics.is_empty() { None } else { procfs::rpc_bytes(self.system.site()) };
         Ok(Counters {
             at: Instant::now(),
             servers: self.system.usage(),

@@ -36,9 +36,7 @@ impl Administrator {
                 let needs_confirmation = turn.is_multiple_of(3);
                 change.confirm_within = needs_confirmation.then_some(Duration::from_millis(100));
                 if let Ok(outcome) = started.api.change_config(change).await {
-                    acknowledged
-                        .lock()
-                        .push((outcome.version, mark));
+                    acknowledged.lock().push((outcome.version, mark));
                 }
             });
         }
@@ -50,8 +48,7 @@ impl Administrator {
     /// # Errors
     /// Fails if the state cannot be read.
     pub fn violations(&self, state: &StateReader, is_quiet: bool) -> anyhow::Result<Vec<String>> {
-        let (kept, acknowledged) =
-            (state.configs(), self.0.lock());
+        let (kept, acknowledged) = (state.configs(), self.0.lock());
         let oldest = kept.first().map_or(0, |config| config.version);
         let lost = acknowledged.iter().filter(|(version, mark)| {
             *version >= oldest
@@ -59,14 +56,13 @@ impl Administrator {
         });
         let mut violations: Vec<_> =
             lost.map(|it| format!("configuration: version {} was lost", it.0)).collect();
-        let call_limit = state
-            .limits(|table| table.settings().config.concurrent.first().map(|it| u64::from(it.calls)))?;
+        let call_limit = state.limits(|table| {
+            table.settings().config.concurrent.first().map(|it| u64::from(it.calls))
+        })?;
         let hours = state.cdr_retention().keep_ms / 3_600_000;
-        if !kept
-            .last()
-            .filter(|it| it.text.contains(MARKED))
-            .map_or(call_limit.is_none(), |it| call_limit == Some(hours) && it.text.contains(&marked(hours)))
-        {
+        if !kept.last().filter(|it| it.text.contains(MARKED)).map_or(call_limit.is_none(), |it| {
+            call_limit == Some(hours) && it.text.contains(&marked(hours))
+        }) {
             violations.push(format!("configuration: partially applied: call limit {call_limit:?}, retention {hours} hours"));
         }
         if is_quiet && acknowledged.is_empty() {

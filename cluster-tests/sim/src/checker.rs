@@ -8,9 +8,9 @@ use bytes::Bytes;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
 
-use crate::disk::{StateHash, DiskObserver};
-use crate::invariants::committed::Committed;
+use crate::disk::{DiskObserver, StateHash};
 use crate::invariants::commit_first::CommitFirst;
+use crate::invariants::committed::Committed;
 use crate::invariants::sequence::Sequence;
 use crate::net::{HostId, Tap};
 
@@ -103,7 +103,8 @@ pub struct WireTap(pub Checker);
 impl Tap for WireTap {
     fn sent(&mut self, at_us: u64, host: HostId, _from: SocketAddr, to: SocketAddr, bytes: &Bytes) {
         let mut state = self.0.0.lock();
-        let found = state.commit_first.sent(bytes).into_iter().chain(state.sequence.sent(to, bytes));
+        let found =
+            state.commit_first.sent(bytes).into_iter().chain(state.sequence.sent(to, bytes));
         let ms = at_us / 1000;
         let found: Vec<_> =
             found.map(|violation| format!("{ms} ms: {host} to {to}: {violation}")).collect();

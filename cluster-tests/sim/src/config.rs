@@ -72,7 +72,11 @@ impl Cluster {
         writeln!(text, "initial_config = \"{}\"", dir.with_file_name(CLUSTER_FILE).display())?;
         let (every, keep) = (self.snapshot_threshold, self.snapshot_threshold / 4);
         writeln!(text, "raft = {{ snapshot_threshold = {every}, trailing_logs = {keep} }}")?;
-        writeln!(text, "[sip]\naddresses = [\"{}\"]\nvirtual_ip = \"bind\"\nshards = 2", sip_address(node))
+        writeln!(
+            text,
+            "[sip]\naddresses = [\"{}\"]\nvirtual_ip = \"bind\"\nshards = 2",
+            sip_address(node)
+        )
     }
 }
 

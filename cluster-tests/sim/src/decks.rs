@@ -31,7 +31,8 @@ async fn put(api: Arc<dyn ClusterApi>, cents: usize) -> anyhow::Result<()> {
     let (file, (layout, before)) = (file.into_bytes(), Default::default());
     let rates = api.import_rates(DeckUpload { file, layout, before, now: Millis(0) }).await??;
     api.stage_rates("callee".into(), &rates).await?;
-    let change = ResourceChange::Put([("rates".to_owned(), Some(rates.id.to_string().into()))].into());
+    let change =
+        ResourceChange::Put([("rates".to_owned(), Some(rates.id.to_string().into()))].into());
     let edit = ConfigEdit { section: ConfigSection::Deck, name: "callee".to_owned(), change };
     api.change_config(ConfigChange::new(NewConfig::Edited(edit))).await?;
     Ok(())

@@ -201,8 +201,11 @@ impl Engine for Disk {
                 }
                 self.engine.write(one, durability)?;
                 let mut shared = self.shared.lock();
-                let hash =
-                    if written == Table::Cdrs { &mut shared.cdrs } else { &mut shared.without_cdrs };
+                let hash = if written == Table::Cdrs {
+                    &mut shared.cdrs
+                } else {
+                    &mut shared.without_cdrs
+                };
                 *hash = hash.wrapping_add(change);
             }
             if let Some(mark) = mark {

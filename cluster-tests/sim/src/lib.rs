@@ -22,19 +22,19 @@
 
 mod access;
 pub mod administrator;
+pub mod checker;
 pub mod config;
 mod decks;
 pub mod disk;
-pub mod user_agent;
 pub mod faults;
 pub mod host;
 pub mod invariants;
-pub mod checker;
 pub mod machine;
 pub mod net;
 pub mod os;
 pub mod rng;
 pub mod run;
 pub mod trace;
+pub mod user_agent;
 pub mod workload;
 pub mod world;

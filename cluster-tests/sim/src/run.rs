@@ -208,7 +208,8 @@ impl Run {
                 return Ok(());
             }
             if self.world.now_ms() >= deadline {
-                let violation = format!("convergence: {what}: not reached within {CONVERGE_MS} ms: {missing}");
+                let violation =
+                    format!("convergence: {what}: not reached within {CONVERGE_MS} ms: {missing}");
                 self.world.checker.report(violation);
                 return Ok(());
             }
@@ -266,7 +267,10 @@ impl Run {
         let World { caller, callees: [callee, backup], checker, .. } = &self.world;
         let user_agents = [caller, callee, backup];
         let over = user_agents.iter().flat_map(|it| it.ledger.entries()).all(|entry| entry.over);
-        let up = checker.state().count_calls().map(|all| all.values().map(|it| it.active()).sum::<u64>());
+        let up = checker
+            .state()
+            .count_calls()
+            .map(|all| all.values().map(|it| it.active()).sum::<u64>());
         over && up.is_ok_and(|up| up == 0)
     }
 
@@ -277,7 +281,12 @@ impl Run {
         if violations.is_empty() {
             let callees = [&callee.ledger, &backup.ledger];
             let state = world.checker.state();
-            violations.extend(ledgers::violations(&world.caller.ledger, &callees, &state, plan.faults)?);
+            violations.extend(ledgers::violations(
+                &world.caller.ledger,
+                &callees,
+                &state,
+                plan.faults,
+            )?);
             for started in world.hosts.iter().filter_map(crate::host::Host::started) {
                 violations.extend(administrator.violations(&started.raft.state(), !plan.faults)?);
             }

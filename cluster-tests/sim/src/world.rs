@@ -11,19 +11,19 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
+use crate::checker::{Checker, WireTap};
 use crate::config::{self, BACKUP, CALLEE, CALLER, Cluster};
 use crate::disk::Disk;
-use crate::user_agent::UserAgent;
 use crate::faults::Fault;
 use crate::host::{Clocks, Host};
 use crate::invariants::alarms::Pager;
 use crate::invariants::leader::Leaders;
 use crate::invariants::owner::{self, Acting};
-use crate::checker::{Checker, WireTap};
 use crate::net::{HostId, Link, Net};
 use crate::rng::SimRng;
 use crate::run::Mutant;
 use crate::trace::Trace;
+use crate::user_agent::UserAgent;
 
 /// The complete state of a simulation.
 #[derive(Debug)]
@@ -88,7 +88,8 @@ impl World {
             let interface = net.boot(HostId(cluster.nodes + number));
             UserAgent::new(at, interface, rng.number(), base)
         };
-        let (caller, callees) = (user_agent(CALLER, 0), [user_agent(CALLEE, 1), user_agent(BACKUP, 2)]);
+        let (caller, callees) =
+            (user_agent(CALLER, 0), [user_agent(CALLEE, 1), user_agent(BACKUP, 2)]);
         Ok(Self {
             net,
             pager: Arc::new(Pager::new(checker.clone())),
@@ -249,7 +250,10 @@ impl World {
                 self.cut(one, other, false);
                 self.cut(other, one, false);
             }
-            Fault::CutInbound(node) | Fault::CutOutbound(node) | Fault::Isolate(node) | Fault::Unplug(node) => {
+            Fault::CutInbound(node)
+            | Fault::CutOutbound(node)
+            | Fault::Isolate(node)
+            | Fault::Unplug(node) => {
                 self.reconnect(node);
             }
             Fault::Loss(_) => self.net.set_links(|link| link.loss = default_link.loss),

@@ -2,7 +2,7 @@
 
 use holdline_cluster_tests::webhook::AlarmLedger;
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::history::History;
 
 pub(super) const CHECKER: Checker = Checker {

@@ -1,12 +1,15 @@
 //! Checks for leaked calls: once both parties of every call have hung up, no node has an active
 //! call.
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::fact::Final;
 use crate::history::History;
 
-pub(super) const CHECKER: Checker =
-    Checker { name: "call-leak", about: "no call stays active after both parties have ended it", check };
+pub(super) const CHECKER: Checker = Checker {
+    name: "call-leak",
+    about: "no call stays active after both parties have ended it",
+    check,
+};
 
 fn check(history: &History) -> CheckResult {
     let finals: Vec<_> = history.facts::<Final>("final").collect();
@@ -14,7 +17,10 @@ fn check(history: &History) -> CheckResult {
         return CheckResult::idle(CHECKER.name, "no final state");
     }
     let still = finals.iter().filter(|(_, last)| last.active_calls > 0).map(|(op, last)| {
-        Finding::new(format!("node {} still has {} active calls", last.node, last.active_calls), &[op])
+        Finding::new(
+            format!("node {} still has {} active calls", last.node, last.active_calls),
+            &[op],
+        )
     });
     CheckResult::of(CHECKER.name, format!("{} nodes", finals.len()), still.collect())
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use holdline_cluster_tests::cluster::CdrView;
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::fact::CdrPageFact;
 use crate::history::History;
 
@@ -27,7 +27,10 @@ fn check(history: &History) -> CheckResult {
         for id in &page.ids {
             let position = position(id);
             if position.is_none() || position <= last {
-                findings.push(Finding::new(format!("CDR {id} is duplicated or out of order: it follows {last:?}"), &[op]));
+                findings.push(Finding::new(
+                    format!("CDR {id} is duplicated or out of order: it follows {last:?}"),
+                    &[op],
+                ));
             }
             last = position.max(last);
             got.insert(id.clone());

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdline_cluster_tests::cluster::CdrView;
 use holdline_cluster_tests::ua::UaRole;
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::fact::Run;
 use crate::history::{History, HistoryOp, entries};
 
@@ -37,7 +37,8 @@ fn check(history: &History) -> CheckResult {
     let mut findings = Vec::new();
     for (detail, map) in [("record", &ids), ("call", &calls)] {
         for (id, ops) in map.iter().filter(|(_, ops)| ops.len() > 1) {
-            findings.push(Finding::new(format!("{detail} {id} is billed {} times", ops.len()), ops));
+            findings
+                .push(Finding::new(format!("{detail} {id} is billed {} times", ops.len()), ops));
         }
     }
     for number in answered.difference(&billed) {

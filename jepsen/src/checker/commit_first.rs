@@ -6,9 +6,9 @@ use std::collections::HashMap;
 
 use holdline_cluster_tests::ua::UaRole;
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::fact::{CallFact, Effect, Heal, Inject};
-use crate::history::{EntryRecord, History, edn, pairs, ledger_fact_name};
+use crate::history::{EntryRecord, History, edn, ledger_fact_name, pairs};
 
 /// The name of the fault that takes quorum away.
 pub const FAULT: &str = "quorum-loss";
@@ -61,8 +61,10 @@ fn check(history: &History) -> CheckResult {
                 !e.sent && e.at > *from && e.at < *to && counts
             };
             if let Some(event) = entry.events.iter().find(early) {
-                let detail =
-                    format!("call {}: the {role:?} received {} during quorum loss", entry.number, event.kind);
+                let detail = format!(
+                    "call {}: the {role:?} received {} during quorum loss",
+                    entry.number, event.kind
+                );
                 findings.push(Finding::new(detail, &[op]));
             }
         }
@@ -104,7 +106,12 @@ mod tests {
     #[test]
     fn detects_an_uncommitted_bye() {
         let with = |kind: &str| {
-            let event = EventRecord { at: 3_500_000, sent: false, kind: kind.into(), retransmission: false };
+            let event = EventRecord {
+                at: 3_500_000,
+                sent: false,
+                kind: kind.into(),
+                retransmission: false,
+            };
             let entry = EntryRecord {
                 number: "1".into(),
                 call_id: "c".into(),

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::fact::ConfigFact;
 use crate::history::{History, HistoryOp, OpType, edn, pairs};
 
@@ -25,15 +25,16 @@ fn check(history: &History) -> CheckResult {
     let all = pairs(history, &[WRITE, READ]);
     let possible = all.iter().filter(|it| it.invoke.f == WRITE && it.outcome() != OpType::Fail);
     let writes: BTreeMap<_, _> = possible
-        .filter_map(|it| fact(it.invoke).map(|request| (request.mark, (it.invoke, request.expected))))
+        .filter_map(|it| {
+            fact(it.invoke).map(|request| (request.mark, (it.invoke, request.expected)))
+        })
         .collect();
     let done = all.iter().filter(|it| it.outcome() == OpType::Ok);
     let done: Vec<_> = done.filter_map(|it| Some((it.invoke, it.end?, fact(it.end?)?))).collect();
     let newest_before = |op: &HistoryOp| {
         done.iter().filter(|it| it.1.index < op.index).map(|it| it.2.version).max().unwrap_or(0)
     };
-    let (mut marks, mut versions, mut findings) =
-        (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    let (mut marks, mut versions, mut findings) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
     for (invoke, end, ConfigFact { version, mark, parts, acting, .. }) in &done {
         let write = writes.get(mark).filter(|(write, _)| write.index < end.index);
         let violations = [
@@ -67,8 +68,7 @@ fn check(history: &History) -> CheckResult {
         return CheckResult::idle(CHECKER.name, "no version was observed to be active");
     }
     let (operations, versions) = (all.len(), marks.values().filter(|mark| **mark > 0).count());
-    let summary =
-        format!("{operations} operations, {versions} versions, {whole} complete reads");
+    let summary = format!("{operations} operations, {versions} versions, {whole} complete reads");
     CheckResult::of(CHECKER.name, summary, findings)
 }
 
@@ -100,10 +100,12 @@ mod tests {
                 (WRITE, OpType::Info, of(0, 40)),
                 (f, OpType::Ok, last),
             ];
-            let builder =
-                ops.iter().zip(1..).fold(HistoryBuilder::default(), |builder, ((f, ty, fact), process)| {
+            let builder = ops.iter().zip(1..).fold(
+                HistoryBuilder::default(),
+                |builder, ((f, ty, fact), process)| {
                     builder.op(OpType::Invoke, process, f, fact).op(*ty, process, f, fact)
-                });
+                },
+            );
             let found: String =
                 check(&builder.done()).findings.into_iter().map(|it| it.detail).collect();
             assert!(

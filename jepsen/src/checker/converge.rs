@@ -1,6 +1,6 @@
 //! Checks that after faults are healed, all nodes converge on the same state within the time limit.
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::fact::{Converged, Final};
 use crate::history::History;
 
@@ -18,9 +18,12 @@ fn check(history: &History) -> CheckResult {
         times += 1;
         slowest = slowest.max(converged.ms);
         if !converged.ok {
-            let after = converged.after.map_or("the last fault".to_owned(), |id| format!("fault {id}"));
-            let detail =
-                format!("after {after}: did not converge within {} ms: {}", converged.ms, converged.missing);
+            let after =
+                converged.after.map_or("the last fault".to_owned(), |id| format!("fault {id}"));
+            let detail = format!(
+                "after {after}: did not converge within {} ms: {}",
+                converged.ms, converged.missing
+            );
             findings.push(Finding::new(detail, &[op]));
         }
     }
@@ -36,7 +39,8 @@ fn check(history: &History) -> CheckResult {
                 ("drained nodes", first.drained == other.drained),
             ] {
                 if !same {
-                    let detail = format!("nodes {} and {} differ: {detail}", first.node, other.node);
+                    let detail =
+                        format!("nodes {} and {} differ: {detail}", first.node, other.node);
                     findings.push(Finding::new(detail, &[first_op, op]));
                 }
             }

@@ -10,14 +10,17 @@ use std::collections::HashMap;
 use holdline_cluster_tests::cluster::CdrView;
 use holdline_cluster_tests::ua::UaRole;
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::history::{EntryRecord, History, HistoryOp, entries};
 
 /// Tolerance of the billed duration.
 const LIMIT_MS: u64 = 1000;
 
-pub(super) const CHECKER: Checker =
-    Checker { name: "duration", about: "the billed duration matches the call to within 1 s", check };
+pub(super) const CHECKER: Checker = Checker {
+    name: "duration",
+    about: "the billed duration matches the call to within 1 s",
+    check,
+};
 
 fn check(history: &History) -> CheckResult {
     let by_number = |role| -> HashMap<String, EntryRecord> {
@@ -38,7 +41,8 @@ fn check(history: &History) -> CheckResult {
         worst = worst.max(error);
         if error > LIMIT_MS {
             let number = cdr.number();
-            let detail = format!("call {number}: billed {billed} ms, but it lasted {least} to {most} ms");
+            let detail =
+                format!("call {number}: billed {billed} ms, but it lasted {least} to {most} ms");
             findings.push(Finding::new(detail, &lines(history, number, op)));
         }
     }
@@ -60,7 +64,10 @@ fn bounds(caller: &EntryRecord, callee: &EntryRecord) -> Option<(u64, u64)> {
         (Some(one), None) | (None, Some(one)) => one,
         (None, None) => return None,
     };
-    Some((super::ms(bye_sent.saturating_sub(received)), super::ms(bye_completed.saturating_sub(sent))))
+    Some((
+        super::ms(bye_sent.saturating_sub(received)),
+        super::ms(bye_completed.saturating_sub(sent)),
+    ))
 }
 
 pub(super) fn lines<'a>(

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::fact::{CallFact, Effect, Heal, Inject, Run};
 use crate::history::{History, Process, edn, pairs};
 
@@ -33,7 +33,8 @@ fn check(history: &History) -> CheckResult {
         let seen = happened.iter().filter(|other| **other == fault.as_str()).count();
         let known = findings.iter().any(|f: &Finding| f.detail.starts_with(&format!("{fault}:")));
         if seen < planned && !known {
-            findings.push(Finding::new(format!("{fault}: planned {planned}, injected {seen}"), &[]));
+            findings
+                .push(Finding::new(format!("{fault}: planned {planned}, injected {seen}"), &[]));
         }
     }
     for (op, inject) in &injects {
@@ -54,7 +55,8 @@ fn check(history: &History) -> CheckResult {
             wrong("was not healed".into());
         }
         for phase in &run.phases {
-            let targeted = |call: &&CallFact| call.fault_id == Some(inject.id) && call.phase == *phase;
+            let targeted =
+                |call: &&CallFact| call.fault_id == Some(inject.id) && call.phase == *phase;
             if !calls.iter().any(|call| targeted(&call)) {
                 wrong(format!("hit no call in phase {phase}"));
             }

@@ -7,7 +7,7 @@
 //! (drain, undrain, rolling restart), in which both nodes may serve a slot for a few milliseconds,
 //! so samples taken then are ignored.
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::fact::{Acting, Converged, Inject, Slots};
 use crate::history::{History, HistoryOp, OpType, pairs};
 
@@ -48,8 +48,9 @@ fn check(history: &History) -> CheckResult {
             };
             let before = all[..position].iter().rev().find(of_node);
             let before = before.filter(|(other_op, _)| other_op.time <= one.requested_at);
-            let after =
-                all[position..].iter().find(|entry| of_node(entry) && entry.1.requested_at >= op.time);
+            let after = all[position..]
+                .iter()
+                .find(|entry| of_node(entry) && entry.1.requested_at >= op.time);
             if let (Some((first, a)), Some((last, b))) = (before, after)
                 && a.lease
                 && b.lease
@@ -99,8 +100,8 @@ mod tests {
     use super::*;
 
     fn history(samples: &[(u64, bool, u64)]) -> History {
-        let mut builder =
-            HistoryBuilder::default().fact("slots", &Slots { node: 1, slots: vec![(0, 1, 1), (1, 1, 1)] });
+        let mut builder = HistoryBuilder::default()
+            .fact("slots", &Slots { node: 1, slots: vec![(0, 1, 1), (1, 1, 1)] });
         for (position, (node, lease, slots)) in samples.iter().enumerate() {
             let requested_at = (position as u64 + 1) * 1_000_000;
             let acting = Acting { node: *node, lease: *lease, slots: *slots, requested_at };

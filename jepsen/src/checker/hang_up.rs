@@ -10,7 +10,7 @@ use holdline_cluster_tests::cluster::CdrView;
 use holdline_cluster_tests::ua::UaRole;
 
 use super::duration::lines;
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::history::{History, entries};
 
 /// The lifetime of a BYE transaction (RFC 3261, Timer F).
@@ -38,8 +38,7 @@ fn check(history: &History) -> CheckResult {
         };
         checked += 1;
         let Some((op, cdr)) = cdrs.get(number) else {
-            findings
-                .push(Finding::new(format!("call {number} was hung up but has no CDR"), &[]));
+            findings.push(Finding::new(format!("call {number} was hung up but has no CDR"), &[]));
             continue;
         };
         let beyond = cdr.duration_ms.saturating_sub(super::ms(hung_up.saturating_sub(answered)));
@@ -73,7 +72,8 @@ mod tests {
     #[test]
     fn detects_a_lost_bye() {
         let verdict = |billed: &str, ms, without: &str| {
-            let builder = HistoryBuilder::default().ledgers("100", 5000, &["caller 200 BYE", without]);
+            let builder =
+                HistoryBuilder::default().ledgers("100", 5000, &["caller 200 BYE", without]);
             check(&builder.cdr("5.0", billed, ms).done()).verdict
         };
         assert_eq!(verdict("100", 6_000, ""), Verdict::Valid);

@@ -9,7 +9,7 @@ use holdline_cluster_tests::reconcile::{Batch, Expect, Loss, Verdict as Reconcil
 use holdline_cluster_tests::ua::UaRole;
 use tokio::time::Instant;
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::fact::{CallFact, Heal, Inject, Run};
 use crate::history::{History, HistoryOp, edn, ledger, pairs};
 
@@ -163,7 +163,8 @@ mod tests {
             assert_eq!(result.verdict, Verdict::Invalid, "{missing}");
             assert!(result.findings[0].lines.len() >= 3, "{:?}", result.findings);
         }
-        let unbilled = HistoryBuilder::default().call(1, "100", None).ledgers("100", 1000, &[]).done();
+        let unbilled =
+            HistoryBuilder::default().call(1, "100", None).ledgers("100", 1000, &[]).done();
         assert_eq!(check(&unbilled).verdict, Verdict::Invalid);
     }
 

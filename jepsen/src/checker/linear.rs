@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::{Checker, Finding, CheckResult, Verdict};
+use super::{CheckResult, Checker, Finding, Verdict};
 use crate::fact::RegisterFact;
 use crate::history::{History, HistoryOp, OpType, edn, pairs};
 
@@ -71,8 +71,11 @@ fn check(history: &History) -> CheckResult {
             Search::GaveUp => unknown = true,
         }
     }
-    let mut result =
-        CheckResult::of(CHECKER.name, format!("{count} operations on {} keys", keys.len()), findings);
+    let mut result = CheckResult::of(
+        CHECKER.name,
+        format!("{count} operations on {} keys", keys.len()),
+        findings,
+    );
     if unknown && result.verdict == Verdict::Valid {
         result.verdict = Verdict::Unknown;
         result.summary.push_str(", search limit exceeded");
@@ -116,8 +119,9 @@ fn search(ops: &[RegisterOp<'_>]) -> Search {
     // The register's initial value is false.
     let mut stack = vec![(vec![0_u64; words], false)];
     while let Some((done, value)) = stack.pop() {
-        let is_done =
-            |position: usize| done.get(position / 64).is_some_and(|w| w >> (position % 64) & 1 == 1);
+        let is_done = |position: usize| {
+            done.get(position / 64).is_some_and(|w| w >> (position % 64) & 1 == 1)
+        };
         let open = || ops.iter().enumerate().filter(|(position, _)| !is_done(*position));
         // The next operation must have been invoked before the earliest pending completion.
         let Some(limit) = open().filter_map(|(_, one)| one.to).min() else { return Search::Found };
@@ -182,7 +186,9 @@ mod tests {
     #[test]
     fn concurrent_writes_may_take_effect_in_either_order() {
         let both = || {
-            let begun = HistoryBuilder::default().write(Invoke, 1, true, None).write(Invoke, 2, false, None);
+            let begun = HistoryBuilder::default()
+                .write(Invoke, 1, true, None)
+                .write(Invoke, 2, false, None);
             begun.write(Ok, 1, true, None).write(Ok, 2, false, None)
         };
         assert_eq!(verdict(both().read(3, true, 1)), Verdict::Valid);

@@ -1,7 +1,7 @@
 //! Checks liveness: all calls placed after the last fault is healed succeed.
 
-use super::ledgers::{reconciled, lines_of};
-use super::{Checker, Finding, CheckResult};
+use super::ledgers::{lines_of, reconciled};
+use super::{CheckResult, Checker, Finding};
 use crate::history::History;
 
 /// The phase of calls placed after healing.
@@ -11,7 +11,8 @@ pub(super) const CHECKER: Checker =
     Checker { name: "liveness", about: "calls placed after healing succeed", check };
 
 fn check(history: &History) -> CheckResult {
-    let fresh: Vec<_> = reconciled(history).into_iter().filter(|it| it.call.phase == PHASE).collect();
+    let fresh: Vec<_> =
+        reconciled(history).into_iter().filter(|it| it.call.phase == PHASE).collect();
     if fresh.is_empty() {
         return CheckResult::idle(CHECKER.name, "no calls after healing");
     }

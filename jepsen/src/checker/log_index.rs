@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::fact::RegisterFact;
 use crate::history::{History, HistoryOp, OpType, Pair, edn, pairs};
 
@@ -90,7 +90,8 @@ fn order(all: &[Pair<'_>], ended: &mut [(u64, u64, &HistoryOp)]) -> Vec<Finding>
         if let (Some(index), Some((earlier, op))) = (index, highest)
             && index < earlier
         {
-            let detail = format!("a write has index {index}, but an earlier write has index {earlier}");
+            let detail =
+                format!("a write has index {index}, but an earlier write has index {earlier}");
             findings.push(Finding::new(detail, &[op, end]));
         }
     }
@@ -138,7 +139,9 @@ mod tests {
 
     #[test]
     fn a_timed_out_write_explains_only_later_reads() {
-        let lost = |builder: HistoryBuilder| builder.write(Invoke, 2, true, None).write(Info, 2, true, None);
+        let lost = |builder: HistoryBuilder| {
+            builder.write(Invoke, 2, true, None).write(Info, 2, true, None)
+        };
         let written = write(HistoryBuilder::default(), 1, false, 5);
         assert_eq!(verdict(lost(written).read(3, true, 7)), Verdict::Valid);
         let before = write(HistoryBuilder::default(), 1, false, 5).read(3, true, 7);

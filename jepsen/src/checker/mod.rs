@@ -4,31 +4,31 @@
 //! A run passes if no [`Verdict`] is `Invalid` or `Unknown` and none of the checkers that the run
 //! requires is `Idle`.
 
-mod fencing;
 mod alarms;
+mod call_leak;
 mod cdr_cursor;
 mod cdr_once;
+mod commit_first;
 mod configuration;
 mod converge;
 mod duration;
 mod effect;
-mod liveness;
+mod fencing;
 mod hang_up;
-mod call_leak;
-mod no_481;
 mod ledgers;
 mod linear;
+mod liveness;
 mod log_index;
+mod no_481;
 mod one_owner;
 mod protocol;
 mod resources;
 mod restored;
-mod commit_first;
 mod window;
 
-pub use liveness::PHASE as FRESH;
-pub use ledgers::{Losses, losses};
 pub use commit_first::{FAULT as QUORUM_LOSS, PHASE as EXPIRING, TIMER_FAULT};
+pub use ledgers::{Losses, losses};
+pub use liveness::PHASE as FRESH;
 
 use crate::history::{History, HistoryOp};
 

@@ -5,14 +5,11 @@ use std::collections::BTreeSet;
 
 use holdline_cluster_tests::ua::UaRole;
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::history::{EntryRecord, History, StrayRecord, ledger_fact_name};
 
-pub(super) const CHECKER: Checker = Checker {
-    name: "no-481",
-    about: "no party receives a 481 or a stray message",
-    check,
-};
+pub(super) const CHECKER: Checker =
+    Checker { name: "no-481", about: "no party receives a 481 or a stray message", check };
 
 fn check(history: &History) -> CheckResult {
     let mut findings = Vec::new();
@@ -41,8 +38,10 @@ fn check(history: &History) -> CheckResult {
                 continue;
             }
         }
-        let detail =
-            format!("the {} received a stray {} (Call-ID {})", stray.side, stray.kind, stray.call_id);
+        let detail = format!(
+            "the {} received a stray {} (Call-ID {})",
+            stray.side, stray.kind, stray.call_id
+        );
         findings.push(Finding::new(detail, &[op]));
     }
     if calls == 0 {
@@ -69,7 +68,8 @@ mod tests {
 
     #[test]
     fn detects_a_481_and_a_stray_message() {
-        let with = |anomalies: &[&str]| HistoryBuilder::default().fact("caller-call", &entry(anomalies));
+        let with =
+            |anomalies: &[&str]| HistoryBuilder::default().fact("caller-call", &entry(anomalies));
         assert_eq!(check(&with(&[]).done()).verdict, Verdict::Valid);
         assert_eq!(check(&with(&["does-not-exist: BYE"]).done()).verdict, Verdict::Invalid);
         let stray =
@@ -80,11 +80,13 @@ mod tests {
     #[test]
     fn an_unanswered_call_allows_stray_cancels_on_one_leg() {
         let verdict = |legs: &[&str]| {
-            let history =
-                legs.iter().fold(HistoryBuilder::default().fact("caller-call", &entry(&[])), |all, leg| {
+            let history = legs.iter().fold(
+                HistoryBuilder::default().fact("caller-call", &entry(&[])),
+                |all, leg| {
                     let (side, kind, call_id) = ("callee".into(), "CANCEL".into(), (*leg).into());
                     all.fact("stray", &StrayRecord { side, at: 1, kind, call_id })
-                });
+                },
+            );
             check(&history.done()).verdict
         };
         assert_eq!(

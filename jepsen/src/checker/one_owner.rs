@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use holdline_cluster_tests::cluster::CdrView;
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::fact::{Final, Slots};
 use crate::history::{History, HistoryOp};
 
@@ -17,7 +17,8 @@ fn check(history: &History) -> CheckResult {
     let mut note = |op, slot: u64, owner: u64, epoch: u64| {
         let (known, first) = *owners.entry((slot, epoch)).or_insert((owner, op));
         if known != owner {
-            let detail = format!("slot {slot}, epoch {epoch}: owned by both node {known} and node {owner}");
+            let detail =
+                format!("slot {slot}, epoch {epoch}: owned by both node {known} and node {owner}");
             findings.push(Finding::new(detail, &[first, op]));
         }
     };

@@ -4,7 +4,7 @@
 
 use holdline_cluster_tests::ua::UaRole;
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::history::{EntryRecord, History, ledger_fact_name};
 
 pub(super) const CHECKER: Checker = Checker {
@@ -48,7 +48,8 @@ mod tests {
             anomalies,
             events: vec![event.clone()],
         };
-        let with = |entry| check(&HistoryBuilder::default().fact("callee-call", &entry).done()).verdict;
+        let with =
+            |entry| check(&HistoryBuilder::default().fact("callee-call", &entry).done()).verdict;
         assert_eq!(with(entry(vec![])), Verdict::Valid);
         assert_eq!(with(entry(vec!["altered: BYE".into()])), Verdict::Invalid);
     }

@@ -1,6 +1,6 @@
 //! Checks for memory and file descriptor leaks by comparing usage before and after the faults.
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::fact::Resources;
 use crate::history::History;
 

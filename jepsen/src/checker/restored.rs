@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Checker, Finding, CheckResult};
+use super::{CheckResult, Checker, Finding};
 use crate::fact::{AnsweredFact, BilledFact, RestoreFact};
 use crate::history::{History, HistoryOp};
 

@@ -9,7 +9,7 @@ use holdline_cluster_tests::ua::UaRole;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::{Checker, Finding, CheckResult, Verdict};
+use super::{CheckResult, Checker, Finding, Verdict};
 use crate::fact::{Inject, Limit};
 use crate::history::{History, HistoryOp, entries};
 
@@ -93,7 +93,8 @@ mod tests {
     fn builder(rate: u64, burst: u64, times_ms: &[u64]) -> HistoryBuilder {
         let limit = Limit { prefix: "102".into(), rate, burst };
         let mut builder = HistoryBuilder::default().fact("limit", &limit);
-        let event = EventRecord { at: 1, sent: false, kind: "503 INVITE".into(), retransmission: false };
+        let event =
+            EventRecord { at: 1, sent: false, kind: "503 INVITE".into(), retransmission: false };
         let rejected = EntryRecord {
             number: "102900".into(),
             call_id: "r".into(),
@@ -104,7 +105,11 @@ mod tests {
         builder = builder.fact("caller-call", &rejected);
         for (position, at) in times_ms.iter().enumerate() {
             let started = format!("2026-01-01T00:00:{:02}.{:03}Z", at / 1_000, at % 1_000);
-            builder = builder.cdr_admitted(&format!("{position}.0"), &format!("102{position:03}"), &started);
+            builder = builder.cdr_admitted(
+                &format!("{position}.0"),
+                &format!("102{position:03}"),
+                &started,
+            );
         }
         builder
     }
@@ -116,7 +121,11 @@ mod tests {
     #[test]
     fn accepts_the_limit_and_detects_one_call_more() {
         assert_eq!(verdict(1, 2, &[0, 0, 1_000, 2_000]), Verdict::Valid);
-        assert_eq!(verdict(1, 2, &[0, 0, 750, 2_000]), Verdict::Valid, "clock offset between nodes is tolerated");
+        assert_eq!(
+            verdict(1, 2, &[0, 0, 750, 2_000]),
+            Verdict::Valid,
+            "clock offset between nodes is tolerated"
+        );
         assert_eq!(verdict(1, 2, &[0, 0, 749, 2_000]), Verdict::Invalid);
         assert_eq!(
             verdict(1, 2, &[0, 1_000, 2_000, 2_000, 2_000]),

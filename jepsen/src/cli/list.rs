@@ -29,12 +29,12 @@ fn write(out: &mut String, network: &Network) -> std::fmt::Result {
     }
     writeln!(out, "Workloads (--workload NAME)")?;
     writeln!(out, "  {:22} calls in every phase, and a CDR consumer", "calls")?;
-    writeln!(out, "  {:22} calls, and concurrent writes and reads of each node's drain flag", "admin")?;
     writeln!(
         out,
-        "  {:22} calls, and concurrent configuration changes",
-        "configuration"
+        "  {:22} calls, and concurrent writes and reads of each node's drain flag",
+        "admin"
     )?;
+    writeln!(out, "  {:22} calls, and concurrent configuration changes", "configuration")?;
     writeln!(out, "  {:22} calls, and a rate-limited class under overload", "limits")?;
     writeln!(out, "  {:22} calls, and alarms delivered to a webhook", "alarms")?;
     let phases: Vec<&str> = workload::Kind::PHASES.iter().map(|kind| kind.phase).collect();

@@ -29,7 +29,11 @@ const BUILD: &str =
 pub(super) fn execute(args: &MutantsArgs) -> anyhow::Result<bool> {
     let own = std::env::current_exe()?;
     let switch = own.with_file_name("holdline-mutant");
-    anyhow::ensure!(switch.is_file(), "{} does not exist; build it with: {BUILD}", switch.display());
+    anyhow::ensure!(
+        switch.is_file(),
+        "{} does not exist; build it with: {BUILD}",
+        switch.display()
+    );
     let mut table = Table::new();
     table.set_header(["mutant", "bug", "run", "expected checker", "detected by", "control run"]);
     let mut all_caught = true;
@@ -45,9 +49,14 @@ pub(super) fn execute(args: &MutantsArgs) -> anyhow::Result<bool> {
         } else {
             let failed = run_mutant(&own, &switch, mutant, args.seed, false)?;
             all_caught &= failed.is_empty();
-            if failed.is_empty() { "passed".to_owned() } else { format!("FAILED: {}", failed.join(", ")) }
+            if failed.is_empty() {
+                "passed".to_owned()
+            } else {
+                format!("FAILED: {}", failed.join(", "))
+            }
         };
-        let found = if caught { failed.join(", ") } else { format!("NOT DETECTED: {}", failed.join(", ")) };
+        let found =
+            if caught { failed.join(", ") } else { format!("NOT DETECTED: {}", failed.join(", ")) };
         let (name, about, run, checker) = (mutant.name, mutant.about, mutant.run, mutant.checker);
         println!("jepsen: mutant {name}: {found}; control run: {control}");
         table.add_row([name, about, run, checker, &found, &control]);

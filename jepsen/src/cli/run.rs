@@ -84,7 +84,11 @@ pub(super) fn out_dir() -> PathBuf {
 }
 
 /// Checks a history, prints the results, and saves the history and its reports.
-pub(super) fn check_and_save(dir: &Path, name: &str, history: &History) -> anyhow::Result<Vec<CheckResult>> {
+pub(super) fn check_and_save(
+    dir: &Path,
+    name: &str,
+    history: &History,
+) -> anyhow::Result<Vec<CheckResult>> {
     std::fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
     let edn = dir.join(format!("{name}.edn"));
     history::write(&edn, history)?;

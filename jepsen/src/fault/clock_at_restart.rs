@@ -3,7 +3,7 @@
 
 use async_trait::async_trait;
 
-use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget, clocks};
+use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole, clocks};
 use crate::world::{Needs, World};
 
 pub(super) const SPECS: [FaultSpec; 2] = [

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
+use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Needs, World};
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
@@ -39,8 +39,7 @@ impl Fault for Jump {
         let real = std::time::UNIX_EPOCH.elapsed()?.as_secs();
         let preloaded = preloaded(world, target.node)?;
         let ahead = faked.saturating_sub(real);
-        let detail =
-            format!("libfaketime loaded: {preloaded}; the clock is {ahead} s ahead");
+        let detail = format!("libfaketime loaded: {preloaded}; the clock is {ahead} s ahead");
         Ok(Evidence::new(preloaded && ahead > 3000, detail))
     }
 

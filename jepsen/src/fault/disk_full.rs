@@ -4,7 +4,7 @@ use std::io::Write as _;
 
 use async_trait::async_trait;
 
-use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
+use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Needs, World};
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
@@ -25,7 +25,9 @@ struct Full;
 #[async_trait]
 impl Fault for Full {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        let Some(disk) = world.disks.get(&target.node) else { anyhow::bail!("the node has no dedicated file system") };
+        let Some(disk) = world.disks.get(&target.node) else {
+            anyhow::bail!("the node has no dedicated file system")
+        };
         let mut file = std::fs::File::create(disk.path().join(BALLAST))?;
         let mut block = BLOCK;
         while block > 0 {
@@ -42,7 +44,9 @@ impl Fault for Full {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        let Some(disk) = world.disks.get(&target.node) else { anyhow::bail!("the node has no dedicated file system") };
+        let Some(disk) = world.disks.get(&target.node) else {
+            anyhow::bail!("the node has no dedicated file system")
+        };
         let write = std::fs::write(disk.path().join("more"), vec![1; 1 << 16]);
         let full = write.is_err_and(|error| error.kind() == std::io::ErrorKind::StorageFull);
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
@@ -52,7 +56,9 @@ impl Fault for Full {
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        let Some(disk) = world.disks.get(&target.node) else { anyhow::bail!("the node has no dedicated file system") };
+        let Some(disk) = world.disks.get(&target.node) else {
+            anyhow::bail!("the node has no dedicated file system")
+        };
         for name in [BALLAST, "more"] {
             // The second file may never have been created.
             let _gone = std::fs::remove_file(disk.path().join(name));

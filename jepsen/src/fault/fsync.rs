@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use async_trait::async_trait;
 
-use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
+use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Needs, World};
 
 pub(super) const SPECS: [FaultSpec; 5] = [
@@ -29,8 +29,16 @@ pub(super) const SPECS: [FaultSpec; 5] = [
         5000,
         || Box::new(Fsync { order: "delay 200", dies: false }),
     ),
-    hangs("fsync-hang", "block every fsync of a follower that owns the calls", TargetRole::Follower),
-    hangs("fsync-hang-leader", "block every fsync of the leader, which owns the calls", TargetRole::Leader),
+    hangs(
+        "fsync-hang",
+        "block every fsync of a follower that owns the calls",
+        TargetRole::Follower,
+    ),
+    hangs(
+        "fsync-hang-leader",
+        "block every fsync of the leader, which owns the calls",
+        TargetRole::Leader,
+    ),
 ];
 
 const fn hangs(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
+use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Lan, Needs, Rule, World};
 
 /// Downtime that exceeds the SIP transaction timeout of 64 × T1.
@@ -15,7 +15,11 @@ const DEAD_MS: u64 = 4000;
 pub(super) const SPECS: [FaultSpec; 6] = [
     spec("kill-leader", "kill the leader, which owns the calls", TargetRole::Leader),
     spec("kill-follower", "kill a follower that owns the calls", TargetRole::Follower),
-    spec("kill-bystander", "kill a node that owns none of the targeted calls", TargetRole::Bystander),
+    spec(
+        "kill-bystander",
+        "kill a node that owns none of the targeted calls",
+        TargetRole::Bystander,
+    ),
     FaultSpec::new(
         ("kill-long", "kill the leader for longer than the SIP transaction timeout"),
         TargetRole::Leader,

@@ -5,23 +5,23 @@ mod bandwidth;
 mod bit_rot;
 mod clock_at_restart;
 mod clock_jump;
+mod clock_offsets;
 mod clock_rate;
-mod partition;
 mod delay;
 mod disk_full;
 mod drain;
 mod fsync;
 mod kill;
-mod stale_virtual_ip;
 mod loss;
-mod vm_pause;
-mod quorum_loss;
-mod clock_offsets;
+mod partition;
 mod pause;
 mod power;
-mod rolling;
+mod quorum_loss;
 mod rollback;
+mod rolling;
+mod stale_virtual_ip;
 mod unplugged;
+mod vm_pause;
 
 use std::time::Duration;
 
@@ -162,7 +162,10 @@ pub const NOT_COVERED: [(&str, &str); 5] = [
         "membership changes",
         "cluster-tests/harness/tests/membership.rs changes membership under load, without faults",
     ),
-    ("re-INVITE", "the crash-point tests in node/call crash the owner at every step of a re-INVITE"),
+    (
+        "re-INVITE",
+        "the crash-point tests in node/call crash the owner at every step of a re-INVITE",
+    ),
     (
         "registrations",
         "cluster-tests/harness/tests/registrations.rs kills nodes that have registered phones",
@@ -171,7 +174,10 @@ pub const NOT_COVERED: [(&str, &str); 5] = [
         "callees over TCP and TLS",
         "cluster-tests/harness/tests/kills_over_connections.rs kills nodes in every call phase over both",
     ),
-    ("SIPp as the load generator", "this harness uses its own user agents; SIPp runs in cluster-tests"),
+    (
+        "SIPp as the load generator",
+        "this harness uses its own user agents; SIPp runs in cluster-tests",
+    ),
 ];
 
 /// Looks up a fault by name.

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
+use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Lan, Needs, Rule, World};
 
 const CUT_MS: u64 = 5000;

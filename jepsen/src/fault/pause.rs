@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::kill::MOVE_LIMIT;
-use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
+use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::World;
 
 /// The duration of the pause, which exceeds the lease.

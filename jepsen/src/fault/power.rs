@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
+use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Needs, World};
 
 pub(super) const SPECS: [FaultSpec; 2] = [
@@ -32,7 +32,8 @@ struct Power {
 impl Fault for Power {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         let targeted: Vec<u64> = world.ids().filter(|id| self.all || *id == target.node).collect();
-        let tools = world.tools.clone().ok_or_else(|| anyhow::anyhow!("the C helpers were not built"))?;
+        let tools =
+            world.tools.clone().ok_or_else(|| anyhow::anyhow!("the C helpers were not built"))?;
         // Shut down the file systems first. Otherwise the kernel could still flush a killed
         // process's writes.
         for id in &targeted {
@@ -59,8 +60,7 @@ impl Fault for Power {
         let mut dead = Vec::new();
         for id in &self.cut {
             // A file system that was shut down fails every write with EIO.
-            let write =
-                world.disks.get(id).map(|disk| std::fs::write(disk.path().join("x"), "x"));
+            let write = world.disks.get(id).map(|disk| std::fs::write(disk.path().join("x"), "x"));
             if write.is_some_and(|result| result.is_err()) {
                 dead.push(*id);
             }

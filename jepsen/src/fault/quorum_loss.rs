@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
+use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Needs, World};
 
 pub(super) const SPECS: [FaultSpec; 2] = [

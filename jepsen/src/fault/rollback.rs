@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::time::{Instant, sleep};
 
-use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
+use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{World, run};
 
 pub(super) const SPECS: [FaultSpec; 2] = [

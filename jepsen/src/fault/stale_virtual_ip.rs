@@ -3,7 +3,7 @@
 
 use async_trait::async_trait;
 
-use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
+use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Lan, Needs, World};
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
@@ -53,8 +53,7 @@ impl Fault for StaleVirtualIp {
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
             left = Self::is_there(world, target.node)?;
         }
-        let detail =
-            format!("virtual IP left after the kill: {}; still present: {left}", self.had);
+        let detail = format!("virtual IP left after the kill: {}; still present: {left}", self.had);
         Ok(Evidence::new(self.had && !left, detail))
     }
 

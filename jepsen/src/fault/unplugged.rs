@@ -4,7 +4,7 @@
 use async_trait::async_trait;
 
 use super::kill::MOVE_LIMIT;
-use super::{TargetRole, FaultSpec, Evidence, Fault, FaultTarget};
+use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{Lan, Needs, World};
 
 pub(super) const SPECS: [FaultSpec; 2] = [

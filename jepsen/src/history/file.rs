@@ -13,10 +13,7 @@ use super::op::{HistoryOp, NotAnOp};
 pub enum HistoryError {
     /// An I/O error.
     #[error("{}: {cause}", .path.display())]
-    File {
-        path: PathBuf,
-        cause: io::Error,
-    },
+    File { path: PathBuf, cause: io::Error },
     /// A line is not valid EDN.
     #[error("line {line}: {cause}")]
     Edn {

@@ -33,7 +33,9 @@ pub fn pairs<'a>(history: &'a History, fs: &[&str]) -> Vec<Pair<'a>> {
                 open.insert(process, pairs.len());
                 pairs.push(Pair { invoke: op, end: None });
             }
-        } else if let Some(pair) = open.remove(&process).and_then(|position| pairs.get_mut(position)) {
+        } else if let Some(pair) =
+            open.remove(&process).and_then(|position| pairs.get_mut(position))
+        {
             pair.end = Some(op);
         }
     }

@@ -8,20 +8,20 @@
 //! The first entry describes the run. A history holds everything that the checkers need, so it can
 //! be checked again without the cluster.
 
+mod agent_ledger;
 pub mod edn;
 mod file;
 mod fold;
 mod op;
 mod recorder;
-mod agent_ledger;
 
+pub use agent_ledger::{
+    EntryRecord, EventRecord, StrayRecord, entries, kind_text, ledger, word as ledger_fact_name,
+};
 pub use file::{HistoryError, read, write};
 pub use fold::{Pair, pairs};
 pub use op::{HistoryOp, OpType, Process};
 pub use recorder::Recorder;
-pub use agent_ledger::{
-    EntryRecord, EventRecord, StrayRecord, entries, kind_text, ledger, word as ledger_fact_name,
-};
 
 use serde::de::DeserializeOwned;
 

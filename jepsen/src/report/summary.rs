@@ -36,7 +36,13 @@ fn write(out: &mut String, history: &History, results: &[CheckResult]) -> std::f
         writeln!(out, "SKIPPED {detail}")?;
     }
     let passed = if checker::passed(results) { "PASSED" } else { "FAILED" };
-    writeln!(out, "{passed}: {} history entries, seed {}: {}", history.ops.len(), run.seed, run.command)
+    writeln!(
+        out,
+        "{passed}: {} history entries, seed {}: {}",
+        history.ops.len(),
+        run.seed,
+        run.command
+    )
 }
 
 /// Returns the label of a verdict.

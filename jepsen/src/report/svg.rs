@@ -45,7 +45,12 @@ pub(super) fn timeline(history: &History, results: &[CheckResult]) -> String {
     out
 }
 
-fn draw(out: &mut String, history: &History, results: &[CheckResult], end: u64) -> std::fmt::Result {
+fn draw(
+    out: &mut String,
+    history: &History,
+    results: &[CheckResult],
+    end: u64,
+) -> std::fmt::Result {
     let x = |at: u64| LEFT + at * PLOT / end;
     writeln!(
         out,
@@ -172,7 +177,8 @@ fn calls(
     for decade in 0..=DECADES {
         let y = CALLS_TOP + CALLS_HEIGHT - CALLS_HEIGHT * decade / DECADES;
         let label = ["1 ms", "10 ms", "100 ms", "1 s", "10 s", "100 s"];
-        let label = usize::try_from(decade).ok().and_then(|position| label.get(position)).unwrap_or(&"");
+        let label =
+            usize::try_from(decade).ok().and_then(|position| label.get(position)).unwrap_or(&"");
         writeln!(
             out,
             "<path d=\"M{LEFT} {y}h{PLOT}\" stroke=\"#ddd\"/><text x=\"4\" y=\"{}\" fill=\"#444\">{label}</text>",

@@ -1,11 +1,11 @@
 //! Executes a plan: starts the cluster and the workloads, injects and heals one fault at a time,
 //! and records the final state.
 
+mod nemesis;
 mod peer;
 mod plan;
 mod restore;
 mod target_calls;
-mod nemesis;
 
 pub use peer::{PeerMissing, run_peer};
 pub use plan::{Plan, PlanError, RATE, Request, Workload};
@@ -27,8 +27,8 @@ use crate::checker;
 use crate::fact::Converged;
 use crate::history::{History, Recorder};
 use crate::workload::{
-    ADMINISTRATORS, Calls, Kind, ProbeWorkload, Registers, administer, consume,
-    final_states, limit, run_alarms, resources, storm,
+    ADMINISTRATORS, Calls, Kind, ProbeWorkload, Registers, administer, consume, final_states,
+    limit, resources, run_alarms, storm,
 };
 use crate::world::{DRAINED, Needs, Network, World};
 
@@ -132,9 +132,7 @@ impl Run<'_> {
 
         for (id, spec) in (1..).zip(self.plan.faults.clone()) {
             let began = Instant::now();
-            self.run_fault(id, spec)
-                .await
-                .with_context(|| format!("fault {id}, {}", spec.name))?;
+            self.run_fault(id, spec).await.with_context(|| format!("fault {id}, {}", spec.name))?;
             // Leave a quarter of the time free of faults. Skip the pause after the last fault, so
             // that the final state is read before tombstones expire.
             if id < self.plan.faults.len() as u64 {
@@ -219,7 +217,8 @@ async fn background(
 ) {
     let apart_us = 1_000_000 / rate.max(1);
     loop {
-        let (Some(kind), Some(via)) = (Kind::BACKGROUND.choose(&mut rng), to.choose(&mut rng)) else {
+        let (Some(kind), Some(via)) = (Kind::BACKGROUND.choose(&mut rng), to.choose(&mut rng))
+        else {
             return;
         };
         let (kind, via) = (*kind, *via);

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::Run;
 use super::target_calls::{Half, TargetCalls};
 use crate::fact::{Effect, Heal, Inject};
-use crate::fault::{TargetRole, FaultSpec, FaultTarget};
+use crate::fault::{FaultSpec, FaultTarget, TargetRole};
 use crate::runner::Workload;
 use crate::workload::{Kind, Registers};
 
@@ -59,7 +59,10 @@ impl Run<'_> {
         fault.inject(&mut self.world, target).await.context("cannot inject the fault")?;
         target_calls.send_racing(Half::After).await?;
         fault.proceed(&mut self.world, target).await.context("the fault's second step failed")?;
-        let seen = fault.evidence(&mut self.world, target).await.context("cannot verify the fault's effect")?;
+        let seen = fault
+            .evidence(&mut self.world, target)
+            .await
+            .context("cannot verify the fault's effect")?;
         (self.progress)(&format!("  {}", seen.detail));
         let (took_effect, evidence) = (seen.took_effect, seen.detail);
         recorder.fact("nemesis", "effect", &Effect { id, took_effect, evidence });
@@ -103,7 +106,9 @@ impl Run<'_> {
         let all: Vec<u64> = self.world.ids().collect();
         let node = match role {
             TargetRole::Leader => leader,
-            TargetRole::Follower | TargetRole::Bystander => *others.choose(&mut self.rng).unwrap_or(&leader),
+            TargetRole::Follower | TargetRole::Bystander => {
+                *others.choose(&mut self.rng).unwrap_or(&leader)
+            }
             TargetRole::Any => *all.choose(&mut self.rng).unwrap_or(&leader),
         };
         Ok(FaultTarget { node, leader })

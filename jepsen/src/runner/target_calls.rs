@@ -58,10 +58,15 @@ impl<'a> TargetCalls<'a> {
             cancel: place(Kind::CANCEL, CALLS).await?,
         };
         let deadline = Instant::now() + SETUP_LIMIT;
-        let ringing: Vec<String> = target_calls.ringing.iter().chain(&target_calls.cancel).cloned().collect();
-        let up: Vec<String> = target_calls.answered.iter().chain(&target_calls.bye).cloned().collect();
+        let ringing: Vec<String> =
+            target_calls.ringing.iter().chain(&target_calls.cancel).cloned().collect();
+        let up: Vec<String> =
+            target_calls.answered.iter().chain(&target_calls.bye).cloned().collect();
         while !calls.ready(&ringing, &up) {
-            anyhow::ensure!(Instant::now() < deadline, "call setup timed out before the fault was injected");
+            anyhow::ensure!(
+                Instant::now() < deadline,
+                "call setup timed out before the fault was injected"
+            );
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         Ok(target_calls)
@@ -104,7 +109,8 @@ impl<'a> TargetCalls<'a> {
     }
 
     async fn invite(&mut self) -> Result<(), AgentError> {
-        let placed = self.calls.place(Kind::INVITE, self.via, CALLS / 2, Some(self.fault_id)).await?;
+        let placed =
+            self.calls.place(Kind::INVITE, self.via, CALLS / 2, Some(self.fault_id)).await?;
         self.invite.extend(placed);
         Ok(())
     }

@@ -147,7 +147,9 @@ impl Registers {
                     return Ok((value, index));
                 }
                 _ if Instant::now() >= deadline => {
-                    return Err(fail(format!("no stable read at index {known} or later: the node is at {index}")));
+                    return Err(fail(format!(
+                        "no stable read at index {known} or later: the node is at {index}"
+                    )));
                 }
                 _ => last = Some(index),
             }

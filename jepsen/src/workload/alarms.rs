@@ -63,7 +63,8 @@ async fn configure(admin: &Admin, at: SocketAddr) -> anyhow::Result<()> {
 /// Advances the trunk's alarm by one step: raise, acknowledge or clear.
 async fn operate(admin: &Admin) -> anyhow::Result<()> {
     let all = admin.document("/v1/alarms").await?;
-    let alarm = all["items"].as_array().into_iter().flatten().find(|it| it["subject"] == "unreachable");
+    let alarm =
+        all["items"].as_array().into_iter().flatten().find(|it| it["subject"] == "unreachable");
     let disable = "/v1/trunks/unreachable/disable".to_owned();
     let (method, path) = match alarm {
         None => ("DELETE", disable),

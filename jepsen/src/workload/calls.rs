@@ -1,8 +1,8 @@
 //! The call workload: one user agent calls another, and each call is recorded as an operation.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdline_cluster_tests::ua::{
@@ -175,7 +175,11 @@ impl Calls {
     ///
     /// # Errors
     /// Fails if the user agent has stopped.
-    pub async fn trigger_caller(&self, numbers: &[String], trigger: Trigger) -> Result<(), AgentError> {
+    pub async fn trigger_caller(
+        &self,
+        numbers: &[String],
+        trigger: Trigger,
+    ) -> Result<(), AgentError> {
         self.agents.caller.order(orders(numbers, trigger)).await
     }
 
@@ -183,7 +187,11 @@ impl Calls {
     ///
     /// # Errors
     /// Fails if the user agent has stopped.
-    pub async fn trigger_callee(&self, numbers: &[String], trigger: Trigger) -> Result<(), AgentError> {
+    pub async fn trigger_callee(
+        &self,
+        numbers: &[String],
+        trigger: Trigger,
+    ) -> Result<(), AgentError> {
         self.agents.callee.order(orders(numbers, trigger)).await
     }
 

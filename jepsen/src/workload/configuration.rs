@@ -69,7 +69,8 @@ async fn write(
          tenant = \"{mark}\"\n[[limits.concurrent]]\nname = \"{mark}\"\ncalls = 100000\n[retention]\ncdrs = \"{mark}s\"\n"
     );
     let only = fact.expected.map(|version| format!("&version={version}")).unwrap_or_default();
-    let response = admin.put(&format!("/v1/config?force=true{only}"), &json!({ "text": text })).await;
+    let response =
+        admin.put(&format!("/v1/config?force=true{only}"), &json!({ "text": text })).await;
     let response = response.map_err(|error| (OpType::Info, error.to_string()))?;
     let set: Value = match response.status {
         200 => serde_json::from_str(&response.body).map_err(|it| (OpType::Info, it.to_string()))?,

@@ -59,8 +59,10 @@ pub async fn storm(
         let Some((_, to)) = to.choose(&mut rng).copied() else { break };
         let plan = CallerPlan::hold(format!("{PREFIX}{sequence:06}"), to).hang_up_after_ms(200);
         agents.caller.order(vec![Order::Place(plan)]).await?;
-        tokio::time::sleep(Duration::from_micros(rng.random_range(apart_us / 2..=apart_us * 3 / 2)))
-            .await;
+        tokio::time::sleep(Duration::from_micros(
+            rng.random_range(apart_us / 2..=apart_us * 3 / 2),
+        ))
+        .await;
     }
     Ok(())
 }

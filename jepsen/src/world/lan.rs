@@ -52,10 +52,7 @@ pub enum LanError {
     Command(#[from] CommandError),
     /// A namespace could not be entered.
     #[error("cannot enter {path}: {cause}")]
-    Enter {
-        path: String,
-        cause: std::io::Error,
-    },
+    Enter { path: String, cause: std::io::Error },
 }
 
 impl Lan {

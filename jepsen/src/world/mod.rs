@@ -3,13 +3,13 @@
 mod command;
 mod disk;
 mod lan;
-mod nodes;
 mod network;
+mod nodes;
 mod tools;
 
 pub use command::{CommandError, has, run};
 pub use disk::Disk;
 pub use lan::{Lan, Rule};
-pub use nodes::{Agents, Converge, DRAINED, NODES, SHORT_CALLS_MS, World};
 pub use network::{FAKETIME, Needs, Network};
+pub use nodes::{Agents, Converge, DRAINED, NODES, SHORT_CALLS_MS, World};
 pub use tools::Tools;

@@ -89,7 +89,9 @@ impl Needs {
             }
             Self::Shim | Self::Clocks => super::tools::Tools::available(),
             Self::FakeTime if std::path::Path::new(FAKETIME).is_file() => Ok(()),
-            Self::FakeTime => Err("libfaketime is not installed: apt-get install libfaketime".into()),
+            Self::FakeTime => {
+                Err("libfaketime is not installed: apt-get install libfaketime".into())
+            }
             Self::ShortCalls | Self::SeparateNetworks => Ok(()),
             Self::Queue => executable("iptables", "iptables"),
             Self::ClockOffsets => {

@@ -271,7 +271,10 @@ impl World {
             }
             if let Some(away) = health.members.iter().find(|m| m.slots_owned != m.slots_preferred) {
                 let detail = format!("node {} owns {} slots", away.id, away.slots_owned);
-                return Ok(format!("node {id} reports that {detail} but is the preferred owner of {}", away.slots_preferred));
+                return Ok(format!(
+                    "node {id} reports that {detail} but is the preferred owner of {}",
+                    away.slots_preferred
+                ));
             }
             if !admin.ready().await {
                 return Ok(format!("node {id} is not ready"));

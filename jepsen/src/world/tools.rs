@@ -22,10 +22,7 @@ pub struct Tools {
 pub enum ToolsError {
     /// A source file cannot be written.
     #[error("{}: {cause}", .path.display())]
-    File {
-        path: PathBuf,
-        cause: std::io::Error,
-    },
+    File { path: PathBuf, cause: std::io::Error },
     /// The compiler failed.
     #[error(transparent)]
     Compiler(#[from] CommandError),
@@ -52,8 +49,7 @@ impl Tools {
         };
         let shim = source("fsync_shim.c", SHIM)?;
         let shutdown = source("ext4_shutdown.c", SHUTDOWN)?;
-        let (fsync_shim, ext4_shutdown) =
-            (dir.join("fsync_shim.so"), dir.join("ext4_shutdown"));
+        let (fsync_shim, ext4_shutdown) = (dir.join("fsync_shim.so"), dir.join("ext4_shutdown"));
         run(&format!("gcc -O1 -shared -fPIC -o {} {} -ldl", fsync_shim.display(), shim.display()))?;
         run(&format!("gcc -O1 -o {} {}", ext4_shutdown.display(), shutdown.display()))?;
         Ok(Self { fsync_shim, ext4_shutdown })

@@ -21,7 +21,7 @@ use subtle::ConstantTimeEq;
 
 pub use caller::Caller;
 
-use super::problem::kind::{CrossOrigin, HttpsRequired, Unavailable, Unauthorized};
+use super::problem::kind::{CrossOrigin, HttpsRequired, Unauthorized, Unavailable};
 use super::view::time;
 use super::{AdminOptions, ClusterApi, Problem, routes, token};
 use rights::{AuditRule, Right};
@@ -110,9 +110,12 @@ fn credential(options: &AdminOptions, request: &Request) -> Result<Credential, P
         }
         (_, None) => return Err(unauthorized("the request has no Authorization header")),
     };
-    let bearer = authorization.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-    let secret =
-        bearer.ok_or_else(|| unauthorized("the Authorization header has no bearer token"))?.1.trim();
+    let bearer =
+        authorization.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+    let secret = bearer
+        .ok_or_else(|| unauthorized("the Authorization header has no bearer token"))?
+        .1
+        .trim();
     let digest: Sha256Hash = Sha256::digest(secret).into();
     if digest.ct_eq(Sha256::digest(options.token.as_str()).as_slice()).into() {
         Ok(Credential::Root)

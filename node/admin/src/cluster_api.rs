@@ -13,13 +13,13 @@ mod consistency;
 mod deck;
 mod diagnostics;
 mod error;
-mod status;
 mod key;
 mod limits;
 mod protection;
 mod query;
 mod routes;
 mod stats;
+mod status;
 mod traces;
 
 use async_trait::async_trait;
@@ -35,21 +35,21 @@ pub use access::AccessApi;
 pub use alarm::AlarmApi;
 pub use backup::{BackupApi, BackupStream};
 pub use cdrs::CdrApi;
-pub use config::{ConfigApi, ConfigChange, ConfigRevision, ConfigOutcome, NewConfig};
+pub use config::{ConfigApi, ConfigChange, ConfigOutcome, ConfigRevision, NewConfig};
 pub use consistency::ConsistencyApi;
-pub use deck::{ActiveDecks, DeckApi, ActiveDeck, DeckUpload, ImportedRates};
+pub use deck::{ActiveDeck, ActiveDecks, DeckApi, DeckUpload, ImportedRates};
 pub use diagnostics::{Checkup, DiagnosticsApi, DiagnosticsError, TestCallOrder};
 pub use error::ClusterApiError;
-pub use status::{
-    MemberChangeStatus, ClusterStatus, ListenerStatus, LocalStatus, LostMessages, MemberStatus,
-    NodeCertificate, RoundTrip, TimerTuning, TrunkStatus, farthest,
-};
 pub use key::{KeyApi, KeyError, KeyStatus};
 pub use limits::LimitStatus;
 pub use protection::{BanRequest, ProtectionApi, ProtectionStatus};
 pub use query::{CallFilter, CallQuery, Page};
 pub use routes::RouteApi;
 pub use stats::StatsApi;
+pub use status::{
+    ClusterStatus, ListenerStatus, LocalStatus, LostMessages, MemberChangeStatus, MemberStatus,
+    NodeCertificate, RoundTrip, TimerTuning, TrunkStatus, farthest,
+};
 pub use traces::TraceApi;
 
 /// Reads and changes the cluster through one node.

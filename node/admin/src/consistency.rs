@@ -47,8 +47,7 @@ pub(super) async fn check(
 
 /// Waits until this node has applied everything committed so far.
 pub(super) async fn catch_up(options: &AdminOptions) -> Result<(), Problem> {
-    let next_step =
-        "check GET /v1/cluster/health for members that are down, and restore quorum";
+    let next_step = "check GET /v1/cluster/health for members that are down, and restore quorum";
     let current = options.api.linearize().await;
     current.map_err(|error| Unavailable::problem(error.to_string(), next_step))
 }
@@ -83,9 +82,9 @@ fn take(uri: &mut Uri) -> Result<bool, Problem> {
         true => uri.path().to_owned(),
         false => format!("{}?{}", uri.path(), others.join("&")),
     };
-    *uri = text.parse().map_err(|_| {
-        BadRequest::problem("invalid query string", "see GET /v1/openapi.json")
-    })?;
+    *uri = text
+        .parse()
+        .map_err(|_| BadRequest::problem("invalid query string", "see GET /v1/openapi.json"))?;
     Ok(is_stale)
 }
 

@@ -18,8 +18,9 @@ use utoipa::{IntoResponses, PartialSchema, ToSchema};
 
 use super::auth::rights::{AuditRule, Right, TenantScope};
 use super::problem::kind::{
-    ResponseNotStored, BadRequest, BodyTooLarge, HttpsRequired, RequestInProgress, KeyReused, Unavailable,
-    OutcomeUnknown, Forbidden, StateUnreadable, Unauthorized, TooManyRequests, Timeout,
+    BadRequest, BodyTooLarge, Forbidden, HttpsRequired, KeyReused, OutcomeUnknown,
+    RequestInProgress, ResponseNotStored, StateUnreadable, Timeout, TooManyRequests, Unauthorized,
+    Unavailable,
 };
 use super::problem::{KIND, MEDIA_TYPE};
 use super::{Problem, consistency, handler, idempotency, metered, version};
@@ -45,7 +46,8 @@ fn document() -> OpenApi {
     document.merge(handler::probes().into_openapi());
     let mut guarded = handler::local_endpoints().into_openapi();
     let mut linearizable_endpoints = handler::linearizable_endpoints().into_openapi();
-    for get in linearizable_endpoints.paths.paths.values_mut().filter_map(|item| item.get.as_mut()) {
+    for get in linearizable_endpoints.paths.paths.values_mut().filter_map(|item| item.get.as_mut())
+    {
         add_consistency(get);
     }
     guarded.merge(linearizable_endpoints);
@@ -107,7 +109,8 @@ fn add_idempotency(post: &mut Operation) {
         ))
         .schema(Some(text.max_length(Some(idempotency::MAX_KEY_BYTES))));
     post.parameters.get_or_insert_default().push(key.build().into());
-    let kinds = [RequestInProgress::responses(), ResponseNotStored::responses(), KeyReused::responses()];
+    let kinds =
+        [RequestInProgress::responses(), ResponseNotStored::responses(), KeyReused::responses()];
     post.responses.responses.extend(kinds.into_iter().flatten());
 }
 

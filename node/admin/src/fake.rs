@@ -15,21 +15,21 @@ mod stats;
 mod traces;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicUsize;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use holdline_model::{
     Admit, AnswerState, Aor, Binding, CallId, CallRecord, Cause, Cdr, CdrId, CdrRetention, CdrSink,
-    Cidr, ConfigVersion, CseqShift, Dialog, Disposition, EndState, Epoch, Format, Ha1, HangupBy,
-    Flow, Incarnation, Listener, LocationRecord, Millis, Name, NodeId, NodeRecord, NodeRole,
+    Cidr, ConfigVersion, CseqShift, Dialog, Disposition, EndState, Epoch, Flow, Format, Ha1,
+    HangupBy, Incarnation, Listener, LocationRecord, Millis, Name, NodeId, NodeRecord, NodeRole,
     OwnerSpan, Phase, Roster, SlotId, SlotRecord, Step, Target, TransferReason, Transport,
     UserRecord,
 };
 use holdline_raft::{ChangeError, ChangedMembership, MemberChange, Tolerance};
-use holdline_routing::{TrunkState, TrunkHealth, Reachability};
+use holdline_routing::{Reachability, TrunkHealth, TrunkState};
 use holdline_storage::CdrQuery;
 use parking_lot::Mutex;
 
@@ -39,8 +39,9 @@ pub use local::local_status;
 pub use protection::{FakeTokens, TRUSTED};
 
 use super::cluster_api::{
-    CallQuery, MemberChangeStatus, ClusterApi, ClusterApiError, ClusterStatus, LimitStatus, ListenerStatus,
-    LocalStatus, MemberStatus, NodeCertificate, Page, RoundTrip, TimerTuning, TrunkStatus,
+    CallQuery, ClusterApi, ClusterApiError, ClusterStatus, LimitStatus, ListenerStatus,
+    LocalStatus, MemberChangeStatus, MemberStatus, NodeCertificate, Page, RoundTrip, TimerTuning,
+    TrunkStatus,
 };
 
 /// 2026-11-23T00:00:00Z.
@@ -474,7 +475,14 @@ fn slot(slot: SlotId) -> SlotRecord {
         span(other, 2, 60_000, TransferReason::Failure),
         span(preferred_owner, 3, 90_000, TransferReason::Failback),
     ];
-    SlotRecord { slot, preferred_owner, owner: preferred_owner, epoch: Epoch(3), history, origin: preferred_owner }
+    SlotRecord {
+        slot,
+        preferred_owner,
+        owner: preferred_owner,
+        epoch: Epoch(3),
+        history,
+        origin: preferred_owner,
+    }
 }
 
 /// Returns call n, in slot n. Call 0 is ringing, call 5 is a tombstone, and the rest are confirmed.

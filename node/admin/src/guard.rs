@@ -11,7 +11,7 @@ use futures::StreamExt as _;
 use tokio::sync::Semaphore;
 
 use super::handler::deck_import::IMPORT_TIMEOUT;
-use super::problem::kind::{BodyTooLarge, Unavailable, Timeout};
+use super::problem::kind::{BodyTooLarge, Timeout, Unavailable};
 use super::{AdminLimits, Problem};
 
 /// The limits, and a semaphore for the requests in progress.
@@ -34,8 +34,7 @@ pub(super) async fn check(
     next: Next,
 ) -> Response {
     let path = request.uri().path();
-    let limit = match ["/v1/limits", "/v1/config"].iter().any(|it| path.starts_with(it))
-    {
+    let limit = match ["/v1/limits", "/v1/config"].iter().any(|it| path.starts_with(it)) {
         true => guard.limits.config_bytes,
         false => guard.limits.body_bytes,
     };
@@ -51,7 +50,8 @@ pub(super) async fn check(
     }
     let Ok(_permit) = guard.requests.try_acquire() else {
         holdline_metrics::admin_requests_rejected_total("busy").increment(1);
-        let detail = format!("the node is at its limit of {} concurrent requests", guard.limits.requests);
+        let detail =
+            format!("the node is at its limit of {} concurrent requests", guard.limits.requests);
         return Unavailable::problem(detail, "retry in a second").into_response();
     };
     let response = tokio::time::timeout(timeout, next.run(request)).await;

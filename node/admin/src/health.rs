@@ -155,7 +155,8 @@ fn slots(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
         ));
     }
     let away = cluster.members.iter().filter(|member| member.alive && !is_draining(member));
-    let away: usize = away.map(|member| member.slots_preferred.saturating_sub(member.slots_owned)).sum();
+    let away: usize =
+        away.map(|member| member.slots_preferred.saturating_sub(member.slots_owned)).sum();
     if away > 0 && orphans == 0 {
         reasons.push(reason(
             HealthStatus::Yellow,
@@ -187,9 +188,7 @@ fn members(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
                     HealthStatus::Yellow,
                     "draining",
                     format!("node {node} is drained"),
-                    &format!(
-                        "when maintenance is finished, run holdline node undrain {node}"
-                    ),
+                    &format!("when maintenance is finished, run holdline node undrain {node}"),
                 )
                 .about(node),
             );
@@ -234,9 +233,8 @@ fn traffic_lost(here: NodeId, member: &MemberStatus, lost: LostMessages) -> Reas
         LostMessages::Rpc => ("rpc_unreachable", "traffic", "TCP", None),
     };
     let port = address.unwrap_or(member.rpc).port();
-    let detail = format!(
-        "node {node} is up, but its {what} ({way} port {port}) does not reach node {here}"
-    );
+    let detail =
+        format!("node {node} is up, but its {what} ({way} port {port}) does not reach node {here}");
     let next_step = format!("allow {way} port {port} between all nodes, in both directions");
     reason(HealthStatus::Yellow, code, detail, &next_step).about(node)
 }
@@ -245,7 +243,9 @@ fn expiring(cluster: &ClusterStatus, certificates: &[(String, i64)], reasons: &m
     for (file, days) in certificates.iter().filter(|(_, days)| *days < DAYS_BEFORE_EXPIRY) {
         let node = cluster.served_by;
         let detail = match days {
-            ..0 => format!("the certificate {file} of node {node} has expired, so TLS peers reject it"),
+            ..0 => {
+                format!("the certificate {file} of node {node} has expired, so TLS peers reject it")
+            }
             _ => format!("the certificate {file} of node {node} expires in {days} days"),
         };
         reasons
@@ -313,7 +313,8 @@ mod tests {
 
     #[test]
     fn health_is_red_while_slots_cannot_be_moved() {
-        let rejected = evaluated(|cluster| cluster.rejected_moves = Some("node 4 is not a member".to_owned()));
+        let rejected =
+            evaluated(|cluster| cluster.rejected_moves = Some("node 4 is not a member".to_owned()));
         assert_eq!(rejected, (HealthStatus::Red, codes(&["slot_moves_rejected"]), 1));
     }
 
@@ -332,7 +333,10 @@ mod tests {
     #[test]
     fn health_is_red_without_a_quorum() {
         let (status, codes, failure_tolerance) = evaluated(|cluster| cluster.leader = None);
-        assert_eq!((status, codes[0].as_str(), failure_tolerance), (HealthStatus::Red, "no_quorum", 0));
+        assert_eq!(
+            (status, codes[0].as_str(), failure_tolerance),
+            (HealthStatus::Red, "no_quorum", 0)
+        );
         let (status, codes, _) = evaluated(|cluster| cluster.formed = false);
         assert_eq!((status, codes[0].as_str()), (HealthStatus::Red, "not_formed"));
         let (status, codes, _) = evaluated(|cluster| cluster.configured = false);
@@ -342,7 +346,10 @@ mod tests {
     #[test]
     fn conditions_that_need_attention_are_yellow() {
         for (change, code) in [
-            ((|cluster| cluster.members[1].log_lag = Some(10_001)) as fn(&mut ClusterStatus), "replication_lag"),
+            (
+                (|cluster| cluster.members[1].log_lag = Some(10_001)) as fn(&mut ClusterStatus),
+                "replication_lag",
+            ),
             (
                 |cluster| cluster.members[1].record.as_mut().unwrap().version = "9".to_owned(),
                 "version_mismatch",
@@ -358,7 +365,10 @@ mod tests {
             (|cluster| cluster.members[1].lost = Some(LostMessages::Gossip), "gossip_unreachable"),
         ] {
             let (status, codes, failure_tolerance) = evaluated(change);
-            assert_eq!((status, codes, failure_tolerance), (HealthStatus::Yellow, vec![code.to_owned()], 1));
+            assert_eq!(
+                (status, codes, failure_tolerance),
+                (HealthStatus::Yellow, vec![code.to_owned()], 1)
+            );
         }
     }
 }

@@ -15,7 +15,9 @@ use tokio_util::task::TaskTracker;
 
 use super::cluster_api::ClusterApiError;
 use super::consistency::catch_up;
-use super::problem::kind::{ResponseNotStored, BadRequest, RequestInProgress, KeyReused, Unavailable};
+use super::problem::kind::{
+    BadRequest, KeyReused, RequestInProgress, ResponseNotStored, Unavailable,
+};
 use super::view::time;
 use super::{AdminOptions, Caller, Problem, guard};
 
@@ -33,8 +35,10 @@ pub(super) async fn check(
         return Ok(next.run(request).await);
     };
     if !(1..=MAX_KEY_BYTES).contains(&key.len()) {
-        let detail =
-            format!("the Idempotency-Key is {} bytes long; it must be 1 to {MAX_KEY_BYTES}", key.len());
+        let detail = format!(
+            "the Idempotency-Key is {} bytes long; it must be 1 to {MAX_KEY_BYTES}",
+            key.len()
+        );
         return Err(BadRequest::problem(detail, "use a UUID"));
     }
     let tenant = caller.tenant.as_deref().unwrap_or_default();
@@ -43,8 +47,7 @@ pub(super) async fn check(
     let limit = options.limits.config_bytes;
     let body = to_bytes(body, limit).await.map_err(|_| guard::too_large(limit))?;
     let claim = IdempotencyRecord {
-        attempt: getrandom::u64()
-            .map_err(|it| Unavailable::problem(it.to_string(), "retry"))?,
+        attempt: getrandom::u64().map_err(|it| Unavailable::problem(it.to_string(), "retry"))?,
         fingerprint: hash(&head.uri.to_string(), &body),
         at: options.api.now(),
         state: AttemptState::InProgress,

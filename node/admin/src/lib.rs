@@ -22,11 +22,11 @@ pub mod health;
 mod idempotency;
 mod metered;
 mod params;
+mod placement;
 mod problem;
 mod readiness;
 mod routes;
 mod server;
-mod placement;
 #[cfg(test)]
 mod tests;
 pub mod token;

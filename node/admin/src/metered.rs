@@ -49,7 +49,11 @@ pub(super) async fn check(
 /// Returns 429 (RFC 6585), regardless of the status that the limit configures for SIP.
 fn reject(throttled: &Throttled) -> Response {
     let status = StatusCode::TOO_MANY_REQUESTS;
-    holdline_metrics::limit_requests_rejected_total(Operation::Api.as_str(), status.as_str().to_owned()).increment(1);
+    holdline_metrics::limit_requests_rejected_total(
+        Operation::Api.as_str(),
+        status.as_str().to_owned(),
+    )
+    .increment(1);
     let seconds = throttled.retry_after_ms.div_ceil(1_000).max(1);
     let detail = format!("rate limit \"{}\" exceeded", throttled.class);
     let next_step = format!("retry in {seconds} s; GET /v1/limits shows the limits");

@@ -28,7 +28,10 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for QueryParams<T>
             Ok(Query(params)) => Ok(Self(params)),
             Err(error) => {
                 let detail = format!("invalid query string: {}", innermost(&error));
-                Err(BadRequest::problem(detail, "see GET /v1/openapi.json for the endpoint's parameters"))
+                Err(BadRequest::problem(
+                    detail,
+                    "see GET /v1/openapi.json for the endpoint's parameters",
+                ))
             }
         }
     }

@@ -114,11 +114,9 @@ mod tests {
         let found = warnings(&cluster);
         assert_eq!(
             found,
-            [
-                "node 1's election and lease timers are tuned for round trips of up to 25 \
+            ["node 1's election and lease timers are tuned for round trips of up to 25 \
                  ms, but nodes 1 and 3 are 61 ms apart: restart the nodes one at a time, so \
-                 that the timers are auto-tuned"
-            ]
+                 that the timers are auto-tuned"]
         );
         cluster.times.adapt = false;
         assert!(warnings(&cluster)[0].contains(": set cluster.round_trip_ms to 61, or remove it"));

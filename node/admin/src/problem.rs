@@ -13,9 +13,9 @@ use utoipa::ToSchema;
 
 use super::cluster_api::{ClusterApiError, KeyError};
 use kind::{
-    BadRequest, ChangeRejected, ConfigChanged, AlreadyExists, InvalidConfig, KeyRotationFailed,
-    MembershipChangeRejected, Unavailable, NotFound, OutcomeUnknown, RecordsGone, StateUnreadable,
-    InUse, TooManyBans, TrustedPeer,
+    AlreadyExists, BadRequest, ChangeRejected, ConfigChanged, InUse, InvalidConfig,
+    KeyRotationFailed, MembershipChangeRejected, NotFound, OutcomeUnknown, RecordsGone,
+    StateUnreadable, TooManyBans, TrustedPeer, Unavailable,
 };
 
 pub(super) mod kind;
@@ -74,9 +74,10 @@ impl From<ClusterApiError> for Problem {
                 "check whether the change took effect (GET /v1/members shows membership \
                  changes), then retry; retrying is safe",
             ),
-            ClusterApiError::Overloaded => {
-                Unavailable::problem(detail, "retry in a second; see holdline_commit_duration_seconds")
-            }
+            ClusterApiError::Overloaded => Unavailable::problem(
+                detail,
+                "retry in a second; see holdline_commit_duration_seconds",
+            ),
             ClusterApiError::UnknownCall(_) => NotFound::problem(
                 detail,
                 "GET /v1/calls lists active calls, and GET /v1/cdrs lists ended ones",
@@ -112,14 +113,17 @@ impl From<ClusterApiError> for Problem {
             ClusterApiError::Config(_)
             | ClusterApiError::Lockout(_)
             | ClusterApiError::ConfigChanged { .. }
-            | ClusterApiError::Rejected(Rejection::ConfigVersion { .. }) => Self::of_config(&error, detail),
+            | ClusterApiError::Rejected(Rejection::ConfigVersion { .. }) => {
+                Self::of_config(&error, detail)
+            }
             ClusterApiError::Rejected(Rejection::UnknownRates(_)) => InvalidConfig::problem(
                 detail,
                 "remove `rates` from that deck, and apply its file again",
             ),
-            ClusterApiError::Rejected(_) => {
-                ChangeRejected::problem(detail, "correct the request, or remove resources that are no longer needed")
-            }
+            ClusterApiError::Rejected(_) => ChangeRejected::problem(
+                detail,
+                "correct the request, or remove resources that are no longer needed",
+            ),
             ClusterApiError::Ban(error) => Self::of_ban(&error, detail),
             ClusterApiError::Key(error) => Self::of_key(&error, detail),
             ClusterApiError::Members(error) => Self::of_members(&error),

@@ -36,19 +36,22 @@ pub(super) fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
         check("applied", status.apply_lag > MAX_APPLY_LAG, &|| {
             format!("{} committed entries have not been applied yet", status.apply_lag)
         }),
-        check("failover", !status.safe, &|| match status.votes {
+        check("failover", !status.safe, &|| {
+            match status.votes {
             true => "the leader has not yet confirmed that this node is caught up".to_owned(),
             false => {
                 "the node is not a voter: it is catching up, or waiting to be promoted (holdline member list)"
                     .to_owned()
             }
+        }
         }),
         check("disk", disk_low, &|| {
             let free = status.disk_free_bytes.unwrap_or_default();
             format!("{free} bytes are free, below the minimum of {}", status.disk_min_free_bytes)
         }),
         check("disk_full", status.disk_protected, &|| {
-            "the disk is nearly full, so other nodes take this node's calls: free some space".to_owned()
+            "the disk is nearly full, so other nodes take this node's calls: free some space"
+                .to_owned()
         }),
         check("log", !status.log_writable, &|| "the last write to the Raft log failed".to_owned()),
         check("slots", status.slots_recovering > 0, &|| {

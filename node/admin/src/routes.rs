@@ -17,8 +17,9 @@ use super::{
 /// Returns the admin API as a service.
 pub fn router(options: AdminOptions) -> Router {
     // Built once, because generating each endpoint's OpenAPI description is slow.
-    static ENDPOINTS: LazyLock<[Router<AdminOptions>; 2]> =
-        LazyLock::new(|| [handler::local_endpoints().into(), handler::linearizable_endpoints().into()]);
+    static ENDPOINTS: LazyLock<[Router<AdminOptions>; 2]> = LazyLock::new(|| {
+        [handler::local_endpoints().into(), handler::linearizable_endpoints().into()]
+    });
     let [local_endpoints, linearizable_endpoints] = ENDPOINTS.clone();
     let guard = AdminGuard::new(options.limits);
     let largest = DefaultBodyLimit::max(options.limits.config_bytes);

@@ -130,7 +130,9 @@ async fn serve(
     // handshake too.
     let (stream, channel) = match stop.run_until_cancelled(secure(stream, peer.0, &tls)).await {
         Some(Ok(secured)) => secured,
-        Some(Err(error)) => return tracing::debug!(%error, "TLS handshake with an admin client failed"),
+        Some(Err(error)) => {
+            return tracing::debug!(%error, "TLS handshake with an admin client failed");
+        }
         None => return,
     };
     let service = service_fn(move |mut request: Request<Incoming>| {

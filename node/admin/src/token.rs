@@ -58,6 +58,10 @@ mod tests {
         assert_eq!(read_secret(&path).unwrap(), first.as_str());
         assert_ne!(publish(data_dir.path(), None).unwrap(), first);
         publish(data_dir.path(), Some(&first)).unwrap();
-        assert_eq!(read_secret(&path).unwrap(), first.as_str(), "a configured token is written too");
+        assert_eq!(
+            read_secret(&path).unwrap(),
+            first.as_str(),
+            "a configured token is written too"
+        );
     }
 }

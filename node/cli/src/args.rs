@@ -23,7 +23,7 @@ pub(super) use cdr::{
     SnapshotCommand,
 };
 pub(super) use common::{PageArgs, PeriodArgs};
-pub(super) use config::{ApplyArgs, ConfigCommand, SectionCommand, ResourceArgs, ResourceCommand};
+pub(super) use config::{ApplyArgs, ConfigCommand, ResourceArgs, ResourceCommand, SectionCommand};
 pub(super) use deck::{DeckFileArgs, LookupArgs, RateDeckCommand};
 pub(super) use help::command;
 pub(super) use user::{PasswordArgs, RegistrationCommand, UserAddArgs, UserCommand};

@@ -64,10 +64,7 @@ pub enum ClientError {
         "unexpected response from {url} ({detail}); check that it is a Holdline node of the \
          same version as this binary"
     )]
-    Unexpected {
-        url: String,
-        detail: String,
-    },
+    Unexpected { url: String, detail: String },
 }
 
 /// Formats a problem for the terminal. A multi-line detail, such as a list of errors, gets its own
@@ -112,7 +109,8 @@ impl AdminClient {
             .timeout_global(Some(REQUEST_TIMEOUT))
             .proxy(None);
         let running = RunningNode::all();
-        let urls = if context.urls.is_empty() { local_urls(&running)? } else { context.urls.clone() };
+        let urls =
+            if context.urls.is_empty() { local_urls(&running)? } else { context.urls.clone() };
         Ok(Self {
             agent: config.build().into(),
             urls,
@@ -146,13 +144,17 @@ impl AdminClient {
         let send_to = |url: &str| {
             let response = self.send_to(&Method::GET, url, path, None);
             let response = response.map_err(|error| error.to_string());
-            response.and_then(|response| response.checked().map_err(|it| it.into_error().to_string()))
+            response
+                .and_then(|response| response.checked().map_err(|it| it.into_error().to_string()))
         };
         let all = thread::scope(|scope| {
-            let request: Vec<_> = self.urls.iter().map(|url| scope.spawn(|| send_to(url))).collect();
+            let request: Vec<_> =
+                self.urls.iter().map(|url| scope.spawn(|| send_to(url))).collect();
             let responses = request.into_iter().map(|request| request.join());
             responses
-                .map(|response| response.unwrap_or_else(|_| Err("the request thread panicked".to_owned())))
+                .map(|response| {
+                    response.unwrap_or_else(|_| Err("the request thread panicked".to_owned()))
+                })
                 .collect::<Vec<_>>()
         });
         let (mut responses, mut failures) = (Vec::new(), Vec::new());
@@ -200,7 +202,8 @@ impl AdminClient {
             // Lets the node reject the request before the file is sent.
             let request = self.head(&Method::PUT, url, path).header("expect", "100-continue");
             let request = request.header("content-type", "text/csv").body(file)?;
-            let request = self.agent.configure_request(request).timeout_global(Some(UPLOAD_TIMEOUT));
+            let request =
+                self.agent.configure_request(request).timeout_global(Some(UPLOAD_TIMEOUT));
             Ok(read(url, self.agent.run(request.build())?)?.checked())
         })
     }
@@ -352,7 +355,9 @@ impl ResponseStream {
     }
 
     pub(super) fn interrupted(&self) -> ClientError {
-        ClientError::Unreachable { tried: vec![format!("{}: the response was interrupted", self.url)] }
+        ClientError::Unreachable {
+            tried: vec![format!("{}: the response was interrupted", self.url)],
+        }
     }
 }
 

@@ -80,7 +80,8 @@ impl Contexts {
 fn path() -> Option<PathBuf> {
     let set = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let config_home = || set("XDG_CONFIG_HOME").or_else(|| Some(set("HOME")?.join(".config")));
-    set("HOLDLINE_CONTEXTS").or_else(|| Some(config_home()?.join(Path::new("holdline/contexts.toml"))))
+    set("HOLDLINE_CONTEXTS")
+        .or_else(|| Some(config_home()?.join(Path::new("holdline/contexts.toml"))))
 }
 
 #[cfg(test)]

@@ -37,9 +37,7 @@ pub(super) fn read(path: &str) -> Result<TokenFile, String> {
 
 /// Value parser of `--token`: always fails.
 pub(super) fn reject(_: &str) -> Result<String, &'static str> {
-    Err(
-        "other users could read the token in the process list: use --token-file or HOLDLINE_TOKEN",
-    )
+    Err("other users could read the token in the process list: use --token-file or HOLDLINE_TOKEN")
 }
 
 /// Unusable credentials or connection settings.
@@ -47,15 +45,14 @@ pub(super) fn reject(_: &str) -> Result<String, &'static str> {
 pub enum CredentialsError {
     /// A file is unreadable or malformed.
     #[error("{}: {cause}", .path.display())]
-    File {
-        path: PathBuf,
-        cause: String,
-    },
+    File { path: PathBuf, cause: String },
     /// The contexts file is accessible to other users.
     #[error("{} contains tokens but is accessible to other users; restrict it with chmod 600", .0.display())]
     OpenToOthers(PathBuf),
     /// The location of the contexts file cannot be determined.
-    #[error("cannot locate the contexts file because HOME is not set; set HOLDLINE_CONTEXTS to a file path")]
+    #[error(
+        "cannot locate the contexts file because HOME is not set; set HOLDLINE_CONTEXTS to a file path"
+    )]
     NoHome,
     /// The named context does not exist.
     #[error("context \"{0}\" does not exist; see: holdline context list")]
@@ -64,8 +61,10 @@ pub enum CredentialsError {
     #[error("a new context needs the URL of a node: holdline login NAME --url https://HOST:8060")]
     NoUrl,
     /// The URL uses plain HTTP to another host.
-    #[error("{0}: the token would be sent over the network in plaintext; use https:// (see \
-     docs/how-to/remote-api-access.md)")]
+    #[error(
+        "{0}: the token would be sent over the network in plaintext; use https:// (see \
+     docs/how-to/remote-api-access.md)"
+    )]
     Plaintext(String),
 }
 
@@ -114,7 +113,8 @@ impl ClusterContext {
     pub(super) fn tls(&self) -> Result<TlsConfig, CredentialsError> {
         let roots = self.ca.as_deref().map_or(RootCerts::WebPki, |pem| certificates(pem).into());
         let identity = self.client_cert.as_deref();
-        let identity = identity.map(|path| client_cert(path, self.client_key.as_deref().unwrap_or(path)));
+        let identity =
+            identity.map(|path| client_cert(path, self.client_key.as_deref().unwrap_or(path)));
         Ok(TlsConfig::builder().root_certs(roots).client_cert(identity.transpose()?).build())
     }
 }
@@ -172,12 +172,19 @@ fn certificates(pem: &str) -> Vec<Certificate<'static>> {
 
 fn client_cert(path: &Path, key_path: &Path) -> Result<ClientCert, CredentialsError> {
     let (chain, pem) = (certificates(&text_of(path)?), text_of(key_path)?);
-    let no_key = || CredentialsError::file(key_path, "no PEM private key found; pass the key with --client-key");
+    let no_key = || {
+        CredentialsError::file(key_path, "no PEM private key found; pass the key with --client-key")
+    };
     // Validate the pair here, because ureq panics if the key does not match the certificate.
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| no_key())?;
     let ders = chain.iter().map(|it| it.der().to_vec().into()).collect();
     CertifiedKey::from_der(ders, key, &rustls::crypto::ring::default_provider()).map_err(
-        |error| CredentialsError::file(path, format!("the certificate does not match the private key: {error}")),
+        |error| {
+            CredentialsError::file(
+                path,
+                format!("the certificate does not match the private key: {error}"),
+            )
+        },
     )?;
     Ok(ClientCert::new_with_certs(
         &chain,

@@ -66,7 +66,11 @@ async fn supervise(plan: &DevPlan, output: &mut Console) -> Result<(), CliError>
 }
 
 /// Prints the addresses of the nodes and some commands to try.
-fn print_summary(plan: &DevPlan, children: &ChildNodes, output: &mut Console) -> Result<(), CliError> {
+fn print_summary(
+    plan: &DevPlan,
+    children: &ChildNodes,
+    output: &mut Console,
+) -> Result<(), CliError> {
     output.line("Holdline is running. Press Ctrl-C to stop it.")?;
     output.line("")?;
     let row = |(node, pid): (&plan::DevNode, u32)| {
@@ -88,8 +92,10 @@ fn print_summary(plan: &DevPlan, children: &ChildNodes, output: &mut Console) ->
     ))?;
     output.line(&format!("The admin API token is in {}", plan.token_path().display()))?;
     if let Some(node) = plan.nodes().first() {
-        output
-            .line(&format!("The web console is at http://{}/ (log in with that token)", node.admin))?;
+        output.line(&format!(
+            "The web console is at http://{}/ (log in with that token)",
+            node.admin
+        ))?;
     }
     output.line("Try these commands in another terminal:")?;
     output.line("  holdline status")?;

@@ -19,7 +19,8 @@ pub(super) fn long(seconds: u64) -> String {
 
 /// Parses a duration such as `90d` or `10s` into seconds.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
-    holdline_admin::view::time::seconds(text).ok_or_else(|| "expected a duration such as 30s, 5m, 36h or 90d".to_owned())
+    holdline_admin::view::time::seconds(text)
+        .ok_or_else(|| "expected a duration such as 30s, 5m, 36h or 90d".to_owned())
 }
 
 /// Parses a date (midnight UTC), an RFC 3339 timestamp, or Unix time in milliseconds.

@@ -51,7 +51,11 @@ pub fn main(runner: &dyn NodeRunner) -> ExitCode {
     let outcome = match args.target.watch {
         None => run(args, runner, &mut output),
         Some(seconds) => repeat::watch(&line, seconds, &mut output, |output| {
-            run(Args::from_arg_matches(&line).expect("the same arguments were parsed above"), runner, output)
+            run(
+                Args::from_arg_matches(&line).expect("the same arguments were parsed above"),
+                runner,
+                output,
+            )
         }),
     };
     match outcome {
@@ -64,7 +68,11 @@ pub fn main(runner: &dyn NodeRunner) -> ExitCode {
 }
 
 /// Asks the user to confirm a destructive action, unless `--yes` was given.
-fn require_confirmation(target: &ClusterTarget, output: &mut Console, question: &str) -> Result<(), CliError> {
+fn require_confirmation(
+    target: &ClusterTarget,
+    output: &mut Console,
+    question: &str,
+) -> Result<(), CliError> {
     if target.yes || output.confirm(question)? { Ok(()) } else { Err(CliError::Declined) }
 }
 
@@ -88,16 +96,10 @@ pub enum CliError {
     Dev(#[from] dev::DevError),
     /// A limits file is unreadable or invalid.
     #[error("{file}: {error}; nothing was changed (see docs/how-to/set-limits.md)")]
-    Limits {
-        file: String,
-        error: String,
-    },
+    Limits { file: String, error: String },
     /// A rate deck file is invalid.
     #[error("{}: {error}", .path.display())]
-    Deck {
-        path: std::path::PathBuf,
-        error: holdline_deck::ImportError,
-    },
+    Deck { path: std::path::PathBuf, error: holdline_deck::ImportError },
     /// The input of a simulation is unreadable or invalid.
     #[error("{input}: {error} (see docs/how-to/set-limits.md)")]
     Simulation {
@@ -107,10 +109,7 @@ pub enum CliError {
     },
     /// An argument is not an address of record.
     #[error("invalid user \"{found}\": {error}; expected user@domain")]
-    User {
-        found: String,
-        error: holdline_model::InvalidAor,
-    },
+    User { found: String, error: holdline_model::InvalidAor },
     /// A setting lacks the `=`.
     #[error("invalid setting \"{0}\": expected KEY=VALUE, such as address=192.0.2.30:5060")]
     Key(String),
@@ -152,7 +151,9 @@ pub enum CliError {
         error: command::access::ChainError,
     },
     /// Sending to the syslog server failed.
-    #[error("cannot send to the syslog server: {error}; fix the problem, then resume with --after {after}")]
+    #[error(
+        "cannot send to the syslog server: {error}; fix the problem, then resume with --after {after}"
+    )]
     Syslog {
         /// Sequence number of the last entry sent.
         after: u64,
@@ -162,23 +163,13 @@ pub enum CliError {
     #[error(
         "the password of {aor} is too short ({length} characters); use at least {min}, or use --generate"
     )]
-    Password {
-        aor: String,
-        length: usize,
-        min: usize,
-    },
+    Password { aor: String, length: usize, min: usize },
     /// A file could not be read.
     #[error("cannot read {}: {error}", .path.display())]
-    File {
-        path: std::path::PathBuf,
-        error: std::io::Error,
-    },
+    File { path: std::path::PathBuf, error: std::io::Error },
     /// A key file or a support bundle could not be read or written.
     #[error("{}: {error}", .path.display())]
-    KeyFile {
-        path: std::path::PathBuf,
-        error: std::io::Error,
-    },
+    KeyFile { path: std::path::PathBuf, error: std::io::Error },
     /// A line of a user import is malformed.
     #[error(
         "{}, line {line}: expected user@domain,password or user@domain,password,tenant; no users were imported", .path.display()

@@ -116,10 +116,7 @@ async fn stop_on_signal(
         _ = int.recv() => {}
         () = ended.cancelled() => return,
     }
-    tracing::info!(
-        event = "node.stopping",
-        "shutting down; a second signal aborts the process"
-    );
+    tracing::info!(event = "node.stopping", "shutting down; a second signal aborts the process");
     stop.cancel();
     tokio::select! {
         _ = term.recv() => {}

@@ -128,7 +128,11 @@ impl Console {
             "yellow" => 33,
             _ => 31,
         };
-        if self.is_terminal { format!("\u{1b}[1;{colour}m{word}\u{1b}[0m") } else { word.to_owned() }
+        if self.is_terminal {
+            format!("\u{1b}[1;{colour}m{word}\u{1b}[0m")
+        } else {
+            word.to_owned()
+        }
     }
 
     /// Writes an informational message to standard error.

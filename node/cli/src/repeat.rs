@@ -61,7 +61,9 @@ pub(crate) fn watch(
     while output.new_screen()? {
         match run(output) {
             Ok(_) => {}
-            Err(CliError::Client(error)) if is_transient(&error) => output.error(&error.to_string()),
+            Err(CliError::Client(error)) if is_transient(&error) => {
+                output.error(&error.to_string())
+            }
             Err(error) => return Err(error),
         }
         pause(Duration::from_secs(seconds.max(1)));

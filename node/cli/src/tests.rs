@@ -248,7 +248,10 @@ fn a_node_is_drained_and_undrained() {
     );
     assert!(shown(&served, &["status"]).contains("   2  fra  draining "));
     let text = shown(&served, &["node", "undrain", "2"]);
-    assert_eq!(text, "node 2 is returning to service; its 2 preferred slots will fail back to it\n");
+    assert_eq!(
+        text,
+        "node 2 is returning to service; its 2 preferred slots will fail back to it\n"
+    );
 }
 
 #[test]
@@ -282,10 +285,7 @@ fn errors_state_the_cause_and_the_fix_and_set_the_exit_code() {
     let (code, text) = holdline(&[&["call", "list", "--limit", "0"][..], &url].concat()).error();
     assert_eq!(
         (code, text.as_str()),
-        (
-            FAILED,
-            "Bad request: limit 0 is out of range; use 1 to 1000, and continue with cursor"
-        )
+        (FAILED, "Bad request: limit 0 is out of range; use 1 to 1000, and continue with cursor")
     );
     let (code, text) = holdline(&["status", "--url", "http://127.0.0.1:9"]).error();
     assert_eq!(code, UNREACHABLE);
@@ -360,7 +360,11 @@ fn destructive_actions_need_confirmation_on_a_terminal() {
     ] {
         for no in ["n\n", "\n", ""] {
             let (code, text) = with_input(command, no).error();
-            assert_eq!((code, text.as_str()), (FAILED, "cancelled; nothing was changed"), "{command:?}");
+            assert_eq!(
+                (code, text.as_str()),
+                (FAILED, "cancelled; nothing was changed"),
+                "{command:?}"
+            );
         }
     }
     assert_eq!(fake.purges.load(Ordering::Relaxed), 0);
@@ -436,8 +440,7 @@ fn the_example_configuration_validates() {
     std::fs::write(&file, text).unwrap();
     let path = file.to_str().unwrap();
     let ran = holdline(&["config", "validate", path, "-o", "json"]);
-    let expected =
-        format!("{path}: valid configuration for node 1 of 3 in cluster \"example\"\n");
+    let expected = format!("{path}: valid configuration for node 1 of 3 in cluster \"example\"\n");
     assert_eq!(ran.out, expected);
 }
 
@@ -465,7 +468,10 @@ calls      0
 "
     );
     let disabled = shown(&served, &["trunk", "disable", "carrier-a"]);
-    assert_eq!(disabled, "trunk carrier-a disabled: no new calls are routed to it; active calls (4) are not affected\n");
+    assert_eq!(
+        disabled,
+        "trunk carrier-a disabled: no new calls are routed to it; active calls (4) are not affected\n"
+    );
     let enabled = shown(&served, &["trunk", "enable", "carrier-a"]);
     assert_eq!(enabled, "trunk carrier-a enabled\n");
     let (code, error) = holdline(&["trunk", "show", "missing", "--url", &served.url]).error();
@@ -475,9 +481,13 @@ calls      0
 #[test]
 fn concurrent_call_limits_are_added_listed_and_removed() {
     let served = serve(Fake::populated());
-    let add = ["limit", "concurrent", "add", "lines", "calls=480", "by=trunk_out", "match.tenant=acme"];
+    let add =
+        ["limit", "concurrent", "add", "lines", "calls=480", "by=trunk_out", "match.tenant=acme"];
     let text = shown(&served, &add);
-    assert!(text.contains("\"lines\": by trunk_out; calls 480; match.tenant acme\nversion 2 "), "{text}");
+    assert!(
+        text.contains("\"lines\": by trunk_out; calls 480; match.tenant acme\nversion 2 "),
+        "{text}"
+    );
     let text = shown(&served, &["limit", "list"]);
     assert!(text.lines().any(|it| it.starts_with("lines") && it.contains("480")), "{text}");
     let url = ["--url", served.url.as_str()];
@@ -524,7 +534,10 @@ fn limits_are_simulated_against_a_pattern() {
     assert_eq!(cells(chart[0], '\u{2591}'), 30, "the second half exceeds the limit");
     assert_eq!(cells(chart[7], '\u{2588}'), 60, "requests are admitted throughout");
     assert!(text.contains("first rejection: invite after "), "{text}");
-    assert!(text.contains("  from tenant acme\n  rejected with 503 by all (out of tokens)"), "{text}");
+    assert!(
+        text.contains("  from tenant acme\n  rejected with 503 by all (out of tokens)"),
+        "{text}"
+    );
     let last = lines.last().unwrap();
     assert!(last.starts_with("acme    -          600"), "{text}");
     let file = write(
@@ -542,7 +555,8 @@ fn limits_are_simulated_against_exported_cdrs() {
     let served = serve(Fake::populated());
     let dir = tempfile::tempdir().unwrap();
     let limits = dir.path().join("limits.json");
-    let text = r#"{"per_key": [{"name": "per-source", "by": "source", "rate": "1/h", "burst": 1}]}"#;
+    let text =
+        r#"{"per_key": [{"name": "per-source", "by": "source", "rate": "1/h", "burst": 1}]}"#;
     std::fs::write(&limits, text).unwrap();
     let limits = limits.to_str().unwrap();
     for format in ["csv", "jsonl"] {
@@ -553,7 +567,10 @@ fn limits_are_simulated_against_exported_cdrs() {
         let text = holdline(&["limit", "simulate", limits, "--cdrs", file]).out;
         assert!(text.starts_with("3 requests in 2m: 1 admitted, 2 rejected (66.6%)\n"), "{text}");
         assert!(text.contains("note: the first call started at 2026-11-23 00:00:00"), "{text}");
-        assert!(text.contains("note: \"per-source\" depends on the source address or PoP"), "{text}");
+        assert!(
+            text.contains("note: \"per-source\" depends on the source address or PoP"),
+            "{text}"
+        );
         let json = holdline(&["limit", "simulate", limits, "--cdrs", file, "-o", "json"]).out;
         let json: serde_json::Value = serde_json::from_str(&json).unwrap();
         assert_eq!(
@@ -575,7 +592,10 @@ fn invalid_simulation_input_is_a_usage_error() {
         Args::try_parse_from([&["holdline", "limit", "simulate", limits], arguments].concat())
     };
     assert!(parse(&[]).is_err(), "a traffic source is required");
-    assert!(parse(&["--pattern", "x", "--cdrs", "y"]).is_err(), "only one traffic source is allowed");
+    assert!(
+        parse(&["--pattern", "x", "--cdrs", "y"]).is_err(),
+        "only one traffic source is allowed"
+    );
     for (arguments, part) in [
         (["--pattern", "rate=1/s"], "--pattern: flow 1: missing field `for`"),
         (["--cdrs", "/nonexistent"], "/nonexistent: "),
@@ -602,6 +622,7 @@ fn an_export_overtaken_by_a_purge_reports_the_missing_records() {
 fn a_carrier_address_without_a_port_means_5060() {
     let line = ["holdline", "dev", "--carrier", "192.0.2.1", "192.0.2.2:5080"];
     let matches = crate::args::command().try_get_matches_from(line).unwrap();
-    let carriers = matches.subcommand_matches("dev").unwrap().get_many::<std::net::SocketAddr>("carrier");
+    let carriers =
+        matches.subcommand_matches("dev").unwrap().get_many::<std::net::SocketAddr>("carrier");
     assert_eq!(carriers.unwrap().map(|it| it.port()).collect::<Vec<_>>(), [5060, 5080]);
 }

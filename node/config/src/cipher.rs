@@ -10,7 +10,7 @@ use std::convert::Infallible;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
-use holdline_storage::encryption::{NONCE, EncryptionKey, Cipher};
+use holdline_storage::encryption::{Cipher, EncryptionKey, NONCE};
 
 use crate::cluster_key::ClusterKey;
 use crate::secret;
@@ -33,8 +33,12 @@ impl SecretCipher {
     /// Returns the cluster's cipher, which is the same before and after a key rotation.
     #[must_use]
     pub fn new(key: &ClusterKey) -> Self {
-        let derive = |label: &[u8]| EncryptionKey::new(EncryptionKey::new(*key.bytes()).derive(label));
-        Self { key: derive(b"holdline config key v1"), nonce_key: derive(b"holdline config nonce v1") }
+        let derive =
+            |label: &[u8]| EncryptionKey::new(EncryptionKey::new(*key.bytes()).derive(label));
+        Self {
+            key: derive(b"holdline config key v1"),
+            nonce_key: derive(b"holdline config nonce v1"),
+        }
     }
 
     /// Returns `text` with its secrets encrypted.

@@ -72,7 +72,8 @@ impl ClusterKey {
         match word.split(':').collect::<Vec<_>>()[..] {
             [first] => decode(first).map(Self::first),
             [number, link, root] => {
-                let number = number.parse().map_err(|_| bad_key("it does not start with a number"))?;
+                let number =
+                    number.parse().map_err(|_| bad_key("it does not start with a number"))?;
                 Ok(Self { number, link: decode(link)?, root: decode(root)? })
             }
             _ => Err(bad_key("it is neither a single value nor NUMBER:LINK:ROOT")),

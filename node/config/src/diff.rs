@@ -20,8 +20,12 @@ pub(crate) fn between(old: &str, new: &str) -> Vec<String> {
     for title in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
         let is_section = title.starts_with('[');
         match (before.get(title).copied(), after.get(title).copied()) {
-            (None, Some(keys)) if !is_section => lines.push(format!("added: {title}{}", summary(keys))),
-            (Some(keys), None) if !is_section => lines.push(format!("removed: {title}{}", summary(keys))),
+            (None, Some(keys)) if !is_section => {
+                lines.push(format!("added: {title}{}", summary(keys)))
+            }
+            (Some(keys), None) if !is_section => {
+                lines.push(format!("removed: {title}{}", summary(keys)))
+            }
             (old, new) => {
                 let keys = changed_keys(old.unwrap_or(&empty), new.unwrap_or(&empty));
                 lines.extend((!keys.is_empty()).then(|| format!("changed: {title}: {keys}")));
@@ -70,7 +74,9 @@ fn flatten(table: Table) -> Keys {
     for (key, value) in table {
         match value {
             Value::Table(table) => {
-                keys.extend(flatten(table).into_iter().map(|(inner, it)| (format!("{key}.{inner}"), it)));
+                keys.extend(
+                    flatten(table).into_iter().map(|(inner, it)| (format!("{key}.{inner}"), it)),
+                );
             }
             value => keys.extend([(key, value)]),
         }
@@ -79,7 +85,8 @@ fn flatten(table: Table) -> Keys {
 }
 
 fn summary(keys: &Keys) -> String {
-    let parts: Vec<_> = keys.iter().map(|(key, value)| format!("{key} {}", display(key, Some(value)))).collect();
+    let parts: Vec<_> =
+        keys.iter().map(|(key, value)| format!("{key} {}", display(key, Some(value)))).collect();
     if parts.is_empty() { String::new() } else { format!(": {}", parts.join("; ")) }
 }
 

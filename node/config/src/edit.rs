@@ -117,7 +117,12 @@ impl ConfigSection {
             let keys = table.iter().map(|(key, value)| (key.clone(), plain(value)));
             (identity(|key| table.get(key)?.as_str()).to_owned(), keys.collect())
         };
-        list.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_table).map(named).collect()
+        list.and_then(Value::as_array)
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_table)
+            .map(named)
+            .collect()
     }
 
     /// Returns the keys of one resource.
@@ -155,7 +160,9 @@ impl ConfigSection {
             // Quoted strings and inline tables may contain commas themselves.
             true => as_toml(&format!("[{text}]"))
                 .filter(|_| text.starts_with(['"', '\'', '{']))
-                .unwrap_or_else(|| Value::Array(text.split(',').map(str::trim).map(item).collect())),
+                .unwrap_or_else(|| {
+                    Value::Array(text.split(',').map(str::trim).map(item).collect())
+                }),
             false => item(text),
         }
     }
@@ -255,7 +262,8 @@ pub(crate) fn keep_rates(mut text: String, before: &str) -> Result<String, EditE
     for (name, new) in section.list(&text) {
         let Some(old) = old.get(&name).filter(|_| !new.contains_key("rates")) else { continue };
         let kept = ["rates", "currency", "dates"].into_iter().filter(|key| !new.contains_key(*key));
-        let change = ResourceChange::Set(kept.map(|key| (key.to_owned(), old.get(key).cloned())).collect());
+        let change =
+            ResourceChange::Set(kept.map(|key| (key.to_owned(), old.get(key).cloned())).collect());
         text = ConfigEdit { section, name, change }.apply(&text)?;
     }
     Ok(text)
@@ -295,7 +303,12 @@ fn identity<'a>(get: impl Fn(&str) -> Option<&'a str>) -> &'a str {
     get("name").or_else(|| get("prefix")).filter(|name| !name.is_empty()).unwrap_or(ANY)
 }
 
-fn set_key(table: &mut dyn TableLike, key: &str, new: Option<&Value>, depth: u8) -> Result<(), EditError> {
+fn set_key(
+    table: &mut dyn TableLike,
+    key: &str,
+    new: Option<&Value>,
+    depth: u8,
+) -> Result<(), EditError> {
     if let Some((outer, inner)) = key.split_once('.').filter(|_| depth > 0) {
         if new.is_some() && !table.get(outer).is_some_and(Item::is_table_like) {
             table.insert(outer, value(InlineTable::new()));

@@ -184,9 +184,7 @@ impl ConfigHistory {
                 let text = restore_secrets(text, before)?;
                 Ok(edit::keep_rates(text, before)?)
             }
-            NewConfig::Edited(edit) => {
-                Ok(restore_secrets(&edit.apply(before)?, before)?)
-            }
+            NewConfig::Edited(edit) => Ok(restore_secrets(&edit.apply(before)?, before)?),
             NewConfig::Sections(sections) => Ok(edit::replace_sections(before, sections)?),
             NewConfig::Version(0) => Err(PlanError::UnknownVersion(0)),
             NewConfig::Version(version) => Ok(self.cipher.decrypt(self.text(*version)?)?),
@@ -212,7 +210,8 @@ impl ConfigPlan {
             plan.bottleneck(&request).map(|(per_hour, class)| (per_hour, class.clone()))
         };
         let before = self.active.as_ref().and_then(|active| bottleneck(&active.quotas.limits));
-        let minimum = before.map_or(MIN_API_REQUESTS_PER_HOUR, |it| it.0.min(MIN_API_REQUESTS_PER_HOUR));
+        let minimum =
+            before.map_or(MIN_API_REQUESTS_PER_HOUR, |it| it.0.min(MIN_API_REQUESTS_PER_HOUR));
         let starved = bottleneck(&self.command.limits).filter(|it| it.0 < minimum);
         let starved = starved.map(|(per_hour, class)| {
             format!("limit class \"{class}\" allows your address {source} only {per_hour} API requests per hour")

@@ -61,7 +61,8 @@ impl SharedConfig {
         if text.len() > MAX_CONFIG_BYTES {
             return Err(ConfigError::TooLarge { path: path.to_owned(), limit: MAX_CONFIG_BYTES });
         }
-        let schema = Schema { keys: &CLUSTER_KEYS, other_keys: &NODE_KEYS, other_name: "the node file" };
+        let schema =
+            Schema { keys: &CLUSTER_KEYS, other_keys: &NODE_KEYS, other_name: "the node file" };
         Reader::new(text, path, schema).read(shared::read)
     }
 }
@@ -91,10 +92,16 @@ fn load_node_file(path: &Path, join: Option<&str>) -> Result<Config, ConfigError
     Ok(config)
 }
 
-pub(crate) fn parse_node_file(text: &str, path: &Path, join: Option<&str>) -> Result<Config, ConfigError> {
-    let other_name = "the cluster configuration (cluster.initial_config or `holdline config apply`)";
+pub(crate) fn parse_node_file(
+    text: &str,
+    path: &Path,
+    join: Option<&str>,
+) -> Result<Config, ConfigError> {
+    let other_name =
+        "the cluster configuration (cluster.initial_config or `holdline config apply`)";
     let schema = Schema { keys: &NODE_KEYS, other_keys: &CLUSTER_KEYS, other_name };
-    let (config, warnings) = Reader::new(text, path, schema).read(|root| node_file::read(root, join))?;
+    let (config, warnings) =
+        Reader::new(text, path, schema).read(|root| node_file::read(root, join))?;
     Ok(Config { warnings, ..config })
 }
 
@@ -104,7 +111,9 @@ fn read_file(path: &Path) -> Result<(String, Option<String>), ConfigError> {
     let file = std::fs::File::open(path).map_err(unreadable)?;
     let mode = file.metadata().map_err(unreadable)?.permissions().mode();
     let mut text = String::new();
-    if file.take(MAX_FILE_BYTES as u64 + 1).read_to_string(&mut text).map_err(unreadable)? > MAX_FILE_BYTES {
+    if file.take(MAX_FILE_BYTES as u64 + 1).read_to_string(&mut text).map_err(unreadable)?
+        > MAX_FILE_BYTES
+    {
         return Err(ConfigError::TooLarge { path: path.to_owned(), limit: MAX_FILE_BYTES });
     }
     let is_exposed = mode & secret::WORLD_ACCESS != 0 && secret::contains_secrets(&text);

@@ -103,7 +103,16 @@ pub(crate) fn read(root: &Table<'_>, join: Option<&str>) -> Option<Config> {
         root.error("admin.listen", invalid(problem, "choose another port"));
     }
     let warnings = Vec::new();
-    Some(Config { node: node?, cluster, sip: sip?, dns: dns?, admin, log: log?, storage: storage?, warnings })
+    Some(Config {
+        node: node?,
+        cluster,
+        sip: sip?,
+        dns: dns?,
+        admin,
+        log: log?,
+        storage: storage?,
+        warnings,
+    })
 }
 
 fn read_node(table: &Table<'_>) -> Option<NodeConfig> {
@@ -147,7 +156,8 @@ fn apply_member_entry(root: &Table<'_>, node: &mut NodeConfig, members: &[Config
             root.error("node", missing("id"));
         } else if node.id != NodeId(0) {
             let ids: Vec<_> = members.iter().map(|member| member.id.to_string()).collect();
-            let problem = format!("node {} is not in cluster.members ({})", node.id, ids.join(", "));
+            let problem =
+                format!("node {} is not in cluster.members ({})", node.id, ids.join(", "));
             root.error("node.id", invalid(problem, "add it to the list, or correct node.id"));
         }
         return;

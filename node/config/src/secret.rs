@@ -91,7 +91,11 @@ pub fn with_dummy_secrets(text: &str) -> String {
 
 /// Replaces each [`UNCHANGED`] by the secret with the same key path in `before`. Also returns an
 /// error for each placeholder that has no such secret. `file` names the document in errors.
-pub(crate) fn restore_secrets(text: &str, before: &str, file: &Path) -> (String, Vec<LocatedError>) {
+pub(crate) fn restore_secrets(
+    text: &str,
+    before: &str,
+    file: &Path,
+) -> (String, Vec<LocatedError>) {
     let (current, reader) = (find_secrets(before), Reader::new(text, file, Schema::default()));
     let mut restored = text.to_owned();
     // Replacing from the end keeps the remaining byte ranges valid.

@@ -126,7 +126,8 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     trunk::check_sources(root, &trunk);
     deck::check_conflicts(root, &deck, &trunk_group);
     let (calls, mut protection, mut breaker) = (sip?, protection?, circuit_breaker);
-    breaker.trial_timeout = Duration::from_millis(calls.timers.transaction_timeout_ms()) + HALF_OPEN_MARGIN;
+    breaker.trial_timeout =
+        Duration::from_millis(calls.timers.transaction_timeout_ms()) + HALF_OPEN_MARGIN;
     // Many phones share an edge proxy's address, so it must not be limited as a single source.
     protection.allow.extend(&registrar.edge_proxies);
     let config = SharedConfig {
@@ -136,7 +137,10 @@ pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
         barrings: barring,
         trunk_health: TrunkOptions { probe, breaker, timers: calls.timers },
         tenants: tenant,
-        registrar: RegistrarOptions { domains: domain.iter().map(|it| it.name.clone()).collect(), ..registrar },
+        registrar: RegistrarOptions {
+            domains: domain.iter().map(|it| it.name.clone()).collect(),
+            ..registrar
+        },
         domains: domain,
         calls,
         protection,
@@ -161,7 +165,8 @@ impl SharedConfig {
     /// Never fails for a configuration from [`SharedConfig::from_toml`], which builds it once.
     pub fn routing(&self) -> Result<Routing, RoutingError> {
         let trunks = self.trunks.iter().zip(0_u32..).map(|(trunk, index)| {
-            let TrunkConfig { name, tenant, address, transport, proxy, policy, sources, .. } = trunk.clone();
+            let TrunkConfig { name, tenant, address, transport, proxy, policy, sources, .. } =
+                trunk.clone();
             let sources = match sources {
                 // For `Routing`, an empty list means the trunk's own address. A trunk that sends no
                 // calls therefore gets a unique source in 0.0.0.0/8, from which no packet can come
@@ -173,7 +178,8 @@ impl SharedConfig {
             };
             Trunk { name, tenant, address, transport, proxy, sources, policy }
         });
-        let routing = Routing::with_groups(trunks.collect(), self.groups.clone(), self.routes.clone())?;
+        let routing =
+            Routing::with_groups(trunks.collect(), self.groups.clone(), self.routes.clone())?;
         let user_rules = self.tenants.iter().map(|it| (it.name.clone(), it.inbound.clone()));
         Ok(routing.with_barrings(self.barrings.clone()).with_user_rules(user_rules))
     }
@@ -218,13 +224,17 @@ impl SharedConfig {
 
     /// Warns of tenants that have no `[[tenant]]` table and closely resemble one that has.
     fn warn_of_misspelled_tenants(&self, root: &Table<'_>) {
-        let in_trunks = self.trunks.iter().flat_map(|it| it.policy.transit.iter().chain([&it.tenant]));
+        let in_trunks =
+            self.trunks.iter().flat_map(|it| it.policy.transit.iter().chain([&it.tenant]));
         let named = in_trunks.chain(self.domains.iter().flat_map(|domain| &domain.tenant));
-        let named: BTreeSet<&str> = named.map(|name| name.as_str()).filter(|it| *it != "*").collect();
+        let named: BTreeSet<&str> =
+            named.map(|name| name.as_str()).filter(|it| *it != "*").collect();
         let defined: BTreeSet<&str> = self.tenants.iter().map(|it| it.name.as_str()).collect();
         for name in named.difference(&defined).take(MAX_SPELL_CHECKS) {
             if let Some(intended) = nearest(name, defined.iter().copied()) {
-                root.warn(format!("tenant \"{name}\" has no [[tenant]]; did you mean \"{intended}\"?"));
+                root.warn(format!(
+                    "tenant \"{name}\" has no [[tenant]]; did you mean \"{intended}\"?"
+                ));
             }
         }
     }

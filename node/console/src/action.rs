@@ -147,7 +147,9 @@ impl ConsoleAction {
             Self::Acknowledge(_) => {
                 "Other operators see that you are handling it. It stays active until its cause is resolved."
             }
-            Self::Silence { .. } => "No notifications are sent for it during this time. It stays in the list.",
+            Self::Silence { .. } => {
+                "No notifications are sent for it during this time. It stays in the list."
+            }
             Self::Unsilence(_) => "Notifications resume.",
             Self::Apply(_) => "It becomes active on all nodes immediately. Active calls continue.",
             Self::Confirm(_) => "It stays active and is not rolled back.",

@@ -96,7 +96,8 @@ impl Lane {
 
     /// Waits for a turn, which lasts until the permit is dropped. Cancel-safe.
     pub(crate) async fn turn(&self) -> OwnedSemaphorePermit {
-        let permit = Arc::clone(&self.running).acquire_owned().await.expect("the semaphore is never closed");
+        let permit =
+            Arc::clone(&self.running).acquire_owned().await.expect("the semaphore is never closed");
         let mut free_at = self.free_at.lock().await;
         sleep_until(*free_at).await;
         *free_at = Instant::now() + self.gap;

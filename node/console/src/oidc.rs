@@ -22,7 +22,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::client::{FORM_BYTES, ConsoleUser, receive};
+use crate::client::{ConsoleUser, FORM_BYTES, receive};
 use crate::text::with_query;
 use crate::{WebConsole, malformed, problem};
 use provider::{Provider, ProviderError};
@@ -41,9 +41,10 @@ pub(crate) async fn begin(
     headers: HeaderMap,
 ) -> Result<Json<Value>, Problem> {
     let (config, redirect) = (config(&console)?, redirect_uri(&headers)?);
-    let endpoint =
-        with_provider(&console, &connection, |provider| Ok(provider.endpoints.authorization_endpoint))
-            .await?;
+    let endpoint = with_provider(&console, &connection, |provider| {
+        Ok(provider.endpoints.authorization_endpoint)
+    })
+    .await?;
     let mut random = [0; 32];
     getrandom::fill(&mut random)
         .map_err(|error| problem(StatusCode::SERVICE_UNAVAILABLE, error, "try another node"))?;
@@ -77,7 +78,8 @@ pub(crate) async fn finish(
     let grant: CodeGrant = serde_urlencoded::from_bytes(&form).map_err(malformed)?;
     let (api, nonce) = (&*console.options.cluster, hash("nonce", &grant.verifier));
     let redeemed =
-        with_provider(&console, &connection, move |provider| provider.redeem(&grant, &redirect)).await;
+        with_provider(&console, &connection, move |provider| provider.redeem(&grant, &redirect))
+            .await;
     let person = redeemed.and_then(|(token, keys)| {
         id_token::verify(&token, &keys, config, &nonce, api.now()).map_err(|error| {
             problem(StatusCode::FORBIDDEN, error, "have an admin check [admin.oidc]")
@@ -90,7 +92,9 @@ pub(crate) async fn finish(
     Ok(Json(json!({ "token": sessions.open(person?, config.session).await? })))
 }
 
-pub(crate) async fn sign_out(ConsoleUser { client, .. }: ConsoleUser) -> Result<StatusCode, Problem> {
+pub(crate) async fn sign_out(
+    ConsoleUser { client, .. }: ConsoleUser,
+) -> Result<StatusCode, Problem> {
     let authorization = client.authorization.to_str().unwrap_or_default();
     let sessions =
         Sessions { api: &*client.console.options.cluster, connection: &client.connection };
@@ -120,7 +124,11 @@ async fn with_provider<T: Send + 'static>(
 
 fn config(console: &WebConsole) -> Result<&OidcConfig, Problem> {
     console.options.oidc.as_ref().ok_or_else(|| {
-        problem(StatusCode::NOT_FOUND, "[admin.oidc] is not configured on this node", "sign in with a token")
+        problem(
+            StatusCode::NOT_FOUND,
+            "[admin.oidc] is not configured on this node",
+            "sign in with a token",
+        )
     })
 }
 

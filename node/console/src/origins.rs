@@ -19,7 +19,11 @@ impl WebConsole {
     /// the browser's network.
     pub(crate) fn fallbacks(&self, headers: &HeaderMap) -> Vec<String> {
         let members = self.members();
-        if members.iter().any(|origin| is_same_origin(origin, headers)) { members } else { Vec::new() }
+        if members.iter().any(|origin| is_same_origin(origin, headers)) {
+            members
+        } else {
+            Vec::new()
+        }
     }
 
     fn members(&self) -> Vec<String> {
@@ -64,7 +68,12 @@ pub(crate) async fn guard(
     } else if !is_allowed {
         let next_step =
             "open the console at a member's address, or add this URL to admin.console_urls";
-        problem(StatusCode::FORBIDDEN, "the page's origin is not a member of this cluster", next_step).into_response()
+        problem(
+            StatusCode::FORBIDDEN,
+            "the page's origin is not a member of this cluster",
+            next_step,
+        )
+        .into_response()
     } else if request.method() == Method::OPTIONS {
         (StatusCode::NO_CONTENT, PREFLIGHT).into_response()
     } else {

@@ -8,10 +8,10 @@ mod chart;
 mod cluster;
 mod config;
 pub(crate) mod editor;
-mod stats;
 mod ladder;
 mod limits;
 mod overview;
+mod stats;
 mod trunks;
 
 use std::time::Duration;
@@ -86,9 +86,8 @@ impl PageRequest {
     /// Returns the interval between updates.
     pub(crate) fn every(&self) -> Duration {
         let is_search = !self.query.number.is_empty() || !self.query.cursor.is_empty();
-        let is_slow = ["config", "audit", "stats", "calls/failed"]
-            .iter()
-            .any(|it| self.path.starts_with(it));
+        let is_slow =
+            ["config", "audit", "stats", "calls/failed"].iter().any(|it| self.path.starts_with(it));
         Duration::from_secs(if is_search || is_slow { 5 } else { 1 })
     }
 
@@ -160,7 +159,14 @@ impl PageRequest {
             ("config", "edit") => editor::page(user).boxed(),
             ("alarms", "") => alarms::page(user, &self.query).boxed(),
             ("audit", "") => audit::page(user, &self.query).boxed(),
-            _ => async { notice(Tone::Plain, "this page does not exist", "choose one from the navigation bar") }.boxed(),
+            _ => async {
+                notice(
+                    Tone::Plain,
+                    "this page does not exist",
+                    "choose one from the navigation bar",
+                )
+            }
+            .boxed(),
         }
     }
 }

@@ -92,7 +92,11 @@ async fn each_role_sees_only_the_pages_and_actions_that_it_may_use() {
             html(&console, ROOT, section.path, "main").await;
             let main = html(&console, &token, section.path, "main").await;
             let is_offered = keys.contains(section.key);
-            assert_eq!(main.contains("This request requires the role"), !is_offered, "{role:?}: {main}");
+            assert_eq!(
+                main.contains("This request requires the role"),
+                !is_offered,
+                "{role:?}: {main}"
+            );
             assert!(!is_offered || !main.contains("data-status"), "{role:?}: {main}");
             assert!(tenant.is_none() || !main.contains("49691"), "another tenant's call: {main}");
             actions.extend(attributes(&main, "data-action"));
@@ -115,8 +119,7 @@ async fn markup_from_the_network_the_configuration_and_the_url_is_escaped() {
     fake.cdrs.values_mut().for_each(|cdr| cdr.from = format!("sip:{EVIL}@x"));
     fake.configs.lock()[0].author = EVIL.to_owned();
     let (console, evil) = (console(&fake.shared()), text::encoded(EVIL));
-    for page in ["calls", "config", "calls?number=$", "calls/$", "audit?actor=$", "stats?trunk=$"]
-    {
+    for page in ["calls", "config", "calls?number=$", "calls/$", "audit?actor=$", "stats?trunk=$"] {
         let main = html(&console, ROOT, &page.replace('$', &evil), "main").await;
         assert!(main.contains(r"&quot;&gt;&lt;script&gt;\u{202e}\u{1b}"), "{page}: {main}");
         assert!(!main.contains("<script") && !main.contains(['\u{202e}', '\u{1b}']), "{page}");
@@ -227,7 +230,8 @@ async fn streams_and_render_rate_are_limited_under_a_thousand_consoles() {
     let tokens = std::iter::repeat_n(&tenant, 100).chain(others.iter().cycle().take(900));
     let all = futures::future::join_all(tokens.map(async |token| {
         let response = send(&console, token, "GET /console/live/none").await;
-        let mut stream = (response.status() != 503).then(|| response.into_body().into_data_stream())?;
+        let mut stream =
+            (response.status() != 503).then(|| response.into_body().into_data_stream())?;
         let is_live = event(&mut stream).await.0 == "page" && event(&mut stream).await.0 == "same";
         is_live.then_some(stream)
     }));
@@ -237,7 +241,10 @@ async fn streams_and_render_rate_are_limited_under_a_thousand_consoles() {
         [16, budget::STREAMS]
     );
     drop(all);
-    assert!(began.elapsed() > Duration::from_secs(4), "64 pages at 20 per second, plus one update interval");
+    assert!(
+        began.elapsed() > Duration::from_secs(4),
+        "64 pages at 20 per second, plus one update interval"
+    );
     let mut stream = open(&console, ROOT, "none").await;
     assert_eq!([event(&mut stream).await.0, event(&mut stream).await.0], ["page", "same"]);
 }

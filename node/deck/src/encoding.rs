@@ -80,7 +80,8 @@ impl<'a> RatesDecoder<'a> {
             rows: self.list(Self::row)?,
             ..RateTable::default()
         };
-        let is_complete = self.0.is_empty() && table.rows.iter().all(|row| table.rate(row).is_some());
+        let is_complete =
+            self.0.is_empty() && table.rows.iter().all(|row| table.rate(row).is_some());
         (is_complete && table.rows.is_sorted_by_key(|row| row.prefix)).then_some(table)
     }
 

@@ -56,25 +56,17 @@ pub struct Ban {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BanError {
     /// The prefix overlaps the allow list.
-    #[error("cannot ban {block}: it overlaps {allowed}, which is in protection.allow or a trunk's sources")]
-    Allowed {
-        block: Cidr,
-        allowed: Cidr,
-    },
+    #[error(
+        "cannot ban {block}: it overlaps {allowed}, which is in protection.allow or a trunk's sources"
+    )]
+    Allowed { block: Cidr, allowed: Cidr },
     #[error("the limit of {limit} bans is reached: lift a ban first")]
-    Full {
-        limit: usize,
-    },
+    Full { limit: usize },
     /// The expiry is in the past.
     #[error("the ban would expire at {until}, which is before the current time {now}")]
-    Over {
-        until: Millis,
-        now: Millis,
-    },
+    Over { until: Millis, now: Millis },
     #[error("{block} is not banned")]
-    Unknown {
-        block: Cidr,
-    },
+    Unknown { block: Cidr },
 }
 
 /// The bans known to one node.

@@ -153,7 +153,10 @@ mod tests {
         assert!(spread.len() > 2 && spread.iter().all(|wait| (2..=5).contains(wait)), "{waits:?}");
         assert!((0..50).all(|_| gate.enter(1_000_000_000, true).is_ok()));
         assert_eq!(gate.counts().emergencies, 50);
-        assert!(gate.enter(1_100_000_000, false).is_err(), "emergency calls count towards the rate");
+        assert!(
+            gate.enter(1_100_000_000, false).is_err(),
+            "emergency calls count towards the rate"
+        );
         gate.set(None);
         assert!(gate.enter(1_100_000_000, false).is_ok());
     }

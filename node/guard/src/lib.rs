@@ -14,11 +14,7 @@
 //!
 //! Invariant: every table has a fixed bound from its creation.
 
-#![warn(
-    clippy::wildcard_enum_match_arm,
-    clippy::float_arithmetic,
-    clippy::iter_over_hash_type
-)]
+#![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
 mod bans;
 mod cidr_set;
@@ -27,8 +23,8 @@ mod gate;
 mod hash;
 mod meter;
 mod overload;
-mod source_limit;
 mod sketch;
+mod source_limit;
 mod token_lease;
 mod top;
 mod top_list;
@@ -40,8 +36,10 @@ pub use gate::{AdmissionGate, GateClosed, GateCounts};
 pub use hash::HashSeed;
 pub use meter::{Meter, MeterRate};
 pub use overload::{MinDelays, OverloadController, OverloadOptions, OverloadState};
-pub use source_limit::{SourceLimiter, SourceLimitCause, SourceLimitOptions, SourceVerdict, Traffic};
 pub use sketch::CountMin;
+pub use source_limit::{
+    SourceLimitCause, SourceLimitOptions, SourceLimiter, SourceVerdict, Traffic,
+};
 pub use token_lease::{
     LeaseStatus, LeasedTokenCounts, LeasedTokens, SpendOutcome, TokenLeaseRequest, TokenLeaser,
     TokenLeaserOptions,

@@ -93,9 +93,7 @@ pub enum OverloadState {
     /// All new calls are admitted.
     Open,
     /// New calls are limited to this rate.
-    Limited {
-        per_second: u64,
-    },
+    Limited { per_second: u64 },
 }
 
 /// The overload controller. The caller feeds it one sample per interval and applies the result.
@@ -177,12 +175,7 @@ impl OverloadController {
 
     /// Processes the sample of one interval, with the gate's `counts`, and returns the new output.
     /// The default options assume intervals of 50 to 200 ms.
-    pub fn interval(
-        &mut self,
-        now_ns: u64,
-        load: MinDelays,
-        counts: GateCounts,
-    ) -> OverloadState {
+    pub fn interval(&mut self, now_ns: u64, load: MinDelays, counts: GateCounts) -> OverloadState {
         let Some((before_ns, before)) = self.last.replace((now_ns, counts)) else {
             return self.state;
         };
@@ -277,7 +270,8 @@ impl OverloadController {
             && least.dropped == 0;
         let is_same =
             least.commit_ns.abs_diff(before_ns) < before_ns.saturating_sub(self.base_ns) / 4;
-        self.ineffective = if only_commits && is_same { self.ineffective.saturating_add(1) } else { 0 };
+        self.ineffective =
+            if only_commits && is_same { self.ineffective.saturating_add(1) } else { 0 };
         self.ineffective >= MAX_INEFFECTIVE
     }
 

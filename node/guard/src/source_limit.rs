@@ -149,7 +149,9 @@ impl SourceLimiter {
             };
         };
         let rejected = match traffic {
-            Traffic::Exempt => over(&mut entry.exempt, options.exempt, now_ns, SourceLimitCause::Exempt),
+            Traffic::Exempt => {
+                over(&mut entry.exempt, options.exempt, now_ns, SourceLimitCause::Exempt)
+            }
             Traffic::Request | Traffic::Other => {
                 let packets =
                     over(&mut entry.packets, options.packets, now_ns, SourceLimitCause::Packets);
@@ -293,7 +295,11 @@ mod tests {
     fn each_source_has_its_own_rate_and_burst() {
         let mut limiter = limiter();
         assert_eq!(count(&mut limiter, MS, Traffic::Request, 9), 5, "transactions");
-        assert_eq!(count(&mut limiter, MS, Traffic::Other, 25), 11, "9 of the 20 packets were already used");
+        assert_eq!(
+            count(&mut limiter, MS, Traffic::Other, 25),
+            11,
+            "9 of the 20 packets were already used"
+        );
         assert_eq!(limiter.datagram(MS, source(8), Traffic::Request), SourceVerdict::Pass);
         assert_eq!(count(&mut limiter, 101 * MS, Traffic::Request, 9), 1);
     }
@@ -304,7 +310,11 @@ mod tests {
         count(&mut limiter, MS, Traffic::Request, 100);
         assert_eq!(count(&mut limiter, MS, Traffic::Request, 1), 0);
         assert_eq!(count(&mut limiter, MS, Traffic::Exempt, 40), 40);
-        assert_eq!(count(&mut limiter, MS, Traffic::Exempt, 40), 10, "exempt traffic has its own limit");
+        assert_eq!(
+            count(&mut limiter, MS, Traffic::Exempt, 40),
+            10,
+            "exempt traffic has its own limit"
+        );
     }
 
     #[test]
@@ -323,7 +333,10 @@ mod tests {
         for second in 0..60 {
             for _ in 0..20 {
                 let verdict = calm.datagram(second * 1_000 * MS, source(7), Traffic::Request);
-                assert!(!matches!(verdict, SourceVerdict::Ban(_)), "about 10 drops per second stay below the threshold");
+                assert!(
+                    !matches!(verdict, SourceVerdict::Ban(_)),
+                    "about 10 drops per second stay below the threshold"
+                );
             }
         }
     }
@@ -350,8 +363,15 @@ mod tests {
             let verdict = limiter.datagram(MS, invented, Traffic::Request);
             passed += u32::from(verdict == SourceVerdict::Pass);
         }
-        assert!(passed <= 64 + 2, "{passed} passed; expected one per free entry plus the shared burst");
-        assert_eq!(count(&mut limiter, MS, Traffic::Request, 1), 0, "the active source was evicted");
+        assert!(
+            passed <= 64 + 2,
+            "{passed} passed; expected one per free entry plus the shared burst"
+        );
+        assert_eq!(
+            count(&mut limiter, MS, Traffic::Request, 1),
+            0,
+            "the active source was evicted"
+        );
         assert_eq!(limiter.sources().1, 64);
         let later = 60_000 * MS;
         assert_eq!(limiter.datagram(later, source(99), Traffic::Request), SourceVerdict::Pass);

@@ -224,7 +224,11 @@ impl TokenLeaser {
 
     /// Returns the request to propose now, if any. Call this several times per horizon. The same
     /// request is returned until [`Self::replied`] is called.
-    pub fn next_request(&mut self, now_ns: u64, leased_tokens: &LeasedTokens) -> Option<TokenLeaseRequest> {
+    pub fn next_request(
+        &mut self,
+        now_ns: u64,
+        leased_tokens: &LeasedTokens,
+    ) -> Option<TokenLeaseRequest> {
         if self.pending.is_some() {
             return self.pending;
         }

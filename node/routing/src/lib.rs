@@ -5,11 +5,7 @@
 //! built from the configuration. [`Trunks`] tracks probes and call outcomes, and runs each trunk's
 //! circuit breaker. A [`Selector`] uses both to choose trunks for a call.
 
-#![warn(
-    clippy::wildcard_enum_match_arm,
-    clippy::float_arithmetic,
-    clippy::iter_over_hash_type
-)]
+#![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
 mod listeners;
 mod names;
@@ -24,10 +20,11 @@ pub use listeners::Listeners;
 pub use names::{Names, NoNames};
 pub use ours::{OurContact, OurVia};
 pub use routing::{
-    DialogKeepalive, Cidr, Destination, GroupMember, HashOver, InboundCall, InvalidCidr, PeerSecret,
-    Policy, RedirectPolicy, Route, Routing, RoutingError, ScreenedCall, Selector, Trunk,
-    TrunkAddress, TrunkChoice, TrunkCredentials, TrunkDeck, TrunkGroup, TrunkPolicy, TrunkAuth,
-    TrunkProxy, TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain, with_number,
+    Cidr, Destination, DialogKeepalive, GroupMember, HashOver, InboundCall, InvalidCidr,
+    PeerSecret, Policy, RedirectPolicy, Route, Routing, RoutingError, ScreenedCall, Selector,
+    Trunk, TrunkAddress, TrunkAuth, TrunkChoice, TrunkCredentials, TrunkDeck, TrunkGroup,
+    TrunkPolicy, TrunkProxy, TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain,
+    with_number,
 };
 pub use rules::{
     Barring, CallOrigin, Conditions, Country, HeaderAction, Hosts, NumberEdit, NumberFormat,
@@ -37,7 +34,7 @@ pub use rules::{
 pub use sender::{Certificates, NoCertificates, Sender};
 pub use sips::{is_sips, secured};
 pub use trunks::{
-    BreakerOptions, ClusterReports, InvalidReport, InviteOutcome, ProbeId, ProbeOptions, TrunkEvent,
-    TrunkState, TrunkHealth, TrunkInput, CallOutcome, TrunkOptions, TrunkOutput, TrunkReport,
-    Reachability, TrunkTrials, Trunks, TrunksView, WatchedTrunk,
+    BreakerOptions, CallOutcome, ClusterReports, InvalidReport, InviteOutcome, ProbeId,
+    ProbeOptions, Reachability, TrunkEvent, TrunkHealth, TrunkInput, TrunkOptions, TrunkOutput,
+    TrunkReport, TrunkState, TrunkTrials, Trunks, TrunksView, WatchedTrunk,
 };

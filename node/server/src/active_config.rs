@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_config::{Config, SecretCipher, PlanError, SharedConfig};
+use holdline_config::{Config, PlanError, SecretCipher, SharedConfig};
 use holdline_deck::RateTable;
 use holdline_model::{ConfigVersion, Name};
 use holdline_routing::{Routing, TrunkAddress, WatchedTrunk};

@@ -11,8 +11,8 @@
 //! Invariant: [`Clock::now`] never decreases, except when it is set to the cluster's time.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use holdline_model::Millis;
@@ -96,7 +96,12 @@ impl Clock {
 
     /// Writes the time to the data directory periodically until `stop` is cancelled, so that the
     /// next start knows how long the node was down.
-    pub(crate) async fn persist(self, directory: &Path, tasks: TaskTracker, stop: CancellationToken) {
+    pub(crate) async fn persist(
+        self,
+        directory: &Path,
+        tasks: TaskTracker,
+        stop: CancellationToken,
+    ) {
         let time_file = time_file(directory);
         let mut pause = Duration::ZERO;
         loop {

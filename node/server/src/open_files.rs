@@ -31,7 +31,8 @@ pub fn raise_limit(config: &mut Config) -> Result<(), TooFewFiles> {
     // If this fails, the old soft limit applies.
     let _without = setrlimit(Resource::Nofile, raised);
     // A store without its own limit keeps one file open per table, and has few tables.
-    let store = usize::try_from(config.storage.rocksdb.max_open_files).unwrap_or(DEFAULT_STORE_FILES);
+    let store =
+        usize::try_from(config.storage.rocksdb.max_open_files).unwrap_or(DEFAULT_STORE_FILES);
     let available = for_connections(getrlimit(Resource::Nofile).current, store)?;
     let connections = &mut config.sip.connections;
     if connections.max_connections > available {

@@ -25,7 +25,9 @@ pub(crate) struct RateCache {
 #[derive(Debug, thiserror::Error)]
 pub enum RatesError {
     /// The table is missing or incomplete.
-    #[error("rate table {0} is not stored: remove `rates` from the deck, and import its file again")]
+    #[error(
+        "rate table {0} is not stored: remove `rates` from the deck, and import its file again"
+    )]
     Missing(RatesId),
     /// The table does not match its ID, or has a newer format.
     #[error("cannot read rate table {0}: {1}")]
@@ -67,7 +69,8 @@ impl RateCache {
     /// Releases preloaded tables that are now active, or whose version was never committed.
     pub(crate) fn release(&self, version: u64, decks: &[DeckConfig]) {
         self.upcoming.lock().retain(|id, (pinned_for, _)| {
-            version < *pinned_for + MAX_PIN_AGE_VERSIONS && decks.iter().all(|deck| deck.rates != Some(*id))
+            version < *pinned_for + MAX_PIN_AGE_VERSIONS
+                && decks.iter().all(|deck| deck.rates != Some(*id))
         });
     }
 

@@ -3,11 +3,7 @@
 //! The crate is sans-IO: it has no sockets, clock or randomness. The caller sends the bytes and
 //! supplies the time. Call control is in `node/call`.
 
-#![warn(
-    clippy::wildcard_enum_match_arm,
-    clippy::float_arithmetic,
-    clippy::iter_over_hash_type
-)]
+#![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
 pub mod digest;
 pub mod framing;

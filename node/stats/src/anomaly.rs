@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Dimension::{Destination, Tenant, Trunk};
 use crate::{
-    Coverage, StatsRow, CallStats, OTHER, Ratio, StatsReader, Resolution, RollupStore, StatsQuery,
+    CallStats, Coverage, OTHER, Ratio, Resolution, RollupStore, StatsQuery, StatsReader, StatsRow,
     Subject, Tally,
 };
 
@@ -124,7 +124,8 @@ fn detect(now: Millis, row: &StatsRow, known: &[Anomaly]) -> Option<Anomaly> {
     let found = metrics.chain(slow_ms(row).map(AnomalyMetric::Pdd)).find_map(|metric| {
         let shares: Vec<_> = row.series.iter().map(|(_, it)| metric.good(&it.tally)).collect();
         let (before, after) = row.series.split_at(change_point(&shares, metric)?);
-        Some(Anomaly::new(row, metric, after.first()?.0, sum(before))).filter(|it| it.is_ongoing(row))
+        Some(Anomaly::new(row, metric, after.first()?.0, sum(before)))
+            .filter(|it| it.is_ongoing(row))
     });
     found.or(known)
 }

@@ -27,7 +27,7 @@ mod tests;
 
 pub use anomaly::{Anomaly, AnomalyMetric, Comparison};
 pub use load::Peak;
-pub use query::{Coverage, StatsRow, CallStats, StatsQuery, StatsQueryError, StatsReport};
+pub use query::{CallStats, Coverage, StatsQuery, StatsQueryError, StatsReport, StatsRow};
 pub use reader::StatsReader;
 pub use rollup::{Resolution, Rollup};
 pub use rollups::{FoldProgress, RECENT_MS, Rollups};

@@ -29,7 +29,9 @@ pub struct StatsQuery {
 /// The reason why a query is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StatsQueryError {
-    #[error("the period is too old for this step: data is retained for 25 hours by minute and for 35 days by hour")]
+    #[error(
+        "the period is too old for this step: data is retained for 25 hours by minute and for 35 days by hour"
+    )]
     TooFine,
     #[error("the time series would have {0} points in total, but the maximum is {MAX_POINTS}")]
     TooManyPoints(usize),

@@ -15,8 +15,8 @@ use crate::query::MAX_POINTS;
 use crate::rollup::RollupDefect;
 use crate::rollups::{RollupKey, recent};
 use crate::{
-    Coverage, Dimension, StatsRow, CallStats, Peak, Resolution, Rollup, RollupStore, Rollups,
-    Seizure, StatsQuery, StatsQueryError, StatsReport, Subject,
+    CallStats, Coverage, Dimension, Peak, Resolution, Rollup, RollupStore, Rollups, Seizure,
+    StatsQuery, StatsQueryError, StatsReport, StatsRow, Subject,
 };
 
 /// A consistent view of ended and active calls.
@@ -176,7 +176,8 @@ impl<S: RollupStore> StatsReader<'_, S> {
                 {
                     load.merge(ended);
                 }
-                own.started_recently += load.started(|second| recent_seconds.contains(&(at.0 / 1_000 + second)));
+                own.started_recently +=
+                    load.started(|second| recent_seconds.contains(&(at.0 / 1_000 + second)));
                 row.current_cps = Some(own.started_recently as f64 / CPS_OVER_S as f64);
                 if set.period.contains(&at) {
                     row.raise(at, load.peak());
@@ -213,8 +214,7 @@ impl RowSet<'_> {
                 .iter()
                 .fold(subject, |all, it| all.with(*it, Some(crate::OTHER.into())));
         }
-        let new =
-            |subject: &Subject| StatsRow { subject: subject.clone(), ..StatsRow::default() };
+        let new = |subject: &Subject| StatsRow { subject: subject.clone(), ..StatsRow::default() };
         Some(self.rows.entry(subject).or_insert_with_key(new))
     }
 

@@ -136,7 +136,8 @@ impl Seizure {
                 // did not as canceled.
                 seizure.status = last.status.or(Some(if over_at.is_some() { 408 } else { 487 }));
                 seizure.ended_at = over_at.or(self.ended_at);
-                (seizure.duration_ms, seizure.is_completed, seizure.is_ended_locally) = (None, false, false);
+                (seizure.duration_ms, seizure.is_completed, seizure.is_ended_locally) =
+                    (None, false, false);
             }
             all.push(seizure);
         }

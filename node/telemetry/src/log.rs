@@ -15,10 +15,7 @@ use crate::otlp::OtlpExporter;
 #[derive(Debug, thiserror::Error)]
 pub enum LogSetupError {
     #[error("invalid log.level \"{level}\": {source}; use a level such as \"info\", or a filter")]
-    Level {
-        level: String,
-        source: ParseError,
-    },
+    Level { level: String, source: ParseError },
     #[error("cannot start the thread for log.otlp: {0}; check the process limits (ulimit -a)")]
     Exporter(#[from] std::io::Error),
     #[error("logging is already initialized: {0}")]

@@ -4,7 +4,7 @@ use std::fmt;
 use std::hash::Hasher as _;
 use std::net::IpAddr;
 
-use holdline_model::{CallId, CallIdentifier, Flow, SlotId, IdentifierKind};
+use holdline_model::{CallId, CallIdentifier, Flow, IdentifierKind, SlotId};
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 

@@ -35,7 +35,7 @@ pub use ladder::{Ladder, LadderRow, printable};
 pub use observation::{AdmittedCall, Observation, RecoveredCall};
 pub use options::{HepCollector, HepTransport, TraceOptions};
 pub use recorder::{Recorder, TraceBatch};
-pub use store::{GatheredTraces, NodeTraces, TraceLoss, TraceRequest, TraceReader, TraceWriter};
+pub use store::{GatheredTraces, NodeTraces, TraceLoss, TraceReader, TraceRequest, TraceWriter};
 pub use summary::{CallSummary, TraceSearch};
 
 /// Counts trace entries that should have been recorded but were dropped.

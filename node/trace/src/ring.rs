@@ -132,7 +132,9 @@ impl RingWriter {
 
     fn begin(&mut self, at: Millis) -> io::Result<OpenSegment> {
         let mut salt = [0; 16];
-        SystemRandom::new().fill(&mut salt).map_err(|_| io::Error::other("the system RNG failed"))?;
+        SystemRandom::new()
+            .fill(&mut salt)
+            .map_err(|_| io::Error::other("the system RNG failed"))?;
         // Segment names must sort in write order, even if the clock steps back.
         let first = self.segments.back().map_or(at, |(last, _)| at.max(last.first.plus_ms(1)));
         let name = format!("{}-{:032x}", first.0, u128::from_le_bytes(salt));
@@ -193,7 +195,8 @@ impl Segment {
     /// encrypted with another key.
     pub(crate) fn read(&self, location: BlockLocation, keys: &[[u8; 32]]) -> Option<Vec<u8>> {
         let [_, data] = self.files();
-        let mut encrypted = vec![0; (location.length as usize).min(holdline_codec::MAX_MESSAGE_BYTES)];
+        let mut encrypted =
+            vec![0; (location.length as usize).min(holdline_codec::MAX_MESSAGE_BYTES)];
         File::open(data).ok()?.read_exact_at(&mut encrypted, location.offset).ok()?;
         keys.iter().find_map(|key| {
             let (mut block, context) = (encrypted.clone(), Aad::from(location.at.0.to_le_bytes()));
@@ -211,7 +214,10 @@ impl Segment {
     fn key(&self, key: &[u8; 32]) -> LessSafeKey {
         let name = self.path.file_name().unwrap_or_default().as_encoded_bytes();
         let key = ring::hmac::sign(&ring::hmac::Key::new(ring::hmac::HMAC_SHA256, key), name);
-        LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key.as_ref()).expect("HMAC-SHA256 yields a 32-byte AES key"))
+        LessSafeKey::new(
+            UnboundKey::new(&AES_256_GCM, key.as_ref())
+                .expect("HMAC-SHA256 yields a 32-byte AES key"),
+        )
     }
 }
 

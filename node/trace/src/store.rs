@@ -243,13 +243,13 @@ impl GatheredTraces {
             )
         });
         let partial = self.nodes.iter().filter_map(|(node, it)| match (it.is_damaged, it.is_cut) {
-            (true, _) => {
-                Some(format!("node {node} cannot read some of its trace data: the data is damaged, or its \
-                 encryption key was removed"))
-            }
-            (_, true) => {
-                Some(format!("node {node} reached the query's time or size limit: older trace data is omitted"))
-            }
+            (true, _) => Some(format!(
+                "node {node} cannot read some of its trace data: the data is damaged, or its \
+                 encryption key was removed"
+            )),
+            (_, true) => Some(format!(
+                "node {node} reached the query's time or size limit: older trace data is omitted"
+            )),
             (false, false) => None,
         });
         silent.chain(partial).collect()

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 
 use holdline_model::limit::Demand;
 use holdline_model::{
-    Admit, CallId, CallRecord, CallIdentifier, CallIdentifiers, Epoch, Flow, Millis, NodeId, SlotId, Step,
-    Target, TransferReason,
+    Admit, CallId, CallIdentifier, CallIdentifiers, CallRecord, Epoch, Flow, Millis, NodeId,
+    SlotId, Step, Target, TransferReason,
 };
 
 use crate::*;
@@ -52,8 +52,10 @@ fn admit(n: u64) -> Admit {
 
 impl TracingNode {
     fn new(options: TraceOptions) -> Self {
-        let (directory, keys) =
-            (tempfile::tempdir().unwrap(), TraceKeys { hashing: [1; 16], encryption: vec![[2; 32]] });
+        let (directory, keys) = (
+            tempfile::tempdir().unwrap(),
+            TraceKeys { hashing: [1; 16], encryption: vec![[2; 32]] },
+        );
         let mut writer = TraceWriter::open(directory.path(), keys.clone()).unwrap();
         writer.set_limits(MIB, Millis(0)).unwrap();
         let reader = TraceReader { directory: directory.path().to_owned(), keys: keys.clone() };
@@ -81,7 +83,11 @@ impl TracingNode {
 
     fn end(&mut self, n: u64, status: u16, reason: &str) {
         let ending = Box::new(CallEnding::rejected(status, "rejected", reason.into()));
-        let tag = CallIdentifiers { call: id(n), signing_key: holdline_model::IdentifierKey::new([7; 16]).for_call(id(n)) }.caller_tag();
+        let tag = CallIdentifiers {
+            call: id(n),
+            signing_key: holdline_model::IdentifierKey::new([7; 16]).for_call(id(n)),
+        }
+        .caller_tag();
         let response = message(&format!("SIP/2.0 {status} {reason}"), n, &tag);
         self.round([
             Observation::Call(id(n), TraceEvent::Ended(ending)),
@@ -90,7 +96,8 @@ impl TracingNode {
     }
 
     fn reject(&mut self, n: u64, status: u16, cause: &'static str) {
-        let response = message(&format!("SIP/2.0 {status} No"), n, &CallIdentifier::stateless_tag());
+        let response =
+            message(&format!("SIP/2.0 {status} No"), n, &CallIdentifier::stateless_tag());
         let (trace, status) = self.reader.keys.rejected_invite(flow(7), &response).unwrap();
         let ending = Box::new(CallEnding::rejected(status, cause, "".into()));
         let invite = Observation::Received(flow(7), admit(n).invite);
@@ -212,7 +219,8 @@ fn the_ring_respects_its_size_and_age_limits_across_restarts() {
     let mut node = TracingNode::new(TraceOptions::default());
     for n in 0..400 {
         if n % 150 == 0 {
-            node.writer = TraceWriter::open(&node.reader.directory, node.reader.keys.clone()).unwrap();
+            node.writer =
+                TraceWriter::open(&node.reader.directory, node.reader.keys.clone()).unwrap();
             node.writer.set_limits(MIB / 16, Millis(0)).unwrap();
         }
         node.begin(n);
@@ -304,7 +312,11 @@ fn one_unknown_source_cannot_fill_the_ring() {
 /// `after_ms`.
 fn canceled(response: &str, after_ms: u64) -> Ladder {
     let mut node = TracingNode::new(TraceOptions::default());
-    let tag = CallIdentifiers { call: id(1), signing_key: holdline_model::IdentifierKey::new([7; 16]).for_call(id(1)) }.callee_tag();
+    let tag = CallIdentifiers {
+        call: id(1),
+        signing_key: holdline_model::IdentifierKey::new([7; 16]).for_call(id(1)),
+    }
+    .callee_tag();
     let of_leg =
         |start| format!("{start}\r\nf: <sip:secret>;tag={tag}\r\nCSeq: 1 INVITE\r\n\r\n").into();
     node.begin(1);
@@ -322,7 +334,8 @@ fn canceled(response: &str, after_ms: u64) -> Ladder {
 #[test]
 fn a_trunk_that_never_rings_is_blamed_when_the_caller_cancels() {
     let cases = [("SIP/2.0 100 X", 20_000), ("SIP/2.0 100 X", 900), ("SIP/2.0 180 X", 20_000)];
-    let blamed = cases.map(|(response, after_ms)| canceled(response, after_ms).verdict.unwrap().blame);
+    let blamed =
+        cases.map(|(response, after_ms)| canceled(response, after_ms).verdict.unwrap().blame);
     assert_eq!(blamed, [Blame::Trunk, Blame::NoFault, Blame::NoFault]);
 }
 

@@ -106,10 +106,7 @@ impl KernelQueues {
     }
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "kernel receive timestamps use the wall clock"
-)]
+#[expect(clippy::disallowed_methods, reason = "kernel receive timestamps use the wall clock")]
 fn since_epoch() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }

@@ -13,28 +13,28 @@
 mod counters;
 mod datagram;
 pub mod dns;
-pub mod virtual_ip;
 mod icmp;
+mod kernel_queue;
 mod mutant;
 mod options;
-mod quota;
 mod ports;
+mod quota;
 mod receive;
 mod receive_many;
 mod send_many;
 mod sockets;
 mod stream;
-mod kernel_queue;
+pub mod virtual_ip;
 mod wire;
 
 pub use datagram::Datagram;
+pub use kernel_queue::KernelQueues;
 pub use options::SocketOptions;
-pub use quota::{ConnectionPermit, ConnectionQuota, QuotaOptions, QuotaStream};
 pub use ports::{ListenerTransports, Ports};
+pub use quota::{ConnectionPermit, ConnectionQuota, QuotaOptions, QuotaStream};
 pub use sockets::{BindError, SendOutcome, Sockets};
 pub use stream::{
     CertificateInfo, ClientCertificates, IsRevoked, Packet, StreamEvents, StreamOptions,
     StreamOutcome, Streams, Tls, TlsError, TlsFiles, TlsIdentity, UnsentMessage,
 };
-pub use kernel_queue::KernelQueues;
 pub use wire::Wire;

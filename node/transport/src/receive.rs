@@ -17,8 +17,8 @@ use tracing::warn;
 
 use crate::counters::DatagramCounters;
 use crate::icmp::{may_be_deferred, next_error};
-use crate::receive_many::{BatchSize, receive_many};
 use crate::kernel_queue::SocketBacklog;
+use crate::receive_many::{BatchSize, receive_many};
 use crate::{Datagram, SocketOptions};
 
 /// Reads from one socket until it is stopped.

@@ -26,9 +26,9 @@ use tracing::{info, warn};
 
 use crate::counters::DatagramCounters;
 use crate::icmp::{enable_error_queue, may_be_deferred};
+use crate::kernel_queue::{KernelQueues, SocketBacklog, enable_timestamps};
 use crate::receive::Receiver;
 use crate::send_many::send_many;
-use crate::kernel_queue::{KernelQueues, SocketBacklog, enable_timestamps};
 use crate::{Datagram, SocketOptions, Wire};
 
 /// All UDP sockets of a node. Clones share the same sockets.
@@ -90,9 +90,7 @@ pub enum BindError {
     /// A wildcard address cannot be used, because it does not determine the source address of
     /// responses.
     #[error("cannot bind the wildcard address {addr}; specify the address that peers send to")]
-    Wildcard {
-        addr: SocketAddr,
-    },
+    Wildcard { addr: SocketAddr },
     /// The operating system returned an error.
     #[error("cannot bind UDP {addr}")]
     Io {
@@ -102,9 +100,7 @@ pub enum BindError {
     },
     /// The node is shutting down.
     #[error("cannot bind UDP {addr}: the node is shutting down")]
-    Stopping {
-        addr: SocketAddr,
-    },
+    Stopping { addr: SocketAddr },
 }
 
 impl Sockets {

@@ -116,7 +116,10 @@ async fn expired_records_are_served_for_a_limited_time_while_dns_is_down() {
     let request = LocateRequest::name("h.test:5060", None).unwrap();
     let mut stale = 0;
     let why = loop {
-        assert!(began.elapsed() < Duration::from_secs(20), "the expired record is served indefinitely");
+        assert!(
+            began.elapsed() < Duration::from_secs(20),
+            "the expired record is served indefinitely"
+        );
         if locator.is_fresh(&request, Duration::ZERO) {
             tokio::time::sleep(Duration::from_millis(10)).await;
             continue;

@@ -23,7 +23,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use holdline_transport::virtual_ip::{
-    AddressMover, VirtualIps, VirtualIpOptions, MoveError, Netlink, NetlinkOptions,
+    AddressMover, MoveError, Netlink, NetlinkOptions, VirtualIpOptions, VirtualIps,
 };
 use holdline_transport::{SocketOptions, Sockets};
 use nix::sched::{CloneFlags, setns};
@@ -69,7 +69,9 @@ impl Lan {
                 panic!("network namespaces are unavailable: {reason}")
             }
             Err(reason) => {
-                report_skip(&format!("netlink {test}: network namespaces are unavailable: {reason}"));
+                report_skip(&format!(
+                    "netlink {test}: network namespaces are unavailable: {reason}"
+                ));
                 None
             }
         }

@@ -238,7 +238,11 @@ async fn kernel_queuing_delay_is_reported() {
     next(&mut batches).await;
     let waited = sockets.kernel_queues().least_wait;
     assert!(!waited.is_zero() && waited < Duration::from_millis(80), "{waited:?}");
-    assert_eq!(sockets.kernel_queues(), KernelQueues::default(), "nothing was received since the last call");
+    assert_eq!(
+        sockets.kernel_queues(),
+        KernelQueues::default(),
+        "nothing was received since the last call"
+    );
 }
 
 #[tokio::test]
@@ -366,7 +370,9 @@ async fn stopping_ends_all_receive_tasks() {
 
 /// A simulated network that echoes every datagram to its sender.
 #[derive(Debug, Default)]
-struct Echo(parking_lot::Mutex<std::collections::BTreeMap<SocketAddr, mpsc::Sender<Vec<Datagram>>>>);
+struct Echo(
+    parking_lot::Mutex<std::collections::BTreeMap<SocketAddr, mpsc::Sender<Vec<Datagram>>>>,
+);
 
 impl holdline_transport::Wire for Echo {
     fn bind(&self, addr: SocketAddr, inbox: mpsc::Sender<Vec<Datagram>>) -> std::io::Result<()> {

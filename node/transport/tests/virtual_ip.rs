@@ -8,9 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use holdline_transport::virtual_ip::{
-    AddressMover, Bind, VirtualIps, VirtualIpOptions, MoveError,
-};
+use holdline_transport::virtual_ip::{AddressMover, Bind, MoveError, VirtualIpOptions, VirtualIps};
 use holdline_transport::{SocketOptions, Sockets};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -140,7 +138,11 @@ async fn a_move_in_flight_does_not_bind_an_address_that_was_released_meanwhile()
     mover.gate.as_ref().unwrap().notify_one();
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert_eq!(rig.sockets.bound(), []);
-    assert_eq!(mover.actions(), ["acquire", "release"], "the address is removed from the host again");
+    assert_eq!(
+        mover.actions(),
+        ["acquire", "release"],
+        "the address is removed from the host again"
+    );
 }
 
 #[tokio::test(start_paused = true)]

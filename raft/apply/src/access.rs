@@ -4,7 +4,7 @@
 //! head.
 
 use holdline_model::access::{
-    AccessCommand, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog, Sha256Hash, ApiTokenError,
+    AccessCommand, ApiToken, ApiTokenError, AuditEntry, AuditEvent, AuditKind, AuditLog, Sha256Hash,
 };
 use holdline_model::{ConfigVersion, Millis, NodeId, Rejection, Reply, State, limits};
 

@@ -4,7 +4,7 @@
 //! INVITE for a while, so that a retransmission is rejected too.
 
 use holdline_limit::LimitState;
-use holdline_model::limit::{LimitVerdict, LimitPermit};
+use holdline_model::limit::{LimitPermit, LimitVerdict};
 use holdline_model::{Admit, CallCommand, CallRecord, NodeId, Rejection, Reply, Step, limits};
 
 use crate::ApplyOutcome;

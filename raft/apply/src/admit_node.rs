@@ -21,7 +21,15 @@ pub(crate) fn apply<S: State>(state: &mut S, admit: &AdmitNode) -> Result<ApplyO
     };
     let AdmitNode { expected, rpc, ref pop, role, manual_promotion, at, .. } = *admit;
     let member_state = if expected { MemberState::Expected } else { MemberState::Admitted };
-    let entry = RosterEntry { node, state: member_state, rpc, pop: pop.clone(), role, manual_promotion, at };
+    let entry = RosterEntry {
+        node,
+        state: member_state,
+        rpc,
+        pop: pop.clone(),
+        role,
+        manual_promotion,
+        at,
+    };
     if !cluster.roster.put(entry) {
         return Ok(Err(Rejection::OutOfBounds { what: "number of nodes".to_owned() }));
     }

@@ -1,8 +1,7 @@
 //! Builds the CDR from the record of a call that ends.
 
 use holdline_model::{
-    CallRecord, Cause, Cdr, CdrId, Disposition, Epoch, HangupBy, Millis, OwnerSpan,
-    SlotRecord,
+    CallRecord, Cause, Cdr, CdrId, Disposition, Epoch, HangupBy, Millis, OwnerSpan, SlotRecord,
 };
 
 use crate::LogPosition;

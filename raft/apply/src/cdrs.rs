@@ -5,8 +5,7 @@
 //! Invariant: the floor never decreases.
 
 use holdline_model::{
-    CdrCommand, CdrCursor, CdrId, CdrRetention, CdrSink, PurgeCdrs, Rejection, Reply,
-    State, limits,
+    CdrCommand, CdrCursor, CdrId, CdrRetention, CdrSink, PurgeCdrs, Rejection, Reply, State, limits,
 };
 
 use crate::{ApplyOutcome, LogPosition};

@@ -7,9 +7,7 @@
 //! Invariant: limits and CDR retention change only with a new version.
 
 use holdline_limit::LimitState;
-use holdline_model::{
-    ConfigVersion, ConfirmConfig, Rejection, Reply, SetConfig, State, limits,
-};
+use holdline_model::{ConfigVersion, ConfirmConfig, Rejection, Reply, SetConfig, State, limits};
 
 use crate::{Action, ApplyOutcome, LogPosition};
 

@@ -13,7 +13,9 @@ pub(crate) fn apply(record: &mut CallRecord, early: &Early) -> ApplyOutcome {
     }
     let reliable = record.session.as_ref().map_or(0, |state| state.reliable.len());
     if early.rseq.is_some() && reliable >= limits::MAX_RELIABLE {
-        return Err(Rejection::OutOfBounds { what: "number of reliable provisional responses".to_owned() });
+        return Err(Rejection::OutOfBounds {
+            what: "number of reliable provisional responses".to_owned(),
+        });
     }
     record.record_provisional(early);
     Ok(Reply::Done)

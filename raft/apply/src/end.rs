@@ -3,8 +3,7 @@
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    CallChange, CallRecord, Disposition, End, Millis, Reply, SlotRecord, limits,
-    mutant,
+    CallChange, CallRecord, Disposition, End, Millis, Reply, SlotRecord, limits, mutant,
 };
 
 use crate::cdr::{self, CallEnding};

@@ -43,5 +43,12 @@ pub(crate) fn apply<S: State>(
 }
 
 const fn unowned(slot: SlotId, preferred_owner: NodeId) -> SlotRecord {
-    SlotRecord { slot, preferred_owner, owner: preferred_owner, epoch: Epoch(0), history: Vec::new(), origin: preferred_owner }
+    SlotRecord {
+        slot,
+        preferred_owner,
+        owner: preferred_owner,
+        epoch: Epoch(0),
+        history: Vec::new(),
+        origin: preferred_owner,
+    }
 }

@@ -4,7 +4,7 @@
 //! to learn whether it is the holder.
 
 use holdline_model::State;
-use holdline_model::access::{AttemptState, IdempotencyRecord, IdempotencyExpiry, Sha256Hash};
+use holdline_model::access::{AttemptState, IdempotencyExpiry, IdempotencyRecord, Sha256Hash};
 
 pub(crate) fn apply<S: State>(
     state: &mut S,

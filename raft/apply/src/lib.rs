@@ -14,11 +14,7 @@
 //! - A duplicate command (same call, same step) changes nothing and gets the original reply.
 //! - The command that ends a call writes its CDR, and no other command writes one.
 
-#![warn(
-    clippy::wildcard_enum_match_arm,
-    clippy::float_arithmetic,
-    clippy::iter_over_hash_type
-)]
+#![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
 mod access;
 mod admit;
@@ -36,7 +32,6 @@ mod early;
 mod end;
 mod fail;
 mod form_cluster;
-mod set_manual_promotion;
 mod idempotency;
 mod limits;
 mod location;
@@ -48,6 +43,7 @@ mod remove_node;
 mod remove_user;
 mod set_draining;
 mod set_format;
+mod set_manual_promotion;
 mod set_preferred_owners;
 mod set_trunk;
 mod sweep;
@@ -129,8 +125,12 @@ pub fn apply<S: LimitState>(
         Command::SetTrunk(command) => set_trunk::apply(state, position, command)?,
         Command::AdmitNode(command) => admit_node::apply(state, command)?,
         Command::RemoveNode(command) => remove_node::apply(state, position, *command, actions)?,
-        Command::SetPreferredOwners(command) => set_preferred_owners::apply(state, command, actions)?,
-        Command::SetManualPromotion(command) => set_manual_promotion::apply(state, position, *command)?,
+        Command::SetPreferredOwners(command) => {
+            set_preferred_owners::apply(state, command, actions)?
+        }
+        Command::SetManualPromotion(command) => {
+            set_manual_promotion::apply(state, position, *command)?
+        }
         Command::Cdr(command) => cdrs::apply(state, position, command)?,
         Command::SetFormat(command) => set_format::apply(state, position, *command)?,
         Command::SetConfig(command) => config::set(state, position, command, actions)?,

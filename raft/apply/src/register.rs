@@ -9,8 +9,8 @@
 //! Invariant: a duplicate request changes nothing.
 
 use holdline_model::{
-    Binding, BindingChange, FormerContact, LocationRecord, Register, Rejection, Reply,
-    State, limits,
+    Binding, BindingChange, FormerContact, LocationRecord, Register, Rejection, Reply, State,
+    limits,
 };
 
 use crate::{ApplyOutcome, LogPosition, location};

@@ -33,7 +33,9 @@ pub(crate) fn apply<S: State>(
                 return Ok(Err(Rejection::UnknownNode { node: successor }));
             }
         }
-        None if is_preferred_owner => return Ok(Err(Rejection::OutOfBounds { what: "successor".to_owned() })),
+        None if is_preferred_owner => {
+            return Ok(Err(Rejection::OutOfBounds { what: "successor".to_owned() }));
+        }
         None => {}
     }
     for slot in slots.iter_mut().filter(|slot| slot.preferred_owner == node) {

@@ -1,6 +1,6 @@
 //! `SetManualPromotion`: sets whether a node stays a learner until an administrator promotes it.
 
-use holdline_model::{SetManualPromotion, MemberState, Rejection, Reply, RosterEntry, State};
+use holdline_model::{MemberState, Rejection, Reply, RosterEntry, SetManualPromotion, State};
 
 use crate::{ApplyOutcome, LogPosition};
 

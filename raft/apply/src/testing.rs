@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use holdline_limit::{LimitState, LimitTable};
 use holdline_model::{
-    Aor, CallId, CallRecord, Cdr, CdrId, CdrRetention, ClusterRecord, ConfigVersion, DisabledTrunks,
-    Format, Keyed, KeyedRecords, Keyspace, LocationRecord, Millis, NodeId, NodeRecord,
-    RegistrarTotals, SlotId, SlotRecord, State, UserRecord,
+    Aor, CallId, CallRecord, Cdr, CdrId, CdrRetention, ClusterRecord, ConfigVersion,
+    DisabledTrunks, Format, Keyed, KeyedRecords, Keyspace, LocationRecord, Millis, NodeId,
+    NodeRecord, RegistrarTotals, SlotId, SlotRecord, State, UserRecord,
 };
 
 /// All tables of a Raft group, as maps.

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdline_model::NodeId;
-use holdline_storage::{CdrBatch, CdrRange, CdrBatchError, StateReader};
+use holdline_storage::{CdrBatch, CdrBatchError, CdrRange, StateReader};
 
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -21,7 +21,7 @@ use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
 use crate::network::snapshot_stream::transfer_time;
 use crate::network::wire::CdrFetch;
-use crate::{RaftHandle, low_priority, clock, throttled};
+use crate::{RaftHandle, clock, low_priority, throttled};
 
 /// The dependencies of the [`fill`] task.
 #[derive(Debug)]
@@ -140,7 +140,9 @@ pub(crate) async fn fetch(
     }
     let request = peers.envelope(node, CdrFetch { range: gap, applied });
     let pending = timeout(TIMEOUT, peers.client(address, Lane::Bulk).cdrs(request)).await;
-    pending.map_err(|_| Status::deadline_exceeded("the request timed out"))?.map(Response::into_inner)
+    pending
+        .map_err(|_| Status::deadline_exceeded("the request timed out"))?
+        .map(Response::into_inner)
 }
 
 /// Reads a batch of CDRs for a node that lacks them.

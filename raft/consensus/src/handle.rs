@@ -75,19 +75,12 @@ pub struct RaftStopped {
 pub enum TransferError {
     /// Only the leader can transfer leadership.
     #[error("this node is not the leader; the leader is {}", leader.map_or_else(|| "unknown".to_owned(), |id| format!("node {id}")))]
-    NotLeader {
-        leader: Option<NodeId>,
-    },
+    NotLeader { leader: Option<NodeId> },
     #[error("node {node} is not a voter")]
-    NotAVoter {
-        node: NodeId,
-    },
+    NotAVoter { node: NodeId },
     /// The target did not become leader in time. This node may still be the leader.
     #[error("node {node} did not become leader within {after:?}")]
-    TimedOut {
-        node: NodeId,
-        after: Duration,
-    },
+    TimedOut { node: NodeId, after: Duration },
     #[error("Raft has stopped")]
     Stopped,
 }

@@ -170,7 +170,11 @@ fn log(seen: &Leadership) {
             event = "leader.elected", term = seen.term, %leader,
             "a leader was elected"
         ),
-        None => tracing::info!(event = "leader.lost", term = seen.term, "the cluster has no known leader"),
+        None => tracing::info!(
+            event = "leader.lost",
+            term = seen.term,
+            "the cluster has no known leader"
+        ),
     }
     holdline_metrics::raft_leader_changes_total().increment(1);
     holdline_metrics::raft_is_leader().set(if seen.is_me { 1.0 } else { 0.0 });

@@ -61,11 +61,10 @@ pub struct RaftNode {
 pub enum StartError {
     #[error(transparent)]
     Options(#[from] OptionsError),
-    #[error("the state on disk belongs to Raft group {found}, but this node is configured for group {named}")]
-    OtherGroup {
-        found: GroupId,
-        named: GroupId,
-    },
+    #[error(
+        "the state on disk belongs to Raft group {found}, but this node is configured for group {named}"
+    )]
+    OtherGroup { found: GroupId, named: GroupId },
     #[error("cannot read the state on disk")]
     State(#[source] Box<holdline_storage::StateError>),
     #[error("cannot read or write the lease file")]
@@ -215,7 +214,8 @@ impl RaftParts {
             quarantined: options.quarantined,
             is_empty,
         };
-        let routes = server.routes(join_service, &options.secret, active_format(&handle.shared.reader));
+        let routes =
+            server.routes(join_service, &options.secret, active_format(&handle.shared.reader));
         start_monitors(&handle, &leadership, &tasks, &cancel);
         leader_affinity(tuning, &handle, (proposed, origins), &tasks, &cancel);
         let join_tasks = JoinTasks { handle: handle.clone(), log, lease, leadership, evict };

@@ -225,10 +225,7 @@ impl Default for RaftTuning {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OptionsError {
     #[error("node {node} is not among the {members} initial members: add it to the list")]
-    NotAMember {
-        node: NodeId,
-        members: usize,
-    },
+    NotAMember { node: NodeId, members: usize },
     /// A duration must be shorter than another one, but is not.
     #[error(
         "{shorter_name} is {shorter:?}, which must be less than {longer_name}, which is {longer:?}"
@@ -240,24 +237,20 @@ pub enum OptionsError {
         longer: Duration,
     },
     /// More entries would be kept after a snapshot than lie between two snapshots.
-    #[error("trailing_logs is {keep}, which must be less than snapshot_threshold, which is {every}")]
-    KeepsMoreThanItBuilds {
-        keep: u64,
-        every: u64,
-    },
+    #[error(
+        "trailing_logs is {keep}, which must be less than snapshot_threshold, which is {every}"
+    )]
+    KeepsMoreThanItBuilds { keep: u64, every: u64 },
     /// An append could exceed the message size limit.
-    #[error("append_bytes allows messages of up to {bytes} bytes, but the limit is {limit}: lower it")]
-    AppendTooLarge {
-        bytes: usize,
-        limit: usize,
-    },
+    #[error(
+        "append_bytes allows messages of up to {bytes} bytes, but the limit is {limit}: lower it"
+    )]
+    AppendTooLarge { bytes: usize, limit: usize },
     /// openraft rejected the timeouts.
-    #[error("a heartbeat of {heartbeat:?} is incompatible with an election timeout of {election_min:?} to {election_max:?}")]
-    Rejected {
-        heartbeat: Duration,
-        election_min: Duration,
-        election_max: Duration,
-    },
+    #[error(
+        "a heartbeat of {heartbeat:?} is incompatible with an election timeout of {election_min:?} to {election_max:?}"
+    )]
+    Rejected { heartbeat: Duration, election_min: Duration, election_max: Duration },
 }
 
 impl RaftOptions {
@@ -459,7 +452,11 @@ mod tests {
             "election_max_ms is 200ms, which must be less than lease_ms, which is 150ms"
         );
         let minute = Duration::from_secs(60);
-        let tuning = RaftTuning { lease: minute, lease_request_timeout: minute * 2, ..RaftTuning::default() };
+        let tuning = RaftTuning {
+            lease: minute,
+            lease_request_timeout: minute * 2,
+            ..RaftTuning::default()
+        };
         assert!(tuning.validate().unwrap_err().to_string().contains("the maximum lease duration"));
         let tuning = RaftTuning { trailing_logs: 300_000, ..RaftTuning::default() };
         let expected = OptionsError::KeepsMoreThanItBuilds { keep: 300_000, every: 200_000 };

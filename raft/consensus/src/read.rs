@@ -22,21 +22,16 @@ use crate::clock;
 use crate::handle::RaftHandle;
 use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
-use crate::network::wire::{ReadIndexResponse, ReadIndexRequest};
+use crate::network::wire::{ReadIndexRequest, ReadIndexResponse};
 
 /// A linearizable read is not possible at the moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     #[error("no leader with a quorum responded within {} ms", within.as_millis())]
-    NoQuorum {
-        within: Duration,
-    },
+    NoQuorum { within: Duration },
     /// The leader responded, but this node has not applied the index in time.
     #[error("this node has not caught up with entry {index} within {} ms", within.as_millis())]
-    Behind {
-        index: u64,
-        within: Duration,
-    },
+    Behind { index: u64, within: Duration },
 }
 
 /// When the state was last known to be up to date.

@@ -20,9 +20,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdline_apply::{LogPosition, apply};
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, EndReason, ClusterId, ClusterRecord, Command, ConfigVersion,
-    Disposition, End, Fail, GroupId, HangupBy, Millis, NodeId, NodeRole, OwnerSpan, Phase, Reply,
-    SlotRecord, State as _, Sweep, TransferReason, limits,
+    CallChange, CallCommand, CallRecord, ClusterId, ClusterRecord, Command, ConfigVersion,
+    Disposition, End, EndReason, Fail, GroupId, HangupBy, Millis, NodeId, NodeRole, OwnerSpan,
+    Phase, Reply, SlotRecord, State as _, Sweep, TransferReason, limits,
 };
 use holdline_storage::{Engine, LogOptions, LogStore, SnapshotStore, StateBatch, StateStore};
 use openraft::Membership;
@@ -70,16 +70,12 @@ pub enum RestoreError {
     Storage(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error("the backup is from a cluster that was never formed")]
     NotFormed,
-    #[error("generation {named} is not later than the backup's generation {saved}: choose a higher one")]
-    OldGeneration {
-        saved: u64,
-        named: u64,
-    },
+    #[error(
+        "generation {named} is not later than the backup's generation {saved}: choose a higher one"
+    )]
+    OldGeneration { saved: u64, named: u64 },
     #[error("cannot end call {call} from the backup: {reply:?}")]
-    Call {
-        call: holdline_model::CallId,
-        reply: Reply,
-    },
+    Call { call: holdline_model::CallId, reply: Reply },
 }
 
 impl Restore<'_> {
@@ -147,7 +143,8 @@ impl Restore<'_> {
                 continue;
             }
             let Some(successor) = successors.next() else { break };
-            let preferred_owner = if is_ours(slot.preferred_owner) { slot.preferred_owner } else { successor };
+            let preferred_owner =
+                if is_ours(slot.preferred_owner) { slot.preferred_owner } else { successor };
             batch.put_slot(&self.handed_to(slot, preferred_owner)).map_err(storage)?;
             reassigned += 1;
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Bound;
 
-use holdline_model::limit::{LimitRejection, LimitRequest, Operation, LimitReason};
+use holdline_model::limit::{LimitReason, LimitRejection, LimitRequest, Operation};
 use holdline_model::{CallId, CallRecord, Millis, Name, TrunkAttempts};
 
 use crate::per_key::value_of;
@@ -100,7 +100,10 @@ impl ActiveCalls {
         }
     }
 
-    pub(crate) fn after(&self, call: Option<CallId>) -> impl Iterator<Item = (&CallId, &ActiveCall)> {
+    pub(crate) fn after(
+        &self,
+        call: Option<CallId>,
+    ) -> impl Iterator<Item = (&CallId, &ActiveCall)> {
         self.up.range((call.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
     }
 

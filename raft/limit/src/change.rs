@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::per_key::BucketKey;
 use crate::lease::{LeaseKey, TokenLease};
+use crate::per_key::BucketKey;
 use crate::rejections::{InviteDigest, RememberedRejection};
 use crate::table::LimitSettings;
 use crate::{Bucket, ClassLevels, LimitClock};

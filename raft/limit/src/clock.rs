@@ -104,7 +104,8 @@ impl LimitClock {
     /// Corrects the timelines of nodes on probation. Their entries preceded the current one, so
     /// they cannot be ahead of it.
     fn correct_probation_timelines(&mut self) {
-        for timeline in self.timelines.values_mut().filter(|timeline| timeline.probation_until > 0) {
+        for timeline in self.timelines.values_mut().filter(|timeline| timeline.probation_until > 0)
+        {
             timeline.at_ms = timeline.at_ms.min(self.now_ms);
         }
     }
@@ -174,10 +175,18 @@ mod tests {
     #[test]
     fn advances_with_the_clock_of_the_proposer() {
         let mut clock = LimitClock::default();
-        assert_eq!(advance(&mut clock, A, 1_000_000), 0, "the first timestamp only anchors the timeline");
+        assert_eq!(
+            advance(&mut clock, A, 1_000_000),
+            0,
+            "the first timestamp only anchors the timeline"
+        );
         assert_eq!(advance(&mut clock, A, 1_000_007), 7);
         assert_eq!(advance(&mut clock, A, 1_000_007), 0);
-        assert_eq!(advance(&mut clock, A, 1_000_005), 0, "a delayed entry does not move the clock backward");
+        assert_eq!(
+            advance(&mut clock, A, 1_000_005),
+            0,
+            "a delayed entry does not move the clock backward"
+        );
         assert_eq!(advance(&mut clock, A, 1_000_010), 3);
     }
 
@@ -186,7 +195,11 @@ mod tests {
         let mut clock = settled(&[A]);
         assert_eq!(advance(&mut clock, B, 1_000_000 + HOUR_MS), 0);
         assert_eq!(advance(&mut clock, B, 1_000_400 + HOUR_MS), 0, "the node is on probation");
-        assert_eq!(advance(&mut clock, B, 1_001_000 + HOUR_MS), 1_000, "the probation time is added afterwards");
+        assert_eq!(
+            advance(&mut clock, B, 1_001_000 + HOUR_MS),
+            1_000,
+            "the probation time is added afterwards"
+        );
         assert_eq!(advance(&mut clock, A, 1_001_000), 0, "both nodes have counted the same second");
         assert_eq!(advance(&mut clock, A, 1_001_010), 10);
     }

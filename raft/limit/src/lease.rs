@@ -92,7 +92,12 @@ impl TokenLease {
     }
 
     /// Returns `amount` to the buckets that it came from. Borrowed tokens are returned first.
-    pub(crate) fn return_tokens(&mut self, plan: &LimitPlan, levels: &mut ClassLevels, amount: u64) {
+    pub(crate) fn return_tokens(
+        &mut self,
+        plan: &LimitPlan,
+        levels: &mut ClassLevels,
+        amount: u64,
+    ) {
         self.buckets.reverse();
         settle(&mut self.buckets, amount, |class, part| {
             free(plan, levels, class, |level| {

@@ -34,18 +34,14 @@
 //! - A class with enough demand gets its assured rate, regardless of other classes.
 //! - A rejected request consumes no tokens.
 
-#![warn(
-    clippy::wildcard_enum_match_arm,
-    clippy::float_arithmetic,
-    clippy::iter_over_hash_type
-)]
+#![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
 mod bucket;
 mod calls;
 mod change;
 mod clock;
-mod per_key;
 mod lease;
+mod per_key;
 mod plan;
 mod rejections;
 mod state;
@@ -60,11 +56,11 @@ pub use bucket::{Bucket, BucketShape};
 pub use calls::ActiveCall;
 pub use change::{LimitRecord, TableChange};
 pub use clock::LimitClock;
-pub use per_key::BucketKey;
 pub use lease::{LeaseKey, TokenLease};
+pub use per_key::BucketKey;
 pub use plan::{LeasableClass, LimitPlan, check};
 pub use rejections::{InviteDigest, RememberedRejection};
 pub use state::LimitState;
 pub use table::{AdmissionRequest, LimitSettings, LimitTable};
 pub use tree::ClassLevels;
-pub use view::{ConcurrentView, ClassView, PerKeyView, LimitView};
+pub use view::{ClassView, ConcurrentView, LimitView, PerKeyView};

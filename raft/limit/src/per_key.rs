@@ -39,8 +39,14 @@ impl PerKeyBuckets {
     }
 
     /// Returns a refilled copy of the bucket for `value`, and the key under which to store it.
-    pub(crate) fn peek(&self, per_key: &PerKeyLimit, value: &str, now_ms: u64) -> (BucketKey, Bucket) {
-        let key = |value: &str| BucketKey { limit: per_key.name.clone(), value: truncate(value).into() };
+    pub(crate) fn peek(
+        &self,
+        per_key: &PerKeyLimit,
+        value: &str,
+        now_ms: u64,
+    ) -> (BucketKey, Bucket) {
+        let key =
+            |value: &str| BucketKey { limit: per_key.name.clone(), value: truncate(value).into() };
         let own = key(value);
         let shared = |own: BucketKey| match self.buckets.len() < limits::MAX_LIMIT_BUCKETS {
             true => own,
@@ -79,7 +85,8 @@ impl PerKeyBuckets {
             }
             let Some((_, key)) = self.eviction_checks.pop_first() else { break };
             let per_key = plan.per_key.iter().find(|per_key| per_key.name == key.limit);
-            if let Some((per_key, (bucket, check_at_ms))) = per_key.zip(self.buckets.get_mut(&key)) {
+            if let Some((per_key, (bucket, check_at_ms))) = per_key.zip(self.buckets.get_mut(&key))
+            {
                 let full_at_ms = bucket.full_at_ms(per_key.shape);
                 if full_at_ms > now_ms {
                     *check_at_ms = full_at_ms;

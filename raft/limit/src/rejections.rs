@@ -64,7 +64,12 @@ impl RecentRejections {
     }
 
     /// Records a rejection.
-    pub(crate) fn put(&mut self, transaction: InviteDigest, rejection: LimitRejection, now_ms: u64) {
+    pub(crate) fn put(
+        &mut self,
+        transaction: InviteDigest,
+        rejection: LimitRejection,
+        now_ms: u64,
+    ) {
         let until_ms = now_ms.saturating_add(limits::TOMBSTONE_MS);
         let rejected = RememberedRejection { rejection, until_ms, number: self.next };
         self.next += 1;
@@ -77,7 +82,8 @@ impl RecentRejections {
     pub(crate) fn evict_expired(&mut self, now_ms: u64) -> Vec<InviteDigest> {
         let mut removed = Vec::new();
         while let Some(first) = self.order.front().copied() {
-            let is_old = self.by_transaction.get(&first).is_none_or(|rejected| rejected.until_ms <= now_ms);
+            let is_old =
+                self.by_transaction.get(&first).is_none_or(|rejected| rejected.until_ms <= now_ms);
             if !is_old && self.order.len() <= limits::MAX_LIMIT_REJECTIONS {
                 break;
             }

@@ -120,7 +120,11 @@ impl LimitTable {
         LimitView {
             version: self.settings().version,
             classes: classes.collect(),
-            per_key: plan.per_key.iter().map(|per_key| per_key_view(per_key, self.buckets(), now_ms)).collect(),
+            per_key: plan
+                .per_key
+                .iter()
+                .map(|per_key| per_key_view(per_key, self.buckets(), now_ms))
+                .collect(),
             concurrent: self.concurrent_views(),
             active_calls: self.calls().len() as u64,
         }
@@ -130,7 +134,12 @@ impl LimitTable {
         let concurrent = self.plan().concurrent.iter().enumerate();
         let view = concurrent.map(|(at, concurrent)| {
             let fullest = first(self.calls().counted(at), |(_, count)| Reverse(*count));
-            ConcurrentView { name: concurrent.name.clone(), by: concurrent.by, calls: concurrent.calls, fullest }
+            ConcurrentView {
+                name: concurrent.name.clone(),
+                by: concurrent.by,
+                calls: concurrent.calls,
+                fullest,
+            }
         });
         view.collect()
     }
@@ -154,7 +163,11 @@ fn first<'a, T: Copy, K: Ord>(
     shown.into_iter().map(|(value, what)| (value.to_owned(), what)).collect()
 }
 
-fn per_key_view(per_key: &crate::plan::PerKeyLimit, buckets: &PerKeyBuckets, now_ms: u64) -> PerKeyView {
+fn per_key_view(
+    per_key: &crate::plan::PerKeyLimit,
+    buckets: &PerKeyBuckets,
+    now_ms: u64,
+) -> PerKeyView {
     let mut count = 0;
     let looked_at = buckets.of_limit(&per_key.name).take(PerKeyView::LOOKED_AT);
     let open = looked_at.filter_map(|(value, bucket)| {

@@ -15,7 +15,8 @@ fn table() -> LimitTable {
     let json = serde_json::json!({
         "per_key": [{"name": "per-caller", "by": "caller", "rate": "1/min", "burst": 5}]
     });
-    let config: LimitConfig = serde_json::from_value(json).expect("the JSON has the shape of a configuration");
+    let config: LimitConfig =
+        serde_json::from_value(json).expect("the JSON has the shape of a configuration");
     let mut table = LimitTable::default();
     table.set(&config, START).expect("the limits are valid");
     table.tick(NODE, START);

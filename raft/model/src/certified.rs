@@ -22,7 +22,10 @@ mod tests {
     #[test]
     fn a_certificate_authenticates_only_its_own_node() {
         assert_eq!(CertifiedNode::other_than(Some(CertifiedNode(NodeId(2))), NodeId(2)), None);
-        assert_eq!(CertifiedNode::other_than(Some(CertifiedNode(NodeId(2))), NodeId(1)), Some(NodeId(2)));
+        assert_eq!(
+            CertifiedNode::other_than(Some(CertifiedNode(NodeId(2))), NodeId(1)),
+            Some(NodeId(2))
+        );
         let none = CertifiedNode::other_than(None, NodeId(1));
         assert_eq!(none, None, "without a certificate there is nothing to contradict");
     }

@@ -89,7 +89,8 @@ impl FromStr for Cidr {
         let host = Self::host(address);
         let Some(prefix) = prefix else { return Ok(host) };
         let net = prefix.parse().ok().and_then(|prefix| IpNet::new(address, prefix).ok());
-        let net = net.ok_or_else(|| InvalidCidr::Prefix { text: text.into(), max: host.prefix() })?;
+        let net =
+            net.ok_or_else(|| InvalidCidr::Prefix { text: text.into(), max: host.prefix() })?;
         if net != net.trunc() {
             return Err(InvalidCidr::HostBits { text: text.into(), meant: Self(net.trunc()) });
         }

@@ -196,7 +196,8 @@ mod tests {
             assert!(ours.has(&identifier) && !KEY.is_forged(&identifier));
         }
         let handed_over = CallIdentifier::handed_over(CALL, Side::Callee);
-        let kind = CallIdentifier::from_tag(handed_over.as_bytes()).map(|identifier| identifier.kind);
+        let kind =
+            CallIdentifier::from_tag(handed_over.as_bytes()).map(|identifier| identifier.kind);
         assert_eq!(kind, Some(IdentifierKind::HandedOver(Side::Callee)));
         let stateless = CallIdentifier::stateless_tag();
         let stateless = CallIdentifier::from_tag(stateless.as_bytes());

@@ -41,8 +41,10 @@ impl IdentifierKey {
     /// Returns whether an identifier has a wrong MAC, or lacks the MAC that its kind requires.
     #[must_use]
     pub fn is_forged(&self, identifier: &CallIdentifier<'_>) -> bool {
-        let is_public = matches!(identifier.kind, IdentifierKind::Stateless | IdentifierKind::HandedOver(_));
-        (identifier.is_signed() || !is_public) && !self.for_call(identifier.call).has_signed(identifier)
+        let is_public =
+            matches!(identifier.kind, IdentifierKind::Stateless | IdentifierKind::HandedOver(_));
+        (identifier.is_signed() || !is_public)
+            && !self.for_call(identifier.call).has_signed(identifier)
     }
 }
 

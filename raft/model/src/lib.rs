@@ -18,9 +18,9 @@ pub mod deck;
 pub mod duration;
 mod flow;
 mod format;
+pub mod hash;
 mod identifier;
 mod identifier_key;
-pub mod hash;
 mod ids;
 mod keyed;
 pub mod limit;
@@ -35,30 +35,31 @@ pub use aor::{Aor, InvalidAor};
 pub use certified::CertifiedNode;
 pub use cidr::{Cidr, InvalidCidr};
 pub use command::{
-    AckSeen, Admit, AdmitNode, LocalRequest, Attempt, BindingChange, BranchFailed, CallChange, CallCommand,
-    CalleeAnswer, Cancel, CdrCommand, CdrCursor, Command, ConfirmConfig, CseqAdvanced, Early, End, Fail,
-    FormCluster, SetManualPromotion, LimitTick, NewTarget, NodeUp, Pracked, PurgeCdrs, PutUser, Register,
-    RegisterBounds, Reinvited, Reinviting, Rejection, RemoveBindings, RemoveNode, RemoveUser,
-    Reply, ResetLimits, SetConfig, SetDraining, SetFormat, SetPreferredOwners,
-    SetTrunk, PreferredOwnerChange, SlotMove, Sweep, SweepBindings, TransferSlots, Updated,
+    AckSeen, Admit, AdmitNode, Attempt, BindingChange, BranchFailed, CallChange, CallCommand,
+    CalleeAnswer, Cancel, CdrCommand, CdrCursor, Command, ConfirmConfig, CseqAdvanced, Early, End,
+    Fail, FormCluster, LimitTick, LocalRequest, NewTarget, NodeUp, Pracked, PreferredOwnerChange,
+    PurgeCdrs, PutUser, Register, RegisterBounds, Reinvited, Reinviting, Rejection, RemoveBindings,
+    RemoveNode, RemoveUser, Reply, ResetLimits, SetConfig, SetDraining, SetFormat,
+    SetManualPromotion, SetPreferredOwners, SetTrunk, SlotMove, Sweep, SweepBindings,
+    TransferSlots, Updated,
 };
-pub use format::Format;
 pub use flow::{Flow, Transport};
+pub use format::Format;
+pub use identifier::{CallIdentifier, CallIdentifiers, IdentifierKind};
+pub use identifier_key::{CallKey, IdentifierKey};
 pub use ids::{CallId, CdrId, ClusterId, Epoch, GroupId, Incarnation, NodeId, SlotId, Step};
 pub use keyed::{Keyed, KeyedRecords, Keyspace};
 pub use name::Name;
+pub use record::EndReason;
 pub use record::{
-    Admission, AnswerState, Binding, BranchFailure, Branches, CallRecord,
-    CancelCause, Cause, Cdr, CdrRetention, CdrSink, ClusterRecord, ConfigVersion, CseqShift, Dialog,
-    DisabledTrunk, DisabledTrunks, Disposition, EarlyState, EndState, FormerContact, Ha1, HangupBy,
+    Admission, AnswerState, Binding, BranchFailure, Branches, CallRecord, CancelCause, Cause, Cdr,
+    CdrRetention, CdrSink, ClusterRecord, ConfigVersion, CseqShift, Dialog, DisabledTrunk,
+    DisabledTrunks, Disposition, EarlyState, EndState, FormerContact, Ha1, HangupBy,
     InvalidPattern, Listener, LocationRecord, MemberState, NodeRecord, NodeRole, NumberPattern,
     OwnerSpan, Phase, RegistrarTotals, Reinvite, ReliableProvisional, Removal, Roster, RosterEntry,
     SessionState, SessionTimer, Side, SlotRecord, Target, TransferReason, UserRecord,
 };
-pub use record::EndReason;
-pub use record::{DialogKeepalive, CallTerms, RouteDecision, TrunkTerms, Trust};
+pub use record::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
 pub use record::{TrunkAttempt, TrunkAttempts};
-pub use identifier_key::{CallKey, IdentifierKey};
 pub use state::State;
 pub use time::Millis;
-pub use identifier::{CallIdentifier, CallIdentifiers, IdentifierKind};

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use crate::{
-    Aor, CallId, CallRecord, Cdr, CdrId, CdrRetention, ClusterRecord, ConfigVersion, DisabledTrunks,
-    Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
+    Aor, CallId, CallRecord, Cdr, CdrId, CdrRetention, ClusterRecord, ConfigVersion,
+    DisabledTrunks, Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
     RegistrarTotals, SlotId, SlotRecord, UserRecord,
 };
 
@@ -26,7 +26,6 @@ pub trait State {
     fn format(&self) -> Result<Format, Self::Error>;
     /// Writes the cluster's format.
     fn put_format(&mut self, format: Format) -> Result<(), Self::Error>;
-
 
     /// Returns the disabled trunks.
     fn disabled_trunks(&self) -> Result<DisabledTrunks, Self::Error>;

@@ -145,7 +145,9 @@ fn format_mismatch(request: &Request<()>, ours: Format) -> Option<String> {
     };
     if Format::known(active_format.0.into()).is_none() {
         let (oldest, newest) = (Format::OLDEST, Format::newest());
-        return Some(format!("the caller uses format {active_format}, but this node supports only {oldest} to {newest}"));
+        return Some(format!(
+            "the caller uses format {active_format}, but this node supports only {oldest} to {newest}"
+        ));
     }
     (reads < ours).then(|| {
         format!("the caller supports formats up to {reads}, but this cluster uses {ours}: upgrade the caller")
@@ -217,7 +219,8 @@ mod tests {
         assert_eq!(why("1", Some("1"), 1), None);
         assert_eq!(why("1", Some("2"), 1), None, "the caller runs a newer binary");
         assert_eq!(why("1", Some("2"), 2), None, "the caller has not applied the upgrade yet");
-        let older = "the caller supports formats up to 1, but this cluster uses 2: upgrade the caller";
+        let older =
+            "the caller supports formats up to 1, but this cluster uses 2: upgrade the caller";
         assert_eq!(why("1", Some("1"), 2).as_deref(), Some(older));
         let newer = "the caller uses format 2, but this node supports only 1 to 1";
         assert_eq!(why("2", Some("2"), 1).as_deref(), Some(newer));
@@ -231,8 +234,9 @@ mod tests {
         let mut request =
             RpcCredentials::new(&secret, ActiveFormat::default()).call(Request::new(())).unwrap();
         request.metadata_mut().insert(FORMAT_HEADER, "9".parse().unwrap());
-        let rejected =
-            RpcAuthenticator::new(&secret, ActiveFormat::default(), "raft").call(request).unwrap_err();
+        let rejected = RpcAuthenticator::new(&secret, ActiveFormat::default(), "raft")
+            .call(request)
+            .unwrap_err();
         let text = "incompatible format versions: the caller uses format 9, but this node supports only 1 to ";
         assert!(rejected.message().starts_with(text), "{}", rejected.message());
     }
@@ -242,6 +246,8 @@ mod tests {
         let secret: ClusterSecret = SECRET.to_ascii_uppercase().parse().unwrap();
         let request =
             RpcCredentials::new(&secret, ActiveFormat::default()).call(Request::new(())).unwrap();
-        assert!(RpcAuthenticator::new(&secret, ActiveFormat::default(), "raft").call(request).is_ok());
+        assert!(
+            RpcAuthenticator::new(&secret, ActiveFormat::default(), "raft").call(request).is_ok()
+        );
     }
 }

@@ -44,7 +44,9 @@ impl Connect {
             let address = uri.authority().and_then(|it| it.as_str().parse().ok());
             let dialling = address.map(|address| (connect.0)(address));
             async move {
-                let dialling = dialling.ok_or_else(|| io::Error::other("the endpoint is not an IP address and port"))?;
+                let dialling = dialling.ok_or_else(|| {
+                    io::Error::other("the endpoint is not an IP address and port")
+                })?;
                 dialling.await.map(TokioIo::new)
             }
         }))

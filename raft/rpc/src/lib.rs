@@ -3,15 +3,15 @@
 //!
 //! Invariant: no message is looked at before its token was found right.
 
+mod auth;
 mod codec;
 mod connect;
-mod auth;
 
+pub use auth::{
+    ActiveFormat, ClusterSecret, FORMAT_MISMATCH, InvalidSecret, RpcAuthenticator, RpcCredentials,
+};
 pub use codec::{WireCodec, WireDecoder, WireEncoder};
 pub use connect::Connect;
-pub use auth::{
-    ClusterSecret, FORMAT_MISMATCH, InvalidSecret, ActiveFormat, RpcAuthenticator, RpcCredentials,
-};
 
 use holdline_model::CertifiedNode;
 use tonic::Request;

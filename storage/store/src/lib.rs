@@ -22,25 +22,25 @@
 
 pub mod backup;
 pub mod data_dir;
+pub mod encryption;
 pub mod engine;
 #[cfg(test)]
 mod formats;
 pub mod log;
-pub mod encryption;
 pub mod snapshot;
 pub mod tables;
 
 pub use data_dir::{
-    DataDir, DataDirError, DiskUsage, DataDirIdentity, NumberFile, Space, mark_corrupt,
+    DataDir, DataDirError, DataDirIdentity, DiskUsage, NumberFile, Space, mark_corrupt,
 };
 pub use engine::{
-    Engine, EngineError, MemoryEngine, RocksEngine, RocksOptions, ScanOrder, EncryptedEngine,
+    EncryptedEngine, Engine, EngineError, MemoryEngine, RocksEngine, RocksOptions, ScanOrder,
     SortedEntries, StagedIndex, Table,
 };
 pub use log::{LogError, LogOptions, LogStore, OnDurable, SyncMark, SyncedWrites, WakeFlusher};
 pub use snapshot::{SnapshotError, SnapshotFile, SnapshotHeader, SnapshotReceiver, SnapshotStore};
 pub use tables::{
-    AuditSpool, CallCounts, CallPage, CdrBatch, CdrPage, CdrQuery, CdrRange, CdrReadError,
-    IndexBacklog, IndexState, CdrBatchError, OldestCdrs, RollupTable, StateBatch, StateError,
+    AuditSpool, CallCounts, CallPage, CdrBatch, CdrBatchError, CdrPage, CdrQuery, CdrRange,
+    CdrReadError, IndexBacklog, IndexState, OldestCdrs, RollupTable, StateBatch, StateError,
     StateReader, StateStore,
 };

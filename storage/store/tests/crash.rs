@@ -145,8 +145,14 @@ fn a_killed_process_loses_nothing_that_it_acknowledged() {
         let limit = usize::MAX;
         let query = CdrQuery { limit, scan_limit: limit, ..CdrQuery::default() };
         let cdrs = state.reader().cdrs(&query).unwrap().cdrs;
-        assert!(cdrs.into_iter().eq((1..=applied).map(cdr)), "round {round}: the CDRs do not match the applied entries");
+        assert!(
+            cdrs.into_iter().eq((1..=applied).map(cdr)),
+            "round {round}: the CDRs do not match the applied entries"
+        );
         flushed += u32::from(applied > 0);
     }
-    assert!(flushed > 0, "the state was never flushed before a kill, so its recovery was not tested");
+    assert!(
+        flushed > 0,
+        "the state was never flushed before a kill, so its recovery was not tested"
+    );
 }

@@ -46,7 +46,13 @@ impl TestNode {
         let mut batch = self.state.batch();
         let (cluster, formed_at) = (ClusterId(7), Millis(1));
         batch
-            .put_cluster(&ClusterRecord { cluster, slots, formed_at, roster: Roster::default(), identifier_key: holdline_model::IdentifierKey::new([7; 16]) })
+            .put_cluster(&ClusterRecord {
+                cluster,
+                slots,
+                formed_at,
+                roster: Roster::default(),
+                identifier_key: holdline_model::IdentifierKey::new([7; 16]),
+            })
             .unwrap();
         for number in 0..slots {
             batch.put_slot(&slot(number)).unwrap();
@@ -62,7 +68,14 @@ impl TestNode {
 
 fn slot(number: u16) -> SlotRecord {
     let (preferred_owner, owner, epoch) = (NodeId(1), NodeId(2), Epoch(3));
-    SlotRecord { slot: SlotId(number), preferred_owner, owner, epoch, history: Vec::new(), origin: preferred_owner }
+    SlotRecord {
+        slot: SlotId(number),
+        preferred_owner,
+        owner,
+        epoch,
+        history: Vec::new(),
+        origin: preferred_owner,
+    }
 }
 
 #[test]

@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use holdline_storage::encryption::{EncryptionKey, Keyring};
 use holdline_storage::engine::{Durability, EngineBatch};
-use holdline_storage::encryption::{Keyring, EncryptionKey};
-use holdline_storage::{Engine, RocksEngine, RocksOptions, EncryptedEngine, Table};
+use holdline_storage::{EncryptedEngine, Engine, RocksEngine, RocksOptions, Table};
 use tempfile::TempDir;
 
 /// The workload, modeled on call records: values per batch, number of batches and bytes per value.

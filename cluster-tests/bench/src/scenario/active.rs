@@ -75,7 +75,10 @@ async fn kill(rig: &mut Rig, owner: u64, load: Load, sample: &mut Sample) -> Res
     let all_active = |ledger: &Ledger| {
         early.iter().chain(&late).all(|number| ledger.call(number).is_some_and(Entry::up))
     };
-    probe.caller.wait(Duration::from_secs(10), "all sample calls to be answered", all_active).await?;
+    probe
+        .caller
+        .wait(Duration::from_secs(10), "all sample calls to be answered", all_active)
+        .await?;
 
     let _base_load = rig.start_callers(Load { seconds: 20, ..load })?;
     sleep(Duration::from_secs(2)).await;
@@ -96,7 +99,11 @@ async fn kill(rig: &mut Rig, owner: u64, load: Load, sample: &mut Sample) -> Res
     let last = history.last().context("the surviving nodes were not scraped")?;
     let recovered = history.iter().find(|progress| progress.recovered >= last.recovered);
     sample.add("recovered", "calls", last.recovered);
-    sample.add("kill_to_all_recovered", "ms", recovered.map(|progress| ms(progress.at - killed_at)));
+    sample.add(
+        "kill_to_all_recovered",
+        "ms",
+        recovered.map(|progress| ms(progress.at - killed_at)),
+    );
     let lost = last.lost as u64 + add_bye_times(&probe.caller, &late, killed_at, sample);
     sample.add("lost", "calls", lost as f64);
     let bursts = history.iter().filter_map(|first| {

@@ -81,7 +81,8 @@ async fn join(system: &mut System) -> Result<Sample> {
     cluster.join(NEW_NODE, &Joiner::by(seed))?;
     loop {
         let members = cluster.admin(1).members().await?;
-        let caught_up = members.members.iter().any(|member| member.id == NEW_NODE && member.failover_ready);
+        let caught_up =
+            members.members.iter().any(|member| member.id == NEW_NODE && member.failover_ready);
         if caught_up && members.state(NEW_NODE) == "voter" {
             break;
         }
@@ -140,7 +141,8 @@ async fn prepare(options: &ClusterOptions, cdrs: u64) -> Result<Cluster> {
         let mut restore = Command::new(cluster.program());
         restore.args(["snapshot", "restore", &backup, "--key-file", &key, "--config"]).arg(config);
         execute(restore)?;
-        write_cdrs(&data_dir, cdrs, now).with_context(|| format!("cannot write CDRs to node {id}"))?;
+        write_cdrs(&data_dir, cdrs, now)
+            .with_context(|| format!("cannot write CDRs to node {id}"))?;
     }
     Ok(cluster)
 }
@@ -178,7 +180,8 @@ fn cdr(n: u64, count: u64, now: Millis) -> Cdr {
     let started_at = since.plus_ms(HISTORY_MS / count * n);
     let duration_ms = hash % 300_000;
     let answered_at = started_at.plus_ms(4_000 + hash % 9_000);
-    let owner = OwnerSpan { node: NodeId(1), epoch: Epoch(1), since, reason: TransferReason::Formed };
+    let owner =
+        OwnerSpan { node: NodeId(1), epoch: Epoch(1), since, reason: TransferReason::Formed };
     Cdr {
         id: CdrId { index: 1 + n / CDRS_PER_ENTRY, position: (n % CDRS_PER_ENTRY) as u32 },
         call: CallId { slot: SlotId(0), nonce: hash },

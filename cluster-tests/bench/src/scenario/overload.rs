@@ -76,7 +76,8 @@ async fn step(args: &Args, cps: u32, recorder: &mut Recorder<'_>) -> Result<Step
     let options = ClusterOptions { processors: node_cores, ..args.cluster() };
     let mut stage = Stage::open(&options, 1).await?;
     let node = stage.choose(Victim::Follower).await?;
-    let mut callee = SippPlan::callee(Scenario::Ours("uas.xml"), stage.cluster.site().sipp_callee());
+    let mut callee =
+        SippPlan::callee(Scenario::Ours("uas.xml"), stage.cluster.site().sipp_callee());
     callee.processors.clone_from(&sipp_cores);
     let callee = callee.start(stage.cluster.dir(), "callee")?;
     let established = stage.bring_up(ESTABLISHED_CALLS, node).await?;

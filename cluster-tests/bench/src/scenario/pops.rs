@@ -39,8 +39,10 @@ pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> 
         let measured_ms = ms(Relay::round_trip(site.address(49, RPC_PORT), one_way).await?);
         let links: Vec<_> = (1..=3).map(|id| (site.front(id), site.node(id, RPC_PORT))).collect();
         let _relay = Relay::start(&links, one_way).await?;
-        let options = ClusterOptions { fronts: true, raft: timers(rtt_ms.into()), ..args.cluster() };
-        let system = System::holdline(Cluster::prepare_at(site, &options)?, Ingress::Leader).await?;
+        let options =
+            ClusterOptions { fronts: true, raft: timers(rtt_ms.into()), ..args.cluster() };
+        let system =
+            System::holdline(Cluster::prepare_at(site, &options)?, Ingress::Leader).await?;
         let mut rig = Rig::around(system, lowest).await?;
 
         let mut measure = async |ingress: Ingress, load: Load| {

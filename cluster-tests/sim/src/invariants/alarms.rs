@@ -56,8 +56,8 @@ impl Pager {
         // These alarms may outlast healing: it does not reset clocks, and only a call shows that a
         // user agent is reachable again.
         let keys = table.active.iter().map(|alarm| &alarm.finding.key);
-        let keys =
-            keys.filter(|it| it.kind != "clock_skew" && !["callee", "backup"].contains(&&*it.subject));
+        let keys = keys
+            .filter(|it| it.kind != "clock_skew" && !["callee", "backup"].contains(&&*it.subject));
         let lasting: Vec<_> = keys.collect();
         let is_right = matches!(lasting[..], [one] if config.text.contains(&format!("{:?}\naddress", one.subject)));
         Ok((!is_right || taken != table.last_event).then(|| {
@@ -78,10 +78,13 @@ impl Pager {
         }
         let (posts, taken) = &mut *self.received.lock();
         // Events from before the receiver was configured are not delivered to it.
-        let table = self.checker.state().keyed::<AlarmTable>(&[]).ok().flatten().unwrap_or_default();
+        let table =
+            self.checker.state().keyed::<AlarmTable>(&[]).ok().flatten().unwrap_or_default();
         let added_after = table.receivers.get(&to.name).map_or(0, |it| it.added_after);
         if seq > added_after.max(*taken) + 1 {
-            self.checker.report(format!("alarms: {id} is out of order: the last accepted event is {taken}"));
+            self.checker.report(format!(
+                "alarms: {id} is out of order: the last accepted event is {taken}"
+            ));
         }
         *posts += 1;
         if *posts % 7 != 3 {

@@ -12,7 +12,6 @@ use holdline_cluster_tests::ua::{UaMessage, UaMethod, UaStartLine};
 use holdline_model::hash::fnv1a;
 use holdline_model::{CallChange, CallCommand, Command};
 
-
 /// The committed state of each call, and the messages sent so far.
 #[derive(Debug, Default)]
 pub struct CommitFirst {
@@ -105,11 +104,15 @@ impl CommitFirst {
             Err(error) => return Some(format!("commit first: sent a malformed message: {error}")),
         };
         if let Some(missing) = self.missing(&message) {
-            return Some(format!("commit first: sent before committing {missing}: {}", brief(&message)));
+            return Some(format!(
+                "commit first: sent before committing {missing}: {}",
+                brief(&message)
+            ));
         }
         let hash = fnv1a(bytes);
         let first = *self.sent.entry(identity(&message)).or_insert(hash);
-        (first != hash).then(|| format!("commit first: retransmission differs: {}", brief(&message)))
+        (first != hash)
+            .then(|| format!("commit first: retransmission differs: {}", brief(&message)))
     }
 
     fn missing(&self, message: &UaMessage) -> Option<&'static str> {

@@ -14,7 +14,7 @@ use holdline_raft::{Replay, applied_index};
 use holdline_storage::{SnapshotStore, StateReader, StateStore};
 use tempfile::TempDir;
 
-use crate::disk::{Disk, StateHash, DiskObserver};
+use crate::disk::{Disk, DiskObserver, StateHash};
 use crate::net::HostId;
 
 /// The durable log entries of all nodes, and the reference state.
@@ -92,8 +92,9 @@ impl Committed {
             for (entry, hosts) in versions.iter_mut() {
                 let applied = self.replayed.get(index) == Some(entry);
                 if hosts.remove(&host) && applied && !purged && violation.is_none() {
-                    violation =
-                        Some(format!("committed: {host} truncated entry {index}, which was applied"));
+                    violation = Some(format!(
+                        "committed: {host} truncated entry {index}, which was applied"
+                    ));
                 }
             }
         }
@@ -116,7 +117,9 @@ impl Committed {
         while self.index.is_none_or(|applied| applied < index) {
             let next = self.index.map_or(0, |applied| applied + 1);
             let entry = self.majority(next).ok_or_else(|| {
-                format!("committed: {host} applied entry {next}, which is not durable on a majority")
+                format!(
+                    "committed: {host} applied entry {next}, which is not durable on a majority"
+                )
             })?;
             let replayed = self.replay.apply(&entry);
             let replayed = replayed.map_err(|error| format!("committed: entry {next}: {error}"))?;

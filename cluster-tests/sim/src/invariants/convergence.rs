@@ -32,7 +32,12 @@ pub fn missing(hosts: &[Host], applied: u64) -> Option<String> {
         if let Some(missing) = crate::decks::missing(host) {
             return Some(missing);
         }
-        let away = started.raft.state().slots().into_iter().find(|slot| slot.owner != slot.preferred_owner);
+        let away = started
+            .raft
+            .state()
+            .slots()
+            .into_iter()
+            .find(|slot| slot.owner != slot.preferred_owner);
         if let Some(slot) = away {
             return Some(format!("slot {} is not on its preferred owner", slot.slot));
         }
@@ -55,8 +60,10 @@ pub fn fresh(numbers: &[String], caller: &Ledger) -> Vec<String> {
         let method = UaMethod::Invite;
         if entry.final_status() != Some(200) || !entry.over {
             let (status, over) = (entry.final_status(), entry.over);
-            violations
-                .push(format!("liveness: {number}: {} got {status:?}, ended: {over}", method.as_str()));
+            violations.push(format!(
+                "liveness: {number}: {} got {status:?}, ended: {over}",
+                method.as_str()
+            ));
         }
     }
     violations

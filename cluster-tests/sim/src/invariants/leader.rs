@@ -22,7 +22,9 @@ impl Leaders {
         let newest = self.elected.iter().filter(|(other, _)| *other == term).max().copied();
         self.elected.push((term, host));
         let (_, other) = newest.filter(|(_, other)| *other > host)?;
-        Some(format!("leader: {host} became leader in term {term} after {other}, which has a higher id"))
+        Some(format!(
+            "leader: {host} became leader in term {term} after {other}, which has a higher id"
+        ))
     }
 
     /// Returns the number of elections.

@@ -25,7 +25,8 @@ pub fn violations(
     let mut violations = Vec::new();
     for (slot, counts) in state.count_calls()? {
         if counts.active() > 0 {
-            violations.push(format!("leak: slot {slot} still has {} active calls", counts.active()));
+            violations
+                .push(format!("leak: slot {slot} still has {} active calls", counts.active()));
         }
     }
     let records = records(state)?;

@@ -14,12 +14,12 @@
 //! [`SKIPPED`] lists what is not checked.
 
 pub mod alarms;
+pub mod commit_first;
 pub mod committed;
 pub mod convergence;
 pub mod leader;
 pub mod ledgers;
 pub mod owner;
-pub mod commit_first;
 pub mod sequence;
 
 /// What the simulation does not check. It is printed after a batch of seeds.

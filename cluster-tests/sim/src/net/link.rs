@@ -32,8 +32,7 @@ impl Link {
         if self.cut || rng.chance(self.loss) {
             return None;
         }
-        let late =
-            if rng.chance(self.reorder) { rng.between(1_000, REORDER_US) } else { 0 };
+        let late = if rng.chance(self.reorder) { rng.between(1_000, REORDER_US) } else { 0 };
         Some(self.delay_us + rng.between(0, self.jitter_us) + late)
     }
 

@@ -7,8 +7,8 @@
 //! streams, whose destructors take the lock.
 
 mod datagrams;
-mod link;
 mod interface;
+mod link;
 mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,8 +20,8 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
 pub use datagrams::{SimInbox, Tap};
-pub use link::Link;
 pub use interface::Interface;
+pub use link::Link;
 pub use streams::{Acceptor, SimStream};
 
 use crate::rng::SimRng;

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
 use super::link::RESEND_US;
-use super::{HostId, Later, Net, NetState, Interface};
+use super::{HostId, Interface, Later, Net, NetState};
 
 /// All connections and listeners.
 #[derive(Debug, Default)]
@@ -324,7 +324,9 @@ impl SimStream {
                 Poll::Pending
             }
             StreamEndState::Open => Poll::Ready(Ok(())),
-            StreamEndState::ConnectionRefused => Poll::Ready(Err(io::ErrorKind::ConnectionRefused.into())),
+            StreamEndState::ConnectionRefused => {
+                Poll::Ready(Err(io::ErrorKind::ConnectionRefused.into()))
+            }
             StreamEndState::Reset => Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
         }
     }

@@ -41,7 +41,8 @@ impl Hysteresis {
         // The timers are leaky buckets, so that a flapping condition eventually raises one alarm. A
         // timer pauses while its condition is unknown.
         for (key, ms) in before.present_ms.iter().filter(|(key, _)| table.find(key).is_none()) {
-            let leak_ms = if observation.is_unknown(key) { 0 } else { step_ms.div_ceil(LEAK_SLOWER) };
+            let leak_ms =
+                if observation.is_unknown(key) { 0 } else { step_ms.div_ceil(LEAK_SLOWER) };
             let left_ms = raise_after_ms(key, config).min(*ms).checked_sub(leak_ms);
             self.present_ms.extend(left_ms.map(|ms| (key.clone(), ms)));
         }
@@ -55,7 +56,8 @@ impl Hysteresis {
             self.present_ms.insert(key.clone(), present_ms);
             if !table.has_room(&key.kind) {
                 self.suppressed += 1;
-            } else if present_ms >= raise_after_ms(key, config) && review.begin.len() < MAX_CHANGES {
+            } else if present_ms >= raise_after_ms(key, config) && review.begin.len() < MAX_CHANGES
+            {
                 review.begin.push(finding.clone());
             }
         }

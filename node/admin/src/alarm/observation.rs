@@ -7,10 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_model::alarm::{AlarmKey, AlarmMatcher, AlarmTable, Finding};
 use holdline_model::{Millis, Name, NodeId};
-use holdline_routing::{TrunkState, Reachability};
+use holdline_routing::{Reachability, TrunkState};
 use serde::{Deserialize, Serialize};
 
-use super::AlarmKind::{self, Anomaly, ConfigMismatch, GossipUnreachable, RpcUnreachable, TrunkDown};
+use super::AlarmKind::{
+    self, Anomaly, ConfigMismatch, GossipUnreachable, RpcUnreachable, TrunkDown,
+};
 use crate::cluster_api::{ClusterStatus, LocalStatus, TrunkStatus};
 use crate::health::{self, Reason};
 use crate::view::time;
@@ -131,7 +133,8 @@ impl NodeReport {
         // Every node reports anomalies, because a single node may lack the baselines.
         report.has_stats = vitals.anomalies.is_some();
         for (subject, cause) in vitals.anomalies.iter().flatten().take(AlarmTable::MAX_ACTIVE) {
-            let next_step = "run `holdline stats compare`, then route around the trunk or contact the carrier";
+            let next_step =
+                "run `holdline stats compare`, then route around the trunk or contact the carrier";
             report.own.found.push(Anomaly.finding(subject, cause, next_step));
         }
         for (name, cause) in trunks_down(table) {
@@ -167,9 +170,14 @@ fn of_health(facts: &ClusterStatus) -> impl Iterator<Item = Finding> {
 }
 
 fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
-    let (node, subject, mut observation) = (local.node, subject(Some(local.node)), Observation::default());
+    let (node, subject, mut observation) =
+        (local.node, subject(Some(local.node)), Observation::default());
     let mut find = |kind: AlarmKind, problem: &str, next_step: &str| {
-        observation.found.push(kind.finding(&subject, &format!("node {node} {problem}"), next_step));
+        observation.found.push(kind.finding(
+            &subject,
+            &format!("node {node} {problem}"),
+            next_step,
+        ));
     };
     if let Some((file, end)) = vitals.certificates.iter().min_by_key(|(_, end)| *end) {
         let until = time::format(*end);
@@ -181,44 +189,69 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
             find(AlarmKind::CertificateExpired, &problem("expired"), health::RENEW);
         }
     }
-    let free_space = "free disk space, or shorten the CDR retention (`holdline cdr retention show`)";
+    let free_space =
+        "free disk space, or shorten the CDR retention (`holdline cdr retention show`)";
     if vitals.is_disk_filling {
         let free = local.disk_free_bytes.map(|bytes| format!(": {} MiB free", bytes >> 20));
         let problem = format!("is low on disk space{}", free.unwrap_or_default());
         find(AlarmKind::DiskSpaceLow, &problem, free_space);
     }
     if let mib @ 1.. = vitals.snapshot_missing_bytes.div_ceil(1 << 20) {
-        let problem = format!("needs at least {mib} MiB more disk space for a snapshot, so its Raft log keeps growing");
+        let problem = format!(
+            "needs at least {mib} MiB more disk space for a snapshot, so its Raft log keeps growing"
+        );
         find(AlarmKind::SnapshotPostponed, &problem, free_space);
     }
     if local.disk_protected {
-        find(AlarmKind::DiskFull, "admits no new calls because its disk is nearly full", free_space);
+        find(
+            AlarmKind::DiskFull,
+            "admits no new calls because its disk is nearly full",
+            free_space,
+        );
     }
     if local.addresses_missing + local.addresses_elsewhere > 0 {
         let problem = "cannot bind a virtual IP, or another host uses the same address";
-        find(AlarmKind::VirtualIpUnavailable, problem, "find the address in the node's log, and run `holdline doctor`");
+        find(
+            AlarmKind::VirtualIpUnavailable,
+            problem,
+            "find the address in the node's log, and run `holdline doctor`",
+        );
     }
     let (off_ms, dropped) = (vitals.clock_ahead_ms.unsigned_abs(), vitals.dropped_per_s);
     if off_ms > CLOCK_OFF_MS {
         let direction = if vitals.clock_ahead_ms > 0 { "ahead of" } else { "behind" };
         let problem = format!("has a system clock that is {off_ms} ms {direction} cluster time");
-        find(AlarmKind::ClockSkew, &problem, "synchronize the clock with NTP; calls use cluster time meanwhile");
+        find(
+            AlarmKind::ClockSkew,
+            &problem,
+            "synchronize the clock with NTP; calls use cluster time meanwhile",
+        );
     }
     if dropped >= FLOOD_PER_S {
-        let problem = format!("is dropping {dropped} messages per second from banned or rate-limited sources");
-        find(AlarmKind::Flood, &problem, "find the sources with `holdline top sources`, and block them upstream");
+        let problem = format!(
+            "is dropping {dropped} messages per second from banned or rate-limited sources"
+        );
+        find(
+            AlarmKind::Flood,
+            &problem,
+            "find the sources with `holdline top sources`, and block them upstream",
+        );
     }
     if vitals.is_overloaded {
-        let next_step =
-            "run `holdline protection` to see what is slow, and `holdline top tenants` to \
+        let next_step = "run `holdline protection` to see what is slow, and `holdline top tenants` to \
              see where the calls come from";
         find(AlarmKind::Overload, "is overloaded and rejects some new calls with 503", next_step);
     }
     if vitals.is_config_behind {
         let next_step = "check the node's log for the reason, then upgrade the node or run `holdline config rollback`";
-        find(ConfigMismatch, "is using an outdated version of the cluster configuration", next_step);
+        find(
+            ConfigMismatch,
+            "is using an outdated version of the cluster configuration",
+            next_step,
+        );
     }
-    let near = [(AlarmKind::ClockSkew, off_ms, CLOCK_OFF_MS), (AlarmKind::Flood, dropped, FLOOD_PER_S)];
+    let near =
+        [(AlarmKind::ClockSkew, off_ms, CLOCK_OFF_MS), (AlarmKind::Flood, dropped, FLOOD_PER_S)];
     let near = near.into_iter().filter(|(_, value, threshold)| *value > threshold / 2);
     observation.unknown.extend(near.map(|(kind, ..)| kind.matcher(Some(&subject))));
     observation

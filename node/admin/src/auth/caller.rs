@@ -101,7 +101,11 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {
-        parts.extensions.get().cloned().ok_or_else(|| super::unauthorized("the request is not authenticated"))
+        parts
+            .extensions
+            .get()
+            .cloned()
+            .ok_or_else(|| super::unauthorized("the request is not authenticated"))
     }
 }
 

@@ -69,7 +69,9 @@ impl Right {
         let least = self.roles.first().unwrap_or(&Admin).as_str();
         Err(Forbidden::problem(
             format!("this request requires {self}; {caller}"),
-            format!("have an admin create a suitable token: holdline token create NAME --role {least}"),
+            format!(
+                "have an admin create a suitable token: holdline token create NAME --role {least}"
+            ),
         ))
     }
 }

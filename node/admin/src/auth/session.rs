@@ -45,10 +45,7 @@ impl Sessions<'_> {
     /// Fails without a quorum, or if the cluster has reached its session limit.
     pub async fn open(&self, person: Person, lasts: Duration) -> Result<String, Problem> {
         let random = token::fresh().map_err(|error| {
-            Unavailable::problem(
-                format!("cannot generate a secret: {error}"),
-                "try another node",
-            )
+            Unavailable::problem(format!("cannot generate a secret: {error}"), "try another node")
         })?;
         let (secret, now) = (format!("{}{}", token::PREFIX, random.as_str()), self.api.now());
         let digest = Sha256::digest(&secret);
@@ -62,7 +59,11 @@ impl Sessions<'_> {
             digest: digest.into(),
             is_certificate: false,
             created_at: now,
-            created_by: format!("{CREATOR_PREFIX}{}", hex::encode(&Sha256::digest(&person.subject)[..8])).into(),
+            created_by: format!(
+                "{CREATOR_PREFIX}{}",
+                hex::encode(&Sha256::digest(&person.subject)[..8])
+            )
+            .into(),
             expires_at: Some(now.plus_ms(lasts.as_secs() * 1_000)),
         };
         let caller = Caller::from(token.clone());
@@ -92,8 +93,10 @@ impl Sessions<'_> {
     pub async fn reject(&self, problem: &Problem) {
         let (status, details) = (Some(problem.status), vec![audit::line(&problem.detail)]);
         let event = self.event("sign in", None);
-        let _counted =
-            self.api.audit(AuditEvent { kind: AuditKind::Rejection, status, details, ..event }).await;
+        let _counted = self
+            .api
+            .audit(AuditEvent { kind: AuditKind::Rejection, status, details, ..event })
+            .await;
     }
 
     async fn evict_old_sessions(&self, new: &ApiToken) -> Result<(), Problem> {
@@ -102,7 +105,10 @@ impl Sessions<'_> {
             sessions.partition(|it| it.has_expired(new.created_at));
         if good.len() >= MAX {
             let detail = format!("the cluster has reached its limit of {MAX} sessions");
-            return Err(ChangeRejected::problem(detail, "revoke some; holdline token list shows them"));
+            return Err(ChangeRejected::problem(
+                detail,
+                "revoke some; holdline token list shows them",
+            ));
         }
         good.retain(|it| it.created_by == new.created_by);
         good.sort_by_key(|it| std::cmp::Reverse(it.created_at));

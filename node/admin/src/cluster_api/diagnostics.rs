@@ -82,13 +82,15 @@ impl From<DiagnosticsError> for Problem {
     fn from(error: DiagnosticsError) -> Self {
         use DiagnosticsError as E;
 
-        use crate::problem::kind::{ChangeRejected, Unavailable, NotFound};
+        use crate::problem::kind::{ChangeRejected, NotFound, Unavailable};
         let detail = error.to_string();
         match error {
             E::UnknownNode(_) => NotFound::problem(detail, "see holdline member list"),
             E::UnknownGroup(_) => NotFound::problem(detail, "see holdline route list"),
             E::UnknownTest(_) => NotFound::problem(detail, "see holdline cdr list"),
-            E::Emergency => ChangeRejected::problem(detail, "use a number with at least seven digits"),
+            E::Emergency => {
+                ChangeRejected::problem(detail, "use a number with at least seven digits")
+            }
             E::NameTaken => ChangeRejected::problem(detail, "choose another name"),
             E::NoAddress(_) => Unavailable::problem(detail, "see holdline listener list"),
             E::Silent(..) => Unavailable::problem(detail, "see holdline status"),

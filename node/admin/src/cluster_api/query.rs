@@ -54,7 +54,10 @@ impl CallQuery {
         let target = call.targets.get(usize::from(call.attempt)).map(|target| &target.trunk);
         let numbers = [number_of(&call.admission.from), number_of(&call.admission.to)];
         state
-            && self.number.as_ref().is_none_or(|pattern| numbers.iter().any(|it| pattern.matches(it)))
+            && self
+                .number
+                .as_ref()
+                .is_none_or(|pattern| numbers.iter().any(|it| pattern.matches(it)))
             && self.tenant.as_ref().is_none_or(|tenant| call.admission.tenant == *tenant)
             && self
                 .trunk

@@ -1,6 +1,5 @@
 //! Tokens and the audit log, using the real state machine over in-memory maps.
 
-
 use async_trait::async_trait;
 use holdline_apply::testing::MapState;
 use holdline_apply::{LogPosition, apply};

@@ -1,6 +1,5 @@
 //! Alarms, using the real state machine over in-memory maps.
 
-
 use async_trait::async_trait;
 use holdline_apply::testing::MapState;
 use holdline_apply::{LogPosition, apply};
@@ -20,7 +19,11 @@ impl FakeAlarms {
     /// Adds active alarm 1, ended alarm 2, a receiver, and silence 1.
     pub(super) fn populate(&self) {
         let begin = vec![
-            AlarmKind::TrunkDown.finding("backup", "trunk backup gets no calls", "contact the carrier"),
+            AlarmKind::TrunkDown.finding(
+                "backup",
+                "trunk backup gets no calls",
+                "contact the carrier",
+            ),
             AlarmKind::NodeDown.finding("node-3", "node 3 is down", "start it"),
         ];
         let (end, receivers) = (vec![begin[1].key.clone()], ["pager".into()].into());

@@ -60,7 +60,11 @@ impl CdrApi for Fake {
 impl KeyApi for Fake {
     fn cluster_key(&self) -> KeyStatus {
         let accepted = ["0123456789abcdef", "fedcba9876543210"].map(str::to_owned);
-        KeyStatus { active: accepted[0].clone(), accepted: accepted.into(), pending_nodes: self.dead.clone() }
+        KeyStatus {
+            active: accepted[0].clone(),
+            accepted: accepted.into(),
+            pending_nodes: self.dead.clone(),
+        }
     }
 
     async fn rotate_key(&self) -> Result<(), ClusterApiError> {

@@ -5,7 +5,7 @@ use holdline_config::{ClusterKey, ConfigHistory, SecretCipher};
 use holdline_model::{Name, Rejection};
 
 use super::{Fake, LOG_INDEX, START};
-use crate::cluster_api::{ClusterApiError, ConfigApi, ConfigChange, ConfigRevision, ConfigOutcome};
+use crate::cluster_api::{ClusterApiError, ConfigApi, ConfigChange, ConfigOutcome, ConfigRevision};
 
 impl Fake {
     fn history(&self) -> ConfigHistory {

@@ -10,7 +10,7 @@ use holdline_model::Name;
 
 use super::{Fake, START};
 use crate::cluster_api::{
-    ActiveDecks, ClusterApiError, ConfigApi as _, DeckApi, ActiveDeck, DeckUpload, ImportedRates,
+    ActiveDeck, ActiveDecks, ClusterApiError, ConfigApi as _, DeckApi, DeckUpload, ImportedRates,
 };
 
 #[async_trait]

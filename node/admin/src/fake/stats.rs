@@ -5,8 +5,8 @@ use async_trait::async_trait;
 use holdline_limit::ActiveCall;
 use holdline_model::{Name, Phase};
 use holdline_stats::{
-    Anomaly, Comparison, MemoryRollups, RECENT_MS, StatsReader, Rollups, Seizure, StatsQuery,
-    StatsQueryError, StatsReport,
+    Anomaly, Comparison, MemoryRollups, RECENT_MS, Rollups, Seizure, StatsQuery, StatsQueryError,
+    StatsReader, StatsReport,
 };
 
 use super::{Fake, START};

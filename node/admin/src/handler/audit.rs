@@ -51,7 +51,12 @@ pub(crate) async fn list(
     caller: Caller,
     QueryParams(query): QueryParams<AuditQuery>,
 ) -> Result<Json<PageView<AuditEntryView>>, Problem> {
-    let (from, to) = params::time_range(options.api.now(), query.since.as_deref(), query.from.as_deref(), query.to.as_deref())?;
+    let (from, to) = params::time_range(
+        options.api.now(),
+        query.since.as_deref(),
+        query.from.as_deref(),
+        query.to.as_deref(),
+    )?;
     let limit = params::limit(query.limit)?;
     let cursor = query.cursor.as_deref().map(|text| params::parse("cursor", text, "4711"));
     let mut cursor: Option<u64> = cursor.transpose()?;

@@ -27,7 +27,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::cluster_api::{ClusterApi, ClusterApiError, Page};
 use crate::params::{self, QueryParams};
-use crate::problem::kind::{BadRequest, Unavailable, RecordsGone};
+use crate::problem::kind::{BadRequest, RecordsGone, Unavailable};
 use crate::view::{CSV_HEADER, CdrView, RESTORED_HEADER};
 use crate::{AdminLimits, AdminOptions, Caller, Problem};
 
@@ -74,7 +74,8 @@ impl Exports {
 
     fn busy(&self) -> Problem {
         holdline_metrics::admin_requests_rejected_total("exports").increment(1);
-        let detail = format!("this node is at its limit of {} concurrent exports", self.limits.exports);
+        let detail =
+            format!("this node is at its limit of {} concurrent exports", self.limits.exports);
         Unavailable::problem(detail, "wait for one to finish, or try another node")
     }
 }
@@ -155,7 +156,12 @@ pub(crate) async fn export(
     let permit = exports.begin()?;
     let after = query.after.as_deref();
     let after = after.map(|text| params::parse::<CdrId>("after", text, "4711.0")).transpose()?;
-    let (from, to) = params::time_range(options.api.now(), query.since.as_deref(), query.from.as_deref(), query.to.as_deref())?;
+    let (from, to) = params::time_range(
+        options.api.now(),
+        query.since.as_deref(),
+        query.from.as_deref(),
+        query.to.as_deref(),
+    )?;
     let pages = CdrQuery {
         ended_from: from,
         ended_before: to,

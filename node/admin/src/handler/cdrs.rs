@@ -74,8 +74,12 @@ pub(crate) async fn list(
             newest(api, &[from, CdrQuery { callee: number, ..query }], cursor, limit).await?
         }
         Some(_) => {
-            let detail = "number requires reverse=true and cannot be combined with caller or callee";
-            return Err(BadRequest::problem(detail, "add reverse=true, or filter by caller or callee instead"));
+            let detail =
+                "number requires reverse=true and cannot be combined with caller or callee";
+            return Err(BadRequest::problem(
+                detail,
+                "add reverse=true, or filter by caller or callee instead",
+            ));
         }
     };
     let items: Vec<_> = page.items.iter().map(CdrView::from).collect();
@@ -88,7 +92,12 @@ pub(crate) async fn list(
 
 impl CdrsQuery {
     fn read(self, now: holdline_model::Millis) -> Result<CdrQuery, Problem> {
-        let (ended_from, ended_before) = params::time_range(now, self.since.as_deref(), self.from.as_deref(), self.to.as_deref())?;
+        let (ended_from, ended_before) = params::time_range(
+            now,
+            self.since.as_deref(),
+            self.from.as_deref(),
+            self.to.as_deref(),
+        )?;
         let after = self.cursor.as_deref();
         let after =
             after.map(|text| params::parse::<CdrId>("cursor", text, "4711.0")).transpose()?;

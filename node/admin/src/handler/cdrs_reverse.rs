@@ -62,7 +62,8 @@ async fn window(
 ) -> Result<Option<BTreeMap<CdrId, Cdr>>, ClusterApiError> {
     let mut found = BTreeMap::new();
     for query in queries {
-        let query = CdrQuery { after, limit: max_records, scan_limit: max_records, ..query.clone() };
+        let query =
+            CdrQuery { after, limit: max_records, scan_limit: max_records, ..query.clone() };
         let page = api.cdrs(&query).await?;
         if page.next.is_some_and(|next| next < before) {
             return Ok(None);

@@ -161,7 +161,9 @@ pub(crate) async fn replace(
     let to = match (body.text, body.rollback_to) {
         (Some(text), None) => NewConfig::Text(text),
         (None, Some(version)) => NewConfig::Version(version),
-        (Some(_), Some(_)) | (None, None) => return Err(malformed(&"exactly one of text and rollback_to is required")),
+        (Some(_), Some(_)) | (None, None) => {
+            return Err(malformed(&"exactly one of text and rollback_to is required"));
+        }
     };
     let query = &mut request.query;
     query.comment.get_or_insert(body.comment);

@@ -169,9 +169,10 @@ impl ChangeRequest {
         }
         match (if_match.as_deref(), to) {
             (None, _) => Ok(self.query.version),
-            (Some(_), _) if self.query.version.is_some() => {
-                Err(BadRequest::problem("If-Match cannot be combined with version", "use only one of them"))
-            }
+            (Some(_), _) if self.query.version.is_some() => Err(BadRequest::problem(
+                "If-Match cannot be combined with version",
+                "use only one of them",
+            )),
             (Some("*"), NewConfig::Edited(edit)) => {
                 let config = self.options.api.config().await?.config;
                 edit.section.find(&config.text, &edit.name).map_err(|error| unmet(&error))?;
@@ -184,7 +185,9 @@ impl ChangeRequest {
                     .split(',')
                     .filter_map(|tag| tag.trim().trim_matches('"').parse().ok())
                     .max();
-                newest.map(Some).ok_or_else(|| unmet(&"If-Match does not contain a version such as \"7\""))
+                newest
+                    .map(Some)
+                    .ok_or_else(|| unmet(&"If-Match does not contain a version such as \"7\""))
             }
         }
     }

@@ -17,8 +17,8 @@ use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, ta
 use crate::cluster_api::{ClusterApiError, NewConfig};
 use crate::params::{PathParams, RequestBody};
 use crate::problem::kind::{
-    BadRequest, ConfigChanged, AlreadyExists, InvalidConfig, Lockout, NotFound, PreconditionFailed,
-    InUse,
+    AlreadyExists, BadRequest, ConfigChanged, InUse, InvalidConfig, Lockout, NotFound,
+    PreconditionFailed,
 };
 use crate::view::PageView;
 use crate::{AdminOptions, Problem};

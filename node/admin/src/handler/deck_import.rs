@@ -93,7 +93,10 @@ pub(crate) async fn put(
     let upload = DeckUpload { file, layout: layout.or(stored), before, now: all.now };
     let rates = options.api.import_rates(upload).await?.map_err(|error| {
         holdline_metrics::deck_imports_rejected_total().increment(1);
-        InvalidDeck::problem(error.to_string(), "nothing was changed; see docs/how-to/import-a-rate-deck.md")
+        InvalidDeck::problem(
+            error.to_string(),
+            "nothing was changed; see docs/how-to/import-a-rate-deck.md",
+        )
     })?;
     let change = if is_new { ResourceChange::Put } else { ResourceChange::Set }(query.keys(&rates));
     let to =
@@ -174,7 +177,10 @@ async fn receive(body: Body, idle_timeout: Duration) -> Result<Vec<u8>, Problem>
             }
             Ok(Some(Ok(_))) => return Err(guard::too_large(MAX_FILE_BYTES)),
             Ok(Some(Err(_))) | Err(_) => {
-                return Err(BadRequest::problem("the upload was interrupted", "send the complete file again"));
+                return Err(BadRequest::problem(
+                    "the upload was interrupted",
+                    "send the complete file again",
+                ));
             }
         }
     }

@@ -11,7 +11,9 @@ use super::config::ConfigChangedView;
 use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, tagged};
 use crate::cluster_api::{ActiveDeck, NewConfig};
 use crate::params::{self, PathParams, QueryParams};
-use crate::problem::kind::{BadRequest, ConfigChanged, InvalidConfig, NotFound, PreconditionFailed};
+use crate::problem::kind::{
+    BadRequest, ConfigChanged, InvalidConfig, NotFound, PreconditionFailed,
+};
 use crate::view::{DeckRateView, DeckView, PageView, RatedCall};
 use crate::{AdminOptions, Problem};
 

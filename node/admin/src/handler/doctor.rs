@@ -115,7 +115,8 @@ impl DoctorView {
                         "the MTU to node {other} is {there} bytes but {back} in the other \
                          direction: large datagrams may be dropped"
                     );
-                    let next_step = format!("use the same MTU on both nodes: ip link set INTERFACE mtu {back}");
+                    let next_step =
+                        format!("use the same MTU on both nodes: ip link set INTERFACE mtu {back}");
                     self.add(*node, FindingView::new("mtu", detail, &next_step));
                 }
                 let Some(names) = &ours.certified else { continue };
@@ -124,7 +125,8 @@ impl DoctorView {
                         "the certificate lacks the name {name}, which another node has: TLS \
                          peers will fail when that node's virtual IP moves here"
                     );
-                    let next_step = "install one certificate with all names on every node, in [sip.tls]";
+                    let next_step =
+                        "install one certificate with all names on every node, in [sip.tls]";
                     self.add(*node, FindingView::new("certificates", detail, next_step));
                 }
             }
@@ -149,7 +151,10 @@ impl FindingView {
         let failed_checks =
             health.failed_checks.into_iter().map(|(check, why)| Self::new(&check, why, next_step));
         let reasons = health.reasons.into_iter();
-        reasons.map(|it| Self::new(&it.code, it.detail, &it.next_step)).chain(failed_checks).collect()
+        reasons
+            .map(|it| Self::new(&it.code, it.detail, &it.next_step))
+            .chain(failed_checks)
+            .collect()
     }
 }
 

@@ -31,10 +31,7 @@ pub(crate) async fn rotate(
     State(options): State<AdminOptions>,
     caller: Caller,
 ) -> Result<(StatusCode, Json<KeyView>), Problem> {
-    tracing::info!(
-        event = "key.rotation_requested",
-        "key rotation requested by an administrator"
-    );
+    tracing::info!(event = "key.rotation_requested", "key rotation requested by an administrator");
     let before = options.api.cluster_key().accepted;
     options.api.rotate_key().await?;
     caller.changed("keys", &before, &options.api.cluster_key().accepted);

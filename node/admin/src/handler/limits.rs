@@ -82,10 +82,9 @@ pub(crate) async fn reset(
 fn to_problem(error: ClusterApiError) -> Problem {
     let detail = error.to_string();
     match error {
-        ClusterApiError::Rejected(Rejection::Limits(_)) => InvalidLimits::problem(
-            detail,
-            "GET /v1/limits lists the names",
-        ),
+        ClusterApiError::Rejected(Rejection::Limits(_)) => {
+            InvalidLimits::problem(detail, "GET /v1/limits lists the names")
+        }
         other => other.into(),
     }
 }

@@ -14,8 +14,8 @@ use crate::cluster_api::{ClusterStatus, MemberStatus};
 use crate::health::{evaluate, quorum_of};
 use crate::params::{self, NodePath, PathParams, QueryParams};
 use crate::problem::kind::{BadRequest, MembershipChangeRejected, NotFound};
-use crate::view::time::{self, Timestamp};
 use crate::view::enums;
+use crate::view::time::{self, Timestamp};
 use crate::{AdminOptions, Caller, Problem};
 
 type MembersChanged = Result<Json<MembershipChangeView>, Problem>;
@@ -162,7 +162,11 @@ pub(crate) async fn remove(
     QueryParams(query): QueryParams<SuccessorQuery>,
 ) -> MembersChanged {
     let node = path.node()?;
-    let successor = query.successor.as_deref().map(|successor| self::node("successor", successor)).transpose()?;
+    let successor = query
+        .successor
+        .as_deref()
+        .map(|successor| self::node("successor", successor))
+        .transpose()?;
     change_members(&options, &caller, MemberChange::Remove { node, successor }).await
 }
 
@@ -217,7 +221,8 @@ async fn change_members(
         ?change,
         "membership change requested by an administrator"
     );
-    let what = if matches!(change, MemberChange::Transfer { .. }) { "leads" } else { "was changed" };
+    let what =
+        if matches!(change, MemberChange::Transfer { .. }) { "leads" } else { "was changed" };
     let changed = MembershipChangeView::from(options.api.change_members(change).await?);
     caller.audit([format!("node {} {what}", changed.node)]);
     caller.changed("members", &changed.before, &changed.after);
@@ -317,7 +322,12 @@ pub struct MembershipChangeView {
 impl From<Tolerance> for ToleranceView {
     fn from(tolerance: Tolerance) -> Self {
         let Tolerance { voters, alive, needed } = tolerance;
-        Self { voters, alive, quorum: needed, failure_tolerance: tolerance.failure_tolerance().unwrap_or(0) }
+        Self {
+            voters,
+            alive,
+            quorum: needed,
+            failure_tolerance: tolerance.failure_tolerance().unwrap_or(0),
+        }
     }
 }
 

@@ -53,7 +53,7 @@ pub use deck_import::DeckChangedView;
 pub use doctor::{DoctorView, FindingView, NodeReportView};
 pub use key::KeyView;
 pub use listeners::ListenerView;
-pub use members::{MembershipChangeView, MemberChangeView, MemberView, MembersView, ToleranceView};
+pub use members::{MemberChangeView, MemberView, MembersView, MembershipChangeView, ToleranceView};
 pub use pops::{PopView, PopsView, RoundTripView};
 pub use route_tests::{RouteTargetView, RouteTestBody, RouteTestView};
 pub use test_calls::{TestCallBody, TestCallView};

@@ -85,7 +85,8 @@ impl From<&ClusterStatus> for PopsView {
 
 impl PopView {
     fn new(pop: &str, cluster: &ClusterStatus) -> Self {
-        let here: Vec<&MemberStatus> = cluster.members.iter().filter(|it| &*it.pop == pop).collect();
+        let here: Vec<&MemberStatus> =
+            cluster.members.iter().filter(|it| &*it.pop == pop).collect();
         let count = |is: fn(&MemberStatus) -> bool| here.iter().filter(|it| is(it)).count();
         let pop_of = |node| cluster.members.iter().find(|it| it.node == node).map(|it| &it.pop);
         let mut round_trips_us = BTreeMap::new();

@@ -177,8 +177,11 @@ fn no_record(id: &str) -> Problem {
 
 /// Describes how a past call was routed.
 fn describe_cdr(cdr: &Cdr) -> String {
-    let by =
-        cdr.decision.as_ref().map(|it| format!(" with configuration version {}", it.version)).unwrap_or_default();
+    let by = cdr
+        .decision
+        .as_ref()
+        .map(|it| format!(" with configuration version {}", it.version))
+        .unwrap_or_default();
     format!(
         "at {} the call from {} to {} went to {}{by} ({} {}); today:",
         time::format(cdr.started_at),

@@ -74,7 +74,8 @@ pub(crate) async fn show(
 ) -> Result<Json<StatsView>, Problem> {
     let query = params.read(&caller)?;
     if caller.tenant.is_some() && query.names(Dimension::Trunk) {
-        let detail = format!("statistics by outbound trunk require a token for all tenants; {caller}");
+        let detail =
+            format!("statistics by outbound trunk require a token for all tenants; {caller}");
         return Err(Forbidden::problem(detail, "group by destination, trunk_in or pop"));
     }
     match options.api.stats(query).await? {
@@ -93,7 +94,8 @@ pub(crate) async fn compare(
     caller: Caller,
     QueryParams(params): QueryParams<CompareParams>,
 ) -> Result<Json<StatsComparisonView>, Problem> {
-    let before_ms = params.since.map_or(Ok(RECENT_MS), |text| params::duration_ms("since", &text))?;
+    let before_ms =
+        params.since.map_or(Ok(RECENT_MS), |text| params::duration_ms("since", &text))?;
     let tenant = caller.resolve_tenant(params.tenant.map(Name::from))?;
     Ok(Json((&options.api.compare_stats(before_ms, tenant).await?).into()))
 }

@@ -75,9 +75,8 @@ pub(crate) async fn place(
     RequestBody(body): RequestBody,
 ) -> Result<(StatusCode, Json<TestCallView>), Problem> {
     let example = "send {}, or {\"to\": \"+4969123\", \"group\": \"carriers\"}";
-    let call: TestCallBody = serde_json::from_slice(&body).map_err(|error| {
-        BadRequest::problem(format!("invalid request body: {error}"), example)
-    })?;
+    let call: TestCallBody = serde_json::from_slice(&body)
+        .map_err(|error| BadRequest::problem(format!("invalid request body: {error}"), example))?;
     if !is_made_of(&name, |byte| byte.is_ascii_alphanumeric() || byte == b'-') {
         let next_step = "use up to 64 letters, digits and hyphens";
         return Err(BadRequest::problem("invalid name for a test call", next_step));
@@ -86,7 +85,10 @@ pub(crate) async fn place(
         is_made_of(text.strip_prefix('+').unwrap_or(text), |byte| byte.is_ascii_digit())
     };
     if !call.to.iter().chain(&call.from).all(is_number) {
-        return Err(BadRequest::problem("invalid number in to or from", "use digits with an optional +, as in +4969123"));
+        return Err(BadRequest::problem(
+            "invalid number in to or from",
+            "use digits with an optional +, as in +4969123",
+        ));
     }
     if call.group.is_some() && call.to.is_none() {
         return Err(BadRequest::problem("group requires to", example));

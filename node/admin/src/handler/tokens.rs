@@ -15,7 +15,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::auth::rights::Right;
 use crate::params::{PathParams, QueryParams, RequestBody, shortened};
-use crate::problem::kind::{BadRequest, ChangeRejected, Unavailable, NotFound};
+use crate::problem::kind::{BadRequest, ChangeRejected, NotFound, Unavailable};
 use crate::view::time::{self, Timestamp};
 use crate::view::{PageView, enums};
 use crate::{AdminOptions, Caller, Problem, token};
@@ -149,7 +149,10 @@ pub(crate) async fn create(
     }
     if caller.tenant.is_some() && visible(&options, &caller).await?.len() >= MAX_OF_TENANT {
         let detail = format!("the tenant has reached its limit of {MAX_OF_TENANT} tokens");
-        return Err(ChangeRejected::problem(detail, "revoke some, or have an admin for all tenants create the token"));
+        return Err(ChangeRejected::problem(
+            detail,
+            "revoke some, or have an admin for all tenants create the token",
+        ));
     }
     let (digest, secret) = match &body.certificate {
         Some(pem) => (fingerprint(pem)?, None),
@@ -184,12 +187,16 @@ pub(crate) async fn renew(
     let expires_at = expiry(options.api.now(), query.ttl_s)?;
     let old = find(&options, &caller, &path.name).await?;
     if crate::auth::session::is_session(&old) {
-        let detail = format!("token \"{}\" is a single sign-on session and cannot be renewed", old.name);
+        let detail =
+            format!("token \"{}\" is a single sign-on session and cannot be renewed", old.name);
         return Err(ChangeRejected::problem(detail, "sign in again"));
     }
     if query.rotate && old.is_certificate {
         let detail = format!("token \"{}\" is a certificate and has no secret", old.name);
-        return Err(BadRequest::problem(detail, "revoke it, and create it again with the new certificate"));
+        return Err(BadRequest::problem(
+            detail,
+            "revoke it, and create it again with the new certificate",
+        ));
     }
     let (digest, secret) = if query.rotate { new_secret()? } else { (old.digest, None) };
     let token = ApiToken { digest, expires_at, ..old.clone() };
@@ -244,7 +251,9 @@ async fn find(options: &AdminOptions, caller: &Caller, name: &str) -> Result<Api
     let found = visible(options, caller).await?.into_iter().find(|token| *token.name == *name);
     found.ok_or_else(|| {
         let next_step = match name {
-            ApiToken::ROOT => "root is each node's admin.token_file: change that file and restart the node",
+            ApiToken::ROOT => {
+                "root is each node's admin.token_file: change that file and restart the node"
+            }
             _ => "GET /v1/tokens lists the tokens",
         };
         NotFound::problem(format!("token \"{}\" does not exist", shortened(name)), next_step)
@@ -286,7 +295,10 @@ fn fingerprint(pem: &str) -> Result<Sha256Hash, Problem> {
     let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok();
     let der = der.filter(|der| CertificateInfo::read(der).is_some());
     der.map(|der| Sha256::digest(der).into()).ok_or_else(|| {
-        BadRequest::problem("cannot parse the certificate", "send it in PEM format, without its private key")
+        BadRequest::problem(
+            "cannot parse the certificate",
+            "send it in PEM format, without its private key",
+        )
     })
 }
 

@@ -111,14 +111,17 @@ async fn ladder(options: &AdminOptions, caller: &Caller, call: CallId) -> Result
     let summary = found.summaries().pop().ok_or_else(|| no_trace(call, &found))?;
     let question = TraceRequest::ReadTrace(summary.trace, summary.started);
     let read = options.api.traces(&question, &found.silent).await;
-    let is_seen = |ladder: &Ladder| caller.can_see(ladder.call.tenant.as_deref().unwrap_or_default());
+    let is_seen =
+        |ladder: &Ladder| caller.can_see(ladder.call.tenant.as_deref().unwrap_or_default());
     let ladder = Ladder::new(&read).filter(is_seen).ok_or_else(|| no_trace(call, &read))?;
     Ok(if caller.tenant.is_some() { ladder.for_tenant() } else { ladder })
 }
 
 fn no_trace(call: CallId, gathered: &GatheredTraces) -> Problem {
     let nodes = gathered.nodes.iter().map(|(node, traces)| match traces.since {
-        _ if !traces.losses.is_empty() => format!("node {node} is dropping traces (check its disk)"),
+        _ if !traces.losses.is_empty() => {
+            format!("node {node} is dropping traces (check its disk)")
+        }
         Some(since) => format!("node {node} has traces since {}", time::format(since)),
         None => format!("node {node} has none"),
     });

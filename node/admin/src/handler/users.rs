@@ -12,7 +12,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::{LOG_INDEX, LoggedChange};
 use crate::cluster_api::{ClusterApiError, Page};
 use crate::params::{self, PathParams, QueryParams, RequestBody, UserPath};
-use crate::problem::kind::{BadRequest, ChangeRejected, AlreadyExists, NotFound, Forbidden};
+use crate::problem::kind::{AlreadyExists, BadRequest, ChangeRejected, Forbidden, NotFound};
 use crate::view::{PageView, UserView};
 use crate::{AdminOptions, Caller, Problem};
 
@@ -119,7 +119,10 @@ pub(crate) async fn put(
     // Otherwise a tenant could create a user with another tenant's number and receive its calls.
     if caller.tenant.is_some() && caller.tenant != owner {
         return Err(Forbidden::problem(
-            format!("this request requires the role operator for the tenant of {}; {caller}", aor.domain()),
+            format!(
+                "this request requires the role operator for the tenant of {}; {caller}",
+                aor.domain()
+            ),
             "use one of your tenant's domains; an admin for all tenants assigns them with holdline domain",
         ));
     }
@@ -133,8 +136,7 @@ pub(crate) async fn put(
     let written = options.api.user(record.aor.clone()).await?.unwrap_or(record);
     let view = Json(UserView::from(&written));
     caller.changed("user", &before.as_ref().map(UserView::from), &view.0);
-    caller
-        .audit(before.filter(|it| it.ha1 != written.ha1).map(|_| "password changed".to_owned()));
+    caller.audit(before.filter(|it| it.ha1 != written.ha1).map(|_| "password changed".to_owned()));
     Ok((StatusCode::OK, [(LOG_INDEX, index.to_string())], view))
 }
 
@@ -169,8 +171,11 @@ impl UserBody {
             }
             (Some(password), None, None) => ha1(aor.user(), aor.domain(), password),
             (None, Some(md5), Some(sha256)) => {
-                let (Some(md5), Some(sha256)) = (FromHex::from_hex(md5).ok(), FromHex::from_hex(sha256).ok()) else {
-                    let detail = "ha1_md5 or ha1_sha256 is not a hexadecimal string of the right length";
+                let (Some(md5), Some(sha256)) =
+                    (FromHex::from_hex(md5).ok(), FromHex::from_hex(sha256).ok())
+                else {
+                    let detail =
+                        "ha1_md5 or ha1_sha256 is not a hexadecimal string of the right length";
                     return Err(BadRequest::problem(detail, "give 32 and 64 digits"));
                 };
                 Ha1 { md5, sha256 }
@@ -180,8 +185,9 @@ impl UserBody {
                 return Err(BadRequest::problem(detail, "set either the password or both hashes"));
             }
         };
-        let tenant =
-            caller.resolve_tenant(self.tenant.map(Into::into))?.unwrap_or_else(|| DEFAULT_TENANT.into());
+        let tenant = caller
+            .resolve_tenant(self.tenant.map(Into::into))?
+            .unwrap_or_else(|| DEFAULT_TENANT.into());
         let (max_bindings, changed_at) = (self.max_bindings, Millis(0));
         Ok(UserRecord { aor, tenant, ha1, max_bindings, changed_at })
     }

@@ -75,7 +75,8 @@ async fn open_metrics_are_served_to_scrapers_but_not_to_web_pages() {
 #[tokio::test]
 async fn only_an_authenticated_connection_is_protected_from_eviction() {
     let fake = Fake::populated().shared();
-    let quota = QuotaOptions { name: "admin", total: 8, per_source: 8, unauthenticated_timeout: LIMIT };
+    let quota =
+        QuotaOptions { name: "admin", total: 8, per_source: 8, unauthenticated_timeout: LIMIT };
     let quota = ConnectionQuota::new(quota, Vec::new());
     let token = ("authorization", "Bearer 0123456789abcdef");
     for (path, headers, is_trusted) in [

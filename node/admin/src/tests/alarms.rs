@@ -16,7 +16,11 @@ async fn invalid_acknowledgements_and_silences_are_explained() {
         ("/v1/silences?kind=trunk", 400, "trunk_down"),
     ] {
         let response = send_empty(&fake, Method::POST, path).await;
-        assert!(response.problem().status == status && response.body.contains(why), "{}", response.body);
+        assert!(
+            response.problem().status == status && response.body.contains(why),
+            "{}",
+            response.body
+        );
     }
 }
 

@@ -6,7 +6,12 @@ use super::*;
 
 const PATH: &str = "/v1/trunks/carrier-a";
 
-async fn only_if(fake: &Arc<Fake>, method: Method, header: (&str, &str), body: &Value) -> TestResponse {
+async fn only_if(
+    fake: &Arc<Fake>,
+    method: Method,
+    header: (&str, &str),
+    body: &Value,
+) -> TestResponse {
     let request = Request::builder().method(method).uri(PATH).header(header.0, header.1);
     send(options(fake), request.body(Body::from(body.to_string())).unwrap()).await
 }
@@ -66,7 +71,8 @@ async fn an_unconfirmed_version_can_always_be_rolled_back() {
     let fake = Fake::populated().shared();
     assert_eq!(send_empty(&fake, Method::POST, "/v1/config/confirm?version=1").await.status, 200);
     for number in 1..holdline_model::limits::MAX_CONFIG_VERSIONS {
-        let response = put(&fake, &format!("/v1/tenants/t{number}?confirm_within_s=60"), "{}").await;
+        let response =
+            put(&fake, &format!("/v1/tenants/t{number}?confirm_within_s=60"), "{}").await;
         assert_eq!(response.status, 200, "{}", response.body);
     }
     let rejected = put(&fake, "/v1/tenants/last", "{}").await.problem();

@@ -9,7 +9,8 @@ use crate::document::DOCUMENT;
 /// An operation's method, path template and OpenAPI description.
 pub(super) type Documented = (Method, String, Value);
 
-pub(super) static PARSED: LazyLock<Value> = LazyLock::new(|| serde_json::from_str(&DOCUMENT).unwrap());
+pub(super) static PARSED: LazyLock<Value> =
+    LazyLock::new(|| serde_json::from_str(&DOCUMENT).unwrap());
 
 pub(super) fn operations() -> Vec<Documented> {
     let paths = PARSED["paths"].as_object().unwrap();
@@ -59,7 +60,8 @@ pub(super) async fn populated(dead: bool) -> Arc<Fake> {
     let dead = dead.then_some(holdline_model::NodeId(3)).into_iter().collect();
     let fake = Fake { dead, ..Fake::populated() }.shared();
     // The examples assume that the active configuration is version 1, so the limits are added to that version.
-    let limits: toml::Table = serde_json::from_value(serde_json::json!({ "limits": *super::limits::LIMITS })).unwrap();
+    let limits: toml::Table =
+        serde_json::from_value(serde_json::json!({ "limits": *super::limits::LIMITS })).unwrap();
     fake.configs.lock()[0].text += &toml::to_string(&limits).unwrap();
     let limits = serde_json::from_value(super::limits::LIMITS.clone()).unwrap();
     fake.limits.lock().set(&limits, crate::fake::START).unwrap();
@@ -132,7 +134,11 @@ pub(super) fn assert_documented(method: &Method, path: &str, response: &TestResp
         return;
     };
     let documented = resolved(&operation["responses"][response.status.as_str()]);
-    assert!(documented.is_object(), "{method} {path} is not documented to return {}", response.status);
+    assert!(
+        documented.is_object(),
+        "{method} {path} is not documented to return {}",
+        response.status
+    );
     if let Some(problem) = documented["content"].get("application/problem+json")
         && response.headers["content-type"] == "application/problem+json"
     {

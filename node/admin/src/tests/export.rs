@@ -102,5 +102,8 @@ async fn an_export_is_rate_limited_and_sent_page_by_page() {
 
 fn export_request() -> Request<Body> {
     let authorization = ("authorization", format!("Bearer {TOKEN}"));
-    Request::get("/v1/cdrs/export").header(authorization.0, authorization.1).body(Body::empty()).unwrap()
+    Request::get("/v1/cdrs/export")
+        .header(authorization.0, authorization.1)
+        .body(Body::empty())
+        .unwrap()
 }

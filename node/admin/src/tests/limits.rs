@@ -113,8 +113,7 @@ async fn an_invalid_concurrent_call_limit_is_rejected_and_changes_nothing() {
 /// As many classes as there can be, each with a list of tenants.
 fn large() -> String {
     let name = |n: usize| format!("class-{n:04}-with-a-name-as-long-as-they-come-in-practice");
-    let tenants =
-        |n: usize| -> Vec<String> { (0..4).map(|m| format!("tenant-{n}-{m}")).collect() };
+    let tenants = |n: usize| -> Vec<String> { (0..4).map(|m| format!("tenant-{n}-{m}")).collect() };
     let root = json!({"name": "all", "assured": "5000/s", "burst": 5_000});
     let child = |n| {
         json!({

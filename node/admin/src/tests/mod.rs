@@ -78,7 +78,8 @@ async fn send_without_token(options: AdminOptions, request: Request<Body>) -> Te
     let response = router(options).oneshot(request).await.unwrap();
     let (status, headers) = (response.status(), response.headers().clone());
     let body = to_bytes(response.into_body(), 1 << 20).await.unwrap();
-    let response = TestResponse { status, headers, body: String::from_utf8_lossy(&body).into_owned() };
+    let response =
+        TestResponse { status, headers, body: String::from_utf8_lossy(&body).into_owned() };
     document::assert_documented(&method, &path, &response);
     response
 }

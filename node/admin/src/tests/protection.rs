@@ -6,7 +6,8 @@ use crate::fake::TRUSTED;
 #[tokio::test]
 async fn a_prefix_is_banned_listed_and_unbanned() {
     let fake = Fake::default().shared();
-    let added = send_empty(&fake, Method::POST, "/v1/bans/10.0.0.0%2F8?duration_s=60&scope=all").await;
+    let added =
+        send_empty(&fake, Method::POST, "/v1/bans/10.0.0.0%2F8?duration_s=60&scope=all").await;
     assert_eq!(added.status, 201);
     let ban = added.json();
     assert_eq!(

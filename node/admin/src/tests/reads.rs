@@ -109,7 +109,11 @@ async fn a_call_has_both_legs_owners_and_deadlines() {
     let over = get(&fake, "/v1/calls/000500c0ffee00000005").await.json();
     assert_eq!(over["end"]["hangup_by"], "caller");
     assert_eq!(over["end"]["expires_at"], "2026-11-23T00:01:39.000Z");
-    assert_eq!(over["owners"].as_array().unwrap().len(), 2, "later owners of the slot are excluded");
+    assert_eq!(
+        over["owners"].as_array().unwrap().len(),
+        2,
+        "later owners of the slot are excluded"
+    );
 }
 
 #[tokio::test]

@@ -90,17 +90,22 @@ fn roles(operation: &Value) -> String {
 
 fn query_parameters(operation: &Value, path: &str) -> String {
     let parameters = operation["parameters"].as_array().into_iter().flatten();
-    let names = parameters.filter(|it| it["in"] == "query" && it["name"] != "consistency").map(|it| {
-        let name = it["name"].as_str().unwrap();
-        assert!(it["description"].is_string(), "{path}: the parameter {name} has no description");
-        if it["required"] == true { format!("**`{name}`**") } else { format!("`{name}`") }
-    });
+    let names =
+        parameters.filter(|it| it["in"] == "query" && it["name"] != "consistency").map(|it| {
+            let name = it["name"].as_str().unwrap();
+            assert!(
+                it["description"].is_string(),
+                "{path}: the parameter {name} has no description"
+            );
+            if it["required"] == true { format!("**`{name}`**") } else { format!("`{name}`") }
+        });
     names.collect::<Vec<_>>().join(", ")
 }
 
 /// Renders a schema's fields as a table. The fields in `columns` come first, with their CSV column.
 fn fields(schema: &str, columns: &[&str]) -> String {
-    let properties = PARSED["components"]["schemas"][schema]["properties"].as_object().expect(schema);
+    let properties =
+        PARSED["components"]["schemas"][schema]["properties"].as_object().expect(schema);
     let column_of = |name: &str| columns.iter().position(|column| *column == name);
     let mut properties: Vec<_> = properties.iter().collect();
     properties.sort_by_key(|(name, _)| column_of(name).unwrap_or(usize::MAX));

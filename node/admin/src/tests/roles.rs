@@ -58,7 +58,8 @@ async fn every_operation_enforces_its_documented_roles_and_isolates_tenants() {
                 && (tenant.is_none() || access["one_tenant"] == true);
             assert_eq!(response.body.contains("holdline token create NAME"), !may, "{at}");
             assert!(may || response.status == 403, "{at}");
-            if tenant.is_some() && response.status.is_success() && operation.1 != "/v1/openapi.json" {
+            if tenant.is_some() && response.status.is_success() && operation.1 != "/v1/openapi.json"
+            {
                 let others = ["acme", "default", "alice", "carrier", "grafana", "root\",\"tenant"];
                 assert!(!others.iter().any(|word| response.body.contains(word)), "{at}");
                 assert!(
@@ -148,7 +149,10 @@ async fn a_tenant_admin_cannot_escalate_and_no_secret_is_audited() {
     assert!(
         output.contains("password changed") && output.contains(r#"token.role: none -> \"admin\""#)
     );
-    assert!(![&old[4..], &new[4..], "horse"].iter().any(|secret| output.contains(secret)), "{output}");
+    assert!(
+        ![&old[4..], &new[4..], "horse"].iter().any(|secret| output.contains(secret)),
+        "{output}"
+    );
 }
 
 #[tokio::test]
@@ -227,7 +231,9 @@ async fn plain_http_from_other_hosts_reaches_only_the_probes() {
         ("::ffff:127.0.0.1", "GET /v1/nodes", 200),
     ] {
         let mut request = request(line);
-        request.extensions_mut().insert(plaintext_security(peer.parse().unwrap(), [10, 0, 0, 1].into()));
+        request
+            .extensions_mut()
+            .insert(plaintext_security(peer.parse().unwrap(), [10, 0, 0, 1].into()));
         assert_eq!(send(options(&fake), request).await.status, expected, "{peer}: {line}");
     }
 }

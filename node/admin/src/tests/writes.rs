@@ -125,13 +125,17 @@ async fn a_trunk_is_disabled_and_enabled() {
     assert_eq!((enabled.status.as_u16(), &enabled.json()["state"]), (202, &"up".into()));
     assert!(fake.disabled.lock().is_empty());
     assert_eq!(get(&fake, "/v1/trunks/missing").await.problem().status, 404);
-    assert_eq!(send_empty(&fake, Method::POST, "/v1/trunks/missing/disable").await.problem().status, 404);
+    assert_eq!(
+        send_empty(&fake, Method::POST, "/v1/trunks/missing/disable").await.problem().status,
+        404
+    );
 }
 
 #[tokio::test]
 async fn membership_changes_report_failure_tolerance_and_explain_rejections() {
     let well = Fake::populated().shared();
-    let added = send_empty(&well, Method::POST, "/v1/members?rpc=127.0.0.14:7060&role=witness").await;
+    let added =
+        send_empty(&well, Method::POST, "/v1/members?rpc=127.0.0.14:7060&role=witness").await;
     assert_eq!((added.status.as_u16(), added.json()["node"].as_u64()), (201, Some(4)));
     assert_eq!(added.json()["after"]["failure_tolerance"], 1);
     let odd = send_empty(&well, Method::POST, "/v1/members?rpc=127.0.0.14:7060&role=unknown").await;

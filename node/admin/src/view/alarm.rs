@@ -5,8 +5,8 @@ use holdline_model::alarm::{Alarm, Finding, Silence};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::time::{self, Timestamp};
 use super::enums;
+use super::time::{self, Timestamp};
 
 /// The active alarms, with silences and receivers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -85,7 +85,13 @@ pub struct AttemptView {
 impl From<&TrunkAttempt> for AttemptView {
     fn from(attempt: &TrunkAttempt) -> Self {
         let TrunkAttempt { sent_ms, rang_ms, over_ms, status, .. } = *attempt;
-        Self { trunk: attempt.trunk.to_string(), sent_ms, ringing_ms: rang_ms, ended_ms: over_ms, status }
+        Self {
+            trunk: attempt.trunk.to_string(),
+            sent_ms,
+            ringing_ms: rang_ms,
+            ended_ms: over_ms,
+            status,
+        }
     }
 }
 

@@ -92,13 +92,19 @@ pub struct NodeView {
 impl ClusterHealthView {
     /// Evaluates the cluster's health. See [`evaluate`] for `certificates`.
     #[must_use]
-    pub fn new(cluster: &ClusterStatus, local: &LocalStatus, certificates: &[(String, i64)]) -> Self {
+    pub fn new(
+        cluster: &ClusterStatus,
+        local: &LocalStatus,
+        certificates: &[(String, i64)],
+    ) -> Self {
         let checks = crate::readiness::checks(local).into_iter();
         let verdict = evaluate(cluster, certificates);
         Self {
             status: verdict.status,
             reasons: verdict.reasons,
-            failed_checks: checks.filter_map(|it| Some((it.name.to_owned(), it.failure?))).collect(),
+            failed_checks: checks
+                .filter_map(|it| Some((it.name.to_owned(), it.failure?)))
+                .collect(),
             cluster: cluster.cluster.to_string(),
             served_by: cluster.served_by.0,
             leader: cluster.leader.map(|node| node.0),

@@ -130,7 +130,17 @@ impl From<ImportReport> for DeckFileView {
         let columns = columns.into_iter().map(|(column, at)| (column.to_string(), at)).collect();
         let explicit_columns = layout.columns.keys().map(ToString::to_string).collect();
         let currency = layout.currency.map(|currency| currency.to_string());
-        Self { rows, prefixes, blocked, future: later, currency, columns, explicit_columns, guesses, warnings }
+        Self {
+            rows,
+            prefixes,
+            blocked,
+            future: later,
+            currency,
+            columns,
+            explicit_columns,
+            guesses,
+            warnings,
+        }
     }
 }
 

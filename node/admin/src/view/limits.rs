@@ -1,6 +1,6 @@
 //! Rate limits and concurrent call limits.
 
-use holdline_limit::{ConcurrentView, ClassView, PerKeyView};
+use holdline_limit::{ClassView, ConcurrentView, PerKeyView};
 use holdline_model::limit::LimitConfig;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

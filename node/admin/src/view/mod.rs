@@ -11,6 +11,7 @@ mod cdr_csv;
 mod certificate;
 mod cluster;
 mod deck;
+pub(crate) mod enums;
 mod limits;
 mod page;
 mod protection;
@@ -21,7 +22,6 @@ pub mod time;
 mod trace;
 mod trunk;
 mod user;
-pub(crate) mod enums;
 
 pub use super::handler::*;
 pub use alarm::{AcknowledgementView, AlarmReceiverView, AlarmView, AlarmsView, SilenceView};
@@ -34,7 +34,7 @@ pub use certificate::days_left;
 pub use cluster::{ClusterHealthView, NodeView};
 pub use deck::{DeckFileView, DeckRateView, DeckView, RatedCall};
 pub use limits::{
-    LimitConcurrentView, LimitClassView, LimitCountView, LimitPerKeyView, LimitValueView,
+    LimitClassView, LimitConcurrentView, LimitCountView, LimitPerKeyView, LimitValueView,
     LimitsView,
 };
 pub use page::PageView;

@@ -7,8 +7,8 @@ use holdline_model::limit::Tokens;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::time::{self, Timestamp};
 use super::enums;
+use super::time::{self, Timestamp};
 use crate::cluster_api::ProtectionStatus;
 
 /// A ban.
@@ -146,7 +146,14 @@ impl TopView {
             count: heavy.count,
         };
         let items = items.into_iter().map(item).collect();
-        Self { dimension: dimension.as_str().to_owned(), window_ms: over_ms, total, max_error: error, nodes, items }
+        Self {
+            dimension: dimension.as_str().to_owned(),
+            window_ms: over_ms,
+            total,
+            max_error: error,
+            nodes,
+            items,
+        }
     }
 }
 

@@ -4,8 +4,8 @@ use holdline_model::{OwnerSpan, SlotRecord};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::time::{self, Timestamp};
 use super::enums;
+use super::time::{self, Timestamp};
 
 /// A slot: a group of calls that one node owns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -1,6 +1,6 @@
 //! Call statistics.
 
-use holdline_stats::{Anomaly, Coverage, Dimension, StatsRow, CallStats, StatsReport, Subject};
+use holdline_stats::{Anomaly, CallStats, Coverage, Dimension, StatsReport, StatsRow, Subject};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

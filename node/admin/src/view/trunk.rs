@@ -7,8 +7,8 @@ use holdline_sip::locate::{LocatedServer, Location};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::time::{self, Timestamp};
 use super::enums;
+use super::time::{self, Timestamp};
 use crate::cluster_api::TrunkStatus;
 
 /// A trunk's status, as seen by the responding node.
@@ -70,7 +70,9 @@ fn servers(location: &Location) -> Vec<TrunkServerView> {
         weight: server.weight,
     };
     let groups = location.groups.iter().zip(1_usize..);
-    groups.flat_map(|(group, priority)| group.iter().map(move |server| view(priority, server))).collect()
+    groups
+        .flat_map(|(group, priority)| group.iter().map(move |server| view(priority, server)))
+        .collect()
 }
 
 impl From<&TrunkStatus> for TrunkView {
@@ -95,13 +97,20 @@ impl From<&TrunkStatus> for TrunkView {
                 Some(Ok(location)) => servers(location),
                 Some(Err(_)) | None => Vec::new(),
             },
-            lookup_error: status.resolves_to.as_ref().and_then(|found| found.as_ref().err().cloned()),
+            lookup_error: status
+                .resolves_to
+                .as_ref()
+                .and_then(|found| found.as_ref().err().cloned()),
             state: state.to_owned(),
             down_until: down_until.map(time::format),
             disabled_since: status.disabled_since.map(time::format),
             probed: status.is_probed,
             prober: health.and_then(|health| health.prober).map(|node| node.0),
-            reachability: health.map(|health| health.reachability).unwrap_or_default().as_str().to_owned(),
+            reachability: health
+                .map(|health| health.reachability)
+                .unwrap_or_default()
+                .as_str()
+                .to_owned(),
             latency_ms: health.and_then(|health| health.latency_ms),
             calls: health.map_or(0, |health| health.calls),
         }

@@ -4,8 +4,8 @@ use holdline_model::{Binding, LocationRecord, Millis, UserRecord};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::time::{self, Timestamp};
 use super::enums;
+use super::time::{self, Timestamp};
 
 /// A user of a local domain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -145,7 +145,9 @@ pub(super) fn seconds(text: &str) -> Result<u64, String> {
         return Ok(0);
     }
     let found = crate::human::seconds(text).ok().filter(|seconds| *seconds >= 60);
-    found.ok_or_else(|| "expected a duration of at least 1m, such as 36h or 90d, or \"forever\"".to_owned())
+    found.ok_or_else(|| {
+        "expected a duration of at least 1m, such as 36h or 90d, or \"forever\"".to_owned()
+    })
 }
 
 #[derive(Clone, Debug, ClapArgs)]

@@ -58,7 +58,8 @@ mod tests {
     #[test]
     fn since_counts_back_from_the_start_of_the_command() {
         let from = |since| {
-            let period = PeriodArgs { since: Some(since), now: Millis(90_000), ..Default::default() };
+            let period =
+                PeriodArgs { since: Some(since), now: Millis(90_000), ..Default::default() };
             period.query()[0].1.clone().unwrap()
         };
         assert_eq!(from(60), "30000");

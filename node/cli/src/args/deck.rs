@@ -139,7 +139,8 @@ impl LayoutArgs {
 }
 
 fn column(text: &str) -> Result<(Column, String), String> {
-    let (field, heading) = text.split_once('=').ok_or("expected FIELD=COLUMN, such as rate=Premium")?;
+    let (field, heading) =
+        text.split_once('=').ok_or("expected FIELD=COLUMN, such as rate=Premium")?;
     Ok((field.parse::<Column>().map_err(|error| error.to_string())?, heading.to_owned()))
 }
 

@@ -37,7 +37,10 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Add a user with a generated password", "user add alice@example.com --generate"),
     ("Import a carrier's rates", "deck apply carrier-a rates.csv --currency EUR"),
     ("Compare the price of a five-minute call", "deck lookup +4930123456 --duration 5m"),
-    ("Limit a tenant to 30 concurrent calls", "limit concurrent add acme calls=30 match.tenant=acme"),
+    (
+        "Limit a tenant to 30 concurrent calls",
+        "limit concurrent add acme calls=30 match.tenant=acme",
+    ),
     (
         "Test limits against 100 CPS from one tenant",
         "limit simulate limits.toml --pattern 'tenant=acme rate=100/s for=60s'",

@@ -28,7 +28,12 @@ pub(crate) fn run(
         AlarmCommand::Ack { id, comment } => {
             let query = query_string(&[("comment", comment.clone())]);
             client.post(&format!("/v1/alarms/{id}/ack{query}"))?;
-            (None, vec![format!("alarm {id} acknowledged; it stays active until its cause is resolved")])
+            (
+                None,
+                vec![format!(
+                    "alarm {id} acknowledged; it stays active until its cause is resolved"
+                )],
+            )
         }
         AlarmCommand::Silence(args) => silence(&client, args)?,
         AlarmCommand::Unsilence { id } => {
@@ -58,7 +63,9 @@ fn list(client: &AdminClient) -> Result<JsonAndLines, CliError> {
     lines.extend(view.items.iter().flat_map(active));
     lines.extend(view.silences.iter().map(silenced));
     if view.receivers.is_empty() {
-        lines.push("no notifications are sent: the configuration has no [[alarms.receiver]]".to_owned());
+        lines.push(
+            "no notifications are sent: the configuration has no [[alarms.receiver]]".to_owned(),
+        );
     }
     for it in view.receivers.iter().filter(|it| it.pending + it.dropped > 0) {
         lines.push(format!("receiver {}: {} pending, {} dropped", it.name, it.pending, it.dropped));
@@ -114,7 +121,8 @@ fn active(alarm: &AlarmView) -> Vec<String> {
 
 fn ended(alarm: &AlarmView) -> Vec<Vec<String>> {
     let AlarmView { id, kind, subject, severity, cause, started_at, ended_at, .. } = alarm.clone();
-    let [began, ended] = [started_at, ended_at].map(|at| human::dash(at.as_deref().map(human::time)));
+    let [began, ended] =
+        [started_at, ended_at].map(|at| human::dash(at.as_deref().map(human::time)));
     vec![vec![human::dash(id), severity, kind, subject, began, ended, cause]]
 }
 

@@ -90,7 +90,10 @@ fn fields(detail: &CallDetailView) -> Vec<(&'static str, String)> {
     match &detail.end {
         Some(end) => {
             let at = human::time(&end.at);
-            fields.push(("ended", format!("{at} by {}: {} {}", end.hangup_by, end.status, end.cause)));
+            fields.push((
+                "ended",
+                format!("{at} by {}: {} {}", end.hangup_by, end.status, end.cause),
+            ));
             fields.push(("cdr", end.cdr.clone()));
         }
         None if call.answered_at.is_none() => {

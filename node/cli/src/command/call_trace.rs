@@ -122,7 +122,9 @@ fn find(
         let kept = [vec![since], gaps].concat().join(", ");
         return Err(CliError::NoTrace { wanted: wanted.to_owned(), kept });
     };
-    earlier.iter().for_each(|call| output.note(&format!("earlier call: {}", cells(call).join("  "))));
+    earlier
+        .iter()
+        .for_each(|call| output.note(&format!("earlier call: {}", cells(call).join("  "))));
     Ok(newest.id.clone())
 }
 
@@ -209,4 +211,5 @@ fn arrow(row: &TraceRowView, to: usize) -> String {
 const WIDTH: usize = 27;
 const POLL: Duration = Duration::from_millis(500);
 const MAX_MISSES: u32 = 120;
-const NOT_OVER: &str = "The trace does not show the end of the call yet. Use --follow to wait for it.";
+const NOT_OVER: &str =
+    "The trace does not show the end of the call yet. Use --follow to wait for it.";

@@ -17,7 +17,9 @@ pub(crate) fn run(
     match command {
         CdrCommand::List(args) => list(target, args, output),
         CdrCommand::Export(args) => super::cdr_export::run(target, args, output),
-        CdrCommand::Retention { command } => super::cdr_retention::retention(target, command, output),
+        CdrCommand::Retention { command } => {
+            super::cdr_retention::retention(target, command, output)
+        }
         CdrCommand::Purge { before, force, dry_run } => {
             super::cdr_retention::purge(target, *before, *force, *dry_run, output)
         }

@@ -36,7 +36,9 @@ pub(crate) fn run(
                 pause(POLL_INTERVAL);
             }
             BatchOutcome::None | BatchOutcome::ReaderGone => {
-                return Ok(export.restored.map_or(ExitCode::SUCCESS, |_| crate::CDRS_MISSING.into()));
+                return Ok(export
+                    .restored
+                    .map_or(ExitCode::SUCCESS, |_| crate::CDRS_MISSING.into()));
             }
         }
     }
@@ -64,7 +66,11 @@ enum BatchOutcome {
 }
 
 impl CdrDownload<'_> {
-    fn batch(&mut self, client: &AdminClient, output: &mut Console) -> Result<BatchOutcome, CliError> {
+    fn batch(
+        &mut self,
+        client: &AdminClient,
+        output: &mut Console,
+    ) -> Result<BatchOutcome, CliError> {
         let batch = [
             ("format", Some(self.args.format.word().to_owned())),
             ("after", self.after.clone()),
@@ -145,7 +151,8 @@ impl CdrDownload<'_> {
             }
             ExportFormat::Csv => {
                 let text = str::from_utf8(line).map_err(|error| unexpected(&error.to_string()))?;
-                let (id, _) = text.split_once(',').ok_or_else(|| unexpected("a CSV line has no comma"))?;
+                let (id, _) =
+                    text.split_once(',').ok_or_else(|| unexpected("a CSV line has no comma"))?;
                 id.to_owned()
             }
         };

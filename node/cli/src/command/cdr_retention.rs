@@ -9,7 +9,7 @@ use super::config;
 use crate::args::{ClusterTarget, OutputFormat, RetentionCommand, SinkCommand};
 use crate::client::{AdminClient, ClientError, encoded};
 use crate::output::Console;
-use crate::{CliError, require_confirmation, human};
+use crate::{CliError, human, require_confirmation};
 
 pub(crate) fn retention(
     target: &ClusterTarget,
@@ -19,7 +19,8 @@ pub(crate) fn retention(
     let client = AdminClient::new(target)?;
     if let RetentionCommand::Set { period, options } = command {
         let body = serde_json::json!({ "cdrs": period }).to_string();
-        let response = client.put(&format!("/v1/cdrs/retention?{}", config::query(options)), &body)?;
+        let response =
+            client.put(&format!("/v1/cdrs/retention?{}", config::query(options)), &body)?;
         config::print_change(target, &response, options.dry_run, output)?;
         return Ok(ExitCode::SUCCESS);
     }
@@ -41,7 +42,11 @@ pub(crate) fn retention(
         output.line(&format!("{label:<10} {value}"))?;
     }
     if !retention.sinks.is_empty() {
-        output.table(&["SINK", "CURSOR", "COMMITTED"], &[], retention.sinks.iter().map(row).collect())?;
+        output.table(
+            &["SINK", "CURSOR", "COMMITTED"],
+            &[],
+            retention.sinks.iter().map(row).collect(),
+        )?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -88,7 +93,8 @@ pub(crate) fn sink(
         SinkCommand::Show { name } => client.get(&path(name), &[])?,
         SinkCommand::Commit { name, id } => client.put(&cursor_path(name, id), "")?,
         SinkCommand::Remove { name } => {
-            let question = format!("Remove sink {name}? CDRs that it has not consumed can then be purged.");
+            let question =
+                format!("Remove sink {name}? CDRs that it has not consumed can then be purged.");
             require_confirmation(target, output, &question)?;
             client.delete(&path(name))?;
             output.line(&format!("sink {name} removed"))?;

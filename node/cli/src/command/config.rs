@@ -6,7 +6,9 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use holdline_admin::view::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
-use holdline_config::{CLUSTER_EXAMPLE, Config, EXAMPLE, SharedConfig, is_node_file, read_cluster_file};
+use holdline_config::{
+    CLUSTER_EXAMPLE, Config, EXAMPLE, SharedConfig, is_node_file, read_cluster_file,
+};
 
 use crate::args::{ApplyArgs, ClusterTarget, ConfigCommand, OutputFormat};
 use crate::client::{AdminClient, ApiResponse, encoded};
@@ -33,7 +35,8 @@ pub(crate) fn run(
             let active = current(target)?.version;
             let rollback_to = version.or((active > 1).then(|| active - 1));
             let rollback_to = rollback_to.ok_or(CliError::NoEarlierVersion)?;
-            let options = ApplyArgs { if_version: options.if_version.or(Some(active)), ..options.clone() };
+            let options =
+                ApplyArgs { if_version: options.if_version.or(Some(active)), ..options.clone() };
             send(
                 target,
                 &ConfigBody { rollback_to: Some(rollback_to), ..ConfigBody::default() },
@@ -83,7 +86,10 @@ fn validate(file: &Path, output: &mut Console) -> Result<(), CliError> {
     match config.cluster.initial_config.as_deref().map(read_cluster_file) {
         Some(Ok((_, warnings))) => warn(output, &warnings),
         Some(Err(error)) => {
-            warn(output, &[format!("a new cluster cannot start with cluster.initial_config:\n{error}")]);
+            warn(
+                output,
+                &[format!("a new cluster cannot start with cluster.initial_config:\n{error}")],
+            );
         }
         None => {}
     }
@@ -144,7 +150,8 @@ fn history(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError>
         let at = human::dash(at.as_deref().map(human::time));
         output.line(&format!("version {version}, {at}{by}{why}"))?;
         if let Some(until) = confirm_by {
-            output.line(&format!("  rolls back at {} UTC unless confirmed", human::time(&until)))?;
+            output
+                .line(&format!("  rolls back at {} UTC unless confirmed", human::time(&until)))?;
         }
         for change in changes {
             output.line(&format!("  {change}"))?;

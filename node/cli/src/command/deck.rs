@@ -10,7 +10,7 @@ use holdline_admin::view::{
 use holdline_deck::{DeckImport, DeckLayout, Jurisdiction, MAX_FILE_BYTES};
 use serde_json::{Value, json};
 
-use super::config::{query, print_change};
+use super::config::{print_change, query};
 use crate::CliError;
 use crate::args::{
     ApplyArgs, ClusterTarget, DeckFileArgs, LookupArgs, OutputFormat, RateDeckCommand,
@@ -189,7 +189,8 @@ fn row(deck: &DeckView) -> Vec<String> {
 fn keys(layout: &DeckLayout) -> Vec<(String, String)> {
     let Value::Object(keys) = json!(layout) else { return Vec::new() };
     let present = keys.into_iter().filter(|(_, value)| !value.is_null());
-    present.map(|(key, value)| (key, value.as_str().map_or_else(|| value.to_string(), str::to_owned)))
+    present
+        .map(|(key, value)| (key, value.as_str().map_or_else(|| value.to_string(), str::to_owned)))
         .collect()
 }
 
@@ -208,7 +209,9 @@ fn read(path: &Path) -> Result<Vec<u8>, CliError> {
     };
     let error = match read {
         Ok(length) if length <= MAX_FILE_BYTES => return Ok(bytes),
-        Ok(_) => std::io::Error::other(format!("the file is larger than {} MiB", MAX_FILE_BYTES >> 20)),
+        Ok(_) => {
+            std::io::Error::other(format!("the file is larger than {} MiB", MAX_FILE_BYTES >> 20))
+        }
         Err(error) => error,
     };
     Err(CliError::File { path: path.to_owned(), error })

@@ -46,7 +46,10 @@ pub(crate) fn run(
             "draining node {id}: moving {slots} slots with {calls} calls; follow with: holdline status --watch"
         )
     } else {
-        format!("node {id} is returning to service; its {} preferred slots will fail back to it", node.slots_preferred)
+        format!(
+            "node {id} is returning to service; its {} preferred slots will fail back to it",
+            node.slots_preferred
+        )
     };
     output.line(&line)?;
     Ok(ExitCode::SUCCESS)

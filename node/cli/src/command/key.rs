@@ -29,7 +29,11 @@ pub(crate) fn run(
         KeyCommand::Generate { file } => {
             let key = generate()?;
             write(file, std::slice::from_ref(&key), true)?;
-            format!("wrote key {} to {}; set this file in [storage.encryption]", id(&key)?, file.display())
+            format!(
+                "wrote key {} to {}; set this file in [storage.encryption]",
+                id(&key)?,
+                file.display()
+            )
         }
         KeyCommand::Rotate { file: None, .. } => {
             return rotate_cluster_key(&AdminClient::new(target)?, output);
@@ -160,7 +164,10 @@ mod tests {
         let rotate = || KeyCommand::Rotate { file: Some(file.clone()), cluster: false };
         run(KeyCommand::Generate { file: file.clone() }).unwrap();
         let first = read(&file).unwrap();
-        assert!(run(KeyCommand::Generate { file: file.clone() }).is_err(), "an existing file is not overwritten");
+        assert!(
+            run(KeyCommand::Generate { file: file.clone() }).is_err(),
+            "an existing file is not overwritten"
+        );
         run(rotate()).unwrap();
         run(rotate()).unwrap();
         let three = read(&file).unwrap();

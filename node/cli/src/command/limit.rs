@@ -7,7 +7,7 @@ use holdline_admin::view::LimitsView;
 use holdline_config::ConfigSection;
 use holdline_model::limit::LimitConfig;
 
-use super::{config, resource, limit_simulate};
+use super::{config, limit_simulate, resource};
 use crate::CliError;
 use crate::args::{ApplyArgs, ClusterTarget, LimitCommand, OutputFormat};
 use crate::client::{AdminClient, ApiResponse, encoded};
@@ -36,7 +36,12 @@ pub(crate) fn run(
             let path = format!("{PATH}/reset{}", query.unwrap_or_default());
             let response = AdminClient::new(target)?.post(&path)?;
             let scope = class.as_deref().unwrap_or("all limits");
-            print_result(target, &response, &format!("refilled the token buckets of {scope}"), output)?;
+            print_result(
+                target,
+                &response,
+                &format!("refilled the token buckets of {scope}"),
+                output,
+            )?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -53,7 +58,8 @@ fn set(
     // cluster configuration.
     read(file)?;
     let body = parse::<serde_json::Value>(file)?.to_string();
-    let response = AdminClient::new(target)?.put(&format!("{PATH}?{}", config::query(options)), &body)?;
+    let response =
+        AdminClient::new(target)?.put(&format!("{PATH}?{}", config::query(options)), &body)?;
     config::print_change(target, &response, options.dry_run, output)
 }
 
@@ -93,8 +99,10 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
     }
     let limits: LimitsView = response.read()?;
     output.line(&format!("{} active calls", limits.active_calls))?;
-    let header =
-        ["CLASS", "PARENT", "ASSURED", "CEILING", "TOKENS", "LEASED", "ADMITTED", "MARKED", "REJECTED"];
+    let header = [
+        "CLASS", "PARENT", "ASSURED", "CEILING", "TOKENS", "LEASED", "ADMITTED", "MARKED",
+        "REJECTED",
+    ];
     let rows = limits.classes.iter().map(|class| {
         vec![
             class.name.clone(),
@@ -129,7 +137,11 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
             let by = limit.by.clone().unwrap_or_default();
             vec![limit.name.clone(), by, limit.calls.to_string(), calls.to_string(), value]
         });
-        output.table(&["CONCURRENT LIMIT", "BY", "MAX CALLS", "ACTIVE", "BUSIEST KEY"], &[2, 3], rows.collect())?;
+        output.table(
+            &["CONCURRENT LIMIT", "BY", "MAX CALLS", "ACTIVE", "BUSIEST KEY"],
+            &[2, 3],
+            rows.collect(),
+        )?;
     }
     Ok(())
 }

@@ -21,7 +21,8 @@ pub(super) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let config = limit::read(&args.file)?;
-    let invalid = |input: &str, error: String| CliError::Simulation { input: input.to_owned(), error };
+    let invalid =
+        |input: &str, error: String| CliError::Simulation { input: input.to_owned(), error };
     let rejected = |rejection: holdline_model::Rejection| {
         invalid(&args.file.display().to_string(), rejection.to_string())
     };
@@ -70,10 +71,15 @@ fn unknown_to_cdrs(config: &LimitConfig) -> Vec<String> {
     let by = |by: Dimension| matches!(by, Dimension::Source | Dimension::Pop);
     let classes = config.class.iter().filter(|class| uses_origin(&class.matches)).map(|c| &c.name);
     let limit = config.per_key.iter().filter(|limit| uses_origin(&limit.matches) || by(limit.by));
-    let concurrent = config.concurrent.iter().filter(|limit| uses_origin(&limit.matches) || limit.by.is_some_and(by));
+    let concurrent = config
+        .concurrent
+        .iter()
+        .filter(|limit| uses_origin(&limit.matches) || limit.by.is_some_and(by));
     let names: Vec<&Name> =
         classes.chain(limit.map(|e| &e.name)).chain(concurrent.map(|c| &c.name)).collect();
-    let note = |name: &&Name| format!("\"{name}\" depends on the source address or PoP, which are not replayed from CDRs");
+    let note = |name: &&Name| {
+        format!("\"{name}\" depends on the source address or PoP, which are not replayed from CDRs")
+    };
     names.iter().map(note).collect()
 }
 
@@ -145,7 +151,11 @@ fn describe_rejection(first: &SimulatedRejection) -> String {
         .filter(|(_, value)| !value.is_empty())
         .map(|(key, value)| format!("{key} {value}"))
         .collect();
-    let attributes = if attributes.is_empty() { "an unspecified caller".to_owned() } else { attributes.join(", ") };
+    let attributes = if attributes.is_empty() {
+        "an unspecified caller".to_owned()
+    } else {
+        attributes.join(", ")
+    };
     format!(
         "{operation} after {}\n  from {attributes}\n  rejected with {status} by {by} (out of {shortage}), retry after {}",
         human::duration(first.at_ms),

@@ -18,10 +18,13 @@ pub(crate) fn completion(shell: Shell, output: &mut Console) -> Result<ExitCode,
 pub(crate) fn man(dir: &Path, output: &mut Console) -> Result<ExitCode, CliError> {
     // Unlike the other files that this binary writes, man pages must be world-readable.
     let before = rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
-    let written = std::fs::create_dir_all(dir)
-        .and_then(|()| clap_mangen::generate_to(args::command(), dir));
+    let written =
+        std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(args::command(), dir));
     rustix::process::umask(before);
     written.map_err(|error| std::io::Error::other(format!("{}: {error}", dir.display())))?;
-    output.line(&format!("man pages written; read them with: man -l {}", dir.join("holdline.1").display()))?;
+    output.line(&format!(
+        "man pages written; read them with: man -l {}",
+        dir.join("holdline.1").display()
+    ))?;
     Ok(ExitCode::SUCCESS)
 }

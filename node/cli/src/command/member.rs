@@ -2,12 +2,14 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{MembershipChangeView, MemberChangeView, MemberView, MembersView, ToleranceView};
+use holdline_admin::view::{
+    MemberChangeView, MemberView, MembersView, MembershipChangeView, ToleranceView,
+};
 
 use crate::args::{ClusterTarget, LeaderCommand, MemberCommand, OutputFormat};
 use crate::client::{AdminClient, ApiResponse, encoded};
 use crate::output::Console;
-use crate::{CliError, require_confirmation, human};
+use crate::{CliError, human, require_confirmation};
 
 pub(crate) fn run(
     target: &ClusterTarget,
@@ -39,7 +41,11 @@ pub(crate) fn run(
             })?;
         }
         MemberCommand::Remove { id, successor } => {
-            require_confirmation(target, output, &format!("Permanently remove node {id} from the cluster?"))?;
+            require_confirmation(
+                target,
+                output,
+                &format!("Permanently remove node {id} from the cluster?"),
+            )?;
             let query = successor.map(|id| format!("?successor={id}")).unwrap_or_default();
             let response = client.delete(&format!("/v1/members/{id}{query}"))?;
             print_change(target, &response, output, |_| format!("node {id} removed"))?;
@@ -109,8 +115,19 @@ fn list(
         output.line(&format!("  {warning}"))?;
     }
     output.line("")?;
-    let header =
-        ["NODE", "MEMBERSHIP", "ROLE", "POP", "STATE", "FAILOVER READY", "LAG", "SLOTS", "CALLS", "RTT", "RPC"];
+    let header = [
+        "NODE",
+        "MEMBERSHIP",
+        "ROLE",
+        "POP",
+        "STATE",
+        "FAILOVER READY",
+        "LAG",
+        "SLOTS",
+        "CALLS",
+        "RTT",
+        "RPC",
+    ];
     output.table(&header, &[0, 6, 7, 8, 9], view.members.iter().map(row).collect())?;
     if !view.changes.is_empty() {
         output.line("")?;
@@ -130,8 +147,11 @@ fn row(member: &MemberView) -> Vec<String> {
         (false, _) if member.state == "removed" || member.state == "expected" => "-",
         (false, _) => "down",
     };
-    let membership =
-        if member.manual_promotion && member.state == "learner" { "learner (manual)" } else { &member.state };
+    let membership = if member.manual_promotion && member.state == "learner" {
+        "learner (manual)"
+    } else {
+        &member.state
+    };
     vec![
         member.id.to_string(),
         membership.to_owned(),

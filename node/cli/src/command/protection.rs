@@ -35,11 +35,14 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
     ))?;
     let limiter = match view.max_sources {
         0 => "per-source rate limiter: off".to_owned(),
-        most => format!("per-source rate limiter: tracking {} of at most {most} sources", view.sources),
+        most => {
+            format!("per-source rate limiter: tracking {} of at most {most} sources", view.sources)
+        }
     };
     output.line(&format!("  {limiter}\n  active bans: {}", view.bans))?;
     if !view.leases.is_empty() {
-        output.line("  rate limit tokens leased since startup, for requests other than new calls:")?;
+        output
+            .line("  rate limit tokens leased since startup, for requests other than new calls:")?;
         let rows = view.leases.iter().map(|lease| {
             let held =
                 if lease.valid { lease.held.clone() } else { format!("{} (expired)", lease.held) };

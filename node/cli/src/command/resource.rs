@@ -9,8 +9,8 @@ use holdline_admin::view::{PageView, ResourceView};
 use holdline_config::{ConfigSection, is_secret};
 use toml::Value;
 
-use super::config::{json_text, query, read, print_change};
-use crate::args::{ClusterTarget, OutputFormat, SectionCommand, ResourceArgs, ResourceCommand};
+use super::config::{json_text, print_change, query, read};
+use crate::args::{ClusterTarget, OutputFormat, ResourceArgs, ResourceCommand, SectionCommand};
 use crate::client::{AdminClient, encoded};
 use crate::output::Console;
 use crate::{CliError, human};

@@ -18,12 +18,7 @@ pub(crate) fn run(
 ) -> Result<ExitCode, CliError> {
     let args = match command {
         RouteCommand::Change(change) => {
-            return resource::run(
-                target,
-                holdline_config::ConfigSection::Route,
-                change,
-                output,
-            );
+            return resource::run(target, holdline_config::ConfigSection::Route, change, output);
         }
         RouteCommand::Test(args) => args.clone(),
     };

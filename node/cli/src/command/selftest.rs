@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::AdminClient;
 use crate::output::Console;
-use crate::{CliError, UNHEALTHY, require_confirmation, repeat};
+use crate::{CliError, UNHEALTHY, repeat, require_confirmation};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SelftestArgs {
@@ -36,7 +36,11 @@ pub(crate) fn run(
     let (nodes, idle): (Vec<_>, Vec<_>) =
         health.members.iter().partition(|node| !node.alive || node.slots_owned > 0);
     if let count @ 1.. = (calls.len() - 1) * nodes.len() {
-        require_confirmation(target, output, &format!("Place {count} calls, which carriers may charge for?"))?;
+        require_confirmation(
+            target,
+            output,
+            &format!("Place {count} calls, which carriers may charge for?"),
+        )?;
     }
     let (mut items, mut failed) = (Vec::new(), Vec::new());
     for (call, node) in calls.iter().flat_map(|call| nodes.iter().map(move |it| (call, it.id))) {
@@ -59,15 +63,21 @@ pub(crate) fn run(
     if args.callee.is_empty() {
         output.note("not tested: trunks; add --callee NUMBER to place real calls");
     } else {
-        output.note("a group passes if any of its trunks passes; trunks outside groups are tested only \
-         if the number is routed to them");
+        output.note(
+            "a group passes if any of its trunks passes; trunks outside groups are tested only \
+         if the number is routed to them",
+        );
         for group in
             groups.iter().filter(|it| calls.iter().all(|call| call.group.as_ref() != Some(it)))
         {
             output.note(&format!("not tested: group {group}; add --callee {group}=NUMBER"));
         }
     }
-    Ok(if failed.is_empty() && !items.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
+    Ok(if failed.is_empty() && !items.is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::from(UNHEALTHY)
+    })
 }
 
 impl SelftestArgs {

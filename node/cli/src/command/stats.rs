@@ -71,7 +71,8 @@ pub(crate) fn run(
         output.line(&if is_json { response.body } else { describe(&found).join("\n") })?;
         return Ok(ExitCode::from(if found.anomalies.is_empty() { 0 } else { UNHEALTHY }));
     }
-    let default_by = if args.trunk.is_some() || args.trunk_in.is_some() { "destination" } else { "trunk" };
+    let default_by =
+        if args.trunk.is_some() || args.trunk_in.is_some() { "destination" } else { "trunk" };
     let mut by = args.by.as_deref().or(args.step.is_none().then_some(default_by));
     let response = match args.fetch(&client, by) {
         // A tenant's token may not see trunks, so fall back to destinations.
@@ -141,7 +142,12 @@ impl StatsArgs {
         Ok(())
     }
 
-    fn row(&self, name: String, stats: &CallStatsView, current: Option<&StatsRowView>) -> Vec<String> {
+    fn row(
+        &self,
+        name: String,
+        stats: &CallStatsView,
+        current: Option<&StatsRowView>,
+    ) -> Vec<String> {
         let mut row = vec![name];
         row.extend(cells(stats));
         row.push(format!("{:.1}", stats.minutes));
@@ -179,9 +185,9 @@ fn describe(found: &StatsComparisonView) -> Vec<String> {
     let from = human::time(&found.from);
     lines.extend(found.anomalies.is_empty().then(|| match found.evaluated {
         0 => format!("too few calls since {from} UTC to compare; use a longer --since"),
-        evaluated => format!(
-            "no anomalies since {from} UTC ({evaluated} trunks and destinations evaluated)"
-        ),
+        evaluated => {
+            format!("no anomalies since {from} UTC ({evaluated} trunks and destinations evaluated)")
+        }
     }));
     lines.extend(found.incomplete.iter().map(|why| format!("incomplete: {why}")));
     lines

@@ -47,7 +47,11 @@ pub(crate) fn run(
         let others: Vec<_> = views.iter().flat_map(|other| differences(health, other)).collect();
         show(health, &others, &failures, output)?;
     }
-    Ok(if health.status == HealthStatus::Red { ExitCode::from(UNHEALTHY) } else { ExitCode::SUCCESS })
+    Ok(if health.status == HealthStatus::Red {
+        ExitCode::from(UNHEALTHY)
+    } else {
+        ExitCode::SUCCESS
+    })
 }
 
 /// Returns the cluster health as reported by the first node that responds.
@@ -105,9 +109,7 @@ fn show(
     let leader = human::dash(health.leader);
     output.line(&format!(
         "leader {leader}, term {}, {} active calls, failure tolerance {}",
-        health.term,
-        health.calls,
-        health.failure_tolerance,
+        health.term, health.calls, health.failure_tolerance,
     ))?;
     if let Some(line) = format_line(health) {
         output.line(&line)?;
@@ -129,8 +131,7 @@ fn show(
 /// Returns a line that names the nodes blocking a format upgrade, if there are any.
 fn format_line(health: &ClusterHealthView) -> Option<String> {
     let newest = health.members.iter().filter_map(|node| node.max_format).max()?;
-    let behind =
-        health.members.iter().filter(|node| node.max_format.is_none_or(|it| it < newest));
+    let behind = health.members.iter().filter(|node| node.max_format.is_none_or(|it| it < newest));
     let behind: Vec<_> = behind.map(|node| node.id.to_string()).collect();
     (newest > health.format && !behind.is_empty()).then(|| {
         format!(
@@ -168,7 +169,8 @@ fn row(node: &NodeView) -> Vec<String> {
 
 /// Reasons that each node determines for itself. They are shown once per distinct detail, not once
 /// per code.
-const PER_NODE_REASONS: [&str; 3] = ["gossip_unreachable", "rpc_unreachable", "certificate_expiring"];
+const PER_NODE_REASONS: [&str; 3] =
+    ["gossip_unreachable", "rpc_unreachable", "certificate_expiring"];
 
 pub(crate) const fn word(status: HealthStatus) -> &'static str {
     match status {

@@ -21,12 +21,7 @@ pub(crate) fn run(
         TrunkCommand::Disable { name } => set(target, name, false, output)?,
         TrunkCommand::Enable { name } => set(target, name, true, output)?,
         TrunkCommand::Change(change) => {
-            return resource::change(
-                target,
-                holdline_config::ConfigSection::Trunk,
-                change,
-                output,
-            );
+            return resource::change(target, holdline_config::ConfigSection::Trunk, change, output);
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -61,8 +56,10 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
         return Ok(output.line(&response.body)?);
     }
     let TrunkDetailView { trunk, config } = response.read()?;
-    let until =
-        trunk.down_until.as_deref().map(|at| format!(" until {}, then recovering", human::time(at)));
+    let until = trunk
+        .down_until
+        .as_deref()
+        .map(|at| format!(" until {}, then recovering", human::time(at)));
     let since = trunk.disabled_since.as_deref().map(|at| format!(" since {}", human::time(at)));
     let probes = match (trunk.probed, trunk.prober) {
         (true, Some(node)) => format!("{}, probed by node {node}", trunk.reachability),
@@ -113,7 +110,10 @@ fn set(
     let line = if enabled {
         format!("trunk {name} enabled")
     } else {
-        format!("trunk {name} disabled: no new calls are routed to it; active calls ({}) are not affected", trunk.calls)
+        format!(
+            "trunk {name} disabled: no new calls are routed to it; active calls ({}) are not affected",
+            trunk.calls
+        )
     };
     output.line(&line)?;
     Ok(())

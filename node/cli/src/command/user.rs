@@ -17,7 +17,7 @@ use super::paged;
 use crate::args::{ClusterTarget, OutputFormat, PageArgs, PasswordArgs, UserAddArgs, UserCommand};
 use crate::client::{AdminClient, encoded};
 use crate::output::Console;
-use crate::{CliError, require_confirmation, human};
+use crate::{CliError, human, require_confirmation};
 
 pub(crate) fn run(
     target: &ClusterTarget,
@@ -29,7 +29,11 @@ pub(crate) fn run(
         UserCommand::List(page) => list(target, page, output)?,
         UserCommand::Show { aor } => show(target, aor, output)?,
         UserCommand::Remove { aor } => {
-            require_confirmation(target, output, &format!("Remove user {aor} and its registrations?"))?;
+            require_confirmation(
+                target,
+                output,
+                &format!("Remove user {aor} and its registrations?"),
+            )?;
             AdminClient::new(target)?.delete(&path(aor))?;
             if target.output == OutputFormat::Table {
                 output.line(&format!("user {aor} and its registrations removed"))?;

@@ -73,7 +73,9 @@ impl ChildNodes {
                 }
                 match timeout(PROBE_TIMEOUT, probe(running.admin)).await {
                     Ok(Ok(response)) if response.starts_with("HTTP/1.1 200") => break,
-                    Ok(Ok(response)) => why = response.lines().last().unwrap_or_default().to_owned(),
+                    Ok(Ok(response)) => {
+                        why = response.lines().last().unwrap_or_default().to_owned()
+                    }
                     Ok(Err(error)) => why = error.to_string(),
                     Err(_) => {}
                 }

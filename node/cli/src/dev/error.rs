@@ -20,16 +20,10 @@ pub enum DevError {
     },
     /// A file or directory cannot be created.
     #[error("{path}: {source}; choose another directory with --dir", path = .path.display())]
-    File {
-        path: PathBuf,
-        source: std::io::Error,
-    },
+    File { path: PathBuf, source: std::io::Error },
     /// A node's process cannot be spawned.
     #[error("cannot start node {node}: {source}")]
-    Start {
-        node: u8,
-        source: std::io::Error,
-    },
+    Start { node: u8, source: std::io::Error },
     /// A node exited during startup.
     #[error("node {node} exited ({status}); the last lines of {log} are:\n{tail}", log = .log.display())]
     Ended {

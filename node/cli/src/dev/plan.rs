@@ -177,7 +177,7 @@ const FIRST_HOST: u8 = 11;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdline_config::{Config, VirtualIpConfig, SharedConfig};
+    use holdline_config::{Config, SharedConfig, VirtualIpConfig};
 
     fn plan(dir: &Path, callees: &[&str]) -> DevPlan {
         let callees = callees.iter().map(|callee| callee.parse().unwrap()).collect();
@@ -192,7 +192,8 @@ mod tests {
         for node in plan.nodes() {
             let config = Config::load(&plan.config_path(node)).unwrap();
             let path = config.cluster.initial_config.as_ref().unwrap();
-            let (shared, warnings) = SharedConfig::from_toml(&fs::read_to_string(path).unwrap(), path).unwrap();
+            let (shared, warnings) =
+                SharedConfig::from_toml(&fs::read_to_string(path).unwrap(), path).unwrap();
             assert_eq!(warnings, Vec::<String>::new());
             assert_eq!(config.node.id.0, u64::from(node.id));
             assert_eq!(config.warnings, Vec::<String>::new());

@@ -54,8 +54,13 @@ fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
     let mut lines = vec![line(&first).fg(colour(health.status)).bold()];
     lines.extend(health.reasons.iter().map(|it| line(&it.detail).fg(colour(it.status))));
     lines.extend(state.anomalies.iter().map(|it| line(it).red()));
-    lines
-        .extend(state.stats.as_ref().err().map(|why| line(&format!("statistics unavailable: {why}")).yellow()));
+    lines.extend(
+        state
+            .stats
+            .as_ref()
+            .err()
+            .map(|why| line(&format!("statistics unavailable: {why}")).yellow()),
+    );
     let incomplete = state.stats.iter().flat_map(|it| &it.incomplete);
     lines.extend(incomplete.map(|why| line(&format!("incomplete: {why}")).yellow()));
     lines.extend(health.reasons.first().map(|it| line(&format!("action: {}", it.next_step))));
@@ -80,8 +85,7 @@ fn rate(frame: &mut Frame<'_>, state: &MonitorState, area: Rect) {
     let peak = human::dash(total.and_then(|it| it.stats.cps_peak));
     let chart = Sparkline::default().data(state.rates.iter().copied().take(area.width.into()));
     let chart = chart.direction(RenderDirection::RightToLeft).cyan();
-    frame
-        .render_widget(chart.block(titled(&format!("CPS: {now}, peak {peak}"))), area);
+    frame.render_widget(chart.block(titled(&format!("CPS: {now}, peak {peak}"))), area);
 }
 
 /// Builds the trunk table: the total first, then trunks that are not up, then the busiest.
@@ -92,8 +96,11 @@ fn trunks(state: &MonitorState, area: Rect, scroll: &mut usize) -> Table<'static
         let trunk_state =
             state.trunks.iter().find(|it| it.name == name).map_or("", |it| it.state.as_str());
         let call_stats = of.map_or_else(CallStatsView::default, |it| it.stats.clone());
-        let mut cells =
-            vec![name.to_owned(), trunk_state.to_owned(), of.map_or(0, |it| it.active_calls).to_string()];
+        let mut cells = vec![
+            name.to_owned(),
+            trunk_state.to_owned(),
+            of.map_or(0, |it| it.active_calls).to_string(),
+        ];
         cells.extend(stats::cells(&call_stats).into_iter().take(shown));
         cells.push(stats::failures(&call_stats, 6));
         (cells, !["", "up"].contains(&trunk_state))

@@ -152,7 +152,8 @@ impl CdrColumns {
             let text = at.and_then(|at| cells.get(at)).map(String::as_str).unwrap_or_default();
             // The export prefixes an apostrophe to cells that a spreadsheet would treat as
             // formulas.
-            let unescaped = text.strip_prefix('\'').filter(|rest| rest.starts_with(FORMULA_PREFIXES));
+            let unescaped =
+                text.strip_prefix('\'').filter(|rest| rest.starts_with(FORMULA_PREFIXES));
             unescaped.unwrap_or(text).to_owned()
         };
         Ok(CdrRow {

@@ -39,7 +39,9 @@ pub(crate) enum PatternError {
     },
     #[error("the pattern has no flows; an example is 'tenant=acme rate=100/s for=60s'")]
     Empty,
-    #[error("the pattern has {count} requests, but at most {max} can be simulated; lower the rate or the duration")]
+    #[error(
+        "the pattern has {count} requests, but at most {max} can be simulated; lower the rate or the duration"
+    )]
     TooMany { count: u128, max: u128 },
     #[error("{0}")]
     Toml(String),
@@ -164,12 +166,16 @@ fn read(table: toml::Table) -> Result<Flow, String> {
     let spec: FlowSpec =
         table.try_into().map_err(|error: toml::de::Error| error.message().replace('\n', " "))?;
     let Rate::Absolute(rate) = spec.rate else {
-        return Err(format!("the rate {} is a percentage; use an absolute rate such as 100/s", spec.rate));
+        return Err(format!(
+            "the rate {} is a percentage; use an absolute rate such as 100/s",
+            spec.rate
+        ));
     };
     let span = |key: &str, text: Option<&str>| match text {
         None => Ok(0),
-        Some(text) => span_ms(text)
-            .ok_or_else(|| format!("{key} is \"{text}\"; expected a duration such as 90s, 5min or 250ms")),
+        Some(text) => span_ms(text).ok_or_else(|| {
+            format!("{key} is \"{text}\"; expected a duration such as 90s, 5min or 250ms")
+        }),
     };
     let for_ms = span("for", Some(&spec.duration))?;
     if rate == 0 || for_ms == 0 {

@@ -75,13 +75,17 @@ fn delayed_and_marked_requests_are_counted() {
 
 #[test]
 fn a_concurrent_call_limit_counts_active_calls_and_exempts_emergency_calls() {
-    let limits = "emergency = [\"112\"]\n[[concurrent]]\nname = \"lines\"\nby = \"trunk_out\"\ncalls = 10";
+    let limits =
+        "emergency = [\"112\"]\n[[concurrent]]\nname = \"lines\"\nby = \"trunk_out\"\ncalls = 10";
     let outcome = run(
         limits,
         "trunk_out=c rate=1/s for=60s hold=20s, trunk_out=c called=112 rate=1/s from=30s for=5s hold=1s",
     );
     // Ten of the twenty calls in every twenty seconds are admitted.
-    assert_eq!((outcome.offered, outcome.rejected), (65, outcome.rejected_by[&Name::from("lines")]));
+    assert_eq!(
+        (outcome.offered, outcome.rejected),
+        (65, outcome.rejected_by[&Name::from("lines")])
+    );
     assert!((28..=32).contains(&outcome.rejected), "{}", outcome.rejected);
     let first = outcome.first_rejected.unwrap();
     assert_eq!((first.at_ms, first.shortage), (10_000, "calls"));
@@ -89,8 +93,7 @@ fn a_concurrent_call_limit_counts_active_calls_and_exempts_emergency_calls() {
 
 #[test]
 fn each_source_address_has_its_own_bucket() {
-    let limits =
-        "[[per_key]]\nname = \"per-source\"\nby = \"source\"\nrate = \"1/s\"\nburst = 1\nstatus = 429";
+    let limits = "[[per_key]]\nname = \"per-source\"\nby = \"source\"\nrate = \"1/s\"\nburst = 1\nstatus = 429";
     let one = run(limits, "source=192.0.2.1 rate=10/s for=10s");
     let ten = run(limits, "source=192.0.2.1 sources=10 rate=10/s for=10s");
     assert_eq!((one.admitted, ten.admitted), (10, 100));

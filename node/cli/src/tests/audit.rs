@@ -18,9 +18,14 @@ fn audited() -> (Arc<Fake>, Served) {
 
 #[test]
 fn a_missing_entry_is_detected_at_the_start_middle_and_end() {
-    for (seq, expected) in [(1, "entries 0 and 2"), (3, "entries 2 and 4"), (4, "the newest entries")] {
+    for (seq, expected) in
+        [(1, "entries 0 and 2"), (3, "entries 2 and 4"), (4, "the newest entries")]
+    {
         let (fake, served) = audited();
-        assert!(shown(&served, &["audit", "verify"]).contains("4 entries verified, none altered or missing"));
+        assert!(
+            shown(&served, &["audit", "verify"])
+                .contains("4 entries verified, none altered or missing")
+        );
         let key = AuditEntry::key(AuditKind::Change, seq);
         fake.access.0.lock().delete_keyed::<AuditEntry>(&key).unwrap();
         let (code, error) = holdline(&["audit", "verify", "--url", &served.url]).error();
@@ -64,7 +69,10 @@ fn altering_any_field_or_truncating_an_export_is_detected() {
 fn a_syslog_server_receives_rfc_5424_messages() {
     let (_, served) = audited();
     let export = |options: &[&str]| {
-        shown(&served, &[&["audit", "export", "--kind", "change", "--after", "3"], options].concat())
+        shown(
+            &served,
+            &[&["audit", "export", "--kind", "change", "--after", "3"], options].concat(),
+        )
     };
     let (line, json) = (export(&["--format", "syslog"]), export(&[]));
     let rest = format!("Z node-1 holdline - change [meta sequenceId=\"4\"] {json}");

@@ -19,7 +19,8 @@ fn validate_and_lookup_work_without_a_cluster() {
         checked.contains("detected: prefix is in column \"Country Code\" + \"Area Code\""),
         "{checked}"
     );
-    let (code, error) = holdline(&["deck", "validate", &sample("damaged-by-a-spreadsheet")]).error();
+    let (code, error) =
+        holdline(&["deck", "validate", &sample("damaged-by-a-spreadsheet")]).error();
     assert!(code == 2 && error.matches("\nline ").count() == 4, "{error}");
     let lookup = [
         "deck",

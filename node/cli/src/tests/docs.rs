@@ -12,7 +12,9 @@ use super::*;
 fn documents() -> Vec<PathBuf> {
     fn entries(dir: &Path, recursive: bool) -> Vec<PathBuf> {
         let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-        paths.flat_map(|it| if recursive && it.is_dir() { entries(&it, true) } else { vec![it] }).collect()
+        paths
+            .flat_map(|it| if recursive && it.is_dir() { entries(&it, true) } else { vec![it] })
+            .collect()
     }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut paths = entries(&root, false);
@@ -83,7 +85,8 @@ fn documented_commands_and_options_exist() {
     for path in documents() {
         for line in command_lines(&fs::read_to_string(&path).unwrap()) {
             count += 1;
-            errors.extend(unknown_word(&line).map(|it| format!("{}: {line}: {it}", path.display())));
+            errors
+                .extend(unknown_word(&line).map(|it| format!("{}: {line}: {it}", path.display())));
         }
     }
     assert!(errors.is_empty(), "{}", errors.join("\n"));
@@ -109,7 +112,8 @@ fn documented_read_only_commands_run() {
             let is_read_only = matches!(words, ["status", ..] | [_, "list", ..]);
             // These need a CA directory, another cluster, or files on the reader's host.
             let needs_setup = |word: &&str| {
-                ["ca", "--url", "--context", "--token-file", "--ca-file", "--client-cert"].contains(word)
+                ["ca", "--url", "--context", "--token-file", "--ca-file", "--client-cert"]
+                    .contains(word)
             };
             if is_read_only && !words.iter().any(|word| needs_setup(word) || is_placeholder(word)) {
                 count += 1;

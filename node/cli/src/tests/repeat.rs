@@ -10,7 +10,8 @@ fn a_wait_that_times_out_reports_the_unmet_condition() {
     assert!(shown(&healthy, &["status", "--wait"]).starts_with("cluster test is green"));
     assert!(shown(&healthy, &["node", "undrain", "2", "--wait"]).contains("is back in service"));
     // The fake cluster never moves slots.
-    let (code, text) = holdline(&["node", "drain", "2", "--wait=1s", "--url", &healthy.url]).error();
+    let (code, text) =
+        holdline(&["node", "drain", "2", "--wait=1s", "--url", &healthy.url]).error();
     assert!(code == WAIT_TIMEOUT && text.contains("node 2 owns 2 slots"), "{text}");
     let (code, text) = holdline(&["status", "--wait=1s", "--url", "http://127.0.0.1:9"]).error();
     assert!(code == WAIT_TIMEOUT && text.contains("no node is reachable"), "{text}");

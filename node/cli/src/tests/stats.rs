@@ -22,7 +22,8 @@ fn broken() -> Fake {
     Fake { cdrs: records.collect(), ..Fake::default() }
 }
 
-const BROKEN: &str = "49 via carrier-a: ASR fell from 98% to 0% since 00:40 UTC, with more 503 responses";
+const BROKEN: &str =
+    "49 via carrier-a: ASR fell from 98% to 0% since 00:40 UTC, with more 503 responses";
 
 #[track_caller]
 fn has(text: &str, parts: &[&str]) {

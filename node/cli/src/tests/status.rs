@@ -36,7 +36,11 @@ fn status_shows_problems_that_only_one_node_reports() {
         (serve(Fake::populated()), serve(Fake { dead: [NodeId(3)].into(), ..Fake::populated() }));
     let urls = format!("{},{},http://127.0.0.1:9", one.url, two.url);
     let ran = holdline(&["status", "--url", &urls]);
-    assert_eq!(ran.result.unwrap(), ExitCode::SUCCESS, "the leader's view determines the exit code");
+    assert_eq!(
+        ran.result.unwrap(),
+        ExitCode::SUCCESS,
+        "the leader's view determines the exit code"
+    );
     assert!(ran.out.starts_with("cluster test is yellow\n"), "{}", ran.out);
     for part in [
         "  yellow: node 1 reports: node 3 is down\n    start it, ",
@@ -57,7 +61,8 @@ fn member_list_shows_the_outcome_of_membership_changes() {
 
 #[test]
 fn doctor_reports_a_virtual_ip_conflict() {
-    let (healthy, unhealthy) = (Fake::populated(), Fake { addresses_elsewhere: 1, ..Fake::populated() });
+    let (healthy, unhealthy) =
+        (Fake::populated(), Fake { addresses_elsewhere: 1, ..Fake::populated() });
     let (healthy, unhealthy) = (serve(healthy), serve(unhealthy));
     assert!(shown(&healthy, &["doctor"]).ends_with(": no problems found\n"));
     let ran = holdline(&["doctor", "--url", &unhealthy.url]);

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use holdline_model::{CallId, Flow, NodeId};
 use holdline_metrics::Counter;
+use holdline_model::{CallId, Flow, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -76,23 +76,13 @@ pub enum ForwardOutcome {
 pub enum PeerRequestError {
     /// The node's address is unknown.
     #[error("node {node} is not a known peer")]
-    UnknownNode {
-        node: NodeId,
-    },
+    UnknownNode { node: NodeId },
     /// The node is unreachable or timed out. The request may have been executed.
     #[error("node {node} at {rpc} did not respond: {reason}")]
-    Unreachable {
-        node: NodeId,
-        rpc: SocketAddr,
-        reason: String,
-    },
+    Unreachable { node: NodeId, rpc: SocketAddr, reason: String },
     /// The node rejected the request.
     #[error("node {node} at {rpc} rejected the request: {reason}")]
-    Rejected {
-        node: NodeId,
-        rpc: SocketAddr,
-        reason: String,
-    },
+    Rejected { node: NodeId, rpc: SocketAddr, reason: String },
 }
 
 impl Forwarder {
@@ -175,14 +165,19 @@ impl Forwarder {
     ///
     /// # Errors
     /// See [`PeerRequestError`].
-    pub async fn hang_up(&self, node: NodeId, call: CallId) -> Result<HangUpOutcome, PeerRequestError> {
+    pub async fn hang_up(
+        &self,
+        node: NodeId,
+        call: CallId,
+    ) -> Result<HangUpOutcome, PeerRequestError> {
         let (link, route) = self.route(node)?;
         let rpc = link.peer.borrow().rpc;
         let mut client = link.channels.client(rpc);
         let mut request = Request::new(HangUp { route, call });
         request.set_timeout(self.inner.options.request_timeout);
         let response = within(self.inner.options.request_timeout, client.hang_up(request)).await;
-        let response = response.map_err(|status| PeerRequestError::from_status(node, rpc, &status))?;
+        let response =
+            response.map_err(|status| PeerRequestError::from_status(node, rpc, &status))?;
         Ok(response.into_inner().outcome)
     }
 
@@ -197,7 +192,8 @@ impl Forwarder {
         let mut request = Request::new(PeerQuery { route, query });
         request.set_timeout(self.inner.options.request_timeout);
         let response = within(self.inner.options.request_timeout, client.query(request)).await;
-        let response = response.map_err(|status| PeerRequestError::from_status(node, rpc, &status))?;
+        let response =
+            response.map_err(|status| PeerRequestError::from_status(node, rpc, &status))?;
         Ok(response.into_inner().response)
     }
 

@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_rpc::RpcCredentials;
 use holdline_metrics::Counter;
+use holdline_rpc::RpcCredentials;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -161,7 +161,9 @@ impl PeerStream {
             Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => return StreamEnd::Broken(status),
             Err(_) => {
-                return StreamEnd::Broken(Status::deadline_exceeded("timed out opening the stream"));
+                return StreamEnd::Broken(Status::deadline_exceeded(
+                    "timed out opening the stream",
+                ));
             }
         };
         match tokio::time::timeout(limit, incoming.message()).await {
@@ -175,7 +177,9 @@ impl PeerStream {
             }
             Ok(Err(status)) => return StreamEnd::Broken(status),
             Err(_) => {
-                return StreamEnd::Broken(Status::deadline_exceeded("timed out waiting for the peer's hello"));
+                return StreamEnd::Broken(Status::deadline_exceeded(
+                    "timed out waiting for the peer's hello",
+                ));
             }
         }
         info!(event = "forward.opened", node = %self.route.to, %rpc, "opened the forwarding stream");
@@ -317,7 +321,6 @@ async fn reported_alive(peer: &mut watch::Receiver<ForwardPeer>) {
 pub(super) fn dropped(reason: &'static str) -> Counter {
     holdline_metrics::forward_dropped_total(reason)
 }
-
 
 /// The maximum number of datagrams in a batch.
 const BATCH_DATAGRAMS: usize = 64;

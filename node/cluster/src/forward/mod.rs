@@ -28,9 +28,9 @@ mod options;
 mod server;
 mod wire;
 
-pub use forwarder::{PeerRequestError, ForwardOutcome, ForwardPeer, Forwarder, PeerLink};
+pub use forwarder::{ForwardOutcome, ForwardPeer, Forwarder, PeerLink, PeerRequestError};
 pub use options::ForwardOptions;
-pub use server::{QueryRejection, ForwardService, PeerRequests, service};
+pub use server::{ForwardService, PeerRequests, QueryRejection, service};
 pub use wire::{Direction, ForwardedDatagram, HangUpOutcome, ReceivedDatagram};
 
 /// The maximum number of times that a datagram is forwarded: once to the owner, and once more if

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdline_model::{ClusterId, NodeId};
-use holdline_rpc::{ClusterSecret, Connect, ActiveFormat};
+use holdline_rpc::{ActiveFormat, ClusterSecret, Connect};
 
 /// Options of [`super::Forwarder`] and [`super::service`].
 #[derive(Clone, Debug)]

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
+use holdline_metrics::Counter;
 use holdline_model::{CallId, CertifiedNode};
 use holdline_rpc::{RpcAuthenticator, certified};
-use holdline_metrics::Counter;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio_stream::wrappers::ReceiverStream;
@@ -21,7 +21,8 @@ use tracing::{debug, warn};
 use super::generated::forward_server::{Forward, ForwardServer};
 use super::link::{MESSAGE_LIMIT_BYTES, dropped};
 use super::wire::{
-    DatagramBatch, HangUp, HangUpResponse, PeerQueryResponse, PeerQuery, SenderAndReceiver, StreamHello,
+    DatagramBatch, HangUp, HangUpResponse, PeerQuery, PeerQueryResponse, SenderAndReceiver,
+    StreamHello,
 };
 use super::{ForwardOptions, HangUpOutcome, MAX_HOPS, ReceivedDatagram};
 
@@ -39,7 +40,11 @@ pub trait PeerRequests: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`QueryRejection`] if the query is malformed or this node cannot serve it.
-    async fn handle_query(&self, from: Option<CertifiedNode>, query: Bytes) -> Result<Bytes, QueryRejection>;
+    async fn handle_query(
+        &self,
+        from: Option<CertifiedNode>,
+        query: Bytes,
+    ) -> Result<Bytes, QueryRejection>;
 }
 
 /// A node rejected a query.
@@ -108,7 +113,11 @@ struct ForwardCounters {
 impl Inbox {
     /// Rejects a message that is not addressed to this node, or whose sender does not match the
     /// certificate.
-    fn check(&self, identity: Option<CertifiedNode>, route: SenderAndReceiver) -> Result<(), Status> {
+    fn check(
+        &self,
+        identity: Option<CertifiedNode>,
+        route: SenderAndReceiver,
+    ) -> Result<(), Status> {
         if let Some(node) = CertifiedNode::other_than(identity, route.from) {
             holdline_metrics::rpc_rejected_total("forward", "identity").increment(1);
             warn!(
@@ -207,7 +216,10 @@ impl Forward for Inbox {
         Ok(Response::new(HangUpResponse { outcome }))
     }
 
-    async fn query(&self, request: Request<PeerQuery>) -> Result<Response<PeerQueryResponse>, Status> {
+    async fn query(
+        &self,
+        request: Request<PeerQuery>,
+    ) -> Result<Response<PeerQueryResponse>, Status> {
         let identity = certified(&request);
         let PeerQuery { route, query } = request.into_inner();
         self.check(identity, route)?;

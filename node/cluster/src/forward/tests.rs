@@ -36,7 +36,11 @@ impl PeerRequests for Echo {
         }
     }
 
-    async fn handle_query(&self, _: Option<CertifiedNode>, query: Bytes) -> Result<Bytes, QueryRejection> {
+    async fn handle_query(
+        &self,
+        _: Option<CertifiedNode>,
+        query: Bytes,
+    ) -> Result<Bytes, QueryRejection> {
         if query.is_empty() {
             return Err(QueryRejection { reason: "an empty query".to_owned() });
         }

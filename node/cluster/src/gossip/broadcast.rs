@@ -37,7 +37,10 @@ pub(super) struct BroadcastInbox {
 pub(super) fn channel() -> (GossipBroadcast, BroadcastInbox) {
     let (publish, local) = watch::channel(BTreeMap::new());
     let (update, remote) = watch::channel(Arc::default());
-    (GossipBroadcast { publish: Arc::new(publish), remote }, BroadcastInbox { local, remote: update })
+    (
+        GossipBroadcast { publish: Arc::new(publish), remote },
+        BroadcastInbox { local, remote: update },
+    )
 }
 
 impl GossipBroadcast {

@@ -49,13 +49,19 @@ impl GossipKeyring {
     }
 
     pub(super) fn decrypt(&self, datagram: &[u8]) -> Result<Vec<u8>, ForeignDatagram> {
-        self.all.load().iter().find_map(|cipher| cipher.decrypt(datagram).ok()).ok_or(ForeignDatagram)
+        self.all
+            .load()
+            .iter()
+            .find_map(|cipher| cipher.decrypt(datagram).ok())
+            .ok_or(ForeignDatagram)
     }
 }
 
 impl fmt::Debug for GossipKeyring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GossipKeyring").field("keys", &self.all.load().len()).finish_non_exhaustive()
+        f.debug_struct("GossipKeyring")
+            .field("keys", &self.all.load().len())
+            .finish_non_exhaustive()
     }
 }
 

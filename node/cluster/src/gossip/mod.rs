@@ -13,23 +13,23 @@
 //! not use. Both end with the task of [`Gossip`].
 
 mod broadcast;
-mod status;
+mod cipher;
 mod key;
 mod options;
 mod replays;
-mod cipher;
 mod service;
 mod socket;
+mod status;
 mod transport;
 mod view;
 
 pub use broadcast::{GossipBroadcast, NodeTexts, TOPIC_BYTES};
-pub use status::{MAX_TRUNK_BYTES, MAX_TRUNKS, GossipStatus, NodeLoad};
+pub use cipher::GossipKeyring;
 pub use key::{GossipKey, InvalidKey};
 pub use options::GossipOptions;
-pub use cipher::GossipKeyring;
 pub use service::{Gossip, GossipError};
 pub use socket::{GossipNetwork, GossipSocket, OpenGossip};
+pub use status::{GossipStatus, MAX_TRUNK_BYTES, MAX_TRUNKS, NodeLoad};
 pub use view::{ClusterView, GossipMember};
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdline_model::{ClusterId, NodeId};
 
-use super::{GossipNetwork, GossipKeyring};
+use super::{GossipKeyring, GossipNetwork};
 
 /// Options of [`super::Gossip`].
 #[derive(Clone, Debug)]

@@ -18,7 +18,7 @@ use super::broadcast::{self, GossipBroadcast, NodeTexts};
 use super::status::trunk_key;
 use super::transport::EncryptedTransport;
 use super::{
-    ClusterView, GossipMember, GossipOptions, MAX_TRUNK_BYTES, MAX_TRUNKS, GossipStatus, NodeLoad,
+    ClusterView, GossipMember, GossipOptions, GossipStatus, MAX_TRUNK_BYTES, MAX_TRUNKS, NodeLoad,
 };
 
 /// A handle to the running gossip task. The task ends when its `stop` token is cancelled, not when
@@ -36,10 +36,7 @@ pub struct Gossip {
 pub enum GossipError {
     /// The socket cannot be bound.
     #[error("cannot listen for gossip on UDP {listen}: {reason}")]
-    Listen {
-        listen: std::net::SocketAddr,
-        reason: String,
-    },
+    Listen { listen: std::net::SocketAddr, reason: String },
 }
 
 impl Gossip {

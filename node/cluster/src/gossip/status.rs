@@ -95,7 +95,8 @@ impl GossipStatus {
     ) -> Self {
         let report = pairs.filter_map(|(key, report)| Some((key.strip_prefix(TRUNK)?, report)));
         let report = report.filter(|(_, report)| report.len() <= MAX_TRUNK_BYTES).take(MAX_TRUNKS);
-        self.trunks = report.map(|(trunk, report)| (Name::from(trunk), report.to_owned())).collect();
+        self.trunks =
+            report.map(|(trunk, report)| (Name::from(trunk), report.to_owned())).collect();
         self
     }
 }
@@ -175,7 +176,8 @@ mod tests {
 
     #[test]
     fn a_status_round_trips() {
-        for status in [status(), GossipStatus { sip: Vec::new(), load: NodeLoad::default(), ..status() }]
+        for status in
+            [status(), GossipStatus { sip: Vec::new(), load: NodeLoad::default(), ..status() }]
         {
             assert_eq!(read(&status.to_pairs().into_iter().collect()), Some(status));
         }

@@ -133,7 +133,10 @@ async fn a_broadcast_is_received_and_outlives_its_sender() {
     let limit = Duration::from_secs(20);
     let update = tokio::time::timeout(limit, remote.wait_for(has_text("10.0.0.1 for ever"))).await;
     update.expect("the second node receives it").unwrap();
-    assert!(first.gossip.broadcast().remote().borrow().is_empty(), "a node does not receive its own texts");
+    assert!(
+        first.gossip.broadcast().remote().borrow().is_empty(),
+        "a node does not receive its own texts"
+    );
     first.stop().await;
     // The first node's new run has published nothing yet, so the texts of its earlier run remain.
     let again = start(GossipOptions { generation: 2, ..options(1, free(), seed) }).await;

@@ -12,8 +12,8 @@ use holdline_metrics::Counter;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::replays::GossipReplays;
 use super::cipher::{GossipCipher, GossipKeyring, MAX_DATAGRAM_BYTES};
+use super::replays::GossipReplays;
 use super::socket::{GossipNetwork, GossipSocket};
 
 /// Opens sockets that encrypt their datagrams.

@@ -17,7 +17,11 @@ use super::{NodeState, PlanOptions, Presence};
 
 /// Returns the slots that should get a new preferred owner.
 #[must_use]
-pub fn balance(slots: &[SlotRecord], nodes: &[NodeState], options: &PlanOptions) -> Vec<PreferredOwnerChange> {
+pub fn balance(
+    slots: &[SlotRecord],
+    nodes: &[NodeState],
+    options: &PlanOptions,
+) -> Vec<PreferredOwnerChange> {
     let settled = |state: &NodeState| {
         state.verdict == Presence::Alive
             && state.caught_up
@@ -37,7 +41,11 @@ pub fn balance(slots: &[SlotRecord], nodes: &[NodeState], options: &PlanOptions)
     let mut moves = Vec::new();
     while let Some((from, to)) = pair(&shares) {
         let Some(record) = shares.get_mut(&from).and_then(|share| share.slots.pop()) else { break };
-        moves.push(PreferredOwnerChange { slot: record.slot, expected: record.preferred_owner, preferred_owner: to });
+        moves.push(PreferredOwnerChange {
+            slot: record.slot,
+            expected: record.preferred_owner,
+            preferred_owner: to,
+        });
         if let Some(share) = shares.get_mut(&to) {
             share.slots.push(record);
         }

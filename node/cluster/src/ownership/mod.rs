@@ -5,11 +5,7 @@
 //!
 //! This module neither detects failures nor waits for leases. The caller supplies each node's
 //! liveness.
-#![warn(
-    clippy::wildcard_enum_match_arm,
-    clippy::float_arithmetic,
-    clippy::iter_over_hash_type
-)]
+#![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
 mod balance;
 mod node_state;

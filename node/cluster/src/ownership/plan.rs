@@ -128,7 +128,10 @@ impl<'a> Planner<'a> {
             Presence::Dead => Some(MoveCause::Failure),
             // The owner's lease may still be valid, and it might not learn of the move.
             Presence::Suspect => None,
-            Presence::Alive if record.owner != record.preferred_owner && self.is_settled(record.preferred_owner) => {
+            Presence::Alive
+                if record.owner != record.preferred_owner
+                    && self.is_settled(record.preferred_owner) =>
+            {
                 Some(MoveCause::Failback)
             }
             Presence::Alive => (owner.draining || !owner.may_own).then_some(MoveCause::Drain),
@@ -162,12 +165,15 @@ impl<'a> Planner<'a> {
                     MoveCause::Failure => true,
                     MoveCause::Failback => false,
                     // The owner still serves its slots, so they can wait for a healthy node.
-                    MoveCause::Drain => !state.draining && state.caught_up && state.node != preferred_owner,
+                    MoveCause::Drain => {
+                        !state.draining && state.caught_up && state.node != preferred_owner
+                    }
                 }
         };
         let pop = self.nodes.get(&preferred_owner).map(|state| &state.pop);
         let rank = |state: &&&NodeState| {
-            let holds_part = self.owned.get(&(preferred_owner, state.node)).is_some_and(|count| *count > 0);
+            let holds_part =
+                self.owned.get(&(preferred_owner, state.node)).is_some_and(|count| *count > 0);
             (
                 state.draining,
                 !state.caught_up,

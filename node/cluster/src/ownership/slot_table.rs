@@ -138,7 +138,8 @@ impl SlotTable {
     /// Returns the node that should currently hold `addr`, or `None` if no node should.
     #[must_use]
     pub fn holder_of(&self, addr: SocketAddr) -> Option<NodeId> {
-        self.preferred_owner_of(addr).and_then(|preferred_owner| self.inner.holder_for(preferred_owner))
+        self.preferred_owner_of(addr)
+            .and_then(|preferred_owner| self.inner.holder_for(preferred_owner))
     }
 
     /// Returns the virtual IPs that `node` should currently hold: those of every preferred owner
@@ -175,7 +176,8 @@ impl SlotTableState {
             let Some(successor) = self.successors.get(&preferred_owner) else { break };
             preferred_owner = *successor;
         }
-        let first = self.by_preferred_owner.get(&preferred_owner).and_then(|slots| slots.first())?;
+        let first =
+            self.by_preferred_owner.get(&preferred_owner).and_then(|slots| slots.first())?;
         self.slots.get(first).map(|ownership| ownership.owner)
     }
 }
@@ -272,7 +274,8 @@ mod tests {
         slots[0].origin = NodeId(1);
         let mut nodes = [1, 2, 3].map(|id| node(id, &[&format!("127.0.0.1{id}:5060")]));
         for (place, successor) in [(0, 2), (1, 3)] {
-            nodes[place].removed = Some(Removal { at: Millis(1), successor: Some(NodeId(successor)) });
+            nodes[place].removed =
+                Some(Removal { at: Millis(1), successor: Some(NodeId(successor)) });
         }
         let table = SlotTable::new(&slots, &nodes);
         assert_eq!(table.holder_of(addr("127.0.0.11:5060")), Some(NodeId(3)));
@@ -295,7 +298,11 @@ mod tests {
         let table = SlotTable::new(&slots, &nodes);
         assert_eq!(table.holder_of(addr(own)), Some(NodeId(4)));
         assert_eq!(table.addresses_of(NodeId(1)), [addr(inherited)].into());
-        assert_eq!(table.slots_at(addr(own)), served, "the address serves the same slots as before");
+        assert_eq!(
+            table.slots_at(addr(own)),
+            served,
+            "the address serves the same slots as before"
+        );
     }
 
     #[test]

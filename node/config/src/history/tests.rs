@@ -136,8 +136,15 @@ fn replacing_sections_keeps_the_rest_and_a_document_without_them_resets_them() {
     let sections = |text: &str| NewConfig::Sections(text.parse().unwrap());
     let first = "[retention]\ncdrs = 'forever'\n[[limits.concurrent]]\nname = 'old'\ncalls = 1\n";
     apply(&mut history, &sections(first)).unwrap();
-    let plan = apply(&mut history, &sections("limits.concurrent = [{ name = 'new', calls = 2 }]")).unwrap();
-    assert_eq!(plan.changes, ["added: limits.concurrent \"new\": calls 2", "removed: limits.concurrent \"old\": calls 1"]);
+    let plan = apply(&mut history, &sections("limits.concurrent = [{ name = 'new', calls = 2 }]"))
+        .unwrap();
+    assert_eq!(
+        plan.changes,
+        [
+            "added: limits.concurrent \"new\": calls 2",
+            "removed: limits.concurrent \"old\": calls 1"
+        ]
+    );
     assert_eq!((plan.command.cdr_keep_ms, plan.shortens_retention), (0, false));
     assert!(history.cipher.decrypt(history.text(3).unwrap()).unwrap().starts_with(TEXT));
     for to in [NewConfig::Text(TEXT.to_owned()), NewConfig::Version(1)] {
@@ -179,7 +186,8 @@ fn only_a_whole_document_can_be_version_1() {
     for to in [NewConfig::Edited(edit), NewConfig::Sections(toml::Table::new())] {
         assert!(matches!(empty.plan(&to, Millis(1)), Err(PlanError::NotConfigured)));
     }
-    let first = apply(&mut empty, &NewConfig::Text(format!("{TEXT}[retention]\ncdrs = '1h'"))).unwrap();
+    let first =
+        apply(&mut empty, &NewConfig::Text(format!("{TEXT}[retention]\ncdrs = '1h'"))).unwrap();
     assert_eq!((first.command.config.version, first.shortens_retention), (1, false));
     let back = empty.plan(&NewConfig::Version(0), Millis(1));
     assert!(matches!(back, Err(PlanError::UnknownVersion(0))));
@@ -199,7 +207,9 @@ fn a_plan_reports_that_it_would_lock_the_client_out() {
     };
     assert!(lockouts(limited("2/min"), "10.0.0.1").contains("120 API requests"));
     assert_eq!(lockouts(limited("2/min"), "11.0.0.1") + &lockouts(limited("20/s"), "10.0.0.1"), "");
-    assert!(lockouts(TEXT.replace(".2.8", ".2.9"), "192.0.2.8").contains("no longer belong to a trunk"));
+    assert!(
+        lockouts(TEXT.replace(".2.8", ".2.9"), "192.0.2.8").contains("no longer belong to a trunk")
+    );
     assert_eq!(lockouts(TEXT.replace(".2.8", ".2.9"), "192.0.2.7"), "");
 }
 
@@ -261,6 +271,10 @@ fn a_command_line_value_gets_the_type_of_its_key() {
         (ConfigSection::Trunk, "dialog_keepalive.interval_s", "0", "0"),
         (ConfigSection::Trunk, "no_such_key", "1", r#""1""#),
     ] {
-        assert_eq!(section.read_value(key, text), expected.parse::<toml::Value>().unwrap(), "{key}");
+        assert_eq!(
+            section.read_value(key, text),
+            expected.parse::<toml::Value>().unwrap(),
+            "{key}"
+        );
     }
 }

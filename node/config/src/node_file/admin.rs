@@ -49,7 +49,8 @@ impl TryFrom<&str> for AdminToken {
     fn try_from(text: &str) -> Result<Self, InvalidValue> {
         check_bearer_token(text)?;
         if text.len() < MIN_TOKEN_LENGTH {
-            let problem = format!("the token has {} characters, fewer than {MIN_TOKEN_LENGTH}", text.len());
+            let problem =
+                format!("the token has {} characters, fewer than {MIN_TOKEN_LENGTH}", text.len());
             return Err(invalid(problem, "generate one with: openssl rand -hex 32"));
         }
         Ok(Self(text.into()))
@@ -108,9 +109,11 @@ pub(super) fn read(table: &Table<'_>) -> Option<AdminConfig> {
     }
     table.at_most_one("token", "token_file");
     table.at_most_one("tls", "tls_names");
-    if !table.has("token") && !table.has("token_file") && !listen.ip().to_canonical().is_loopback() {
+    if !table.has("token") && !table.has("token_file") && !listen.ip().to_canonical().is_loopback()
+    {
         let problem = format!("{listen} is not a loopback address and no token is configured");
-        let fix = "set admin.token_file (generate it with: openssl rand -hex 32), or listen on 127.0.0.1";
+        let fix =
+            "set admin.token_file (generate it with: openssl rand -hex 32), or listen on 127.0.0.1";
         table.error("listen", invalid(problem, fix));
     }
     let console_urls = console_urls.unwrap_or_default();
@@ -124,13 +127,20 @@ fn read_tls(table: &Table<'_>) -> Option<TlsFiles> {
         /// The private key, in PEM.
         key: ty::path(), required();
     }
-    Some(TlsFiles { certificate: certificate?, key: key?, ca: None, clients: ClientCertificates::Pinned })
+    Some(TlsFiles {
+        certificate: certificate?,
+        key: key?,
+        ca: None,
+        clients: ClientCertificates::Pinned,
+    })
 }
 
 fn parse_host(text: &str) -> Result<String, InvalidValue> {
     let is_name = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-*".contains(&byte));
     match (is_name && !text.is_empty()) || text.parse::<IpAddr>().is_ok() {
         true => Ok(text.to_owned()),
-        false => Err(is_not(text, "a host name or IP address", "leave out the scheme and the port")),
+        false => {
+            Err(is_not(text, "a host name or IP address", "leave out the scheme and the port"))
+        }
     }
 }

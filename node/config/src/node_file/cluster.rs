@@ -78,7 +78,11 @@ pub fn cluster_id(name: &str) -> ClusterId {
 
 /// `this` is this node's ID. `seed` comes from the command line and overrides `join` and `members`.
 #[expect(clippy::too_many_lines, reason = "most of it is the list of keys")]
-pub(super) fn read(table: &Table<'_>, this: Option<NodeId>, seed: Option<&str>) -> Option<ClusterConfig> {
+pub(super) fn read(
+    table: &Table<'_>,
+    this: Option<NodeId>,
+    seed: Option<&str>,
+) -> Option<ClusterConfig> {
     let formats = u64::from(Format::OLDEST.0)..=u64::from(Format::newest().0);
     keys! { table:
         /// The cluster's name. Nodes and data directories with another name are rejected.
@@ -211,7 +215,12 @@ fn read_tls(table: &Table<'_>) -> Option<TlsFiles> {
         /// This node's private key, in PEM.
         key: ty::path(), required();
     }
-    Some(TlsFiles { certificate: certificate?, key: key?, ca, clients: ClientCertificates::Required })
+    Some(TlsFiles {
+        certificate: certificate?,
+        key: key?,
+        ca,
+        clients: ClientCertificates::Required,
+    })
 }
 
 pub(super) fn role() -> impl Type<Output = NodeRole> {

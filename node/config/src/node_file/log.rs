@@ -67,5 +67,8 @@ fn parse_filter(text: &str) -> Result<String, InvalidValue> {
         (Ok(_), Some(word)) => format!("{word:?} is not a log level"),
         (Err(error), _) => format!("{text:?} is not a log level or filter: {error}"),
     };
-    Err(invalid(problem, "use error, warn, info, debug or trace, or a filter such as info,holdline=debug"))
+    Err(invalid(
+        problem,
+        "use error, warn, info, debug or trace, or a filter such as info,holdline=debug",
+    ))
 }

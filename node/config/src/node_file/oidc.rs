@@ -81,17 +81,21 @@ impl TryFrom<String> for SecureUrl {
         let is_plain =
             authority.bytes().all(|it| it.is_ascii_alphanumeric() || b".-:[]".contains(&it));
         if host.is_empty() || !is_plain || !(scheme == "https" || scheme == "http" && is_local) {
-            return Err("use https://HOST or https://HOST:PORT (http:// is allowed only on loopback)");
+            return Err(
+                "use https://HOST or https://HOST:PORT (http:// is allowed only on loopback)",
+            );
         }
         let default_port = if scheme == "https" { ":443" } else { ":80" };
-        let origin = format!("{scheme}://{}", authority.trim_end_matches(default_port)).to_lowercase();
+        let origin =
+            format!("{scheme}://{}", authority.trim_end_matches(default_port)).to_lowercase();
         Ok(Self { text, origin })
     }
 }
 
 pub(super) fn secure_url() -> impl Type<Output = SecureUrl> {
     ty::text("HTTPS URL", |text| {
-        SecureUrl::try_from(text.to_owned()).map_err(|fix| invalid("the URL is invalid or insecure", fix))
+        SecureUrl::try_from(text.to_owned())
+            .map_err(|fix| invalid("the URL is invalid or insecure", fix))
     })
 }
 

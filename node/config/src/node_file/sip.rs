@@ -73,7 +73,8 @@ pub(super) fn read(table: &Table<'_>, node: Option<&NodeConfig>) -> Option<SipCo
     }
     capacity.bytes = max_call_memory_mib.saturating_mul(MIB);
     // The per-user memory limit must not be reached before the per-user call limit.
-    capacity.user_bytes = capacity.user_bytes.max(capacity.user_calls.saturating_mul(USER_CALL_BYTES));
+    capacity.user_bytes =
+        capacity.user_bytes.max(capacity.user_calls.saturating_mul(USER_CALL_BYTES));
     let (node, listeners) = (node?, merge_listeners(table, &addresses, listener));
     match (node.role, table.has("addresses") || !listeners.is_empty()) {
         (NodeRole::Full, false) if table.is_valid() => {
@@ -100,9 +101,14 @@ pub(super) fn read(table: &Table<'_>, node: Option<&NodeConfig>) -> Option<SipCo
 
 /// Returns a UDP listener for each of `addresses`, followed by the explicit listeners. An explicit
 /// UDP listener may repeat one of `addresses` to give it an advertised address.
-fn merge_listeners(table: &Table<'_>, addresses: &[SocketAddr], explicit: Vec<Listener>) -> Vec<Listener> {
+fn merge_listeners(
+    table: &Table<'_>,
+    addresses: &[SocketAddr],
+    explicit: Vec<Listener>,
+) -> Vec<Listener> {
     let udp = |addr| Listener { transport: Transport::Udp, addr, advertised: None };
-    let implicit = addresses.iter().enumerate().map(|(i, addr)| (format!("addresses.{i}"), udp(*addr)));
+    let implicit =
+        addresses.iter().enumerate().map(|(i, addr)| (format!("addresses.{i}"), udp(*addr)));
     let explicit = explicit.into_iter().enumerate().map(|(i, it)| (format!("listener.{i}"), it));
     let mut listeners: Vec<Listener> = Vec::new();
     for (key, listener) in implicit.chain(explicit) {
@@ -114,7 +120,9 @@ fn merge_listeners(table: &Table<'_>, addresses: &[SocketAddr], explicit: Vec<Li
         let socket = |it: &Listener| (it.addr, it.transport.is_reliable());
         match listeners.iter_mut().find(|other| socket(other) == socket(&listener)) {
             None => listeners.push(listener),
-            Some(other) if *other == udp(listener.addr) && listener.advertised.is_some() => *other = listener,
+            Some(other) if *other == udp(listener.addr) && listener.advertised.is_some() => {
+                *other = listener
+            }
             Some(_) => table.error(&key, duplicate(listener.addr)),
         }
     }

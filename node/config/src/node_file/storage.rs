@@ -82,7 +82,9 @@ fn read_encryption(table: &Table<'_>) -> Option<Vec<EncryptionKey>> {
 }
 
 fn keys_from_environment(name: &str) -> Result<Vec<EncryptionKey>, InvalidValue> {
-    let unset = |_| invalid(format!("the environment variable {name} is not set"), "set it, or use key_files");
+    let unset = |_| {
+        invalid(format!("the environment variable {name} is not set"), "set it, or use key_files")
+    };
     parse_keys(std::env::var(name).map_err(unset)?.split(','))
 }
 

@@ -252,7 +252,12 @@ impl<T: Debug> Type for Integer<T> {
 
 pub(crate) fn int<T: FromStr + ToString>(range: RangeInclusive<u64>) -> Integer<T> {
     // `FromStr` is the only conversion that all primitive and `NonZero` integer types share.
-    Integer { range, allows_zero: false, convert: |n| n.to_string().parse().ok(), show: T::to_string }
+    Integer {
+        range,
+        allows_zero: false,
+        convert: |n| n.to_string().parse().ok(),
+        show: T::to_string,
+    }
 }
 
 pub(crate) fn millis(range: RangeInclusive<u64>) -> Integer<Duration> {
@@ -348,14 +353,16 @@ impl<T: Type> Type for List<T> {
             value.report::<()>(Err(invalid(problem, format!("specify {}", self.bounds()))));
         }
         let (Value { reader, keys, .. }, list) = (value, value.raw.span().start);
-        let values = items.iter().map(|raw| Value { reader, path: value.path.clone(), raw, keys, list });
+        let values =
+            items.iter().map(|raw| Value { reader, path: value.path.clone(), raw, keys, list });
         Some(values.filter_map(|value| self.item.read(&value)).collect())
     }
 
     fn describe(&self) -> ConfigKey {
         let item = self.item.describe();
         let is_bounded = self.length != (0..=usize::MAX);
-        let bounds = if is_bounded { format!(" (length {})", self.bounds()) } else { String::new() };
+        let bounds =
+            if is_bounded { format!(" (length {})", self.bounds()) } else { String::new() };
         let type_name = format!("list of {}{bounds}", item.type_name);
         ConfigKey { type_name, is_list: true, ..item }
     }
@@ -374,7 +381,8 @@ impl<T: Debug, F: Fn(&Table<'_>) -> Option<T>> Type for Section<F> {
     fn read(&self, value: &Value<'_>) -> Option<T> {
         let entries = value.raw.get_ref().as_table();
         let entries = value.report(entries.ok_or_else(|| value.mismatch("a table")))?;
-        let table = Table::empty(value.reader, value.path.clone(), value.raw.span().start, value.keys);
+        let table =
+            Table::empty(value.reader, value.path.clone(), value.raw.span().start, value.keys);
         self.0(&Table { list: value.list, ..table }.with(entries))
     }
 
@@ -405,7 +413,8 @@ impl<T: Clone + Debug, F: Fn(&Table<'_>) -> Option<T>> Type for WordOrTable<T, F
         let (word, output) = &self.shorthand;
         match value.raw.get_ref().as_str() {
             Some(text) if text == *word => Some(output.clone()),
-            Some(text) => value.report(Err(see_reference(format!("{text:?} is neither {word:?} nor a table")))),
+            Some(text) => value
+                .report(Err(see_reference(format!("{text:?} is neither {word:?} nor a table")))),
             None => self.table.read(value),
         }
     }

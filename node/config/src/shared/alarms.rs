@@ -82,7 +82,8 @@ pub(super) fn read(table: &Table<'_>) -> Option<AlarmsConfig> {
 }
 
 fn read_receiver(table: &Table<'_>) -> Option<AlarmReceiver> {
-    let formats = [("webhook", ReceiverFormat::Webhook), ("alertmanager", ReceiverFormat::Alertmanager)];
+    let formats =
+        [("webhook", ReceiverFormat::Webhook), ("alertmanager", ReceiverFormat::Alertmanager)];
     let severities = [("warning", Severity::Warning), ("critical", Severity::Critical)];
     keys! { table:
         /// The receiver's name, as it appears in logs and metrics.
@@ -117,7 +118,9 @@ fn read_receiver(table: &Table<'_>) -> Option<AlarmReceiver> {
             None
         }
         (Some(token), _) => Some(format!("Bearer {token}")),
-        (None, Some((user, password))) => Some(format!("Basic {}", BASE64.encode(format!("{user}:{password}")))),
+        (None, Some((user, password))) => {
+            Some(format!("Basic {}", BASE64.encode(format!("{user}:{password}"))))
+        }
         (None, None) => None,
     };
     if !is_url_without_credentials(&url) {
@@ -134,7 +137,10 @@ fn read_receiver(table: &Table<'_>) -> Option<AlarmReceiver> {
 fn parse_signing_key(secret: &str) -> Result<Vec<u8>, InvalidValue> {
     let key = BASE64.decode(secret.trim_start_matches("whsec_")).ok();
     key.filter(|key| key.len() >= MIN_KEY_BYTES).ok_or_else(|| {
-        invalid("expected at least 24 bytes in base64", "generate a key with: openssl rand -base64 32")
+        invalid(
+            "expected at least 24 bytes in base64",
+            "generate a key with: openssl rand -base64 32",
+        )
     })
 }
 

@@ -25,7 +25,9 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
         no_answer_timeout_ms: ty::timeout() => calls.answer_timeout;
     }
     let timers = TimerConfig::new(t1_ms, t2_ms, t4_ms).map_err(see_reference);
-    calls.timers = table.check(if table.has("t2_ms") { "t2_ms" } else { "t1_ms" }, timers).unwrap_or(calls.timers);
+    calls.timers = table
+        .check(if table.has("t2_ms") { "t2_ms" } else { "t1_ms" }, timers)
+        .unwrap_or(calls.timers);
     let timer_b = Duration::from_millis(calls.timers.transaction_timeout_ms());
     calls.target_timeout = calls.target_timeout.min(timer_b).min(calls.answer_timeout);
     keys! { table:
@@ -49,7 +51,10 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
     }
     let mut calls = session_timer.unwrap_or(calls);
     calls.max_call_duration = Some(max_call_duration_ms).filter(|limit| !limit.is_zero());
-    table.ordered(("target_timeout_ms", calls.target_timeout), ("no_answer_timeout_ms", calls.answer_timeout));
+    table.ordered(
+        ("target_timeout_ms", calls.target_timeout),
+        ("no_answer_timeout_ms", calls.answer_timeout),
+    );
     table.ordered(("target_timeout_ms", calls.target_timeout), ("64 × t1_ms", timer_b));
     if table.is_valid()
         && let Err(conflict) = calls.validate()
@@ -60,7 +65,11 @@ pub(super) fn read(table: &Table<'_>) -> Option<CallOptions> {
 }
 
 fn read_session_timer(table: &Table<'_>, mut calls: CallOptions) -> Option<CallOptions> {
-    let modes = [("relay", SessionTimer::Pass), ("insert", SessionTimer::Insert), ("off", SessionTimer::Off)];
+    let modes = [
+        ("relay", SessionTimer::Pass),
+        ("insert", SessionTimer::Insert),
+        ("off", SessionTimer::Off),
+    ];
     keys! { table:
         /// `relay` lets the endpoints negotiate a timer. `insert` requests one and acts for an
         /// endpoint that does not support timers. `off` disables session timers.

@@ -12,17 +12,33 @@ use crate::error::{InvalidValue, invalid};
 use crate::reader::{Table, keys, ty};
 
 const COLUMNS: [(&str, Column, &str); 15] = [
-    ("prefix", Column::Prefix, "The number prefixes, as single codes, lists or ranges. Several columns are concatenated."),
+    (
+        "prefix",
+        Column::Prefix,
+        "The number prefixes, as single codes, lists or ranges. Several columns are concatenated.",
+    ),
     ("range_end", Column::RangeEnd, "The last code of a range that starts at the prefix."),
     ("destination", Column::Destination, "The carrier's name for the destination."),
     ("rate", Column::Rate, "The price per minute."),
     ("interstate", Column::Interstate, "The price per minute for interstate calls."),
     ("intrastate", Column::Intrastate, "The price per minute for intrastate calls."),
-    ("indeterminate", Column::Indeterminate, "The price per minute if the jurisdiction is unknown."),
+    (
+        "indeterminate",
+        Column::Indeterminate,
+        "The price per minute if the jurisdiction is unknown.",
+    ),
     ("connect_fee", Column::ConnectFee, "The fee for each answered call."),
     ("minimum", Column::Minimum, "The minimum billed duration in seconds."),
-    ("increment", Column::Increment, "The billing increment in seconds, or minimum and increment as in `30/6`."),
-    ("effective", Column::Effective, "The time at which the rate takes effect. Date and time columns are concatenated."),
+    (
+        "increment",
+        Column::Increment,
+        "The billing increment in seconds, or minimum and increment as in `30/6`.",
+    ),
+    (
+        "effective",
+        Column::Effective,
+        "The time at which the rate takes effect. Date and time columns are concatenated.",
+    ),
     ("expires", Column::Expires, "The time at which the rate expires."),
     ("status", Column::Status, "A status such as `blocked` or `deleted`."),
     ("currency", Column::Currency, "The currency of the prices."),
@@ -127,7 +143,10 @@ impl DeckConfig {
         let mut groups = groups.iter().filter(|group| group.policy == Policy::LeastCost);
         let group = groups.find(|group| uses(group, self) && uses(group, other))?;
         Some(invalid(
-            format!("trunk group \"{}\" would compare prices in {own} with prices in {others}", group.name),
+            format!(
+                "trunk group \"{}\" would compare prices in {own} with prices in {others}",
+                group.name
+            ),
             format!("set exchange_rate (--exchange-rate) to the value of one {own} in {others}"),
         ))
     }

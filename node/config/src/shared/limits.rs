@@ -74,8 +74,13 @@ fn read_costs(table: &Table<'_>) -> Option<BTreeMap<Operation, Tokens>> {
 }
 
 fn read_class(table: &Table<'_>) -> Option<ClassConfig> {
-    let lenders = [("parent", Borrow::Parent), ("sibling", Borrow::Sibling), ("never", Borrow::Never)];
-    let actions = [("reject", LimitAction::Reject), ("delay", LimitAction::Delay), ("mark", LimitAction::Mark)];
+    let lenders =
+        [("parent", Borrow::Parent), ("sibling", Borrow::Sibling), ("never", Borrow::Never)];
+    let actions = [
+        ("reject", LimitAction::Reject),
+        ("delay", LimitAction::Delay),
+        ("mark", LimitAction::Mark),
+    ];
     keys! { table:
         /// The name, unique among all limits.
         name: ty::string(), required();
@@ -154,7 +159,17 @@ fn read_per_key(table: &Table<'_>) -> Option<PerKeyConfig> {
         r#match: ty::table(read_match), or_default();
     }
     let (matches, debt) = (r#match, debt.unwrap_or_default());
-    Some(PerKeyConfig { name: name?, matches, by: by?, rate: rate?, burst: burst?, debt, action, status, mark })
+    Some(PerKeyConfig {
+        name: name?,
+        matches,
+        by: by?,
+        rate: rate?,
+        burst: burst?,
+        debt,
+        action,
+        status,
+        mark,
+    })
 }
 
 fn read_concurrent(table: &Table<'_>) -> Option<ConcurrentConfig> {
@@ -246,9 +261,14 @@ pub(super) fn parse_retention(text: &str) -> Result<Duration, InvalidValue> {
         return Err(invalid(problem, "write \"min\" or \"months\""));
     }
     let time = duration::parse(text).ok();
-    time.filter(|time| (MIN_CDR_KEEP_MS.into()..=ty::MAX.into()).contains(&time.as_millis())).ok_or_else(|| {
-        is_not(text, "a duration of at least one minute", "use the form \"90d\", \"36h\" or \"30min\"")
-    })
+    time.filter(|time| (MIN_CDR_KEEP_MS.into()..=ty::MAX.into()).contains(&time.as_millis()))
+        .ok_or_else(|| {
+            is_not(
+                text,
+                "a duration of at least one minute",
+                "use the form \"90d\", \"36h\" or \"30min\"",
+            )
+        })
 }
 
 pub(crate) fn format_retention(ms: u64) -> String {

@@ -55,7 +55,8 @@ pub(super) fn read(table: &Table<'_>) -> Option<ProtectionConfig> {
         /// twice as long.
         overload_retry_after_ms: ty::int::<u32>(1_000..=600_000), or(2_000);
     }
-    let (per_source, total) = (emergency_cps_per_source, emergency_cps_total.unwrap_or(emergency_cps_per_source * 10));
+    let (per_source, total) =
+        (emergency_cps_per_source, emergency_cps_total.unwrap_or(emergency_cps_per_source * 10));
     table.ordered(("emergency_cps_per_source", per_source), ("emergency_cps_total", total));
     targets.queue_target_ns = overload_queue_ms * NS_PER_MS;
     targets.lag_target_ns = overload_lag_ms * NS_PER_MS;
@@ -109,7 +110,10 @@ fn read_source_limit(table: &Table<'_>) -> Option<SourceLimitOptions> {
     let packets = Some(MeterRate::new(packets, packets_burst.unwrap_or(packets * 2)));
     source_limit.then(|| SourceLimitOptions {
         packets,
-        transactions: Some(MeterRate::new(transactions, transactions_burst.unwrap_or(transactions * 3))),
+        transactions: Some(MeterRate::new(
+            transactions,
+            transactions_burst.unwrap_or(transactions * 3),
+        )),
         auth_failures: Some(MeterRate::per_minute(auth_failures_per_minute, auth_failures_burst)),
         exempt: Some(MeterRate::new(exempt, exempt * 2)),
         untracked: packets,

@@ -13,7 +13,12 @@ pub(crate) const ANY: &str = "any";
 const MAX_PREFIX_BYTES: usize = 64;
 
 /// `origins` are the names that `from_trunks` accepts.
-pub(super) fn read(table: &Table<'_>, trunk_names: &[&str], group_names: &[&str], origins: &[&str]) -> Option<Route> {
+pub(super) fn read(
+    table: &Table<'_>,
+    trunk_names: &[&str],
+    group_names: &[&str],
+    origins: &[&str],
+) -> Option<Route> {
     keys! { table:
         /// The beginning of the called number after the inbound rules, such as `"+49"`. `""` matches
         /// every number.
@@ -39,7 +44,8 @@ pub(super) fn read(table: &Table<'_>, trunk_names: &[&str], group_names: &[&str]
         rules: rules::ty(RuleStage::Route), or_default();
     }
     table.exactly_one("trunks", "group");
-    let route = Route { prefix: prefix?, trunks, group, strip, emergency, name, when, priority, rules };
+    let route =
+        Route { prefix: prefix?, trunks, group, strip, emergency, name, when, priority, rules };
     let id = if route.id().is_empty() { ANY } else { route.id() };
     if !table.is_first("id", id) {
         let key = if route.name.is_some() { "name" } else { "prefix" };
@@ -57,7 +63,9 @@ pub(super) fn warn_of_shadowed(root: &Table<'_>, routes: &[Route]) {
             let mut earlier = same_prefix.iter().take(index);
             if let Some(winner) = earlier.find(|it| it.when.count() == 0 || it.when == route.when) {
                 let (route, winner) = (route.id(), winner.id());
-                root.warn(format!("route \"{route}\" is never used: route \"{winner}\" always matches first"));
+                root.warn(format!(
+                    "route \"{route}\" is never used: route \"{winner}\" always matches first"
+                ));
             }
         }
     }

@@ -56,11 +56,17 @@ fn read(table: &Table<'_>, stage: RuleStage) -> Option<Rules> {
     }
     if table.has("default_caller_id") && !table.has("caller_ids") {
         let fix = "list the allowed numbers in caller_ids, or use [] to replace every caller ID";
-        table.error("default_caller_id", invalid("\"default_caller_id\" requires \"caller_ids\"", fix));
+        table.error(
+            "default_caller_id",
+            invalid("\"default_caller_id\" requires \"caller_ids\"", fix),
+        );
     }
     if stage == RuleStage::Outbound && table.has("max_duration_s") {
         let problem = "the maximum duration cannot depend on the outbound trunk";
-        table.error("max_duration_s", invalid(problem, "set it in the route's rules or in `inbound`"));
+        table.error(
+            "max_duration_s",
+            invalid(problem, "set it in the route's rules or in `inbound`"),
+        );
     }
     let hosts = Hosts {
         from: from_host.or_else(|| host.clone()),
@@ -68,7 +74,15 @@ fn read(table: &Table<'_>, stage: RuleStage) -> Option<Rules> {
         asserted: pai_host.or(host),
     };
     let caller_ids = caller_ids.map(NumberSet::from_iter);
-    Some(Rules { callee, caller, caller_ids, default_caller_id, headers, hosts, max_duration: max_duration_s })
+    Some(Rules {
+        callee,
+        caller,
+        caller_ids,
+        default_caller_id,
+        headers,
+        hosts,
+        max_duration: max_duration_s,
+    })
 }
 
 fn read_number_rule(table: &Table<'_>) -> Option<NumberRule> {
@@ -100,16 +114,20 @@ fn read_number_rule(table: &Table<'_>) -> Option<NumberRule> {
     let splices = strip.is_some() || prepend.is_some();
     let has_prefixes = national_prefix.is_some() || international_prefix.is_some();
     let edit = match (splices, pattern, replace, format, country) {
-        (true, None, None, None, None) if !has_prefixes => {
-            Ok(NumberEdit::Splice { strip: strip.unwrap_or(0), prepend: prepend.unwrap_or_default() })
-        }
+        (true, None, None, None, None) if !has_prefixes => Ok(NumberEdit::Splice {
+            strip: strip.unwrap_or(0),
+            prepend: prepend.unwrap_or_default(),
+        }),
         (false, Some(pattern), Some(replace), None, None) if !has_prefixes => {
-            Replacement::new(&pattern, &replace).map(NumberEdit::Replace).map_err(InvalidValue::from)
+            Replacement::new(&pattern, &replace)
+                .map(NumberEdit::Replace)
+                .map_err(InvalidValue::from)
         }
         (false, None, None, Some(format), Some(code)) => {
             let mut country = Country::new(code);
             country.national_prefix = national_prefix.unwrap_or(country.national_prefix);
-            country.international_prefix = international_prefix.unwrap_or(country.international_prefix);
+            country.international_prefix =
+                international_prefix.unwrap_or(country.international_prefix);
             Ok(NumberEdit::Format(format, country))
         }
         _ => Err(invalid(
@@ -175,7 +193,13 @@ pub(super) fn read_conditions(table: &Table<'_>, origins: &[&str]) -> Conditions
         }
         schedule
     });
-    Conditions { tenants, trunks: from_trunks, pops, callers: callers.map(NumberSet::from_iter), times }
+    Conditions {
+        tenants,
+        trunks: from_trunks,
+        pops,
+        callers: callers.map(NumberSet::from_iter),
+        times,
+    }
 }
 
 pub(super) fn number_patterns() -> impl Type<Output = Vec<String>> {
@@ -226,7 +250,8 @@ fn parse_header_value(value: &str) -> Result<String, InvalidValue> {
     let is_valid = value.len() <= MAX_VALUE_BYTES
         && !value.contains(char::is_control)
         && value.split('{').skip(1).all(is_placeholder);
-    let fix = "use one line of at most 256 bytes; the placeholders are {caller}, {callee} and {tenant}";
+    let fix =
+        "use one line of at most 256 bytes; the placeholders are {caller}, {callee} and {tenant}";
     accept(value, is_valid, "a header value", fix)
 }
 

@@ -14,7 +14,8 @@ const SYSTEM_CA: &str = "/etc/ssl/certs/ca-certificates.crt";
 pub(super) fn read(table: &Table<'_>, origins: &[&str]) -> Option<TraceOptions> {
     let mut options = TraceOptions::default();
     let pattern = ty::text("number pattern", |text| {
-        text.parse().map_err(|_| is_not(text, "a number pattern", "use the form +493012345 or +4930*"))
+        text.parse()
+            .map_err(|_| is_not(text, "a number pattern", "use the form +493012345 or +4930*"))
     });
     let default_retention = format!("`\"{}h\"`", options.keep.as_secs() / 3_600);
     keys! { table:
@@ -47,7 +48,8 @@ pub(super) fn read(table: &Table<'_>, origins: &[&str]) -> Option<TraceOptions> 
 }
 
 fn read_collector(table: &Table<'_>) -> Option<HepCollector> {
-    let transports = [("udp", HepTransport::Udp), ("tcp", HepTransport::Tcp), ("tls", HepTransport::Tls)];
+    let transports =
+        [("udp", HepTransport::Udp), ("tcp", HepTransport::Tcp), ("tls", HepTransport::Tls)];
     keys! { table:
         /// The collector's name, as it appears in logs and metrics.
         name: ty::name(), required();
@@ -74,9 +76,14 @@ fn read_collector(table: &Table<'_>) -> Option<HepCollector> {
 
 fn parse_address(text: &str) -> Result<(String, u16), InvalidValue> {
     let (host, port) = text.rsplit_once(':').unwrap_or_default();
-    let is_host = (!host.is_empty() && !host.contains([':', '/', ' '])) || text.parse::<SocketAddr>().is_ok();
+    let is_host =
+        (!host.is_empty() && !host.contains([':', '/', ' '])) || text.parse::<SocketAddr>().is_ok();
     match port.parse::<u16>() {
         Ok(port @ 1..) if is_host => Ok((host.trim_matches(['[', ']']).to_owned(), port)),
-        _ => Err(is_not(text, "a host and port", "use the form homer.example.com:9060 or 192.0.2.9:9060")),
+        _ => Err(is_not(
+            text,
+            "a host and port",
+            "use the form homer.example.com:9060 or 192.0.2.9:9060",
+        )),
     }
 }

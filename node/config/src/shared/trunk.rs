@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdline_call::USERS;
 use holdline_model::{Name, Transport};
 use holdline_routing::{
-    DialogKeepalive, Cidr, RedirectPolicy, RuleStage, TrunkAddress, TrunkPolicy, TrunkProxy, Trust,
+    Cidr, DialogKeepalive, RedirectPolicy, RuleStage, TrunkAddress, TrunkPolicy, TrunkProxy, Trust,
 };
 use holdline_sip::locate::LocateRequest;
 use holdline_transport::{ClientCertificates, TlsFiles};
@@ -150,10 +150,20 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         tenant,
         address,
         transport: direct_transport.unwrap_or_default(),
-        proxy: proxy.map(|address| TrunkProxy { address, transport: transport.unwrap_or_default() }),
+        proxy: proxy
+            .map(|address| TrunkProxy { address, transport: transport.unwrap_or_default() }),
         sources: if table.has("sources") { sources } else { implied_sources },
         probe,
-        policy: TrunkPolicy { proof, credentials, redirect, alive, trust, transit, inbound, outbound },
+        policy: TrunkPolicy {
+            proof,
+            credentials,
+            redirect,
+            alive,
+            trust,
+            transit,
+            inbound,
+            outbound,
+        },
         tls: TrunkTls { name: tls_server_name, identity },
     })
 }
@@ -163,11 +173,16 @@ pub(super) fn check_sources(root: &Table<'_>, trunks: &[TrunkConfig]) {
     let (names, mut owners) = (root.names("trunk"), std::collections::HashMap::new());
     for trunk in trunks {
         for source in trunk.sources.iter().flatten() {
-            let owner = *owners.entry((source, &trunk.policy.proof.by_certificate)).or_insert(&trunk.name);
+            let owner =
+                *owners.entry((source, &trunk.policy.proof.by_certificate)).or_insert(&trunk.name);
             if *owner != trunk.name {
                 let index = names.iter().position(|name| *name == trunk.name.as_str()).unwrap_or(0);
-                let problem = format!("{source} is a source of both trunk \"{owner}\" and trunk \"{}\"", trunk.name);
-                let fix = "a source address must identify one trunk, so set sources = [] on the other";
+                let problem = format!(
+                    "{source} is a source of both trunk \"{owner}\" and trunk \"{}\"",
+                    trunk.name
+                );
+                let fix =
+                    "a source address must identify one trunk, so set sources = [] on the other";
                 root.error(&format!("trunk.{index}.sources"), invalid(problem, fix));
             }
         }

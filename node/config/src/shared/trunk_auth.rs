@@ -1,6 +1,6 @@
 //! The authentication keys of a `[[trunk]]`, for both directions.
 
-use holdline_routing::{PeerSecret, TrunkCredentials, TrunkAuth, TrunkSecret};
+use holdline_routing::{PeerSecret, TrunkAuth, TrunkCredentials, TrunkSecret};
 use holdline_sip::digest::ha1;
 
 use crate::error::{InvalidValue, invalid, is_not};
@@ -22,7 +22,11 @@ impl AuthMethod {
 }
 
 /// Checks that `auth` and `peer_credentials` agree. The caller adds the certificate's name.
-pub(super) fn combine(trunk: &Table<'_>, auth: Option<&[AuthMethod]>, peer: Option<PeerSecret>) -> TrunkAuth {
+pub(super) fn combine(
+    trunk: &Table<'_>,
+    auth: Option<&[AuthMethod]>,
+    peer: Option<PeerSecret>,
+) -> TrunkAuth {
     let auth = auth.unwrap_or(&[AuthMethod::Source]);
     match (auth.contains(&AuthMethod::Digest), trunk.has("peer_credentials")) {
         (true, false) => {
@@ -35,7 +39,11 @@ pub(super) fn combine(trunk: &Table<'_>, auth: Option<&[AuthMethod]>, peer: Opti
         }
         (true, true) | (false, false) => {}
     }
-    TrunkAuth { by_source: auth.contains(&AuthMethod::Source), by_certificate: None, by_digest: peer }
+    TrunkAuth {
+        by_source: auth.contains(&AuthMethod::Source),
+        by_certificate: None,
+        by_digest: peer,
+    }
 }
 
 pub(super) fn read_credentials(table: &Table<'_>) -> Option<TrunkCredentials> {
@@ -51,7 +59,10 @@ pub(super) fn read_credentials(table: &Table<'_>) -> Option<TrunkCredentials> {
     }
     table.exactly_one("password", if table.has("ha1_sha256") { "ha1_sha256" } else { "ha1_md5" });
     let hashes = TrunkSecret::Ha1 { md5: ha1_md5, sha256: ha1_sha256 };
-    Some(TrunkCredentials { username: username?, secret: password.map_or(hashes, TrunkSecret::Password) })
+    Some(TrunkCredentials {
+        username: username?,
+        secret: password.map_or(hashes, TrunkSecret::Password),
+    })
 }
 
 pub(super) fn read_peer_credentials(table: &Table<'_>) -> Option<PeerSecret> {

@@ -23,7 +23,11 @@ const HASH_INPUTS: [(&str, HashOver); 3] =
     [("call_id", HashOver::CallId), ("source", HashOver::Source), ("callee", HashOver::User)];
 
 /// `trunk_names` also has the names of invalid trunks, which are missing from `trunks`.
-pub(super) fn read(table: &Table<'_>, trunk_names: &[&str], trunks: &[TrunkConfig]) -> Option<TrunkGroup> {
+pub(super) fn read(
+    table: &Table<'_>,
+    trunk_names: &[&str],
+    trunks: &[TrunkConfig],
+) -> Option<TrunkGroup> {
     keys! { table:
         /// The group's name. It must differ from the names of all trunks.
         name: ty::name(), required();

@@ -50,14 +50,16 @@ fn a_minimal_document_gets_the_defaults() {
     assert_eq!(config.trunks[0].tenant.as_str(), "default");
     assert_eq!(config.trunks[0].sources, Some(vec!["127.0.0.1".parse().unwrap()]));
     assert_eq!(config.trunk_health.breaker.trial_timeout, Duration::from_secs(35));
-    let targets = config.routing().unwrap().targets("sip:123@h", "127.0.0.11:5060".parse().unwrap());
+    let targets =
+        config.routing().unwrap().targets("sip:123@h", "127.0.0.11:5060".parse().unwrap());
     assert_eq!(targets[0].trunk.as_str(), "carrier-a");
 }
 
 #[test]
 fn the_documented_defaults_are_the_actual_defaults() {
     let section = |path| with_defaults(path, &ConfigKey::find(&CLUSTER_KEYS, path).unwrap().keys);
-    let route = section("route").replace("[route]", "[[route]]").replace("time_zone = \"UTC\"\n", "");
+    let route =
+        section("route").replace("[route]", "[[route]]").replace("time_zone = \"UTC\"\n", "");
     let mut text = VALID.replace("[[route]]\n", &(section("trunk.dialog_keepalive") + &route));
     text.extend(CLUSTER_KEYS.iter().filter(|key| !key.is_list).map(|key| section(key.name)));
     text.push_str(&section("sip.session_timer"));
@@ -89,18 +91,62 @@ fn limits_are_read_the_same_way_as_by_serde() {
 #[test]
 fn an_error_has_the_position_the_key_the_problem_and_a_fix() {
     for (from, to, expected) in [
-        ("trunks = [", "trunkz = [", "6:1: route: unknown key \"trunkz\"; did you mean \"trunks\"?"),
+        (
+            "trunks = [",
+            "trunkz = [",
+            "6:1: route: unknown key \"trunkz\"; did you mean \"trunks\"?",
+        ),
         ("[[trunk]]", "[[trunks]]", "1:3: unknown key \"trunks\"; did you mean \"trunk\"?"),
-        ("[[trunk]]", "[node]\n[[trunk]]", "1:2: \"node\" belongs in the node file; move it (see docs/reference/configuration.md)"),
-        ("127.0.0.1:5070", "carrier example", "3:11: trunk.address: \"carrier example\" is not a SIP address; use the form 192.0.2.10, 192.0.2.10:5060, sip.example.com or sip.example.com:5060"),
-        ("[\"carrier-a\"]", "[\"carier-a\"]", "6:11: route.trunks: there is no trunk \"carier-a\"; did you mean \"carrier-a\"?"),
-        ("prefix = \"\"", "prefix = \"49-69\"", "5:10: route.prefix: \"49-69\" is not a number prefix; use digits with an optional leading +, or \"\" to match every number"),
-        ("trunks = [\"carrier-a\"]", "strip = 1", "4:1: route: neither \"trunks\" nor \"group\" is set; set one of them"),
-        ("[[route]]", "tls_certificate = 'c.pem'\ntls_key = '/k.pem'\n[[route]]", "4:19: trunk.tls_certificate: \"c.pem\" is not an absolute path; start it with /"),
-        ("[[route]]", "[sip]\nfailover_statuses = [200]\n[[route]]", "5:22: sip.failover_statuses: 200 is out of range; use 300 to 599"),
-        ("[[route]]", "[probe]\ninterval_ms = 1000\n[[route]]", "5:15: probe.interval_ms: suspect_interval_ms (2s) exceeds interval_ms (1s); lower suspect_interval_ms or raise interval_ms"),
-        ("[[route]]", "[circuit_breaker]\nopen_ms = 400000\n[[route]]", "5:11: circuit_breaker.open_ms: open_ms (400s) exceeds open_max_ms (300s); lower open_ms or raise open_max_ms"),
-        ("[[route]]", "[[trunk]]\nname = 'b'\naddress = '127.0.0.1'\n[[route]]", "4:1: trunk.sources: 127.0.0.1/32 is a source of both trunk \"carrier-a\" and trunk \"b\"; a source address must identify one trunk, so set sources = [] on the other"),
+        (
+            "[[trunk]]",
+            "[node]\n[[trunk]]",
+            "1:2: \"node\" belongs in the node file; move it (see docs/reference/configuration.md)",
+        ),
+        (
+            "127.0.0.1:5070",
+            "carrier example",
+            "3:11: trunk.address: \"carrier example\" is not a SIP address; use the form 192.0.2.10, 192.0.2.10:5060, sip.example.com or sip.example.com:5060",
+        ),
+        (
+            "[\"carrier-a\"]",
+            "[\"carier-a\"]",
+            "6:11: route.trunks: there is no trunk \"carier-a\"; did you mean \"carrier-a\"?",
+        ),
+        (
+            "prefix = \"\"",
+            "prefix = \"49-69\"",
+            "5:10: route.prefix: \"49-69\" is not a number prefix; use digits with an optional leading +, or \"\" to match every number",
+        ),
+        (
+            "trunks = [\"carrier-a\"]",
+            "strip = 1",
+            "4:1: route: neither \"trunks\" nor \"group\" is set; set one of them",
+        ),
+        (
+            "[[route]]",
+            "tls_certificate = 'c.pem'\ntls_key = '/k.pem'\n[[route]]",
+            "4:19: trunk.tls_certificate: \"c.pem\" is not an absolute path; start it with /",
+        ),
+        (
+            "[[route]]",
+            "[sip]\nfailover_statuses = [200]\n[[route]]",
+            "5:22: sip.failover_statuses: 200 is out of range; use 300 to 599",
+        ),
+        (
+            "[[route]]",
+            "[probe]\ninterval_ms = 1000\n[[route]]",
+            "5:15: probe.interval_ms: suspect_interval_ms (2s) exceeds interval_ms (1s); lower suspect_interval_ms or raise interval_ms",
+        ),
+        (
+            "[[route]]",
+            "[circuit_breaker]\nopen_ms = 400000\n[[route]]",
+            "5:11: circuit_breaker.open_ms: open_ms (400s) exceeds open_max_ms (300s); lower open_ms or raise open_max_ms",
+        ),
+        (
+            "[[route]]",
+            "[[trunk]]\nname = 'b'\naddress = '127.0.0.1'\n[[route]]",
+            "4:1: trunk.sources: 127.0.0.1/32 is a source of both trunk \"carrier-a\" and trunk \"b\"; a source address must identify one trunk, so set sources = [] on the other",
+        ),
     ] {
         assert_eq!(error(from, to), format!("cluster.toml:{expected}"));
     }
@@ -114,8 +160,16 @@ fn conflicting_values_are_rejected() {
         ("[[route]]", "[sip]\ntarget_timeout_ms = 40000\n[[route]]", "exceeds 64 × t1_ms (32s)"),
         ("[[route]]", "[registrar]\nmin_expires_s = 7200\n[[route]]", "exceeds max_expires_s"),
         ("prefix", "group = 'out'\nprefix", "\"trunks\" and \"group\" cannot both be set"),
-        ("[[route]]", "[[trunk]]\nname = 'carrier-a'\naddress = '192.0.2.1'\n[[route]]", "5:8: trunk.name: \"carrier-a\" appears more than once"),
-        ("[[route]]", "[[domain]]\nname = 'a.test'\n[[domain]]\nname = 'A.test'\n[[route]]", "7:8: domain.name: "),
+        (
+            "[[route]]",
+            "[[trunk]]\nname = 'carrier-a'\naddress = '192.0.2.1'\n[[route]]",
+            "5:8: trunk.name: \"carrier-a\" appears more than once",
+        ),
+        (
+            "[[route]]",
+            "[[domain]]\nname = 'a.test'\n[[domain]]\nname = 'A.test'\n[[route]]",
+            "7:8: domain.name: ",
+        ),
     ] {
         let error = error(from, to);
         assert!(error.contains(expected), "{error}");
@@ -130,7 +184,8 @@ fn an_oversized_document_is_rejected() {
 
 #[test]
 fn a_trunk_without_sources_claims_no_address_and_needs_a_route() {
-    let (config, warnings) = load_cluster(&format!("{VALID}[[trunk]]\nname = 'b'\n{ADDRESS}\nsources = []\n")).unwrap();
+    let (config, warnings) =
+        load_cluster(&format!("{VALID}[[trunk]]\nname = 'b'\n{ADDRESS}\nsources = []\n")).unwrap();
     let routing = config.routing().unwrap();
     let source = routing.source(&IpAddr::from([127, 0, 0, 1]).into(), &NoNames).unwrap();
     assert_eq!(source.name.as_str(), "carrier-a");
@@ -148,7 +203,10 @@ fn an_edge_proxy_is_exempt_from_per_source_limits() {
 #[test]
 fn the_sources_of_a_trunk_default_to_its_next_hop() {
     let named = trunk("address = 'SIP.carrier.example'").unwrap();
-    assert_eq!((named.next().0.to_string().as_str(), &named.sources), ("sip.carrier.example", &None));
+    assert_eq!(
+        (named.next().0.to_string().as_str(), &named.sources),
+        ("sip.carrier.example", &None)
+    );
     let proxied = trunk("address = 'sip.carrier.example'\nproxy = '192.0.2.9:5070'").unwrap();
     assert_eq!(proxied.next().0.to_string(), "192.0.2.9:5070");
     assert_eq!(proxied.sources.unwrap()[0].to_string(), "192.0.2.9/32");
@@ -181,12 +239,16 @@ fn authentication_redirects_and_keepalives_of_a_trunk_are_read() {
     );
     assert!(full.proof.by_source && full.proof.by_digest.is_some());
     assert_eq!(full.proof.by_certificate.as_deref(), Some("a.example"));
-    let TrunkSecret::Ha1 { md5, sha256 } = full.credentials.unwrap().secret else { panic!("not an HA1") };
+    let TrunkSecret::Ha1 { md5, sha256 } = full.credentials.unwrap().secret else {
+        panic!("not an HA1")
+    };
     assert_eq!((md5.unwrap()[15], sha256), (0x0f, None));
     assert_eq!(full.redirect, RedirectPolicy::Follow);
     let keepalive = full.alive.unwrap();
     assert_eq!((keepalive.interval, keepalive.failures.get()), (Duration::from_secs(90), 3));
-    assert!(policy("").alive.is_some() && policy("dialog_keepalive.interval_s = 0").alive.is_none());
+    assert!(
+        policy("").alive.is_some() && policy("dialog_keepalive.interval_s = 0").alive.is_none()
+    );
 }
 
 #[test]
@@ -194,15 +256,27 @@ fn invalid_trunk_settings_are_rejected() {
     for (keys, expected) in [
         ("auth = ['digest']", "trunk.auth: \"digest\" requires a password; add peer_credentials"),
         ("auth = []", "trunk.auth: the list has 0 entries; specify at least 1"),
-        ("peer_credentials = { username = 'u', password = 'p' }", "trunk.peer_credentials: auth does not include"),
+        (
+            "peer_credentials = { username = 'u', password = 'p' }",
+            "trunk.peer_credentials: auth does not include",
+        ),
         ("credentials = { username = 'u' }", "trunk.credentials: neither \"password\" nor"),
         ("credentials = { username = '\"', password = 'p' }", "trunk.credentials.username: "),
-        ("credentials = { username = 'u', ha1_md5 = '00' }", "ha1_md5: expected 32 hexadecimal digits"),
-        ("credentials = { username = 'u', ha1_sha256 = '0', password = 'p' }", "cannot both be set"),
+        (
+            "credentials = { username = 'u', ha1_md5 = '00' }",
+            "ha1_md5: expected 32 hexadecimal digits",
+        ),
+        (
+            "credentials = { username = 'u', ha1_sha256 = '0', password = 'p' }",
+            "cannot both be set",
+        ),
         ("redirect = 'bounce'", "\"bounce\" is not one of relay, follow"),
         ("transport = 'ws'", "\"ws\" is not one of udp, tcp, tls"),
         ("tls_key = '/k.pem'", "\"tls_key\" requires \"tls_certificate\""),
-        ("dialog_keepalive = { interval_s = 1 }", "interval_s: 1 is out of range; use 0 or 10 to 86400"),
+        (
+            "dialog_keepalive = { interval_s = 1 }",
+            "interval_s: 1 is out of range; use 0 or 10 to 86400",
+        ),
     ] {
         let error = trunk(&format!("{ADDRESS}\n{keys}")).expect_err(keys);
         assert!(error.contains(expected), "{keys}: {error}");
@@ -211,7 +285,8 @@ fn invalid_trunk_settings_are_rejected() {
 
 #[test]
 fn a_route_to_a_trunk_group_yields_its_members_by_priority() {
-    let members = "members = [{ trunk = 'carrier-a', priority = 2 }, { trunk = 'carrier-b', weight = 3 }]";
+    let members =
+        "members = [{ trunk = 'carrier-a', priority = 2 }, { trunk = 'carrier-b', weight = 3 }]";
     let (config, _) = with_group(&format!("name = 'out'\npolicy = 'weighted'\n{members}")).unwrap();
     let group = &config.groups[0];
     assert_eq!(group.policy, Policy::Weighted);
@@ -228,20 +303,42 @@ fn invalid_trunk_groups_are_rejected() {
         ("carrier-a", member, "", "\"carrier-a\" is also the name of a trunk"),
         ("aut", member, "", "there is no trunk group \"out\"; did you mean \"aut\"?"),
         ("out", "", "", "trunk_group.members: the list has 0 entries"),
-        ("out", "{ trunk = 'carrier-c' }", "", "no trunk \"carrier-c\"; did you mean \"carrier-a\"?"),
-        ("out", &format!("{member}, {member}"), "", "members.trunk: \"carrier-a\" appears more than once"),
-        ("out", member, "hash_over = 'callee'", "hash_over: the policy is not \"hash\"; set policy"),
+        (
+            "out",
+            "{ trunk = 'carrier-c' }",
+            "",
+            "no trunk \"carrier-c\"; did you mean \"carrier-a\"?",
+        ),
+        (
+            "out",
+            &format!("{member}, {member}"),
+            "",
+            "members.trunk: \"carrier-a\" appears more than once",
+        ),
+        (
+            "out",
+            member,
+            "hash_over = 'callee'",
+            "hash_over: the policy is not \"hash\"; set policy",
+        ),
         ("out", member, "policy = 'random'", "\"random\" is not one of in_order, "),
-        ("out", "{ trunk = 'carrier-a', weight = 101 }", "", "weight: 101 is out of range; use 1 to 100"),
+        (
+            "out",
+            "{ trunk = 'carrier-a', weight = 101 }",
+            "",
+            "weight: 101 is out of range; use 1 to 100",
+        ),
     ] {
-        let error = with_group(&format!("name = '{name}'\nmembers = [{members}]\n{more}")).expect_err(expected);
+        let error = with_group(&format!("name = '{name}'\nmembers = [{members}]\n{more}"))
+            .expect_err(expected);
         assert!(error.contains(expected), "{error}");
     }
 }
 
 #[test]
 fn two_groups_may_share_a_trunk() {
-    let group = |name| format!("[[trunk_group]]\nname = '{name}'\nmembers = [{{ trunk = 'carrier-a' }}]\n");
+    let group =
+        |name| format!("[[trunk_group]]\nname = '{name}'\nmembers = [{{ trunk = 'carrier-a' }}]\n");
     assert_eq!(with(&(group("x") + &group("y"))).unwrap().groups.len(), 2);
 }
 
@@ -254,8 +351,11 @@ fn selection_by_latency_warns_of_trunks_that_are_not_probed() {
 
 #[test]
 fn a_retention_needs_an_unambiguous_unit_and_at_least_a_minute() {
-    let retention = |time: &str| with(&format!("[retention]\ncdrs = '{time}'")).map(|it| it.quotas.cdr_keep_ms);
-    for (time, ms) in [("forever", 0), ("60s", 60_000), ("30min", 1_800_000), ("3 weeks", 21 * 86_400_000)] {
+    let retention =
+        |time: &str| with(&format!("[retention]\ncdrs = '{time}'")).map(|it| it.quotas.cdr_keep_ms);
+    for (time, ms) in
+        [("forever", 0), ("60s", 60_000), ("30min", 1_800_000), ("3 weeks", 21 * 86_400_000)]
+    {
         assert_eq!(retention(time), Ok(ms), "{time}");
     }
     for time in ["1m", "1M", "1h 30m"] {

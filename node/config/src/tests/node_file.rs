@@ -72,8 +72,12 @@ fn a_minimal_file_gets_the_defaults() {
 #[test]
 fn the_documented_defaults_are_the_actual_defaults() {
     let section = |path| with_defaults(path, &ConfigKey::find(&NODE_KEYS, path).unwrap().keys);
-    let mut text = VALID.replace("[cluster]\n", &section("cluster")).replace("[sip]\n", &section("sip"));
-    text.extend(["cluster.raft", "sip.connections", "dns", "log", "storage", "storage.rocksdb"].map(section));
+    let mut text =
+        VALID.replace("[cluster]\n", &section("cluster")).replace("[sip]\n", &section("sip"));
+    text.extend(
+        ["cluster.raft", "sip.connections", "dns", "log", "storage", "storage.rocksdb"]
+            .map(section),
+    );
     assert!(text.contains("\nheartbeat_ms = 50\n") && text.contains("\nvirtual_ip = \"bind\"\n"));
     assert_eq!(format!("{:?}", load(&text).unwrap()), format!("{:?}", load(VALID).unwrap()));
 }
@@ -90,23 +94,87 @@ fn the_example_is_valid() {
 #[test]
 fn an_error_has_the_position_the_key_the_problem_and_a_fix() {
     for (from, to, expected) in [
-        ("id = 1\n", "id = 1\nzzzzzz = 2\n", "3:1: node: unknown key \"zzzzzz\"; the valid keys are id, pop, role, data_dir, threads (see docs/reference/configuration.md)"),
+        (
+            "id = 1\n",
+            "id = 1\nzzzzzz = 2\n",
+            "3:1: node: unknown key \"zzzzzz\"; the valid keys are id, pop, role, data_dir, threads (see docs/reference/configuration.md)",
+        ),
         ("data_dir", "datadir", "3:1: node: unknown key \"datadir\"; did you mean \"data_dir\"?"),
-        ("data_dir = \"data\"\n", "", "1:1: node: the required key \"data_dir\" is missing; add it (see docs/reference/configuration.md)"),
-        ("id = 1\n", "id = \"one\"\n", "2:6: node.id: expected an integer, found a string; see docs/reference/configuration.md"),
-        ("id = 1\n", "id = \n", "2:6: node.id: invalid TOML: string values must be quoted, expected literal string; see docs/reference/configuration.md"),
-        ("id = 1\n", "id = 7\n", "2:6: node.id: node 7 is not in cluster.members (1, 2, 3); add it to the list, or correct node.id"),
-        ("id = 1\n", "id = 1\npop = \"ams\"\n", "3:7: node.pop: \"ams\" differs from \"default\" in cluster.members; make them equal, or remove node.pop"),
-        ("{ id = 2", "{ id = 1", "9:10: cluster.members.id: \"1\" appears more than once; remove or change the duplicate"),
-        ("{ id = 2,", "{ id = 2, role = \"arbiter\",", "9:20: cluster.members.role: \"arbiter\" is not one of full, witness; use one of these values"),
-        ("members", "slots = 2\nmembers", "7:9: cluster.slots: 2 slots are too few for 3 members; use at least 3; 64 is typical"),
-        ("members", "slots = 5000\nmembers", "7:9: cluster.slots: 5000 is out of range; use 1 to 4096"),
-        (":8060", ":7060", "15:10: admin.listen: 127.0.0.11:7060 is already used by cluster.rpc; choose another port"),
-        ("127.0.0.11:5060", "0.0.0.0", "13:14: sip.addresses: 0.0.0.0:5060 is not an address that other hosts can reach; use a specific unicast address"),
-        ("127.0.0.11:8060", "192.0.2.1:8060", "15:10: admin.listen: 192.0.2.1:8060 is not a loopback address and no token is configured; set admin.token_file (generate it with: openssl rand -hex 32), or listen on 127.0.0.1"),
-        ("[admin]", "[admin]\ntoken = \"short\"", "15:9: admin.token: the token has 5 characters, fewer than 16; generate one with: openssl rand -hex 32"),
-        ("[admin]", "[dns]\nmin_ttl_ms = 5000\nmax_ttl_ms = 1000\n[admin]", "16:14: dns.max_ttl_ms: min_ttl_ms (5s) exceeds max_ttl_ms (1s); lower min_ttl_ms or raise max_ttl_ms"),
-        ("[sip]", "[cluster.raft]\nheartbeat = 1\n[sip]", "13:1: cluster.raft: unknown key \"heartbeat\"; did you mean \"heartbeat_ms\"?"),
+        (
+            "data_dir = \"data\"\n",
+            "",
+            "1:1: node: the required key \"data_dir\" is missing; add it (see docs/reference/configuration.md)",
+        ),
+        (
+            "id = 1\n",
+            "id = \"one\"\n",
+            "2:6: node.id: expected an integer, found a string; see docs/reference/configuration.md",
+        ),
+        (
+            "id = 1\n",
+            "id = \n",
+            "2:6: node.id: invalid TOML: string values must be quoted, expected literal string; see docs/reference/configuration.md",
+        ),
+        (
+            "id = 1\n",
+            "id = 7\n",
+            "2:6: node.id: node 7 is not in cluster.members (1, 2, 3); add it to the list, or correct node.id",
+        ),
+        (
+            "id = 1\n",
+            "id = 1\npop = \"ams\"\n",
+            "3:7: node.pop: \"ams\" differs from \"default\" in cluster.members; make them equal, or remove node.pop",
+        ),
+        (
+            "{ id = 2",
+            "{ id = 1",
+            "9:10: cluster.members.id: \"1\" appears more than once; remove or change the duplicate",
+        ),
+        (
+            "{ id = 2,",
+            "{ id = 2, role = \"arbiter\",",
+            "9:20: cluster.members.role: \"arbiter\" is not one of full, witness; use one of these values",
+        ),
+        (
+            "members",
+            "slots = 2\nmembers",
+            "7:9: cluster.slots: 2 slots are too few for 3 members; use at least 3; 64 is typical",
+        ),
+        (
+            "members",
+            "slots = 5000\nmembers",
+            "7:9: cluster.slots: 5000 is out of range; use 1 to 4096",
+        ),
+        (
+            ":8060",
+            ":7060",
+            "15:10: admin.listen: 127.0.0.11:7060 is already used by cluster.rpc; choose another port",
+        ),
+        (
+            "127.0.0.11:5060",
+            "0.0.0.0",
+            "13:14: sip.addresses: 0.0.0.0:5060 is not an address that other hosts can reach; use a specific unicast address",
+        ),
+        (
+            "127.0.0.11:8060",
+            "192.0.2.1:8060",
+            "15:10: admin.listen: 192.0.2.1:8060 is not a loopback address and no token is configured; set admin.token_file (generate it with: openssl rand -hex 32), or listen on 127.0.0.1",
+        ),
+        (
+            "[admin]",
+            "[admin]\ntoken = \"short\"",
+            "15:9: admin.token: the token has 5 characters, fewer than 16; generate one with: openssl rand -hex 32",
+        ),
+        (
+            "[admin]",
+            "[dns]\nmin_ttl_ms = 5000\nmax_ttl_ms = 1000\n[admin]",
+            "16:14: dns.max_ttl_ms: min_ttl_ms (5s) exceeds max_ttl_ms (1s); lower min_ttl_ms or raise max_ttl_ms",
+        ),
+        (
+            "[sip]",
+            "[cluster.raft]\nheartbeat = 1\n[sip]",
+            "13:1: cluster.raft: unknown key \"heartbeat\"; did you mean \"heartbeat_ms\"?",
+        ),
     ] {
         assert_eq!(error(from, to), format!("node.toml:{expected}"));
     }
@@ -158,7 +226,9 @@ fn a_missing_file_points_to_the_example() {
 
 #[test]
 fn a_token_allows_a_public_address_and_is_hidden_from_debug_output() {
-    let config = load(&VALID.replace("127.0.0.11:8060\"", "192.0.2.1:8060\"\ntoken = \"0123456789abcdef\"")).unwrap();
+    let config =
+        load(&VALID.replace("127.0.0.11:8060\"", "192.0.2.1:8060\"\ntoken = \"0123456789abcdef\""))
+            .unwrap();
     let debug = format!("{config:?}");
     assert!(debug.contains("ClusterKey(") && !debug.contains(&config.cluster.key.to_text()));
     assert!(!debug.contains("0123456789abcdef"), "{debug}");
@@ -230,7 +300,10 @@ fn invalid_join_settings_are_rejected() {
         ("join = \"seed\"\n", "cluster.join: \"seed\" is not a host and port"),
         ("join = \"192.0.2.1:0\"\n", "is not a host and port"),
         ("join = []\n", "cluster.join: the list has 0 entries; specify 1 to 15"),
-        ("join = \"192.0.2.1:1\"\nmembers = [{ id = 1, rpc = \"192.0.2.1:1\" }]\n", "\"members\" and \"join\" cannot both be set"),
+        (
+            "join = \"192.0.2.1:1\"\nmembers = [{ id = 1, rpc = \"192.0.2.1:1\" }]\n",
+            "\"members\" and \"join\" cannot both be set",
+        ),
     ] {
         let error = load(&joining(keys)).expect_err(keys);
         assert!(error.contains(expected), "{keys}: {error}");
@@ -239,7 +312,8 @@ fn invalid_join_settings_are_rejected() {
 
 #[test]
 fn a_witness_has_no_sip_address_and_a_full_node_needs_one() {
-    let witness = |text: &str| load(&text.replacen("[cluster]", "role = \"witness\"\n[cluster]", 1));
+    let witness =
+        |text: &str| load(&text.replacen("[cluster]", "role = \"witness\"\n[cluster]", 1));
     let with_sip = joining("join = \"192.0.2.1:7060\"\n");
     let without_sip = with_sip.replace("addresses = [\"127.0.0.11:5060\"]\n", "");
     assert!(witness(&with_sip).unwrap_err().contains("a witness does not handle SIP"));
@@ -261,7 +335,10 @@ fn a_listener_can_advertise_a_public_address() {
 #[test]
 fn invalid_listeners_are_rejected() {
     for (keys, expected) in [
-        ("advertise = '[2001:db8::1]:5060'", "[2001:db8::1]:5060 and 127.0.0.11:5060 are of different IP"),
+        (
+            "advertise = '[2001:db8::1]:5060'",
+            "[2001:db8::1]:5060 and 127.0.0.11:5060 are of different IP",
+        ),
         ("advertise = '0.0.0.0:5060'", "sip.listener.advertise: "),
         ("advertise = '203.0.113.1:0'", "sip.listener.advertise: 203.0.113.1:0 has port 0"),
         ("transport = 'udp'", "16:1: sip.listener: \"127.0.0.11:5060\" appears more than once"),
@@ -281,7 +358,10 @@ fn an_address_without_a_port_gets_the_default_port_of_its_transport() {
     let text = VALID.replace("\"127.0.0.11:5060\"", "'10.0.0.1', '2001:db8::1', '[2001:db8::2]'");
     let config = load(&format!("{text}{more}{TLS}")).unwrap();
     let addresses: Vec<_> = config.sip.addresses.iter().map(ToString::to_string).collect();
-    assert_eq!(addresses, ["10.0.0.1:5060", "[2001:db8::1]:5060", "[2001:db8::2]:5060", "10.0.0.1:5061"]);
+    assert_eq!(
+        addresses,
+        ["10.0.0.1:5060", "[2001:db8::1]:5060", "[2001:db8::2]:5060", "10.0.0.1:5061"]
+    );
     let advertised = config.sip.listeners.iter().filter_map(|it| Some(it.advertised?.port()));
     assert_eq!(advertised.collect::<Vec<_>>(), [5060, 5061]);
     let servers = config.dns.servers.servers.iter().map(|server| server.port());
@@ -293,7 +373,8 @@ fn an_address_without_a_port_gets_the_default_port_of_its_transport() {
 
 #[test]
 fn virtual_ip_takes_a_word_or_exactly_one_table() {
-    let virtual_ip = |value: &str| load(&VALID.replace("[sip]", &format!("[sip]\nvirtual_ip = {value}")));
+    let virtual_ip =
+        |value: &str| load(&VALID.replace("[sip]", &format!("[sip]\nvirtual_ip = {value}")));
     let netlink = virtual_ip("{ netlink = { interface = 'eth0', prefix_length = 24 } }").unwrap();
     let expected = VirtualIpConfig::Netlink { interface: "eth0".to_owned(), prefix: Some(24) };
     assert_eq!(netlink.sip.virtual_ip, expected);

@@ -89,7 +89,8 @@ fn sections<'a>(
                 false => format!("See `{path}.{name}` below."),
             };
             let unit = unit(key);
-            writeln!(page, "| `{name}` | {type_name} | {default} | {unit} | {description} |").unwrap();
+            writeln!(page, "| `{name}` | {type_name} | {default} | {unit} | {description} |")
+                .unwrap();
         }
         sections(page, &format!("{path}."), &table.keys, written);
     }

@@ -73,7 +73,9 @@ fn each_invalid_value_is_reported_with_its_line() {
         ("prepend = \"7701\"", "prepend = \"7\", country = 1", "do not form a number rule"),
         ("\"fax\"", "\"france-off-peak\"", "is defined twice"),
     ];
-    let text = mistakes.iter().fold(DOCUMENT.to_owned(), |text, (good, bad, _)| text.replacen(good, bad, 1));
+    let text = mistakes
+        .iter()
+        .fold(DOCUMENT.to_owned(), |text, (good, bad, _)| text.replacen(good, bad, 1));
     let error = load_cluster(&text).unwrap_err();
     for (good, _, message) in mistakes {
         let at = format!(

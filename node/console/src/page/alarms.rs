@@ -7,7 +7,7 @@ use super::{PageQuery, older};
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
 use crate::text::{sentence, with_query};
-use crate::widget::{Tone, badge, card, timestamp, notice, render, table};
+use crate::widget::{Tone, badge, card, notice, render, table, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     let history = with_query("/v1/alarms/history?limit=25", &[("cursor", &query.cursor)]);

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use super::{PageQuery, older};
 use crate::client::ConsoleUser;
 use crate::text::{dash, with_options, with_query};
-use crate::widget::{Tone, badge, card, timestamp, select, render, table};
+use crate::widget::{Tone, badge, card, render, select, table, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     let (kind, title) = *KINDS.iter().find(|it| it.0 == query.kind).unwrap_or(&KINDS[0]);

@@ -11,7 +11,7 @@ use super::{calls, ladder};
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
 use crate::text::{dash, encoded, quoted};
-use crate::widget::{Tone, card, failure, timestamp, notice, render};
+use crate::widget::{Tone, card, failure, notice, render, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser, id: &str) -> Markup {
     let [call, trace] = ["calls", "traces"].map(|list| format!("/v1/{list}/{}", encoded(id)));

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use super::{PageQuery, older};
 use crate::client::ConsoleUser;
 use crate::text::{dash, duration, encoded, with_options, with_query};
-use crate::widget::{Tone, age_ms, badge, card, timestamp, notice, render, table};
+use crate::widget::{Tone, age_ms, badge, card, notice, render, table, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     let number = normalized(&query.number);

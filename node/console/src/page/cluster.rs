@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
 use crate::text::{counted, dash, grouped};
-use crate::widget::{Tone, badge, card, timestamp, notice, render, table};
+use crate::widget::{Tone, badge, card, notice, render, table, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let (health, pops, slots) = tokio::join!(
@@ -70,7 +70,12 @@ fn state(node: &NodeView) -> Markup {
     }
 }
 
-fn node(user: &ConsoleUser, node: &NodeView, slots: &[SlotView], failure_tolerance: usize) -> Markup {
+fn node(
+    user: &ConsoleUser,
+    node: &NodeView,
+    slots: &[SlotView],
+    failure_tolerance: usize,
+) -> Markup {
     let action = if node.draining { ConsoleAction::Undrain } else { ConsoleAction::Drain };
     let preferred = slots.iter().filter(|it| it.preferred_owner == node.id);
     let taken_over = slots.iter().filter(|it| it.owner == node.id && it.preferred_owner != node.id);

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
-use crate::widget::{card, timestamp, render, table};
+use crate::widget::{card, render, table, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let (config, history) = tokio::join!(

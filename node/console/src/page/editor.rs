@@ -16,7 +16,7 @@ use crate::action::ConsoleAction;
 use crate::client::{ConsoleUser, decode};
 use crate::malformed;
 use crate::text::{visible, with_options};
-use crate::widget::{Tone, card, notice, select, render, table};
+use crate::widget::{Tone, card, notice, render, select, table};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ConfigDraft {
@@ -41,7 +41,11 @@ impl ConfigDraft {
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
     if !user.identity.may(&Method::PUT, "/v1/config") {
-        return notice(Tone::Plain, "editing requires the role admin for all tenants", "contact an admin");
+        return notice(
+            Tone::Plain,
+            "editing requires the role admin for all tenants",
+            "contact an admin",
+        );
     }
     let times = [("", "never"), ("300", "after 5 minutes"), ("1800", "after 30 minutes")];
     render(&user.read::<ConfigView>("/v1/config").await, |config| {

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
 use crate::text::{dash, grouped};
-use crate::widget::{Tone, badge, card, timestamp, notice, render, table};
+use crate::widget::{Tone, badge, card, notice, render, table, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let (limits, bans, protection) = tokio::join!(

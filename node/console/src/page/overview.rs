@@ -58,7 +58,9 @@ fn verdict(
     }
     findings.sort_by_key(|(tone, ..)| std::cmp::Reverse(*tone));
     let (worst, words) = match findings.first() {
-        _ if health.status == HealthStatus::Red => (Tone::Bad, "Some or all calls are not being served"),
+        _ if health.status == HealthStatus::Red => {
+            (Tone::Bad, "Some or all calls are not being served")
+        }
         Some((Tone::Bad, ..)) => (Tone::Bad, "Immediate action required"),
         None if alarms.is_ok() => (Tone::Good, "Healthy"),
         Some(_) | None => (Tone::Warn, "Calls are being served, but attention is needed"),

@@ -6,19 +6,18 @@ use maud::{Markup, html};
 use super::{PageQuery, chart};
 use crate::client::ConsoleUser;
 use crate::text::{dash, duration, grouped, with_options, with_query};
-use crate::widget::{Tone, card, notice, select, render, table, tile};
+use crate::widget::{Tone, card, notice, render, select, table, tile};
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     // A tenant must not learn which carriers its calls use.
-    let groupings =
-        &GROUPINGS[..if user.identity.tenant.is_some() { 2 } else { GROUPINGS.len() }];
+    let groupings = &GROUPINGS[..if user.identity.tenant.is_some() { 2 } else { GROUPINGS.len() }];
     let (by, column) = *groupings.iter().find(|it| it.0 == query.by).unwrap_or(&GROUPINGS[0]);
-    let (since, period, step) = *PERIODS.iter().find(|it| it.0 == query.since).unwrap_or(&PERIODS[0]);
+    let (since, period, step) =
+        *PERIODS.iter().find(|it| it.0 == query.since).unwrap_or(&PERIODS[0]);
     let [over_time, in_rows] =
         [("step", step), ("by", by)].map(|it| [it, ("since", since), ("trunk", &*query.trunk)]);
     let [total, rows] = [&over_time, &in_rows].map(|it| with_query("/v1/stats", it));
-    let (total, rows) =
-        tokio::join!(user.read::<StatsView>(&total), user.read::<StatsView>(&rows));
+    let (total, rows) = tokio::join!(user.read::<StatsView>(&total), user.read::<StatsView>(&rows));
     let rows = render(&rows, |stats| {
         html! {
             (table(&format!("{column}|>Active|>Minutes|>SEER|>ISA|{COLUMNS}"), "No calls in this period.", &html! {

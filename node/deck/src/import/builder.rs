@@ -94,9 +94,9 @@ impl TableBuilder {
         }
         if kept > 0 {
             let kept = counted(kept, "prefix keeps", "prefixes keep");
-            report
-                .warnings
-                .push(format!("{kept} the price from the previous deck until the new price takes effect"));
+            report.warnings.push(format!(
+                "{kept} the price from the previous deck until the new price takes effect"
+            ));
             self.sort();
         }
     }

@@ -34,9 +34,7 @@ pub(super) fn extended(
             return Err(RowProblem::NoCountry);
         }
         for head in heads {
-            all.push(
-                head.append(code).filter(|_| !code.is_empty()).ok_or(RowProblem::Prefix)?,
-            );
+            all.push(head.append(code).filter(|_| !code.is_empty()).ok_or(RowProblem::Prefix)?);
         }
         if all.len() > MAX_CODES { Err(RowProblem::Range) } else { Ok(()) }
     };

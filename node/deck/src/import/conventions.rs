@@ -68,7 +68,9 @@ impl Conventions {
         let is_american = header.has(Column::Interstate)
             || CellWords::of(header.heading(Column::Prefix)).has("npa*");
         if country_code.is_none() && is_american && survey.ones == 0 {
-            report.guesses.push("prefixes are North American: country code 1 is prepended".to_owned());
+            report
+                .guesses
+                .push("prefixes are North American: country code 1 is prepended".to_owned());
             country_code = Some(1);
         }
         let country = country_code.filter(|code| *code > 0).map(|code| code.to_string());
@@ -78,7 +80,9 @@ impl Conventions {
         let zone = utc_offset.or_else(|| announced_zone(header, report)).unwrap_or_default();
         let hyphens_join = survey.hyphens_join && country.len() == 0;
         if hyphens_join {
-            report.guesses.push("a hyphen after a country code is read as a separator, not as a range".to_owned());
+            report.guesses.push(
+                "a hyphen after a country code is read as a separator, not as a range".to_owned(),
+            );
         }
         let is_npa_nxx =
             is_american && country.len() > 0 && header.indexes(Column::Prefix).len() == 1;
@@ -214,7 +218,9 @@ impl SheetSurvey {
         };
         match (report.layout.dates, &self.ambiguous) {
             (Some(stated), _) => return stated,
-            _ if is_certain || is_dotted => report.guesses.push(format!("dates have the {first} first")),
+            _ if is_certain || is_dotted => {
+                report.guesses.push(format!("dates have the {first} first"))
+            }
             (None, Some(date)) => report.warnings.push(format!(
                 "{date} is ambiguous and was read with the {first} first: if that is wrong, \
                  use --dates {other}_first"
@@ -243,7 +249,9 @@ impl SheetSurvey {
             .or_else(|| "USD".parse().ok().filter(|_| header.has(Column::Interstate)));
         match &found {
             Some(currency) => report.guesses.push(format!("prices are in {currency}")),
-            None => report.warnings.push("the file does not state a currency: use --currency".to_owned()),
+            None => report
+                .warnings
+                .push("the file does not state a currency: use --currency".to_owned()),
         }
         report.layout.currency.clone_from(&found);
         Ok(found)

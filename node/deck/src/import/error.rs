@@ -45,11 +45,15 @@ pub enum ImportError {
         expected: Currency,
     },
     /// The file contains no rates.
-    #[error("the file contains no row with a prefix and a price: check that it is a rate deck in CSV format")]
+    #[error(
+        "the file contains no row with a prefix and a price: check that it is a rate deck in CSV format"
+    )]
     Empty,
     /// The file exceeds [`MAX_RATES`] at this line.
-    #[error("line {0}: the file has more than {MAX_RATES} rates after expanding its ranges: use \
-     shorter prefixes or split the deck")]
+    #[error(
+        "line {0}: the file has more than {MAX_RATES} rates after expanding its ranges: use \
+     shorter prefixes or split the deck"
+    )]
     TooManyRates(u32),
     /// One or more rows are invalid.
     #[error("{}", listed(.errors, *.count))]
@@ -75,40 +79,59 @@ pub struct RowError {
 /// Why a row is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RowProblem {
-    #[error("the prefix is in scientific notation and has lost digits: format the column as text and export the file again")]
+    #[error(
+        "the prefix is in scientific notation and has lost digits: format the column as text and export the file again"
+    )]
     Scientific,
     #[error("not a valid prefix: expected up to 15 digits, or a list or range of such prefixes")]
     Prefix,
-    #[error("this could be one prefix or several: write a single prefix as digits only, and separate several with \", \"")]
+    #[error(
+        "this could be one prefix or several: write a single prefix as digits only, and separate several with \", \""
+    )]
     AmbiguousPrefix,
     #[error("the prefix has no country code: add it, or use --country-code")]
     NoCountry,
-    #[error("not a valid range: both ends must have the same length, be in ascending order, and span \
-     at most 100000 prefixes")]
+    #[error(
+        "not a valid range: both ends must have the same length, be in ascending order, and span \
+     at most 100000 prefixes"
+    )]
     Range,
     #[error(transparent)]
     Price(#[from] InvalidPrice),
     #[error("the row has no price: add one, or mark the row as blocked")]
     NoPrice,
-    #[error("the separator could mean thousands or decimals: use the same decimal separator as the other prices")]
+    #[error(
+        "the separator could mean thousands or decimals: use the same decimal separator as the other prices"
+    )]
     AmbiguousPrice,
     #[error("the currency differs from the deck's currency {0}: convert the price")]
     Currency(Currency),
-    #[error("not a billing increment such as 6 or 30/6: check whether a spreadsheet converted it to a date")]
+    #[error(
+        "not a billing increment such as 6 or 30/6: check whether a spreadsheet converted it to a date"
+    )]
     Increment,
-    #[error("not a valid date: write it as 2026-11-01, or use --dates if day and month are swapped")]
+    #[error(
+        "not a valid date: write it as 2026-11-01, or use --dates if day and month are swapped"
+    )]
     Date,
     #[error("the end date is not after the effective date: correct one of them")]
     EndsBeforeStart,
-    #[error("the row has more cells than the header: put quotes around values that contain the delimiter")]
+    #[error(
+        "the row has more cells than the header: put quotes around values that contain the delimiter"
+    )]
     TooManyCells,
     #[error("the file ends in the middle of this row: check whether it was truncated")]
     Truncated,
-    #[error("a quote is not closed, so the following rows became part of this cell: close or remove it")]
+    #[error(
+        "a quote is not closed, so the following rows became part of this cell: close or remove it"
+    )]
     OpenQuote,
     #[error("{} has two different rates with the same effective date (the first is on line {first}): remove one", named(*.prefix))]
     Duplicate { prefix: DialPrefix, first: u32 },
-    #[error("the prefix has more than {} effective dates: remove outdated rows", super::builder::MAX_DATES)]
+    #[error(
+        "the prefix has more than {} effective dates: remove outdated rows",
+        super::builder::MAX_DATES
+    )]
     TooManyDates,
     #[error("the destination has no prefix: add one, or write * for the default rate")]
     NoPrefix,

@@ -38,7 +38,9 @@ impl SheetHeader {
                 return Err(ImportError::UnknownHeading { column, heading, headings });
             }
         }
-        header.missing_column().map_or(Ok(header), |column| Err(ImportError::NoColumn { column, headings }))
+        header
+            .missing_column()
+            .map_or(Ok(header), |column| Err(ImportError::NoColumn { column, headings }))
     }
 
     fn with(text: &str, delimiter: u8, layout: &DeckLayout) -> Option<Self> {
@@ -232,7 +234,10 @@ impl SheetHeader {
 
     /// Returns the heading of `column`, or an empty string if the file has no such column.
     pub(super) fn heading(&self, column: Column) -> &str {
-        self.indexes(column).first().and_then(|at| self.headings.get(*at)).map_or("", String::as_str)
+        self.indexes(column)
+            .first()
+            .and_then(|at| self.headings.get(*at))
+            .map_or("", String::as_str)
     }
 
     /// Returns the heading at `index`, or the column number if it has none.

@@ -6,9 +6,9 @@
 mod builder;
 mod cells;
 mod codes;
+mod conventions;
 mod dates;
 mod error;
-mod conventions;
 mod header;
 mod row;
 mod sheet;
@@ -90,7 +90,9 @@ pub fn import(
                 skipped += 1;
                 if skipped <= MAX_SKIPPED {
                     let (line, text) = (row.line, shortened(&row.text()));
-                    report.guesses.push(format!("line {line} was skipped because it is not a rate: {text:?}"));
+                    report.guesses.push(format!(
+                        "line {line} was skipped because it is not a rate: {text:?}"
+                    ));
                 }
             }
             Err(error) => builder.reject(error),
@@ -100,7 +102,9 @@ pub fn import(
         }
     }
     if skipped > MAX_SKIPPED {
-        report.warnings.push(format!("{skipped} lines below the header were skipped because they are not rates"));
+        report.warnings.push(format!(
+            "{skipped} lines below the header were skipped because they are not rates"
+        ));
     }
     builder.check(&mut report)?;
     if let Some(before) = before.filter(|before| before.currency == conventions.currency) {
@@ -118,7 +122,9 @@ impl ImportReport {
         let delimiter = delimiter.map_or("", |(_, name)| name);
         report.guesses.push(match header.headings.iter().all(String::is_empty) {
             true => format!("{encoding}, separated by {delimiter}, no header"),
-            false => format!("{encoding}, separated by {delimiter}, header on line {}", header.line),
+            false => {
+                format!("{encoding}, separated by {delimiter}, header on line {}", header.line)
+            }
         });
         let unused: Vec<_> = names(&header.unused());
         if !unused.is_empty() {
@@ -128,9 +134,9 @@ impl ImportReport {
         if let Some(zone) =
             unused.iter().find(is_zone).filter(|_| report.layout.utc_offset.is_none())
         {
-            report
-                .warnings
-                .push(format!("the column {zone:?} is ignored: if the times are not in UTC, use --utc-offset"));
+            report.warnings.push(format!(
+                "the column {zone:?} is ignored: if the times are not in UTC, use --utc-offset"
+            ));
         }
         report
     }

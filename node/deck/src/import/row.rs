@@ -7,7 +7,9 @@ use holdline_model::Millis;
 use super::conventions::Conventions;
 use super::header::SheetHeader;
 use super::sheet::SheetRow;
-use super::vocabulary::{self, BLOCKED, CENTS, CellWords, DELETED, DEFAULT_DESTINATION, ENABLED, TOTAL};
+use super::vocabulary::{
+    self, BLOCKED, CENTS, CellWords, DEFAULT_DESTINATION, DELETED, ENABLED, TOTAL,
+};
 use super::{ImportReport, MAX_CACHED_CELLS, RowError, RowProblem, cells, codes, dates};
 use crate::{Column, DialPrefix, Price, RateStatus, Tariff};
 
@@ -131,7 +133,8 @@ impl<'a> RowParser<'a> {
     }
 
     fn prefixes(&self, row: &SheetRow) -> Result<Vec<DialPrefix>, RowError> {
-        let (mut all, indexes) = (vec![self.conventions.country], self.header.indexes(Column::Prefix));
+        let (mut all, indexes) =
+            (vec![self.conventions.country], self.header.indexes(Column::Prefix));
         let end = self.header.cell(row, Column::RangeEnd);
         for (part, index) in indexes.iter().enumerate() {
             let mut cell = row.cell(*index);
@@ -143,8 +146,8 @@ impl<'a> RowParser<'a> {
             }
             let range =
                 (part + 1 == indexes.len() && !end.is_empty()).then(|| format!("{cell}-{end}"));
-            let joined =
-                (self.conventions.is_npa_nxx && cell.len() == 7).then(|| cell.replace(['-', ' '], ""));
+            let joined = (self.conventions.is_npa_nxx && cell.len() == 7)
+                .then(|| cell.replace(['-', ' '], ""));
             let cell = range.as_deref().or(joined.as_deref()).unwrap_or(cell);
             let error = |problem| RowError::new(row.line, cell, problem);
             if part > 0 && all == [DialPrefix::default()] && !cell.is_empty() {
@@ -172,8 +175,8 @@ impl<'a> RowParser<'a> {
             // A jurisdiction without a price gets the flat rate, or else the highest price in the
             // row.
             let fallback = flat.or(inter.max(intra).max(neither));
-            let fallback =
-                fallback.ok_or_else(|| RowError::new(row.line, &row.text(), RowProblem::NoPrice))?;
+            let fallback = fallback
+                .ok_or_else(|| RowError::new(row.line, &row.text(), RowProblem::NoPrice))?;
             rates = [inter, intra, neither].map(|rate| rate.unwrap_or(fallback));
             (connect_fee, steps) = (self.price(row, Column::ConnectFee)?, self.steps(row)?);
         }
@@ -252,8 +255,11 @@ impl<'a> RowParser<'a> {
     fn date(&mut self, row: &SheetRow, column: Column) -> Result<Option<Millis>, RowError> {
         let (conventions, is_end) = (self.conventions, column == Column::Expires);
         let parts: Vec<_> = self.header.indexes(column).iter().map(|at| row.cell(*at)).collect();
-        let cell =
-            if parts.is_empty() && !is_end { conventions.effective.clone() } else { parts.join(" ") };
+        let cell = if parts.is_empty() && !is_end {
+            conventions.effective.clone()
+        } else {
+            parts.join(" ")
+        };
         let cell = cell.trim();
         if is_blank(cell) || UNDATED.iter().any(|word| cell.eq_ignore_ascii_case(word)) {
             return Ok(None);

@@ -130,7 +130,8 @@ fn prefixes_can_expire_be_deleted_and_be_blocked() {
     let file = "Code,Rate,Start Date,End Date,Flag,Blocked\n4,0.5,,,,no\n41,0.1,,2026-12-18,,\n42,0.2,,,,\n\
         42,,2026-12-19,,Deleted,\n43,BLOCKED,,,,\n44,0.4,,,,yes\n";
     let table = read(file).unwrap().table;
-    let all = |time| ["41", "42", "43", "44"].map(|number| describe(&table, number, time)).join(", ");
+    let all =
+        |time| ["41", "42", "43", "44"].map(|number| describe(&table, number, time)).join(", ");
     assert_eq!(all("2026-12-18T23:59"), "41 0.1000 60/60, 42 0.2000 60/60, 43 blocked, 44 blocked");
     assert_eq!(all("2026-12-19"), "4 0.5000 60/60, 4 0.5000 60/60, 43 blocked, 44 blocked");
 }

@@ -3,8 +3,8 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod fuzz;
 mod conventions;
+mod fuzz;
 
 use std::fmt::Write as _;
 

@@ -83,11 +83,8 @@ impl Server {
 
     fn interval(&mut self, now: u64) {
         let decided = std::mem::take(&mut self.decided);
-        let load = MinDelays {
-            queue_ns: self.least.take().unwrap_or(0),
-            decided,
-            ..MinDelays::default()
-        };
+        let load =
+            MinDelays { queue_ns: self.least.take().unwrap_or(0), decided, ..MinDelays::default() };
         match self.control.interval(now, load, self.gate.counts()) {
             OverloadState::Open => self.gate.set(None),
             OverloadState::Limited { per_second } => self.gate.set(Some(per_second)),
@@ -281,8 +278,7 @@ impl SimulatedDecider {
                     worst = worst.max(waited / MS);
                 }
             }
-            let load =
-                MinDelays { commit_ns: least.unwrap_or(0), decided, ..MinDelays::default() };
+            let load = MinDelays { commit_ns: least.unwrap_or(0), decided, ..MinDelays::default() };
             match this.control.interval(until, load, this.gate.counts()) {
                 OverloadState::Open => this.gate.set(None),
                 OverloadState::Limited { per_second } => this.gate.set(Some(per_second)),
@@ -321,13 +317,15 @@ fn the_first_limit_derives_from_committed_admissions() {
     while control.state() == OverloadState::Open {
         now += 100 * MS;
         counts.admitted += 1_000;
-        let load =
-            MinDelays { commit_ns: now.min(SECOND), decided: 300, ..MinDelays::default() };
+        let load = MinDelays { commit_ns: now.min(SECOND), decided: 300, ..MinDelays::default() };
         control.interval(now, load, counts);
         assert!(now < SECOND, "overload was not detected");
     }
     let OverloadState::Limited { per_second } = control.state() else { return };
-    assert!((1_500..3_000).contains(&per_second), "limit {per_second}, with 3,000 admissions decided per second");
+    assert!(
+        (1_500..3_000).contains(&per_second),
+        "limit {per_second}, with 3,000 admissions decided per second"
+    );
 }
 
 #[test]

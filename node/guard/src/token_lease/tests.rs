@@ -27,11 +27,18 @@ fn granted_tokens_are_spent_once_and_only_before_expiry() {
     assert_eq!(leased_tokens.take(MS, tokens(3)), SpendOutcome::Taken);
     // Tokens that were reported as spent cannot be put back.
     let mut leaser = TokenLeaser::new(TokenLeaserOptions::default());
-    assert_eq!(leaser.next_request(2 * MS, &leased_tokens).map(|request| request.spent), Some(tokens(3)));
+    assert_eq!(
+        leaser.next_request(2 * MS, &leased_tokens).map(|request| request.spent),
+        Some(tokens(3))
+    );
     leased_tokens.put_back(tokens(3));
     assert_eq!(leased_tokens.take(3 * MS, tokens(1)), SpendOutcome::NotYet);
     let leased_tokens = holding(3);
-    assert_eq!(leased_tokens.take(VALID_MS * MS, tokens(1)), SpendOutcome::NotYet, "the lease has expired");
+    assert_eq!(
+        leased_tokens.take(VALID_MS * MS, tokens(1)),
+        SpendOutcome::NotYet,
+        "the lease has expired"
+    );
     let counts = leased_tokens.counts();
     assert_eq!((counts.left, counts.taken, counts.rejected), (tokens(3), tokens(0), tokens(1)));
 }
@@ -65,7 +72,11 @@ fn an_empty_bucket_reports_when_to_retry() {
         leased_tokens.take(106 * MS, Tokens::ONE),
         SpendOutcome::Empty { retry_after_ms: 400 }
     );
-    assert_eq!(leaser.next_request(120 * MS, &leased_tokens), None, "no request before the bucket can have refilled");
+    assert_eq!(
+        leaser.next_request(120 * MS, &leased_tokens),
+        None,
+        "no request before the bucket can have refilled"
+    );
     let request = leaser.next_request(160 * MS, &leased_tokens).unwrap();
     assert_eq!((request.request, request.spent), (2, Tokens::ONE));
 }

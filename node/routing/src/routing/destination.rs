@@ -94,7 +94,8 @@ impl Routing {
             let members = members.filter(|(name, _)| trunks.iter().any(|it| it.name == **name));
             let mut tickets =
                 members.flat_map(|(name, weight)| std::iter::repeat_n(name, weight.into()));
-            let drawn = usize::try_from(mix(call) & 0xffff).ok()? * tickets.clone().count() / 0x1_0000;
+            let drawn =
+                usize::try_from(mix(call) & 0xffff).ok()? * tickets.clone().count() / 0x1_0000;
             tickets.nth(drawn).cloned()
         })
     }

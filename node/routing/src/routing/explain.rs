@@ -21,13 +21,17 @@ impl Selector {
         let number = dialled.number();
         for ResolvedRoute { route, .. } in routing.routes_of(&number) {
             let Some(unmet) = route.when.unmet(&request.origin) else { break };
-            steps.record(|| format!("route {} is skipped: it applies to other {unmet}", called(route)));
+            steps.record(|| {
+                format!("route {} is skipped: it applies to other {unmet}", called(route))
+            });
         }
         let Some((found, _)) = routing.find(request.uri, &request.origin) else { return };
         let route = found.route;
         steps.record(|| format!("{number} matches route {}", called(route)));
         if route.strip > 0 {
-            steps.record(|| format!("the route strips the number to {}", dialled.stripped(route.strip)));
+            steps.record(|| {
+                format!("the route strips the number to {}", dialled.stripped(route.strip))
+            });
         }
         if request.is_emergency || route.is_emergency(&number) {
             steps.record(|| "emergency call: trunks that are down are also tried".to_owned());
@@ -56,12 +60,15 @@ impl Selector {
         {
             let Some(trunk) = routing.trunks.get(member.trunk) else { continue };
             let health = self.view.trunks.get(&trunk.name);
-            let is_unresolved = trunk.host_name().is_some_and(|host| names.location(host).is_none());
+            let is_unresolved =
+                trunk.host_name().is_some_and(|host| names.location(host).is_none());
             let state = match (
                 routing.exclusion(found.route, trunk, &called, request),
                 health.map(|it| &it.state),
             ) {
-                (Some(Exclusion::Transit), _) => "belongs to another tenant that is not listed in `transit`",
+                (Some(Exclusion::Transit), _) => {
+                    "belongs to another tenant that is not listed in `transit`"
+                }
                 (Some(Exclusion::NoRate | Exclusion::Blocked), _) => "is excluded by its rate deck",
                 (Some(Exclusion::CallerId), _) => "does not allow this caller ID",
                 (None, Some(TrunkState::Disabled)) => "is disabled by an administrator",
@@ -80,9 +87,9 @@ impl Selector {
                 Policy::LowestLatency => {
                     health.and_then(|it| it.latency_ms).map(|ms| format!(", {ms} ms"))
                 }
-                Policy::LeastCost => {
-                    routing.cost(member, &called, &request.origin).map(|cost| format!(", cost {cost}"))
-                }
+                Policy::LeastCost => routing
+                    .cost(member, &called, &request.origin)
+                    .map(|cost| format!(", cost {cost}")),
                 Policy::BestQuality => {
                     health.and_then(|it| it.quality).map(|ner| format!(", quality {ner} %"))
                 }

@@ -32,10 +32,10 @@ pub use cost::TrunkDeck;
 pub use destination::Destination;
 pub use error::RoutingError;
 pub use group::{GroupMember, HashOver, Policy, TrunkGroup, WhenDown};
-pub use holdline_model::{DialogKeepalive, Cidr, InvalidCidr, Trust};
+pub use holdline_model::{Cidr, DialogKeepalive, InvalidCidr, Trust};
 pub use inbound::{InboundCall, ScreenedCall};
 pub use policy::{
-    PeerSecret, RedirectPolicy, TrunkCredentials, TrunkPolicy, TrunkAuth, TrunkSecret,
+    PeerSecret, RedirectPolicy, TrunkAuth, TrunkCredentials, TrunkPolicy, TrunkSecret,
 };
 pub use route::Route;
 pub use select::{Selector, TrunkChoice, TrunkRequest};

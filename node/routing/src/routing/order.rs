@@ -85,7 +85,8 @@ impl PolicyMemory {
                 *credit += weight;
             }
         }
-        let credit = |trunk: &TrunkCandidate<'_>| self.credit.get(trunk.position).copied().unwrap_or(0);
+        let credit =
+            |trunk: &TrunkCandidate<'_>| self.credit.get(trunk.position).copied().unwrap_or(0);
         of.sort_by_key(|trunk| std::cmp::Reverse(credit(trunk)));
         if let Some(credit) = of.first().and_then(|first| self.credit.get_mut(first.position)) {
             *credit -= total;

@@ -79,10 +79,7 @@ pub enum TrunkSecret {
     /// A plaintext password, which works for any realm.
     Password(String),
     /// HA1 hashes for a single realm. Only challenges with an algorithm that has a hash can be met.
-    Ha1 {
-        md5: Option<[u8; 16]>,
-        sha256: Option<[u8; 32]>,
-    },
+    Ha1 { md5: Option<[u8; 16]>, sha256: Option<[u8; 32]> },
 }
 
 impl TrunkCredentials {

@@ -9,14 +9,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use holdline_deck::Price;
-use holdline_model::{EndReason, Cause, Millis, Name, Target, limits};
+use holdline_model::{Cause, EndReason, Millis, Name, Target, limits};
 use rand::SeedableRng as _;
 use rand_xoshiro::SplitMix64;
 
 use super::order::{PolicyMemory, TrunkCandidate};
 use super::outbound::Exclusion;
 use super::{
-    FoundRoute, HashOver, ServerSelection, Policy, ResolvedMember, Routing, Trunk, Trust, WhenDown,
+    FoundRoute, HashOver, Policy, ResolvedMember, Routing, ServerSelection, Trunk, Trust, WhenDown,
 };
 use crate::sips::{as_dialled, secured};
 use crate::trunks::{TrunkState, TrunksView};
@@ -179,8 +179,9 @@ impl Selector {
         let key = key(found.group.policy, request, number);
         let reaches = |trunk: &Trunk| exclusion(trunk).is_none();
         let by_cost = found.group.policy == Policy::LeastCost;
-        let cost =
-            |member: &ResolvedMember| by_cost.then(|| routing.cost(member, number, &request.origin))?;
+        let cost = |member: &ResolvedMember| {
+            by_cost.then(|| routing.cost(member, number, &request.origin))?
+        };
         let SortedTrunks { mut usable, down, until } =
             self.sort(routing, found, &key, &reaches, &cost);
         if usable.is_empty() && !is_emergency && found.group.when_down == WhenDown::Refuse {

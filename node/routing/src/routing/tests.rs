@@ -155,7 +155,11 @@ fn a_browser_is_not_identified_by_source_address_alone() {
     };
     assert_eq!(name("10.0.0.1", None), None);
     assert_eq!(name("10.0.0.1", Some("c.test")).as_deref(), Some("certified"));
-    assert_eq!(name("10.1.0.1", None).as_deref(), Some("with a password"), "this trunk also requires credentials");
+    assert_eq!(
+        name("10.1.0.1", None).as_deref(),
+        Some("with a password"),
+        "this trunk also requires credentials"
+    );
 }
 
 #[test]

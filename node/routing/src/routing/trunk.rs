@@ -11,7 +11,7 @@ use rand::RngExt as _;
 use rand_xoshiro::SplitMix64;
 
 use crate::Names;
-use crate::routing::{Cidr, RedirectPolicy, TrunkPolicy, TrunkAuth, Trust};
+use crate::routing::{Cidr, RedirectPolicy, TrunkAuth, TrunkPolicy, Trust};
 use crate::sender::Sender;
 
 /// A carrier, PBX or other peer that we exchange calls with.

@@ -1,6 +1,6 @@
 //! Call barring: block lists of called and calling numbers.
 
-use holdline_model::{EndReason, Cause, Millis, Name};
+use holdline_model::{Cause, EndReason, Millis, Name};
 
 use super::schedule::timestamp;
 use super::{CallOrigin, Conditions, NumberSet};

@@ -5,17 +5,10 @@
 pub enum RuleError {
     /// The value has the wrong form for its key.
     #[error("\"{found}\" is not {expected}")]
-    Invalid {
-        found: String,
-        expected: &'static str,
-        next_step: &'static str,
-    },
+    Invalid { found: String, expected: &'static str, next_step: &'static str },
     /// The pattern is not a regular expression, or needs backtracking.
     #[error("'{pattern}' is not a valid pattern: {cause}")]
-    Pattern {
-        pattern: String,
-        cause: String,
-    },
+    Pattern { pattern: String, cause: String },
     /// The pattern or its automaton exceeds the size limit.
     #[error("the pattern '{0}' is too complex")]
     SlowPattern(String),
@@ -45,12 +38,12 @@ impl RuleError {
             Self::Pattern { .. } => {
                 r"write a regular expression such as '\+49(\d+)'; backreferences and look-around are not supported"
             }
-            Self::SlowPattern(_) => "keep it below 256 characters, and use + or * in place of large repeat counts",
+            Self::SlowPattern(_) => {
+                "keep it below 256 characters, and use + or * in place of large repeat counts"
+            }
             Self::TimeZone(_, Some(nearest)) => return format!("did you mean \"{nearest}\"?"),
             Self::TimeZone(_, None) => "use an IANA time zone name, such as Europe/Berlin",
-            Self::SameRoute(_) => {
-                "give each route with the same prefix a unique `name`"
-            }
+            Self::SameRoute(_) => "give each route with the same prefix a unique `name`",
         };
         step.to_owned()
     }

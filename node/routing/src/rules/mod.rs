@@ -59,10 +59,7 @@ pub enum HeaderAction {
     /// Removes a header. A trailing `*` removes all headers with that prefix.
     Remove(String),
     /// Copies the values of header `from`, if present, to header `to`.
-    Copy {
-        from: String,
-        to: String,
-    },
+    Copy { from: String, to: String },
 }
 
 /// The stage at which a set of rules applies.

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use holdline_model::Millis;
 
-use super::{InviteOutcome, CallOutcome};
+use super::{CallOutcome, InviteOutcome};
 
 #[derive(Debug, Default)]
 pub(super) struct AvoidedAddresses {
@@ -28,7 +28,9 @@ impl AvoidedAddresses {
                 let known = self.until.insert(outcome.peer, now.plus_ms(AVOID_MS));
                 self.is_changed |= known.is_none();
             }
-            InviteOutcome::Progress => self.is_changed |= self.until.remove(&outcome.peer).is_some(),
+            InviteOutcome::Progress => {
+                self.is_changed |= self.until.remove(&outcome.peer).is_some()
+            }
             InviteOutcome::First { .. }
             | InviteOutcome::Failed { .. }
             | InviteOutcome::TimedOut
@@ -62,8 +64,13 @@ mod tests {
     #[test]
     fn an_address_that_failed_is_avoided_for_a_minute_or_until_it_works() {
         let peer: SocketAddr = "192.0.2.1:5060".parse().unwrap();
-        let outcome =
-            |result| CallOutcome { trunk: "a".into(), tried_at: Millis(0), peer, user: None, result };
+        let outcome = |result| CallOutcome {
+            trunk: "a".into(),
+            tried_at: Millis(0),
+            peer,
+            user: None,
+            result,
+        };
         let mut avoided = AvoidedAddresses::default();
         assert_eq!(avoided.at(Millis(0)), None);
         avoided.record(Millis(0), &outcome(InviteOutcome::AddressFailed));

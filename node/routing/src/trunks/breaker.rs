@@ -17,7 +17,7 @@ use rand::RngExt as _;
 use rand_xoshiro::SplitMix64;
 
 use super::view::TrunkState;
-use super::{BreakerOptions, InviteOutcome, CallOutcome, TrunkTrials};
+use super::{BreakerOptions, CallOutcome, InviteOutcome, TrunkTrials};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Breaker {
@@ -248,7 +248,12 @@ mod tests {
     impl Bench {
         fn new() -> Self {
             let options = BreakerOptions::default();
-            Self { breaker: Breaker::default(), options, rng: SplitMix64::seed_from_u64(7), now: Millis(1_000) }
+            Self {
+                breaker: Breaker::default(),
+                options,
+                rng: SplitMix64::seed_from_u64(7),
+                now: Millis(1_000),
+            }
         }
 
         fn record(&mut self, result: InviteOutcome) -> bool {
@@ -259,7 +264,12 @@ mod tests {
             self.record_for_user(None, tried_at, result)
         }
 
-        fn record_for_user(&mut self, user: Option<u64>, tried_at: Millis, result: InviteOutcome) -> bool {
+        fn record_for_user(
+            &mut self,
+            user: Option<u64>,
+            tried_at: Millis,
+            result: InviteOutcome,
+        ) -> bool {
             let peer = ([192, 0, 2, 7], 5060).into();
             let outcome = CallOutcome { trunk: "a".into(), tried_at, peer, user, result };
             self.breaker.record(self.now, &self.options, &outcome, &mut self.rng)
@@ -298,13 +308,17 @@ mod tests {
     fn failures_of_one_user_do_not_take_the_trunk_down_for_others() {
         let retry_after = InviteOutcome::Failed { status: 503, retry_after_s: Some(60) };
         let mut bench = Bench::new();
-        assert_eq!((0..50).filter(|_| bench.record_for_user(Some(1), bench.now, FAILED)).count(), 1);
+        assert_eq!(
+            (0..50).filter(|_| bench.record_for_user(Some(1), bench.now, FAILED)).count(),
+            1
+        );
         for (result, opens) in [(FAILED, FAILED), (retry_after, retry_after)] {
             let mut bench = Bench::new();
             for _ in 0..20 {
                 assert!(!bench.record_for_user(Some(1), bench.now, result));
             }
-            let result = (0..5).filter(|_| !bench.record_for_user(Some(2), bench.now, opens)).count();
+            let result =
+                (0..5).filter(|_| !bench.record_for_user(Some(2), bench.now, opens)).count();
             assert_eq!(result, 4, "it opens once");
         }
     }
@@ -376,10 +390,14 @@ mod tests {
         let mut bench = Bench::new();
         let wait = bench.open();
         bench.pass(wait);
-        let TrunkState::Recovering(trials) = bench.breaker.state() else { panic!("not recovering") };
+        let TrunkState::Recovering(trials) = bench.breaker.state() else {
+            panic!("not recovering")
+        };
         assert!(trials.take() && !trials.take());
         bench.pass(35_000);
-        let TrunkState::Recovering(trials) = bench.breaker.state() else { panic!("not recovering") };
+        let TrunkState::Recovering(trials) = bench.breaker.state() else {
+            panic!("not recovering")
+        };
         assert!(trials.take());
     }
 

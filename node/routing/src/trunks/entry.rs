@@ -13,8 +13,8 @@ use super::latency::Latency;
 use super::probe::{ProbeResult, TrunkProbe};
 use super::quality::Quality;
 use super::{
-    BreakerOptions, ClusterReports, TrunkEvent, TrunkState, TrunkHealth, TrunkOptions, TrunkOutput,
-    TrunkReport, Reachability, WatchedTrunk,
+    BreakerOptions, ClusterReports, Reachability, TrunkEvent, TrunkHealth, TrunkOptions,
+    TrunkOutput, TrunkReport, TrunkState, WatchedTrunk,
 };
 use crate::TrunkAddress;
 
@@ -191,7 +191,10 @@ impl TrunkEntry {
         let Some(published) = published else { return };
         if published.reachability != is.reachability {
             let (trunk, reachability) = (name.clone(), is.reachability);
-            out.push_back(TrunkOutput::Event(TrunkEvent::ReachabilityChanged { trunk, reachability }));
+            out.push_back(TrunkOutput::Event(TrunkEvent::ReachabilityChanged {
+                trunk,
+                reachability,
+            }));
         }
         if published.state != is.state {
             let (trunk, state) = (name.clone(), is.state.clone());

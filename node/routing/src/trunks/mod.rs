@@ -18,14 +18,14 @@ mod avoided;
 mod breaker;
 mod entry;
 mod latency;
-mod outcome;
 mod options;
+mod outcome;
 mod probe;
 mod probe_id;
 mod probe_message;
 mod quality;
-mod report;
 mod reachability;
+mod report;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -43,12 +43,12 @@ use crate::{Cidr, Listeners, TrunkAddress};
 use avoided::AvoidedAddresses;
 use entry::TrunkEntry;
 
-pub use outcome::{InviteOutcome, CallOutcome};
 pub use options::{BreakerOptions, ProbeOptions, TrunkOptions};
+pub use outcome::{CallOutcome, InviteOutcome};
 pub use probe_id::ProbeId;
-pub use report::{InvalidReport, TrunkReport};
 pub use reachability::Reachability;
-pub use view::{TrunkState, TrunkHealth, TrunkTrials, TrunksView};
+pub use report::{InvalidReport, TrunkReport};
+pub use view::{TrunkHealth, TrunkState, TrunkTrials, TrunksView};
 
 /// A trunk whose health is tracked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -135,20 +135,11 @@ pub enum TrunkEvent {
         is_alive: bool,
     },
     /// The trunk's reachability changed, as determined by this node or by the PoP's prober.
-    ReachabilityChanged {
-        trunk: Name,
-        reachability: Reachability,
-    },
+    ReachabilityChanged { trunk: Name, reachability: Reachability },
     /// The trunk's state changed.
-    StateChanged {
-        trunk: Name,
-        state: TrunkState,
-    },
+    StateChanged { trunk: Name, state: TrunkState },
     /// A call failed in a way that counts against the trunk.
-    Failed {
-        trunk: Name,
-        result: InviteOutcome,
-    },
+    Failed { trunk: Name, result: InviteOutcome },
 }
 
 /// Tracks the health of all trunks. See the module documentation.
@@ -283,7 +274,9 @@ impl Trunks {
         entry.breaker.record(now, options, outcome, &mut self.rng);
         let counts = match outcome.result {
             InviteOutcome::Failed { status, .. } => options.statuses.contains(&status),
-            InviteOutcome::TimedOut | InviteOutcome::Unreachable | InviteOutcome::AddressFailed => true,
+            InviteOutcome::TimedOut | InviteOutcome::Unreachable | InviteOutcome::AddressFailed => {
+                true
+            }
             InviteOutcome::First { .. } | InviteOutcome::Progress => false,
         };
         if counts {

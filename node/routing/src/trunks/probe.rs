@@ -168,7 +168,13 @@ impl TrunkProbe {
         }
     }
 
-    fn settle(&mut self, now: Millis, options: &ProbeOptions, of: ProbeResult, rng: &mut SplitMix64) {
+    fn settle(
+        &mut self,
+        now: Millis,
+        options: &ProbeOptions,
+        of: ProbeResult,
+        rng: &mut SplitMix64,
+    ) {
         self.flight = None;
         match of {
             ProbeResult::Responded { .. } => {

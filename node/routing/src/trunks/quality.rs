@@ -39,8 +39,9 @@ mod tests {
     fn only_network_failures_lower_the_quality_and_they_decay() {
         let mut quality = Quality::default();
         let mut after = |status, calls| {
-            (0..calls)
-                .for_each(|_| quality.record(InviteOutcome::Failed { status, retry_after_s: None }));
+            (0..calls).for_each(|_| {
+                quality.record(InviteOutcome::Failed { status, retry_after_s: None })
+            });
             quality.percent()
         };
         assert_eq!(

@@ -28,7 +28,9 @@ impl Reachability {
     /// Parses a name returned by [`Self::as_str`].
     #[must_use]
     pub fn from_word(word: &str) -> Option<Self> {
-        [Self::Reachable, Self::Suspect, Self::Unreachable].into_iter().find(|it| it.as_str() == word)
+        [Self::Reachable, Self::Suspect, Self::Unreachable]
+            .into_iter()
+            .find(|it| it.as_str() == word)
     }
 }
 

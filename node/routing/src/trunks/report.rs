@@ -81,8 +81,14 @@ mod tests {
 
     #[test]
     fn malformed_reports_are_rejected() {
-        for text in ["", "reachable", "sleepy - - 0", "reachable x - 0", "reachable - - -", "reachable - - -1"]
-        {
+        for text in [
+            "",
+            "reachable",
+            "sleepy - - 0",
+            "reachable x - 0",
+            "reachable - - -",
+            "reachable - - -1",
+        ] {
             assert_eq!(text.parse::<TrunkReport>(), Err(InvalidReport), "{text}");
         }
     }

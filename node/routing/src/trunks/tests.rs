@@ -153,7 +153,8 @@ fn a_silent_trunk_goes_down_and_is_reported_at_once() {
         reported,
         [Reachability::Reachable, Reachability::Suspect, Reachability::Unreachable]
     );
-    let gated = TrunkEvent::StateChanged { trunk: "a".into(), state: TrunkState::Down { until: None } };
+    let gated =
+        TrunkEvent::StateChanged { trunk: "a".into(), state: TrunkState::Down { until: None } };
     assert!(bench.events.contains(&gated));
 }
 
@@ -182,7 +183,10 @@ fn one_node_per_pop_probes_and_the_others_adopt_its_result() {
     assert_eq!(health.latency_ms, Some(33));
     assert_eq!(bench.health("b").reachability, Reachability::Reachable, "trunk b is not probed");
     // The prober dies. This node takes over and keeps the last result until it has its own.
-    bench.feed(TrunkInput::Cluster(ClusterReports { probers: [ME].into(), ..ClusterReports::default() }));
+    bench.feed(TrunkInput::Cluster(ClusterReports {
+        probers: [ME].into(),
+        ..ClusterReports::default()
+    }));
     bench.pass(2_000);
     assert!(!bench.sent.is_empty());
     assert_eq!(bench.health("a").reachability, Reachability::Unreachable);
@@ -272,7 +276,11 @@ fn active_calls_are_summed_over_all_nodes() {
     bench.feed(TrunkInput::Calls([("b".into(), 7)].into()));
     bench.pass(1_000);
     assert_eq!(bench.health("b").calls, 11);
-    assert_eq!(bench.reports.last().map(|(_, report)| report.calls), Some(7), "each node reports only its own calls");
+    assert_eq!(
+        bench.reports.last().map(|(_, report)| report.calls),
+        Some(7),
+        "each node reports only its own calls"
+    );
 }
 
 #[test]

@@ -2,11 +2,11 @@
 
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{AccessApi, ClusterApiError};
+use holdline_model::Command;
 use holdline_model::access::{
     AccessCommand, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog, IdempotencyRecord,
     Sha256Hash,
 };
-use holdline_model::Command;
 use holdline_storage::ScanOrder;
 
 use super::api::NodeApi;

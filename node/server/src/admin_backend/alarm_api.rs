@@ -3,8 +3,8 @@
 use async_trait::async_trait;
 use holdline_admin::alarm::NodeReport;
 use holdline_admin::cluster_api::{AlarmApi, ClusterApiError, ClusterStatus};
-use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
 use holdline_model::Command;
+use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
 
 use super::api::NodeApi;
 

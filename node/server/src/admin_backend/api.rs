@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{
-    CallQuery, ClusterApi, ClusterApiError, ClusterStatus, LimitStatus, ListenerStatus, LocalStatus,
-    MemberStatus, NodeCertificate, Page, TrunkStatus,
+    CallQuery, ClusterApi, ClusterApiError, ClusterStatus, LimitStatus, ListenerStatus,
+    LocalStatus, MemberStatus, NodeCertificate, Page, TrunkStatus,
 };
 use holdline_cluster::forward::{Forwarder, HangUpOutcome, PeerRequests as _};
 use holdline_cluster::gossip::{ClusterView, NodeTexts};
@@ -38,9 +38,9 @@ use crate::bootstrap::round_trips;
 use crate::clock::Clock;
 use crate::controller::formats;
 use crate::controller::leader;
-use crate::stats::StatsService;
 use crate::protect::Protection;
 use crate::protect::disk::DiskFill;
+use crate::stats::StatsService;
 use crate::switch::SharedTable;
 use crate::switch::ownership::OwnershipProgress;
 use crate::switch::tls_peers::TlsPeers;

@@ -82,7 +82,10 @@ impl Write for Chunks {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "runs on a blocking thread, which may wait for a slow client")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "runs on a blocking thread, which may wait for a slow client"
+)]
 fn pause() {
     std::thread::sleep(PAUSE);
 }

@@ -16,7 +16,8 @@ impl CdrApi for NodeApi {
     async fn cdr_of(&self, call: CallId) -> Result<Option<Cdr>, ClusterApiError> {
         // CDRs are indexed by Call-ID, and the Call-ID of the callee's leg follows from the call's ID.
         let Some(key) = self.state.identifier_key() else { return Ok(None) };
-        let call_id = Some(CallIdentifiers { call, signing_key: key.for_call(call) }.callee_call_id());
+        let call_id =
+            Some(CallIdentifiers { call, signing_key: key.for_call(call) }.callee_call_id());
         let mut query = CdrQuery { call_id, limit: 1, ..CdrQuery::default() };
         loop {
             let page = self.cdrs(&query).await?;
@@ -46,7 +47,8 @@ impl CdrApi for NodeApi {
         let last = retention.slowest().map(|sink| sink.cursor).filter(|_| !forced);
         let reader = self.state.clone();
         let count =
-            low_priority(&self.tasks, move || reader.oldest_cdrs(before, last, usize::MAX, forced)).await;
+            low_priority(&self.tasks, move || reader.oldest_cdrs(before, last, usize::MAX, forced))
+                .await;
         let found = count.map_err(|_| ClusterApiError::Stopping)?;
         Ok(found.map_err(|error| to_api_error(error.into()))?.records.into())
     }

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use holdline_admin::cluster_api::{
-    ClusterApiError, ConfigApi, ConfigChange, ConfigRevision, ConfigOutcome, ConsistencyApi as _,
+    ClusterApiError, ConfigApi, ConfigChange, ConfigOutcome, ConfigRevision, ConsistencyApi as _,
 };
 use holdline_cluster::forward::QueryRejection;
 use holdline_config::ConfigHistory;
@@ -131,8 +131,13 @@ impl NodeApi {
             let response = self.forwarder.query(node, query.clone());
             async move {
                 let is_active = match node == self.me {
-                    true => wait_for_version(&self.config, config_version, ACTIVATION_TIMEOUT).await,
-                    false => matches!(tokio::time::timeout(ACTIVATION_TIMEOUT, response).await, Ok(Ok(_))),
+                    true => {
+                        wait_for_version(&self.config, config_version, ACTIVATION_TIMEOUT).await
+                    }
+                    false => matches!(
+                        tokio::time::timeout(ACTIVATION_TIMEOUT, response).await,
+                        Ok(Ok(_))
+                    ),
                 };
                 (!is_active).then_some(node)
             }
@@ -155,14 +160,15 @@ impl ActivationQuery {
     ) -> Result<Bytes, QueryRejection> {
         match wait_for_version(active, self.config_version, ACTIVATION_TIMEOUT).await {
             true => Ok(Bytes::new()),
-            false => Err(QueryRejection { reason: "this node has not activated that configuration version yet".to_owned() }),
+            false => Err(QueryRejection {
+                reason: "this node has not activated that configuration version yet".to_owned(),
+            }),
         }
     }
 }
 
 /// The maximum number of attempts to commit a change that conflicts with concurrent ones.
 const MAX_ATTEMPTS: usize = 8;
-
 
 /// How long to wait for a node to activate a version.
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(2);

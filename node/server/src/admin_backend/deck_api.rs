@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{
-    ActiveDecks, ClusterApiError, DeckApi, ActiveDeck, DeckUpload, ImportedRates,
+    ActiveDeck, ActiveDecks, ClusterApiError, DeckApi, DeckUpload, ImportedRates,
 };
 use holdline_config::{DeckConfig, SharedConfig};
 use holdline_deck::ImportError;

@@ -21,7 +21,11 @@ impl MemberChanges {
         if changes.len() >= MAX_ENTRIES {
             changes.pop_front();
         }
-        let status = MemberChangeStatus { at, change: change.to_string(), outcome: "in progress".to_owned() };
+        let status = MemberChangeStatus {
+            at,
+            change: change.to_string(),
+            outcome: "in progress".to_owned(),
+        };
         changes.push_back((number, status));
         number
     }

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use holdline_admin::alarm::NodeReport;
 use holdline_call::Input;
-use holdline_cluster::forward::{QueryRejection, HangUpOutcome, PeerRequests};
+use holdline_cluster::forward::{HangUpOutcome, PeerRequests, QueryRejection};
 use holdline_model::{CallId, CertifiedNode, NodeId, Phase};
 use holdline_raft::Lease;
 use holdline_storage::StateReader;
@@ -70,7 +70,11 @@ impl PeerRequests for PeerService {
         }
     }
 
-    async fn handle_query(&self, from: Option<CertifiedNode>, query: Bytes) -> Result<Bytes, QueryRejection> {
+    async fn handle_query(
+        &self,
+        from: Option<CertifiedNode>,
+        query: Bytes,
+    ) -> Result<Bytes, QueryRejection> {
         if query == crate::alarms::REPORT_QUERY {
             return Ok(serde_json::to_vec(&*self.alarm_report.borrow()).unwrap_or_default().into());
         }

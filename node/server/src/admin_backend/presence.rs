@@ -30,7 +30,8 @@ impl Presence {
             return true;
         }
         if self.contacts.leader_since.is_none() {
-            return self.responded_within(node, RESPONSE_WINDOW) || self.view.live.contains_key(&node);
+            return self.responded_within(node, RESPONSE_WINDOW)
+                || self.view.live.contains_key(&node);
         }
         let contact = self.contacts.nodes.get(&node);
         contact.is_some_and(|contact| contact.verdict == Liveness::Alive)
@@ -52,7 +53,9 @@ impl Presence {
         }
         let node = record.node;
         match (self.view.live.contains_key(&node), self.responded_within(node, SETTLED)) {
-            (false, true) if self.responded_within(node, RESPONSE_WINDOW) => Some(LostMessages::Gossip),
+            (false, true) if self.responded_within(node, RESPONSE_WINDOW) => {
+                Some(LostMessages::Gossip)
+            }
             (true, false) => Some(LostMessages::Rpc),
             (_, _) => None,
         }
@@ -124,7 +127,8 @@ mod tests {
             let live = gossips.then(|| (OTHER, member())).into_iter().collect();
             let last_response = BTreeMap::from([(OTHER, now - Duration::from_secs(responded_ago))]);
             let view = ClusterView { live, ..ClusterView::default() };
-            let presence = Presence { me: ME, contacts: Contacts::default(), last_response, view, now };
+            let presence =
+                Presence { me: ME, contacts: Contacts::default(), last_response, view, now };
             let (ours, theirs) = (record(ME), record(OTHER));
             let lost = presence.lost(Some(&ours), Some(&theirs), Millis(up_for_ms));
             (presence.is_alive(OTHER), lost)

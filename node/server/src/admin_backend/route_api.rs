@@ -39,7 +39,8 @@ impl RouteApi for NodeApi {
             )
             .with_emergency(self.protection.clone())
             .with_names(Arc::new(KnownNames(self.locator.clone())));
-        let listeners_by_node = self.table.load().listeners().map(|(_, listeners)| listeners.to_vec()).collect();
+        let listeners_by_node =
+            self.table.load().listeners().map(|(_, listeners)| listeners.to_vec()).collect();
         engine.set_listeners(Arc::new(Listeners::new(listeners_by_node)));
         let now = self.clock.now();
         self.read(move |state| {
@@ -65,9 +66,9 @@ impl NodeApi {
         };
         match self.read(move |state| rerouted(state, now, destinations)).await {
             Ok(found) => outcome.rerouted = Some(found),
-            Err(error) => outcome
-                .warnings
-                .push(format!("could not replay the last hour's calls: {error}")),
+            Err(error) => {
+                outcome.warnings.push(format!("could not replay the last hour's calls: {error}"))
+            }
         }
     }
 }

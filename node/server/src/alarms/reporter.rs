@@ -46,9 +46,9 @@ async fn report(api: &NodeApi, vitals: &NodeVitals) -> Option<NodeReport> {
 
 fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) -> NodeVitals {
     let of_sip = api.certificates().into_iter().map(|it| (it.path, it.contents));
-    let others = certificates
-        .iter()
-        .flat_map(|(path, tls)| tls.certificates().into_iter().map(move |contents| (path.clone(), contents)));
+    let others = certificates.iter().flat_map(|(path, tls)| {
+        tls.certificates().into_iter().map(move |contents| (path.clone(), contents))
+    });
     let all = of_sip.chain(others);
     let active_version = api.config.borrow().version;
     NodeVitals {

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures::future::join_all;
 use holdline_admin::alarm::{AlarmKind, Hysteresis, NodeReport, Observation};
 use holdline_admin::cluster_api::AlarmApi as _;
-use holdline_model::alarm::{AlarmCommand, AlarmKey, AlarmReview, AlarmTable, Finding};
 use holdline_model::NodeId;
+use holdline_model::alarm::{AlarmCommand, AlarmKey, AlarmReview, AlarmTable, Finding};
 use tracing::{info, warn};
 
 use super::notifier::Notifier;
@@ -91,7 +91,6 @@ async fn propose(api: &NodeApi, review: AlarmReview) {
         info!(event = "alarm.cleared", kind, subject, "alarm cleared");
     }
 }
-
 
 /// The conditions of a node that responds more slowly are unknown for that round.
 const REPORT_WITHIN: Duration = Duration::from_secs(1);

@@ -154,7 +154,8 @@ impl AuditTrail {
     /// Returns the oldest spooled events. The leader also returns an empty batch when old entries
     /// are due to be purged.
     fn next(&self) -> Result<Option<Vec<AuditEvent>>, ClusterApiError> {
-        let events: Vec<_> = self.spool.lock().0.waiting().take(AuditLog::MAX_APPEND).cloned().collect();
+        let events: Vec<_> =
+            self.spool.lock().0.waiting().take(AuditLog::MAX_APPEND).cloned().collect();
         let is_due =
             !events.is_empty() || (self.is_purge_due()? && self.raft.leadership().borrow().is_me);
         Ok(is_due.then_some(events))

@@ -35,8 +35,9 @@ impl AuditRepeats {
         if event.kind == AuditKind::Rejection {
             let (written, overflow) = self.rejections.entry(event.actor.clone()).or_default();
             if *written == MAX_REJECTIONS {
-                event.details =
-                    vec!["too many rejected requests to list; this is the most recent one".to_owned()];
+                event.details = vec![
+                    "too many rejected requests to list; this is the most recent one".to_owned(),
+                ];
                 count(overflow, event);
                 return Ok(());
             }
@@ -52,7 +53,10 @@ impl AuditRepeats {
     /// Ends the window and returns the summary events.
     pub(super) fn close(&mut self) -> impl Iterator<Item = AuditEvent> + use<> {
         let Self { written, rejections } = std::mem::take(self);
-        written.into_values().chain(rejections.into_values().map(|(_, overflow)| overflow)).flatten()
+        written
+            .into_values()
+            .chain(rejections.into_values().map(|(_, overflow)| overflow))
+            .flatten()
     }
 }
 

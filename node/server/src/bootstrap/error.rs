@@ -84,18 +84,12 @@ pub enum NodeError {
         "cluster.rpc: cannot listen on {address}: {source}; stop the process that uses it, \
          or change the address here and in cluster.members of every node"
     )]
-    Rpc {
-        address: SocketAddr,
-        source: std::io::Error,
-    },
+    Rpc { address: SocketAddr, source: std::io::Error },
     /// A SIP address cannot be bound, for example because another application uses it.
     #[error(
         "sip.addresses: cannot bind UDP {address}: {source}; stop the process that uses it, or change the address"
     )]
-    Sip {
-        address: SocketAddr,
-        source: std::io::Error,
-    },
+    Sip { address: SocketAddr, source: std::io::Error },
     /// The SIP certificate is unusable.
     #[error("sip.tls: {0}")]
     Tls(#[from] TlsError),
@@ -128,10 +122,7 @@ pub enum NodeError {
         "cannot load version {version} of the cluster configuration: {cause}; run the same \
          Holdline version as the other nodes"
     )]
-    Config {
-        version: u64,
-        cause: PlanError,
-    },
+    Config { version: u64, cause: PlanError },
     /// The trunks and routes are inconsistent.
     #[error(transparent)]
     Routing(#[from] RoutingError),
@@ -154,10 +145,7 @@ pub enum NodeError {
     #[error(
         "cluster.join: cannot resolve \"{name}\": {source}; correct the name, or use an IP address"
     )]
-    Seed {
-        name: String,
-        source: std::io::Error,
-    },
+    Seed { name: String, source: std::io::Error },
     /// The request to join failed.
     #[error("cluster.join: {0}")]
     Join(#[from] JoinError),

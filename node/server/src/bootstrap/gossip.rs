@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use holdline_cluster::gossip::{
-    Gossip, GossipKey, GossipNetwork, GossipOptions, GossipKeyring, GossipStatus, NodeLoad,
+    Gossip, GossipKey, GossipKeyring, GossipNetwork, GossipOptions, GossipStatus, NodeLoad,
 };
 use holdline_model::NodeUp;
 use holdline_raft::RaftHandle;
@@ -16,9 +16,9 @@ use tokio_util::sync::CancellationToken;
 use super::NodeError;
 use super::key_rotation::KeyRotation;
 use super::keys::gossip_key;
-use crate::stats::StatsService;
 use crate::node_runner::NodeContext;
 use crate::protect::disk::DiskFill;
+use crate::stats::StatsService;
 use crate::trust::ClusterKeys;
 
 /// The sources of this node's load report.

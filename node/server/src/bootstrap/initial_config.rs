@@ -57,7 +57,8 @@ async fn seed(api: &NodeApi, path: &Path) -> Result<(), PlanError> {
 
 async fn propose(api: &NodeApi, path: &Path) -> Result<(), ClusterApiError> {
     let file = path.to_owned();
-    let (text, warnings) = api.read(move |_| read_cluster_file(&file).map_err(PlanError::from)).await?;
+    let (text, warnings) =
+        api.read(move |_| read_cluster_file(&file).map_err(PlanError::from)).await?;
     let change = ConfigChange {
         expected: Some(0),
         author: ApiToken::CLUSTER.to_owned(),

@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use holdline_admin::cluster_api::{ClusterApiError, KeyApi, KeyError, KeyStatus};
-use holdline_cluster::forward::{QueryRejection, Forwarder};
+use holdline_cluster::forward::{Forwarder, QueryRejection};
 use holdline_config::ClusterKey;
 use holdline_model::{CertifiedNode, NodeId};
 use holdline_raft::{RaftHandle, offload};
@@ -27,7 +27,7 @@ use super::links::PeerLinks;
 use crate::admin_backend::api::NodeApi;
 use crate::clock::Clock;
 use crate::node_runner::NodeContext;
-use crate::trust::{ClusterKeyring, ClusterKeys, Revocations, KeyringStatus};
+use crate::trust::{ClusterKeyring, ClusterKeys, KeyringStatus, Revocations};
 
 /// This node's part in key rotation. Clones share their state.
 #[derive(Clone, Debug)]
@@ -90,8 +90,7 @@ impl KeyRotation {
             let from =
                 from.ok_or_else(|| reject("a key is accepted only over an encrypted connection"))?;
             let status = self.query_peer(from.0, &[]).await;
-            let status =
-                status.ok_or_else(|| reject("cannot reach the node that sent the key"))?;
+            let status = status.ok_or_else(|| reject("cannot reach the node that sent the key"))?;
             keys.retain(|key| status.accepted.contains(&key.id()));
             let stored = self.change(move |ring| keys.into_iter().for_each(|key| ring.learn(key)));
             stored.await.map_err(|error| reject(&format!("cannot store the key: {error}")))?;
@@ -144,7 +143,8 @@ impl KeyRotation {
     ) -> (NodeId, Option<KeyringStatus>) {
         let status = self.query_peer(node, &[]).await;
         let lacks = status.as_ref().is_some_and(|status| !status.accepted.contains(newest));
-        let status = if lacks && !keys.is_empty() { self.query_peer(node, keys).await } else { status };
+        let status =
+            if lacks && !keys.is_empty() { self.query_peer(node, keys).await } else { status };
         (node, status)
     }
 
@@ -162,11 +162,14 @@ impl KeyRotation {
         // leader.
         let may_send_keys = |node| holds_lease && (leader == Some(self.me) || leader == Some(node));
         let others = leadership.members.keys().filter(|node| **node != self.me);
-        let queries =
-            others.map(|node| self.sync_peer(*node, &newest, if may_send_keys(*node) { &keys } else { &[] }));
+        let queries = others.map(|node| {
+            self.sync_peer(*node, &newest, if may_send_keys(*node) { &keys } else { &[] })
+        });
         let status = join_all(queries).await;
         let is_done = |status: &Option<KeyringStatus>| {
-            status.as_ref().is_some_and(|it| it.accepted.len() == 1 && it.accepted.contains(&newest))
+            status
+                .as_ref()
+                .is_some_and(|it| it.accepted.len() == 1 && it.accepted.contains(&newest))
         };
         let pending_nodes =
             status.iter().filter(|(_, status)| !is_done(status)).map(|(node, _)| *node).collect();

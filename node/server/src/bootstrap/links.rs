@@ -111,4 +111,3 @@ pub(super) fn serve<M: Machine>(
 
 /// How often the certificate files are checked for changes.
 const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(2);
-

@@ -21,10 +21,10 @@ use holdline_config::{Config, VirtualIpConfig};
 use holdline_model::{GroupId, Transport};
 use holdline_raft::{RaftHandle, Storage};
 use holdline_rpc::Connect;
-use holdline_storage::engine::ReencryptionProgress;
 use holdline_storage::encryption::Keyring;
+use holdline_storage::engine::ReencryptionProgress;
 use holdline_storage::{
-    DataDir, DataDirError, Engine, RocksEngine, EncryptedEngine, SnapshotStore, Space,
+    DataDir, DataDirError, EncryptedEngine, Engine, RocksEngine, SnapshotStore, Space,
 };
 use holdline_transport::dns::{DnsOptions, NameServers, Resolver};
 use holdline_transport::{
@@ -185,7 +185,10 @@ fn spawn_reencryption(engine: &Arc<EncryptedEngine>) {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "runs on a dedicated thread, for work that may take hours")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "runs on a dedicated thread, for work that may take hours"
+)]
 fn pause(time: Duration) {
     std::thread::sleep(time);
 }

@@ -7,7 +7,7 @@ use holdline_cluster::forward::ForwardOptions;
 use holdline_config::{ClusterConfig, Config, VirtualIpConfig};
 use holdline_model::{GroupId, Millis, NodeId, NodeRole, NodeUp};
 use holdline_raft::{Member, WallClock};
-use holdline_rpc::{ClusterSecret, ActiveFormat};
+use holdline_rpc::{ActiveFormat, ClusterSecret};
 use holdline_storage::{DataDir, StateReader};
 use holdline_transport::virtual_ip::{
     AddressMover, Bind, CommandMover, CommandOptions, Netlink, NetlinkOptions,
@@ -61,7 +61,11 @@ pub(super) fn forward_options(
         .parse::<ClusterSecret>()
         .map_err(|e| NodeError::Failed(e.to_string()))?;
     let options = ForwardOptions::new(config.cluster.id(), config.node.id, secret);
-    Ok(ForwardOptions { connect, active_format: ActiveFormat::new(move || state.format()), ..options })
+    Ok(ForwardOptions {
+        connect,
+        active_format: ActiveFormat::new(move || state.format()),
+        ..options
+    })
 }
 
 /// Returns the initial members that may own slots, in order.

@@ -55,7 +55,8 @@ fn pass(engine: &Weak<dyn Engine>, group: GroupId) -> Result<Option<u64>, Engine
         let mut from = Some(first.to_vec());
         while let Some(start) = from {
             let Some(engine) = engine.upgrade() else { return Ok(None) };
-            from = read_batch(engine.as_ref(), table, KeyRange { from: &start, to: &to }, &mut bytes)?;
+            from =
+                read_batch(engine.as_ref(), table, KeyRange { from: &start, to: &to }, &mut bytes)?;
             drop(engine);
             pause(PAUSE);
         }
@@ -87,7 +88,10 @@ fn read_batch(
     Ok(next)
 }
 
-#[expect(clippy::disallowed_methods, reason = "runs on a dedicated thread, for work that takes hours")]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "runs on a dedicated thread, for work that takes hours"
+)]
 fn pause(time: Duration) {
     std::thread::sleep(time);
 }

@@ -17,7 +17,7 @@ use holdline_raft::{RaftHandle, RaftNode};
 use holdline_routing::{Trunks, TrunksView};
 use holdline_storage::{DataDir, Space};
 use holdline_transport::dns::Locator;
-use holdline_transport::virtual_ip::{VirtualIps, VirtualIpOptions};
+use holdline_transport::virtual_ip::{VirtualIpOptions, VirtualIps};
 use holdline_transport::{Ports, Tls};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -39,14 +39,14 @@ use crate::controller::formats;
 use crate::controller::leader::{self, LeaderLoop};
 use crate::controller::rejected_moves::RejectedMoves;
 use crate::diagnostics::Diagnostics;
-use crate::stats::StatsService;
 use crate::node_runner::NodeContext;
 use crate::protect::disk::{self, DiskFill};
 use crate::protect::pressure::Pressure;
 use crate::protect::{Protection, ban_sync, overload, token_leases};
+use crate::stats::StatsService;
 use crate::switch::SharedTable;
 use crate::switch::backpressure::BackpressureQueue;
-use crate::switch::deferred_sends::{self, DeferredSends, DeferredReceiver};
+use crate::switch::deferred_sends::{self, DeferredReceiver, DeferredSends};
 use crate::switch::directory::StateDirectory;
 use crate::switch::dispatcher::{self, Dispatcher, Sources};
 use crate::switch::egress::Egress;
@@ -57,7 +57,7 @@ use crate::switch::ownership::{self, OwnershipProgress, SlotReconciler};
 use crate::switch::parked_sends::ParkedSends;
 use crate::switch::shard::{self, ToShard};
 use crate::switch::tls_peers::{PeerCertificates, TlsPeers};
-use crate::switch::trunks::{self, TrunkSender, TrunkChannels};
+use crate::switch::trunks::{self, TrunkChannels, TrunkSender};
 use crate::switch::unanswered::UnansweredRequests;
 use crate::traces::{Traces, tap::TraceTap};
 use crate::trust::Revocations;
@@ -348,7 +348,12 @@ impl NodeShared<'_> {
         Ok(channels.view)
     }
 
-    fn start_dispatcher(&self, sources: Sources, to_trunks: TrunkSender, deferred_rx: DeferredReceiver) {
+    fn start_dispatcher(
+        &self,
+        sources: Sources,
+        to_trunks: TrunkSender,
+        deferred_rx: DeferredReceiver,
+    ) {
         let sender_task =
             deferred_sends::run(deferred_rx, self.egress(), self.raft.clone(), self.halt.clone());
         self.context.tasks.spawn(sender_task);

@@ -127,5 +127,6 @@ pub(super) fn corruption_handler(directory: &Path) -> OnCorruption {
 }
 
 fn record_corruption(directory: &Path, what: &str) -> Result<(), NodeError> {
-    mark_corrupt(directory, what).map_err(|cause| NodeError::Write { path: directory.to_owned(), cause })
+    mark_corrupt(directory, what)
+        .map_err(|cause| NodeError::Write { path: directory.to_owned(), cause })
 }

@@ -27,7 +27,8 @@ pub(crate) struct CdrMaintenance {
 
 /// Runs until `stop` is cancelled.
 pub(crate) async fn run(maintenance: CdrMaintenance, stop: CancellationToken) {
-    let (mut purged_at, mut compacted_at) = (maintenance.clock.monotonic(), maintenance.clock.monotonic());
+    let (mut purged_at, mut compacted_at) =
+        (maintenance.clock.monotonic(), maintenance.clock.monotonic());
     let mut compacted = maintenance.state.cdr_retention().floor;
     let (mut steps, mut is_backlog, mut peak_bytes) =
         (0_u32, false, maintenance.state.estimated_cdr_bytes());
@@ -38,7 +39,8 @@ pub(crate) async fn run(maintenance: CdrMaintenance, stop: CancellationToken) {
         if stop.is_cancelled() {
             return;
         }
-        is_backlog = steps >= BACKLOG_FROM && maintenance.raft.has_free_space(BACKLOG_FREE_BYTES).await;
+        is_backlog =
+            steps >= BACKLOG_FROM && maintenance.raft.has_free_space(BACKLOG_FREE_BYTES).await;
         steps = if maintenance.index(is_backlog).await { steps.saturating_add(1) } else { 0 };
         let now = maintenance.clock.monotonic();
         if now.saturating_duration_since(purged_at) >= PURGE_EVERY {
@@ -90,7 +92,8 @@ impl CdrMaintenance {
     /// Indexes one batch of the backlog. Returns `None` if the node is stopping.
     async fn index_backlog(&self) -> Option<Result<IndexState, StateError>> {
         let (sorter, state) = (self.state.clone(), self.state.clone());
-        let sorted = low_priority(&self.tasks, move || sorter.sort_cdr_backlog(BACKLOG_BATCH)).await.ok()?;
+        let sorted =
+            low_priority(&self.tasks, move || sorter.sort_cdr_backlog(BACKLOG_BATCH)).await.ok()?;
         offload(&self.tasks, move || state.index_cdr_backlog(sorted?)).await.ok()
     }
 

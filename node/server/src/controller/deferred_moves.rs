@@ -83,7 +83,12 @@ impl DeferredMoves {
     }
 
     /// Returns `None` once the move has been deferred for `max_delay`.
-    fn wait(&mut self, preferred_owner: NodeId, now: Instant, max_delay: Duration) -> Option<Deferral> {
+    fn wait(
+        &mut self,
+        preferred_owner: NodeId,
+        now: Instant,
+        max_delay: Duration,
+    ) -> Option<Deferral> {
         let (since, check_at) = self.0.entry(preferred_owner).or_insert_with(|| {
             info!(
                 event = "slots.move_deferred", %preferred_owner,

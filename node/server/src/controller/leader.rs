@@ -53,7 +53,11 @@ pub(crate) struct LeaderLoop {
 pub(crate) struct UpSince(BTreeMap<NodeId, (holdline_model::Incarnation, Instant)>);
 
 /// Runs the loop until `stop` is cancelled.
-pub(crate) async fn run(leader_loop: LeaderLoop, mut rejected_moves: RejectedMoves, stop: CancellationToken) {
+pub(crate) async fn run(
+    leader_loop: LeaderLoop,
+    mut rejected_moves: RejectedMoves,
+    stop: CancellationToken,
+) {
     let mut up = UpSince::default();
     let mut deferred = DeferredMoves::default();
     let mut waits_for_vote = None;
@@ -122,12 +126,17 @@ impl LeaderLoop {
     }
 
     /// Proposes the slot moves that are due. Returns a rejection if any move was rejected.
-    async fn move_slots(&self, up: &mut UpSince, deferred: &mut DeferredMoves) -> Option<Rejection> {
+    async fn move_slots(
+        &self,
+        up: &mut UpSince,
+        deferred: &mut DeferredMoves,
+    ) -> Option<Rejection> {
         let mut rejection = None;
         let nodes = self.nodes(up);
         let slots = self.state.slots();
         let planned = plan(&slots, &nodes, &self.plan);
-        let preferred_owners = slots.iter().map(|record| (record.slot, record.preferred_owner)).collect();
+        let preferred_owners =
+            slots.iter().map(|record| (record.slot, record.preferred_owner)).collect();
         deferred.follow(&preferred_owners, &planned);
         for (reason, moves) in planned {
             let moves = self.due(deferred, &preferred_owners, (reason, moves)).await;

@@ -44,8 +44,11 @@ impl LeaderLoop {
     async fn rebalance(&self, nodes: &[NodeState]) {
         let slots = self.state.slots();
         // Do not rebalance while a failback is pending.
-        let back = |preferred_owner| nodes.iter().any(|it| it.node == preferred_owner && it.verdict == Presence::Alive);
-        if slots.iter().any(|slot| slot.owner != slot.preferred_owner && back(slot.preferred_owner)) {
+        let back = |preferred_owner| {
+            nodes.iter().any(|it| it.node == preferred_owner && it.verdict == Presence::Alive)
+        };
+        if slots.iter().any(|slot| slot.owner != slot.preferred_owner && back(slot.preferred_owner))
+        {
             return;
         }
         let preferred_owners = balance(&slots, nodes, &self.plan);
@@ -113,9 +116,14 @@ impl LeaderLoop {
         };
         let known = self.state.nodes().into_iter().filter(|record| record.removed.is_none());
         let Some(node) = known.map(|record| record.node).find(is_gone) else { return false };
-        let preferred_slots = |successor: NodeId| slots.iter().filter(|slot| slot.preferred_owner == successor).count();
-        let eligible = nodes.iter().filter(|state| state.may_own && state.verdict == Presence::Alive);
-        let successor = eligible.map(|state| state.node).min_by_key(|successor| (preferred_slots(*successor), *successor));
+        let preferred_slots = |successor: NodeId| {
+            slots.iter().filter(|slot| slot.preferred_owner == successor).count()
+        };
+        let eligible =
+            nodes.iter().filter(|state| state.may_own && state.verdict == Presence::Alive);
+        let successor = eligible
+            .map(|state| state.node)
+            .min_by_key(|successor| (preferred_slots(*successor), *successor));
         let remove = RemoveNode { node, successor, at: self.clock.now() };
         self.propose(Command::RemoveNode(remove), "finish the removal of a node").await;
         true

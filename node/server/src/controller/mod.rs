@@ -14,8 +14,8 @@
 pub(crate) mod cdrs;
 mod config;
 mod decks;
-pub(crate) mod formats;
 mod deferred_moves;
+pub(crate) mod formats;
 pub(crate) mod leader;
 mod members;
 pub(crate) mod rejected_moves;

@@ -81,9 +81,14 @@ async fn port(status: &ListenerStatus) -> Option<FindingView> {
 
 /// Checks that this host could take over `addresses`. `own` is the address at which other nodes
 /// reach it.
-fn virtual_ips(how: &VirtualIpConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> Vec<FindingView> {
+fn virtual_ips(
+    how: &VirtualIpConfig,
+    addresses: &BTreeSet<IpAddr>,
+    own: IpAddr,
+) -> Vec<FindingView> {
     let mut found = Vec::new();
-    let mut report = |detail, next_step| found.push(FindingView::new("virtual_ip", detail, next_step));
+    let mut report =
+        |detail, next_step| found.push(FindingView::new("virtual_ip", detail, next_step));
     if addresses.len() > 1 && addresses.contains(&own) && !own.is_loopback() {
         report(
             format!(
@@ -96,7 +101,9 @@ fn virtual_ips(how: &VirtualIpConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr)
         VirtualIpConfig::Bind => {
             for ip in addresses.iter().filter(|ip| UdpSocket::bind((**ip, 0)).is_err()) {
                 report(
-                    format!("this node cannot bind {ip}, so it cannot take over that address's calls"),
+                    format!(
+                        "this node cannot bind {ip}, so it cannot take over that address's calls"
+                    ),
                     "configure [sip.virtual_ip.netlink] or [sip.virtual_ip.command]",
                 );
             }
@@ -215,7 +222,9 @@ mod tests {
         let (here, far): (IpAddr, IpAddr) = ([127, 0, 0, 1].into(), [203, 0, 113, 9].into());
         let first = |how, own| virtual_ips(&how, &[here, far].into(), own).remove(0).detail;
         assert_eq!(virtual_ips(&VirtualIpConfig::Bind, &[here].into(), here), []);
-        assert!(first(VirtualIpConfig::Bind, here).starts_with("this node cannot bind 203.0.113.9"));
+        assert!(
+            first(VirtualIpConfig::Bind, here).starts_with("this node cannot bind 203.0.113.9")
+        );
         assert!(first(VirtualIpConfig::Bind, far).contains("cannot fail over"));
         let netlink = VirtualIpConfig::Netlink { interface: "none7".into(), prefix: None };
         assert!(first(netlink, here).contains("interface none7"));
@@ -238,6 +247,8 @@ mod tests {
             is_open_here: false,
             connections: None,
         };
-        assert!(port(&status).await.unwrap().detail.ends_with("node 2, does not respond: timed out"));
+        assert!(
+            port(&status).await.unwrap().detail.ends_with("node 2, does not respond: timed out")
+        );
     }
 }

@@ -108,7 +108,10 @@ async fn query<T: DeserializeOwned>(
         api.peer_service.diagnostics.handle(node, request).await
     } else if api.raft.status().members.contains_key(&node) {
         let request = serde_json::to_vec(&request).unwrap_or_default();
-        api.forwarder.query(node, request.into()).await.map_err(|error| silent(error.to_string()))?
+        api.forwarder
+            .query(node, request.into())
+            .await
+            .map_err(|error| silent(error.to_string()))?
     } else {
         return Err(DiagnosticsError::UnknownNode(node));
     };

@@ -120,7 +120,9 @@ async fn evaluate(api: &NodeApi, mut agent: UserAgent) -> TestCallView {
     let cdr = timeout(GRACE, record(api, progress.tag())).await.ok().flatten();
     let (passed, detail) = match (followed, status, &cdr) {
         (Ok(Err(error)), ..) => (false, format!("the node's SIP address is unavailable: {error}")),
-        (_, None, _) => (false, "no final response: check that the cluster has a quorum".to_owned()),
+        (_, None, _) => {
+            (false, "no final response: check that the cluster has a quorum".to_owned())
+        }
         (Err(_), ..) => (false, "answered, but the BYE got no response".to_owned()),
         (_, Some(..300), None) => (false, "answered, but no CDR was written".to_owned()),
         (_, Some(..300), Some(_)) => (true, "answered, hung up, CDR written".to_owned()),
@@ -149,8 +151,9 @@ async fn evaluate(api: &NodeApi, mut agent: UserAgent) -> TestCallView {
 
 /// Waits for the CDR of the call with this tag. Returns `None` if the call was never admitted.
 async fn record(api: &NodeApi, tag: Option<&str>) -> Option<Cdr> {
-    let call =
-        CallIdentifier::from_tag(tag?.as_bytes()).filter(|it| it.kind != IdentifierKind::Stateless)?.call;
+    let call = CallIdentifier::from_tag(tag?.as_bytes())
+        .filter(|it| it.kind != IdentifierKind::Stateless)?
+        .call;
     loop {
         if let Ok(Some(cdr)) = api.cdr_of(call).await {
             return Some(cdr);

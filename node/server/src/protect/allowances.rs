@@ -159,7 +159,8 @@ impl Allowance for Protection {
 
 /// Counts a request that was rejected for lack of leased tokens.
 pub(crate) fn count_rejection(operation: holdline_model::limit::Operation, status: u16) {
-    holdline_metrics::limit_requests_rejected_total(operation.as_str(), status.to_string()).increment(1);
+    holdline_metrics::limit_requests_rejected_total(operation.as_str(), status.to_string())
+        .increment(1);
 }
 
 /// The maximum number of classes whose tokens are tracked, including removed classes.

@@ -22,10 +22,7 @@ use super::Protection;
 #[derive(Debug)]
 pub(crate) enum BanEvent {
     /// A source has exceeded its rate limit often enough to be banned.
-    Offender {
-        source: IpAddr,
-        cause: SourceLimitCause,
-    },
+    Offender { source: IpAddr, cause: SourceLimitCause },
     /// An operator bans a CIDR prefix.
     Add {
         block: Cidr,
@@ -34,10 +31,7 @@ pub(crate) enum BanEvent {
         reply: oneshot::Sender<Result<Ban, BanError>>,
     },
     /// An operator lifts a ban.
-    Remove {
-        block: Cidr,
-        reply: oneshot::Sender<Result<(), BanError>>,
-    },
+    Remove { block: Cidr, reply: oneshot::Sender<Result<(), BanError>> },
 }
 
 /// Runs until `stop` is cancelled.
@@ -92,7 +86,8 @@ fn handle(protection: &Protection, bans: &mut Bans, event: BanEvent) -> bool {
         BanEvent::Offender { source, cause } => {
             let block = Cidr::around(source, 64);
             let until = now + protection.config.load().ban_for;
-            let ban = ban(protection, now, block, until, BanReason::RateLimit(cause), BanScope::New);
+            let ban =
+                ban(protection, now, block, until, BanReason::RateLimit(cause), BanScope::New);
             match bans.add(now, ban) {
                 Ok(()) => {
                     log(source, &ban, now);

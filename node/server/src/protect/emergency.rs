@@ -11,7 +11,9 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use holdline_guard::{HashSeed, Meter, MeterRate, SourceLimiter, SourceLimitOptions, SourceVerdict, Traffic};
+use holdline_guard::{
+    HashSeed, Meter, MeterRate, SourceLimitOptions, SourceLimiter, SourceVerdict, Traffic,
+};
 use holdline_model::{Aor, Millis};
 use holdline_sip::message::Uri;
 use holdline_storage::StateReader;

@@ -21,9 +21,9 @@
 pub(crate) mod allowances;
 pub(crate) mod ban_sync;
 pub(crate) mod disk;
+mod emergency;
 #[cfg(test)]
 mod fail2ban;
-mod emergency;
 #[cfg(test)]
 mod numbers;
 pub(crate) mod overload;
@@ -46,10 +46,10 @@ use ban_sync::BanEvent;
 use emergency::{EmergencyLimiter, RegisteredSources};
 use holdline_config::ProtectionConfig;
 use holdline_guard::{
-    AdmissionGate, Bans, CidrSet, EmergencyNumbers, GateClosed, HashSeed, MinDelays, Meter,
-    MeterRate, OverloadState, SourceVerdict,
+    AdmissionGate, Bans, CidrSet, EmergencyNumbers, GateClosed, HashSeed, Meter, MeterRate,
+    MinDelays, OverloadState, SourceVerdict,
 };
-use holdline_model::{Cidr, NodeId, IdentifierKey};
+use holdline_model::{Cidr, IdentifierKey, NodeId};
 use holdline_sip::digest::NonceKey;
 use holdline_storage::{StateError, StateReader};
 use parking_lot::Mutex;
@@ -177,7 +177,8 @@ impl Protection {
         self.gate.set_retry_after(config.retry_after_s, config.retry_after_s);
         let before = self.config.swap(Arc::new(config.clone()));
         if before.source_limit != config.source_limit {
-            let source_limiters = config.source_limit.map(|it| SourceLimiters::new(it, HashSeed::new(self.seed)));
+            let source_limiters =
+                config.source_limit.map(|it| SourceLimiters::new(it, HashSeed::new(self.seed)));
             *self.source_limiters.lock() = source_limiters;
         }
         if before.emergencies != config.emergencies {
@@ -251,7 +252,8 @@ const INSPECTION_RATE: MeterRate = MeterRate::new(10_000, 2_000);
 
 /// The rates of challenges to unverified emergency calls, per source and in total. They match the
 /// ordinary limits, because a challenge goes to an address that may be forged.
-const CHALLENGE_RATES: (MeterRate, MeterRate) = (MeterRate::new(200, 600), MeterRate::new(2_000, 4_000));
+const CHALLENGE_RATES: (MeterRate, MeterRate) =
+    (MeterRate::new(200, 600), MeterRate::new(2_000, 4_000));
 
 /// The capacity of the ban task's queue.
 const BAN_EVENT_QUEUE: usize = 1024;

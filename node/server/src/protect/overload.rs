@@ -33,11 +33,7 @@ async fn control(
     let mut control = OverloadController::new(options);
     // Discard earlier measurements, which do not describe the first interval.
     load(protection, ports.kernel_queues(), 0);
-    control.interval(
-        protection.clock.elapsed_ns(),
-        MinDelays::default(),
-        protection.gate.counts(),
-    );
+    control.interval(protection.clock.elapsed_ns(), MinDelays::default(), protection.gate.counts());
     while protection.config.load().overload == Some(options) {
         let mut least_lag_ns = None;
         for _ in 0..TICKS {
@@ -90,10 +86,7 @@ fn apply(protection: &Protection, load: MinDelays, before: OverloadState, after:
             "node overloaded: new calls above this rate are rejected with 503; active calls are not affected"
         ),
         (OverloadState::Limited { .. }, OverloadState::Open) => {
-            info!(
-                event = "overload.ended",
-                "overload ended: all new calls are accepted again"
-            );
+            info!(event = "overload.ended", "overload ended: all new calls are accepted again");
         }
         (OverloadState::Open, OverloadState::Open)
         | (OverloadState::Limited { .. }, OverloadState::Limited { .. }) => {}

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use holdline_guard::{EmergencyNumbers, Traffic};
-use holdline_model::{Millis, IdentifierKey, IdentifierKind};
+use holdline_model::{IdentifierKey, IdentifierKind, Millis};
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
 
@@ -99,7 +99,8 @@ mod tests {
     #[test]
     fn messages_of_our_calls_are_exempt() {
         let is_in_dialog = |bytes: &Bytes| is_in_dialog(bytes, None);
-        let tokens = CallIdentifiers { call: CALL, signing_key: IdentifierKey::new([7; 16]).for_call(CALL) };
+        let tokens =
+            CallIdentifiers { call: CALL, signing_key: IdentifierKey::new([7; 16]).for_call(CALL) };
         let ours = format!("<sip:b@c>;tag={}", tokens.caller_tag());
         assert!(is_in_dialog(&request("BYE", "sip:a@b", &ours, "x")));
         assert!(is_in_dialog(&request("ACK", "sip:a@b", &ours, "x")));

@@ -1,8 +1,8 @@
 //! Applies bans and per-source rate limits to each incoming message before it is parsed.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::Ordering;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use holdline_guard::{
@@ -85,7 +85,11 @@ impl DatagramScreen<'_> {
     }
 
     /// Counts a message against its source's rate limit. Returns the cause if it must be dropped.
-    fn limit_cause(&mut self, source: ScreenedSource, traffic: Traffic) -> Option<SourceLimitCause> {
+    fn limit_cause(
+        &mut self,
+        source: ScreenedSource,
+        traffic: Traffic,
+    ) -> Option<SourceLimitCause> {
         match self.source_limiters.as_mut()?.check(self.now_ns, source, traffic) {
             SourceVerdict::Pass => None,
             SourceVerdict::Drop(cause) => Some(cause),

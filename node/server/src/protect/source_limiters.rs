@@ -8,7 +8,7 @@
 
 use std::net::IpAddr;
 
-use holdline_guard::{HashSeed, SourceLimiter, SourceLimitOptions, SourceVerdict, Traffic};
+use holdline_guard::{HashSeed, SourceLimitOptions, SourceLimiter, SourceVerdict, Traffic};
 
 /// The rate limiters for unverified and verified sources.
 #[derive(Debug)]
@@ -20,7 +20,10 @@ pub(super) struct SourceLimiters {
 impl SourceLimiters {
     pub(super) fn new(options: SourceLimitOptions, seed: HashSeed) -> Self {
         let unverified = SourceLimitOptions { ban_after: None, ..options };
-        Self { unverified: SourceLimiter::new(unverified, seed), verified: SourceLimiter::new(options, seed) }
+        Self {
+            unverified: SourceLimiter::new(unverified, seed),
+            verified: SourceLimiter::new(options, seed),
+        }
     }
 
     /// Counts a message from `source`.

@@ -120,7 +120,10 @@ fn invite() -> Bytes {
 
 fn bye() -> Bytes {
     let call = CallId { slot: SlotId(3), nonce: 9 };
-    let tokens = CallIdentifiers { call, signing_key: holdline_model::IdentifierKey::new([7; 16]).for_call(call) };
+    let tokens = CallIdentifiers {
+        call,
+        signing_key: holdline_model::IdentifierKey::new([7; 16]).for_call(call),
+    };
     request("BYE", "sip:b@c", &format!("<sip:b@c>;tag={}", tokens.caller_tag()))
 }
 
@@ -203,7 +206,10 @@ async fn a_spoofed_flood_is_dropped_without_affecting_the_real_source() {
     assert!((5..=10).contains(&passed), "{passed}");
     let now = task.protection.clock.now();
     let with_credentials = |issued_to: &str| self::with_credentials(&invite(), now, issued_to);
-    assert!(!passes(&task.protection, victim, &with_credentials("203.0.113.66")), "the challenge went to another address");
+    assert!(
+        !passes(&task.protection, victim, &with_credentials("203.0.113.66")),
+        "the challenge went to another address"
+    );
     assert!((0..5).all(|_| passes(&task.protection, victim, &with_credentials(victim))));
     assert!(!task.banned_by_now(victim).await);
     // A flood from the verified source does cause a ban.
@@ -267,7 +273,11 @@ async fn bans_are_gossiped_and_recovered_after_a_restart() {
     let mut bans = Bans::clone(&restarted.bans.load());
     assert!(ban_sync::merge(&restarted, &mut bans, &gossiped));
     let before: Vec<_> = task.protection.bans.load().all().copied().collect();
-    assert_eq!(bans.all().copied().collect::<Vec<_>>(), before, "the same bans with the same expiry");
+    assert_eq!(
+        bans.all().copied().collect::<Vec<_>>(),
+        before,
+        "the same bans with the same expiry"
+    );
     assert!(!ban_sync::merge(&restarted, &mut bans, &gossiped), "merging again changes nothing");
     let gossiped: NodeTexts =
         [(NodeId(2), [("bans/0".to_owned(), "nonsense".to_owned())].into())].into();

@@ -157,7 +157,13 @@ impl LeaseRenewer {
                 let sent_ns = state.sent_ns.take().unwrap_or(now_ns);
                 let TokenGrant { granted, valid_ms, retry_after_ms, .. } = grant;
                 let times = (sent_ns, now_ns);
-                state.leaser.replied(&state.leased_tokens, times, granted, valid_ms, retry_after_ms);
+                state.leaser.replied(
+                    &state.leased_tokens,
+                    times,
+                    granted,
+                    valid_ms,
+                    retry_after_ms,
+                );
             }
             Ok(Reply::Rejected(Rejection::Limits(_))) => state.leaser.unknown(&state.leased_tokens),
             // This incarnation has not been announced yet.

@@ -171,7 +171,10 @@ mod tests {
             list.items.iter().map(|heavy| (heavy.key.as_str(), heavy.count)).collect();
         assert_eq!(pairs, [("2", 3), ("1", 1)]);
         assert_eq!((list.nodes, list.total), (2, 4));
-        assert_eq!(one.merged(TopDimension::Destinations, 2 * SECOND, 9, &gossiped).items[0].count, 4);
+        assert_eq!(
+            one.merged(TopDimension::Destinations, 2 * SECOND, 9, &gossiped).items[0].count,
+            4
+        );
     }
 
     #[test]

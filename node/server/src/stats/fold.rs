@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use holdline_model::{CdrId, Millis};
 use holdline_stats::{
-    Anomaly, FoldProgress, StatsReader, Resolution, Rollup, RollupStore, Rollups, Seizure,
+    Anomaly, FoldProgress, Resolution, Rollup, RollupStore, Rollups, Seizure, StatsReader,
 };
 use holdline_storage::{RollupTable, StateError, StateReader};
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use holdline_metrics::{Counter, Histogram};
 use holdline_model::Name;
 use holdline_stats::{Dimension, OTHER, Seizure, SeizureOutcome};
-use holdline_metrics::{Counter, Histogram};
 
 /// The metric series of each dimension. Peers control status codes and destinations, so the number
 /// of series is limited.

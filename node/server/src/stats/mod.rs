@@ -3,8 +3,8 @@
 //! Reading a [`batch`] and writing checkpoints share locks with commits, so they run at normal
 //! priority. Counting and queries run one at a time on a low-priority thread.
 
-mod fold;
 mod batch;
+mod fold;
 mod meters;
 
 use std::sync::Arc;
@@ -46,7 +46,8 @@ impl StatsService {
     ) -> Arc<Self> {
         let (clock, tasks) = (context.clock.clone(), context.tasks.clone());
         let (fold, query_lock, anomalies, is_behind) = Default::default();
-        let service = Arc::new(Self { state, clock, tasks, fold, query_lock, anomalies, is_behind });
+        let service =
+            Arc::new(Self { state, clock, tasks, fold, query_lock, anomalies, is_behind });
         context.tasks.spawn(halt.clone().run_until_cancelled_owned(Arc::clone(&service).run()));
         service
     }
@@ -124,7 +125,9 @@ impl StatsService {
         holdline_metrics::stats_anomalies().set(found.len() as f64);
         self.anomalies.send_replace(Some(found.clone()));
         if found != known {
-            to_api_result(offload(&self.tasks, move || fold::write_anomalies(&state, &found)).await)?;
+            to_api_result(
+                offload(&self.tasks, move || fold::write_anomalies(&state, &found)).await,
+            )?;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@
 use std::net::SocketAddr;
 
 use holdline_cluster::ownership::SlotTable;
-use holdline_model::{Aor, CallIdentifier, SlotId, IdentifierKey, IdentifierKind};
+use holdline_model::{Aor, CallIdentifier, IdentifierKey, IdentifierKind, SlotId};
 use holdline_routing::ProbeId;
 use holdline_sip::message::{Message, Method, Start, Uri};
 
@@ -46,7 +46,9 @@ pub(crate) fn find(
 ) -> Destination {
     match identifier_of(message) {
         Some(token) if key.is_some_and(|key| key.is_forged(&token)) => return Destination::Forged,
-        Some(CallIdentifier { kind: IdentifierKind::Stateless, .. }) => return Destination::Anywhere,
+        Some(CallIdentifier { kind: IdentifierKind::Stateless, .. }) => {
+            return Destination::Anywhere;
+        }
         Some(CallIdentifier { call, .. }) => return Destination::Slot(call.slot),
         None => {}
     }

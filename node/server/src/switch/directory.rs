@@ -1,7 +1,7 @@
 //! Gives the call engines access to users, bindings and calls in the local state.
 
 use holdline_call::{Directory, Unreadable};
-use holdline_model::{Aor, CallId, CallRecord, LocationRecord, IdentifierKey, UserRecord};
+use holdline_model::{Aor, CallId, CallRecord, IdentifierKey, LocationRecord, UserRecord};
 use holdline_raft::RaftHandle;
 use holdline_storage::{StateError, StateReader};
 

@@ -30,7 +30,7 @@ use super::backpressure::BackpressureQueue;
 use super::destination::{self, Destination};
 use super::egress::Egress;
 use super::shard::ToShard;
-use super::trunks::{TrunkSender, ToTrunks};
+use super::trunks::{ToTrunks, TrunkSender};
 use super::unanswered;
 use super::{SharedTable, shard_of};
 use crate::active_config::ActiveConfig;
@@ -219,7 +219,10 @@ impl Dispatcher {
                     dropped("unknown_slot");
                     return;
                 };
-                self.to_shard(shard_of(slot, self.shards.len()), Input::Sip { flow, message, slot });
+                self.to_shard(
+                    shard_of(slot, self.shards.len()),
+                    Input::Sip { flow, message, slot },
+                );
                 return;
             }
             Destination::Probe(probe) => {

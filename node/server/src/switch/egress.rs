@@ -115,7 +115,13 @@ impl Egress {
     /// Sends a message whose connection is gone: over the peer's new connection if there is one,
     /// otherwise by connecting to the address in the message. `is_current` means that a read
     /// barrier has already refreshed the bindings.
-    fn without_connection(&self, streams: &Streams, flow: Flow, message: &Message, is_current: bool) {
+    fn without_connection(
+        &self,
+        streams: &Streams,
+        flow: Flow,
+        message: &Message,
+        is_current: bool,
+    ) {
         let bytes = message.bytes();
         let found = self.flows.find(message, flow);
         if let KnownFlow::Flow(known) = found {

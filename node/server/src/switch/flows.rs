@@ -202,7 +202,11 @@ mod tests {
         assert_eq!(find(&both, "sip:u@c.invalid").as_deref(), Some("198.51.100.1:2000"));
         let twice = [again.clone(), binding(b, "198.51.100.1:4000")];
         assert_eq!(find(&twice, "sip:u@c.invalid"), None, "the device is ambiguous");
-        assert_eq!(find(&[binding(a, "198.51.100.1:1000")], a), None, "the device has not reconnected");
+        assert_eq!(
+            find(&[binding(a, "198.51.100.1:1000")], a),
+            None,
+            "the device has not reconnected"
+        );
         let over = Binding { until: Millis(1), ..again.clone() };
         assert_eq!(find(&[over], a), None);
         let udp = Binding { flow: Flow::udp(gone.local, gone.peer), ..again };

@@ -35,7 +35,12 @@ pub(crate) struct PendingLookups {
 
 impl PendingLookups {
     pub(crate) fn new(locator: Locator) -> Self {
-        Self { locator, waiting: VecDeque::new(), in_flight: FuturesUnordered::new(), pending: None }
+        Self {
+            locator,
+            waiting: VecDeque::new(),
+            in_flight: FuturesUnordered::new(),
+            pending: None,
+        }
     }
 
     /// Returns the input unless it has to wait. `is_expected` checks that a response matches one of

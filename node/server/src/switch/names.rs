@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use holdline_model::{Listener, Name};
 use holdline_routing::Names;
-use holdline_sip::locate::{LocateError, LocateCapabilities, LocateRequest, Location};
+use holdline_sip::locate::{LocateCapabilities, LocateError, LocateRequest, Location};
 use holdline_transport::dns::Locator;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -67,7 +67,8 @@ pub(crate) async fn follow(
         };
         for (name, query, outcome) in found {
             let addresses = outcome.as_ref().map_or(0, |location| location.addresses().count());
-            holdline_metrics::trunk_resolved_addresses(name.to_string()).set(u32::try_from(addresses).unwrap_or(u32::MAX));
+            holdline_metrics::trunk_resolved_addresses(name.to_string())
+                .set(u32::try_from(addresses).unwrap_or(u32::MAX));
             if logged.get(name) == Some(&outcome) {
                 continue;
             }

@@ -25,9 +25,7 @@ pub(crate) enum SlotChange {
         reason: TransferReason,
     },
     /// Stop serving a slot.
-    Lost {
-        slot: SlotId,
-    },
+    Lost { slot: SlotId },
 }
 
 impl OwnedSlots {
@@ -71,7 +69,14 @@ mod tests {
 
     fn slot(slot: u16, owner: NodeId, epoch: u64) -> SlotRecord {
         let slot = SlotId(slot);
-        SlotRecord { slot, preferred_owner: ME, owner, epoch: Epoch(epoch), history: Vec::new(), origin: ME }
+        SlotRecord {
+            slot,
+            preferred_owner: ME,
+            owner,
+            epoch: Epoch(epoch),
+            history: Vec::new(),
+            origin: ME,
+        }
     }
 
     fn gained(slot: u16, epoch: u64) -> SlotChange {

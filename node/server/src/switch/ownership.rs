@@ -253,7 +253,8 @@ impl SlotReconciler {
             plan.entry(listener.addr).or_default().insert(listener.transport);
         }
         self.ports.set_plan(plan);
-        let listeners_by_node = table.listeners().map(|(_, listeners)| listeners.to_vec()).collect();
+        let listeners_by_node =
+            table.listeners().map(|(_, listeners)| listeners.to_vec()).collect();
         let found = Listeners::new(listeners_by_node);
         if **known == found {
             return;

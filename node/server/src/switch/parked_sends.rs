@@ -64,7 +64,11 @@ impl ParkedSends {
 
     /// Drops the messages that are too old or whose address has moved to another node. Returns the
     /// listeners that still have some.
-    pub(crate) fn expire(&self, now: Millis, is_ours: impl Fn(SocketAddr) -> bool) -> Vec<Listener> {
+    pub(crate) fn expire(
+        &self,
+        now: Millis,
+        is_ours: impl Fn(SocketAddr) -> bool,
+    ) -> Vec<Listener> {
         let mut queues = self.queues.lock();
         queues.retain(|(_, address), ParkedQueue { since, messages }| {
             let stays = is_ours(*address) && now.since(*since.get_or_insert(now)) < MAX_DELAY_MS;
@@ -114,6 +118,9 @@ mod tests {
         assert_eq!(tried, b"acc", "the address closed again before the first c");
         assert_eq!(parked.expire(Millis(4 + MAX_DELAY_MS), is_ours), [listener(3)]);
         assert_eq!(parked.expire(Millis(5 + MAX_DELAY_MS), is_ours), []);
-        assert_eq!((0..=MAX_QUEUED).filter(|_| parked.park(flow(1), "a".into())).count(), MAX_QUEUED);
+        assert_eq!(
+            (0..=MAX_QUEUED).filter(|_| parked.park(flow(1), "a".into())).count(),
+            MAX_QUEUED
+        );
     }
 }

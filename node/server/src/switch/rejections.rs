@@ -26,8 +26,8 @@ impl RejectionLog {
         if self.logged.len() >= MAX_ENTRIES {
             self.logged.retain(|_, at| is_recent(at));
         }
-        let may =
-            self.logged.len() < MAX_ENTRIES && self.all.take(now.0.saturating_mul(1_000_000), LINES);
+        let may = self.logged.len() < MAX_ENTRIES
+            && self.all.take(now.0.saturating_mul(1_000_000), LINES);
         if may {
             self.logged.insert((from, reason), now);
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdline_call::{DropReason, Event};
 use holdline_model::{Epoch, Name, SlotId};
-use holdline_routing::{InviteOutcome, TrunkEvent, TrunkState, Reachability, TrunksView};
+use holdline_routing::{InviteOutcome, Reachability, TrunkEvent, TrunkState, TrunksView};
 use tracing::{debug, error, info, warn};
 
 use crate::protect::allowances;
@@ -110,7 +110,8 @@ fn progress(event: &Event) {
         }
         Event::Answered { call, setup_ms } => {
             holdline_metrics::calls_answered_total().increment(1);
-            holdline_metrics::call_setup_duration_seconds().record(Duration::from_millis(*setup_ms).as_secs_f64());
+            holdline_metrics::call_setup_duration_seconds()
+                .record(Duration::from_millis(*setup_ms).as_secs_f64());
             debug!(%call, setup_ms, "answered");
         }
         Event::Ended { call, disposition, by, cdr } => {
@@ -168,10 +169,7 @@ fn state_changed(trunk: &str, state: &TrunkState) {
     match state {
         TrunkState::Down { .. } => {
             holdline_metrics::trunk_outages_total(trunk.to_owned()).increment(1);
-            warn!(
-                event = "trunk.down",
-                trunk, "trunk is down; see `holdline trunk show {trunk}`"
-            );
+            warn!(event = "trunk.down", trunk, "trunk is down; see `holdline trunk show {trunk}`");
         }
         TrunkState::Disabled => {
             info!(event = "trunk.disabled", trunk, "trunk disabled by an administrator")

@@ -34,7 +34,7 @@ use super::lookups::PendingLookups;
 use super::recovering_slots::RecoveringSlots;
 use super::rejections::RejectionLog;
 use super::report;
-use super::trunks::{TrunkSender, ToTrunks};
+use super::trunks::{ToTrunks, TrunkSender};
 use crate::active_config::{self, ActiveConfig};
 use crate::clock::Clock;
 use crate::protect::Protection;
@@ -316,7 +316,8 @@ impl Shard {
     /// retransmitted.
     fn may_resume(&mut self, now: Instant) -> bool {
         let since = *self.valid_since.get_or_insert(now);
-        self.parts.egress.holds_all_addresses() || now.saturating_duration_since(since) >= ADDRESS_WAIT
+        self.parts.egress.holds_all_addresses()
+            || now.saturating_duration_since(since) >= ADDRESS_WAIT
     }
 
     fn outcome(&mut self, decided: DecidedProposal) {

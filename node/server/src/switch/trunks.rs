@@ -14,7 +14,8 @@ use holdline_cluster::gossip::{ClusterView, Gossip};
 use holdline_model::{Name, NodeId};
 use holdline_raft::Lease;
 use holdline_routing::{
-    ClusterReports, Listeners, TrunkInput, CallOutcome, TrunkOutput, TrunkReport, Trunks, TrunksView,
+    CallOutcome, ClusterReports, Listeners, TrunkInput, TrunkOutput, TrunkReport, Trunks,
+    TrunksView,
 };
 use holdline_storage::StateReader;
 use holdline_transport::dns::Locator;
@@ -142,7 +143,8 @@ impl TrunkMonitor {
         let addresses = self.addresses();
         self.feed(TrunkInput::Addresses(addresses));
         let table = self.egress.table.load();
-        let listeners_by_node = table.listeners().map(|(_, listeners)| listeners.to_vec()).collect();
+        let listeners_by_node =
+            table.listeners().map(|(_, listeners)| listeners.to_vec()).collect();
         self.feed(TrunkInput::Listeners(Listeners::new(listeners_by_node)));
         let reports = self.cluster_reports();
         self.feed(TrunkInput::Cluster(reports));

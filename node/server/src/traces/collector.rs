@@ -6,9 +6,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdline_metrics::Counter;
 use holdline_model::NodeId;
 use holdline_trace::{HepCollector, HepEncoder, HepTransport, TraceBatch};
-use holdline_metrics::Counter;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};

@@ -29,7 +29,7 @@ use holdline_model::Millis;
 use holdline_storage::StateReader;
 use holdline_storage::encryption::EncryptionKey;
 use holdline_trace::{
-    NodeTraces, Observation, TraceKeys, TraceLoss, TraceOptions, TraceRequest, TraceReader,
+    NodeTraces, Observation, TraceKeys, TraceLoss, TraceOptions, TraceReader, TraceRequest,
     count_dropped,
 };
 use parking_lot::Mutex;
@@ -169,7 +169,10 @@ fn keys(config: &Config) -> TraceKeys {
     let root = EncryptionKey::new(*config.cluster.key.bytes());
     let hashing = root.derive(b"holdline trace hash v1").first_chunk().copied().unwrap_or_default();
     let keys = config.storage.keys.iter().chain([&root]);
-    TraceKeys { hashing, encryption: keys.map(|key| key.derive(b"holdline trace ring v1")).collect() }
+    TraceKeys {
+        hashing,
+        encryption: keys.map(|key| key.derive(b"holdline trace ring v1")).collect(),
+    }
 }
 
 const QUEUE_BYTES: usize = 32 << 20;

@@ -10,9 +10,9 @@ use holdline_trace::{Recorder, TraceBatch, TraceOptions};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+use super::Traces;
 use super::collector::CollectorLink;
 use super::disk::{RingJob, RingThread};
-use super::Traces;
 use crate::protect::disk::DiskFill;
 
 pub(super) struct Recording {
@@ -104,7 +104,10 @@ impl Recording {
             DiskFill::Warn => self.ring_bytes / 4,
             DiskFill::Protect | DiskFill::Last => 0,
         };
-        if self.last_bound.is_none_or(|(last_bound, at)| last_bound != bytes || now.since(at) >= TRIM_EVERY_MS) {
+        if self
+            .last_bound
+            .is_none_or(|(last_bound, at)| last_bound != bytes || now.since(at) >= TRIM_EVERY_MS)
+        {
             // Until the clock is set, it may be wrong by years.
             let oldest =
                 if self.traces.clock.is_set() { self.traces.oldest(options) } else { Millis(0) };

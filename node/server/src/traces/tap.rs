@@ -10,7 +10,7 @@ use holdline_model::{
     CallChange, CallCommand, CallId, CallRecord, Epoch, Flow, Millis, Name, Reply, SlotId,
 };
 use holdline_sip::message::Method;
-use holdline_trace::{CallEnding, AdmittedCall, Handover, Observation, TraceEvent};
+use holdline_trace::{AdmittedCall, CallEnding, Handover, Observation, TraceEvent};
 
 use super::Traces;
 use super::failure_log::FailureLog;
@@ -68,11 +68,7 @@ impl TraceTap {
             Input::Gained { slot, epoch, calls } => self.gained(now, *slot, *epoch, calls),
             Input::Lost { slot } => self.observe(now, || Observation::Lost(*slot)),
             Input::Unsent { message } => {
-                self.unsent(
-                    now,
-                    message.top_via().branch,
-                    "cannot connect to the peer",
-                );
+                self.unsent(now, message.top_via().branch, "cannot connect to the peer");
             }
             Input::Unreachable { branch } => {
                 self.unsent(now, Some(branch), "ICMP destination unreachable");
@@ -120,9 +116,7 @@ impl TraceTap {
             Reply::Limited(LimitRejection { class, .. }) => {
                 self.remark(now, call, format!("limit {class} is reached on the next trunk"));
             }
-            Reply::Rejected(why) => {
-                self.remark(now, call, format!("{change} was rejected: {why}"))
-            }
+            Reply::Rejected(why) => self.remark(now, call, format!("{change} was rejected: {why}")),
             _ => self.note(
                 now,
                 call,
@@ -172,11 +166,7 @@ impl TraceTap {
                 }
             }
             Event::Undecided { call } => {
-                self.remark(
-                    now,
-                    *call,
-                    "the commit did not reach a quorum; retrying".to_owned(),
-                );
+                self.remark(now, *call, "the commit did not reach a quorum; retrying".to_owned());
             }
             Event::GaveUp { call, what } => {
                 self.remark(

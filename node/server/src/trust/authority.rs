@@ -78,7 +78,8 @@ impl CertificateAuthority {
         id: ClusterId,
         now: OffsetDateTime,
     ) -> AuthorityResult<Self> {
-        fs::create_dir_all(directory).map_err(|error| AuthorityError::Io(directory.to_owned(), error))?;
+        fs::create_dir_all(directory)
+            .map_err(|error| AuthorityError::Io(directory.to_owned(), error))?;
         if directory.join(CA).exists() || directory.join(CA_KEY).exists() {
             return Err(AuthorityError::Exists(directory.to_owned()));
         }
@@ -195,7 +196,8 @@ fn header(directory: &Path) -> AuthorityResult<(String, OffsetDateTime)> {
     let mut lines = text.lines();
     let cluster = lines.next().unwrap_or_default().to_owned();
     let created_at = lines.next().and_then(|line| line.parse().ok());
-    let created_at = created_at.and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok());
+    let created_at =
+        created_at.and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok());
     match created_at {
         Some(created_at) if !cluster.is_empty() => Ok((cluster, created_at)),
         _ => Err(AuthorityError::Malformed(path, "its header is invalid".to_owned())),

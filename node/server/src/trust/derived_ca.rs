@@ -40,7 +40,8 @@ pub(super) fn identity(
     }
     let (params, pair) = authority(ring.active(), NODES)?;
     let issuer = Issuer::new(params, pair);
-    let names = vec![SHARED_NAME.to_owned(), name::of_cluster(cluster), name::of_node(cluster, node)];
+    let names =
+        vec![SHARED_NAME.to_owned(), name::of_cluster(cluster), name::of_node(cluster, node)];
     // The default validity, 1975 to 4096, makes the certificate last as long as the key.
     let params = of_node(names, &format!("holdline node {node}"))?;
     let key = KeyPair::generate()?;
@@ -78,7 +79,8 @@ fn authority(
     key: &ClusterKey,
     (label, common_name): (&str, &str),
 ) -> Result<(CertificateParams, KeyPair), rcgen::Error> {
-    let mac = <Hmac<Sha256> as Mac>::new_from_slice(key.link()).expect("HMAC accepts keys of any length");
+    let mac =
+        <Hmac<Sha256> as Mac>::new_from_slice(key.link()).expect("HMAC accepts keys of any length");
     let seed = mac.chain_update(label).finalize().into_bytes();
     let der = PrivatePkcs8KeyDer::from([ED25519_PKCS8, seed.as_slice()].concat());
     let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)?;

@@ -46,7 +46,9 @@ impl NodeTls {
         })?;
         let presented = secured.get_ref().1.peer_certificates().and_then(<[_]>::first);
         match self.authorize(presented.map(AsRef::as_ref)) {
-            Ok(peer) => Ok(GuardedConnection::new(secured, peer, self.revocations.clone(), generation)),
+            Ok(peer) => {
+                Ok(GuardedConnection::new(secured, peer, self.revocations.clone(), generation))
+            }
             Err(rejection) => {
                 self.report_rejection(&rejection, Some(address));
                 Err(io::Error::new(io::ErrorKind::PermissionDenied, rejection.to_string()))

@@ -24,7 +24,12 @@ pub(crate) struct GuardedConnection<S> {
 }
 
 impl<S> GuardedConnection<S> {
-    pub(super) const fn new(stream: S, peer: NodeId, revocations: Revocations, generation: u64) -> Self {
+    pub(super) const fn new(
+        stream: S,
+        peer: NodeId,
+        revocations: Revocations,
+        generation: u64,
+    ) -> Self {
         Self { stream, peer, revocations, generation }
     }
 
@@ -32,7 +37,7 @@ impl<S> GuardedConnection<S> {
         let why = if self.revocations.is_removed(self.peer) {
             format!("node {} was removed from the cluster", self.peer)
         } else if self.revocations.generation() != self.generation {
-                "the cluster key was rotated".to_owned()
+            "the cluster key was rotated".to_owned()
         } else {
             return Ok(());
         };

@@ -41,7 +41,10 @@ impl ClusterKeyring {
     ///
     /// # Errors
     /// Fails if the stored keyring cannot be read.
-    pub(crate) fn open(directory: &Path, configured: ClusterKey) -> Result<Self, ClusterKeyringError> {
+    pub(crate) fn open(
+        directory: &Path,
+        configured: ClusterKey,
+    ) -> Result<Self, ClusterKeyringError> {
         let path = directory.join(KEY_FILE);
         let stored = if path.exists() {
             let text = read_secret(&path).map_err(ClusterKeyringError)?;

@@ -25,10 +25,10 @@
 
 mod accept;
 pub mod authority;
+mod derived_ca;
 mod dial;
 mod guarded;
 mod keyring;
-mod derived_ca;
 pub mod name;
 mod revocations;
 mod ring;
@@ -45,9 +45,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 pub(crate) use accept::{ConnectionInspector, secure};
+pub(crate) use derived_ca::admin_identity;
 pub(crate) use keyring::ClusterKeyring;
 pub use keyring::ClusterKeyringError;
-pub(crate) use derived_ca::admin_identity;
 pub(crate) use revocations::Revocations;
 pub(crate) use ring::{ClusterKeys, KeyringStatus};
 
@@ -108,7 +108,12 @@ impl NodeTls {
                 named.filter(|named| cluster.is_none_or(|cluster| named.cluster == cluster));
             named.is_some_and(|named| removed.is_removed(named.node))
         };
-        Self { cluster, tls: tls.with_revocation(Arc::new(is_revoked)), revocations, last_logged: Arc::default() }
+        Self {
+            cluster,
+            tls: tls.with_revocation(Arc::new(is_revoked)),
+            revocations,
+            last_logged: Arc::default(),
+        }
     }
 
     /// Counts a rejected peer and logs it, at most once a second because any host can connect
@@ -132,7 +137,10 @@ impl NodeTls {
     }
 
     /// Returns the node that a certificate names, if that node may connect.
-    fn authorize(&self, certificate: Option<&[u8]>) -> Result<holdline_model::NodeId, PeerRejection> {
+    fn authorize(
+        &self,
+        certificate: Option<&[u8]>,
+    ) -> Result<holdline_model::NodeId, PeerRejection> {
         let named = certificate.and_then(name::of_certificate).ok_or(PeerRejection::NoIdentity)?;
         if self.cluster.is_some_and(|cluster| named.cluster != cluster) {
             return Err(PeerRejection::OtherCluster);

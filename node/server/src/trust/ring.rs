@@ -42,13 +42,15 @@ impl ClusterKeys {
     /// belongs to another cluster.
     pub(crate) fn resume(configured: ClusterKey, stored: Option<Self>) -> Self {
         let newest = |ring: &Self| ring.accepted.last().copied().unwrap_or(ring.active);
-        stored.filter(|ring| ring.active.has_same_root(&configured) && configured <= newest(ring))
+        stored
+            .filter(|ring| ring.active.has_same_root(&configured) && configured <= newest(ring))
             .unwrap_or_else(|| Self::new(configured))
     }
 
     /// Parses the output of [`ClusterKeys::to_text`].
     pub(crate) fn from_text(text: &str) -> Option<Self> {
-        let accepted: Option<Vec<_>> = text.lines().map(|line| ClusterKey::read(line).ok()).collect();
+        let accepted: Option<Vec<_>> =
+            text.lines().map(|line| ClusterKey::read(line).ok()).collect();
         let accepted = accepted?;
         Some(Self { active: *accepted.first()?, accepted: accepted.into_iter().collect() })
     }
@@ -106,12 +108,14 @@ impl ClusterKeys {
         let Some(others) = others.iter().map(Option::as_ref).collect::<Option<Vec<_>>>() else {
             return;
         };
-        let by_all = |key: &&ClusterKey| others.iter().all(|status| status.accepted.contains(&key.id()));
+        let by_all =
+            |key: &&ClusterKey| others.iter().all(|status| status.accepted.contains(&key.id()));
         if let Some(newest) = self.accepted.iter().rev().find(by_all) {
             self.active = self.active.max(*newest);
         }
-        let known =
-            |status: &&KeyringStatus| self.accepted.iter().find(|key| key.id() == status.active).copied();
+        let known = |status: &&KeyringStatus| {
+            self.accepted.iter().find(|key| key.id() == status.active).copied()
+        };
         // A member whose active key is unknown here is ahead of this node, and that key will
         // arrive.
         let oldest = others.iter().filter_map(known).min().unwrap_or(self.active);
@@ -167,14 +171,19 @@ mod tests {
                         rings[me].advance(&others);
                     }
                 }
-                for (sender, receiver) in rings.iter().flat_map(|a| rings.iter().map(move |b| (a, b)))
+                for (sender, receiver) in
+                    rings.iter().flat_map(|a| rings.iter().map(move |b| (a, b)))
                 {
-                    assert!(receiver.accepted.contains(&sender.active), "seed {seed}, round {round}");
+                    assert!(
+                        receiver.accepted.contains(&sender.active),
+                        "seed {seed}, round {round}"
+                    );
                 }
             }
             // Deliver everything to every member until the keys converge.
             for _ in 0..8 {
-                let all: BTreeSet<_> = rings.iter().flat_map(|ring| ring.accepted.clone()).collect();
+                let all: BTreeSet<_> =
+                    rings.iter().flat_map(|ring| ring.accepted.clone()).collect();
                 for ring in &mut rings {
                     all.iter().for_each(|key| ring.learn(*key));
                 }
@@ -232,7 +241,11 @@ mod tests {
         let newest = *ring.accepted().last().unwrap();
         ring.advance(&[]);
         let stored = || Some(ring.clone());
-        assert_eq!(ClusterKey::read(&ring.to_text()), Ok(newest), "the keyring works as a key file");
+        assert_eq!(
+            ClusterKey::read(&ring.to_text()),
+            Ok(newest),
+            "the keyring works as a key file"
+        );
         assert_eq!(ClusterKeys::resume(key(), stored()), ring, "the configuration was not changed");
         assert_eq!(ClusterKeys::resume(newest, stored()), ring);
         let later = newest.next([3; 32]);

@@ -65,10 +65,8 @@ async fn listening(
 ) -> (SocketAddr, Pin<Box<dyn Stream<Item = std::io::Result<AcceptedStreams>> + Send>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let inspector = ConnectionInspector {
-        peer_of: |it: &TcpStream| it.peer_addr().ok(),
-        permit_of: |_| None,
-    };
+    let inspector =
+        ConnectionInspector { peer_of: |it: &TcpStream| it.peer_addr().ok(), permit_of: |_| None };
     let accepted = secure(TcpIncoming::from(listener), trust, inspector);
     (address, Box::pin(accepted))
 }
@@ -181,12 +179,18 @@ async fn a_holder_of_the_key_is_accepted_until_the_key_is_rotated() {
     let mut ring = ClusterKeys::new(old);
     ring.begin([3; 32]);
     one.renew(&ring, CLUSTER, NodeId(1)).unwrap();
-    assert!(arrives(&mut dialled, &mut served).await, "connections stay open until the old key is dropped");
+    assert!(
+        arrives(&mut dialled, &mut served).await,
+        "connections stay open until the old key is dropped"
+    );
     let (again, _served) = tokio::join!(two.dial(address), next(&mut accepted));
     assert!(again.is_ok());
     ring.advance(&[]);
     one.renew(&ring, CLUSTER, NodeId(1)).unwrap();
-    assert!(!arrives(&mut dialled, &mut served).await, "connections made with the old key are closed");
+    assert!(
+        !arrives(&mut dialled, &mut served).await,
+        "connections made with the old key are closed"
+    );
     let (again, served) = tokio::join!(two.dial(address), next(&mut accepted));
     assert!(again.is_err() && served.is_none());
     let three = derived(*ring.active(), 3);
@@ -201,7 +205,8 @@ async fn a_plaintext_client_is_rejected() {
     plaintext.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
     assert!(next(&mut accepted).await.is_none());
     let mut received = Vec::new();
-    let closed = tokio::time::timeout(Duration::from_secs(10), plaintext.read_to_end(&mut received));
+    let closed =
+        tokio::time::timeout(Duration::from_secs(10), plaintext.read_to_end(&mut received));
     let _closed_or_reset = closed.await.expect("the node closes the connection");
     // 21 is the content type of a TLS alert (RFC 8446, section 5.1).
     assert!(received.first().is_none_or(|first| *first == 21), "{received:?}");

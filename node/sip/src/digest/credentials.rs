@@ -87,7 +87,8 @@ impl Credentials {
         let (Ok(theirs), Ok(target)) = (Uri::parse(&self.uri), Uri::parse(request_uri)) else {
             return self.uri == request_uri;
         };
-        let theirs = if method == "REGISTER" { Uri { user: target.user, ..theirs } } else { theirs };
+        let theirs =
+            if method == "REGISTER" { Uri { user: target.user, ..theirs } } else { theirs };
         self.uri == request_uri || theirs.is_equivalent(&target)
     }
 

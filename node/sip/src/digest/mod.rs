@@ -29,6 +29,6 @@ mod tests;
 
 pub use algorithm::{Algorithm, fingerprint, ha1};
 pub use challenge::{Challenge, challenges};
-pub use credentials::{Credentials, CredentialsError, ClientCredentials};
+pub use credentials::{ClientCredentials, Credentials, CredentialsError};
 pub use nonce::{Nonce, NonceKey};
 pub use replays::{NonceReplays, NonceUse};

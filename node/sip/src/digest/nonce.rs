@@ -61,7 +61,9 @@ impl NonceKey {
     pub fn sign(&self, nonce: &Nonce, realm: &str) -> String {
         let payload = self.masked(nonce.payload());
         let mut text = hex::encode(payload);
-        text.push_str(&hex::encode(&self.mac(&payload, realm).finalize().into_bytes()[..SIGNATURE]));
+        text.push_str(&hex::encode(
+            &self.mac(&payload, realm).finalize().into_bytes()[..SIGNATURE],
+        ));
         text
     }
 

@@ -36,7 +36,8 @@ fn verifies_the_examples_of_rfc_7616() {
         assert!(!credentials.verify(&other, "GET", "/dir/index.html"), "another password");
     }
     let without = rfc7616("MD5", MD5).replace("algorithm=MD5, ", "");
-    let credentials = Credentials::parse(without.as_bytes()).expect("the algorithm defaults to MD5");
+    let credentials =
+        Credentials::parse(without.as_bytes()).expect("the algorithm defaults to MD5");
     assert!(credentials.verify(&ha1, "GET", "/dir/index.html"));
     let upper = rfc7616("MD5", &MD5.to_uppercase());
     assert!(Credentials::parse(upper.as_bytes()).expect("well-formed").verify(
@@ -167,7 +168,10 @@ fn a_nonce_contains_the_encrypted_peer_address() {
         let other = [192, 0, 2, 8].into();
         assert!(key.verifies_source(Millis(2), issued_to, &message(&text)));
         assert!(!key.verifies_source(Millis(2), other, &message(&text)));
-        assert!(!key.verifies_source(Millis(1 << 40), issued_to, &message(&text)), "the nonce is too old");
+        assert!(
+            !key.verifies_source(Millis(1 << 40), issued_to, &message(&text)),
+            "the nonce is too old"
+        );
         assert!(!key.verifies_source(Millis(2), issued_to, &message(&text.replace('0', "1"))));
     }
 }
@@ -278,7 +282,8 @@ fn is_accepted(method: &str, digest_uri: &str, request_uri: &str) -> bool {
     let challenge =
         Challenge::best(std::iter::once(&b"Digest realm=\"r\", nonce=\"n\", qop=\"auth\""[..]));
     let ha1 = ha1("u", "r", "p");
-    let credentials = ClientCredentials { username: "u", ha1: &ha1, method, uri: digest_uri, nc: 1, cnonce: "c" };
+    let credentials =
+        ClientCredentials { username: "u", ha1: &ha1, method, uri: digest_uri, nc: 1, cnonce: "c" };
     let value = credentials.to(&challenge.expect("a challenge"));
     Credentials::parse(value.as_bytes()).expect("well-formed").verify(&ha1, method, request_uri)
 }
@@ -292,7 +297,11 @@ fn equivalent_digest_uris_match_and_different_ones_do_not() {
         ("sips:+49%2030@ph.example", "sip:%2B49%2030@ph.example:5061;user=phone"),
         ("tel:+49", "tel:+49"),
     ] {
-        assert!(is_accepted("INVITE", digest_uri, request_uri) && is_accepted("INVITE", request_uri, digest_uri), "{digest_uri}");
+        assert!(
+            is_accepted("INVITE", digest_uri, request_uri)
+                && is_accepted("INVITE", request_uri, digest_uri),
+            "{digest_uri}"
+        );
     }
     for (digest_uri, request_uri) in [
         ("sip:ph.example:5070", "sip:ph.example:5060"),
@@ -301,7 +310,11 @@ fn equivalent_digest_uris_match_and_different_ones_do_not() {
         ("sip:ph.example", "sip:2@ph.example"),
         ("tel:+49", "tel:+1900"),
     ] {
-        assert!(!is_accepted("INVITE", digest_uri, request_uri) && !is_accepted("INVITE", request_uri, digest_uri), "{digest_uri}");
+        assert!(
+            !is_accepted("INVITE", digest_uri, request_uri)
+                && !is_accepted("INVITE", request_uri, digest_uri),
+            "{digest_uri}"
+        );
     }
     assert!(is_accepted("REGISTER", "sip:1001@ph.example", "sip:ph.example"));
     assert!(!is_accepted("REGISTER", "sip:1001@other.example", "sip:ph.example"));

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use holdline_model::Millis;
 
-use super::{DnsAnswer, DnsView, DnsQuery, CacheLookup};
+use super::{CacheLookup, DnsAnswer, DnsQuery, DnsView};
 
 /// TTL bounds and capacity of a [`DnsCache`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,9 +62,7 @@ pub enum DnsReply {
         ttl: Option<Duration>,
     },
     /// The query timed out or the server returned an error.
-    Failed {
-        reason: String,
-    },
+    Failed { reason: String },
 }
 
 /// A bounded cache of DNS responses.

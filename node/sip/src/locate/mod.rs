@@ -13,17 +13,17 @@
 //! | `location` | the result, and ordering by priority and weight |
 //! | `cache` | caching, including serving expired records while DNS is down |
 
-mod request;
 mod cache;
 mod location;
 mod record;
+mod request;
 mod resolve;
 
 #[cfg(test)]
 mod tests;
 
-pub use request::{InvalidHost, LocateRequest};
 pub use cache::{CacheOptions, DnsCache, DnsReply};
 pub use location::{LocatedServer, Location, ServerAddress};
-pub use record::{DnsAnswer, DnsView, DnsQuery, DnsRecordKind, CacheLookup, Naptr, Srv};
-pub use resolve::{LocateError, LocateCapabilities, LocateStep, locate};
+pub use record::{CacheLookup, DnsAnswer, DnsQuery, DnsRecordKind, DnsView, Naptr, Srv};
+pub use request::{InvalidHost, LocateRequest};
+pub use resolve::{LocateCapabilities, LocateError, LocateStep, locate};

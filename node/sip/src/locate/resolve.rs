@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use holdline_model::Transport;
 
 use super::{
-    DnsAnswer, DnsView, DnsQuery, DnsRecordKind, CacheLookup, LocateRequest, LocatedServer,
+    CacheLookup, DnsAnswer, DnsQuery, DnsRecordKind, DnsView, LocateRequest, LocatedServer,
     Location, Naptr, Srv,
 };
 
@@ -35,21 +35,13 @@ pub enum LocateStep {
 pub enum LocateError {
     /// The node does not support the required transport.
     #[error("{request} requires {transport}, but this node has no listener for it")]
-    NoTransport {
-        request: String,
-        transport: Transport,
-    },
+    NoTransport { request: String, transport: Transport },
     /// A `sips:` URI specifies an insecure transport.
     #[error("{request} requires a secure transport, but specifies {transport}")]
-    NotSecure {
-        request: String,
-        transport: Transport,
-    },
+    NotSecure { request: String, transport: Transport },
     /// The SRV record's target is `.`, which means that the service is not offered.
     #[error("{query} indicates that the service is not offered (its target is \".\")")]
-    NotOffered {
-        query: String,
-    },
+    NotOffered { query: String },
     /// None of the queried records exists.
     #[error("{request}: no DNS records found (queried {})", queries.join(", "))]
     NoRecords {
@@ -59,23 +51,26 @@ pub enum LocateError {
     },
     /// The host has no address in a family that the node can use.
     #[error("{request}: {query} has no address in an IP family that this node listens on")]
-    NoFamily {
-        request: String,
-        query: String,
-    },
+    NoFamily { request: String, query: String },
     /// A query timed out or the server returned an error.
     #[error("{request}: cannot resolve {query}: {reason}")]
-    Failed {
-        request: String,
-        query: String,
-        reason: String,
-    },
+    Failed { request: String, query: String, reason: String },
 }
 
 /// Resolves `request` as far as the cached responses allow.
-pub fn locate(request: &LocateRequest, capabilities: &LocateCapabilities, cached: &impl DnsView) -> LocateStep {
-    let mut resolution =
-        Resolution { request, capabilities, cached, missing: Vec::new(), not_found: Vec::new(), failed: None };
+pub fn locate(
+    request: &LocateRequest,
+    capabilities: &LocateCapabilities,
+    cached: &impl DnsView,
+) -> LocateStep {
+    let mut resolution = Resolution {
+        request,
+        capabilities,
+        cached,
+        missing: Vec::new(),
+        not_found: Vec::new(),
+        failed: None,
+    };
     let found = resolution.find();
     if !resolution.missing.is_empty() {
         return LocateStep::Query(resolution.missing);

@@ -12,11 +12,11 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::Message;
-use super::response_fields::ResponseFields;
 use super::header_name::HeaderName;
 use super::lexer::is_control;
 use super::method::Method;
 use super::reason::reason_phrase;
+use super::response_fields::ResponseFields;
 use super::text::{HeaderParams, is_token, split_when};
 use super::via::{Rport, Via};
 

@@ -96,7 +96,8 @@ fn first_line_error(text: &[u8], failure: ParseFailure) -> ParseFailure {
 }
 
 fn read_field(line: Span, bytes: &[u8]) -> Result<HeaderField, ParseFailure> {
-    let no_name = || ParseFailure::new(Kind::BadHeaderName, "Header line without a name and a colon");
+    let no_name =
+        || ParseFailure::new(Kind::BadHeaderName, "Header line without a name and a colon");
     let colon = memchr(b':', bytes).ok_or_else(no_name)?;
     // HCOLON allows whitespace before the colon.
     let name = trim(bytes.get(..colon).unwrap_or_default());
@@ -152,7 +153,8 @@ impl HeadLines<'_> {
     /// Returns the next line without its line ending.
     fn next_line(&mut self) -> Result<Span, ParseFailure> {
         let rest = self.text.get(self.at..).unwrap_or_default();
-        let no_end = || ParseFailure::new(Kind::NoEndOfHead, "No empty line after the header fields");
+        let no_end =
+            || ParseFailure::new(Kind::NoEndOfHead, "No empty line after the header fields");
         let len = memchr2(b'\r', b'\n', rest).ok_or_else(no_end)?;
         let crlf = rest.get(len) == Some(&b'\r');
         if crlf && rest.get(len + 1) != Some(&b'\n') {

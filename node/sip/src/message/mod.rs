@@ -41,13 +41,9 @@
 //!
 //! Only this module uses `rsip`: for reason phrases, and as a reference parser in tests.
 #![deny(clippy::indexing_slicing, clippy::cast_possible_truncation, clippy::string_slice)]
-#![cfg_attr(
-    test,
-    allow(clippy::indexing_slicing, clippy::string_slice, reason = "tests")
-)]
+#![cfg_attr(test, allow(clippy::indexing_slicing, clippy::string_slice, reason = "tests"))]
 
 mod address;
-mod response_fields;
 mod builder;
 mod cseq;
 mod error;
@@ -59,6 +55,7 @@ mod method;
 mod parse;
 mod quoted;
 mod reason;
+mod response_fields;
 mod span;
 mod spans;
 mod start;
@@ -72,7 +69,6 @@ mod view;
 use bytes::Bytes;
 
 pub use address::{Address, AddressError};
-pub use response_fields::ResponseFields;
 pub use builder::Builder;
 pub use cseq::{CSeq, RAck};
 pub use error::{ParseError, ParseErrorKind};
@@ -81,6 +77,7 @@ pub use identity::Identity;
 pub use method::Method;
 pub use quoted::quoted_invite;
 pub use reason::reason_phrase;
+pub use response_fields::ResponseFields;
 pub use start::{Start, is_rejection};
 pub use text::{ListItems, SyntaxError};
 pub use uri::{Uri, UriError};

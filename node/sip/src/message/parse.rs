@@ -245,18 +245,26 @@ fn read_max_forwards(head: &[u8], value: Option<Span>) -> Result<Option<u32>, Pa
     let Some(value) = value else { return Ok(None) };
     match number(value.bytes(head)) {
         Some(hops) if hops <= MAX_MAX_FORWARDS => Ok(Some(hops)),
-        _ => Err(ParseFailure::new(Kind::BadMaxForwards, "Max-Forwards: not a number from 0 to 255")),
+        _ => {
+            Err(ParseFailure::new(Kind::BadMaxForwards, "Max-Forwards: not a number from 0 to 255"))
+        }
     }
 }
 
 /// Returns the length of the body. Over UDP, extra bytes are ignored and missing bytes are an error
 /// (RFC 3261 section 18.3).
-fn read_body_len(head: &[u8], value: Option<Span>, available: usize) -> Result<usize, ParseFailure> {
+fn read_body_len(
+    head: &[u8],
+    value: Option<Span>,
+    available: usize,
+) -> Result<usize, ParseFailure> {
     let Some(value) = value else { return Ok(available) };
     let len = number(value.bytes(head))
         .ok_or_else(|| ParseFailure::new(Kind::BadContentLength, "Content-Length: not a number"))?;
     match usize::try_from(len) {
         Ok(len) if len <= available => Ok(len),
-        _ => Err(ParseFailure::new(Kind::BodyTruncated, "Content-Length: larger than the datagram")),
+        _ => {
+            Err(ParseFailure::new(Kind::BodyTruncated, "Content-Length: larger than the datagram"))
+        }
     }
 }

@@ -75,7 +75,8 @@ impl ResponseFields {
         let slot = match HeaderName::from_bytes(trim(name)) {
             HeaderName::Via => {
                 let capacity = MAX_LIST_VALUES.saturating_sub(self.vias.len());
-                self.vias.extend(ListItems::new(value).flatten().take(capacity).map(<[u8]>::to_vec));
+                self.vias
+                    .extend(ListItems::new(value).flatten().take(capacity).map(<[u8]>::to_vec));
                 return;
             }
             HeaderName::From => &mut self.from,

@@ -57,7 +57,10 @@ impl StartLine {
         let (uri, rest) = split_when(rest.get(1..).unwrap_or_default(), |byte| byte == b' ');
         // The version is the last word, so anything else here is an extra space or an extra word.
         if rest.get(1..) != Some(version) {
-            return Err(ParseFailure::new(Kind::BadStartLine, "Bad white space in the request line"));
+            return Err(ParseFailure::new(
+                Kind::BadStartLine,
+                "Bad white space in the request line",
+            ));
         }
         let method = Method::from_bytes(method)
             .ok_or_else(|| ParseFailure::new(Kind::BadStartLine, "The method is not a token"))?;

@@ -71,7 +71,8 @@ impl<'a> Uri<'a> {
     /// 19.1.4.
     #[must_use]
     pub fn is_equivalent(&self, other: &Self) -> bool {
-        let user = |uri: &Self| percent_decode_str(uri.user.unwrap_or_default()).collect::<Vec<_>>();
+        let user =
+            |uri: &Self| percent_decode_str(uri.user.unwrap_or_default()).collect::<Vec<_>>();
         let same_port = self.port.zip(other.port).is_none_or(|(one, other)| one == other);
         self.is_sip()
             && other.is_sip()

@@ -112,8 +112,11 @@ impl InviteClient {
     ) -> Self {
         let mut client = Self::in_state(InviteClientState::Calling, timers, reliable, invite);
         let first = retransmit_at.max(now);
-        client.retransmit =
-            if reliable { RetransmitTimer::once(first) } else { RetransmitTimer::sending_at(first, timers.t1_ms()) };
+        client.retransmit = if reliable {
+            RetransmitTimer::once(first)
+        } else {
+            RetransmitTimer::sending_at(first, timers.t1_ms())
+        };
         client.deadline = Some(timers.timeout(first));
         client.in_calling(now, InviteClientInput::Timer);
         client

@@ -133,8 +133,11 @@ impl InviteServer {
     ) -> Self {
         let mut server = Self::in_state(InviteServerState::Completed, timers, reliable, failure);
         let first = retransmit_at.max(now);
-        server.retransmit =
-            if reliable { RetransmitTimer::once(first) } else { RetransmitTimer::sending_at(first, timers.t1_ms()) };
+        server.retransmit = if reliable {
+            RetransmitTimer::once(first)
+        } else {
+            RetransmitTimer::sending_at(first, timers.t1_ms())
+        };
         server.deadline = Some(timers.timeout(first));
         server.in_completed(now, InviteServerInput::Timer);
         server

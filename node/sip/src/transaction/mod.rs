@@ -33,8 +33,8 @@ mod invite_server;
 mod non_invite_client;
 mod non_invite_server;
 mod pending;
-mod retransmit;
 mod response_class;
+mod retransmit;
 mod timers;
 
 pub use invite_client::{

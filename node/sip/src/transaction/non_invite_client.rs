@@ -101,8 +101,11 @@ impl NonInviteClient {
     ) -> Self {
         let first = retransmit_at.max(now);
         let mut client = Self::trying(first, timers, reliable, request);
-        client.retransmit =
-            if reliable { RetransmitTimer::once(first) } else { RetransmitTimer::sending_at(first, timers.t1_ms()) };
+        client.retransmit = if reliable {
+            RetransmitTimer::once(first)
+        } else {
+            RetransmitTimer::sending_at(first, timers.t1_ms())
+        };
         client.before_final(now, NonInviteClientInput::Timer);
         client
     }

@@ -37,10 +37,7 @@ pub enum TimerConfigError {
     },
     /// T2, the maximum retransmission interval, is less than T1, the initial one.
     #[error("T2 ({t2_ms} ms) is shorter than T1 ({t1_ms} ms)")]
-    T2BelowT1 {
-        t1_ms: u32,
-        t2_ms: u32,
-    },
+    T2BelowT1 { t1_ms: u32, t2_ms: u32 },
 }
 
 impl TimerConfig {

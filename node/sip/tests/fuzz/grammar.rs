@@ -125,7 +125,8 @@ fn write(rng: &mut FuzzRng, generated: &mut Generated) {
     let end = if generated.is_plain || !rng.once_in(6) { "\r\n" } else { "\n" };
     let from = name_addr(rng, &generated.from_uri, Some(&generated.from_tag), generated.is_plain);
     let to = name_addr(rng, &generated.to_uri, generated.to_tag.as_deref(), generated.is_plain);
-    let contact = generated.contact.as_deref().map(|uri| name_addr(rng, uri, None, generated.is_plain));
+    let contact =
+        generated.contact.as_deref().map(|uri| name_addr(rng, uri, None, generated.is_plain));
     let mut vias = vec![via(rng, &generated.branch, generated.is_plain)];
     for _ in 0..rng.below(4) {
         let branch = format!("z9hG4bK{}", rng.text(TOKEN, 1, 9));

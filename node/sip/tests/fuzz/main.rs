@@ -7,16 +7,16 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
-mod rng;
 mod grammar;
 mod mutation;
+mod rng;
 
 use std::path::Path;
 
 use bytes::Bytes;
-use rng::{Case, FuzzRng, seeds};
 use grammar::Generated;
 use holdline_sip::message::{Address, Builder, HeaderName, Message, Start, Uri, Via};
+use rng::{Case, FuzzRng, seeds};
 use rsip::message::HeadersExt as _;
 use rsip::prelude::{ToTypedHeader as _, UntypedHeader as _};
 
@@ -59,8 +59,14 @@ fn assert_fields(message: &Message, generated: &Generated) {
     assert_eq!(message.call_id(), generated.call_id);
     assert_eq!(message.cseq().number, generated.cseq);
     assert_eq!(message.cseq().method.as_str(), generated.method);
-    assert_eq!((message.from().uri, message.from().tag), (&*generated.from_uri, Some(&*generated.from_tag)));
-    assert_eq!((message.to().uri, message.to().tag), (&*generated.to_uri, generated.to_tag.as_deref()));
+    assert_eq!(
+        (message.from().uri, message.from().tag),
+        (&*generated.from_uri, Some(&*generated.from_tag))
+    );
+    assert_eq!(
+        (message.to().uri, message.to().tag),
+        (&*generated.to_uri, generated.to_tag.as_deref())
+    );
     assert_eq!(message.contact_uri(), generated.contact.as_deref());
     assert_eq!(message.routes().len(), generated.routes);
     // Max-Forwards is ignored in responses.

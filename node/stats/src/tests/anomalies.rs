@@ -29,10 +29,16 @@ fn a_failure_is_reported_once_for_the_affected_subject_until_it_ends() {
     let one = traffic(90, |minute, to, trunk| {
         (62..80).contains(&minute) && (to, trunk) == ("+33", "carrier-b")
     });
-    assert_eq!(anomalies_at(75, &one), ["+33 via carrier-b: ASR fell from 60% to 10% since 14:02 UTC, with more 503 responses"]);
+    assert_eq!(
+        anomalies_at(75, &one),
+        ["+33 via carrier-b: ASR fell from 60% to 10% since 14:02 UTC, with more 503 responses"]
+    );
     assert_eq!(anomalies_at(85, &one), [""; 0]);
     let all = traffic(75, |minute, _, trunk| minute >= 62 && trunk == "carrier-b");
-    assert_eq!(anomalies_at(75, &all), ["carrier-b: ASR fell from 60% to 10% since 14:02 UTC, with more 503 responses"]);
+    assert_eq!(
+        anomalies_at(75, &all),
+        ["carrier-b: ASR fell from 60% to 10% since 14:02 UTC, with more 503 responses"]
+    );
 }
 
 #[test]
@@ -71,5 +77,8 @@ fn noise_small_samples_and_a_burst_of_ringing_calls_are_not_anomalies() {
 fn an_increase_in_post_dial_delay_is_an_anomaly() {
     let slow = [("a", 0), ("a", 0), ("a", 0), ("a", 200)];
     let calls = (0..120).map(|n| call(n * 30_000, "+33", &slow[if n < 100 { 3 } else { 0 }..]));
-    assert_eq!(anomalies_at(60, &log(calls)), ["+33 via a: median PDD rose from 0.1 s to 3.2 s since 13:50 UTC"]);
+    assert_eq!(
+        anomalies_at(60, &log(calls)),
+        ["+33 via a: median PDD rose from 0.1 s to 3.2 s since 13:50 UTC"]
+    );
 }

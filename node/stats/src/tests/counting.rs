@@ -26,8 +26,7 @@ fn a_failover_counts_against_the_failed_trunk_but_a_challenge_does_not() {
     let rows: Vec<_> = report.rows.iter().chain([&report.total]).collect();
     let actual: Vec<_> = rows.iter().map(|row| statuses(row)).collect();
     assert_eq!(actual, ["a [(503, 1)]", "b [(408, 1)]", "c [(200, 1)]", "all calls [(200, 1)]"]);
-    let times =
-        rows.iter().map(|row| (row.stats.tally.pdd_ms(50), row.stats.tally.duration_ms));
+    let times = rows.iter().map(|row| (row.stats.tally.pdd_ms(50), row.stats.tally.duration_ms));
     assert!(times.eq([(None, 0), (None, 0), (Some(1_088), MINUTE), (Some(3_200), MINUTE)]));
 }
 
@@ -45,12 +44,16 @@ fn reports_incomplete_coverage_and_rejects_an_expired_resolution() {
     let mut node = Node::at(48 * HOUR, &log([call(0, "+331", &[("a", 200)])]));
     let fine = StatsQuery { step: Some(Resolution::Minute), ..by(&[]) };
     assert_eq!(node.reader().report(&fine), Ok(Err(StatsQueryError::TooFine)));
-    let behind = StatsReader { is_behind: true, ..node.reader() }.report(&by(&[])).unwrap().unwrap();
+    let behind =
+        StatsReader { is_behind: true, ..node.reader() }.report(&by(&[])).unwrap().unwrap();
     assert_eq!(behind.coverage, Coverage::CatchingUp(Some(START.plus_ms(61_000))));
     let until = START.plus_ms(HOUR);
     node.rollups.skip_purged(CdrId { index: 9, position: 0 }, until);
     assert_eq!(node.report(&by(&[])).coverage, Coverage::PurgedUntil(until));
-    assert_eq!(node.report(&StatsQuery { from: Some(until), ..by(&[]) }).coverage, Coverage::Complete);
+    assert_eq!(
+        node.report(&StatsQuery { from: Some(until), ..by(&[]) }).coverage,
+        Coverage::Complete
+    );
     for (from, to, attempts) in [(0, u64::MAX, 1), (0, 1, 0), (u64::MAX - 1, u64::MAX, 0)] {
         let query = StatsQuery { from: Some(Millis(from)), to: Some(Millis(to)), ..by(&[]) };
         assert_eq!(node.report(&query).total.stats.tally.attempts(), attempts);

@@ -35,11 +35,17 @@ fn counts_and_peaks_match_a_brute_force_count_including_active_calls() {
             }
             assert!(live > 5 && !row.series.is_empty());
             let recent_seconds: u32 = started[ms(node.now) / 1_000 - 10..][..10].iter().sum();
-            assert_eq!((row.active_calls, row.current_cps), (live, Some(f64::from(recent_seconds) / 10.0)));
+            assert_eq!(
+                (row.active_calls, row.current_cps),
+                (live, Some(f64::from(recent_seconds) / 10.0))
+            );
             for (at, CallStats { tally, peak }) in &row.series {
                 let [started, up] = [&started, &up]
                     .map(|all| all[ms(*at) / 1_000..][..step.ms() as usize / 1_000].iter());
-                assert_eq!(tally.attempts() + tally.pending, u64::from(started.clone().sum::<u32>()));
+                assert_eq!(
+                    tally.attempts() + tally.pending,
+                    u64::from(started.clone().sum::<u32>())
+                );
                 let expected = Peak { cps: *started.max().unwrap(), calls: *up.max().unwrap() };
                 assert_eq!(*peak, Some(expected), "{} at {at} by {step:?}", row.subject);
             }

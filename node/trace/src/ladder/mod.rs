@@ -93,15 +93,19 @@ impl Ladder {
         }
         let mut gaps = gathered.gaps();
         if gaps.is_empty() && first.at > call.started {
-            gaps.push("the start of the call is missing: it was not recorded, or has expired".to_owned());
+            gaps.push(
+                "the start of the call is missing: it was not recorded, or has expired".to_owned(),
+            );
         }
         let until = call.status.and(entries.last()).map_or(Millis(u64::MAX), |(_, it)| it.at);
         for (node, traces) in
             gathered.nodes.iter().filter(|(node, _)| call.status.is_none() || nodes.contains(node))
         {
             if traces.losses.iter().any(|it| it.from <= until && it.until >= call.started) {
-                gaps.push(format!("node {node} dropped trace entries during this call because it was busy, or \
-                 its disk was slow or full"));
+                gaps.push(format!(
+                    "node {node} dropped trace entries during this call because it was busy, or \
+                 its disk was slow or full"
+                ));
             }
         }
         gaps.iter().for_each(|gap| builder.note(RowKind::Gap, gap));
@@ -154,8 +158,11 @@ impl<'a> LadderBuilder<'a> {
             TraceEvent::Message(message) => self.message(message),
             TraceEvent::RecoveredInvite(message) => {
                 self.message(message);
-                self.note(RowKind::Gap, "this INVITE was restored from the replicated call record because the first \
-                 owner's trace is missing");
+                self.note(
+                    RowKind::Gap,
+                    "this INVITE was restored from the replicated call record because the first \
+                 owner's trace is missing",
+                );
             }
             TraceEvent::Ignored(reason) => self.decision(&match &**reason {
                 "no_lease" => "message ignored: the node has no lease".to_owned(),
@@ -164,12 +171,14 @@ impl<'a> LadderBuilder<'a> {
             TraceEvent::Routed(route) => self.routed(route),
             TraceEvent::Committed { change, took_us } => {
                 if change == "Cancel" {
- self.silent_ms = self.silent_since.map_or(0, |since| self.at.since(since));
-}
+                    self.silent_ms = self.silent_since.map_or(0, |since| self.at.since(since));
+                }
                 let (ms, tenths) = (took_us / 1_000, took_us % 1_000 / 100);
                 self.note(RowKind::Commit, &format!("{change} committed in {ms}.{tenths} ms"));
             }
-            TraceEvent::Passed { hold_ms, is_marked, skipped } => self.passed(*hold_ms, *is_marked, *skipped),
+            TraceEvent::Passed { hold_ms, is_marked, skipped } => {
+                self.passed(*hold_ms, *is_marked, *skipped)
+            }
             TraceEvent::FailedOver(targets) => self.failed_over(targets),
             TraceEvent::Remark(text) => self.decision(text),
             TraceEvent::TakenOver(handover, target) => {
@@ -181,12 +190,21 @@ impl<'a> LadderBuilder<'a> {
             }
             TraceEvent::AfterFailureOf(failed) => self.note(
                 RowKind::Gap,
-                &format!("node {failed} failed just before this call; if it received the INVITE \
-                 first, that may not have been recorded"),
+                &format!(
+                    "node {failed} failed just before this call; if it received the INVITE \
+                 first, that may not have been recorded"
+                ),
             ),
-            TraceEvent::Truncated => self.note(RowKind::Gap, "trace truncated: maximum size reached"),
+            TraceEvent::Truncated => {
+                self.note(RowKind::Gap, "trace truncated: maximum size reached")
+            }
             TraceEvent::Discarded => {
-                self.note(RowKind::Gap, &format!("node {node} discarded earlier rows because its trace buffer was full"));
+                self.note(
+                    RowKind::Gap,
+                    &format!(
+                        "node {node} discarded earlier rows because its trace buffer was full"
+                    ),
+                );
             }
             TraceEvent::Ended(ending) => {
                 if self.ending.replace(ending) != Some(ending) {
@@ -250,7 +268,8 @@ impl<'a> LadderBuilder<'a> {
             Some(name) => format!("route \"{name}\""),
             None => "the dialed number".to_owned(),
         };
-        let version = (route.version > 0).then(|| format!(" (configuration version {})", route.version));
+        let version =
+            (route.version > 0).then(|| format!(" (configuration version {})", route.version));
         self.decision(&format!(
             "{route_name} selected {}{}",
             names(&route.targets),
@@ -269,13 +288,17 @@ impl<'a> LadderBuilder<'a> {
             self.decision(&format!("delayed for {hold_ms} ms by one of these limits: {limits}"));
         }
         if is_marked {
-            self.decision(&format!("admitted but marked for exceeding one of these limits: {limits}"));
+            self.decision(&format!(
+                "admitted but marked for exceeding one of these limits: {limits}"
+            ));
         }
     }
 
     fn failed_over(&mut self, targets: &[(Name, SocketAddr)]) {
         let before = match (self.callee.map(|it| &self.participants[it].name), self.last_status) {
-            (Some(trunk), Some(status @ 300..)) => format!("trunk {trunk} responded with {status}, "),
+            (Some(trunk), Some(status @ 300..)) => {
+                format!("trunk {trunk} responded with {status}, ")
+            }
             (Some(trunk), _) => format!("no final response from trunk {trunk}, "),
             (None, _) => String::new(),
         };
@@ -288,12 +311,16 @@ impl<'a> LadderBuilder<'a> {
             TransferReason::Failure => ("failed", true),
             TransferReason::Restart => ("restarted", true),
             TransferReason::Drain => ("is draining", false),
-            TransferReason::Failback | TransferReason::Formed => ("returns the slot to its preferred owner", false),
+            TransferReason::Failback | TransferReason::Formed => {
+                ("returns the slot to its preferred owner", false)
+            }
         };
         if is_sudden {
             self.note(
                 RowKind::Gap,
-                &format!("node {from} {why}: trace entries that it had not yet written are missing"),
+                &format!(
+                    "node {from} {why}: trace entries that it had not yet written are missing"
+                ),
             );
         }
         self.note(

@@ -18,9 +18,10 @@ pub(super) fn of(ending: &CallEnding, last_status: Option<u16>, silent_ms: u64) 
             "{peer} requires authentication, and our credentials are missing or were \
              rejected; check the trunk's `credentials`",
         ),
-        "rejected" if matches!(last_status, Some(300..=399)) && ending.status == 480 => {
-            (Configuration, "{peer} redirected the call to a destination that this caller may not reach; see {show}")
-        }
+        "rejected" if matches!(last_status, Some(300..=399)) && ending.status == 480 => (
+            Configuration,
+            "{peer} redirected the call to a destination that this caller may not reach; see {show}",
+        ),
         "canceled" | "no_answer" if silent_ms >= RINGS_WITHIN_MS => (
             Trunk,
             "{peer} had not started ringing when the call was canceled; check that it is reachable, and see {show}",
@@ -99,7 +100,9 @@ fn admitted(cause: &str) -> Option<(Blame, &'static str)> {
 
 const fn rejected(status: u16) -> (Blame, &'static str) {
     match status {
-        300..=399 => (NoFault, "{peer} redirected the call ({status}); the caller must follow the redirect"),
+        300..=399 => {
+            (NoFault, "{peer} redirected the call ({status}); the caller must follow the redirect")
+        }
         404 | 410 | 484 | 485 | 604 => (
             Caller,
             "{peer} does not recognize the dialed number ({status}); check the number and its format in our INVITE",
@@ -132,14 +135,20 @@ fn not_admitted(cause: &str) -> (Blame, &'static str) {
             Caller,
             "the source address belongs to no trunk (403); to allow it, add it to a trunk's `sources`",
         ),
-        "challenged" => {
-            (Caller, "the caller did not respond to the authentication challenge; configure its credentials")
+        "challenged" => (
+            Caller,
+            "the caller did not respond to the authentication challenge; configure its credentials",
+        ),
+        "wrong_password" | "other_user" => (
+            Caller,
+            "the user name or password is wrong; correct the credentials on the calling device",
+        ),
+        "unknown_user" => {
+            (Caller, "the called user does not exist (404); see `holdline user list`")
         }
-        "wrong_password" | "other_user" => {
-            (Caller, "the user name or password is wrong; correct the credentials on the calling device")
+        "not_registered" => {
+            (Callee, "the called user is not registered (480); see `holdline registration list`")
         }
-        "unknown_user" => (Caller, "the called user does not exist (404); see `holdline user list`"),
-        "not_registered" => (Callee, "the called user is not registered (480); see `holdline registration list`"),
         "transit" => (
             Configuration,
             "the inbound trunk may not call the callee's tenant (403); to allow it, add the \
@@ -155,25 +164,24 @@ fn not_admitted(cause: &str) -> (Blame, &'static str) {
         "too_many_hops" => {
             (Caller, "the INVITE arrived with Max-Forwards: 0 (483); check for a routing loop")
         }
-        "merged" => {
-            (Configuration, "a loop or a merged request was detected ({status}); check for a route that \
-             sends calls back to this cluster")
-        }
-        "overload" => {
-            (Switch, "the node was overloaded or its disk was full (503); see `holdline protection`")
-        }
+        "merged" => (
+            Configuration,
+            "a loop or a merged request was detected ({status}); check for a route that \
+             sends calls back to this cluster",
+        ),
+        "overload" => (
+            Switch,
+            "the node was overloaded or its disk was full (503); see `holdline protection`",
+        ),
         "too_many_calls" | "no_capacity" => (
             Switch,
             "the node reached its call capacity (503); increase `sip.max_calls` or \
              `sip.max_call_memory_mib`, or spread the calls over more nodes",
         ),
-        "stale_state" | "not_admitted"  => {
+        "stale_state" | "not_admitted" => {
             (Switch, "the call could not be admitted ({status}, {cause}); see `holdline status`")
         }
-        _ => (
-            Caller,
-            "the INVITE was rejected ({status}, {cause}); see our response for details",
-        ),
+        _ => (Caller, "the INVITE was rejected ({status}, {cause}); see our response for details"),
     }
 }
 
@@ -181,5 +189,4 @@ fn not_admitted(cause: &str) -> (Blame, &'static str) {
 /// that ITU-T E.721 allows for international calls.
 const RINGS_WITHIN_MS: u64 = 8_000;
 
-const PEER_GONE: &str =
-    "the call was dropped ({detail}); check whether that endpoint restarted or lost its network connection";
+const PEER_GONE: &str = "the call was dropped ({detail}); check whether that endpoint restarted or lost its network connection";

@@ -14,13 +14,14 @@ use holdline_guard::Meter;
 use holdline_limit::LimitPlan;
 use holdline_model::limit::{LimitRequest, Operation};
 use holdline_model::{
-    CallId, CallIdentifier, Flow, Millis, Name, NodeId, Side, SlotId, IdentifierKind, TransferReason,
+    CallId, CallIdentifier, Flow, IdentifierKind, Millis, Name, NodeId, Side, SlotId,
+    TransferReason,
 };
 
 use self::open_trace::{OpenTrace, TraceDecision};
 use crate::head::MessageHead;
 use crate::{
-    CallEnding, AdmittedCall, CallSummary, CapturedMessage, Handover, Observation, RecoveredCall,
+    AdmittedCall, CallEnding, CallSummary, CapturedMessage, Handover, Observation, RecoveredCall,
     RouteTaken, TraceEntry, TraceEvent, TraceId, TraceKeys, TraceOptions, count_dropped,
 };
 
@@ -81,7 +82,9 @@ impl Recorder {
                 let event = TraceEvent::Ignored(reason.into());
                 self.round.extend(self.last.map(|trace| TraceEntry { trace, at, event }));
             }
-            Observation::Rejected(trace, ending, source) => self.rejected(at, trace, ending, source),
+            Observation::Rejected(trace, ending, source) => {
+                self.rejected(at, trace, ending, source)
+            }
             Observation::Began(admitted) => self.began(at, *admitted),
             Observation::Call(call, event) => {
                 if let Some(trace) = self.calls.get(&call) {
@@ -146,7 +149,8 @@ impl Recorder {
     fn message(&mut self, at: Millis, is_sent: bool, flow: Flow, bytes: Bytes) -> Option<TraceId> {
         let head = MessageHead::read(&bytes);
         let is_our_request = is_sent == head.status_line().is_none();
-        let ours = CallIdentifier::from_tag(if is_our_request { head.from_tag } else { head.to_tag });
+        let ours =
+            CallIdentifier::from_tag(if is_our_request { head.from_tag } else { head.to_tag });
         let (trace, leg) = match ours.map(|token| (token.kind, token.call)) {
             Some((IdentifierKind::CallerTag, call)) => (*self.calls.get(&call)?, Side::Caller),
             Some((IdentifierKind::CalleeTag, call)) => (*self.calls.get(&call)?, Side::Callee),
@@ -205,8 +209,11 @@ impl Recorder {
             called: &demand.called,
         };
         let trunks = targets.iter().map(|(trunk, _)| trunk.as_str());
-        let limits =
-            self.limits.as_ref().map(|it| it.applicable_limits(&request, demand.emergency_throttled, trunks)).unwrap_or_default();
+        let limits = self
+            .limits
+            .as_ref()
+            .map(|it| it.applicable_limits(&request, demand.emergency_throttled, trunks))
+            .unwrap_or_default();
         let route =
             RouteTaken { route: decision.route, version: decision.version, targets, limits };
         self.add(trace, at, TraceEvent::Routed(Box::new(route)));

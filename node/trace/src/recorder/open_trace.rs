@@ -7,8 +7,8 @@ use holdline_routing::Routing;
 use holdline_sip::message::Message;
 
 use crate::{
-    CallEnding, AdmittedCall, CallSummary, EndingPhase, TraceEntry, TraceEvent, TraceId, TraceOptions,
-    count_dropped,
+    AdmittedCall, CallEnding, CallSummary, EndingPhase, TraceEntry, TraceEvent, TraceId,
+    TraceOptions, count_dropped,
 };
 
 #[derive(Debug, Default)]
@@ -128,7 +128,8 @@ impl OpenTrace {
     /// Returns whether the trace has reached its size limit, which stops one peer from filling the
     /// ring. After that, only the call's ending is stored.
     pub(super) const fn is_full(&self) -> bool {
-        self.kept_bytes > if self.summary.trunk.is_some() { TRACE_BYTES } else { UNKNOWN_SOURCE_BYTES }
+        self.kept_bytes
+            > if self.summary.trunk.is_some() { TRACE_BYTES } else { UNKNOWN_SOURCE_BYTES }
     }
 
     /// Returns the entry to store, if any. The entry that exceeds the size limit is replaced by a
@@ -154,7 +155,8 @@ impl OpenTrace {
     pub(super) fn hold(&mut self, mut entry: TraceEntry, held_bytes: &mut usize) {
         self.is_answered |=
             matches!(&entry.event, TraceEvent::Committed { change, .. } if change == "Answer");
-        let capacity = if self.is_active && !self.is_answered { HELD_BYTES } else { HELD_BYTES / 2 };
+        let capacity =
+            if self.is_active && !self.is_answered { HELD_BYTES } else { HELD_BYTES / 2 };
         if *held_bytes > capacity {
             count_dropped("memory", self.release(held_bytes).len());
             entry.event = TraceEvent::Discarded;
@@ -169,7 +171,8 @@ impl OpenTrace {
     }
 
     pub(super) fn is_over(&self, now: Millis) -> bool {
-        now.since(self.last_entry) > if self.is_active { SILENT_CALL_MS } else { limits::TOMBSTONE_MS }
+        now.since(self.last_entry)
+            > if self.is_active { SILENT_CALL_MS } else { limits::TOMBSTONE_MS }
     }
 }
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use holdline_model::Millis;
 use holdline_sip::locate::{
-    CacheOptions, DnsCache, DnsView, DnsQuery, DnsReply, CacheLookup, LocateError,
-    LocateCapabilities, LocateRequest, LocateStep, Location, locate,
+    CacheLookup, CacheOptions, DnsCache, DnsQuery, DnsReply, DnsView, LocateCapabilities,
+    LocateError, LocateRequest, LocateStep, Location, locate,
 };
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
@@ -203,7 +203,8 @@ impl Locator {
             let mut state = inner.state.lock();
             state.pending.remove(&query);
             state.cache.insert(now, query, reply);
-            holdline_metrics::dns_cache_entries().set(u32::try_from(state.cache.len()).unwrap_or(u32::MAX));
+            holdline_metrics::dns_cache_entries()
+                .set(u32::try_from(state.cache.len()).unwrap_or(u32::MAX));
             drop(state);
             drop(done);
         });
@@ -243,10 +244,8 @@ impl LocatorShared {
         let now = self.now();
         let mut state = self.state.lock();
         let (outcome, queries) = {
-            let cached = RecordedLookups {
-                cached: state.cache.at(now, ahead),
-                queries: RefCell::default(),
-            };
+            let cached =
+                RecordedLookups { cached: state.cache.at(now, ahead), queries: RefCell::default() };
             match locate(request, &self.capabilities, &cached) {
                 LocateStep::Query(queries) => return Err(queries),
                 LocateStep::Done(outcome) => (outcome.map(Arc::new), cached.queries.into_inner()),

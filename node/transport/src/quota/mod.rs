@@ -10,14 +10,14 @@
 //! Invariant: the number of permits never exceeds the quota, and a trusted connection is never
 //! evicted.
 
-mod table;
 mod stream;
+mod table;
 
 use std::fmt;
 use std::future::pending;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -171,7 +171,11 @@ impl ConnectionQuota {
         self.acquire_as(peer, true)
     }
 
-    fn acquire_as(&self, peer: IpAddr, is_known: bool) -> Result<Arc<ConnectionPermit>, QuotaExceeded> {
+    fn acquire_as(
+        &self,
+        peer: IpAddr,
+        is_known: bool,
+    ) -> Result<Arc<ConnectionPermit>, QuotaExceeded> {
         let source = Cidr::around(peer, 64).network();
         let revoked = CancellationToken::new();
         let eviction = (!is_known).then(|| revoked.clone());
@@ -186,8 +190,10 @@ impl ConnectionQuota {
                 QuotaExceeded::Source => "source",
             });
         })?;
-        let (shared, until) =
-            (Arc::clone(&self.shared), Instant::now() + self.shared.options.unauthenticated_timeout);
+        let (shared, until) = (
+            Arc::clone(&self.shared),
+            Instant::now() + self.shared.options.unauthenticated_timeout,
+        );
         let is_trusted = AtomicBool::new(is_known);
         Ok(Arc::new(ConnectionPermit { shared, id, source, until, is_trusted, revoked }))
     }
@@ -239,7 +245,9 @@ impl Drop for ConnectionPermit {
 
 impl fmt::Debug for ConnectionPermit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConnectionPermit").field("is_trusted", &self.is_trusted()).finish_non_exhaustive()
+        f.debug_struct("ConnectionPermit")
+            .field("is_trusted", &self.is_trusted())
+            .finish_non_exhaustive()
     }
 }
 

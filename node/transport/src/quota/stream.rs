@@ -55,9 +55,10 @@ impl<S> QuotaStream<S> {
         }
         match self.watch {
             PermitWatch::Open(_) | PermitWatch::Trusted => Ok(()),
-            PermitWatch::Revoked => {
-                Err(io::Error::new(io::ErrorKind::TimedOut, "unauthenticated connection timed out or was evicted"))
-            }
+            PermitWatch::Revoked => Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                "unauthenticated connection timed out or was evicted",
+            )),
         }
     }
 }

@@ -2,8 +2,12 @@ use tokio::time::timeout;
 
 use super::*;
 
-const OPTIONS: QuotaOptions =
-    QuotaOptions { name: "test", total: 16, per_source: 6, unauthenticated_timeout: Duration::from_secs(5) };
+const OPTIONS: QuotaOptions = QuotaOptions {
+    name: "test",
+    total: 16,
+    per_source: 6,
+    unauthenticated_timeout: Duration::from_secs(5),
+};
 
 fn from(last: u8) -> IpAddr {
     IpAddr::from([192, 0, 2, last])
@@ -29,7 +33,11 @@ async fn count_revoked(permits: &[Arc<ConnectionPermit>]) -> usize {
 async fn a_flood_of_idle_connections_does_not_lock_out_another_source() {
     let quota = quota(OPTIONS);
     let flood: Vec<_> = (0..100).map(|n| quota.acquire(from(n % 3)).unwrap()).collect();
-    assert_eq!(count_revoked(&flood).await, 92, "unauthenticated connections get half of the quota");
+    assert_eq!(
+        count_revoked(&flood).await,
+        92,
+        "unauthenticated connections get half of the quota"
+    );
     let device = quota.acquire(from(99)).unwrap();
     let more: Vec<_> = (0..100).map(|n| quota.acquire(from(n % 3)).unwrap()).collect();
     assert!(!is_revoked(&device).await, "only the flooding sources are evicted");

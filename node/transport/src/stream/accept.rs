@@ -103,7 +103,8 @@ async fn serve(
         },
         Transport::Wss => {
             let handshakes = async {
-                web_socket(inner, connection.flow, encrypted(inner, connection, socket).await?).await
+                web_socket(inner, connection.flow, encrypted(inner, connection, socket).await?)
+                    .await
             };
             match timeout(limit, handshakes).await {
                 Ok(Some(stream)) => connection.run_web_socket(stream, queue).await,
@@ -149,7 +150,10 @@ where
         let offered = headers.get_all(PROTOCOL).iter().filter_map(|value| value.to_str().ok());
         let mut offered = offered.flat_map(|value| value.split(','));
         if !offered.any(|name| name.trim().eq_ignore_ascii_case("sip")) {
-            return Err(rejection(StatusCode::BAD_REQUEST, "the WebSocket subprotocol sip is required\n"));
+            return Err(rejection(
+                StatusCode::BAD_REQUEST,
+                "the WebSocket subprotocol sip is required\n",
+            ));
         }
         response.headers_mut().insert(PROTOCOL, HeaderValue::from_static("sip"));
         Ok(response)

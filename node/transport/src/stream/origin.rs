@@ -75,7 +75,10 @@ mod tests {
                 "every Origin header must be allowed"
             );
         }
-        assert!(may_connect([].into_iter(), &[], peer), "a client without an Origin header is allowed");
+        assert!(
+            may_connect([].into_iter(), &[], peer),
+            "a client without an Origin header is allowed"
+        );
     }
 
     #[test]

@@ -71,10 +71,7 @@ pub enum TlsError {
     },
     /// rustls rejected the certificate or key.
     #[error("cannot use the certificate {}: {source}", path.display())]
-    Unusable {
-        path: PathBuf,
-        source: rustls::Error,
-    },
+    Unusable { path: PathBuf, source: rustls::Error },
     /// Client certificates are to be verified, but no CA is configured.
     #[error(
         "cannot verify client certificates: no trusted CA is configured; set ca to a PEM file of CA certificates"

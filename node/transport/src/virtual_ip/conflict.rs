@@ -10,7 +10,7 @@ use std::time::Duration;
 use nix::sys::socket::{LinkAddr, MsgFlags, sendto};
 use socket2::{Domain, Protocol, Socket, Type};
 
-use super::frame::{parse_arp_reply, arp_probe};
+use super::frame::{arp_probe, parse_arp_reply};
 use crate::sockets::readable;
 
 /// Sends an ARP probe for `addr` and returns whether another host replies within [`WAIT`].

@@ -9,27 +9,25 @@ use std::time::Duration;
 #[derive(Debug, thiserror::Error)]
 pub enum MoveError {
     /// The interface does not exist or has no hardware address.
-    #[error("cannot add {addr}: interface {interface:?} does not exist on this host; check sip.virtual_ip.netlink.interface")]
-    NoInterface {
-        interface: String,
-        addr: IpAddr,
-    },
+    #[error(
+        "cannot add {addr}: interface {interface:?} does not exist on this host; check sip.virtual_ip.netlink.interface"
+    )]
+    NoInterface { interface: String, addr: IpAddr },
     /// The interface is down or has no carrier.
     #[error("interface {interface:?} is down or has no carrier, so peers are unreachable")]
-    NoCarrier {
-        interface: String,
-    },
+    NoCarrier { interface: String },
     /// The prefix length exceeds the length of the address.
-    #[error("prefix length {prefix} is too long for {addr}; check sip.virtual_ip.netlink.prefix_length")]
-    Prefix {
-        prefix: u8,
-        addr: IpAddr,
-    },
+    #[error(
+        "prefix length {prefix} is too long for {addr}; check sip.virtual_ip.netlink.prefix_length"
+    )]
+    Prefix { prefix: u8, addr: IpAddr },
     /// A netlink socket could not be opened.
     #[error("cannot open a netlink socket")]
     NetlinkSocket(#[source] io::Error),
     /// The kernel rejected the request. Changing addresses requires `CAP_NET_ADMIN`.
-    #[error("cannot {action} {addr} on interface {interface:?}; check that the process has CAP_NET_ADMIN")]
+    #[error(
+        "cannot {action} {addr} on interface {interface:?}; check that the process has CAP_NET_ADMIN"
+    )]
     Netlink {
         /// `add` or `remove`.
         action: &'static str,
@@ -39,7 +37,9 @@ pub enum MoveError {
         source: io::Error,
     },
     /// An announcement or ARP probe could not be sent. Both require `CAP_NET_RAW`.
-    #[error("cannot announce {addr} on interface {interface:?}; check that the process has CAP_NET_RAW")]
+    #[error(
+        "cannot announce {addr} on interface {interface:?}; check that the process has CAP_NET_RAW"
+    )]
     Announce {
         addr: IpAddr,
         interface: String,

@@ -155,7 +155,10 @@ mod tests {
         );
         let icmp = &frame[54..];
         assert_eq!(hex::encode(&icmp[..2]), "8800");
-        assert_eq!(hex::encode(&icmp[4..]), "2000000020010db8000000000000000000000007020102005e102030");
+        assert_eq!(
+            hex::encode(&icmp[4..]),
+            "2000000020010db8000000000000000000000007020102005e102030"
+        );
         // The checksum over a message that already contains a valid checksum is 0.
         assert_eq!(icmp6_checksum(addr, ALL_NODES, icmp), 0);
     }

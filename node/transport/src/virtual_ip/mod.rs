@@ -23,9 +23,9 @@
 mod announce;
 mod bind;
 mod command;
+mod conflict;
 mod error;
 mod frame;
-mod conflict;
 mod netlink;
 mod options;
 mod reconcile;

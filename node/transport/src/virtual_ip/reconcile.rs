@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::{AddressMover, VirtualIpOptions, MoveError, DesiredAddresses};
+use super::{AddressMover, DesiredAddresses, MoveError, VirtualIpOptions};
 use crate::Ports;
 
 /// Owns the state of all virtual IPs of this node.
@@ -154,7 +154,10 @@ impl Reconciler {
             (false, AddressState::Acquired | AddressState::Unknown) if due => {
                 self.start(addr, AddressAction::Release)
             }
-            (true | false, AddressState::Released | AddressState::Unknown | AddressState::Acquired) => {}
+            (
+                true | false,
+                AddressState::Released | AddressState::Unknown | AddressState::Acquired,
+            ) => {}
         }
     }
 
@@ -309,9 +312,7 @@ impl Reconciler {
     }
 
     async fn release_all(&mut self) {
-        let wanted = std::mem::take(
-            &mut *self.desired.addresses.lock(),
-        );
+        let wanted = std::mem::take(&mut *self.desired.addresses.lock());
         for socket in &wanted {
             self.ports.unbind(*socket);
         }

@@ -1,6 +1,6 @@
 use holdline_model::access::{
-    AccessCommand, AccessRole, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog,
-    AuditRetention, ApiTokenError,
+    AccessCommand, AccessRole, ApiToken, ApiTokenError, AuditEntry, AuditEvent, AuditKind,
+    AuditLog, AuditRetention,
 };
 use holdline_model::{Rejection, State as _};
 

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use holdline_model::{
     AckSeen, Attempt, CallChange, CalleeAnswer, Cancel, CancelCause, Cause, CdrId, Command,
-    CseqShift, Dialog, Disposition, Early, End, Fail, HangupBy, Millis, Name, Phase,
-    Rejection, Reply, Sweep, IdentifierKey, limits,
+    CseqShift, Dialog, Disposition, Early, End, Fail, HangupBy, IdentifierKey, Millis, Name, Phase,
+    Rejection, Reply, Sweep, limits,
 };
 
 use super::{CALL, Cluster, admit, flow};
@@ -243,7 +243,11 @@ fn a_call_keeps_the_signing_key_of_its_admission() {
     admit.signing_key = key.for_call(CALL);
     assert_eq!(cluster.call(1, 1, 2_000, CallChange::Admit(admit)), Reply::Done);
     let record = &cluster.state.calls[&CALL];
-    assert_eq!(record.admission.signing_key, key.for_call(CALL), "the cluster's key must not replace it");
+    assert_eq!(
+        record.admission.signing_key,
+        key.for_call(CALL),
+        "the cluster's key must not replace it"
+    );
     let call_id = record.identifiers().callee_call_id();
     cluster.call(1, 2, 2_100, answer());
     cluster.call(1, 3, 2_200, end(HangupBy::Caller));

@@ -1,8 +1,5 @@
 use holdline_model::limit::LimitConfig;
-use holdline_model::{
-    ConfigVersion, ConfirmConfig, Rejection, SetConfig,
-    State as _, limits,
-};
+use holdline_model::{ConfigVersion, ConfirmConfig, Rejection, SetConfig, State as _, limits};
 
 use super::*;
 

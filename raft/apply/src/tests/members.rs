@@ -1,9 +1,9 @@
 //! Node IDs, preferred owners and the removal of nodes.
 
 use holdline_model::{
-    AdmitNode, Command, SetManualPromotion, MemberState, Millis, Name, NodeId, NodeRole, Rejection,
-    Removal, RemoveNode, Reply, SetDraining, SetPreferredOwners, PreferredOwnerChange, SlotId, SlotMove, TransferReason,
-    TransferSlots,
+    AdmitNode, Command, MemberState, Millis, Name, NodeId, NodeRole, PreferredOwnerChange,
+    Rejection, Removal, RemoveNode, Reply, SetDraining, SetManualPromotion, SetPreferredOwners,
+    SlotId, SlotMove, TransferReason, TransferSlots,
 };
 
 use super::{Cluster, node_up};
@@ -27,7 +27,11 @@ fn remove(node: u64, successor: Option<u64>) -> Command {
 }
 
 fn preferred_owner(slot: u16, expected: u64, preferred_owner: u64) -> PreferredOwnerChange {
-    PreferredOwnerChange { slot: SlotId(slot), expected: NodeId(expected), preferred_owner: NodeId(preferred_owner) }
+    PreferredOwnerChange {
+        slot: SlotId(slot),
+        expected: NodeId(expected),
+        preferred_owner: NodeId(preferred_owner),
+    }
 }
 
 fn preferred_owners(cluster: &Cluster) -> Vec<u64> {
@@ -111,12 +115,17 @@ fn a_removed_node_leaves_its_slots_to_its_successor_and_cannot_return() {
 #[test]
 fn a_preferred_owner_changes_only_from_the_expected_one() {
     let mut cluster = Cluster::new();
-    let set = |preferred_owners| Command::SetPreferredOwners(SetPreferredOwners { preferred_owners, at: Millis(2_000) });
+    let set = |preferred_owners| {
+        Command::SetPreferredOwners(SetPreferredOwners { preferred_owners, at: Millis(2_000) })
+    };
     let before = cluster.state.slots.clone();
     assert_eq!(cluster.run(&set(vec![preferred_owner(0, 2, 3)])), Reply::Count(0));
     assert_eq!(cluster.state.slots, before);
     assert!(cluster.actions.is_empty());
-    assert_eq!(cluster.run(&set(vec![preferred_owner(0, 1, 3), preferred_owner(1, 2, 3)])), Reply::Count(2));
+    assert_eq!(
+        cluster.run(&set(vec![preferred_owner(0, 1, 3), preferred_owner(1, 2, 3)])),
+        Reply::Count(2)
+    );
     assert_eq!(cluster.actions, [Action::PreferredOwnersChanged]);
     assert_eq!(preferred_owners(&cluster), [3, 3, 3, 1, 2, 3]);
     let owners = |slots: &std::collections::BTreeMap<SlotId, holdline_model::SlotRecord>| {
@@ -130,10 +139,16 @@ fn a_preferred_owner_changes_only_from_the_expected_one() {
 #[test]
 fn manual_promotion_can_be_set_and_cleared() {
     let mut cluster = Cluster::new();
-    let hold =
-        |node, manual_promotion| Command::SetManualPromotion(SetManualPromotion { node: NodeId(node), manual_promotion, at: Millis(2_000) });
-    let needs_manual_promotion =
-        |cluster: &Cluster| cluster.state.cluster.clone().unwrap().roster.needs_manual_promotion(NodeId(2));
+    let hold = |node, manual_promotion| {
+        Command::SetManualPromotion(SetManualPromotion {
+            node: NodeId(node),
+            manual_promotion,
+            at: Millis(2_000),
+        })
+    };
+    let needs_manual_promotion = |cluster: &Cluster| {
+        cluster.state.cluster.clone().unwrap().roster.needs_manual_promotion(NodeId(2))
+    };
     assert!(matches!(cluster.run(&hold(2, true)), Reply::At(_)));
     assert!(needs_manual_promotion(&cluster));
     assert!(matches!(cluster.run(&hold(2, false)), Reply::At(_)));

@@ -15,7 +15,7 @@ mod trunks;
 
 use bytes::Bytes;
 use holdline_model::{
-    Admit, CallChange, CallCommand, CallId, ClusterId, Command, Epoch, FormCluster, Flow,
+    Admit, CallChange, CallCommand, CallId, ClusterId, Command, Epoch, Flow, FormCluster,
     Incarnation, Millis, Name, NodeId, NodeUp, Reply, SlotId, Step, Target,
 };
 
@@ -38,7 +38,13 @@ impl Cluster {
         for node in &members {
             cluster.run(&node_up(*node, 1));
         }
-        let form = FormCluster { identifier_key: holdline_model::IdentifierKey::new([7; 16]), cluster: ClusterId(7), slots: 6, members, at: Millis(1_000) };
+        let form = FormCluster {
+            identifier_key: holdline_model::IdentifierKey::new([7; 16]),
+            cluster: ClusterId(7),
+            slots: 6,
+            members,
+            at: Millis(1_000),
+        };
         assert_eq!(cluster.run(&Command::FormCluster(form)), Reply::Done);
         cluster.actions.clear();
         cluster

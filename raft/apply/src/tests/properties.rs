@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use holdline_model::{
-    AckSeen, LocalRequest, BranchFailed, CallChange, Cancel, CancelCause, Command, CseqAdvanced, Disposition,
-    Early, Epoch, HangupBy, Millis, NodeId, Phase, Side, SlotId, SlotMove, TransferReason,
-    TransferSlots,
+    AckSeen, BranchFailed, CallChange, Cancel, CancelCause, Command, CseqAdvanced, Disposition,
+    Early, Epoch, HangupBy, LocalRequest, Millis, NodeId, Phase, Side, SlotId, SlotMove,
+    TransferReason, TransferSlots,
 };
 use proptest::prelude::*;
 
@@ -23,8 +23,9 @@ fn change() -> impl Strategy<Value = CallChange> {
             best: None
         }))),
         Just(CallChange::BranchesCanceled),
-        (1u32..99, 0u32..9)
-            .prop_map(|(cseq, seen)| { CallChange::LocalRequest(LocalRequest { to: Side::Callee, cseq, seen }) }),
+        (1u32..99, 0u32..9).prop_map(|(cseq, seen)| {
+            CallChange::LocalRequest(LocalRequest { to: Side::Callee, cseq, seen })
+        }),
         Just(CallChange::Early(Early {
             attempt: 0,
             status: 180,

@@ -1,7 +1,7 @@
 //! Users and bindings.
 
 use holdline_model::{
-    Aor, Binding, BindingChange, Format, Ha1, Flow, LocationRecord, PutUser, Register,
+    Aor, Binding, BindingChange, Flow, Format, Ha1, LocationRecord, PutUser, Register,
     RegisterBounds, RegistrarTotals, Rejection, RemoveBindings, RemoveUser, SetFormat,
     SweepBindings, UserRecord, limits,
 };

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use holdline_model::{
-    AckSeen, CallChange, CseqAdvanced, Early, HangupBy, Flow, Millis, NewTarget, Phase, Pracked,
+    AckSeen, CallChange, CseqAdvanced, Early, Flow, HangupBy, Millis, NewTarget, Phase, Pracked,
     Reinvited, Reinviting, Rejection, Reply, Side, Updated,
 };
 
@@ -117,7 +117,12 @@ fn reliable_provisional_responses_are_numbered_and_record_their_prack() {
 #[test]
 fn ending_a_call_sets_the_cseq_numbers_of_our_byes() {
     let mut cluster = answered();
-    cluster.call(1, 3, 4_000, CallChange::CseqAdvanced(CseqAdvanced { from: Side::Callee, cseq: 5 }));
+    cluster.call(
+        1,
+        3,
+        4_000,
+        CallChange::CseqAdvanced(CseqAdvanced { from: Side::Callee, cseq: 5 }),
+    );
     cluster.call(1, 4, 5_000, end(HangupBy::Admin));
     let dialogs = cluster.state.calls[&CALL].answer.clone().expect("answered");
     assert_eq!((dialogs.caller.local_cseq, dialogs.callee.local_cseq), (6, 7));

@@ -83,7 +83,11 @@ fn a_restart_advances_the_epochs_of_slots_still_owned() {
     assert_eq!(cluster.run(&node_up(NodeId(1), 2)), Reply::Done);
     assert_eq!(cluster.state.slots[&SlotId(0)].epoch, Epoch(2));
     assert_eq!(cluster.state.slots[&SlotId(0)].owner, NodeId(1));
-    assert_eq!(cluster.state.slots[&SlotId(3)].owner, NodeId(2), "a slot that was taken over is unchanged");
+    assert_eq!(
+        cluster.state.slots[&SlotId(3)].owner,
+        NodeId(2),
+        "a slot that was taken over is unchanged"
+    );
     assert_eq!(cluster.actions.len(), 2, "node changed, one slot in a new epoch");
     cluster.actions.clear();
     cluster.run(&node_up(NodeId(1), 2));

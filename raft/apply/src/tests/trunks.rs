@@ -19,7 +19,11 @@ fn disabling_and_enabling_a_trunk_are_idempotent() {
     assert_eq!(set(&mut cluster, "a", false, 20), Reply::At(before + 2));
     assert_eq!(set(&mut cluster, "b", false, 30), Reply::At(before + 3));
     let of = |trunk: &str, since| DisabledTrunk { trunk: Name::from(trunk), since: Millis(since) };
-    assert_eq!(disabled(&cluster), [of("a", 20), of("b", 10)], "sorted by name, with the original time");
+    assert_eq!(
+        disabled(&cluster),
+        [of("a", 20), of("b", 10)],
+        "sorted by name, with the original time"
+    );
     set(&mut cluster, "b", true, 40);
     set(&mut cluster, "b", true, 50);
     assert_eq!(disabled(&cluster), [of("a", 20)]);

@@ -16,8 +16,7 @@ use tokio::sync::{Notify, watch};
 use crate::RaftInstance;
 use crate::join::client::rejection;
 use crate::join::{
-    Eviction, GreetingResponse, JoinClient, JoinError, JoinGreeting, JoinRejection, Joining,
-    join,
+    Eviction, GreetingResponse, JoinClient, JoinError, JoinGreeting, JoinRejection, Joining, join,
 };
 use crate::leadership::RaftObserver;
 use crate::network::peers::Peers;
@@ -144,7 +143,9 @@ impl Bootstrap {
         }
     }
 
-    async fn greet_all(&self) -> Vec<(SocketAddr, Result<GreetingResponse, Option<JoinRejection>>)> {
+    async fn greet_all(
+        &self,
+    ) -> Vec<(SocketAddr, Result<GreetingResponse, Option<JoinRejection>>)> {
         let mut addresses: BTreeSet<SocketAddr> = self.seeds.iter().copied().collect();
         let others = self.members.iter().filter(|(id, _)| **id != self.me);
         addresses.extend(others.map(|(_, member)| member.rpc));
@@ -282,7 +283,9 @@ mod tests {
     #[test]
     fn a_wrong_key_or_cluster_is_rejected() {
         let rejected = (at(9), Err(Some(JoinRejection::OtherKey)));
-        let Decision::Reject(why) = decided(3, &[rejected]) else { panic!("the node was not rejected") };
+        let Decision::Reject(why) = decided(3, &[rejected]) else {
+            panic!("the node was not rejected")
+        };
         assert!(why.contains("127.0.0.1:9") && why.contains("cluster.key"), "{why}");
         let other = decided(3, &[(at(9), Ok(GreetingResponse::OtherCluster))]);
         assert!(matches!(other, Decision::Reject(why) if why.contains("another cluster")));

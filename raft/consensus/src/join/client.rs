@@ -3,13 +3,15 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdline_rpc::{ClusterSecret, Connect, FORMAT_MISMATCH, ActiveFormat, RpcCredentials};
+use holdline_rpc::{ActiveFormat, ClusterSecret, Connect, FORMAT_MISMATCH, RpcCredentials};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::join::service::join_rpc_client::JoinRpcClient;
-use crate::join::{GreetingResponse, JoinResponse, JoinRequest, JoinGreeting, JoinRejection, OTHER_KEY};
+use crate::join::{
+    GreetingResponse, JoinGreeting, JoinRejection, JoinRequest, JoinResponse, OTHER_KEY,
+};
 use crate::network::peers::endpoint;
 use crate::options::RaftTuning;
 
@@ -28,7 +30,10 @@ impl JoinClient {
         Self { credentials: RpcCredentials::new(secret, ActiveFormat::default()), connect, tuning }
     }
 
-    fn client(&self, address: SocketAddr) -> JoinRpcClient<InterceptedService<Channel, RpcCredentials>> {
+    fn client(
+        &self,
+        address: SocketAddr,
+    ) -> JoinRpcClient<InterceptedService<Channel, RpcCredentials>> {
         // Join requests are rare, so each one uses a new connection.
         let channel = self.connect.channel(endpoint(address, &self.tuning));
         JoinRpcClient::with_interceptor(channel, self.credentials.clone())

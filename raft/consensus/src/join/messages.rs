@@ -22,9 +22,7 @@ pub(crate) struct JoinGreeting {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum GreetingResponse {
     /// The node has an empty log.
-    Empty {
-        node: NodeId,
-    },
+    Empty { node: NodeId },
     /// The node is a member of an existing group.
     Member {
         node: NodeId,
@@ -55,7 +53,6 @@ pub(crate) struct JoinRequest {
     /// The sender's wall clock.
     pub(crate) at: Millis,
 }
-
 
 /// The response to a join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -23,23 +23,23 @@
 //! - A node with a log participates only after it has passed rollback detection.
 //! - A rejected join request changes nothing.
 
-mod client;
 mod bootstrap;
+mod client;
 mod messages;
 mod newcomer;
-mod rollback;
 mod rejection;
+mod rollback;
 mod server;
 mod watch;
 
-pub use client::JoinClient;
 pub(crate) use bootstrap::{Bootstrap, Participation, enter};
+pub use client::JoinClient;
 pub(crate) use messages::{
-    GreetingResponse, JoinResponse, JoinRequest, JoinGreeting, RollbackCheckResponse, RollbackCheck,
+    GreetingResponse, JoinGreeting, JoinRequest, JoinResponse, RollbackCheck, RollbackCheckResponse,
 };
 pub use newcomer::{JoinError, Joined, Joining, join};
-pub(crate) use rollback::{SyncHistory, detect_rollback, report_sync_count};
 pub use rejection::{CLOCK_LIMIT, JoinRejection, OTHER_KEY};
+pub(crate) use rollback::{SyncHistory, detect_rollback, report_sync_count};
 pub(crate) use server::JoinService;
 pub(crate) use watch::{RemovalWatch, watch};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdline_model::{ClusterId, Millis, Name, NodeId, NodeRole};
 
 use crate::join::client::rejection;
-use crate::join::{JoinResponse, JoinRequest, JoinClient, JoinRejection};
+use crate::join::{JoinClient, JoinRejection, JoinRequest, JoinResponse};
 
 /// The identity of a node that wants to join.
 #[derive(Clone, Debug)]

@@ -29,10 +29,7 @@ pub enum JoinRejection {
          synchronize it (NTP), then start the node again",
         if *ahead { "ahead of" } else { "behind" }, CLOCK_LIMIT.as_millis()
     )]
-    ClockOff {
-        off_ms: u64,
-        ahead: bool,
-    },
+    ClockOff { off_ms: u64, ahead: bool },
     /// The requested node ID was used before.
     #[error(
         "node ID {node} was used before, and IDs are never reused (the highest is \
@@ -44,22 +41,14 @@ pub enum JoinRejection {
         highest: NodeId,
     },
     /// A node with this ID is running.
-    #[error(
-        "node {node} is already running at {rpc}: correct node.id, or stop the other process"
-    )]
-    NodeAlive {
-        node: NodeId,
-        rpc: SocketAddr,
-    },
+    #[error("node {node} is already running at {rpc}: correct node.id, or stop the other process")]
+    NodeAlive { node: NodeId, rpc: SocketAddr },
     /// The address belongs to an existing member.
     #[error(
         "{rpc} is the address of node {node}: start that node with its data, or remove it \
          first with: holdline member remove {node}"
     )]
-    AddressTaken {
-        rpc: SocketAddr,
-        node: NodeId,
-    },
+    AddressTaken { rpc: SocketAddr, node: NodeId },
     /// The member is registered at another address.
     #[error(
         "node {node} is registered at {rpc}, not at this node's address: join as a new node \
@@ -75,19 +64,12 @@ pub enum JoinRejection {
         "node {node} was removed from the cluster (at Unix time {at} ms) and cannot rejoin: \
          empty its data directory and join with a new ID"
     )]
-    Removed {
-        node: NodeId,
-        at: Millis,
-    },
+    Removed { node: NodeId, at: Millis },
     /// No member has this ID.
     #[error("node {node} is not a member: set cluster.join instead of cluster.members")]
-    Unknown {
-        node: NodeId,
-    },
+    Unknown { node: NodeId },
     #[error("the cluster already has the maximum of {limit} members: remove one first")]
-    Full {
-        limit: u32,
-    },
+    Full { limit: u32 },
     /// The member lost its data, and demoting it would lose the quorum.
     #[error(
         "its data is lost, and there is no quorum without its vote ({} voters, {} alive, {} \
@@ -102,7 +84,9 @@ pub enum JoinRejection {
     #[error("{OTHER_KEY}: set cluster.key or cluster.key_file to the key of this cluster")]
     OtherKey,
     /// The node has no format version in common with the cluster.
-    #[error("it uses an incompatible format ({0}): run the same version of Holdline as the cluster")]
+    #[error(
+        "it uses an incompatible format ({0}): run the same version of Holdline as the cluster"
+    )]
     OtherFormat(String),
     /// The requested node ID does not match the node's certificate.
     #[error(

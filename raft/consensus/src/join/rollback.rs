@@ -23,7 +23,7 @@ use holdline_storage::SyncedWrites;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
-use crate::join::{Bootstrap, Eviction, RollbackCheckResponse, RollbackCheck};
+use crate::join::{Bootstrap, Eviction, RollbackCheck, RollbackCheckResponse};
 
 /// The sync counts that other members have reported, for each of their stores. Clones share state.
 #[derive(Clone, Debug, Default)]
@@ -218,8 +218,11 @@ mod tests {
 
     #[test]
     fn a_majority_or_the_leader_suffices() {
-        let response =
-            |node, leads| RollbackCheckResponse { node: NodeId(node), leads, is_rolled_back: false };
+        let response = |node, leads| RollbackCheckResponse {
+            node: NodeId(node),
+            leads,
+            is_rolled_back: false,
+        };
         let enough = |voters: u64, responses: &[RollbackCheckResponse]| {
             is_enough(NodeId(1), &(1..=voters).map(NodeId).collect(), responses)
         };

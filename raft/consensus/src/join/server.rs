@@ -9,8 +9,8 @@ use tonic::{Request, Response, Status};
 use crate::handle::RaftHandle;
 use crate::join::service::join_rpc_server;
 use crate::join::{
-    GreetingResponse, JoinResponse, JoinRequest, JoinGreeting, JoinRejection, Participation, RollbackCheckResponse,
-    RollbackCheck,
+    GreetingResponse, JoinGreeting, JoinRejection, JoinRequest, JoinResponse, Participation,
+    RollbackCheck, RollbackCheckResponse,
 };
 use crate::lease::Liveness;
 use crate::membership::{ChangeError, admit};
@@ -78,7 +78,8 @@ impl JoinService {
             return JoinResponse::Retry("the cluster has not been formed yet".to_owned());
         }
         // A removed node is rejected whether or not it still has its data.
-        if let Some((node, at)) = request.node.and_then(|node| Some((node, self.removed_at(node)?))) {
+        if let Some((node, at)) = request.node.and_then(|node| Some((node, self.removed_at(node)?)))
+        {
             return reject(JoinRejection::Removed { node, at }, &request);
         }
         let lead = self.handle.lead();
@@ -108,7 +109,8 @@ impl JoinService {
     /// Admits a node that has never been a member.
     async fn admit_new(&self, request: &JoinRequest) -> Result<NodeId, JoinResponse> {
         if self.participation.is_admission_suspended() {
-            let why = "a cluster key rotation is in progress: join with the new key when it has finished";
+            let why =
+                "a cluster key rotation is in progress: join with the new key when it has finished";
             return Err(JoinResponse::Retry(why.to_owned()));
         }
         let lead = self.handle.lead();
@@ -209,19 +211,28 @@ impl join_rpc_server::JoinRpc for JoinService {
         Ok(Response::new(self.greeted(&request.into_inner())))
     }
 
-    async fn check_rollback(&self, request: Request<RollbackCheck>) -> Result<Response<RollbackCheckResponse>, Status> {
+    async fn check_rollback(
+        &self,
+        request: Request<RollbackCheck>,
+    ) -> Result<Response<RollbackCheckResponse>, Status> {
         let identity = certified(&request);
         let RollbackCheck { cluster, from, synced } = request.into_inner();
         let shared = &self.handle.shared;
         if cluster != self.cluster || CertifiedNode::other_than(identity, from).is_some() {
-            return Err(Status::permission_denied("the request names another cluster, or does not match its certificate"));
+            return Err(Status::permission_denied(
+                "the request names another cluster, or does not match its certificate",
+            ));
         }
         if shared.peers.is_cut(from) {
             return Err(Status::unavailable("the link is cut"));
         }
         let is_rolled_back = shared.sync_history.is_rolled_back(from, synced);
         let leads = shared.leadership.borrow().is_me;
-        Ok(Response::new(RollbackCheckResponse { node: shared.peers.node(), leads, is_rolled_back }))
+        Ok(Response::new(RollbackCheckResponse {
+            node: shared.peers.node(),
+            leads,
+            is_rolled_back,
+        }))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {

@@ -105,7 +105,12 @@ impl FailureDetector {
 
     /// Records a lease request from `node`, whose applied index is `applied`. Returns whether the
     /// lease may be granted. If so, the node cannot be declared dead before that lease has ended.
-    pub(crate) fn on_lease_request(&self, node: NodeId, applied: Option<u64>, now: Instant) -> bool {
+    pub(crate) fn on_lease_request(
+        &self,
+        node: NodeId,
+        applied: Option<u64>,
+        now: Instant,
+    ) -> bool {
         let mut state = self.state.lock();
         let may = state.may_hold(node, applied);
         let keeps_up = applied >= state.committed.due(now, self.rules.applies_within());

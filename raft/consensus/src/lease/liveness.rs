@@ -104,7 +104,8 @@ pub fn verdict(
         let stuck = denied_for >= rules.dead_after();
         return if stuck { Liveness::Stuck } else { Liveness::Suspect };
     }
-    let since = contact.last_request.map_or(leader_since, |last_request| last_request.max(leader_since));
+    let since =
+        contact.last_request.map_or(leader_since, |last_request| last_request.max(leader_since));
     let silent = now.saturating_duration_since(since);
     if silent < rules.suspect_after() {
         return Liveness::Alive;
@@ -122,6 +123,7 @@ pub fn verdict(
 
 /// Returns whether the node requested a lease recently.
 fn requested_recently(rules: &LeaseTimes, contact: &Contact, now: Instant) -> bool {
-    let silent = contact.last_request.map(|last_request| now.saturating_duration_since(last_request));
+    let silent =
+        contact.last_request.map(|last_request| now.saturating_duration_since(last_request));
     silent.is_some_and(|silent| silent < rules.suspect_after())
 }

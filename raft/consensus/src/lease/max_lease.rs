@@ -199,7 +199,11 @@ mod tests {
         max_lease.record(700 * MS, now).unwrap();
         max_lease.record(500 * MS, now + 400 * MS).unwrap();
         assert_eq!(max_lease.excess(now + 699 * MS), 400 * MS);
-        assert_eq!(max_lease.excess(now + 700 * MS), 200 * MS, "the other leader's lease may still be held");
+        assert_eq!(
+            max_lease.excess(now + 700 * MS),
+            200 * MS,
+            "the other leader's lease may still be held"
+        );
         assert_eq!(max_lease.excess(now + 900 * MS), Duration::ZERO);
     }
 
@@ -211,7 +215,11 @@ mod tests {
         let again = open(&directory, 300 * MS, now);
         assert_eq!(again.excess(now + 699 * MS), 400 * MS);
         again.tidy(now + 699 * MS).unwrap();
-        assert_eq!(open(&directory, 300 * MS, now).excess(now), 400 * MS, "too early to replace it");
+        assert_eq!(
+            open(&directory, 300 * MS, now).excess(now),
+            400 * MS,
+            "too early to replace it"
+        );
         again.tidy(now + 700 * MS).unwrap();
         assert_eq!(open(&directory, 300 * MS, now).excess(now), Duration::ZERO);
         // The node's own duration was shortened, so leases that it granted earlier may be longer.

@@ -15,7 +15,7 @@ use crate::leadership::{Leadership, RaftObserver, quorum_age};
 use crate::lease::{FailureDetector, Lease};
 use crate::network::exchange::ExchangePool;
 use crate::network::peers::{Lane, Peers};
-use crate::network::wire::{LeaseResponse, LeaseRenewal, LeaseRequest};
+use crate::network::wire::{LeaseRenewal, LeaseRequest, LeaseResponse};
 use crate::placement::ProposalCount;
 use crate::round_trips::LatestRoundTrips;
 
@@ -136,7 +136,8 @@ async fn request_lease(
     let limit = peers.tuning().lease_renew * 2;
     // Read the clocks before sending, so that the lease starts no later than the request.
     let (ahead, sent) = (ClockOffsets::read(), clock::now());
-    let open = |requests| async move { peers.client(address, Lane::Control).leases(requests).await };
+    let open =
+        |requests| async move { peers.client(address, Lane::Control).leases(requests).await };
     let pending = stream.pool.call(request, open);
     let mut granted = None;
     let outcome = match timeout(limit, pending).await {

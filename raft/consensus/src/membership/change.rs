@@ -20,13 +20,9 @@ pub enum MemberChange {
         role: NodeRole,
     },
     /// Makes a learner a voter.
-    Promote {
-        node: NodeId,
-    },
+    Promote { node: NodeId },
     /// Makes a voter a learner.
-    Demote {
-        node: NodeId,
-    },
+    Demote { node: NodeId },
     /// Removes a node permanently.
     Remove {
         node: NodeId,
@@ -79,33 +75,20 @@ pub enum ChangeError {
     #[error("another membership change is in progress")]
     Busy,
     #[error("node {node} is not a member")]
-    UnknownNode {
-        node: NodeId,
-    },
+    UnknownNode { node: NodeId },
     #[error("node {node} is already a voter")]
-    IsVoter {
-        node: NodeId,
-    },
+    IsVoter { node: NodeId },
     /// Only a voter can be demoted or become leader.
     #[error("node {node} is not a voter")]
-    NoVoter {
-        node: NodeId,
-    },
+    NoVoter { node: NodeId },
     /// A witness cannot inherit slots.
     #[error("node {node} is a witness and cannot own calls")]
-    Witness {
-        node: NodeId,
-    },
+    Witness { node: NodeId },
     #[error("node {node} is not alive")]
-    NotAlive {
-        node: NodeId,
-    },
+    NotAlive { node: NodeId },
     /// The node lags too far behind the leader.
     #[error("node {node} is still {entries} log entries behind")]
-    CatchingUp {
-        node: NodeId,
-        entries: u64,
-    },
+    CatchingUp { node: NodeId, entries: u64 },
     /// There would be no quorum during or after the change.
     #[error(
         "the change would lose the quorum: it leaves {} voters, {} alive and {} needed \
@@ -113,20 +96,12 @@ pub enum ChangeError {
         after.voters, after.alive, after.needed, before.alive, before.voters,
         before.failure_tolerance().unwrap_or(0)
     )]
-    LosesQuorum {
-        before: Tolerance,
-        after: Tolerance,
-    },
+    LosesQuorum { before: Tolerance, after: Tolerance },
     #[error("the cluster already has the maximum of {limit} members")]
-    TooMany {
-        limit: u32,
-    },
+    TooMany { limit: u32 },
     /// The node's slots were not moved in time.
     #[error("node {node} still owns {slots} slots that no other node has taken over")]
-    SlotsStay {
-        node: NodeId,
-        slots: u32,
-    },
+    SlotsStay { node: NodeId, slots: u32 },
     /// Apply rejected the command.
     #[error("{0}")]
     Rejected(Rejection),
@@ -134,13 +109,8 @@ pub enum ChangeError {
     Undecided,
     /// The leadership transfer timed out.
     #[error("node {node} did not become leader in time")]
-    NotTakenOver {
-        node: NodeId,
-    },
+    NotTakenOver { node: NodeId },
     /// The node to be removed has CDRs that no other live member has.
     #[error("node {node} has the only copy of CDRs {records}")]
-    HasOnlyCopy {
-        node: NodeId,
-        records: CdrRange,
-    },
+    HasOnlyCopy { node: NodeId, records: CdrRange },
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_model::{
-    AdmitNode, Command, SetManualPromotion, Name, NodeId, NodeRole, RemoveNode, Reply, SetDraining, limits,
+    AdmitNode, Command, Name, NodeId, NodeRole, RemoveNode, Reply, SetDraining, SetManualPromotion,
+    limits,
 };
 use openraft::ChangeMembers;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
@@ -122,7 +123,8 @@ impl MembershipLeader {
     ) -> Result<ChangedMembership, ChangeError> {
         self.check_capacity()?;
         let at = self.shared().wall.now();
-        let admit = AdmitNode { node: None, expected: true, rpc, pop, role, manual_promotion: false, at };
+        let admit =
+            AdmitNode { node: None, expected: true, rpc, pop, role, manual_promotion: false, at };
         let node = admit_node(&self.handle, admit).await?;
         Ok(self.unchanged(node))
     }
@@ -135,7 +137,8 @@ impl MembershipLeader {
         self.check_eligible(&status, node)?;
         let (before, after) = self.check(Some(node), None)?;
         self.write(ChangeMembers::AddVoterIds(BTreeSet::from([node])), true).await?;
-        let is_held = self.state().cluster().is_some_and(|record| record.roster.needs_manual_promotion(node));
+        let is_held =
+            self.state().cluster().is_some_and(|record| record.roster.needs_manual_promotion(node));
         if is_held {
             self.hold(node, false).await?;
         }
@@ -240,7 +243,11 @@ impl MembershipLeader {
     }
 
     /// Records a node's removal, and gives its preferred slots to its successor.
-    pub(crate) async fn record_removal(&self, node: NodeId, successor: Option<NodeId>) -> Result<(), ChangeError> {
+    pub(crate) async fn record_removal(
+        &self,
+        node: NodeId,
+        successor: Option<NodeId>,
+    ) -> Result<(), ChangeError> {
         let at = self.shared().wall.now();
         let remove = RemoveNode { node, successor, at };
         self.propose(&Command::RemoveNode(remove)).await.map(drop)
@@ -314,7 +321,10 @@ impl MembershipLeader {
     ) -> Result<(crate::Tolerance, crate::Tolerance), ChangeError> {
         let votes = self.votes();
         let (before, after) = (votes.tolerance(), votes.after(add, remove).tolerance());
-        if before.failure_tolerance().is_none() || after.failure_tolerance().is_none() || after.voters == 0 {
+        if before.failure_tolerance().is_none()
+            || after.failure_tolerance().is_none()
+            || after.voters == 0
+        {
             return Err(ChangeError::LosesQuorum { before, after });
         }
         Ok((before, after))
@@ -358,8 +368,11 @@ impl MembershipLeader {
                 Some(NodeRole::Full) => Ok(Some(successor)),
             };
         }
-        let preferred_slots = |successor: &NodeId| slots.iter().filter(|slot| slot.preferred_owner == *successor).count();
-        let successor = status.members.keys().copied().filter(may).min_by_key(|it| (preferred_slots(it), *it));
+        let preferred_slots = |successor: &NodeId| {
+            slots.iter().filter(|slot| slot.preferred_owner == *successor).count()
+        };
+        let successor =
+            status.members.keys().copied().filter(may).min_by_key(|it| (preferred_slots(it), *it));
         Ok(successor)
     }
 
@@ -400,7 +413,13 @@ impl MembershipLeader {
 
     async fn hold(&self, node: NodeId, manual_promotion: bool) -> Result<(), ChangeError> {
         let at = self.shared().wall.now();
-        self.propose(&Command::SetManualPromotion(SetManualPromotion { node, manual_promotion, at })).await.map(drop)
+        self.propose(&Command::SetManualPromotion(SetManualPromotion {
+            node,
+            manual_promotion,
+            at,
+        }))
+        .await
+        .map(drop)
     }
 
     /// If `node` is this leader, transfers leadership and fails with `NotLeader`, so that the

@@ -58,7 +58,8 @@ async fn gaps(
         return None;
     }
     let mut client = peers.client(address, Lane::Control);
-    let response = timeout(peers.tuning().append_timeout, client.cdr_gaps(peers.envelope(node, ())));
+    let response =
+        timeout(peers.tuning().append_timeout, client.cdr_gaps(peers.envelope(node, ())));
     Some(response.await.ok()?.ok()?.into_inner())
 }
 
@@ -73,7 +74,11 @@ mod tests {
         let id = |index| CdrId { index, position: 0 };
         let range = |from, to| CdrRange { from: id(from), to: id(to) };
         let nothing = vec![CdrRange::ALL];
-        assert_eq!(only_copy(&[], [vec![range(1, 9)], vec![]]), None, "another member has all of them");
+        assert_eq!(
+            only_copy(&[], [vec![range(1, 9)], vec![]]),
+            None,
+            "another member has all of them"
+        );
         let others = [vec![range(1, 5), range(7, 9)], vec![range(4, 8)]];
         assert_eq!(only_copy(&[], others.clone()), Some(range(4, 5)));
         assert_eq!(only_copy(&[range(4, 5)], others), Some(range(7, 8)));

@@ -378,7 +378,11 @@ mod tests {
         assert_eq!(commit(&outgoing.next().await.unwrap()), 2);
         to.unbounded_send(request(0, 3)).unwrap();
         drop(to);
-        assert_eq!(commit(&outgoing.next().await.unwrap()), 3, "it is sent immediately when the input ends");
+        assert_eq!(
+            commit(&outgoing.next().await.unwrap()),
+            3,
+            "it is sent immediately when the input ends"
+        );
         assert!(outgoing.next().await.is_none());
     }
 

@@ -211,11 +211,13 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
             let wanted = self.within(RPCTypes::InstallSnapshot, limit, pending).await?;
             let (to, snapshots) = (self.target, &self.snapshots);
             let bytes = snapshot.snapshot.file.as_ref().map_or(0, SnapshotFile::bytes);
-            let transfer_time = snapshot_stream::transfer_time(bytes, self.peers.tuning().snapshot_bytes_per_s);
+            let transfer_time =
+                snapshot_stream::transfer_time(bytes, self.peers.tuning().snapshot_bytes_per_s);
             let frames =
                 snapshot_stream::frames(&self.peers, snapshots, to, vote, snapshot, wanted.from);
             let sent = Box::pin(client.snapshot(frames));
-            let response = self.within(RPCTypes::InstallSnapshot, limit + transfer_time * 2, sent).await;
+            let response =
+                self.within(RPCTypes::InstallSnapshot, limit + transfer_time * 2, sent).await;
             // The receiver may have rejected the file because our copy is corrupt.
             response.inspect_err(|_| snapshots.invalidate())
         };

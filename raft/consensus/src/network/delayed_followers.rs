@@ -321,7 +321,11 @@ mod tests {
         for _ in 0..40 {
             acknowledge(&followers, &all[0], now, 15 * MS);
         }
-        assert_eq!(delayed(&followers, &all, now), [2], "a small difference does not swap them back");
+        assert_eq!(
+            delayed(&followers, &all, now),
+            [2],
+            "a small difference does not swap them back"
+        );
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use holdline_model::{ClusterId, GroupId, NodeId};
-use holdline_rpc::{Connect, ActiveFormat, RpcCredentials};
+use holdline_rpc::{ActiveFormat, Connect, RpcCredentials};
 use parking_lot::Mutex;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -79,12 +79,19 @@ struct PeersShared {
 }
 
 impl Peers {
-    pub(crate) fn new(options: &RaftOptions, active_format: ActiveFormat, max_lease: MaxLease) -> Self {
+    pub(crate) fn new(
+        options: &RaftOptions,
+        active_format: ActiveFormat,
+        max_lease: MaxLease,
+    ) -> Self {
         let shared = PeersShared {
             node: options.node,
             cluster: options.cluster,
             group: options.group,
-            metadata: RpcMetadata { credentials: RpcCredentials::new(&options.secret, active_format), max_lease },
+            metadata: RpcMetadata {
+                credentials: RpcCredentials::new(&options.secret, active_format),
+                max_lease,
+            },
             tuning: options.tuning.clone(),
             connect: options.connect.clone(),
             time: ClusterTime::new(options.wall.clone()),
@@ -128,7 +135,10 @@ impl Peers {
 
     /// Returns a client for the join service at `address`.
     pub(crate) fn join_client(&self, address: SocketAddr) -> MemberJoinClient {
-        JoinRpcClient::with_interceptor(self.channel(address, Lane::Control), self.shared.metadata.clone())
+        JoinRpcClient::with_interceptor(
+            self.channel(address, Lane::Control),
+            self.shared.metadata.clone(),
+        )
     }
 
     /// Sends commands to the leader at `address`, and waits for what becomes of them.
@@ -141,7 +151,8 @@ impl Peers {
             let mut all = self.shared.proposals.lock();
             all.entry(address).or_insert_with(ExchangePool::new).clone()
         };
-        let open = |requests| async move { self.client(address, Lane::Log).proposals(requests).await };
+        let open =
+            |requests| async move { self.client(address, Lane::Log).proposals(requests).await };
         pool.call(proposal, open).await
     }
 

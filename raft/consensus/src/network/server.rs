@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::stream::BoxStream;
 use holdline_model::CertifiedNode;
-use holdline_rpc::{ClusterSecret, ActiveFormat, RpcAuthenticator, certified};
+use holdline_rpc::{ActiveFormat, ClusterSecret, RpcAuthenticator, certified};
 use openraft::raft;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -29,10 +29,10 @@ use crate::network::peers::Peers;
 use crate::network::service::raft_server::{Raft, RaftServer};
 use crate::network::snapshot_stream;
 use crate::network::wire::{
-    self, Append, AppendOutcome, CdrResponse, CdrRequest, CdrGaps, MembershipResponse, MembershipRequest, Envelope,
-    LeaseResponse, LeaseRequest, Probe, ProbeResponse, Propose, ProposeResponse, ReadIndexResponse,
-    SnapshotResult, SnapshotFrame, SnapshotOffer, SnapshotWanted, TransferLeader,
-    TransferLeaderResult, VoteResult,
+    self, Append, AppendOutcome, CdrGaps, CdrRequest, CdrResponse, Envelope, LeaseRequest,
+    LeaseResponse, MembershipRequest, MembershipResponse, Probe, ProbeResponse, Propose,
+    ProposeResponse, ReadIndexResponse, SnapshotFrame, SnapshotOffer, SnapshotResult,
+    SnapshotWanted, TransferLeader, TransferLeaderResult, VoteResult,
 };
 use crate::placement::ProposalOrigins;
 use crate::proposal;
@@ -85,7 +85,8 @@ impl RaftService {
         let limit = self.peers.tuning().message_bytes();
         let inner =
             RaftServer::new(self).max_decoding_message_size(limit).max_encoding_message_size(limit);
-        let join_service = JoinRpcServer::new(join_service).max_decoding_message_size(JOIN_MESSAGE_BYTES);
+        let join_service =
+            JoinRpcServer::new(join_service).max_decoding_message_size(JOIN_MESSAGE_BYTES);
         let check = RpcAuthenticator::new(secret, active_format, "raft");
         Routes::new(InterceptedService::new(inner, check.clone()))
             .add_service(InterceptedService::new(join_service, check))
@@ -137,7 +138,11 @@ impl RaftService {
         if !self.failure_detector.on_lease_request(from, request.applied, now) {
             return Ok(LeaseResponse::Rejected);
         }
-        self.origins.record_proposals(from, request.proposed, Duration::from_micros(request.round_trip_us));
+        self.origins.record_proposals(
+            from,
+            request.proposed,
+            Duration::from_micros(request.round_trip_us),
+        );
         self.peers.followers().record_proposals(from, request.proposed);
         let tuning = self.peers.tuning();
         let votes = self.observer.leadership().voters.contains(&from);
@@ -161,8 +166,9 @@ pub(crate) fn open<T>(
             event = "peer.identity_mismatch", %node, %from,
             "rejected a message whose sender does not match its certificate"
         );
-        let text =
-            format!("the message claims to be from node {from}, but the certificate is for node {node}");
+        let text = format!(
+            "the message claims to be from node {from}, but the certificate is for node {node}"
+        );
         return Err(Status::permission_denied(text));
     }
     if !participation.is_open() {
@@ -194,7 +200,9 @@ fn same_generation(handle: &RaftHandle, index: Option<u64>) -> Result<(), Status
     holdline_metrics::rpc_rejected_total("raft", "generation").increment(1);
     LOGGED.call_once(|| {
         tracing::error!(
-            event = "member.generation_mismatch", ours, theirs,
+            event = "member.generation_mismatch",
+            ours,
+            theirs,
             "rejected a member from another restore generation: restore all nodes from the \
              same backup, with the same --generation"
         );
@@ -307,7 +315,10 @@ impl Raft for RaftService {
         Ok(Response::new(exchange::serve(request.into_inner(), handler)))
     }
 
-    async fn members(&self, request: Request<MembershipRequest>) -> Result<Response<MembershipResponse>, Status> {
+    async fn members(
+        &self,
+        request: Request<MembershipRequest>,
+    ) -> Result<Response<MembershipResponse>, Status> {
         let change = self.take(request)?;
         let handle = self.handle.clone();
         // Run the change in its own task, so that once started it completes even if the requester
@@ -345,4 +356,3 @@ impl Raft for RaftService {
         Ok(Response::new(self.peers.time().probe_response()))
     }
 }
-

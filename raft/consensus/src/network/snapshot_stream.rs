@@ -140,7 +140,8 @@ pub(super) async fn file(
     let Some(receiving) = arriving.take() else { return Err(lost()) };
     let received = receiving.receiver.received();
     if received != head.bytes {
-        let text = format!("received {received} bytes of a snapshot, but {} were announced", head.bytes);
+        let text =
+            format!("received {received} bytes of a snapshot, but {} were announced", head.bytes);
         return Err(Status::data_loss(text));
     }
     snapshots
@@ -241,7 +242,11 @@ mod tests {
         let from = wanted(&receiver, &offered).await.unwrap();
         assert_eq!(from, 2 * CHUNK as u64);
         let other = SnapshotOffered { bytes: file.bytes() + 1, ..offered.clone() };
-        assert_eq!(wanted(&receiver, &other).await.unwrap(), 0, "a different snapshot starts from zero");
+        assert_eq!(
+            wanted(&receiver, &other).await.unwrap(),
+            0,
+            "a different snapshot starts from zero"
+        );
         let mut rest = Box::pin(sent(&sender, &file, from));
         let received = self::file(&mut rest, &receiver, &head(from)).await.unwrap();
         assert_eq!(std::fs::read(received.path()).unwrap(), std::fs::read(file.path()).unwrap());

@@ -119,7 +119,10 @@ async fn drop_overdue(batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
 }
 
 /// Delivers the available replies, and returns the remaining proposals in order.
-async fn complete(batch: Vec<PendingProposal>, replies: Vec<Option<Reply>>) -> Vec<PendingProposal> {
+async fn complete(
+    batch: Vec<PendingProposal>,
+    replies: Vec<Option<Reply>>,
+) -> Vec<PendingProposal> {
     let mut replies = replies.into_iter();
     let mut rest = Vec::new();
     for pending in batch {

@@ -32,9 +32,7 @@ pub struct DecidedProposal {
 pub enum UnknownOutcome {
     /// No leader responded in time.
     #[error("no quorum committed the command within {after:?}; it may still take effect")]
-    TimedOut {
-        after: Duration,
-    },
+    TimedOut { after: Duration },
     /// This node is stopping.
     #[error("the node is stopping; the command may still take effect")]
     Stopped,
@@ -45,9 +43,7 @@ pub enum UnknownOutcome {
 pub enum SubmitError {
     /// The proposal queue is full.
     #[error("the proposal queue is full ({limit}): the cluster is overloaded or has no quorum")]
-    QueueFull {
-        limit: usize,
-    },
+    QueueFull { limit: usize },
     #[error("the command cannot be encoded")]
     Encode(#[from] CodecError),
     #[error("the node is stopping")]

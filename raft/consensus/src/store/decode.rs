@@ -32,7 +32,8 @@ enum Defect {
 
 /// Decodes all commands of the entry at `index`, or fails with [`io::ErrorKind::InvalidData`].
 pub(super) fn commands(index: u64, batch: &CommandBatch) -> io::Result<Vec<Command>> {
-    let fail = |defect| io::Error::new(io::ErrorKind::InvalidData, UndecodableEntry { index, defect });
+    let fail =
+        |defect| io::Error::new(io::ErrorKind::InvalidData, UndecodableEntry { index, defect });
     if batch.commands.len() > limits::MAX_BATCH_COMMANDS {
         return Err(fail(Defect::TooManyCommands(batch.commands.len())));
     }

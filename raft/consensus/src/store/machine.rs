@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{Stream, TryStreamExt};
 use holdline_apply::{Action, LogPosition, apply};
-use holdline_storage::{StateBatch, StateStore};
 use holdline_metrics::{Counter, Histogram};
+use holdline_storage::{StateBatch, StateStore};
 use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
@@ -40,9 +40,7 @@ pub enum AppliedEffect {
     },
     /// A snapshot up to `index` replaced the whole state. The node must reload everything that it
     /// has cached.
-    Replaced {
-        index: u64,
-    },
+    Replaced { index: u64 },
 }
 
 /// openraft's state machine, implemented on [`StateStore`].

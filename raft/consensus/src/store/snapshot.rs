@@ -2,8 +2,8 @@
 //! while apply continues, but installing one pauses apply.
 
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdline_model::GroupId;
@@ -120,7 +120,9 @@ impl Snapshots {
                 partial.receiver
             }
             None if from > 0 => {
-                return Err(io::Error::other("the partially received snapshot is gone: restart the transfer"));
+                return Err(io::Error::other(
+                    "the partially received snapshot is gone: restart the transfer",
+                ));
             }
             None => self.blocking(|store, group| store.receive(group)).await?,
         };

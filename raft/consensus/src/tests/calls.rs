@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use holdline_model::{
     Admit, CallChange, CallCommand, CallId, Cause, ClusterId, Command, Disposition, Epoch, Fail,
-    FormCluster, HangupBy, Flow, Millis, NodeId, SlotId, Step,
+    Flow, FormCluster, HangupBy, Millis, NodeId, SlotId, Step,
 };
 
 pub(super) const CLUSTER: ClusterId = ClusterId(77);
@@ -13,7 +13,13 @@ pub(super) const SLOTS: u16 = 8;
 
 pub(super) fn form(members: impl IntoIterator<Item = NodeId>) -> Command {
     let members = members.into_iter().collect();
-    Command::FormCluster(FormCluster { identifier_key: holdline_model::IdentifierKey::new([7; 16]), cluster: CLUSTER, slots: SLOTS, members, at: Millis(1) })
+    Command::FormCluster(FormCluster {
+        identifier_key: holdline_model::IdentifierKey::new([7; 16]),
+        cluster: CLUSTER,
+        slots: SLOTS,
+        members,
+        at: Millis(1),
+    })
 }
 
 /// Returns the ID of call `number`. Calls are assigned to slots round-robin.

@@ -96,7 +96,8 @@ fn excess(old_lease: u64) -> u64 {
 
 /// Returns the worst case for safety: the probe failed at the earliest possible moment.
 fn worst(rules: &LeaseTimes, last_request: Option<Instant>, since: Instant) -> Contact {
-    let sent = last_request.map_or(since, |last_request| last_request.max(since)) + rules.suspect_after();
+    let sent =
+        last_request.map_or(since, |last_request| last_request.max(since)) + rules.suspect_after();
     Contact {
         last_request,
         behind: None,

@@ -7,8 +7,14 @@ use super::cluster::{Cluster, Kind, eventually, slow_tuning};
 use crate::{RaftTuning, clock};
 
 fn tuning(above: Duration) -> RaftTuning {
-    let (leader_affinity_delay, lease_renew) = (Duration::from_millis(400), Duration::from_millis(20));
-    RaftTuning { leader_affinity_min_rtt: above, leader_affinity_delay, lease_renew, ..slow_tuning() }
+    let (leader_affinity_delay, lease_renew) =
+        (Duration::from_millis(400), Duration::from_millis(20));
+    RaftTuning {
+        leader_affinity_min_rtt: above,
+        leader_affinity_delay,
+        lease_renew,
+        ..slow_tuning()
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

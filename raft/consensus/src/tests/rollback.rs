@@ -43,13 +43,14 @@ async fn eviction(cluster: &Cluster, node: NodeId) -> Eviction {
 }
 
 async fn comes_back_without_its_data(cluster: &mut Cluster, node: NodeId) {
-    let Eviction::RolledBack(why) = eviction(cluster, node).await else { panic!("unexpected eviction reason") };
+    let Eviction::RolledBack(why) = eviction(cluster, node).await else {
+        panic!("unexpected eviction reason")
+    };
     assert!(why.contains("is older than node"), "{why}");
     assert!(!cluster.handle(node).participates());
     // The status is published only after the change, so poll for it.
     let leader = cluster.handle(cluster.leader_of_the_others(node).await);
-    eventually("the demotion", || (!leader.status().voters.contains(&node)).then_some(()))
-        .await;
+    eventually("the demotion", || (!leader.status().voters.contains(&node)).then_some(())).await;
     // Simulate the quarantine of its store.
     cluster.kill(node);
     cluster.put_disk(node, &MemoryEngine::new());
@@ -82,7 +83,10 @@ async fn nothing_is_lost_if_the_leader_dies_at_the_same_moment() {
     // Only the third node can detect the rollback.
     let history = &cluster.handle(other).shared.sync_history;
     eventually("a rollback check", || (history.count(node) > 0).then_some(())).await;
-    assert!(timeout(TIMEOUT / 20, handle.evicted()).await.is_err(), "there is no leader to readmit it");
+    assert!(
+        timeout(TIMEOUT / 20, handle.evicted()).await.is_err(),
+        "there is no leader to readmit it"
+    );
     assert!(!handle.participates() && !cluster.handle(other).leadership().borrow().is_me);
     cluster.boot(leader);
     comes_back_without_its_data(&mut cluster, node).await;
@@ -129,7 +133,10 @@ async fn nodes_that_are_rolled_back_together_continue_with_their_data() {
     cluster.handle(leader).propose(&calls::admit(3)).await.unwrap();
     let state = cluster.handle(leader).state();
     assert!(state.call(calls::call(1)).unwrap().is_some());
-    assert!(state.call(calls::call(2)).unwrap().is_none(), "it was committed after the copies were taken");
+    assert!(
+        state.call(calls::call(2)).unwrap().is_none(),
+        "it was committed after the copies were taken"
+    );
 }
 
 /// A rollback goes undetected if no peer has a report from after the copy.

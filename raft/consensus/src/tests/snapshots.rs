@@ -91,7 +91,10 @@ async fn a_node_fetches_the_records_that_it_lacks(kind: Kind) {
     let gaps = |cluster: &Cluster| cluster.handle(follower).state().cdr_gaps();
     let first = eventually("a gap", || gaps(&cluster).first().copied()).await;
     let rejected = records(&cluster, follower);
-    assert!(matches!(rejected, Ok(ref some) if some.len() < 30) || rejected.is_err(), "{rejected:?}");
+    assert!(
+        matches!(rejected, Ok(ref some) if some.len() < 30) || rejected.is_err(),
+        "{rejected:?}"
+    );
     let is_shorter = || gaps(&cluster).first().is_some_and(|gap| gap.from > first.from);
     eventually("some records", || is_shorter().then_some(())).await;
     // It participates while it fetches.
@@ -122,7 +125,8 @@ async fn a_member_of_another_generation_serves_no_cdrs() {
     let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let (leader, requester) = (cluster.leader().await, cluster.handle(cluster.follower().await));
     let address = requester.status().members[&leader].rpc;
-    let fetch = |applied| cdr_gaps::fetch(&requester.shared.peers, leader, address, CdrRange::ALL, applied);
+    let fetch =
+        |applied| cdr_gaps::fetch(&requester.shared.peers, leader, address, CdrRange::ALL, applied);
     fetch(1).await.unwrap();
     let rejected = fetch(2_000_000_000_001).await.unwrap_err();
     assert_eq!(rejected.message(), "this node is in generation 0, not 2");

@@ -39,7 +39,11 @@ where
         let (applied, _) = mpsc::channel(1);
         let live = Arc::new(AtomicBool::new(false));
         let machine = StateMachine::new(Arc::clone(&state), snapshots, applied, live);
-        Ok((directory, LogStorage::new(log, state, 4 << 20, tasks, PendingSyncs::default()), machine))
+        Ok((
+            directory,
+            LogStorage::new(log, state, 4 << 20, tasks, PendingSyncs::default()),
+            machine,
+        ))
     }
 }
 

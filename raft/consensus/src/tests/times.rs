@@ -68,7 +68,11 @@ async fn all_right(cluster: &Cluster) {
         let lease = cluster.handle(id).lease();
         let off = || cluster.clocks[&id].set_ms.load(Ordering::SeqCst);
         eventually("a lease", || lease.is_valid(clock::now()).then_some(())).await;
-        assert!(off().abs() < 1_000, "node {id} holds a lease with a clock that is {} ms off", off());
+        assert!(
+            off().abs() < 1_000,
+            "node {id} holds a lease with a clock that is {} ms off",
+            off()
+        );
     }
 }
 

@@ -39,7 +39,10 @@ async fn an_undecodable_entry_stops_the_node_without_being_applied() {
     let expected = format!("cannot decode Raft log entry {}: command 1", before + 1);
     assert!(stopped.contains(&expected) && stopped.contains("upgrade this node"), "{stopped}");
     assert_eq!(node.applied_index(), Some(before));
-    assert!(node.state().call(calls::call(1)).unwrap().is_none(), "no part of the entry is applied");
+    assert!(
+        node.state().call(calls::call(1)).unwrap().is_none(),
+        "no part of the entry is applied"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -116,7 +116,10 @@ mod tests {
             "one synchronised voter is enough"
         );
         // A voter that was paused and has not noticed yet is behind.
-        assert_eq!(by(&[reported(TimeCertainty::Certain, -2 * HOUR), right, off], ALL), Some(-HOUR));
+        assert_eq!(
+            by(&[reported(TimeCertainty::Certain, -2 * HOUR), right, off], ALL),
+            Some(-HOUR)
+        );
     }
 
     #[test]
@@ -145,8 +148,9 @@ mod tests {
 
     #[test]
     fn a_step_since_the_last_entry_is_reported() {
-        let alone =
-            |ahead| agree(&[reported(TimeCertainty::Unknown, ahead)], TimePoll { voters: 1, ..ALL });
+        let alone = |ahead| {
+            agree(&[reported(TimeCertainty::Unknown, ahead)], TimePoll { voters: 1, ..ALL })
+        };
         assert_eq!(alone(0), Some(AgreedTime { by_ms: 0, stepped_ms: 0 }));
         let stepped_ms = 3_660_000;
         assert_eq!(alone(HOUR), Some(AgreedTime { by_ms: HOUR, stepped_ms }));

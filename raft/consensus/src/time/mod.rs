@@ -26,8 +26,8 @@ use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
 use crate::network::wire::ProbeResponse;
 use crate::options::WallClock;
-pub(crate) use agree::{TimeCertainty, TimeReport};
 use agree::{AgreedTime, OFF_MS, TimePoll, agree, median};
+pub(crate) use agree::{TimeCertainty, TimeReport};
 
 /// This node's knowledge of the cluster time. Clones share state.
 #[derive(Clone, Debug)]
@@ -176,7 +176,8 @@ impl ClusterTime {
                  restart"
             );
         }
-        (state.certainty, state.stepped_ms, state.unsynced_since) = (TimeCertainty::Certain, stepped_ms, None);
+        (state.certainty, state.stepped_ms, state.unsynced_since) =
+            (TimeCertainty::Certain, stepped_ms, None);
         state.set = clock::now();
     }
 
@@ -195,7 +196,8 @@ impl ClusterTime {
         if leadership.is_me {
             let voters: &BTreeSet<NodeId> = &leadership.voters;
             let others = reports.iter().filter(|(node, _)| voters.contains(node));
-            let machines = others.map(|(_, (reported, _))| reported.machine).chain([own.machine]).collect();
+            let machines =
+                others.map(|(_, (reported, _))| reported.machine).chain([own.machine]).collect();
             self.wall.timekeeper().steer(median(machines).clamp(-SLEW_MS, SLEW_MS));
             return;
         }

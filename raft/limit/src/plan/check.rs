@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_model::limit::{
-    ClassConfig, Dimension, PerKeyConfig, LimitAction, LimitConfig, LimitConfigError, Match, Operation,
-    Rate, Tokens,
+    ClassConfig, Dimension, LimitAction, LimitConfig, LimitConfigError, Match, Operation,
+    PerKeyConfig, Rate, Tokens,
 };
 use holdline_model::{Name, limits};
 
@@ -55,7 +55,8 @@ fn at_most(what: Name, count: usize, max: usize) -> Result<(), LimitConfigError>
 fn names(config: &LimitConfig) -> Result<(), LimitConfigError> {
     let classes = config.class.iter().map(|class| ("class", &class.name));
     let per_key = config.per_key.iter().map(|per_key| ("per-key limit", &per_key.name));
-    let concurrent = config.concurrent.iter().map(|concurrent| ("concurrent call limit", &concurrent.name));
+    let concurrent =
+        config.concurrent.iter().map(|concurrent| ("concurrent call limit", &concurrent.name));
     let mut seen = BTreeSet::new();
     for (what, name) in classes.chain(per_key).chain(concurrent) {
         if name.is_empty() || name.len() > limits::MAX_LIMIT_TEXT {
@@ -82,7 +83,11 @@ fn list(name: &Name, matches: &Match) -> Result<(), LimitConfigError> {
     at_most(format!("entries in the match of \"{name}\"").into(), count, limits::MAX_LIMIT_MATCHES)
 }
 
-fn no_trunk_out(name: &Name, matches: &Match, by: Option<Dimension>) -> Result<(), LimitConfigError> {
+fn no_trunk_out(
+    name: &Name,
+    matches: &Match,
+    by: Option<Dimension>,
+) -> Result<(), LimitConfigError> {
     if matches.trunk_out.is_empty() && by != Some(Dimension::TrunkOut) {
         return Ok(());
     }
@@ -150,7 +155,11 @@ pub(super) fn order(classes: &[ClassConfig]) -> Result<Vec<&ClassConfig>, LimitC
 
 /// Converts a rate, which may be a percentage of the parent's, to billionths of a token per
 /// millisecond.
-pub(super) fn resolve(name: &Name, rate: Rate, parent: Option<u64>) -> Result<u64, LimitConfigError> {
+pub(super) fn resolve(
+    name: &Name,
+    rate: Rate,
+    parent: Option<u64>,
+) -> Result<u64, LimitConfigError> {
     match (rate, parent) {
         (Rate::Share(_), None) => {
             Err(LimitConfigError::ShareOfNothing { class: name.clone(), share: rate })
@@ -185,7 +194,11 @@ pub(super) fn class(
 ) -> Result<(), LimitConfigError> {
     let name = || class.name.clone();
     if !(1..=MAX_WEIGHT).contains(&class.weight) {
-        return Err(LimitConfigError::Weight { class: name(), weight: class.weight, max: MAX_WEIGHT });
+        return Err(LimitConfigError::Weight {
+            class: name(),
+            weight: class.weight,
+            max: MAX_WEIGHT,
+        });
     }
     if assured > 0 || class.parent.is_none() {
         bounds(&class.name, assured)?;
@@ -200,8 +213,12 @@ pub(super) fn class(
         let bursts = Bursts::new(class, assured);
         if ceiling > assured && bursts.borrowed(ceiling, assured) < max_cost.0 {
             let (burst, ceiling_burst) = (Tokens(bursts.own), Tokens(bursts.ceiling));
-            let error =
-                LimitConfigError::CeilingBurst { class: name(), ceiling_burst, burst, cost: max_cost };
+            let error = LimitConfigError::CeilingBurst {
+                class: name(),
+                ceiling_burst,
+                burst,
+                cost: max_cost,
+            };
             return Err(error);
         }
     }
@@ -241,7 +258,11 @@ impl Bursts {
 }
 
 /// Validates one per-key limit.
-pub(super) fn per_key_limit(config: &LimitConfig, per_key: &PerKeyConfig, rate: u64) -> Result<(), LimitConfigError> {
+pub(super) fn per_key_limit(
+    config: &LimitConfig,
+    per_key: &PerKeyConfig,
+    rate: u64,
+) -> Result<(), LimitConfigError> {
     bounds(&per_key.name, rate)?;
     enough(&per_key.name, rate, (per_key.burst, per_key.debt), max_cost(config, &per_key.matches))?;
     match per_key.action {

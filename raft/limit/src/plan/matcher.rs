@@ -19,8 +19,10 @@ pub(crate) struct Matcher {
 impl Matcher {
     pub(crate) fn new(name: &Name, matches: &Match) -> Result<Self, LimitConfigError> {
         let block = |text: &String| {
-            let error =
-                || LimitConfigError::Source { class: name.clone(), source_text: text.as_str().into() };
+            let error = || LimitConfigError::Source {
+                class: name.clone(),
+                source_text: text.as_str().into(),
+            };
             text.parse::<Cidr>().map_err(|_| error())
         };
         Ok(Self {

@@ -7,8 +7,8 @@ mod matcher;
 use std::collections::BTreeMap;
 
 use holdline_model::limit::{
-    Borrow, ConcurrentConfig, ClassConfig, Dimension, PerKeyConfig, LimitAction, LimitConfig, LimitConfigError,
-    LimitRequest, Operation, Tokens,
+    Borrow, ClassConfig, ConcurrentConfig, Dimension, LimitAction, LimitConfig, LimitConfigError,
+    LimitRequest, Operation, PerKeyConfig, Tokens,
 };
 use holdline_model::{Name, limits};
 
@@ -138,7 +138,11 @@ impl LimitPlan {
                 .iter()
                 .map(|per_key| make_per_key(config, per_key))
                 .collect::<Result<_, _>>()?,
-            concurrent: config.concurrent.iter().map(|concurrent| make_concurrent(config, concurrent)).collect::<Result<_, _>>()?,
+            concurrent: config
+                .concurrent
+                .iter()
+                .map(|concurrent| make_concurrent(config, concurrent))
+                .collect::<Result<_, _>>()?,
             classes,
             cost: config.cost.clone(),
             lease_ms: config.lease_ms,
@@ -195,7 +199,8 @@ impl LimitPlan {
         let rejects = |leaf: &usize| {
             self.classes.get(*leaf).is_some_and(|it| !matches!(it.penalty, Penalty::Mark { .. }))
         };
-        let classes = self.classes_of(request).filter(rejects).flat_map(|leaf| path_to_root(self, leaf));
+        let classes =
+            self.classes_of(request).filter(rejects).flat_map(|leaf| path_to_root(self, leaf));
         let rates = classes.filter_map(|(_, class)| {
             let borrows = class.parent.is_some() && class.borrow != Borrow::Never;
             let per_ms =
@@ -301,7 +306,10 @@ fn make_class(
     })
 }
 
-fn make_per_key(config: &LimitConfig, per_key: &PerKeyConfig) -> Result<PerKeyLimit, LimitConfigError> {
+fn make_per_key(
+    config: &LimitConfig,
+    per_key: &PerKeyConfig,
+) -> Result<PerKeyLimit, LimitConfigError> {
     let rate = check::resolve(&per_key.name, per_key.rate, None)?;
     check::per_key_limit(config, per_key, rate)?;
     let status = per_key.status.unwrap_or(config.status);
@@ -314,7 +322,10 @@ fn make_per_key(config: &LimitConfig, per_key: &PerKeyConfig) -> Result<PerKeyLi
     })
 }
 
-fn make_concurrent(config: &LimitConfig, concurrent: &ConcurrentConfig) -> Result<ConcurrentLimit, LimitConfigError> {
+fn make_concurrent(
+    config: &LimitConfig,
+    concurrent: &ConcurrentConfig,
+) -> Result<ConcurrentLimit, LimitConfigError> {
     Ok(ConcurrentLimit {
         name: concurrent.name.clone(),
         matcher: Matcher::new(&concurrent.name, &concurrent.matches)?,

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use holdline_model::limit::{
-    Demand, LimitRejection, LimitRequest, LimitVerdict, Operation, LimitPermit, LimitReason,
+    Demand, LimitPermit, LimitReason, LimitRejection, LimitRequest, LimitVerdict, Operation,
 };
 use holdline_model::{Admit, CallId, CallRecord, Millis, Name, NodeId};
 
@@ -81,16 +81,21 @@ impl LimitPlan {
         let classes = self.classes_of(request).filter_map(|at| self.classes.get(at));
         let per_key = self.per_key.iter().filter(|per_key| per_key.matcher.matches(request, None));
         let trunks = trunks.map(Some).chain([None]);
-        let concurrent =
-            self.concurrent.iter().filter(|concurrent| trunks.clone().any(|to| concurrent.matcher.matches(request, to)));
+        let concurrent = self
+            .concurrent
+            .iter()
+            .filter(|concurrent| trunks.clone().any(|to| concurrent.matcher.matches(request, to)));
         classes
             .map(|class| format!("class \"{}\"", class.name))
-            .chain(
-                per_key.map(|per_key| {
-                    format!("\"{}\" for {}", per_key.name, value_of(per_key.by, request, None))
-                }),
-            )
-            .chain(concurrent.map(|concurrent| format!("concurrent call limit \"{}\" ({} calls)", concurrent.name, concurrent.calls)))
+            .chain(per_key.map(|per_key| {
+                format!("\"{}\" for {}", per_key.name, value_of(per_key.by, request, None))
+            }))
+            .chain(concurrent.map(|concurrent| {
+                format!(
+                    "concurrent call limit \"{}\" ({} calls)",
+                    concurrent.name, concurrent.calls
+                )
+            }))
             .collect()
     }
 }
@@ -153,7 +158,12 @@ impl LimitTable {
 
     /// Like [`LimitTable::admit`], but checks only rate limits and does not remember rejections.
     /// Used for offline simulation.
-    pub fn admit_request(&mut self, node: NodeId, at: Millis, request: &LimitRequest<'_>) -> LimitVerdict {
+    pub fn admit_request(
+        &mut self,
+        node: NodeId,
+        at: Millis,
+        request: &LimitRequest<'_>,
+    ) -> LimitVerdict {
         self.advance(node, at);
         self.evict(EVICTION_CHECKS);
         if self.plan.is_emergency(request.called) {
@@ -171,7 +181,10 @@ impl LimitTable {
         LimitVerdict::Rejected(rejection)
     }
 
-    fn check_rate_limits(&mut self, request: &LimitRequest<'_>) -> Result<AdmissionTokens, LimitRejection> {
+    fn check_rate_limits(
+        &mut self,
+        request: &LimitRequest<'_>,
+    ) -> Result<AdmissionTokens, LimitRejection> {
         let mut tokens = AdmissionTokens::default();
         let (plan, now_ms) = (self.plan.clone(), self.clock.now_ms());
         let cost = plan.cost(request.operation).0;

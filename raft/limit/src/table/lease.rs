@@ -7,7 +7,7 @@ use holdline_model::limit::{LeaseTokens, LimitConfigError, TokenGrant, Tokens};
 
 use super::LimitTable;
 use crate::change::LimitRecord;
-use crate::lease::{LeaseKey, EXPIRY_FACTOR, TokenLease};
+use crate::lease::{EXPIRY_FACTOR, LeaseKey, TokenLease};
 use crate::tree::TokenSources;
 
 impl LimitTable {

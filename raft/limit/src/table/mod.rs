@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use crate::LimitClock;
 use crate::calls::{ActiveCall, ActiveCalls};
 use crate::change::LimitRecord;
-use crate::per_key::PerKeyBuckets;
 use crate::lease::{LeaseKey, TokenLease};
+use crate::per_key::PerKeyBuckets;
 use crate::plan::LimitPlan;
 use crate::rejections::RecentRejections;
 use crate::tree::{ClassLevel, ClassLevels};
@@ -114,7 +114,8 @@ impl LimitTable {
         for lease in self.leases.values() {
             lease.reserve(&plan, &mut self.levels);
         }
-        let removed = self.buckets.retain(|per_key| plan.per_key.iter().any(|kept| kept.name == *per_key));
+        let removed =
+            self.buckets.retain(|per_key| plan.per_key.iter().any(|kept| kept.name == *per_key));
         self.dirty.extend(removed.into_iter().map(LimitRecord::Bucket));
         self.calls.recount(&plan);
         self.plan = Arc::new(plan);
@@ -227,7 +228,10 @@ impl LimitTable {
     }
 
     /// Returns the active calls in ID order, starting after `call`.
-    pub fn calls_after(&self, call: Option<CallId>) -> impl Iterator<Item = (&CallId, &ActiveCall)> {
+    pub fn calls_after(
+        &self,
+        call: Option<CallId>,
+    ) -> impl Iterator<Item = (&CallId, &ActiveCall)> {
         self.calls.after(call)
     }
 

@@ -34,7 +34,9 @@ impl LimitTable {
             LimitRecord::Lease(key) => {
                 TableChange::Lease(key.clone(), self.leases.get(key)?.clone())
             }
-            LimitRecord::Rejection(key) => TableChange::Rejection(*key, self.rejections.stored(*key)?),
+            LimitRecord::Rejection(key) => {
+                TableChange::Rejection(*key, self.rejections.stored(*key)?)
+            }
         })
     }
 
@@ -44,7 +46,9 @@ impl LimitTable {
     /// # Errors
     /// The stored configuration is invalid, which can happen only if another version of Holdline
     /// wrote it.
-    pub fn restore(stored: impl IntoIterator<Item = TableChange>) -> Result<Self, LimitConfigError> {
+    pub fn restore(
+        stored: impl IntoIterator<Item = TableChange>,
+    ) -> Result<Self, LimitConfigError> {
         let mut table = Self::default();
         let mut rejections = Vec::new();
         for change in stored {

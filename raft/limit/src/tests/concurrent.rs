@@ -1,9 +1,9 @@
 //! Concurrent call limits and remembered rejections.
 
-use holdline_model::limit::{Dimension, LimitConfig, LimitVerdict, LimitPermit, LimitReason};
+use holdline_model::limit::{Dimension, LimitConfig, LimitPermit, LimitReason, LimitVerdict};
 use holdline_model::{CallRecord, Epoch, Millis, Step, limits};
 
-use super::{World, concurrent, class, config, is_admitted};
+use super::{World, class, concurrent, config, is_admitted};
 
 fn limited(by: Option<Dimension>, calls: u32) -> LimitConfig {
     LimitConfig { concurrent: vec![concurrent("up", by, calls)], ..LimitConfig::default() }
@@ -22,7 +22,10 @@ fn a_call_counts_from_its_admission_to_its_end() {
     world.table.untrack_call(calls[0].0);
     world.table.untrack_call(calls[0].0);
     let (call, admit) = world.invite(&["out"]);
-    assert!(is_admitted(&world.admit(call, &admit)), "ending a call twice frees capacity for only one call");
+    assert!(
+        is_admitted(&world.admit(call, &admit)),
+        "ending a call twice frees capacity for only one call"
+    );
     let (call, admit) = world.invite(&["out"]);
     assert!(!is_admitted(&world.admit(call, &admit)));
 }

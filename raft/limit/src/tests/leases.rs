@@ -123,8 +123,9 @@ fn the_minimum_lease_is_a_small_slice_that_covers_the_most_expensive_operation()
     ]);
     let plan = crate::LimitPlan::new(&limits).expect("the configuration is valid");
     let leasable_classes: Vec<_> = plan.leasable_classes().collect();
-    let of =
-        |name: &str| *leasable_classes.iter().find(|class| class.name.as_str() == name).expect("there");
+    let of = |name: &str| {
+        *leasable_classes.iter().find(|class| class.name.as_str() == name).expect("there")
+    };
     assert_eq!((of("large").least, of("large").status), (Tokens::whole(4), Some(503)));
     assert_eq!(of("small").least, Tokens::ONE);
     assert_eq!((of("poor").least, of("poor").status), (Tokens::ONE, Some(429)));
@@ -138,7 +139,8 @@ fn the_minimum_lease_is_a_small_slice_that_covers_the_most_expensive_operation()
         caller: "",
         called: "",
     };
-    let names: Vec<_> = plan.classes_of(&request).map(|at| leasable_classes[at].name.as_str()).collect();
+    let names: Vec<_> =
+        plan.classes_of(&request).map(|at| leasable_classes[at].name.as_str()).collect();
     assert_eq!(names, ["mark", "poor"], "one class per tree");
 }
 

@@ -11,10 +11,12 @@ mod trees;
 use std::net::IpAddr;
 
 use holdline_model::limit::{
-    Borrow, ConcurrentConfig, ClassConfig, Demand, PerKeyConfig, LimitAction, LimitConfig, LimitRejection,
-    LimitRequest, LimitVerdict, Match, Operation, Rate, Tokens,
+    Borrow, ClassConfig, ConcurrentConfig, Demand, LimitAction, LimitConfig, LimitRejection,
+    LimitRequest, LimitVerdict, Match, Operation, PerKeyConfig, Rate, Tokens,
 };
-use holdline_model::{Admit, CallId, CallRecord, Epoch, Flow, Millis, NodeId, SlotId, Step, Target};
+use holdline_model::{
+    Admit, CallId, CallRecord, Epoch, Flow, Millis, NodeId, SlotId, Step, Target,
+};
 
 use crate::LimitTable;
 
@@ -136,12 +138,22 @@ fn invite(number: u64, targets: &[&str]) -> Admit {
         call_id: format!("call-{number}"),
         branch: format!("z9hG4bK{number}"),
         targets: targets.iter().map(target).collect(),
-        demand: Demand { pop: "fra".into(), caller: "200".to_owned(), called: "100".to_owned(), emergency_throttled: false },
+        demand: Demand {
+            pop: "fra".into(),
+            caller: "200".to_owned(),
+            called: "100".to_owned(),
+            emergency_throttled: false,
+        },
         ..Admit::blank(flow)
     }
 }
 
-fn per_key(name: &str, by: holdline_model::limit::Dimension, rate: u64, burst: u64) -> PerKeyConfig {
+fn per_key(
+    name: &str,
+    by: holdline_model::limit::Dimension,
+    rate: u64,
+    burst: u64,
+) -> PerKeyConfig {
     PerKeyConfig {
         name: name.into(),
         matches: Match::default(),
@@ -155,6 +167,10 @@ fn per_key(name: &str, by: holdline_model::limit::Dimension, rate: u64, burst: u
     }
 }
 
-fn concurrent(name: &str, by: Option<holdline_model::limit::Dimension>, calls: u32) -> ConcurrentConfig {
+fn concurrent(
+    name: &str,
+    by: Option<holdline_model::limit::Dimension>,
+    calls: u32,
+) -> ConcurrentConfig {
     ConcurrentConfig { name: name.into(), matches: Match::default(), by, calls, status: None }
 }

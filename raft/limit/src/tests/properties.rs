@@ -300,7 +300,11 @@ fn check_work_conservation(limits: &LimitConfig, rng: &mut TestRng) -> Result<()
         }
     }
     let all = plan.classes.first().map_or(0, |root| root.assured) * 2_000 / Tokens::ONE.0;
-    if admitted + 2 < all { Err(format!("{tenant} was the only active class but got {admitted} of {all}")) } else { Ok(()) }
+    if admitted + 2 < all {
+        Err(format!("{tenant} was the only active class but got {admitted} of {all}"))
+    } else {
+        Ok(())
+    }
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use holdline_model::NodeId;
 use holdline_model::limit::{Dimension, LimitConfig, LimitVerdict};
 
-use super::{World, class, per_key, invite, tenant};
+use super::{World, class, invite, per_key, tenant};
 use crate::{LimitRecord, LimitTable, TableChange};
 
 /// The stored records.

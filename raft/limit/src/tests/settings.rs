@@ -5,7 +5,7 @@ use holdline_model::limit::{
 };
 use holdline_model::{Millis, Name, Rejection};
 
-use super::{World, concurrent, class, config, per_key, tenant};
+use super::{World, class, concurrent, config, per_key, tenant};
 use crate::check;
 
 fn error(classes: Vec<ClassConfig>) -> String {
@@ -72,7 +72,12 @@ fn errors_name_the_conflicting_values() {
     let many = (0..1_025).map(|n| class(&n.to_string(), None, 1, 1)).collect();
     assert!(error(many).contains("1025"));
     let lease = LimitConfig { lease_ms: 5, ..LimitConfig::default() };
-    assert!(check(&lease).expect_err("the configuration is invalid").to_string().contains("lease_ms is 5"));
+    assert!(
+        check(&lease)
+            .expect_err("the configuration is invalid")
+            .to_string()
+            .contains("lease_ms is 5")
+    );
 }
 
 #[test]

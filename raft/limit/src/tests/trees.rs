@@ -1,12 +1,12 @@
 //! Token flow within class trees, and per-key limits.
 
-use holdline_model::{Millis, NodeId};
 use holdline_model::limit::{
-    Borrow, ClassConfig, Dimension, LimitAction, LimitConfig, LimitVerdict, LimitPermit, Rate,
-    LimitReason, Tokens,
+    Borrow, ClassConfig, Dimension, LimitAction, LimitConfig, LimitPermit, LimitReason,
+    LimitVerdict, Rate, Tokens,
 };
+use holdline_model::{Millis, NodeId};
 
-use super::{START, World, class, config, per_key, invite, is_admitted, tenant};
+use super::{START, World, class, config, invite, is_admitted, per_key, tenant};
 
 #[test]
 fn a_single_bucket_holds_its_burst_and_refills_at_its_rate() {
@@ -167,7 +167,10 @@ fn a_delaying_class_spaces_requests_evenly_and_rejects_above_the_maximum_wait() 
         .map(|_| match world.send("acme") {
             LimitVerdict::Admitted(permit) => Some(permit.hold_ms),
             LimitVerdict::Rejected(rejection) => {
-                assert_eq!((rejection.shortage, rejection.retry_after_ms), (LimitReason::Queue, 100));
+                assert_eq!(
+                    (rejection.shortage, rejection.retry_after_ms),
+                    (LimitReason::Queue, 100)
+                );
                 None
             }
         })
@@ -184,7 +187,11 @@ fn each_source_has_its_own_bucket_which_is_evicted_when_full() {
         (0..9).filter(|_| is_admitted(&world.request_from("acme", source, "1"))).count()
     };
     assert_eq!(admitted(&mut world, "192.0.2.1"), 3);
-    assert_eq!(admitted(&mut world, "::ffff:192.0.2.1"), 0, "an IPv4-mapped address shares the bucket");
+    assert_eq!(
+        admitted(&mut world, "::ffff:192.0.2.1"),
+        0,
+        "an IPv4-mapped address shares the bucket"
+    );
     assert_eq!(admitted(&mut world, "2001:db8::1"), 3);
     assert_eq!(world.table.view().per_key[0].count, 2);
     world.pass(1_500);

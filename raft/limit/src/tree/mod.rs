@@ -7,7 +7,7 @@
 mod refill;
 pub(crate) mod take;
 
-use holdline_model::limit::{LimitRejection, LimitReason};
+use holdline_model::limit::{LimitReason, LimitRejection};
 use serde::{Deserialize, Serialize};
 
 use crate::bucket::wait_ms;

@@ -5,7 +5,7 @@ mod idempotency;
 mod token;
 
 pub use audit::{AuditChain, AuditEntry, AuditEvent, AuditKind, AuditLog, AuditRetention};
-pub use idempotency::{AttemptState, IdempotencyRecord, IdempotencyExpiry};
+pub use idempotency::{AttemptState, IdempotencyExpiry, IdempotencyRecord};
 pub use token::{AccessRole, ApiToken};
 
 use serde::{Deserialize, Serialize};

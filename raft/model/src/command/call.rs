@@ -12,8 +12,8 @@ use crate::record::{
     Target,
 };
 use crate::{
-    LocalRequest, CallId, CseqAdvanced, Epoch, Flow, Listener, Millis, Name, Pracked, Reinvited, Reinviting,
-    CallKey, Step, TrunkAttempts, Updated,
+    CallId, CallKey, CseqAdvanced, Epoch, Flow, Listener, LocalRequest, Millis, Name, Pracked,
+    Reinvited, Reinviting, Step, TrunkAttempts, Updated,
 };
 
 /// A change to one call. The slot's epoch fences it, and the step makes it idempotent.

@@ -4,7 +4,9 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterId, Format, Incarnation, Listener, Millis, Name, NodeId, NodeRole, IdentifierKey};
+use crate::{
+    ClusterId, Format, IdentifierKey, Incarnation, Listener, Millis, Name, NodeId, NodeRole,
+};
 
 /// Forms the cluster and assigns the slots to the members round-robin. A second such command has no
 /// effect.
@@ -79,4 +81,3 @@ pub struct SetFormat {
     /// The proposer's time.
     pub at: Millis,
 }
-

@@ -16,19 +16,21 @@ mod slots;
 mod trunk;
 
 pub use call::{
-    AckSeen, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Early, End,
-    Fail,
+    AckSeen, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Early,
+    End, Fail,
 };
 pub use cdr::{CdrCommand, CdrCursor, PurgeCdrs};
 pub use cluster::{FormCluster, NodeUp, SetDraining, SetFormat, Sweep};
 pub use config::{ConfirmConfig, SetConfig};
 pub use limits::{LimitTick, ResetLimits};
-pub use membership::{AdmitNode, SetManualPromotion, RemoveNode, SetPreferredOwners, PreferredOwnerChange};
+pub use membership::{
+    AdmitNode, PreferredOwnerChange, RemoveNode, SetManualPromotion, SetPreferredOwners,
+};
 pub use registrar::{
     BindingChange, PutUser, Register, RegisterBounds, RemoveBindings, RemoveUser, SweepBindings,
 };
 pub use reply::{Rejection, Reply};
-pub use session::{LocalRequest, CseqAdvanced, NewTarget, Pracked, Reinvited, Reinviting, Updated};
+pub use session::{CseqAdvanced, LocalRequest, NewTarget, Pracked, Reinvited, Reinviting, Updated};
 pub use slots::{SlotMove, TransferSlots};
 pub use trunk::SetTrunk;
 
@@ -95,4 +97,3 @@ pub enum Command {
     /// Changes the alarms.
     Alarm(Box<AlarmCommand>),
 }
-

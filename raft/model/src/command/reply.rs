@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::ApiTokenError;
 use crate::deck::RatesId;
-use crate::limit::{LimitConfigError, LimitRejection, LimitPermit, TokenGrant};
+use crate::limit::{LimitConfigError, LimitPermit, LimitRejection, TokenGrant};
 use crate::record::Phase;
 use crate::{CallId, CdrId, Epoch, Name, NodeId, SlotId, Step};
 
@@ -185,9 +185,7 @@ pub enum Rejection {
         slots: u32,
     },
     /// The CDR retention changed after the command was prepared.
-    #[error(
-        "the CDR retention has changed from version {expected} to {current}: try again"
-    )]
+    #[error("the CDR retention has changed from version {expected} to {current}: try again")]
     CdrRetention {
         /// The version in the command.
         expected: u64,
@@ -195,7 +193,9 @@ pub enum Rejection {
         current: u64,
     },
     /// A purge includes CDRs that a sink has not processed.
-    #[error("sink \"{sink}\" has processed CDRs only up to {cursor}, so later CDRs cannot be purged")]
+    #[error(
+        "sink \"{sink}\" has processed CDRs only up to {cursor}, so later CDRs cannot be purged"
+    )]
     CdrHeld {
         /// The name of the sink.
         sink: Name,
@@ -203,7 +203,9 @@ pub enum Rejection {
         cursor: CdrId,
     },
     /// The command would move a sink's cursor backwards.
-    #[error("the cursor of sink \"{sink}\" is at CDR {committed} and cannot move back to {proposed}")]
+    #[error(
+        "the cursor of sink \"{sink}\" is at CDR {committed} and cannot move back to {proposed}"
+    )]
     CursorGoesBack {
         /// The name of the sink.
         sink: Name,

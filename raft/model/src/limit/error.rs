@@ -9,9 +9,7 @@ use crate::Name;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LimitConfigError {
     /// A name is empty or too long.
-    #[error(
-        "the name of a {what} has {len} bytes: it must have from 1 to {max}"
-    )]
+    #[error("the name of a {what} has {len} bytes: it must have from 1 to {max}")]
     Name {
         /// The kind of limit.
         what: Name,
@@ -138,8 +136,10 @@ pub enum LimitConfigError {
         max: Rate,
     },
     /// A rate is a percentage, but the limit has no parent.
-    #[error("limit \"{class}\" has a rate of {share}, but a percentage requires a parent class: use \
-     an absolute rate, such as \"25/s\"")]
+    #[error(
+        "limit \"{class}\" has a rate of {share}, but a percentage requires a parent class: use \
+     an absolute rate, such as \"25/s\""
+    )]
     ShareOfNothing {
         /// The name of the limit.
         class: Name,
@@ -175,7 +175,9 @@ pub enum LimitConfigError {
         status: u16,
     },
     /// A mark is not a valid header field.
-    #[error("limit \"{class}\" has the invalid mark {mark:?}: expected a header field, such as \"X-Limit: over\"")]
+    #[error(
+        "limit \"{class}\" has the invalid mark {mark:?}: expected a header field, such as \"X-Limit: over\""
+    )]
     Mark {
         /// The name of the limit.
         class: Name,
@@ -183,7 +185,9 @@ pub enum LimitConfigError {
         mark: Name,
     },
     /// A source is not a valid CIDR prefix.
-    #[error("limit \"{class}\" has the invalid source {source_text:?}: expected a CIDR prefix, such as 192.0.2.0/24")]
+    #[error(
+        "limit \"{class}\" has the invalid source {source_text:?}: expected a CIDR prefix, such as 192.0.2.0/24"
+    )]
     Source {
         /// The name of the limit.
         class: Name,

@@ -13,11 +13,11 @@ mod tokens;
 mod verdict;
 
 pub use config::{
-    Borrow, ConcurrentConfig, ClassConfig, Dimension, PerKeyConfig, LimitAction, LimitConfig, Match,
+    Borrow, ClassConfig, ConcurrentConfig, Dimension, LimitAction, LimitConfig, Match, PerKeyConfig,
 };
 pub use error::LimitConfigError;
 pub use lease::{LeaseTokens, TokenGrant};
 pub use rate::{InvalidRate, Rate};
 pub use request::{Demand, LimitRequest, Operation};
 pub use tokens::{InvalidTokens, Tokens};
-pub use verdict::{LimitRejection, LimitVerdict, LimitPermit, LimitReason};
+pub use verdict::{LimitPermit, LimitReason, LimitRejection, LimitVerdict};

@@ -31,4 +31,3 @@ pub struct TrunkAttempt {
 /// The attempts of a call in the order in which they started, at most
 /// [`crate::limits::MAX_TARGETS`].
 pub type TrunkAttempts = Arc<[TrunkAttempt]>;
-

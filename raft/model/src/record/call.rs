@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::limit::{Demand, LimitPermit};
 use crate::record::{Branches, Cause, Dialog, HangupBy, SessionState, Side};
 use crate::{
-    Admit, CallId, CallTerms, CallIdentifiers, CdrId, Epoch, Flow, Listener, Millis, Name, CallKey, Step,
-    TrunkAttempts,
+    Admit, CallId, CallIdentifiers, CallKey, CallTerms, CdrId, Epoch, Flow, Listener, Millis, Name,
+    Step, TrunkAttempts,
 };
 
 /// Everything that a successor needs to continue a call.

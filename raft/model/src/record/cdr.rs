@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::record::{TrunkAttempts, OwnerSpan, RouteDecision};
+use crate::record::{OwnerSpan, RouteDecision, TrunkAttempts};
 use crate::{CallId, CdrId, Millis, Name};
 
 /// The billing record of one finished call.
@@ -129,7 +129,9 @@ impl FromStr for NumberPattern {
 
 /// The text is not a valid [`NumberPattern`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid number pattern: expected a number as it appears in CDRs (+493012345), or a prefix followed by * (+4930*)")]
+#[error(
+    "invalid number pattern: expected a number as it appears in CDRs (+493012345), or a prefix followed by * (+4930*)"
+)]
 pub struct InvalidPattern;
 
 const MAX_PATTERN_BYTES: usize = 128;
@@ -171,7 +173,6 @@ pub struct Cause {
     /// A short human-readable description.
     pub text: Name,
 }
-
 
 /// The party that ended a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

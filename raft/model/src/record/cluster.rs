@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterId, Millis, Roster, IdentifierKey};
+use crate::{ClusterId, IdentifierKey, Millis, Roster};
 
 /// Written by the entry that forms the cluster. Afterwards only the roster changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -36,6 +36,6 @@ pub use node::{Listener, NodeRecord, NodeRole, Removal};
 pub use roster::{MemberState, Roster, RosterEntry};
 pub use session::{Reinvite, ReliableProvisional, SessionState};
 pub use slot::{OwnerSpan, SlotRecord, TransferReason};
-pub use terms::{DialogKeepalive, CallTerms, RouteDecision, TrunkTerms, Trust};
+pub use terms::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
 pub use trunk::{DisabledTrunk, DisabledTrunks};
 pub use user::{Ha1, UserRecord};

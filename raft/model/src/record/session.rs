@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::record::{CallRecord, CseqShift, Side};
-use crate::{LocalRequest, Early, End, Flow, Millis, NewTarget, Reinvited, Updated};
+use crate::{Early, End, Flow, LocalRequest, Millis, NewTarget, Reinvited, Updated};
 
 /// The state of in-dialog changes to a call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,8 +4,8 @@ use std::io;
 
 use holdline_codec::CodecError;
 
-use crate::engine::EngineError;
 use crate::encryption::KeyId;
+use crate::engine::EngineError;
 use crate::tables::CdrRange;
 
 /// An error while writing, reading or restoring a backup.
@@ -26,9 +26,7 @@ pub enum BackupError {
         known: u32,
     },
     #[error("the backup is truncated at byte {at}: it is incomplete or still being written")]
-    Truncated {
-        at: u64,
-    },
+    Truncated { at: u64 },
     #[error("the backup is corrupt at byte {at}: {what}")]
     Corrupt {
         /// The byte offset of the corrupt frame.
@@ -36,14 +34,9 @@ pub enum BackupError {
         what: &'static str,
     },
     #[error("the backup is encrypted with key {id}: provide that key")]
-    KeyNeeded {
-        id: KeyId,
-    },
+    KeyNeeded { id: KeyId },
     #[error("the backup is encrypted with key {needed}, but key {given} was provided")]
-    WrongKey {
-        needed: KeyId,
-        given: KeyId,
-    },
+    WrongKey { needed: KeyId, given: KeyId },
     #[error("there is nothing to back up: the cluster has not been formed yet")]
     NoState,
     #[error(transparent)]

@@ -7,9 +7,9 @@ use holdline_codec as codec;
 use holdline_model::Format;
 use sha2::{Digest as _, Sha256};
 
-use super::header::{BackupHeader, BackupEncryption};
+use super::header::{BackupEncryption, BackupHeader};
 use super::{BackupError, BackupMetadata};
-use crate::encryption::{NONCE, EncryptionKey, Cipher, TAG};
+use crate::encryption::{Cipher, EncryptionKey, NONCE, TAG};
 use crate::snapshot::MAX_BLOCK_BYTES;
 
 /// A frame that follows the header.

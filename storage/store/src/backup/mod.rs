@@ -27,6 +27,6 @@ mod tests;
 
 pub use error::BackupError;
 pub use frame::{BackupFrame, FrameReader, FrameWriter};
-pub use header::{BackupMetadata, BackupHeader, BackupEncryption};
+pub use header::{BackupEncryption, BackupHeader, BackupMetadata};
 pub use load::{BackupContents, load, verify_backup};
 pub(crate) use save::save;

@@ -8,7 +8,7 @@ use holdline_codec as codec;
 use holdline_model::{ClusterRecord, Format, GroupId};
 
 use super::load::BackupCounts;
-use super::{BackupError, BackupMetadata, BackupFrame, BackupHeader, FrameWriter};
+use super::{BackupError, BackupFrame, BackupHeader, BackupMetadata, FrameWriter};
 use crate::engine::{Engine, KeyRange, ScanOrder, Table};
 use crate::snapshot::{BLOCK_BYTES, push_record};
 use crate::tables::{applied_key, cluster_key, first_gap, format_key, group_range};

@@ -6,9 +6,9 @@ use holdline_model::{CdrId, GroupId, Millis, NodeId, Phase, State as _};
 use tempfile::TempDir;
 
 use super::*;
+use crate::encryption::EncryptionKey;
 use crate::engine::MemoryEngine;
 use crate::formats::samples::{call, call_id, cdr, cluster, location, node, slot, user};
-use crate::encryption::EncryptionKey;
 use crate::snapshot::SnapshotStore;
 use crate::tables::{CdrQuery, StateStore};
 
@@ -146,7 +146,11 @@ fn a_wrong_or_missing_key_is_rejected() {
     assert!(text.contains(&key(1).id().to_string()) && text.contains(&key(2).id().to_string()));
     let mut reader = FrameReader::begin(backup.as_slice()).unwrap();
     assert!(matches!(reader.unlock(None), Err(BackupError::KeyNeeded { .. })));
-    assert_eq!(check(&backup, None).unwrap().tables, [], "checksums can be verified without the key");
+    assert_eq!(
+        check(&backup, None).unwrap().tables,
+        [],
+        "checksums can be verified without the key"
+    );
     assert!(check(&backup, Some(&key(1))).is_ok());
 }
 

@@ -79,9 +79,7 @@ pub enum DataDirError {
         "a restore into {} was interrupted: run `holdline snapshot restore` again, or empty the directory",
         path.display()
     )]
-    HalfRestored {
-        path: PathBuf,
-    },
+    HalfRestored { path: PathBuf },
     #[error(
         "{} is malformed at \"{line}\": restore the original file, or use an empty directory \
          so that the node fetches its state from the cluster",
@@ -92,10 +90,10 @@ pub enum DataDirError {
         /// The text that could not be parsed.
         line: String,
     },
-    #[error("invalid cluster name {name:?}: it must be 1 to 255 bytes long and contain no control characters")]
-    BadName {
-        name: String,
-    },
+    #[error(
+        "invalid cluster name {name:?}: it must be 1 to 255 bytes long and contain no control characters"
+    )]
+    BadName { name: String },
     #[error("cannot use {}: check that it exists, is writable and has free space", path.display())]
     Io {
         path: PathBuf,

@@ -18,19 +18,19 @@
 //! Invariant: no stored data is touched before the identity has been verified and the lock
 //! acquired.
 
-mod quarantine;
 mod error;
-mod open;
 mod identity;
 mod number_file;
+mod open;
+mod quarantine;
 mod restore;
 mod space;
 
-pub use quarantine::mark_corrupt;
 pub use error::DataDirError;
-pub use open::DataDir;
 pub use identity::DataDirIdentity;
 pub use number_file::NumberFile;
+pub use open::DataDir;
+pub use quarantine::mark_corrupt;
 pub use restore::NewDataDir;
 pub use space::{DiskUsage, Space};
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use holdline_model::Format;
 
-use super::open::{IDENTITY, restrict_permissions, io, lock, write_identity};
+use super::open::{IDENTITY, io, lock, restrict_permissions, write_identity};
 use super::{DataDirError, DataDirIdentity};
 
 /// A data directory that is being restored. It is not usable until [`NewDataDir::finish`] returns.

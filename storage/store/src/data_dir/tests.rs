@@ -87,7 +87,9 @@ fn a_directory_with_unrelated_files_is_left_untouched() {
     let dir = TempDir::new().unwrap();
     fs::write(dir.path().join("thesis.tex"), "x").unwrap();
     let rejected = DataDir::open(dir.path(), &identity("c", 1));
-    assert!(matches!(&rejected, Err(DataDirError::MissingIdentity { found, .. }) if found == "thesis.tex"));
+    assert!(
+        matches!(&rejected, Err(DataDirError::MissingIdentity { found, .. }) if found == "thesis.tex")
+    );
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 
@@ -113,7 +115,10 @@ fn permissions_are_restricted_only_on_the_nodes_own_directory() {
         (mode(&path), opened)
     };
     assert!(matches!(open("data", "ours"), (0o700, Ok(()))));
-    assert!(matches!(open("data", "theirs"), (0o755, Err(_))), "a foreign directory must keep its mode");
+    assert!(
+        matches!(open("data", "theirs"), (0o755, Err(_))),
+        "a foreign directory must keep its mode"
+    );
     fs::create_dir(parent.path().join("home")).unwrap();
     fs::write(parent.path().join("home/letters"), "dear").unwrap();
     assert!(matches!(open("home", "ours"), (0o755, Err(_))));

@@ -21,8 +21,10 @@ pub struct EncryptionKey {
 pub struct KeyId(pub [u8; 4]);
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid key ({0}): expected 32 bytes as 64 hexadecimal digits or in base64; generate one \
- with `openssl rand -hex 32`")]
+#[error(
+    "invalid key ({0}): expected 32 bytes as 64 hexadecimal digits or in base64; generate one \
+ with `openssl rand -hex 32`"
+)]
 pub struct BadKey(String);
 
 impl EncryptionKey {

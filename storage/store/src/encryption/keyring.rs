@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use hmac::{Hmac, Mac as _};
 use sha2::Sha256;
 
-use super::{KeyId, NONCE, EncryptionKey, Cipher, TAG};
+use super::{Cipher, EncryptionKey, KeyId, NONCE, TAG};
 
 /// The configured encryption keys and the directory's hash key.
 pub struct Keyring {
@@ -55,13 +55,9 @@ pub enum KeyringError {
          storage.encryption",
         path.display()
     )]
-    NotEncrypted {
-        path: PathBuf,
-    },
+    NotEncrypted { path: PathBuf },
     #[error("{} is corrupt: restore the original file, or use an empty data directory", path.display())]
-    Corrupt {
-        path: PathBuf,
-    },
+    Corrupt { path: PathBuf },
     #[error("key {0} is configured twice: remove the duplicate from storage.encryption.key_files")]
     DuplicateKey(KeyId),
     /// The file system or the system RNG failed.
@@ -290,7 +286,10 @@ mod tests {
         let plaintext = TempDir::new().unwrap();
         assert!(open(plaintext.path(), &[]).unwrap().is_none());
         std::fs::create_dir(plaintext.path().join("db")).unwrap();
-        assert!(matches!(open(plaintext.path(), &[key(1)]), Err(KeyringError::NotEncrypted { .. })));
+        assert!(matches!(
+            open(plaintext.path(), &[key(1)]),
+            Err(KeyringError::NotEncrypted { .. })
+        ));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use chacha20poly1305::aead::{AeadInPlace as _, KeyInit as _};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 
 pub(crate) use file::{FileReader, FileWriter};
-pub use key::{BadKey, KeyId, EncryptionKey};
+pub use key::{BadKey, EncryptionKey, KeyId};
 pub(crate) use keyring::HASH_KEY_FILE;
 pub use keyring::{Keyring, KeyringError};
 

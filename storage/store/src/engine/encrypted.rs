@@ -18,19 +18,19 @@
 use std::fmt;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use holdline_model::GroupId;
 use parking_lot::RwLock;
 
+use crate::encryption::{KeyId, Keyring, NONCE, NotAuthentic};
 use crate::engine::batch::{EngineBatch, Op};
 use crate::engine::{
     Durability, Engine, EngineError, KeyRange, OnCorruption, Read, ScanOrder, SortedEntries,
     StagedIndex, Table, Visit,
 };
-use crate::encryption::{KeyId, Keyring, NONCE, NotAuthentic};
 
 /// An engine that encrypts all data before passing it to another engine.
 pub struct EncryptedEngine {
@@ -74,7 +74,11 @@ impl EncryptedEngine {
     ///
     /// # Errors
     /// Fails if the inner engine fails or a value cannot be decrypted.
-    pub fn reencrypt(&self, at: &mut ReencryptionProgress, limit: usize) -> Result<(), EngineError> {
+    pub fn reencrypt(
+        &self,
+        at: &mut ReencryptionProgress,
+        limit: usize,
+    ) -> Result<(), EngineError> {
         let Some(table) = Table::ALL.get(at.table).copied() else {
             at.done = true;
             return Ok(());
@@ -388,7 +392,12 @@ impl Keyring {
         bytes
     }
 
-    fn decrypt_value(&self, table: Table, key: &[u8], value: &[u8]) -> Result<Vec<u8>, EngineError> {
+    fn decrypt_value(
+        &self,
+        table: Table,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<Vec<u8>, EngineError> {
         let id = key_of(value).ok_or_else(|| corrupt(table))?;
         let cipher = self.cipher_for(id).ok_or_else(|| missing(table, id))?;
         let (head, ciphertext) = value.split_at_checked(HEAD).ok_or_else(|| corrupt(table))?;

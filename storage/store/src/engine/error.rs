@@ -41,14 +41,9 @@ pub enum EngineError {
     },
     /// An earlier write failed, so the contents of the database are unknown.
     #[error("database {} rejects writes because of an earlier failure", path.display())]
-    Failed {
-        path: PathBuf,
-    },
+    Failed { path: PathBuf },
     #[error("table {table:?} cannot be written with durability {durability:?}")]
-    WrongTable {
-        table: Table,
-        durability: Durability,
-    },
+    WrongTable { table: Table, durability: Durability },
 }
 
 /// The underlying cause of an [`EngineError`].

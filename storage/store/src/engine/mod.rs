@@ -9,12 +9,12 @@
 //! writes are flushed atomically across tables.
 
 mod batch;
+mod encrypted;
 mod error;
 mod memory;
 mod rocks;
 mod rocks_floors;
 mod rocks_options;
-mod encrypted;
 mod table;
 
 use std::fmt;
@@ -23,11 +23,11 @@ use std::ops::ControlFlow;
 use holdline_model::GroupId;
 
 pub use batch::{EngineBatch, Op};
+pub use encrypted::{EncryptedEngine, ReencryptionProgress};
 pub use error::{EngineCause, EngineError};
 pub use memory::{DiskFault, MemoryEngine};
 pub use rocks::{OnCorruption, RocksEngine};
 pub use rocks_options::RocksOptions;
-pub use encrypted::{ReencryptionProgress, EncryptedEngine};
 pub use table::Table;
 
 /// A scan callback. It receives each key and value in order until it returns `Break`.

@@ -67,7 +67,15 @@ impl RocksEngine {
             .map_err(|cause| describe(path, cause))?;
         let (failed, corrupt) = (AtomicBool::new(false), AtomicBool::new(false));
         let index_options = table_options(Table::CdrIndex, options, &cache);
-        Ok(Self { db, path: path.to_owned(), failed, floors, index_options, on_corruption: None, corrupt })
+        Ok(Self {
+            db,
+            path: path.to_owned(),
+            failed,
+            floors,
+            index_options,
+            on_corruption: None,
+            corrupt,
+        })
     }
 
     /// Registers a callback that is called once when corruption is detected, after which all writes

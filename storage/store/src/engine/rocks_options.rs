@@ -1,6 +1,5 @@
 //! RocksDB settings. The defaults suit a node with 2 GiB of memory.
 
-
 /// Memory and file limits of the database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RocksOptions {

@@ -121,8 +121,12 @@ fn an_unknown_enum_variant_is_rejected() {
 #[test]
 fn an_oversized_command_is_neither_encoded_nor_decoded() {
     let (_, command) = commands().swap_remove(0);
-    let Command::Call(mut call) = command else { panic!("the first sample must be a call command") };
-    let CallChange::Admit(admit) = &mut call.change else { panic!("the first sample must be an admission") };
+    let Command::Call(mut call) = command else {
+        panic!("the first sample must be a call command")
+    };
+    let CallChange::Admit(admit) = &mut call.change else {
+        panic!("the first sample must be an admission")
+    };
     admit.from = "x".repeat(holdline_codec::MAX_COMMAND_BYTES);
     let command = Command::Call(call);
     assert!(matches!(encode_command(&command), Err(CodecError::TooLarge { .. })));

@@ -191,7 +191,12 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
             cseq: 21,
             flow: Flow::udp(addr(5060), addr(5070)),
             demand: demand(),
-            permit: LimitPermit { marks: vec!["X-Limit: a".into()], hold_ms: 7, first: 1, late_ms: 9 },
+            permit: LimitPermit {
+                marks: vec!["X-Limit: a".into()],
+                hold_ms: 7,
+                first: 1,
+                late_ms: 9,
+            },
             timer: SessionTimer::Insert,
             advertised: node(2).listeners,
             signing_key: identifier_key().for_call(id),
@@ -324,7 +329,12 @@ fn new_target() -> NewTarget {
 }
 
 pub(crate) fn demand() -> Demand {
-    Demand { pop: "fra".into(), caller: "+491".to_owned(), called: "+492".to_owned(), emergency_throttled: false }
+    Demand {
+        pop: "fra".into(),
+        caller: "+491".to_owned(),
+        called: "+492".to_owned(),
+        emergency_throttled: false,
+    }
 }
 
 fn lease_tokens(at: Millis) -> LeaseTokens {
@@ -412,7 +422,9 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
     table.lease(&LeaseTokens { class: "all".into(), ..lease_tokens(Millis(1001)) }).unwrap();
     let (_, command) = commands().swap_remove(0);
     let Command::Call(command) = command else { panic!("the first sample must be a call command") };
-    let CallChange::Admit(admit) = command.change else { panic!("the first sample must be an admission") };
+    let CallChange::Admit(admit) = command.change else {
+        panic!("the first sample must be an admission")
+    };
     for cseq in 0..3 {
         let admit = Admit { cseq, ..(*admit).clone() };
         table.admit(NodeId(2), Millis(1002), command.call, &admit);
@@ -439,7 +451,17 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         .into_iter()
         .map(|(name, change)| {
             let (call, epoch, step) = (call_id(7, 0xfeed), Epoch(5), Step(2));
-            (name, Command::Call(CallCommand { call, epoch, step, at, change, attempts: Some(attempts()) }))
+            (
+                name,
+                Command::Call(CallCommand {
+                    call,
+                    epoch,
+                    step,
+                    at,
+                    change,
+                    attempts: Some(attempts()),
+                }),
+            )
         })
         .collect();
     let moves = vec![SlotMove { slot: SlotId(7), expected: Epoch(5), to: NodeId(3) }];
@@ -458,8 +480,13 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     } = node(2);
     let up =
         NodeUp { node, incarnation, pop, sip, rpc, admin, version, at, listeners, gossip, role };
-    let form =
-        FormCluster { identifier_key: identifier_key(), cluster: ClusterId(77), slots: 64, members: vec![node, NodeId(1)], at };
+    let form = FormCluster {
+        identifier_key: identifier_key(),
+        cluster: ClusterId(77),
+        slots: 64,
+        members: vec![node, NodeId(1)],
+        at,
+    };
     let reason = TransferReason::Failback;
     all.extend([
         ("transfer_slots", Command::TransferSlots(TransferSlots { moves, reason, at })),
@@ -495,12 +522,22 @@ fn membership_commands(at: Millis) -> Vec<(&'static str, Command)> {
         manual_promotion: true,
         at,
     };
-    let preferred_owner = PreferredOwnerChange { slot: SlotId(7), expected: NodeId(1), preferred_owner: node };
+    let preferred_owner =
+        PreferredOwnerChange { slot: SlotId(7), expected: NodeId(1), preferred_owner: node };
     vec![
         ("admit_node", Command::AdmitNode(Box::new(admit))),
         ("remove_node", Command::RemoveNode(RemoveNode { node, successor: Some(NodeId(1)), at })),
-        ("set_preferred_owners", Command::SetPreferredOwners(SetPreferredOwners { preferred_owners: vec![preferred_owner], at })),
-        ("set_manual_promotion", Command::SetManualPromotion(SetManualPromotion { node, manual_promotion: true, at })),
+        (
+            "set_preferred_owners",
+            Command::SetPreferredOwners(SetPreferredOwners {
+                preferred_owners: vec![preferred_owner],
+                at,
+            }),
+        ),
+        (
+            "set_manual_promotion",
+            Command::SetManualPromotion(SetManualPromotion { node, manual_promotion: true, at }),
+        ),
     ]
 }
 

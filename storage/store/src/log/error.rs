@@ -17,12 +17,11 @@ pub enum LogError {
         cause: EngineError,
     },
     #[error("cannot append log entry {index}: expected entry {next}")]
-    Gap {
-        index: u64,
-        next: u64,
-    },
+    Gap { index: u64, next: u64 },
     /// The state must be flushed before these entries can be purged.
-    #[error("cannot purge the log up to entry {requested}: the state is only durable up to entry {flushed}")]
+    #[error(
+        "cannot purge the log up to entry {requested}: the state is only durable up to entry {flushed}"
+    )]
     PurgeBeyondState {
         /// The last entry to be purged.
         requested: u64,
@@ -30,9 +29,7 @@ pub enum LogError {
         flushed: u64,
     },
     #[error("the purge marker of the Raft log is corrupt: {text}")]
-    PurgeMark {
-        text: String,
-    },
+    PurgeMark { text: String },
     #[error(
         "the Raft log contains only {found} of {marked} synced writes: the write-ahead log is corrupt"
     )]
@@ -43,9 +40,7 @@ pub enum LogError {
         marked: u64,
     },
     #[error("cannot start the log flusher thread: {text}")]
-    NoThread {
-        text: String,
-    },
+    NoThread { text: String },
     #[error("the Raft log is closed")]
     Closed,
 }

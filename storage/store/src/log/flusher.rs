@@ -1,14 +1,14 @@
 //! The flusher thread, which performs all log writes, and its queue.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
 use bytes::Bytes;
-use holdline_model::GroupId;
 use holdline_metrics::{Counter, Histogram};
+use holdline_model::GroupId;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::engine::{Durability, Engine, EngineBatch, EngineError, Table};
@@ -93,10 +93,7 @@ impl Drop for Flusher {
         let Some(thread) = self.thread.take() else { return };
         // A callback may drop the last handle on the flusher thread, which cannot join itself.
         if thread.thread().id() != thread::current().id() && thread.join().is_err() {
-            tracing::error!(
-                event = "log.flusher_panicked",
-                "the log flusher thread panicked"
-            );
+            tracing::error!(event = "log.flusher_panicked", "the log flusher thread panicked");
         }
     }
 }
@@ -168,7 +165,19 @@ impl LogShared {
             entries: holdline_metrics::log_batch_entries(),
             jobs: holdline_metrics::log_batch_writes(),
         };
-        Self { engine, group, options, inner, work, not_full, wake, store, synced, mark: None, meters }
+        Self {
+            engine,
+            group,
+            options,
+            inner,
+            work,
+            not_full,
+            wake,
+            store,
+            synced,
+            mark: None,
+            meters,
+        }
     }
 
     /// Records all further synced writes in `mark`.

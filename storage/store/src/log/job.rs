@@ -20,11 +20,21 @@ pub(super) struct LogJob {
 /// A change to the log or the hard state.
 pub(super) enum LogChange {
     /// Appends consecutive entries. `generation` is the window's generation at that time.
-    Append { entries: Vec<(u64, Bytes)>, generation: u64 },
+    Append {
+        entries: Vec<(u64, Bytes)>,
+        generation: u64,
+    },
     /// Removes the entries in `from..to` from the end of the log.
-    Truncate { from: u64, to: u64 },
+    Truncate {
+        from: u64,
+        to: u64,
+    },
     /// Removes the entries in `from..to` from the start of the log and saves the purge marker.
-    Purge { from: u64, to: u64, mark: Bytes },
+    Purge {
+        from: u64,
+        to: u64,
+        mark: Bytes,
+    },
     Vote(Bytes),
     Committed(Bytes),
 }

@@ -49,10 +49,10 @@ pub enum SnapshotError {
         /// The number of bytes received before it.
         expected: u64,
     },
-    #[error("the snapshot exceeds {limit} bytes, the most that the size limit and free disk space allow")]
-    TooLarge {
-        limit: u64,
-    },
+    #[error(
+        "the snapshot exceeds {limit} bytes, the most that the size limit and free disk space allow"
+    )]
+    TooLarge { limit: u64 },
     #[error("cannot write buffered state changes")]
     Unwritten {
         #[source]
@@ -60,13 +60,9 @@ pub enum SnapshotError {
     },
     /// A snapshot was installed during the build and supersedes the new one.
     #[error("another snapshot of group {group} was installed while this one was being built")]
-    Superseded {
-        group: GroupId,
-    },
+    Superseded { group: GroupId },
     #[error("cannot build a snapshot: group {group} has not applied any entry yet")]
-    NoState {
-        group: GroupId,
-    },
+    NoState { group: GroupId },
     #[error("malformed snapshot header or installation marker")]
     Codec(#[from] CodecError),
     #[error("cannot read the replicated state")]

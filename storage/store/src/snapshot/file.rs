@@ -8,8 +8,8 @@ use holdline_codec as codec;
 use holdline_model::{ClusterId, GroupId};
 use serde::{Deserialize, Serialize};
 
-use crate::engine::Table;
 use crate::encryption::{FileReader, Keyring};
+use crate::engine::Table;
 use crate::snapshot::format::{
     BLOCK_HEAD, BLOCK_TAIL, BlockKind, MAGIC, MAX_BLOCK_BYTES, RecordCounts, SnapshotRecord,
     pop_record,
@@ -32,7 +32,6 @@ pub struct SnapshotHeader {
     /// missing ones.
     pub omitted_cdrs: CdrRange,
 }
-
 
 /// A complete snapshot file. It is held open, so that a transfer can finish even if a newer
 /// snapshot replaces it.

@@ -11,11 +11,11 @@ use holdline_codec as codec;
 use holdline_model::{CallRecord, ClusterRecord, GroupId, Phase, mutant};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::engine::{Engine, KeyRange, Read, ScanOrder, Table};
 use crate::encryption::{FileReader, FileWriter, Keyring};
+use crate::engine::{Engine, KeyRange, Read, ScanOrder, Table};
 use crate::snapshot::writer::SnapshotWriter;
 use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotHeader, SnapshotReceiver};
-use crate::tables::{applied_key, cluster_key, group_range, omitted_cdrs, membership_key};
+use crate::tables::{applied_key, cluster_key, group_range, membership_key, omitted_cdrs};
 
 /// The maximum size of a snapshot, in bytes.
 const MAX_RECEIVED_BYTES: u64 = 64 << 30;
@@ -138,7 +138,7 @@ impl SnapshotStore {
         let (from, to) = group_range(group);
         let mut checked_at = 0;
         for table in Table::STATE {
-            if table == Table::Cdrs  {
+            if table == Table::Cdrs {
                 continue;
             }
             let mut failed = None;
@@ -177,7 +177,11 @@ impl SnapshotStore {
     }
 
     /// Periodically checks that there is enough free space to continue writing.
-    fn recheck_free_space(&self, writer: &SnapshotWriter, checked_at: &mut u64) -> Result<(), SnapshotError> {
+    fn recheck_free_space(
+        &self,
+        writer: &SnapshotWriter,
+        checked_at: &mut u64,
+    ) -> Result<(), SnapshotError> {
         if writer.bytes() < *checked_at + SPACE_CHECK_BYTES {
             return Ok(());
         }
@@ -208,7 +212,8 @@ impl SnapshotStore {
     fn free_space(&self) -> Result<(u64, u64), SnapshotError> {
         let space = rustix::fs::statvfs(&self.dir);
         let space = space.map_err(|error| SnapshotError::io(&self.dir, error.into()))?;
-        let headroom = (space.f_blocks / HEADROOM_DIVISOR).saturating_mul(space.f_frsize).min(HEADROOM_BYTES);
+        let headroom =
+            (space.f_blocks / HEADROOM_DIVISOR).saturating_mul(space.f_frsize).min(HEADROOM_BYTES);
         Ok((space.f_bavail.saturating_mul(space.f_frsize), headroom))
     }
 
@@ -353,8 +358,8 @@ fn header(view: &dyn Read, group: GroupId) -> Result<SnapshotHeader, SnapshotErr
         None => None,
     };
     let (applied, membership) = (Bytes::from(applied), Bytes::from(membership));
-    let omitted_cdrs =
-        omitted_cdrs(view, group).map_err(|cause| SnapshotError::Reload { cause: Box::new(cause) })?;
+    let omitted_cdrs = omitted_cdrs(view, group)
+        .map_err(|cause| SnapshotError::Reload { cause: Box::new(cause) })?;
     Ok(SnapshotHeader { cluster, group, applied, membership, omitted_cdrs })
 }
 

@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use holdline_model::{ClusterId, GroupId, Millis, Phase, State};
 use tempfile::TempDir;
 
+use crate::encryption::{EncryptionKey, Keyring};
 use crate::engine::{
     DiskFault, Durability, Engine, EngineBatch, EngineError, KeyRange, MemoryEngine, Read,
     ScanOrder, Table, Visit,
 };
 use crate::formats::samples::{call, call_id, cdr, cluster, node, slot};
-use crate::encryption::{Keyring, EncryptionKey};
 use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotStore};
 use crate::tables::{StateError, StateStore};
 
@@ -29,8 +29,7 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         let dir = TempDir::new().unwrap();
-        let (engine, snapshots) =
-            (MemoryEngine::new(), SnapshotStore::open(dir.path()).unwrap());
+        let (engine, snapshots) = (MemoryEngine::new(), SnapshotStore::open(dir.path()).unwrap());
         let state = StateStore::open(Arc::new(engine.clone()), GROUP, &snapshots).unwrap();
         Self { engine, dir, snapshots, state }
     }
@@ -189,7 +188,10 @@ fn every_corrupted_byte_and_every_truncation_is_detected() {
         let rejected = check(&bad);
         assert!(matches!(rejected, Err(SnapshotError::Corrupt { .. })), "byte {at}: {rejected:?}");
         let rejected = check(&good[..at]);
-        assert!(matches!(rejected, Err(SnapshotError::Corrupt { .. })), "truncated at {at}: {rejected:?}");
+        assert!(
+            matches!(rejected, Err(SnapshotError::Corrupt { .. })),
+            "truncated at {at}: {rejected:?}"
+        );
     }
     let rejected = check(&[good.as_slice(), &[0]].concat());
     assert!(matches!(rejected, Err(SnapshotError::Corrupt { .. })));
@@ -381,7 +383,10 @@ fn an_interrupted_installation_leaves_the_old_or_the_new_state() {
         let again = SnapshotStore::open(sink.dir.path()).unwrap();
         let state = StateStore::open(Arc::new(left.clone()), GROUP, &again).unwrap();
         let found = contents(&left);
-        assert!(found == before || found == wanted, "mixed state after a power failure at write {cut}");
+        assert!(
+            found == before || found == wanted,
+            "mixed state after a power failure at write {cut}"
+        );
         if found == before {
             old += 1
         } else {
@@ -407,7 +412,9 @@ fn an_interrupted_installation_without_its_file_fails_to_open() {
     assert!(state.install_snapshot(&source.snapshots, &built).is_err());
     fs::remove_file(built.path()).unwrap();
     let rejected = StateStore::open(Arc::new(source.engine.crash()), GROUP, &source.snapshots);
-    let Err(StateError::HalfInstalled { path, .. }) = rejected else { panic!("expected HalfInstalled") };
+    let Err(StateError::HalfInstalled { path, .. }) = rejected else {
+        panic!("expected HalfInstalled")
+    };
     assert_eq!(path, built.path());
 }
 

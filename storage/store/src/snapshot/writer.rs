@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use holdline_codec as codec;
 
-use crate::engine::Table;
 use crate::encryption::{FileWriter, Keyring};
+use crate::engine::Table;
 use crate::snapshot::format::{BLOCK_BYTES, BlockKind, MAGIC, RecordCounts, push_record};
 use crate::snapshot::{SnapshotCorruption, SnapshotError, SnapshotHeader};
 

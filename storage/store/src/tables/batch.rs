@@ -11,8 +11,8 @@ use bytes::Bytes;
 use holdline_codec as codec;
 use holdline_limit::{LimitState, LimitTable};
 use holdline_model::{
-    Aor, CallId, CallRecord, Cdr, CdrId, CdrRetention, ClusterRecord, ConfigVersion, DisabledTrunks,
-    Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
+    Aor, CallId, CallRecord, Cdr, CdrId, CdrRetention, ClusterRecord, ConfigVersion,
+    DisabledTrunks, Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
     RegistrarTotals, SlotId, SlotRecord, State, UserRecord,
 };
 use serde::Serialize;
@@ -145,8 +145,13 @@ impl StateBatch {
     /// Updates the expiry floor. This must precede the write, so that a concurrent reader cannot
     /// skip a new entry.
     fn move_floor(&self) {
-        let added =
-            self.writes.expiry.iter().filter(|(_, present)| **present).map(|(entry, _)| *entry).min();
+        let added = self
+            .writes
+            .expiry
+            .iter()
+            .filter(|(_, present)| **present)
+            .map(|(entry, _)| *entry)
+            .min();
         if self.first_expiry.get().is_none() && added.is_none() {
             return;
         }
@@ -361,7 +366,8 @@ impl State for StateBatch {
         let stored = self.stored_expiry(up_to, limit)?;
         let added =
             self.writes.expiry.iter().filter(|((at, _), present)| **present && *at <= up_to);
-        let mut entries: Vec<_> = stored.into_iter().chain(added.map(|(entry, _)| *entry)).collect();
+        let mut entries: Vec<_> =
+            stored.into_iter().chain(added.map(|(entry, _)| *entry)).collect();
         entries.sort_unstable();
         entries.dedup();
         entries.truncate(limit);

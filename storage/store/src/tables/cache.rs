@@ -10,8 +10,9 @@ use std::sync::Arc;
 
 use holdline_codec as codec;
 use holdline_model::{
-    CdrRetention, ClusterRecord, ConfigVersion, DisabledTrunks, Format, GroupId, NodeId, NodeRecord,
-    RegistrarTotals, SlotId, SlotRecord, };
+    CdrRetention, ClusterRecord, ConfigVersion, DisabledTrunks, Format, GroupId, NodeId,
+    NodeRecord, RegistrarTotals, SlotId, SlotRecord,
+};
 use serde::de::DeserializeOwned;
 
 use crate::engine::{KeyRange, Read, ScanOrder, Table};

@@ -38,10 +38,7 @@ pub enum StateError {
         cause: CodecError,
     },
     #[error("malformed key {key:02x?} in table {table:?}")]
-    MalformedKey {
-        table: Table,
-        key: Vec<u8>,
-    },
+    MalformedKey { table: Table, key: Vec<u8> },
     #[error("cannot encode a record for table {table:?}")]
     Encode {
         table: Table,

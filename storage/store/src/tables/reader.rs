@@ -9,15 +9,15 @@ use holdline_codec::decode_prefix;
 use holdline_limit::LimitTable;
 use holdline_model::{
     Aor, CallId, CallRecord, CdrId, CdrRetention, ClusterRecord, ConfigVersion, DisabledTrunks,
-    Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
-    RegistrarTotals, SlotId, SlotRecord, State as _, IdentifierKey, UserRecord,
+    Format, IdentifierKey, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
+    RegistrarTotals, SlotId, SlotRecord, State as _, UserRecord,
 };
 
 use crate::backup::{self, BackupError, BackupMetadata};
 use crate::engine::{KeyRange, ScanOrder, Table};
 use crate::tables::cache::scan_by;
 use crate::tables::calls::CallHead;
-use crate::tables::cdr_gaps::{self, CdrBatch, CdrRange, CdrBatchError};
+use crate::tables::cdr_gaps::{self, CdrBatch, CdrBatchError, CdrRange};
 use crate::tables::keyed::KeyedWrites;
 use crate::tables::query::{CallPage, CdrPage, CdrQuery, LocationPage, UserPage};
 use crate::tables::registrar::{read_location, read_user};
@@ -294,7 +294,11 @@ impl StateReader {
     /// # Errors
     /// [`BackupError::NoState`] before the cluster is formed, [`BackupError::MissingCdrs`], or an
     /// I/O error.
-    pub fn back_up(&self, metadata: BackupMetadata, out: &mut dyn Write) -> Result<u64, BackupError> {
+    pub fn back_up(
+        &self,
+        metadata: BackupMetadata,
+        out: &mut dyn Write,
+    ) -> Result<u64, BackupError> {
         let bytes = Table::STATE.map(|table| self.shared.raw_engine().estimated_bytes(table));
         let metadata = BackupMetadata { estimated_bytes: bytes.iter().sum(), ..metadata };
         let engine = self.shared.engine();

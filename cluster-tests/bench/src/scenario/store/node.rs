@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
 use holdline_model::{
-    ClusterId, Command, FormCluster, GroupId, Incarnation, Millis, NodeId, NodeRole, NodeUp, Reply,
-    IdentifierKey,
+    ClusterId, Command, FormCluster, GroupId, IdentifierKey, Incarnation, Millis, NodeId, NodeRole,
+    NodeUp, Reply,
 };
 use holdline_raft::{Member, RaftHandle, RaftNode, RaftOptions, RaftTuning, Storage, WallClock};
 use holdline_rpc::Connect;

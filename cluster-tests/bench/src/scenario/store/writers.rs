@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use holdline_codec as codec;
 use holdline_model::{
-    Aor, Binding, BindingChange, Command, Epoch, Ha1, Flow, Millis, PutUser, Register,
+    Aor, Binding, BindingChange, Command, Epoch, Flow, Ha1, Millis, PutUser, Register,
     RegisterBounds, Reply, SlotId, UserRecord,
 };
 use holdline_raft::RaftHandle;

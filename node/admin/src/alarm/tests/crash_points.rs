@@ -39,7 +39,11 @@ impl SweptCluster {
         if let Some(&(up_to, _)) = events.last() {
             steps.extend(events.into_iter().filter_map(|it| it.1).map(LeaderStep::Post));
             let note = AlarmCommand::Delivered { receiver: receiver.name.clone(), up_to };
-            let at = if self.bug == Some(KnownBug::CommitsCursorBeforePosting) { 0 } else { steps.len() };
+            let at = if self.bug == Some(KnownBug::CommitsCursorBeforePosting) {
+                0
+            } else {
+                steps.len()
+            };
             steps.insert(at, LeaderStep::Propose(note));
         }
         let seen = failing(TrunkDown, if is_down { "a" } else { "" });
@@ -108,7 +112,10 @@ fn sweep(bug: Option<KnownBug>) -> Option<([usize; 2], usize)> {
         SweptCluster { leader, bug, ..SweptCluster::default() }
     };
     let mut baseline = cluster();
-    assert!(baseline.survives([0, 0], 0) && baseline.steps >= 19, "{bug:?} must show only after a crash");
+    assert!(
+        baseline.survives([0, 0], 0) && baseline.steps >= 19,
+        "{bug:?} must show only after a crash"
+    );
     let last = baseline.steps + 2;
     let one = (1..=last).flat_map(|at| (1..=ROUNDS).map(move |delay| ([at, at], delay)));
     let pairs = (1..=last).flat_map(|at| (at + 1..=last).map(move |next| [at, next]));
@@ -123,9 +130,11 @@ fn each_event_is_committed_once_and_delivered_wherever_leaders_crash() {
 
 #[test]
 fn the_sweep_detects_injected_bugs() {
-    for bug in
-        [KnownBug::CommitsCursorBeforePosting, KnownBug::PostsBeforeCommit, KnownBug::NoCompareAndSet]
-    {
+    for bug in [
+        KnownBug::CommitsCursorBeforePosting,
+        KnownBug::PostsBeforeCommit,
+        KnownBug::NoCompareAndSet,
+    ] {
         assert!(sweep(Some(bug)).is_some(), "{bug:?}");
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_model::NodeId;
-use holdline_routing::{TrunkState, TrunkHealth, Reachability, TrunkTrials};
+use holdline_routing::{Reachability, TrunkHealth, TrunkState, TrunkTrials};
 
 use super::*;
 use crate::cluster_api::{ClusterStatus, LocalStatus, LostMessages, TrunkStatus};
@@ -30,7 +30,10 @@ fn each_condition_is_found_with_its_subject() {
         (|it, _, _| it.members[1].log_lag = Some(10_001), "replication_lag node-2"),
         (|it, _, _| it.members[1].lost = Some(LostMessages::Rpc), "rpc_unreachable node-2"),
         (|it, _, _| it.members[1].lost = Some(LostMessages::Gossip), "gossip_unreachable node-2"),
-        (|it, _, _| it.members[1].record.as_mut().unwrap().version.push('1'), "version_mismatch cluster"),
+        (
+            |it, _, _| it.members[1].record.as_mut().unwrap().version.push('1'),
+            "version_mismatch cluster",
+        ),
         (|it, _, _| it.rejected_moves = Some(String::new()), "slot_moves_rejected cluster"),
         (|it, _, _| it.slots += 1, "slots_orphaned cluster"),
         (|_, it, _| it.disk_protected = true, "disk_full node-1"),
@@ -66,7 +69,9 @@ fn a_missing_report_or_a_value_near_its_threshold_is_unknown() {
         seen.is_unknown(&AlarmKey { kind: kind.into(), subject: subject.into() })
     };
     assert!(
-        seen.found.is_empty() && is_unknown("clock_skew", "node-1") && !is_unknown("flood", "node-1")
+        seen.found.is_empty()
+            && is_unknown("clock_skew", "node-1")
+            && !is_unknown("flood", "node-1")
     );
     assert!(is_unknown("flood", "node-2") && is_unknown("from_a_newer_version", "cluster"));
     assert!(!is_unknown("flood", "node-9"), "node 9 is not a member");
@@ -85,7 +90,8 @@ fn a_trunk_alarm_clears_only_after_the_trunk_has_responded() {
             "disabled" => TrunkState::Disabled,
             _ => TrunkState::Up,
         };
-        let (reachability, latency_ms) = (Reachability::Reachable, (word == "responded").then_some(5));
+        let (reachability, latency_ms) =
+            (Reachability::Reachable, (word == "responded").then_some(5));
         let trunk = TrunkStatus {
             name: if word == "gone" { "b" } else { "a" }.into(),
             tenant: "t".into(),

@@ -16,7 +16,7 @@ use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::{AdminClient, query_string};
 use crate::command::paged;
 use crate::output::Console;
-use crate::{CliError, ClientError, require_confirmation, human};
+use crate::{CliError, ClientError, human, require_confirmation};
 
 pub(super) fn run(
     target: &ClusterTarget,
@@ -126,7 +126,11 @@ fn retention(
     let response = match command {
         AuditRetentionCommand::Show => client.get(RETENTION, &[])?,
         AuditRetentionCommand::Set { keep, max_mib } => {
-            require_confirmation(target, output, "Permanently delete the audit entries that fall outside the new retention?")?;
+            require_confirmation(
+                target,
+                output,
+                "Permanently delete the audit entries that fall outside the new retention?",
+            )?;
             let query = [("retention_s", keep), ("max_mib", max_mib)]
                 .map(|(key, it)| (key, it.map(|it| it.to_string())));
             client.put(&format!("{RETENTION}{}", query_string(&query)), "")?
@@ -137,10 +141,7 @@ fn retention(
     }
     let log: AuditLogView = response.read()?;
     let keep = human::long(log.retention_s);
-    output.line(&format!(
-        "retention: {keep}, up to {} MiB per kind of entry",
-        log.max_mib
-    ))?;
+    output.line(&format!("retention: {keep}, up to {} MiB per kind of entry", log.max_mib))?;
     let rows = log.chains.iter().map(|chain| {
         let numbers =
             [chain.entries, chain.bytes.div_ceil(1024), chain.evicted].map(|it| it.to_string());

@@ -44,10 +44,17 @@ pub(crate) fn run(
 }
 
 fn describe(identity: &IdentityView) -> String {
-    let tenant =
-        identity.tenant.as_ref().map_or_else(|| "all tenants".to_owned(), |it| format!("tenant {it}"));
+    let tenant = identity
+        .tenant
+        .as_ref()
+        .map_or_else(|| "all tenants".to_owned(), |it| format!("tenant {it}"));
     let until = identity.expires_at.as_ref().map(|at| format!(", expires {}", human::time(at)));
-    format!("{}: {} for {tenant}{}", identity.name, identity.role.as_str(), until.unwrap_or_default())
+    format!(
+        "{}: {} for {tenant}{}",
+        identity.name,
+        identity.role.as_str(),
+        until.unwrap_or_default()
+    )
 }
 
 const WHOAMI: &str = "/v1/whoami";

@@ -13,7 +13,7 @@ use crate::client::{AdminClient, encoded};
 use crate::command::paged;
 use crate::credentials::{self, CredentialsError};
 use crate::output::Console;
-use crate::{CliError, require_confirmation, human};
+use crate::{CliError, human, require_confirmation};
 
 pub(super) fn run(
     target: &ClusterTarget,
@@ -23,7 +23,8 @@ pub(super) fn run(
     let client = AdminClient::new(target)?;
     let response = match command {
         TokenCommand::List => {
-            let header = ["NAME", "ROLE", "TENANT", "CREDENTIAL", "EXPIRES", "CREATED", "CREATED BY"];
+            let header =
+                ["NAME", "ROLE", "TENANT", "CREDENTIAL", "EXPIRES", "CREATED", "CREATED BY"];
             return paged::print(target, (PATH, &[]), (&header, &[]), |it| vec![row(it)], output);
         }
         TokenCommand::Revoke { name } => {
@@ -48,7 +49,10 @@ pub(super) fn run(
         (OutputFormat::Json, _) => output.line(&response.body)?,
         (OutputFormat::Table, None) => output.line(&describe(&token.identity))?,
         (OutputFormat::Table, Some(secret)) => {
-            output.note(&format!("{}; save the secret now, it cannot be shown again", describe(&token.identity)));
+            output.note(&format!(
+                "{}; save the secret now, it cannot be shown again",
+                describe(&token.identity)
+            ));
             output.line(secret)?;
         }
     }
@@ -61,8 +65,7 @@ fn first_certificate(path: &Path) -> Result<String, CredentialsError> {
     let (text, end) = (credentials::text_of(path)?, "-----END CERTIFICATE-----");
     let found = text.find("-----BEGIN CERTIFICATE-----").zip(text.find(end));
     let pem = found.and_then(|(from, to)| text.get(from..to + end.len()));
-    pem.map(str::to_owned)
-        .ok_or_else(|| CredentialsError::file(path, "no PEM certificate found"))
+    pem.map(str::to_owned).ok_or_else(|| CredentialsError::file(path, "no PEM certificate found"))
 }
 
 fn row(token: &TokenView) -> Vec<String> {

@@ -100,7 +100,9 @@ impl ChainCheck<'_> {
         let later: AuditLogView = node.get(RETENTION, &[])?.read()?;
         for (chain, later) in log.chains.iter().zip(&later.chains) {
             let head = match self.chains.get(&chain.kind) {
-                Some((first, ..)) if first.seq > later.last_purged_seq && first.previous != later.anchor => {
+                Some((first, ..))
+                    if first.seq > later.last_purged_seq && first.previous != later.anchor =>
+                {
                     return Err(self.broken(ChainError::Gap(later.last_purged_seq, first.seq)));
                 }
                 Some((_, last, _)) => &last.hash,
@@ -141,7 +143,8 @@ impl ChainCheck<'_> {
                 &json!({"copy": self.copy, "entries": entries, "heads": heads}).to_string(),
             )?);
         }
-        output.line(&format!("{}: {entries} entries verified, none altered or missing", self.copy))?;
+        output
+            .line(&format!("{}: {entries} entries verified, none altered or missing", self.copy))?;
         for (kind, (first, last, count)) in &self.chains {
             output.line(&format!(
                 "  {:<9}  head {}  {count} entries, {} to {}",

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use holdline_admin::view::time;
 use holdline_storage::backup::{BackupContents, verify_backup};
 use holdline_storage::backup::{
-    BackupError, BackupFrame, BackupHeader, BackupEncryption, FrameReader, FrameWriter,
+    BackupEncryption, BackupError, BackupFrame, BackupHeader, FrameReader, FrameWriter,
 };
 use holdline_storage::encryption::EncryptionKey;
 
@@ -69,10 +69,7 @@ pub enum BackupCommandError {
     Exists(PathBuf),
     /// A file cannot be read or written.
     #[error("{}: {cause}", path.display())]
-    File {
-        path: PathBuf,
-        cause: io::Error,
-    },
+    File { path: PathBuf, cause: io::Error },
     /// The stream or file is not a complete, valid backup.
     #[error("{from}: {cause}")]
     Backup {
@@ -185,7 +182,9 @@ fn inspect(file: &Path, key: &KeyArgs, output: &mut Console) -> Result<(), CliEr
 
 fn fields(header: &BackupHeader, contents: &BackupContents) -> Vec<(&'static str, String)> {
     let fields = &header.metadata;
-    let encryption = header.encryption.map_or("no".to_owned(), |encryption| format!("with key {}", encryption.key));
+    let encryption = header
+        .encryption
+        .map_or("no".to_owned(), |encryption| format!("with key {}", encryption.key));
     vec![
         ("cluster", fields.cluster.clone()),
         ("cluster id", header.cluster.to_string()),

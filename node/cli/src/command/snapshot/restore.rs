@@ -125,7 +125,8 @@ fn install(
     let state = StateStore::open(Arc::clone(&engine), GROUP, &snapshots);
     let saved = state.map_err(|error| failed(&error))?.reader().configs();
     let cipher = SecretCipher::new(&config.cluster.key);
-    let configs = saved.iter().map(|it| secrets.reencrypt(it, &cipher)).collect::<Result<_, _>>()?;
+    let configs =
+        saved.iter().map(|it| secrets.reencrypt(it, &cipher)).collect::<Result<_, _>>()?;
     let restore = Restore {
         configs,
         engine,

@@ -19,7 +19,10 @@ fn slot(slot: u16, preferred_owner: u64, owner: u64) -> SlotRecord {
 /// Returns slots assigned round-robin. `owners` lists pairs of preferred owner and current owner.
 fn round_robin(count: u16, owners: &[(u64, u64)]) -> Vec<SlotRecord> {
     let turns = owners.iter().cycle();
-    (0..count).zip(turns).map(|(number, (preferred_owner, owner))| slot(number, *preferred_owner, *owner)).collect()
+    (0..count)
+        .zip(turns)
+        .map(|(number, (preferred_owner, owner))| slot(number, *preferred_owner, *owner))
+        .collect()
 }
 
 fn up(node: u64) -> NodeState {
@@ -239,7 +242,9 @@ fn any_cluster() -> impl Strategy<Value = (Vec<SlotRecord>, Vec<NodeState>)> {
         let records = prop::collection::vec((1..=count + 1, 1..=count + 1), 0..40);
         let records = records.prop_map(|pairs| {
             let numbered = (0u16..).zip(pairs);
-            numbered.map(|(number, (preferred_owner, owner))| slot(number, preferred_owner, owner)).collect()
+            numbered
+                .map(|(number, (preferred_owner, owner))| slot(number, preferred_owner, owner))
+                .collect()
         });
         (records, nodes)
     })

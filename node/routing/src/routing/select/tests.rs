@@ -4,7 +4,7 @@ use holdline_model::Transport;
 
 use super::*;
 use crate::routing::{GroupMember, Route, TrunkGroup};
-use crate::trunks::{TrunkHealth, Reachability, TrunkTrials};
+use crate::trunks::{Reachability, TrunkHealth, TrunkTrials};
 
 fn trunk(name: &str, last: u8) -> Trunk {
     Trunk {
@@ -104,7 +104,8 @@ fn a_trunk_that_is_down_is_skipped_while_another_is_usable() {
 
 #[test]
 fn when_all_trunks_are_down_they_are_tried_or_the_call_is_rejected() {
-    let states = [("a", DOWN), ("b", TrunkState::Down { until: Some(Millis(700)) }), ("spare", DOWN)];
+    let states =
+        [("a", DOWN), ("b", TrunkState::Down { until: Some(Millis(700)) }), ("spare", DOWN)];
     let try_all = routing(Policy::InOrder, WhenDown::Try);
     assert_eq!(chosen(&mut selector(&states), &try_all, &request("sip:1@h")), "a b spare");
     let refuse = routing(Policy::InOrder, WhenDown::Refuse);
@@ -137,7 +138,11 @@ fn a_trial_is_consumed_only_by_a_call_that_tries_the_trunk_first() {
     let trials = TrunkTrials::new(1);
     let mut first = selector(&[("a", TrunkState::Recovering(trials.clone()))]);
     assert_eq!(chosen(&mut first, &routing, &request("sip:1@h")), "a b spare");
-    assert_eq!(chosen(&mut first, &routing, &request("sip:1@h")), "b spare", "the trial call was consumed");
+    assert_eq!(
+        chosen(&mut first, &routing, &request("sip:1@h")),
+        "b spare",
+        "the trial call was consumed"
+    );
     assert!(!trials.has_any());
     let trials = TrunkTrials::new(1);
     let mut second = selector(&[("b", TrunkState::Recovering(trials.clone()))]);
@@ -178,7 +183,10 @@ fn the_same_hash_key_selects_the_same_trunk() {
 #[test]
 fn an_unroutable_uri_has_no_trunk() {
     let routing = routing(Policy::InOrder, WhenDown::Refuse);
-    assert_eq!(chosen(&mut selector(&[]), &routing, &request("urn:service:counseling")), "no route");
+    assert_eq!(
+        chosen(&mut selector(&[]), &routing, &request("urn:service:counseling")),
+        "no route"
+    );
 }
 
 #[test]
@@ -197,7 +205,11 @@ fn calls_from_a_trunk_use_only_its_own_and_its_transit_tenants() {
     assert_eq!(chosen(&from("other", &["third", "acme"]), "sip:1@h"), "a b spare");
     assert_eq!(chosen(&from("other", &["*"]), "sip:1@h"), "a b spare");
     assert_eq!(chosen(&from("other", &[]), "sip:112@h"), "a b spare", "emergency call");
-    assert_eq!(chosen(&from("other", &[]), "sip:1122@h"), "a b spare", "emergency call with a mistyped digit");
+    assert_eq!(
+        chosen(&from("other", &[]), "sip:1122@h"),
+        "a b spare",
+        "emergency call with a mistyped digit"
+    );
     assert_eq!(chosen(&from("other", &[]), "sip:112123456789@h"), "no transit");
 }
 

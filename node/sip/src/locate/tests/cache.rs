@@ -81,8 +81,7 @@ fn a_record_can_be_refreshed_before_it_expires() {
     let mut cache = DnsCache::new(CacheOptions::default());
     cache.insert(START, query("h"), answer(1, 60));
     let ahead = Duration::from_secs(10);
-    let cached =
-        |seconds: u64| cache.at(START.plus_ms(seconds * 1_000), ahead).lookup(&query("h"));
+    let cached = |seconds: u64| cache.at(START.plus_ms(seconds * 1_000), ahead).lookup(&query("h"));
     assert_eq!(cached(49), CacheLookup::Answer(addresses(1)));
     assert_eq!(cached(50), CacheLookup::Unknown);
     assert_eq!(cache.fresh_until(&query("h")), Some(START.plus_ms(60_000)));

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use holdline_model::Transport;
 
 use super::{
-    DnsAnswer, DnsView, DnsQuery, DnsRecordKind, CacheLookup, LocateCapabilities, LocateRequest,
+    CacheLookup, DnsAnswer, DnsQuery, DnsRecordKind, DnsView, LocateCapabilities, LocateRequest,
     LocateStep, Naptr, Srv, locate,
 };
 
@@ -40,8 +40,7 @@ impl Zone {
             replacement: (*replacement).to_owned(),
         });
         let answer = DnsAnswer::Naptr(records.collect());
-        self.records
-            .insert(DnsQuery::new(DnsRecordKind::Naptr, name), CacheLookup::Answer(answer));
+        self.records.insert(DnsQuery::new(DnsRecordKind::Naptr, name), CacheLookup::Answer(answer));
         self
     }
 
@@ -53,16 +52,14 @@ impl Zone {
             target: (*target).to_owned(),
         });
         let answer = DnsAnswer::Srv(records.collect());
-        self.records
-            .insert(DnsQuery::new(DnsRecordKind::Srv, name), CacheLookup::Answer(answer));
+        self.records.insert(DnsQuery::new(DnsRecordKind::Srv, name), CacheLookup::Answer(answer));
         self
     }
 
     fn host(mut self, name: &str, addresses: &[&str]) -> Self {
         let addresses = addresses.iter().map(|ip| ip.parse().unwrap());
         let answer = DnsAnswer::Host(addresses.collect());
-        self.records
-            .insert(DnsQuery::new(DnsRecordKind::Host, name), CacheLookup::Answer(answer));
+        self.records.insert(DnsQuery::new(DnsRecordKind::Host, name), CacheLookup::Answer(answer));
         self
     }
 
@@ -74,7 +71,11 @@ impl Zone {
 
     /// Resolves `request` to completion. Returns the addresses in their stored order, or the error
     /// message.
-    fn resolve(&mut self, request: &LocateRequest, capabilities: &LocateCapabilities) -> Result<Vec<String>, String> {
+    fn resolve(
+        &mut self,
+        request: &LocateRequest,
+        capabilities: &LocateCapabilities,
+    ) -> Result<Vec<String>, String> {
         for _ in 0..8 {
             match locate(request, capabilities, self) {
                 LocateStep::Query(queries) => {

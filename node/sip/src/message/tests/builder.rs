@@ -1,8 +1,8 @@
 //! Tests of the builder's output.
 
 use super::super::{Builder, HeaderName, Method};
-use super::samples::{SIPP_INVITE, TRUNK_INVITE};
 use super::parsed;
+use super::samples::{SIPP_INVITE, TRUNK_INVITE};
 
 fn text(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).unwrap()

@@ -4,8 +4,8 @@ use rsip::message::HeadersExt;
 use rsip::prelude::{HasHeaders, ToTypedHeader, UntypedHeader};
 
 use super::super::{Message, Method, Start, reason_phrase};
-use super::samples::{SIPP_BYE, SIPP_INVITE, SIPP_OK};
 use super::parsed;
+use super::samples::{SIPP_BYE, SIPP_INVITE, SIPP_OK};
 
 /// Messages in the plain form that rsip supports: long names, one value per line, no folding.
 const PLAIN: &[&str] = &[

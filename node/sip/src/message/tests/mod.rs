@@ -1,10 +1,10 @@
 //! Tests of whole messages.
 
-mod error_responses;
 mod builder;
+mod differential;
+mod error_responses;
 mod properties;
 mod samples;
-mod differential;
 mod smuggling;
 mod speed;
 mod torture;

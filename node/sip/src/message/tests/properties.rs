@@ -5,8 +5,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::super::{Builder, HeaderName, Message, Start, Uri};
-use super::samples::{SIPP_BYE, SIPP_INVITE, SIPP_OK, TRUNK_INVITE};
 use super::parsed;
+use super::samples::{SIPP_BYE, SIPP_INVITE, SIPP_OK, TRUNK_INVITE};
 
 const SAMPLES: &[&str] = &[SIPP_INVITE, SIPP_OK, SIPP_BYE, TRUNK_INVITE];
 

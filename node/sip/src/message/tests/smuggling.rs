@@ -2,7 +2,7 @@
 //! parsed exactly as the grammar specifies.
 
 use super::super::{HeaderName, ParseErrorKind as Kind};
-use super::{rejected, parsed};
+use super::{parsed, rejected};
 
 /// Returns a valid OPTIONS request with `extra` inserted before the last header field, and with
 /// `body`.

@@ -21,7 +21,7 @@ enum Verdict {
     Rejected(Kind, Option<u16>),
 }
 
-use Verdict::{Rejected, Accepted};
+use Verdict::{Accepted, Rejected};
 
 /// The file name, the RFC section and the expected result.
 const TABLE: &[(&str, &str, Verdict)] = &[
@@ -102,7 +102,11 @@ const TABLE: &[(&str, &str, Verdict)] = &[
     // The message is well formed. Whether the response is meant for this node is decided later.
     ("bcast", "3.3.10", Accepted(|m| m.vias().len() == 2)),
     ("zeromf", "3.3.11", Accepted(|m| m.max_forwards() == Some(0))),
-    ("cparam01", "3.3.12", Accepted(|m| m.contact_uri() == Some("sip:+19725552222@gw1.example.net"))),
+    (
+        "cparam01",
+        "3.3.12",
+        Accepted(|m| m.contact_uri() == Some("sip:+19725552222@gw1.example.net")),
+    ),
     (
         "cparam02",
         "3.3.13",
@@ -111,7 +115,9 @@ const TABLE: &[(&str, &str, Verdict)] = &[
     (
         "regescrt",
         "3.3.14",
-        Accepted(|m| m.contact_uri() == Some("sip:user@example.com?Route=%3Csip:sip.example.com%3E")),
+        Accepted(|m| {
+            m.contact_uri() == Some("sip:user@example.com?Route=%3Csip:sip.example.com%3E")
+        }),
     ),
     ("sdp01", "3.3.15", Accepted(Message::has_sdp)),
     ("inv2543", "3.4.1", Accepted(|m| m.from().tag.is_none() && m.top_via().branch.is_none())),
@@ -170,7 +176,10 @@ fn each_torture_message_has_the_expected_result() {
                 );
                 if let Some(status) = status {
                     let response = Builder::error_response(&error).unwrap().to_tag("x").finish();
-                    assert!(response.starts_with(format!("SIP/2.0 {status} ").as_bytes()), "{name}");
+                    assert!(
+                        response.starts_with(format!("SIP/2.0 {status} ").as_bytes()),
+                        "{name}"
+                    );
                 }
             }
             (Accepted(_), Err(error)) => panic!("{name} ({section}) was rejected: {error}"),

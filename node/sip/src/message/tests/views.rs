@@ -1,8 +1,8 @@
 //! Tests of the accessors on valid messages.
 
 use super::super::{HeaderName, Method, RAck, Rport, Start, Uri};
-use super::samples::{SIPP_BYE, SIPP_INVITE, SIPP_OK, TRUNK_INVITE};
 use super::parsed;
+use super::samples::{SIPP_BYE, SIPP_INVITE, SIPP_OK, TRUNK_INVITE};
 
 #[test]
 fn parses_a_sipp_invite() {

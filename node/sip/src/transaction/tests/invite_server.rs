@@ -164,7 +164,8 @@ fn a_transport_error_is_reported_and_does_not_change_the_state() {
 
 #[test]
 fn ignores_inputs_that_do_not_apply_to_the_state() {
-    let responses = || vec![Input::Provisional(msg("180")), Input::Failure(msg("503")), Input::Timer];
+    let responses =
+        || vec![Input::Provisional(msg("180")), Input::Failure(msg("503")), Input::Timer];
     let with = |mut inputs: Vec<Input>, more: Vec<Input>| {
         inputs.extend(more);
         inputs
@@ -174,12 +175,18 @@ fn ignores_inputs_that_do_not_apply_to_the_state() {
         (State::Completed, with(responses(), vec![success(true)])),
         (
             State::Confirmed,
-            with(responses(), vec![success(true), Input::Invite, Input::Ack, Input::TransportError]),
+            with(
+                responses(),
+                vec![success(true), Input::Invite, Input::Ack, Input::TransportError],
+            ),
         ),
         (State::Accepted, with(responses(), vec![Input::Invite])),
         (
             State::Terminated,
-            with(responses(), vec![success(true), Input::Invite, Input::Ack, Input::TransportError]),
+            with(
+                responses(),
+                vec![success(true), Input::Invite, Input::Ack, Input::TransportError],
+            ),
         ),
     ] {
         for input in inputs {

@@ -29,7 +29,8 @@ fn timeout(ms: u64) -> [(u64, Output); 2] {
 #[test]
 fn timer_e_doubles_to_t2_and_timer_f_fires_after_32_seconds() {
     let mut client = trying(UDP);
-    let retransmissions = [500, 1_500, 3_500, 7_500, 11_500, 15_500, 19_500, 23_500, 27_500, 31_500];
+    let retransmissions =
+        [500, 1_500, 3_500, 7_500, 11_500, 15_500, 19_500, 23_500, 27_500, 31_500];
     let mut expected: Vec<_> = retransmissions.map(|ms| (ms, send())).to_vec();
     expected.extend(timeout(32_000));
     assert_eq!(run(&mut client, 100_000), expected);

@@ -1,8 +1,8 @@
 //! Tests for the encrypting engine.
 
 use super::*;
-use crate::engine::MemoryEngine;
 use crate::encryption::EncryptionKey;
+use crate::engine::MemoryEngine;
 
 fn key(byte: u8) -> EncryptionKey {
     EncryptionKey::new([byte; 32])

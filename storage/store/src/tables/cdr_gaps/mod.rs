@@ -11,9 +11,9 @@
 //!
 //! Invariant: gaps are updated in the same write batch as the CDRs that they describe.
 
-mod transfer;
 #[cfg(test)]
 mod tests;
+mod transfer;
 
 use std::fmt;
 use std::ops::ControlFlow;

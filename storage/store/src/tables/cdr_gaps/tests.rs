@@ -68,7 +68,9 @@ impl GapsNode {
                 }
                 Entry::Purge(floor) => {
                     batch.purge_cdrs(floor).unwrap();
-                    batch.put_cdr_retention(&CdrRetention { floor, ..CdrRetention::default() }).unwrap();
+                    batch
+                        .put_cdr_retention(&CdrRetention { floor, ..CdrRetention::default() })
+                        .unwrap();
                 }
             }
             batch.commit(&u16::try_from(at + 1).unwrap().to_be_bytes()).unwrap();
@@ -112,7 +114,10 @@ impl GapsNode {
             match self.reader().cdrs(&query) {
                 Ok(page) => {
                     all.extend(page.cdrs);
-                    assert!(page.next.is_none() || page.next > query.after, "the cursor must advance");
+                    assert!(
+                        page.next.is_none() || page.next > query.after,
+                        "the cursor must advance"
+                    );
                     query.after = page.next;
                     if page.next.is_none() {
                         return (all, None);
@@ -317,7 +322,11 @@ fn missing_purged_and_unapplied_cdrs_are_not_served() {
     let (full, lacking, mut log) = pair();
     let gap = lacking.reader().cdr_gaps()[0];
     assert_eq!(lacking.reader().cdr_batch(gap, 9).unwrap(), None, "missing on the source too");
-    assert_eq!(GapsNode::new().reader().cdr_batch(gap, 9).unwrap(), None, "not applied on the source yet");
+    assert_eq!(
+        GapsNode::new().reader().cdr_batch(gap, 9).unwrap(),
+        None,
+        "not applied on the source yet"
+    );
     log.push(Entry::Purge(CdrId { index: 3, position: 2 }));
     full.apply(&log);
     assert_eq!(lacking.batch_from(&full, 9), None, "purged on the source");
@@ -334,7 +343,11 @@ fn a_cursor_behind_a_purge_reports_the_purged_range() {
         let after = Some(CdrId { index: 0, position });
         node.reader().cdrs(&CdrQuery { after, ..CdrQuery::default() })
     };
-    assert_eq!(after(4).unwrap().cdrs.len(), 4, "a cursor at the last purged CDR has missed nothing");
+    assert_eq!(
+        after(4).unwrap().cdrs.len(),
+        4,
+        "a cursor at the last purged CDR has missed nothing"
+    );
     let error = after(3).unwrap_err().to_string();
     assert_eq!(error, "CDRs after 0.3 were purged, up to 0.4");
 }

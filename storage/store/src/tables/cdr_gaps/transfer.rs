@@ -57,7 +57,8 @@ impl CdrBatch {
             next = successor(id);
             fits
         };
-        let is_own = |id, bytes| codec::decode::<holdline_model::Cdr>(bytes).is_ok_and(|cdr| cdr.id == id);
+        let is_own =
+            |id, bytes| codec::decode::<holdline_model::Cdr>(bytes).is_ok_and(|cdr| cdr.id == id);
         self.checksum == checksum(self.range, &self.records)
             && self.records.iter().all(|(id, bytes)| in_place(*id) && is_own(*id, bytes))
     }

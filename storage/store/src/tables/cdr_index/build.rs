@@ -111,7 +111,8 @@ impl IndexBatch {
                 return ControlFlow::Break(());
             }
             state.indexed += 1;
-            times.extend(at.advance(&cdr).map(|bucket| (time_key(group, bucket), id_bytes(cdr.id))));
+            times
+                .extend(at.advance(&cdr).map(|bucket| (time_key(group, bucket), id_bytes(cdr.id))));
             hash.of(&cdr, |term, hints| {
                 let (mut all, mut known) = ([0; HINTS], 0);
                 for (place, hint) in all.iter_mut().zip(hints) {

@@ -8,8 +8,7 @@ use proptest::prelude::*;
 use tempfile::TempDir;
 
 use crate::engine::{
-    Durability, EngineBatch, KeyRange, MemoryEngine, RocksEngine, RocksOptions,
-    ScanOrder, Table,
+    Durability, EngineBatch, KeyRange, MemoryEngine, RocksEngine, RocksOptions, ScanOrder, Table,
 };
 use crate::formats::samples::cdr;
 use crate::snapshot::SnapshotStore;
@@ -194,7 +193,11 @@ fn installing_an_older_snapshot_discards_the_index() {
     assert_eq!(store.reader().index_cdrs(15).unwrap().indexed, 15);
     let sorted = store.reader().sort_cdr_backlog(100).unwrap();
     store.install_snapshot(&snapshots, &file).unwrap();
-    assert_eq!(store.reader().index_cdr_backlog(sorted).unwrap().indexed, 0, "the staged backlog is stale");
+    assert_eq!(
+        store.reader().index_cdr_backlog(sorted).unwrap().indexed,
+        0,
+        "the staged backlog is stale"
+    );
     let acme = CdrQuery { tenant: Some("acme".into()), ..CdrQuery::default() };
     let before = ids(&store.reader(), acme.clone());
     assert_eq!(store.reader().index_cdrs(100).unwrap().indexed, 9, "the index must be rebuilt");
@@ -218,7 +221,10 @@ fn the_index_contains_no_plaintext() {
     .unwrap();
     assert!(all.len() > 50 * 17);
     for plaintext in ["4930", "acme", "call-", "there"] {
-        assert!(!all.windows(plaintext.len()).any(|bytes| bytes == plaintext.as_bytes()), "{plaintext}");
+        assert!(
+            !all.windows(plaintext.len()).any(|bytes| bytes == plaintext.as_bytes()),
+            "{plaintext}"
+        );
     }
 }
 
