@@ -79,7 +79,7 @@ async fn call_follows_its_route_test_and_can_be_replayed_from_its_cdr() {
     std::fs::write(&file, text.replace("['a']", "['b']")).unwrap();
     let moved = "1 of 2 calls in the last hour would have been routed differently\n  a → b: 1\n";
     wait_output(&cluster, &format!("config plan {}", file.display()), &[moved]).await;
-    wait_output(&cluster, "barring add france prefixes=+33 --dry-run", &["a → refused (403): 1"]).await;
+    wait_output(&cluster, "barring add france prefixes=+33 --dry-run", &["a → rejected (403): 1"]).await;
     wait_output(&cluster, &format!("config apply {}", file.display()), &["is active"]).await;
     let today = [&format!("went to a by {version}"), "callee 90033123 → +33123", ", trunk b\n"];
     wait_output(&cluster, &format!("route test --cdr {}", of(0, "id")), &today).await;

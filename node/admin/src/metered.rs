@@ -42,7 +42,7 @@ pub(super) async fn check(
     }
     match allowed {
         Allowed::Pass => next.run(request).await,
-        Allowed::Wait(throttled) | Allowed::Refused(throttled) => reject(&throttled),
+        Allowed::Wait(throttled) | Allowed::Rejected(throttled) => reject(&throttled),
     }
 }
 

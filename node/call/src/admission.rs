@@ -19,10 +19,10 @@ use rand::Rng as _;
 
 use crate::await_apply::IdentifiedCall;
 use crate::call::{Call, ReceivedRequest};
-use crate::messages::Refuse;
+use crate::messages::ErrorResponse;
 use crate::out_of_dialog::Caller;
 use crate::registrar::{LocatedUri, USERS};
-use crate::{CallEngine, DropReason, Refusal, rewrite, session_timer};
+use crate::{CallEngine, DropReason, RejectReason, rewrite, session_timer};
 
 /// How many numbers are drawn for a new call before it is refused. One is enough but for a chance
 /// of one in 2^64 times the number of calls.
@@ -30,7 +30,7 @@ const NONCE_DRAWS: usize = 8;
 
 /// Where a new call goes.
 #[derive(Debug)]
-pub(crate) struct CallPlaces<'a> {
+pub(crate) struct Destinations<'a> {
     /// The number that it counts as a call to, if that is not the dialled one.
     pub(crate) reached: Option<&'a str>,
     /// The targets, in order.
@@ -63,10 +63,10 @@ impl Caller {
 impl CallEngine {
     /// Finds out where a call goes, and admits it. `is_current`: what this node knows of registrations is
     /// everything that was committed when the call came.
-    pub(crate) fn place(&mut self, now: Millis, mut call: IdentifiedCall, is_current: bool) {
+    pub(crate) fn route_call(&mut self, now: Millis, mut call: IdentifiedCall, is_current: bool) {
         // It may have waited, and the configuration changed meanwhile.
         let Some(caller) = self.caller_now(&call.caller.trunk, &call.caller.tenant) else {
-            self.refuse(&call.request, Refuse::Forbidden, Refusal::UnknownSource);
+            self.reject(&call.request, ErrorResponse::Forbidden, RejectReason::UnknownSource);
             return;
         };
         call.caller = caller;
@@ -76,7 +76,7 @@ impl CallEngine {
         let dialled_by = named.number.as_ref().map(|_| Rules::NONE);
         let mut numbers = self.screen(now, &call.caller, &request.message, received, dialled_by);
         let dialled = numbers.screened.uri.as_deref().unwrap_or(received);
-        let targets = if numbers.screened.refusal.is_some() {
+        let targets = if numbers.screened.rejection.is_some() {
             Some(Vec::new())
         } else if let Some(target) = &call.named.target {
             Some(self.env.reached_from(request.flow, vec![target.clone()]))
@@ -84,13 +84,13 @@ impl CallEngine {
             match self.locate(now, dialled) {
                 LocatedUri::Foreign => self.by_trunks(now, request, &call.caller, &mut numbers),
                 LocatedUri::Targets(_) if !self.reaches_user(&call.caller.trunk, dialled) => {
-                    self.refuse(request, Refuse::Forbidden, Refusal::Transit);
+                    self.reject(request, ErrorResponse::Forbidden, RejectReason::Transit);
                     return;
                 }
                 LocatedUri::Targets(targets) => {
                     let targets = secured(dialled, targets);
                     if targets.is_empty() {
-                        self.refuse(request, Refuse::NotSecure, Refusal::NotSecure);
+                        self.reject(request, ErrorResponse::NotSecure, RejectReason::NotSecure);
                         return;
                     }
                     Some(one_by_one_if_reliable(&request.message, targets))
@@ -100,12 +100,12 @@ impl CallEngine {
                     self.by_trunks(now, request, &call.caller, &mut numbers)
                 }
                 LocatedUri::Unknown => {
-                    let refusal = (Refuse::NotFound, Refusal::UnknownUser);
-                    self.nobody_there(call, is_current, refusal);
+                    let rejection = (ErrorResponse::NotFound, RejectReason::UnknownUser);
+                    self.reject_or_catch_up(call, is_current, rejection);
                     return;
                 }
                 LocatedUri::Absent => {
-                    self.nobody_there(call, is_current, (Refuse::Absent, Refusal::Absent));
+                    self.reject_or_catch_up(call, is_current, (ErrorResponse::Absent, RejectReason::Absent));
                     return;
                 }
                 LocatedUri::Unreadable => {
@@ -119,9 +119,9 @@ impl CallEngine {
             for target in &mut targets {
                 target.fields.extend(named.fields.iter().cloned());
             }
-            let places =
-                CallPlaces { reached: named.number.as_deref(), targets, otherwise: None, numbers };
-            self.admit(now, request, (slot, caller), places);
+            let destinations =
+                Destinations { reached: named.number.as_deref(), targets, otherwise: None, numbers };
+            self.admit(now, request, (slot, caller), destinations);
         }
     }
 
@@ -166,7 +166,7 @@ impl CallEngine {
     ) -> Option<Vec<Target>> {
         let ReceivedRequest { flow, message } = request;
         let uri = numbers.screened.uri.as_deref().or(message.request_uri()).unwrap_or_default();
-        let ask = TrunkRequest {
+        let trunk_request = TrunkRequest {
             uri,
             call_id: message.call_id(),
             source: flow.peer.ip(),
@@ -175,25 +175,25 @@ impl CallEngine {
             is_emergency: numbers.screened.is_emergency,
             origin: caller.origin(now, &self.env.options.pop, &numbers.caller),
         };
-        self.selector.explain(&self.env.routing, &*self.env.names, &ask, &mut self.steps);
-        match self.selector.choose(&self.env.routing, &*self.env.names, &ask) {
+        self.selector.explain(&self.env.routing, &*self.env.names, &trunk_request, &mut self.steps);
+        match self.selector.choose(&self.env.routing, &*self.env.names, &trunk_request) {
             TrunkChoice::Targets(targets) => Some(self.env.reached_from(*flow, targets)),
             TrunkChoice::NoRoute => Some(Vec::new()),
-            TrunkChoice::Refused(cause) => {
-                numbers.screened.refusal = Some(cause);
+            TrunkChoice::Rejected(cause) => {
+                numbers.screened.rejection = Some(cause);
                 Some(Vec::new())
             }
             TrunkChoice::NoTransit => {
-                self.refuse(request, Refuse::Forbidden, Refusal::Transit);
+                self.reject(request, ErrorResponse::Forbidden, RejectReason::Transit);
                 None
             }
             TrunkChoice::NotSecure => {
-                self.refuse(request, Refuse::NotSecure, Refusal::NotSecure);
+                self.reject(request, ErrorResponse::NotSecure, RejectReason::NotSecure);
                 None
             }
             TrunkChoice::AllDown { until } => {
-                let refuse = Refuse::Unavailable(self.try_again_after(now, until));
-                self.refuse(request, refuse, Refusal::TrunksDown);
+                let error = ErrorResponse::Unavailable(self.try_again_after(now, until));
+                self.reject(request, error, RejectReason::TrunksDown);
                 None
             }
         }
@@ -210,18 +210,18 @@ impl CallEngine {
         now: Millis,
         request: ReceivedRequest,
         (slot, caller): (SlotId, Caller),
-        places: CallPlaces<'_>,
+        destinations: Destinations<'_>,
     ) {
         let Some(epoch) = self.slots.get(&slot).copied() else {
             self.dropped(DropReason::NotOwner);
             return;
         };
         let Some(id) = self.new_call_id(slot, epoch) else {
-            let refuse = Refuse::Unavailable(self.env.options.retry_after);
-            self.refuse(&request, refuse, Refusal::TooManyCalls);
+            let error = ErrorResponse::Unavailable(self.env.options.retry_after);
+            self.reject(&request, error, RejectReason::TooManyCalls);
             return;
         };
-        if let Some(call) = self.admission(now, (id, epoch), request, caller, places) {
+        if let Some(call) = self.admission(now, (id, epoch), request, caller, destinations) {
             self.insert(call);
         }
     }
@@ -233,10 +233,10 @@ impl CallEngine {
         (id, epoch): (CallId, Epoch),
         request: ReceivedRequest,
         caller: Caller,
-        places: CallPlaces<'_>,
+        destinations: Destinations<'_>,
     ) -> Option<Call> {
         let ReceivedRequest { flow, message } = request;
-        let CallPlaces { reached, mut targets, otherwise, numbers } = places;
+        let Destinations { reached, mut targets, otherwise, numbers } = destinations;
         let CallNumbers { caller: calling, screened } = numbers;
         // The entry that forms the cluster creates both the key and the slots.
         let Some(key) = self.registrar.directory.identifier_key() else {
@@ -244,7 +244,7 @@ impl CallEngine {
             return None;
         };
         let Some(message) =
-            self.clean_invite(&caller.trunk, &targets, screened.uri.as_deref(), message)
+            self.filter_invite(&caller.trunk, &targets, screened.uri.as_deref(), message)
         else {
             self.dropped(DropReason::Unanswerable);
             return None;
@@ -288,7 +288,7 @@ impl CallEngine {
         let mut ctx = self.ctx(now);
         let mut call = Call::admit(&mut ctx, id, epoch, admit, message);
         if mutant::is("answer-before-commit") {
-            call.say_trying(&mut ctx);
+            call.send_trying(&mut ctx);
         }
         Some(call)
     }

@@ -21,7 +21,7 @@ pub enum Allowed {
     /// There may be tokens in a moment: they are being asked for.
     Wait(Throttled),
     /// It is not: the cluster has no tokens for it.
-    Refused(Throttled),
+    Rejected(Throttled),
 }
 
 /// Who has no tokens, and what that is answered with.

@@ -19,10 +19,10 @@ use holdline_model::{Millis, SlotId};
 use holdline_sip::message::{Message, Method};
 
 use crate::call::ReceivedRequest;
-use crate::messages::Refuse;
+use crate::messages::ErrorResponse;
 use crate::out_of_dialog::Caller;
 use crate::transfer::NamedDialogs;
-use crate::{CallEngine, DropReason, Output, Refusal, refused};
+use crate::{CallEngine, DropReason, Output, RejectReason, rejected_invites};
 
 /// The requests that wait.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ pub(crate) enum AwaitingApply {
     /// A call to nobody.
     Call(Box<IdentifiedCall>),
     /// An INVITE or REGISTER whose credentials prove nothing.
-    Unproved { request: Box<ReceivedRequest>, slot: SlotId },
+    Unverified { request: Box<ReceivedRequest>, slot: SlotId },
 }
 
 /// A call whose caller is known, and that may come from there.
@@ -56,18 +56,18 @@ impl AwaitingApply {
     fn request(&self) -> &ReceivedRequest {
         match self {
             Self::Call(placing) => &placing.request,
-            Self::Unproved { request, .. } => request,
+            Self::Unverified { request, .. } => request,
         }
     }
 
     fn key(&self) -> u64 {
-        refused::key(&self.request().message)
+        rejected_invites::key(&self.request().message)
     }
 
     fn slot(&self) -> SlotId {
         match self {
             Self::Call(placing) => placing.slot,
-            Self::Unproved { slot, .. } => *slot,
+            Self::Unverified { slot, .. } => *slot,
         }
     }
 }
@@ -75,11 +75,11 @@ impl AwaitingApply {
 impl ReadBarrier {
     /// Whether this transaction's request waits (RFC 3261 section 17.2.3; 9.1 for CANCEL).
     pub(crate) fn holds(&self, request: &Message) -> bool {
-        !self.keys.is_empty() && self.keys.contains(&refused::key(request))
+        !self.keys.is_empty() && self.keys.contains(&rejected_invites::key(request))
     }
 
     /// Whether one more may wait.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.waiting.len() < MAX_WAITING
     }
 
@@ -116,14 +116,14 @@ impl ReadBarrier {
 impl CallEngine {
     /// Nobody is there, as far as is known. `is_current`: what is known is everything that was committed when
     /// the call came.
-    pub(crate) fn nobody_there(
+    pub(crate) fn reject_or_catch_up(
         &mut self,
         placing: IdentifiedCall,
         is_current: bool,
-        (refuse, reason): (Refuse, Refusal),
+        (error, reason): (ErrorResponse, RejectReason),
     ) {
-        if is_current || !self.read_barrier.has_room() {
-            self.refuse(&placing.request, refuse, reason);
+        if is_current || !self.read_barrier.has_capacity() {
+            self.reject(&placing.request, error, reason);
         } else {
             self.catch_up_before(AwaitingApply::Call(Box::new(placing)));
         }
@@ -145,21 +145,21 @@ impl CallEngine {
             let retry_after = self.env.options.retry_after;
             let request = waiting.request();
             if *request.message.method() == Method::Invite {
-                self.refused.insert(now, &request.message, retry_after);
+                self.rejected.insert(now, &request.message, retry_after);
             }
-            self.refuse(request, Refuse::Unavailable(retry_after), Refusal::NotCurrent);
+            self.reject(request, ErrorResponse::Unavailable(retry_after), RejectReason::NotCurrent);
             return;
         }
         match waiting {
-            AwaitingApply::Call(placing) => self.place(now, *placing, true),
-            AwaitingApply::Unproved { request, slot } => {
+            AwaitingApply::Call(placing) => self.route_call(now, *placing, true),
+            AwaitingApply::Unverified { request, slot } => {
                 self.out_of_dialog(now, *request, slot, true)
             }
         }
     }
 
     /// It was told while nothing may be said: the sender repeats its request.
-    pub(crate) fn caught_up_in_silence(&mut self, ticket: u64) {
+    pub(crate) fn caught_up_while_suspended(&mut self, ticket: u64) {
         self.read_barrier.take(ticket);
         self.dropped(DropReason::Suspended);
     }

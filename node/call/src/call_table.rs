@@ -11,8 +11,8 @@ use crate::Output;
 use crate::call::{Call, CallFate, Ctx};
 use crate::environment::Environment;
 use crate::index::CallIndex;
-use crate::redirect::went_on;
-use crate::room::{CallPlacer, CallRoom};
+use crate::redirect::superseded;
+use crate::capacity::{Originator, CallCapacity};
 use crate::timers::Timers;
 use crate::trunk_calls::TrunkCalls;
 
@@ -29,8 +29,8 @@ pub(crate) struct CallTable {
     trunk_calls: TrunkCalls,
     waits: CallWaits,
     /// Calls that have ended because they go on as others, which is to be seen to.
-    pub(crate) went_on: Vec<CallId>,
-    pub(crate) room: Arc<CallRoom>,
+    pub(crate) superseded: Vec<CallId>,
+    pub(crate) capacity: Arc<CallCapacity>,
 }
 
 impl CallTable {
@@ -93,15 +93,15 @@ impl CallTable {
     ) -> bool {
         let Some(call) = self.calls.get_mut(&id) else { return false };
         let was_finished = call.is_finished();
-        let before = TrunkCalls::place(call.record());
+        let before = TrunkCalls::position(call.record());
         self.waits.remove(call.waits());
         let fate = handle(call, &mut env.ctx(now, out));
         self.waits.add(call.waits());
         self.trunk_calls.moved(before, call.record());
-        call.take_room();
+        call.update_usage();
         if call.is_finished() && !was_finished {
             self.tombstones += 1;
-            self.went_on.extend(went_on(call.record()).then_some(id));
+            self.superseded.extend(superseded(call.record()).then_some(id));
         }
         match fate {
             CallFate::Keep => self.timers.set(id, call.next_timer()),
@@ -111,16 +111,16 @@ impl CallTable {
     }
 
     /// Adds a call, whose room `placer` takes.
-    pub(crate) fn insert(&mut self, mut call: Call, placer: CallPlacer) {
+    pub(crate) fn insert(&mut self, mut call: Call, originator: Originator) {
         let id = call.record().call;
-        call.room = Some(self.room.take(placer, call.record()));
+        call.capacity = Some(self.capacity.take(originator, call.record()));
         self.index.insert(call.record());
         self.trunk_calls.add(call.record());
         self.waits.add(call.waits());
         self.timers.set(id, call.next_timer());
         if call.is_finished() {
             self.tombstones += 1;
-            self.went_on.extend(went_on(call.record()).then_some(id));
+            self.superseded.extend(superseded(call.record()).then_some(id));
         }
         self.calls.insert(id, Box::new(call));
     }

@@ -14,7 +14,7 @@ use holdline_model::{CallRecord, CseqShift, Dialog, Flow, NewTarget, Target, Tra
 use holdline_sip::locate::LocateRequest;
 use holdline_sip::message::{Address, Identity, Message, Uri};
 
-use crate::reach::{PeerReach, TrunkPlaces, is_private};
+use crate::reach::{PeerReach, TrunkHosts, is_private};
 use crate::{USERS, messages};
 use holdline_routing::Names;
 
@@ -34,11 +34,11 @@ pub(crate) fn caller(
     invite: &Message,
     attempt: u16,
     answer: &Message,
-    places: Option<TrunkPlaces<'_>>,
+    hosts: Option<TrunkHosts<'_>>,
 ) -> Dialog {
     let route_set: Vec<String> = invite.record_routes().into_iter().map(str::to_owned).collect();
     let mut remote_target = invite.contact_uri().unwrap_or(invite.from().uri).to_owned();
-    let reach = PeerReach::of(&record.admission.trunk, places);
+    let reach = PeerReach::of(&record.admission.trunk, hosts);
     let mut flow = request_flow(&route_set, &remote_target, record.admission.flow, reach);
     if let Some(target) = record.session.as_ref().and_then(|state| state.caller_target.as_ref()) {
         (remote_target, flow) = (target.uri.clone(), target.flow);
@@ -63,7 +63,7 @@ pub(crate) fn callee(
     invite: Option<&Message>,
     attempt: u16,
     answer: &Message,
-    places: Option<TrunkPlaces<'_>>,
+    hosts: Option<TrunkHosts<'_>>,
 ) -> Option<Dialog> {
     let target = record.targets.get(usize::from(attempt))?;
     let local = callee_from(record, invite, target)?;
@@ -71,7 +71,7 @@ pub(crate) fn callee(
         answer.record_routes().into_iter().map(str::to_owned).collect();
     route_set.reverse();
     let remote_target = answer.contact_uri().unwrap_or(&target.uri).to_owned();
-    let reach = PeerReach::of(&target.trunk, places);
+    let reach = PeerReach::of(&target.trunk, hosts);
     let flow = request_flow(&route_set, &remote_target, target.flow, reach);
     let cseq = messages::invite_cseq(attempt);
     // Requests may have gone through in the early dialog; those of our own come after them.
@@ -259,7 +259,7 @@ pub(crate) fn request_flow(
     reach: PeerReach<'_>,
 ) -> Flow {
     let next = next_hop(route_set, remote_target, flow);
-    let next = next.or_else(|| located(route_set, remote_target, flow, reach.places?.names));
+    let next = next.or_else(|| located(route_set, remote_target, flow, reach.hosts?.names));
     let Some(next) = next else { return flow };
     let same_host = next.ip().to_canonical() == flow.peer.ip().to_canonical();
     let is_translated = is_private(next.ip()) && !is_private(flow.peer.ip()) && !same_host;
@@ -283,9 +283,9 @@ fn located(
     flow: Flow,
     names: &dyn Names,
 ) -> Option<SocketAddr> {
-    let location = names.location(&asked(route_set, remote_target, flow.transport)?)?;
-    let mut places = location.addresses();
-    let place = places.find(|place| {
+    let location = names.location(&lookup(route_set, remote_target, flow.transport)?)?;
+    let mut hosts = location.addresses();
+    let place = hosts.find(|place| {
         let same_family = place.address.is_ipv4() == flow.local.is_ipv4();
         place.transport == flow.transport && same_family
     });
@@ -294,7 +294,7 @@ fn located(
 
 /// The name that requests within a dialog go to, if they go to one: what has to be found out before.
 /// Browsers behind WebSockets are reached over their own connection only.
-pub(crate) fn asked(
+pub(crate) fn lookup(
     route_set: &[String],
     remote_target: &str,
     transport: Transport,
@@ -306,10 +306,10 @@ pub(crate) fn asked(
         Some(route) => route_uri(route)?,
         None => Uri::parse(remote_target).ok()?,
     };
-    let asked = LocateRequest::of(&uri)?;
-    let is_name = asked.ip().is_none() && asked.is_resolvable();
+    let lookup = LocateRequest::of(&uri)?;
+    let is_name = lookup.ip().is_none() && lookup.is_resolvable();
     // The leg keeps its transport: what is open is used on.
-    is_name.then_some(LocateRequest { transport: Some(transport), secure: false, ..asked })
+    is_name.then_some(LocateRequest { transport: Some(transport), secure: false, ..lookup })
 }
 
 fn route_uri(route: &str) -> Option<Uri<'_>> {
@@ -321,7 +321,7 @@ mod tests {
     use super::*;
     use holdline_routing::Routing;
 
-    const TRUNK: PeerReach<'_> = PeerReach { party: "trunk", places: None };
+    const TRUNK: PeerReach<'_> = PeerReach { party: "trunk", hosts: None };
 
     fn dialog(remote_target: &str, route_set: &[&str]) -> Dialog {
         Dialog {
@@ -420,11 +420,11 @@ mod tests {
     impl Names for Leads {
         fn location(
             &self,
-            asked: &LocateRequest,
+            lookup: &LocateRequest,
         ) -> Option<std::sync::Arc<holdline_sip::locate::Location>> {
-            assert_eq!(asked.transport, Some(Transport::Udp), "the leg's");
+            assert_eq!(lookup.transport, Some(Transport::Udp), "the leg's");
             let at = holdline_sip::locate::Location::at(Transport::Udp, self.0.parse().ok()?);
-            (asked.host == "a.test").then(|| at.into())
+            (lookup.host == "a.test").then(|| at.into())
         }
     }
 
@@ -433,8 +433,8 @@ mod tests {
         let flow = over(Transport::Udp, "192.0.2.1:999");
         let next = |routes: &[&str], target: &str, leads| {
             let routes: Vec<String> = routes.iter().map(|route| (*route).to_owned()).collect();
-            let places = Some(TrunkPlaces { routing: &Routing::default(), names: &Leads(leads) });
-            request_flow(&routes, target, flow, PeerReach { places, ..TRUNK }).peer.to_string()
+            let hosts = Some(TrunkHosts { routing: &Routing::default(), names: &Leads(leads) });
+            request_flow(&routes, target, flow, PeerReach { hosts, ..TRUNK }).peer.to_string()
         };
         assert_eq!(next(&[], "sip:b@A.test", "192.0.2.9:5060"), "192.0.2.9:5060");
         assert_eq!(next(&["<sip:a.test;lr>"], "sip:b@h", "192.0.2.9:5062"), "192.0.2.9:5062");
@@ -446,11 +446,11 @@ mod tests {
 
     #[test]
     fn only_names_are_asked_for() {
-        let asks = |target: &str, transport| asked(&[], target, transport).is_some();
-        assert!(asks("sip:b@a.test", Transport::Udp) && asks("sip:b@a.test", Transport::Tls));
-        assert!(!asks("sip:b@192.0.2.1", Transport::Udp) && !asks("tel:+49", Transport::Udp));
-        assert!(!asks("sip:b@df7.invalid", Transport::Tcp) && !asks("sip:b@a.test", Transport::Ws));
-        assert_eq!(asked(&["<sip:192.0.2.1;lr>".to_owned()], "sip:b@a.test", Transport::Udp), None);
+        let needs_lookup = |target: &str, transport| lookup(&[], target, transport).is_some();
+        assert!(needs_lookup("sip:b@a.test", Transport::Udp) && needs_lookup("sip:b@a.test", Transport::Tls));
+        assert!(!needs_lookup("sip:b@192.0.2.1", Transport::Udp) && !needs_lookup("tel:+49", Transport::Udp));
+        assert!(!needs_lookup("sip:b@df7.invalid", Transport::Tcp) && !needs_lookup("sip:b@a.test", Transport::Ws));
+        assert_eq!(lookup(&["<sip:192.0.2.1;lr>".to_owned()], "sip:b@a.test", Transport::Udp), None);
     }
 
     #[test]

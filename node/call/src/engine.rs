@@ -25,13 +25,13 @@ use crate::await_apply::ReadBarrier;
 use crate::call::{Call, CallFate, Ctx, ReceivedRequest};
 use crate::call_table::CallTable;
 use crate::environment::Environment;
-use crate::messages::{self, Refuse};
+use crate::messages::{self, ErrorResponse};
 use crate::rate_limited::HeldRequests;
 use crate::redirect::is_redirection;
-use crate::refused::RefusedInvites;
+use crate::rejected_invites::RejectedInvites;
 use crate::registrar::{Directory, Registrar, RegistrarOptions};
-use crate::room::CallRoom;
-use crate::{CallOptions, DropReason, Emergency, Event, Input, Output, Refusal, Undecided};
+use crate::capacity::CallCapacity;
+use crate::{CallOptions, DropReason, Emergency, Event, Input, Output, RejectReason, Undecided};
 use holdline_routing::{Certificates, Listeners, Names, Routing};
 use holdline_routing::{Selector, Steps};
 use rand::{Rng as _, SeedableRng as _};
@@ -53,7 +53,7 @@ pub struct CallEngine {
     pub(crate) held: HeldRequests,
     /// Requests that wait until this node has caught up.
     pub(crate) read_barrier: ReadBarrier,
-    pub(crate) refused: RefusedInvites,
+    pub(crate) rejected: RejectedInvites,
     /// New calls are refused, and this is what Retry-After says; only while one input is handled.
     pub(crate) shedding: Option<Duration>,
     /// Generates call identifiers and challenge salts, which a peer must not be able to guess.
@@ -61,7 +61,7 @@ pub struct CallEngine {
     /// Trunks' messages that could not be read, and were told of.
     unreadable: Meter,
     /// While nothing may be said.
-    pub(crate) silence: Option<EngineSilence>,
+    pub(crate) suspension: Option<Suspension>,
     pub(crate) out: VecDeque<Output>,
 }
 
@@ -70,7 +70,7 @@ const UNREADABLE: MeterRate = MeterRate::new(1, 10);
 
 /// What is to be seen to when the engine may speak again.
 #[derive(Debug)]
-pub(crate) struct EngineSilence {
+pub(crate) struct Suspension {
     since: Millis,
     /// What was decided meanwhile.
     missed: Vec<(CallId, Step, Result<Reply, Undecided>)>,
@@ -95,11 +95,11 @@ impl CallEngine {
             allowance: Arc::new(Unlimited),
             held: HeldRequests::default(),
             read_barrier: ReadBarrier::default(),
-            refused: RefusedInvites::default(),
+            rejected: RejectedInvites::default(),
             shedding: None,
             rng,
             unreadable: Meter::default(),
-            silence: None,
+            suspension: None,
             out: VecDeque::new(),
         }
     }
@@ -125,8 +125,8 @@ impl CallEngine {
 
     /// Shares room for calls with other engines.
     #[must_use]
-    pub fn with_room(mut self, room: Arc<CallRoom>) -> Self {
-        self.calls.room = room;
+    pub fn with_shared_capacity(mut self, capacity: Arc<CallCapacity>) -> Self {
+        self.calls.capacity = capacity;
         self
     }
 
@@ -170,19 +170,19 @@ impl CallEngine {
             Input::Lost { slot } => self.lost(slot),
             Input::Suspended(suspended) => self.suspend(now, suspended),
             Input::Trunks(view) => self.selector.set_view(view),
-            Input::Registered { ticket, outcome } if self.silence.is_some() => {
-                self.registrar.heard_in_silence(ticket, &outcome);
+            Input::Registered { ticket, outcome } if self.suspension.is_some() => {
+                self.registrar.decided_while_suspended(ticket, &outcome);
                 self.dropped(DropReason::Suspended);
             }
-            Input::CaughtUp { ticket, .. } if self.silence.is_some() => {
-                self.caught_up_in_silence(ticket)
+            Input::CaughtUp { ticket, .. } if self.suspension.is_some() => {
+                self.caught_up_while_suspended(ticket)
             }
             Input::Sip { .. }
             | Input::Malformed { .. }
             | Input::Unsent { .. }
             | Input::Unreachable { .. }
             | Input::HangUp { .. }
-                if self.silence.is_some() =>
+                if self.suspension.is_some() =>
             {
                 self.dropped(DropReason::Suspended);
             }
@@ -190,9 +190,9 @@ impl CallEngine {
             Input::Malformed { flow, error } => self.malformed(now, flow, &error),
             Input::Unsent { message } => self.unsent(now, &message),
             Input::Unreachable { branch } => self.unreachable(now, &branch),
-            Input::Decided { call, step, outcome } => match &mut self.silence {
+            Input::Decided { call, step, outcome } => match &mut self.suspension {
                 // Nothing may follow from it yet. At most one per call, because that has no other proposal.
-                Some(silence) => silence.missed.push((call, step, outcome)),
+                Some(suspension) => suspension.missed.push((call, step, outcome)),
                 None => self.decided(now, call, step, outcome),
             },
             Input::Registered { ticket, outcome } => self.register_decided(now, ticket, outcome),
@@ -211,7 +211,7 @@ impl CallEngine {
     #[must_use]
     pub fn next_timer(&self) -> Option<Millis> {
         let timers = [self.calls.next_timer(), self.registrar.next_timer(), self.held.next_timer()];
-        if self.silence.is_some() { None } else { timers.into_iter().flatten().min() }
+        if self.suspension.is_some() { None } else { timers.into_iter().flatten().min() }
     }
 
     /// The trunk whose is what comes over a connection.
@@ -256,7 +256,7 @@ impl CallEngine {
             ("apply", self.read_barrier.len()),
             ("registered", self.registrar.unapplied()),
             ("tokens", self.held.len()),
-            ("lease", self.silence.as_ref().map_or(0, |silence| silence.missed.len())),
+            ("lease", self.suspension.as_ref().map_or(0, |suspension| suspension.missed.len())),
         ]
     }
 
@@ -268,11 +268,11 @@ impl CallEngine {
 
     fn suspend(&mut self, now: Millis, suspended: bool) {
         if suspended {
-            let silence = EngineSilence { since: now, missed: Vec::new(), to_run: Vec::new() };
-            self.silence.get_or_insert(silence);
+            let suspension = Suspension { since: now, missed: Vec::new(), to_run: Vec::new() };
+            self.suspension.get_or_insert(suspension);
             return;
         }
-        let Some(EngineSilence { since, mut missed, to_run }) = self.silence.take() else { return };
+        let Some(Suspension { since, mut missed, to_run }) = self.suspension.take() else { return };
         // A slot that has another owner is not spoken for, whatever was decided before that.
         let is_deposed = |outcome: &Result<Reply, Undecided>| {
             matches!(outcome, Ok(Reply::Rejected(Rejection::StaleEpoch { .. })))
@@ -290,7 +290,7 @@ impl CallEngine {
             let calls: Vec<CallId> = slots.flat_map(|slot| self.calls.of_slot(*slot)).collect();
             for call in calls {
                 self.with_call(now, call, |call, ctx| {
-                    call.ask_soon(ctx);
+                    call.probe_soon(ctx);
                     CallFate::Keep
                 });
             }
@@ -325,8 +325,8 @@ impl CallEngine {
         }
         self.slots.insert(slot, epoch);
         self.recover(now, slot, epoch, calls);
-        match &mut self.silence {
-            Some(silence) => silence.to_run.push(slot),
+        match &mut self.suspension {
+            Some(suspension) => suspension.to_run.push(slot),
             None => self.run_slot(now, slot),
         }
     }
@@ -380,7 +380,7 @@ impl CallEngine {
     }
 
     fn tick(&mut self, now: Millis) {
-        if self.silence.is_some() {
+        if self.suspension.is_some() {
             return;
         }
         self.registrar.tick(&mut self.env.ctx(now, &mut self.out));
@@ -441,7 +441,7 @@ impl CallEngine {
 
     fn too_long(&mut self, request: ReceivedRequest) {
         if request.message.is_request() && *request.message.method() != Method::Ack {
-            self.refuse(&request, Refuse::TooLong, Refusal::TooLong);
+            self.reject(&request, ErrorResponse::TooLong, RejectReason::TooLong);
         } else {
             self.dropped(DropReason::TooLong);
         }
@@ -450,7 +450,7 @@ impl CallEngine {
     fn response(&mut self, now: Millis, flow: Flow, message: Message) {
         let branch = message.top_via().branch.map(str::to_owned).unwrap_or_default();
         let suffix = branch.split_once('.').map_or("", |(_, suffix)| suffix);
-        let call = match self.answered(flow, &message, &branch) {
+        let call = match self.match_response(flow, &message, &branch) {
             Ok(call) => call,
             Err(reason) => {
                 self.dropped(reason);
@@ -460,7 +460,7 @@ impl CallEngine {
         let is_redirection = is_redirection(&message);
         let redirected =
             is_redirection.then(|| self.redirected(now, call, &message, suffix)).flatten();
-        let Some(message) = self.clean_answer(call, suffix, message) else {
+        let Some(message) = self.filter_response(call, suffix, message) else {
             self.dropped(DropReason::StrayResponse);
             return;
         };
@@ -468,7 +468,7 @@ impl CallEngine {
         let is_foreign = is_directed && self.has_two_tenants(call);
         self.with_call(now, call, |call, ctx| {
             call.has_two_tenants |= is_foreign;
-            ctx.heard(&message);
+            ctx.count_response(&message);
             call.redirected(redirected);
             call.response(ctx, flow, message, suffix);
             CallFate::Keep
@@ -503,7 +503,7 @@ impl CallEngine {
     fn in_dialog(&mut self, now: Millis, call: Option<CallId>, request: ReceivedRequest) {
         match call.and_then(|call| self.party(call, &request)) {
             Some((id, side)) => {
-                let Some(request) = self.clean_within(id, side, request) else {
+                let Some(request) = self.filter_in_dialog(id, side, request) else {
                     self.dropped(DropReason::Unanswerable);
                     return;
                 };
@@ -516,7 +516,7 @@ impl CallEngine {
                 });
             }
             None if *request.message.method() == Method::Ack => self.dropped(DropReason::StrayAck),
-            None => self.refuse(&request, Refuse::NoDialog, Refusal::NoDialog),
+            None => self.reject(&request, ErrorResponse::NoDialog, RejectReason::NoDialog),
         }
     }
 
@@ -524,8 +524,8 @@ impl CallEngine {
         if matches!(error.kind, ParseErrorKind::KeepAlive | ParseErrorKind::Empty) {
             return;
         }
-        let may_tell = self.unreadable.take(now.0.saturating_mul(1_000_000), UNREADABLE);
-        if let Some(trunk) = self.env.source(flow).filter(|_| may_tell) {
+        let may_disclose = self.unreadable.take(now.0.saturating_mul(1_000_000), UNREADABLE);
+        if let Some(trunk) = self.env.source(flow).filter(|_| may_disclose) {
             let (trunk, why) = (trunk.name.clone(), error.explanation.to_string());
             self.event(Event::Unreadable { trunk, why });
         }
@@ -538,14 +538,14 @@ impl CallEngine {
         let to = via.map_or(flow, |via| messages::via_flow(&via, flow));
         let method =
             error.response_fields.as_ref().map_or("OTHER", |known| messages::label(&known.method));
-        self.event(Event::Refused { reason: Refusal::Malformed, method, flow });
+        self.event(Event::RequestRejected { reason: RejectReason::Malformed, method, flow });
         let status = error.kind.status();
         self.ctx(Millis::default()).respond(to, method, status, bytes);
     }
 
     /// Refuses a request without state.
-    pub(crate) fn refuse(&mut self, request: &ReceivedRequest, refuse: Refuse, reason: Refusal) {
-        self.ctx(Millis::default()).refuse(request, refuse, reason);
+    pub(crate) fn reject(&mut self, request: &ReceivedRequest, error: ErrorResponse, reason: RejectReason) {
+        self.ctx(Millis::default()).reject(request, error, reason);
     }
 
     /// Lets a call handle something, and keeps the books; false if the call is not known.
@@ -556,7 +556,7 @@ impl CallEngine {
         handle: impl FnOnce(&mut Call, &mut Ctx<'_>) -> CallFate,
     ) -> bool {
         let is_known = self.calls.with((&self.env, &mut self.out), now, id, handle);
-        while let Some(ended) = self.calls.went_on.pop() {
+        while let Some(ended) = self.calls.superseded.pop() {
             self.follow(now, ended);
         }
         is_known
@@ -565,8 +565,8 @@ impl CallEngine {
     /// Adds a call's machine to the books.
     pub(crate) fn insert(&mut self, call: Call) {
         let admission = &call.record().admission;
-        let placer = self.placer(&admission.trunk, &admission.from);
-        self.calls.insert(call, placer);
+        let originator = self.originator(&admission.trunk, &admission.from);
+        self.calls.insert(call, originator);
     }
 
     pub(crate) fn ctx(&mut self, now: Millis) -> Ctx<'_> {

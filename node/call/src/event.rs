@@ -104,9 +104,9 @@ pub enum Event {
         outcome: Registration,
     },
     /// A request was answered with a refusal, without state.
-    Refused {
+    RequestRejected {
         /// Why.
-        reason: Refusal,
+        reason: RejectReason,
         /// Its method; `OTHER` for one that we do not know.
         method: &'static str,
         /// Over what it came, for whoever tells the operator who is refused.
@@ -130,7 +130,7 @@ pub enum Event {
         call: CallId,
     },
     /// A proposal was refused for a reason that no correct owner meets. A human must look.
-    Rejected {
+    ProposalRejected {
         /// Which call.
         call: CallId,
         /// Why, as the replicated state says.
@@ -149,7 +149,7 @@ pub enum Event {
 
 /// Why a request was refused without state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Refusal {
+pub enum RejectReason {
     /// No route leads to the number that it calls: 404.
     NoRoute,
     /// Its source belongs to no trunk: 403.
@@ -157,7 +157,7 @@ pub enum Refusal {
     /// Too many calls, or too many finished ones: 503.
     TooManyCalls,
     /// Too many calls of one user, or too much memory in them: 503.
-    NoRoom,
+    NoCapacity,
     /// Longer than anybody but a trunk may be: 513.
     TooLong,
     /// Max-Forwards is used up: 483.
@@ -227,7 +227,7 @@ pub enum DropReason {
     /// It has a tag or branch that looks like one of a call's, and is not.
     Forged,
     /// An answer from somebody to whom the request did not go.
-    Stranger,
+    UnexpectedSource,
     /// A message longer than anybody but a trunk may send.
     TooLong,
     /// An ACK that matches nothing of ours.
@@ -264,12 +264,12 @@ pub enum Authentication {
     /// It brought no credentials, and was challenged.
     Challenged,
     /// It proved that it knows the password.
-    Proved,
+    Verified,
     /// It did not: a wrong password, or no such user.
     Wrong {
         /// Where the nonce was heard that it used, wherever its request says it comes from: for whoever counts
         /// failures by source, not for logs.
-        heard_at: IpAddr,
+        issued_to: IpAddr,
     },
     /// The nonce is over, or none of ours: challenged again, whatever the password.
     Stale,
@@ -283,7 +283,7 @@ impl Authentication {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Challenged => "challenged",
-            Self::Proved => "authenticated",
+            Self::Verified => "authenticated",
             Self::Wrong { .. } => "failed",
             Self::Stale => "stale",
             Self::Replayed => "replayed",
@@ -335,7 +335,7 @@ pub enum Unconfirmed {
     Request,
 }
 
-impl Refusal {
+impl RejectReason {
     /// The word used as a metric label.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -343,7 +343,7 @@ impl Refusal {
             Self::NoRoute => "no_route",
             Self::UnknownSource => "unknown_source",
             Self::TooManyCalls => "too_many_calls",
-            Self::NoRoom => "no_capacity",
+            Self::NoCapacity => "no_capacity",
             Self::TooLong => "too_long",
             Self::TooManyHops => "too_many_hops",
             Self::BadExtension => "bad_extension",
@@ -384,7 +384,7 @@ impl DropReason {
             Self::Suspended => "no_lease",
             Self::StrayResponse => "stray_response",
             Self::Forged => "forged",
-            Self::Stranger => "unexpected_source",
+            Self::UnexpectedSource => "unexpected_source",
             Self::TooLong => "too_long",
             Self::StrayAck => "stray_ack",
             Self::Unanswerable => "unanswerable",
@@ -417,7 +417,7 @@ impl Unconfirmed {
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for RejectReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use holdline_model::{Admission, CallId, CallRecord};
 use holdline_sip::message::Message;
 
-use crate::redirect::went_on;
+use crate::redirect::superseded;
 
 /// One entry per call.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +20,7 @@ pub(crate) struct CallIndex {
 impl CallIndex {
     pub(crate) fn insert(&mut self, record: &CallRecord) {
         let entry = self.calls.entry(key_of(&record.admission));
-        if went_on(record) {
+        if superseded(record) {
             // The INVITE is that of the call that it went on as.
             entry.or_insert(record.call);
         } else {

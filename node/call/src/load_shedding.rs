@@ -34,12 +34,12 @@ impl CallEngine {
         }
         let tenant = match self.env.source(*flow) {
             Some(trunk) => trunk.tenant.clone(),
-            None if self.registrar.was_heard_at(now, flow.peer.ip(), message) => {
+            None if self.registrar.verifies_source(now, flow.peer.ip(), message) => {
                 self.registrar.tenant_of(message.from().uri).unwrap_or_default()
             }
             None => return None,
         };
-        if self.calls.find(message).is_some() || self.refused.find(message).is_some() {
+        if self.calls.find(message).is_some() || self.rejected.find(message).is_some() {
             return None;
         }
         let to = message.request_uri().unwrap_or_default();

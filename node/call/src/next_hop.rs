@@ -24,7 +24,7 @@ pub fn next_hop_name(message: &Message, flow: Flow) -> Option<LocateRequest> {
     if !message.is_request() {
         route_set.reverse();
     }
-    dialogs::asked(&route_set, target, flow.transport)
+    dialogs::lookup(&route_set, target, flow.transport)
 }
 
 #[cfg(test)]
@@ -41,7 +41,7 @@ mod tests {
                  Content-Length: 0\r\n\r\n"
             );
             let message = Message::parse(text.into_bytes().into()).unwrap();
-            next_hop_name(&message, flow).map(|asked| asked.host)
+            next_hop_name(&message, flow).map(|lookup| lookup.host)
         };
         let contact = "Contact: <sip:b@peer.test>\r\n";
         let routed = format!("{contact}Record-Route: <sip:one.test;lr>, <sip:two.test;lr>\r\n");

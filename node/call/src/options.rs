@@ -30,7 +30,7 @@ pub struct CallOptions {
     pub max_forks: usize,
     /// Requests within its dialogs that go through one call at the same time; more get 500 with
     /// Retry-After.
-    pub max_through: NonZeroUsize,
+    pub max_relayed: NonZeroUsize,
     /// RFC 3261's T1, T2 and T4.
     pub timers: TimerConfig,
     /// How long a call may ring, over all targets.
@@ -53,7 +53,7 @@ pub struct CallOptions {
     /// What may be lost in a takeover (that the callee rings, that the caller acknowledged the answer)
     /// is committed after one to two of these, together with that of all other calls; not at all
     /// if the call has gone on by then. Zero: at once.
-    pub note_every: Duration,
+    pub lazy_commit_interval: Duration,
     /// How long a proposal of unknown outcome waits until it is made again.
     pub propose_retry: Duration,
     /// Calls of a slot whose messages are resent per second, at most, after a takeover. As a rule they
@@ -71,7 +71,7 @@ impl Default for CallOptions {
             max_tombstones: NonZeroUsize::new(100_000).unwrap_or(NonZeroUsize::MAX),
             max_waiting: NonZeroUsize::new(16).unwrap_or(NonZeroUsize::MIN),
             max_forks: 16,
-            max_through: NonZeroUsize::new(8).unwrap_or(NonZeroUsize::MIN),
+            max_relayed: NonZeroUsize::new(8).unwrap_or(NonZeroUsize::MIN),
             timers: TimerConfig::default(),
             answer_timeout: Duration::from_secs(180),
             max_call_duration: Some(Duration::from_secs(4 * 3600)),
@@ -81,7 +81,7 @@ impl Default for CallOptions {
             session_expires: Duration::from_secs(1_800),
             min_se: Duration::from_secs(90),
             retry_after: Duration::from_secs(5),
-            note_every: Duration::from_millis(250),
+            lazy_commit_interval: Duration::from_millis(250),
             propose_retry: Duration::from_millis(100),
             recovery_rate: NonZeroU32::new(2_000).unwrap_or(NonZeroU32::MIN),
         }
@@ -173,16 +173,16 @@ mod tests {
 
     #[test]
     fn faults_carry_the_values() {
-        let fault = |change: fn(&mut CallOptions)| {
+        let error = |change: fn(&mut CallOptions)| {
             let mut options = CallOptions::default();
             change(&mut options);
             options.validate().unwrap_err().to_string()
         };
-        assert!(fault(|o| o.target_timeout = Duration::from_secs(33)).contains("32s"));
+        assert!(error(|o| o.target_timeout = Duration::from_secs(33)).contains("32s"));
         assert!(
-            fault(|o| o.answer_timeout = Duration::from_secs(1)).contains("answer_timeout is 1s")
+            error(|o| o.answer_timeout = Duration::from_secs(1)).contains("answer_timeout is 1s")
         );
-        assert!(fault(|o| o.failover_statuses = vec![603]).contains("603"));
-        assert!(fault(|o| o.propose_retry = Duration::ZERO).contains("propose_retry"));
+        assert!(error(|o| o.failover_statuses = vec![603]).contains("603"));
+        assert!(error(|o| o.propose_retry = Duration::ZERO).contains("propose_retry"));
     }
 }

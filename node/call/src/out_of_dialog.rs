@@ -10,11 +10,11 @@ use holdline_sip::message::{Message, Method};
 
 use crate::await_apply::{AwaitingApply, IdentifiedCall};
 use crate::call::{CallFate, ReceivedRequest};
-use crate::messages::{self, Refuse};
-use crate::registrar::{ChallengeScope, CheckedRequest, CredentialVerdict, USERS, print_of};
-use crate::room::CallPlacer;
+use crate::messages::{self, ErrorResponse};
+use crate::registrar::{ChallengeScope, CheckedRequest, CredentialVerdict, USERS, hash_request};
+use crate::capacity::Originator;
 use crate::session_timer;
-use crate::{Authentication, CallEngine, DropReason, Event, Refusal};
+use crate::{Authentication, CallEngine, DropReason, Event, RejectReason};
 use holdline_routing::{PeerSecret, Routing, Trunk};
 
 /// Whose a new call is.
@@ -33,7 +33,7 @@ enum Identified {
     /// It was answered.
     Answered,
     /// Its credentials prove nothing, as far as this node has applied.
-    Unproved,
+    Unverified,
 }
 
 impl CallEngine {
@@ -53,7 +53,7 @@ impl CallEngine {
             Method::Options => self.options(now, &request, slot),
             Method::Bye | Method::Prack | Method::Update | Method::Info | Method::Notify => {
                 // Section 12.2: these exist within a dialog only.
-                self.refuse(&request, Refuse::NoDialog, Refusal::NoDialog);
+                self.reject(&request, ErrorResponse::NoDialog, RejectReason::NoDialog);
             }
             Method::Register => self.register(now, request, slot, is_current),
             Method::Message => self.not_allowed(now, Operation::Message, &request, slot),
@@ -61,10 +61,10 @@ impl CallEngine {
                 self.not_allowed(now, Operation::Subscribe, &request, slot);
             }
             Method::Cancel | Method::Refer => {
-                self.refuse(&request, Refuse::NotAllowed, Refusal::Method);
+                self.reject(&request, ErrorResponse::NotAllowed, RejectReason::Method);
             }
             Method::Other(_) => {
-                self.refuse(&request, Refuse::NotImplemented, Refusal::Method);
+                self.reject(&request, ErrorResponse::NotImplemented, RejectReason::Method);
             }
         }
     }
@@ -79,7 +79,7 @@ impl CallEngine {
                 });
             }
             None if self.read_barrier.holds(&request.message) => self.dropped(DropReason::Waiting),
-            None => self.refuse(&request, Refuse::NoDialog, Refusal::NoDialog),
+            None => self.reject(&request, ErrorResponse::NoDialog, RejectReason::NoDialog),
         }
     }
 
@@ -107,13 +107,13 @@ impl CallEngine {
     ) {
         if self.env.source(request.flow).is_none() || self.allows_from(now, slot, operation, request)
         {
-            self.refuse(request, Refuse::NotAllowed, Refusal::Method);
+            self.reject(request, ErrorResponse::NotAllowed, RejectReason::Method);
         }
     }
 
     fn options(&mut self, now: Millis, request: &ReceivedRequest, slot: SlotId) {
         if self.env.source(request.flow).is_none() {
-            self.refuse(request, Refuse::Forbidden, Refusal::UnknownSource);
+            self.reject(request, ErrorResponse::Forbidden, RejectReason::UnknownSource);
             return;
         }
         if !self.allows_from(now, slot, Operation::Options, request) {
@@ -129,17 +129,17 @@ impl CallEngine {
         if let Some(id) = self.calls.find(&request.message) {
             if self.transaction_of(&request).is_some() {
                 self.with_call(now, id, |call, ctx| {
-                    call.invite_again(ctx, request.flow);
+                    call.invite_retransmitted(ctx, request.flow);
                     CallFate::Keep
                 });
-            } else if self.is_begun_anew(id, &request) {
+            } else if self.is_restarted(id, &request) {
                 self.with_call(now, id, |call, ctx| {
-                    call.begin_anew(ctx, request);
+                    call.restart_invite(ctx, request);
                     CallFate::Keep
                 });
             } else {
                 // Section 8.2.2.2: the same request over two paths.
-                self.refuse(&request, Refuse::Merged, Refusal::Merged);
+                self.reject(&request, ErrorResponse::Merged, RejectReason::Merged);
             }
             return;
         }
@@ -147,42 +147,42 @@ impl CallEngine {
             self.dropped(DropReason::Waiting);
             return;
         }
-        if let Some(retry_after) = self.refused.find(&request.message) {
-            self.refuse(&request, Refuse::Unavailable(retry_after), Refusal::Overload);
+        if let Some(retry_after) = self.rejected.find(&request.message) {
+            self.reject(&request, ErrorResponse::Unavailable(retry_after), RejectReason::Overload);
             return;
         }
         if let Some(retry_after) = self.shedding {
             // Before the password is looked at, which costs more than a refusal.
-            self.refused.insert(now, &request.message, retry_after);
-            self.refuse(&request, Refuse::Unavailable(retry_after), Refusal::Overload);
+            self.rejected.insert(now, &request.message, retry_after);
+            self.reject(&request, ErrorResponse::Unavailable(retry_after), RejectReason::Overload);
             return;
         }
         let caller = match self.identify(now, &request, slot, is_current) {
             Identified::Caller(caller) => caller,
             Identified::Answered => return,
-            Identified::Unproved => {
-                self.catch_up_before(AwaitingApply::Unproved { request: Box::new(request), slot });
+            Identified::Unverified => {
+                self.catch_up_before(AwaitingApply::Unverified { request: Box::new(request), slot });
                 return;
             }
         };
-        if let Some((refuse, reason)) = self.objection(&request) {
-            self.refuse(&request, refuse, reason);
+        if let Some((error, reason)) = self.check_invite(&request) {
+            self.reject(&request, error, reason);
             return;
         }
-        if !self.has_room(&request.message, &caller) {
+        if !self.has_capacity(&request.message, &caller) {
             let retry_after = self.env.options.retry_after;
-            self.refused.insert(now, &request.message, retry_after);
-            self.refuse(&request, Refuse::Unavailable(retry_after), Refusal::NoRoom);
+            self.rejected.insert(now, &request.message, retry_after);
+            self.reject(&request, ErrorResponse::Unavailable(retry_after), RejectReason::NoCapacity);
             return;
         }
         let named = match self.named_dialogs(&request, &caller) {
             Ok(named) => named,
-            Err((refuse, reason)) => {
-                self.refuse(&request, refuse, reason);
+            Err((error, reason)) => {
+                self.reject(&request, error, reason);
                 return;
             }
         };
-        self.place(now, IdentifiedCall { request, slot, caller, named }, is_current);
+        self.route_call(now, IdentifiedCall { request, slot, caller, named }, is_current);
     }
 
     /// Whose a new call is: the trunk's that it comes from; else the user's that its From names, if that
@@ -215,38 +215,38 @@ impl CallEngine {
             if !known.is_empty() {
                 return self.identify_trunk(now, request, (slot, epoch), &known).into();
             }
-            self.refuse(request, Refuse::Forbidden, Refusal::UnknownSource);
+            self.reject(request, ErrorResponse::Forbidden, RejectReason::UnknownSource);
             return Identified::Answered;
         };
-        let question = ChallengeScope { realm: aor.domain(), slot, epoch, as_registrar: false };
-        let print = print_of(request);
-        let why = match self.registrar.check(now, &question, request, print) {
-            Ok(CheckedRequest::Proved(user, NonceUse::First)) if user.aor == aor => {
-                self.event(Event::Authenticated { outcome: Authentication::Proved });
+        let scope = ChallengeScope { realm: aor.domain(), slot, epoch, as_registrar: false };
+        let request_hash = hash_request(request);
+        let why = match self.registrar.check(now, &scope, request, request_hash) {
+            Ok(CheckedRequest::Verified(user, NonceUse::First)) if user.aor == aor => {
+                self.event(Event::Authenticated { outcome: Authentication::Verified });
                 let tenant = user.tenant.clone();
                 return Identified::Caller(Caller { tenant, trunk: USERS.into() });
             }
-            Ok(CheckedRequest::Proved(_, NonceUse::First)) => {
-                self.refuse(request, Refuse::Forbidden, Refusal::OtherUser);
+            Ok(CheckedRequest::Verified(_, NonceUse::First)) => {
+                self.reject(request, ErrorResponse::Forbidden, RejectReason::OtherUser);
                 return Identified::Answered;
             }
             Err(_) => {
                 self.dropped(DropReason::Unreadable);
                 return Identified::Answered;
             }
-            Ok(CheckedRequest::Unproved(_)) if !is_current && self.read_barrier.has_room() => {
-                return Identified::Unproved;
+            Ok(CheckedRequest::Unverified(_)) if !is_current && self.read_barrier.has_capacity() => {
+                return Identified::Unverified;
             }
             Ok(CheckedRequest::Missing) => Authentication::Challenged,
-            Ok(CheckedRequest::Unproved(heard_at)) => Authentication::Wrong { heard_at },
+            Ok(CheckedRequest::Unverified(issued_to)) => Authentication::Wrong { issued_to },
             Ok(CheckedRequest::Foreign | CheckedRequest::Stale(_)) => Authentication::Stale,
             // The call that it started is over and forgotten: it must not start another.
             Ok(
                 CheckedRequest::Replayed
-                | CheckedRequest::Proved(_, NonceUse::Retransmission | NonceUse::Replayed | NonceUse::Stale),
+                | CheckedRequest::Verified(_, NonceUse::Retransmission | NonceUse::Replayed | NonceUse::Stale),
             ) => Authentication::Replayed,
         };
-        self.ask(now, &question, request, why);
+        self.send_challenge(now, &scope, request, why);
         Identified::Answered
     }
 
@@ -259,10 +259,10 @@ impl CallEngine {
         known: &[(&Trunk, &PeerSecret)],
     ) -> Option<Caller> {
         let (_, first) = known.first()?;
-        let question = ChallengeScope { realm: &first.realm, slot, epoch, as_registrar: false };
+        let scope = ChallengeScope { realm: &first.realm, slot, epoch, as_registrar: false };
         let mut found = None;
-        let print = print_of(request);
-        let judged = self.registrar.check_peer(now, &question, request, print, |username| {
+        let request_hash = hash_request(request);
+        let verdict = self.registrar.check_peer(now, &scope, request, request_hash, |username| {
             let is_named = |(_, secret): &&(&Trunk, &PeerSecret)| {
                 secret.username == username && secret.realm == first.realm
             };
@@ -270,68 +270,68 @@ impl CallEngine {
             found = Some(*trunk);
             Some(secret.ha1)
         });
-        let why = match (judged, found) {
-            (Some(CredentialVerdict::Proved(NonceUse::First)), Some(trunk)) => {
-                self.event(Event::Authenticated { outcome: Authentication::Proved });
+        let why = match (verdict, found) {
+            (Some(CredentialVerdict::Verified(NonceUse::First)), Some(trunk)) => {
+                self.event(Event::Authenticated { outcome: Authentication::Verified });
                 return Some(Caller { tenant: trunk.tenant.clone(), trunk: trunk.name.clone() });
             }
             (None, _) => Authentication::Challenged,
-            (Some(CredentialVerdict::Wrong(heard_at)), _) => Authentication::Wrong { heard_at },
+            (Some(CredentialVerdict::Wrong(issued_to)), _) => Authentication::Wrong { issued_to },
             // Nobody proves to be nobody.
             (Some(CredentialVerdict::Foreign | CredentialVerdict::Stale), _)
-            | (Some(CredentialVerdict::Proved(NonceUse::First)), None) => Authentication::Stale,
+            | (Some(CredentialVerdict::Verified(NonceUse::First)), None) => Authentication::Stale,
             // The call that it started is over and forgotten: it must not start another.
             (
                 Some(
                     CredentialVerdict::Replayed
-                    | CredentialVerdict::Proved(
+                    | CredentialVerdict::Verified(
                         NonceUse::Retransmission | NonceUse::Replayed | NonceUse::Stale,
                     ),
                 ),
                 _,
             ) => Authentication::Replayed,
         };
-        self.ask(now, &question, request, why);
+        self.send_challenge(now, &scope, request, why);
         None
     }
 
     /// Whether the caller may have another call here.
-    fn has_room(&self, invite: &Message, caller: &Caller) -> bool {
-        let placer = self.placer(&caller.trunk, invite.from().uri);
-        self.calls.room.has_room(&placer)
+    fn has_capacity(&self, invite: &Message, caller: &Caller) -> bool {
+        let originator = self.originator(&caller.trunk, invite.from().uri);
+        self.calls.capacity.has_capacity(&originator)
             || self.env.emergency.matches(invite.request_uri().unwrap_or_default())
-                && self.calls.room.has_reserve(&placer)
+                && self.calls.capacity.has_reserve(&originator)
     }
 
     /// Whose room a call takes that came from a trunk, or from users.
-    pub(crate) fn placer(&self, trunk: &Name, from: &str) -> CallPlacer {
+    pub(crate) fn originator(&self, trunk: &Name, from: &str) -> Originator {
         match self.registrar.placed_by(trunk, from) {
-            Some(user) => CallPlacer::User(user.as_str().into()),
-            None => CallPlacer::Trunk(trunk.clone()),
+            Some(user) => Originator::User(user.as_str().into()),
+            None => Originator::Trunk(trunk.clone()),
         }
     }
 
     /// Why a new INVITE is refused, if it is.
-    fn objection(&self, request: &ReceivedRequest) -> Option<(Refuse, Refusal)> {
+    fn check_invite(&self, request: &ReceivedRequest) -> Option<(ErrorResponse, RejectReason)> {
         let message = &request.message;
         if message.max_forwards() == Some(0) {
-            return Some((Refuse::TooManyHops, Refusal::TooManyHops));
+            return Some((ErrorResponse::TooManyHops, RejectReason::TooManyHops));
         }
         if is_loop(message) {
-            return Some((Refuse::Merged, Refusal::Merged));
+            return Some((ErrorResponse::Merged, RejectReason::Merged));
         }
         if messages::has_bad_extension(message) {
-            return Some((Refuse::BadExtension, Refusal::BadExtension));
+            return Some((ErrorResponse::BadExtension, RejectReason::BadExtension));
         }
         if let Some(min_se) = session_timer::too_small(&self.env.options, message) {
-            return Some((Refuse::TooSmall(min_se), Refusal::SessionTimer));
+            return Some((ErrorResponse::TooSmall(min_se), RejectReason::SessionTimer));
         }
         if message.contact_uri().is_none() {
-            return Some((Refuse::BadRequest("Missing Contact"), Refusal::BadRequest));
+            return Some((ErrorResponse::BadRequest("Missing Contact"), RejectReason::BadRequest));
         }
         let full = self.live_calls() >= self.env.options.max_calls.get()
             || self.tombstones() >= self.env.options.max_tombstones.get();
-        full.then_some((Refuse::Unavailable(self.env.options.retry_after), Refusal::TooManyCalls))
+        full.then_some((ErrorResponse::Unavailable(self.env.options.retry_after), RejectReason::TooManyCalls))
     }
 }
 

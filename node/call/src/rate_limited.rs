@@ -11,8 +11,8 @@ use holdline_model::limit::{self, Operation};
 use holdline_model::{Millis, SlotId};
 
 use crate::call::ReceivedRequest;
-use crate::messages::Refuse;
-use crate::{Allowed, CallEngine, Event, Refusal};
+use crate::messages::ErrorResponse;
+use crate::{Allowed, CallEngine, Event, RejectReason};
 use holdline_routing::Routing;
 
 /// A request that waits for tokens.
@@ -27,14 +27,14 @@ pub(crate) struct HeldRequest {
 #[derive(Debug, Default)]
 pub(crate) struct HeldRequests {
     all: Vec<HeldRequest>,
-    look_at: Option<Millis>,
+    poll_at: Option<Millis>,
     /// Until when the request that is being handled may go on waiting, if it has waited.
-    patience: Option<Millis>,
+    deadline: Option<Millis>,
 }
 
 impl HeldRequests {
     pub(crate) const fn next_timer(&self) -> Option<Millis> {
-        self.look_at
+        self.poll_at
     }
 
     /// The slot is not ours any more: its next owner will be asked again.
@@ -63,7 +63,7 @@ impl CallEngine {
             Routing::number(message.from().uri),
             Routing::number(message.request_uri().unwrap_or_default()),
         );
-        let asked = limit::LimitRequest {
+        let demand = limit::LimitRequest {
             operation,
             pop: &self.env.options.pop,
             tenant,
@@ -72,15 +72,15 @@ impl CallEngine {
             caller: &caller,
             called: &called,
         };
-        let throttled = match self.allowance.take(&asked, self.held.patience.is_some()) {
+        let throttled = match self.allowance.take(&demand, self.held.deadline.is_some()) {
             Allowed::Pass => return true,
-            Allowed::Refused(throttled) => throttled,
+            Allowed::Rejected(throttled) => throttled,
             Allowed::Wait(throttled) => {
-                let until = self.held.patience.unwrap_or(now.plus_ms(HOLD_MS));
+                let until = self.held.deadline.unwrap_or(now.plus_ms(HOLD_MS));
                 if now < until && self.held.all.len() < MAX_HELD {
                     let request = ReceivedRequest { flow: request.flow, message: message.clone() };
                     self.held.all.push(HeldRequest { until, slot, request });
-                    self.held.look_at.get_or_insert(now.plus_ms(LOOK_EVERY_MS));
+                    self.held.poll_at.get_or_insert(now.plus_ms(POLL_INTERVAL_MS));
                     return false;
                 }
                 throttled
@@ -88,7 +88,7 @@ impl CallEngine {
         };
         let (status, retry_after_ms) = (throttled.status, throttled.retry_after_ms);
         self.event(Event::Throttled { class: throttled.class, operation, status });
-        self.refuse(request, Refuse::Limited { status, retry_after_ms }, Refusal::Limited);
+        self.reject(request, ErrorResponse::Limited { status, retry_after_ms }, RejectReason::Limited);
         false
     }
 
@@ -108,15 +108,15 @@ impl CallEngine {
 
     /// Looks again at what waits.
     pub(crate) fn tick_held(&mut self, now: Millis) {
-        if self.held.look_at.is_none_or(|at| now < at) {
+        if self.held.poll_at.is_none_or(|at| now < at) {
             return;
         }
-        self.held.look_at = None;
+        self.held.poll_at = None;
         for HeldRequest { until, slot, request } in std::mem::take(&mut self.held.all) {
-            self.held.patience = Some(until);
+            self.held.deadline = Some(until);
             self.out_of_dialog(now, request, slot, false);
         }
-        self.held.patience = None;
+        self.held.deadline = None;
     }
 }
 
@@ -124,7 +124,7 @@ impl CallEngine {
 const HOLD_MS: u64 = 300;
 
 /// How often it is looked whether there are some.
-const LOOK_EVERY_MS: u64 = 10;
+const POLL_INTERVAL_MS: u64 = 10;
 
 /// Requests that wait at the same time, at most.
 const MAX_HELD: usize = 1_024;

@@ -16,7 +16,7 @@ use holdline_routing::{Names, Routing, Trunk};
 
 /// The trunks, and where their names lead.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct TrunkPlaces<'a> {
+pub(crate) struct TrunkHosts<'a> {
     pub(crate) routing: &'a Routing,
     pub(crate) names: &'a dyn Names,
 }
@@ -28,26 +28,26 @@ pub(crate) struct PeerReach<'a> {
     pub(crate) party: &'a str,
     /// `None` where a dialog is worked out anew from a call's record alone: then only what nobody may ask
     /// for is known.
-    pub(crate) places: Option<TrunkPlaces<'a>>,
+    pub(crate) hosts: Option<TrunkHosts<'a>>,
 }
 
-impl TrunkPlaces<'_> {
+impl TrunkHosts<'_> {
     /// Whether a host is one that calls to a trunk go to.
     pub(crate) fn is_a_trunk(&self, ip: IpAddr) -> bool {
         self.routing.trunks().iter().any(|trunk| trunk.is_at(ip, self.names))
     }
 
     /// Whether a host is one of another trunk, and not of this one.
-    fn is_anothers(&self, party: &str, ip: IpAddr) -> bool {
-        let mut is_anothers = false;
+    fn is_other_trunk(&self, party: &str, ip: IpAddr) -> bool {
+        let mut is_other_trunk = false;
         for trunk in self.routing.trunks() {
             let is_there = trunk.is_at(ip, self.names);
             if is_there && trunk.name.as_str() == party {
                 return false;
             }
-            is_anothers |= is_there;
+            is_other_trunk |= is_there;
         }
-        is_anothers
+        is_other_trunk
     }
 
     /// Whether a host is a trunk's own, or that of one which its calls reach.
@@ -63,39 +63,39 @@ impl TrunkPlaces<'_> {
 }
 
 impl<'a> PeerReach<'a> {
-    pub(crate) fn of(party: &'a Name, places: Option<TrunkPlaces<'a>>) -> Self {
-        Self { party: party.as_str(), places }
+    pub(crate) fn of(party: &'a Name, hosts: Option<TrunkHosts<'a>>) -> Self {
+        Self { party: party.as_str(), hosts }
     }
 
     /// Whether requests within a dialog, whose messages come over `flow`, may go to `next`.
     pub(crate) fn allows(&self, next: SocketAddr, flow: Flow) -> bool {
         let is_same_host = next.ip().to_canonical() == flow.peer.ip().to_canonical();
         if self.party == USERS {
-            let is_a_trunk = self.places.is_some_and(|places| places.is_a_trunk(next.ip()));
+            let is_a_trunk = self.hosts.is_some_and(|hosts| hosts.is_a_trunk(next.ip()));
             return is_same_host && next != flow.local && (next == flow.peer || !is_a_trunk);
         }
-        let is_reached = |places: TrunkPlaces<'_>| places.is_reached(self.party, next.ip());
-        if is_same_host || next == flow.local || self.places.is_some_and(is_reached) {
+        let is_reached = |hosts: TrunkHosts<'_>| hosts.is_reached(self.party, next.ip());
+        if is_same_host || next == flow.local || self.hosts.is_some_and(is_reached) {
             return true;
         }
-        let is_anothers = |places: TrunkPlaces<'_>| places.is_anothers(self.party, next.ip());
-        is_public(next.ip()) && !self.places.is_some_and(is_anothers)
+        let is_other_trunk = |hosts: TrunkHosts<'_>| hosts.is_other_trunk(self.party, next.ip());
+        is_public(next.ip()) && !self.hosts.is_some_and(is_other_trunk)
     }
 
     /// Whether a message that moves its sender's end of a dialog from `before` to `now` comes from another
     /// trunk's host: over UDP anybody can say so.
     pub(crate) fn is_stolen(&self, before: Flow, now: Flow) -> bool {
         let ip = now.peer.ip();
-        let is_anothers = |places: TrunkPlaces<'_>| places.is_anothers(self.party, ip);
-        ip != before.peer.ip() && self.places.is_some_and(is_anothers)
+        let is_other_trunk = |hosts: TrunkHosts<'_>| hosts.is_other_trunk(self.party, ip);
+        ip != before.peer.ip() && self.hosts.is_some_and(is_other_trunk)
     }
 }
 
 impl CallEngine {
     /// Where a call to a user of ours goes.
     pub(crate) fn locate(&self, now: Millis, uri: &str) -> LocatedUri {
-        let places = TrunkPlaces { routing: &self.env.routing, names: &*self.env.names };
-        let is_taken = |ip: IpAddr| places.is_a_trunk(ip) || self.env.listeners.is_at(ip);
+        let hosts = TrunkHosts { routing: &self.env.routing, names: &*self.env.names };
+        let is_taken = |ip: IpAddr| hosts.is_a_trunk(ip) || self.env.listeners.is_at(ip);
         self.registrar.locate(now, uri, &is_taken)
     }
 }
@@ -150,10 +150,10 @@ mod tests {
     #[test]
     fn a_contact_leads_to_the_peer_and_to_nobody_else() {
         let routing = routing();
-        let places = Some(TrunkPlaces { routing: &routing, names: &NoNames });
-        let allows = |party: &str, from: &str, next: &str, places| {
+        let hosts = Some(TrunkHosts { routing: &routing, names: &NoNames });
+        let allows = |party: &str, from: &str, next: &str, hosts| {
             let flow = Flow::udp("192.0.2.1:5060".parse().unwrap(), from.parse().unwrap());
-            PeerReach { party, places }.allows(next.parse().unwrap(), flow)
+            PeerReach { party, hosts }.allows(next.parse().unwrap(), flow)
         };
         for (party, from, next, is_allowed) in [
             (USERS, "192.0.2.7:999", "192.0.2.7:5060", true),
@@ -170,7 +170,7 @@ mod tests {
             (USERS, "192.0.2.1:999", "192.0.2.1:5060", false),
             ("carrier", "198.51.100.1:5060", "[::1]:5060", false),
         ] {
-            assert_eq!(allows(party, from, next, places), is_allowed, "{party} {from} {next}");
+            assert_eq!(allows(party, from, next, hosts), is_allowed, "{party} {from} {next}");
         }
         // From the record alone.
         assert!(allows("carrier", "198.51.100.1:5060", "198.51.100.77:5070", None));

@@ -30,9 +30,9 @@ pub(crate) struct ResendPacer {
 
 impl ResendPacer {
     /// For a slot whose calls have ended as `ended` says, gained at `now`. `most` is per second.
-    pub(crate) fn new(now: Millis, slot: SlotId, ended: EndedCalls, most: NonZeroU32) -> Self {
+    pub(crate) fn new(now: Millis, slot: SlotId, ended: EndedCalls, max_rate: NonZeroU32) -> Self {
         let usual_per_s = ended.calls.saturating_mul(MESSAGES_PER_CALL * 1_000) / ended.within_ms();
-        let per_s = (usual_per_s / 2).max(LEAST_PER_S).min(u64::from(most.get()));
+        let per_s = (usual_per_s / 2).max(MIN_RESENDS_PER_S).min(u64::from(max_rate.get()));
         let interval_us = 1_000_000 / per_s.max(1);
         let phase_us = mix(u64::from(slot.0)) % interval_us.max(1);
         Self { interval_us, next_us: now.plus_ms(1).0.saturating_mul(1_000), phase_us }
@@ -69,18 +69,18 @@ impl EndedCalls {
     /// The time in which they ended. Tombstones do not say how long there have been calls at all.
     fn within_ms(self) -> u64 {
         let span = self.oldest.zip(self.youngest).map(|(oldest, youngest)| youngest.since(oldest));
-        span.unwrap_or_default().clamp(LEAST_SPAN_MS, limits::TOMBSTONE_MS)
+        span.unwrap_or_default().clamp(MIN_SPAN_MS, limits::TOMBSTONE_MS)
     }
 }
 
 /// Calls that ended within a shorter time say nothing about the usual rate.
-const LEAST_SPAN_MS: u64 = 2_000;
+const MIN_SPAN_MS: u64 = 2_000;
 
 /// What an ordinary call has us send, answers included: 100, INVITE, 180, 200, ACK, BYE, 200.
 const MESSAGES_PER_CALL: u64 = 7;
 
 /// A slot without tombstones may resend as much, per second.
-const LEAST_PER_S: u64 = 25;
+const MIN_RESENDS_PER_S: u64 = 25;
 
 /// Tombstones that are older than the youngest by more than this were seen to by the last owner: longer than
 /// it takes from the commit to the message, also on a busy node.
@@ -159,9 +159,9 @@ mod tests {
         EndedCalls { calls, oldest: Some(Millis(50)), youngest: Some(Millis(50 + within_ms)) }
     }
 
-    fn times(ended: EndedCalls, most: u32, count: usize) -> Vec<u64> {
-        let most = NonZeroU32::new(most).unwrap();
-        let mut pacer = ResendPacer::new(Millis(1_000), SlotId(3), ended, most);
+    fn times(ended: EndedCalls, max_rate: u32, count: usize) -> Vec<u64> {
+        let max_rate = NonZeroU32::new(max_rate).unwrap();
+        let mut pacer = ResendPacer::new(Millis(1_000), SlotId(3), ended, max_rate);
         (0..count).map(|_| pacer.next().0).collect()
     }
 

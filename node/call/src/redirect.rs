@@ -27,10 +27,10 @@ use holdline_model::{
 };
 use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, Uri};
 
-use crate::admission::{CallNumbers, CallPlaces};
+use crate::admission::{CallNumbers, Destinations};
 use crate::call::ReceivedRequest;
 use crate::dialogs::as_request_uri;
-use crate::messages::{Answered, TrustBoundary, may_tell};
+use crate::messages::{RequestKind, TrustBoundary, may_disclose};
 use crate::out_of_dialog::Caller;
 use crate::registrar::{LocatedUri, thousandths};
 use crate::replaces::unescaped;
@@ -42,7 +42,7 @@ use holdline_routing::{Routing, Rules, TrunkChoice, TrunkRequest, is_number, sec
 #[derive(Debug)]
 pub(crate) enum Redirected {
     /// To these places for what was dialled, the preferred one first.
-    Places(Vec<Target>),
+    Targets(Vec<Target>),
     /// To this contact, as another call.
     Number(String, Box<NextCall>),
 }
@@ -61,7 +61,7 @@ pub(crate) fn is_redirection(message: &Message) -> bool {
 }
 
 /// Whether a call has ended because it went on as one to another number.
-pub(crate) fn went_on(record: &CallRecord) -> bool {
+pub(crate) fn superseded(record: &CallRecord) -> bool {
     let end = record.end.as_ref();
     end.is_some_and(|end| end.by == HangupBy::Switch && (300..=302).contains(&end.cause.status))
 }
@@ -76,7 +76,7 @@ impl CallEngine {
         message: &Message,
         suffix: &str,
     ) -> Option<(u16, Redirected)> {
-        let Some(Answered::Invite(attempt)) = Answered::from_suffix(suffix) else { return None };
+        let Some(RequestKind::Invite(attempt)) = RequestKind::from_suffix(suffix) else { return None };
         let record = self.record(call)?;
         if record.phase != Phase::Inviting || !record.pending().any(|pending| pending == attempt) {
             // It is said again, and was seen to.
@@ -108,7 +108,7 @@ impl CallEngine {
         let (Some(caller), Ok(invite)) =
             (self.caller_now(trunk, tenant), Message::parse(record.invite.clone()))
         else {
-            return Redirected::Places(targets);
+            return Redirected::Targets(targets);
         };
         let routing = Arc::clone(&self.env.routing);
         // A contact is written as its trunk writes numbers; if nothing is known of that, as the caller does.
@@ -135,7 +135,7 @@ impl CallEngine {
             if is_same {
                 found.retain(|target| {
                     let is_it = |other: &Target| other.flow == target.flow && other.uri == target.uri;
-                    self.may_hear_invite(record, target)
+                    self.may_receive_invite(record, target)
                         && !record.targets.iter().chain(&targets).any(is_it)
                 });
             }
@@ -151,7 +151,7 @@ impl CallEngine {
             }
         }
         targets.truncate(limits::MAX_TARGETS.saturating_sub(record.targets.len()));
-        Redirected::Places(targets)
+        Redirected::Targets(targets)
     }
 
     /// A further target of a call, with the header fields that an admission gives its own.
@@ -166,12 +166,12 @@ impl CallEngine {
     /// Whether a contact is for what the caller has dialled; or, at another trunk, for what this one was asked for, which
     /// routes may have shortened.
     fn is_same_number(&self, uri: &str, record: &CallRecord, from: &Target) -> bool {
-        let [new, dialled, asked] = [uri, &record.admission.to, &from.uri].map(Routing::number);
+        let [new, dialled, sent] = [uri, &record.admission.to, &from.uri].map(Routing::number);
         let Admission { flow, trunk, to, .. } = &record.admission;
         let user = |uri: &str| self.registrar.local_aor(uri);
         let names_user = !is_number(uri) && user(uri) != user(to);
         let is_at_trunk = || self.trunk_of(*flow, uri, trunk).is_some();
-        (new == dialled || (new == asked && is_at_trunk())) && !names_user
+        (new == dialled || (new == sent && is_at_trunk())) && !names_user
     }
 
     /// The header fields that say why the call comes to a contact: those of its URI, and who has redirected it as
@@ -186,12 +186,12 @@ impl CallEngine {
             let value = values.next().and_then(|(_, value)| unescaped(value));
             // It ends with its line.
             let value = value.filter(|value| !value.contains(char::is_control));
-            let said = || message.list(HeaderName::Diversion).join(", ");
-            value.or_else(|| (name == DIVERSION).then(said)).filter(|value| !value.is_empty())
+            let diversions = || message.list(HeaderName::Diversion).join(", ");
+            value.or_else(|| (name == DIVERSION).then(diversions)).filter(|value| !value.is_empty())
         };
         let known = REASONS.into_iter().filter_map(|name| Some((name, value_of(name)?)));
-        let told = known.filter(|(name, value)| may_tell(name, value, between));
-        told.map(|(name, value)| format!("{name}: {value}")).collect()
+        let allowed = known.filter(|(name, value)| may_disclose(name, value, between));
+        allowed.map(|(name, value)| format!("{name}: {value}")).collect()
     }
 
     /// Where routing lets a call go that is redirected to a URI.
@@ -203,12 +203,12 @@ impl CallEngine {
         uri: &str,
         is_same: bool,
     ) -> Vec<Target> {
-        if numbers.screened.refusal.is_some() {
+        if numbers.screened.rejection.is_some() {
             return Vec::new();
         }
         let flow = record.admission.flow;
         let from = &record.admission.trunk;
-        let ask = TrunkRequest {
+        let trunk_request = TrunkRequest {
             uri,
             call_id: &record.admission.call_id,
             source: flow.peer.ip(),
@@ -219,8 +219,8 @@ impl CallEngine {
         };
         let named = self.trunk_of(flow, uri, from);
         if let Some(target) = named.clone().filter(|_| is_same) {
-            let ask = TrunkRequest { uri: &record.admission.to, ..ask };
-            let target = self.env.routing.redirected_to(target, &ask);
+            let trunk_request = TrunkRequest { uri: &record.admission.to, ..trunk_request };
+            let target = self.env.routing.redirected_to(target, &trunk_request);
             return self.env.reached_from(flow, target.into_iter().collect());
         }
         match self.locate(now, uri) {
@@ -236,7 +236,7 @@ impl CallEngine {
                 return Vec::new();
             }
         }
-        match self.selector.choose(&self.env.routing, &*self.env.names, &ask) {
+        match self.selector.choose(&self.env.routing, &*self.env.names, &trunk_request) {
             TrunkChoice::Targets(mut targets) => {
                 // The one that the contact names comes first, if the routes lead there at all.
                 let named = named.map(|target| target.trunk);
@@ -244,7 +244,7 @@ impl CallEngine {
                 self.env.reached_from(flow, targets)
             }
             TrunkChoice::NoRoute
-            | TrunkChoice::Refused(_)
+            | TrunkChoice::Rejected(_)
             | TrunkChoice::NoTransit
             | TrunkChoice::NotSecure
             | TrunkChoice::AllDown { .. } => Vec::new(),
@@ -267,7 +267,7 @@ impl CallEngine {
         let (contact, NextCall { uri, targets }) = match found {
             Some(Redirected::Number(contact, next)) => (contact, *next),
             // The routes have changed since: it fails as a call that none leads to.
-            Some(Redirected::Places(_)) | None => {
+            Some(Redirected::Targets(_)) | None => {
                 let uri = contacts(&redirection).into_iter().next().unwrap_or_default();
                 (uri.clone(), NextCall { uri, targets: Vec::new() })
             }
@@ -278,7 +278,7 @@ impl CallEngine {
         };
         let otherwise = without(&redirection, &contact).filter(|rest| {
             let found = from.map(|from| self.contacts_of(now, &record, from, rest, true));
-            !matches!(found, Some(Redirected::Places(targets)) if targets.is_empty())
+            !matches!(found, Some(Redirected::Targets(targets)) if targets.is_empty())
         });
         let admission = &record.admission;
         let caller = Caller { tenant: admission.tenant.clone(), trunk: admission.trunk.clone() };
@@ -286,9 +286,9 @@ impl CallEngine {
         let numbers = self.screen(now, &caller, &message, &uri, Some(Rules::NONE));
         let request = ReceivedRequest { flow, message };
         let otherwise = otherwise.map(|rest| rest.bytes().clone());
-        let places = CallPlaces { reached: None, targets, otherwise, numbers };
-        if let Some(call) = self.admission(now, (id, epoch), request, caller, places) {
-            self.insert(call.going_on());
+        let destinations = Destinations { reached: None, targets, otherwise, numbers };
+        if let Some(call) = self.admission(now, (id, epoch), request, caller, destinations) {
+            self.insert(call.into_successor());
         }
     }
 

@@ -13,7 +13,7 @@ use crate::await_apply::IdentifiedCall;
 use crate::call::ReceivedRequest;
 use crate::out_of_dialog::Caller;
 use crate::transfer::NamedDialogs;
-use crate::{CallEngine, Emergency, Event, Output, Refusal, USERS, messages, terms};
+use crate::{CallEngine, Emergency, Event, Output, RejectReason, USERS, messages, terms};
 
 /// A call that nobody places.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub struct RouteExplanation {
     /// What was decided, in order, a sentence each.
     pub steps: Vec<String>,
     /// Why it would be refused.
-    pub refusal: Option<Cause>,
+    pub rejection: Option<Cause>,
     /// What would be proposed; `None` if it would be refused at once.
     pub record: Option<CallRecord>,
     /// Where it would be sent in the order of trying, with the header fields of each INVITE.
@@ -68,7 +68,7 @@ impl CallEngine {
         let mut found =
             RouteExplanation { version: self.env.routing.version(), ..RouteExplanation::default() };
         let Some(message) = call.invite(flow) else {
-            found.refusal = Some(Cause { status: 400, text: "the INVITE cannot be parsed".into() });
+            found.rejection = Some(Cause { status: 400, text: "the INVITE cannot be parsed".into() });
             return found;
         };
         self.steps = Steps::recording();
@@ -91,7 +91,7 @@ impl CallEngine {
             (SlotId(0), ReceivedRequest { flow, message }, Caller { tenant, trunk });
         self.slots.insert(slot, Epoch(1));
         let named = NamedDialogs::default();
-        self.place(call.at.unwrap_or(now), IdentifiedCall { request, slot, caller, named }, true);
+        self.route_call(call.at.unwrap_or(now), IdentifiedCall { request, slot, caller, named }, true);
         found.record = self
             .calls
             .of_slot(slot)
@@ -99,7 +99,7 @@ impl CallEngine {
             .find_map(|id| Some(self.calls.get(id)?.record().clone()));
         match &found.record {
             Some(record) if record.targets.is_empty() => {
-                found.refusal = Some(terms::refusal(record).0)
+                found.rejection = Some(terms::rejection(record).0)
             }
             Some(record) => {
                 found.targets = record
@@ -114,16 +114,16 @@ impl CallEngine {
                     self.steps.record(|| format!("maximum duration {} s", longest.as_secs()));
                 }
             }
-            None => found.refusal = Some(self.answer_given()),
+            None => found.rejection = Some(self.rejection_in_outputs()),
         }
         RouteExplanation { steps: self.steps.into_sentences(), ..found }
     }
 
     /// The refusal among the outputs.
-    fn answer_given(&mut self) -> Cause {
+    fn rejection_in_outputs(&mut self) -> Cause {
         let mut cause = Cause { status: 500, text: "the replicated state cannot be read".into() };
         while let Some(output) = self.poll() {
-            if let Output::Event(Event::Refused { reason, .. }) = output {
+            if let Output::Event(Event::RequestRejected { reason, .. }) = output {
                 let words = REASONS.iter().find(|(known, _)| *known == reason);
                 cause.text = words.map_or(reason.as_str(), |(_, words)| words).into();
             } else if let Output::Send { bytes, .. } = output {
@@ -182,11 +182,11 @@ fn headers(record: &CallRecord, attempt: u16) -> Option<Vec<String>> {
     )
 }
 
-const REASONS: [(Refusal, &str); 6] = [
-    (Refusal::UnknownSource, "the inbound trunk is not configured"),
-    (Refusal::Transit, "the destination belongs to another tenant that is not listed in `transit`"),
-    (Refusal::NotSecure, "a sips: URI requires TLS, but no destination uses TLS"),
-    (Refusal::TrunksDown, "all trunks of the route are down or disabled"),
-    (Refusal::UnknownUser, "the user does not exist"),
-    (Refusal::Absent, "the user is not registered"),
+const REASONS: [(RejectReason, &str); 6] = [
+    (RejectReason::UnknownSource, "the inbound trunk is not configured"),
+    (RejectReason::Transit, "the destination belongs to another tenant that is not listed in `transit`"),
+    (RejectReason::NotSecure, "a sips: URI requires TLS, but no destination uses TLS"),
+    (RejectReason::TrunksDown, "all trunks of the route are down or disabled"),
+    (RejectReason::UnknownUser, "the user does not exist"),
+    (RejectReason::Absent, "the user is not registered"),
 ];

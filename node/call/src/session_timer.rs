@@ -33,7 +33,7 @@ pub(crate) fn fields(options: &CallOptions, invite: &Message) -> Vec<String> {
     }
     let (expires, min_se) = (options.session_expires.as_secs(), options.min_se.as_secs());
     let min_se = format!("{MIN_SE}: {min_se}");
-    if knows_timers(invite) {
+    if supports_timers(invite) {
         return vec![format!("{SESSION_EXPIRES}: {expires}"), min_se];
     }
     vec![
@@ -49,16 +49,16 @@ pub(crate) fn too_small(options: &CallOptions, invite: &Message) -> Option<u32> 
         return None;
     }
     let min_se = u32::try_from(options.min_se.as_secs()).unwrap_or(u32::MAX);
-    (knows_timers(invite) && expires(invite)? < min_se).then_some(min_se)
+    (supports_timers(invite) && expires(invite)? < min_se).then_some(min_se)
 }
 
 /// The timer that a target is to be asked for after it has refused ours as too short (422); `None` if it was
 /// not ours, or if it is no longer than before.
-pub(crate) fn longer(target: &Target, refusal: &Message) -> Option<Vec<String>> {
+pub(crate) fn longer(target: &Target, rejection: &Message) -> Option<Vec<String>> {
     let ours = field(target, SESSION_EXPIRES)?;
     let (before, rest) = ours.split_once(';').unwrap_or((ours, ""));
-    let min_se = seconds(refusal.header(HeaderName::MinSe)?)?;
-    if min_se <= before.trim().parse::<u32>().ok()? || min_se > MOST {
+    let min_se = seconds(rejection.header(HeaderName::MinSe)?)?;
+    if min_se <= before.trim().parse::<u32>().ok()? || min_se > MAX_EXPIRES_S {
         return None;
     }
     let rest = if rest.is_empty() { String::new() } else { format!(";{rest}") };
@@ -74,56 +74,56 @@ pub(crate) fn longer(target: &Target, refusal: &Message) -> Option<Vec<String>> 
 }
 
 /// What becomes of the timer in an answer to the caller's INVITE.
-pub(crate) fn to_caller(record: &CallRecord, invite: &Message, answer: &Message) -> TimerRewrite {
+pub(crate) fn to_caller(record: &CallRecord, invite: &Message, response: &Message) -> TimerRewrite {
     let target = record.targets.get(usize::from(record.attempt));
     let ours = || seconds(target.and_then(|target| field(target, SESSION_EXPIRES))?.as_bytes());
-    answered(record, invite, answer, expires(invite).or_else(ours))
+    answered(record, invite, response, expires(invite).or_else(ours))
 }
 
 /// What becomes of the timer in an answer to a request within the dialogs.
-pub(crate) fn within(record: &CallRecord, request: &Message, answer: &Message) -> TimerRewrite {
-    answered(record, request, answer, expires(request))
+pub(crate) fn within(record: &CallRecord, request: &Message, response: &Message) -> TimerRewrite {
+    answered(record, request, response, expires(request))
 }
 
 fn answered(
     record: &CallRecord,
     request: &Message,
-    answer: &Message,
-    asked: Option<u32>,
+    response: &Message,
+    requested: Option<u32>,
 ) -> TimerRewrite {
-    let is_success = answer.status().is_some_and(|status| (200..300).contains(&status));
+    let is_success = response.status().is_some_and(|status| (200..300).contains(&status));
     match record.admission.timer {
         SessionTimer::Pass => TimerRewrite::Keep,
         SessionTimer::Off => TimerRewrite::Strip,
-        SessionTimer::Insert if !knows_timers(request) => TimerRewrite::Strip,
-        SessionTimer::Insert => match asked {
-            Some(asked) if is_success && expires(answer).is_none() => TimerRewrite::Add(asked),
+        SessionTimer::Insert if !supports_timers(request) => TimerRewrite::Strip,
+        SessionTimer::Insert => match requested {
+            Some(requested) if is_success && expires(response).is_none() => TimerRewrite::Add(requested),
             Some(_) | None => TimerRewrite::Keep,
         },
     }
 }
 
 /// The seconds that a 2xx has agreed upon, with what we say for a peer that says nothing.
-pub(crate) fn agreed(record: &CallRecord, timer: TimerRewrite, answer: &Message) -> Option<u32> {
+pub(crate) fn agreed(record: &CallRecord, timer: TimerRewrite, response: &Message) -> Option<u32> {
     match (record.admission.timer, timer) {
         (SessionTimer::Off, _) => None,
         (SessionTimer::Pass | SessionTimer::Insert, TimerRewrite::Add(seconds)) => Some(seconds),
         (SessionTimer::Pass | SessionTimer::Insert, TimerRewrite::Keep | TimerRewrite::Strip) => {
-            expires(answer)
+            expires(response)
         }
     }
 }
 
 /// Whether the switch refreshes the session of a call that is up: it is to see to it, and no peer does.
 pub(crate) fn is_ours(record: &CallRecord) -> bool {
-    let is_timed = record.answer.as_ref().is_some_and(|answer| answer.session_by.is_some());
+    let is_timed = record.answer.as_ref().is_some_and(|response| response.session_by.is_some());
     record.admission.timer == SessionTimer::Insert && !is_timed
 }
 
 /// Whether a peer knows of timers.
-fn knows_timers(message: &Message) -> bool {
-    let says = |name| message.list(name).iter().any(|option| option.eq_ignore_ascii_case("timer"));
-    says(HeaderName::Supported) || says(HeaderName::Require) || expires(message).is_some()
+fn supports_timers(message: &Message) -> bool {
+    let lists = |name| message.list(name).iter().any(|option| option.eq_ignore_ascii_case("timer"));
+    lists(HeaderName::Supported) || lists(HeaderName::Require) || expires(message).is_some()
 }
 
 /// The seconds of a Session-Expires.
@@ -144,4 +144,4 @@ fn field<'a>(target: &'a Target, name: &str) -> Option<&'a str> {
 const SESSION_EXPIRES: &str = "Session-Expires";
 const MIN_SE: &str = "Min-SE";
 /// A day: a target that asks for more is left.
-const MOST: u32 = 86_400;
+const MAX_EXPIRES_S: u32 = 86_400;

@@ -10,7 +10,7 @@ use holdline_routing::{CallOrigin, Route, Routing, ScreenedCall, with_number};
 use holdline_sip::message::Message;
 
 use crate::rewrite::Rewriter;
-use crate::{CallEngine, Refusal, USERS};
+use crate::{CallEngine, RejectReason, USERS};
 
 impl CallEngine {
     /// Writes into an admission what the rules say. `replaces`: it takes a dialog's place, and has no route.
@@ -23,7 +23,7 @@ impl CallEngine {
         (screened, replaces): (&ScreenedCall, bool),
     )  {
         let routing = &*self.env.routing;
-        if routing.version() == 0 && !routing.has_rules() && screened.refusal.is_none() {
+        if routing.version() == 0 && !routing.has_rules() && screened.rejection.is_none() {
             return;
         }
         let Admit { tenant, trunk, demand, .. } = &*admit;
@@ -31,7 +31,7 @@ impl CallEngine {
         let is_routed =
             !replaces && admit.targets.first().is_some_and(|it| it.trunk.as_str() != USERS);
         let route = routing.route(&admit.to, &origin).filter(|_| is_routed);
-        let (mut refusal, mut longest) = (screened.refusal.clone(), None);
+        let (mut rejection, mut longest) = (screened.rejection.clone(), None);
         if routing.has_rules() {
             let record = CallRecord::admitted(id, Step(0), Epoch(0), now, admit);
             let rewriter = Rewriter { routing, route, record: &record, invite };
@@ -42,25 +42,25 @@ impl CallEngine {
                 None if screened.is_emergency => {}
                 None => {
                     admit.targets.clear();
-                    refusal = Some(EndReason::HeadersTooLarge.cause(513));
+                    rejection = Some(EndReason::HeadersTooLarge.cause(513));
                 }
             }
         }
         admit.terms = Some(Arc::new(CallTerms {
             decision: decision(routing, route, admit, invite, screened),
             max_duration: longest.into_iter().chain(self.env.options.max_call_duration).min(),
-            rejection: refusal,
+            rejection,
             trunks: trunks(routing, admit),
         }));
     }
 }
 
 /// Why a call was admitted without targets.
-pub(crate) fn refusal(record: &CallRecord) -> (Cause, Refusal) {
+pub(crate) fn rejection(record: &CallRecord) -> (Cause, RejectReason) {
     match record.terms().and_then(|terms| terms.rejection.clone()) {
-        Some(cause) if cause.status == 513 => (cause, Refusal::TooLong),
-        Some(cause) => (cause, Refusal::Barred),
-        None => (EndReason::NoRoute.cause(404), Refusal::NoRoute),
+        Some(cause) if cause.status == 513 => (cause, RejectReason::TooLong),
+        Some(cause) => (cause, RejectReason::Barred),
+        None => (EndReason::NoRoute.cause(404), RejectReason::NoRoute),
     }
 }
 

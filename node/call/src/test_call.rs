@@ -43,7 +43,7 @@ impl TestInvite {
 impl CallEngine {
     /// Admits a test call; drain [`CallEngine::poll`] afterwards.
     pub fn test_call(&mut self, now: Millis, invite: TestInvite) {
-        if self.silence.is_some() {
+        if self.suspension.is_some() {
             self.dropped(DropReason::Suspended);
             return;
         }
@@ -52,12 +52,12 @@ impl CallEngine {
         let named = NamedDialogs { target: is_loopback.then(back), ..NamedDialogs::default() };
         let caller = Caller { tenant: TestInvite::TENANT.into(), trunk: USERS.into() };
         let routing = routing.with_max_duration(caller.tenant.clone(), TestInvite::LONGEST);
-        let in_force = (
+        let previous = (
             replace(&mut self.env.routing, Arc::new(routing)),
             replace(&mut self.env.options.answer_timeout, TestInvite::LONGEST),
         );
         let request = ReceivedRequest { flow, message };
-        self.place(now, IdentifiedCall { request, slot, caller, named }, true);
-        (self.env.routing, self.env.options.answer_timeout) = in_force;
+        self.route_call(now, IdentifiedCall { request, slot, caller, named }, true);
+        (self.env.routing, self.env.options.answer_timeout) = previous;
     }
 }

@@ -9,11 +9,11 @@ use holdline_model::{CallId, CallRecord, Side, Target};
 use holdline_sip::message::{HeaderName, Message};
 
 use crate::call::ReceivedRequest;
-use crate::messages::Refuse;
+use crate::messages::ErrorResponse;
 use crate::out_of_dialog::Caller;
 use crate::registrar::USERS;
 use crate::replaces::{self, DialogName};
-use crate::{CallEngine, Refusal};
+use crate::{CallEngine, RejectReason};
 
 /// What the dialogs that an INVITE names lead to.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ impl CallEngine {
         &self,
         request: &ReceivedRequest,
         caller: &Caller,
-    ) -> Result<NamedDialogs, (Refuse, Refusal)> {
+    ) -> Result<NamedDialogs, (ErrorResponse, RejectReason)> {
         let message = &request.message;
         let mut fields = Vec::new();
         if let Some(value) = field(message, "Target-Dialog")
@@ -55,7 +55,7 @@ impl CallEngine {
                 Ok(NamedDialogs { target: Some(target), number: Some(number), fields: Vec::new() })
             }
             // RFC 3891 section 3. Who may not know it hears no more than who is wrong.
-            None => Err((Refuse::NoDialog, Refusal::NoDialog)),
+            None => Err((ErrorResponse::NoDialog, RejectReason::NoDialog)),
         }
     }
 

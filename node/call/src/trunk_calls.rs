@@ -24,21 +24,21 @@ pub(crate) struct CountedAt {
 }
 
 impl TrunkCalls {
-    pub(crate) fn place(record: &CallRecord) -> CountedAt {
+    pub(crate) fn position(record: &CallRecord) -> CountedAt {
         CountedAt { attempt: record.attempt, is_up: record.phase != Phase::Finished }
     }
 
     pub(crate) fn add(&mut self, record: &CallRecord) {
-        self.count(record, Self::place(record), 1);
+        self.count(record, Self::position(record), 1);
     }
 
     pub(crate) fn remove(&mut self, record: &CallRecord) {
-        self.count(record, Self::place(record), -1);
+        self.count(record, Self::position(record), -1);
     }
 
     /// A call may have gone on since it was at `before`.
     pub(crate) fn moved(&mut self, before: CountedAt, record: &CallRecord) {
-        let after = Self::place(record);
+        let after = Self::position(record);
         if before != after {
             self.count(record, before, -1);
             self.count(record, after, 1);

@@ -63,7 +63,7 @@ impl ProtectionApi for Fake {
         match tokens.pop_front() {
             None | Some(FakeTokens::Here) => Allowed::Pass,
             Some(FakeTokens::Pending) => Allowed::Wait(throttled(1_000)),
-            Some(FakeTokens::Spent) => Allowed::Refused(throttled(2_400)),
+            Some(FakeTokens::Spent) => Allowed::Rejected(throttled(2_400)),
         }
     }
 

@@ -86,7 +86,7 @@ pub(crate) async fn test(
     };
     let found = options.api.test_route(body.call(old.as_ref())?).await?;
     let rejected = found
-        .refusal
+        .rejection
         .as_ref()
         .map(|cause| format!("rejected with {}: {}", cause.status, cause.text));
     let targets = found.targets.into_iter().map(|(target, headers)| RouteTargetView {
@@ -100,7 +100,7 @@ pub(crate) async fn test(
         steps: old.iter().map(describe_cdr).chain(found.steps).chain(rejected).collect(),
         targets: targets.collect(),
         limits: found.limits,
-        status: found.refusal.map(|cause| cause.status),
+        status: found.rejection.map(|cause| cause.status),
     }))
 }
 

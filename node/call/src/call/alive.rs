@@ -16,12 +16,12 @@ use holdline_sip::transaction::{NonInviteClient, NonInviteClientInput, ResponseC
 use super::call_event::CallEvent;
 use super::transact::drain_request;
 use super::{Call, Ctx};
-use crate::messages::{self, AliveQuestion, status_of};
+use crate::messages::{self, Probe, status_of};
 use crate::{DropReason, dialogs, session_timer};
 
 /// How a side is asked.
 #[derive(Clone, Copy, Debug)]
-struct AliveSchedule {
+struct ProbeSchedule {
     interval: Duration,
     /// So many in a row without an answer end the call.
     failures: u16,
@@ -33,7 +33,7 @@ struct AliveSchedule {
 #[derive(Debug, Default)]
 pub(crate) struct SideWatch {
     /// When it is asked next.
-    ask_at: Option<Millis>,
+    probe_at: Option<Millis>,
     /// How many in a row it did not answer.
     missed: u16,
     /// It does not know UPDATE.
@@ -51,7 +51,7 @@ impl SideWatch {
 
 impl Call {
     /// How a side is asked, if it is.
-    fn asking(&self, ctx: &Ctx<'_>, side: Side) -> Option<AliveSchedule> {
+    fn probe_schedule(&self, ctx: &Ctx<'_>, side: Side) -> Option<ProbeSchedule> {
         let trunk =
             self.record.trunk(side).and_then(|trunk| ctx.routing.terms_in(&self.record, trunk));
         let alive = trunk.and_then(|trunk| trunk.alive);
@@ -59,12 +59,12 @@ impl Call {
         let refresh_s = expires.map(|expires| expires.as_secs());
         // RFC 4028 section 7.4: when half of it has passed.
         match (alive, expires.map(|expires| expires / 2)) {
-            (Some(alive), half) => Some(AliveSchedule {
+            (Some(alive), half) => Some(ProbeSchedule {
                 interval: half.map_or(alive.interval, |half| half.min(alive.interval)),
                 failures: alive.failures.get(),
                 refresh_s,
             }),
-            (None, Some(half)) => Some(AliveSchedule { interval: half, failures: 1, refresh_s }),
+            (None, Some(half)) => Some(ProbeSchedule { interval: half, failures: 1, refresh_s }),
             (None, None) => None,
         }
     }
@@ -77,61 +77,61 @@ impl Call {
     /// is, from an interval on.
     pub(super) fn watch_both(&mut self, ctx: &Ctx<'_>) {
         for side in [Side::Caller, Side::Callee] {
-            let Some(asking) = self.asking(ctx, side) else { continue };
+            let Some(probe_schedule) = self.probe_schedule(ctx, side) else { continue };
             if self.watch(side).is_some() {
                 continue;
             }
-            let interval_ms = Millis::from(asking.interval).0;
+            let interval_ms = Millis::from(probe_schedule.interval).0;
             // Calls that are taken over together are not to be asked together.
             // And a request that a predecessor passed on may still be repeated, with the number it had.
-            let patience_ms = ctx.options.timers.transaction_timeout_ms();
-            let spread_ms = patience_ms + mix(self.record.call.nonce) % interval_ms.max(1);
+            let timeout_ms = ctx.options.timers.transaction_timeout_ms();
+            let spread_ms = timeout_ms + mix(self.record.call.nonce) % interval_ms.max(1);
             let is_recovered = self.parties.iter().any(|party| party.is_recovered);
             let wait_ms = if is_recovered { spread_ms } else { interval_ms };
-            let ask_at = Some(ctx.now.plus_ms(wait_ms.max(1)));
-            *self.watch(side) = Some(Box::new(SideWatch { ask_at, ..SideWatch::default() }));
+            let probe_at = Some(ctx.now.plus_ms(wait_ms.max(1)));
+            *self.watch(side) = Some(Box::new(SideWatch { probe_at, ..SideWatch::default() }));
         }
     }
 
     /// Both sides may have hung up unheard: those that are asked at all are asked soon, not all calls at once.
-    pub(crate) fn ask_soon(&mut self, ctx: &Ctx<'_>) {
+    pub(crate) fn probe_soon(&mut self, ctx: &Ctx<'_>) {
         let soon = ctx.now.plus_ms(1 + mix(self.record.call.nonce) % SOON_MS);
         for watch in self.transactions.watches.iter_mut().flatten() {
-            watch.ask_at = watch.ask_at.map(|at| at.min(soon));
+            watch.probe_at = watch.probe_at.map(|at| at.min(soon));
         }
     }
 
     /// When a side is asked next.
-    pub(super) fn next_ask(&self) -> Option<Millis> {
-        self.transactions.watches.iter().flatten().filter_map(|watch| watch.ask_at).min()
+    pub(super) fn next_probe(&self) -> Option<Millis> {
+        self.transactions.watches.iter().flatten().filter_map(|watch| watch.probe_at).min()
     }
 
     /// Proposes to ask a side whose time has come; false if there is none.
-    pub(super) fn ask_if_due(&mut self, ctx: &mut Ctx<'_>) -> bool {
+    pub(super) fn probe_if_due(&mut self, ctx: &mut Ctx<'_>) -> bool {
         if self.record.phase != Phase::Confirmed {
             return false;
         }
         for to in [Side::Caller, Side::Callee] {
             let now = ctx.now;
-            let is_due = |watch: &SideWatch| watch.ask_at.is_some_and(|at| at <= now);
+            let is_due = |watch: &SideWatch| watch.probe_at.is_some_and(|at| at <= now);
             if !self.watch(to).as_deref().is_some_and(is_due) {
                 continue;
             }
-            if self.asking(ctx, to).is_none() {
+            if self.probe_schedule(ctx, to).is_none() {
                 // Another configuration, or another one refreshes the session now.
                 *self.watch(to) = None;
                 continue;
             }
-            if self.is_asked_by_the_other(to) {
-                self.ask_again_later(ctx, to);
+            if self.has_relayed_request_pending(to) {
+                self.schedule_next_probe(ctx, to);
                 continue;
             }
             if let Some(watch) = self.watch(to) {
-                watch.ask_at = None;
+                watch.probe_at = None;
             }
             let seen = self.party(to.other()).seen_cseq;
-            let asked = LocalRequest { to, cseq: self.own_cseq(to), seen };
-            self.propose(ctx, CallChange::LocalRequest(asked), None);
+            let local = LocalRequest { to, cseq: self.own_cseq(to), seen };
+            self.propose(ctx, CallChange::LocalRequest(local), None);
             return true;
         }
         false
@@ -140,35 +140,35 @@ impl Call {
     /// Whether a request of the other side waits for a side's answer, which will tell as much. One of ours
     /// that overtook it would have the higher number, and the other side's be refused for that (RFC 3261
     /// section 12.2.2). The other way round it is ours that is refused, which is an answer, too.
-    fn is_asked_by_the_other(&self, side: Side) -> bool {
+    fn has_relayed_request_pending(&self, side: Side) -> bool {
         let is_to = |from: Side| from.other() == side;
         let reinvite = self.transactions.reinvite.as_deref();
         reinvite.is_some_and(|invite| invite.is_pending() && is_to(invite.from))
-            || self.transactions.through.iter().any(|known| known.is_pending() && is_to(known.from))
+            || self.transactions.relayed.iter().any(|known| known.is_pending() && is_to(known.from))
     }
 
     /// Whether the number of a request of our own to a side is being committed.
-    pub(super) fn is_asking(&self, side: Side) -> bool {
+    pub(super) fn is_reserving_cseq(&self, side: Side) -> bool {
         let change = self.proposal.as_ref().map(|proposal| &proposal.command.change);
-        matches!(change, Some(CallChange::LocalRequest(asked)) if asked.to == side)
+        matches!(change, Some(CallChange::LocalRequest(local)) if local.to == side)
     }
 
     /// Committed: the number is ours.
-    pub(super) fn on_asked(&mut self, ctx: &mut Ctx<'_>, asked: LocalRequest) {
-        let LocalRequest { to, cseq, .. } = asked;
+    pub(super) fn send_probe(&mut self, ctx: &mut Ctx<'_>, local: LocalRequest) {
+        let LocalRequest { to, cseq, .. } = local;
         self.used(to, cseq);
         self.party_mut(to).is_recovered = false;
-        let refresh_s = self.asking(ctx, to).and_then(|asking| asking.refresh_s);
+        let refresh_s = self.probe_schedule(ctx, to).and_then(|probe_schedule| probe_schedule.refresh_s);
         let no_update = self.watch(to).as_ref().is_some_and(|watch| watch.no_update);
-        let question = match refresh_s.filter(|_| !no_update) {
-            Some(expires_s) => AliveQuestion::Refresh { expires_s },
-            None => AliveQuestion::Alive,
+        let probe = match refresh_s.filter(|_| !no_update) {
+            Some(expires_s) => Probe::Refresh { expires_s },
+            None => Probe::Alive,
         };
-        let method = question.method();
+        let method = probe.method();
         let Some(dialog) = self.dialog(to) else { return };
         let credentials = self.credentials_within(ctx, to, dialog, method.as_str(), cseq);
         let bytes =
-            messages::question(&self.record, to, dialog, cseq, question, credentials.as_deref());
+            messages::probe(&self.record, to, dialog, cseq, probe, credentials.as_deref());
         let (timers, reliable) = (ctx.options.timers, dialog.flow.transport.is_reliable());
         let client = NonInviteClient::new(ctx.now, timers, reliable, bytes);
         if let Some(watch) = self.watch(to) {
@@ -178,13 +178,13 @@ impl Call {
     }
 
     /// The transaction by which a side is asked.
-    pub(super) fn question_to(&mut self, side: Side, number: u32) -> Option<&mut NonInviteClient> {
-        let asked = self.watch(side).as_deref_mut()?.client.as_mut();
-        asked.filter(|(cseq, _)| *cseq == number).map(|(_, client)| client)
+    pub(super) fn probe_client(&mut self, side: Side, number: u32) -> Option<&mut NonInviteClient> {
+        let local = self.watch(side).as_deref_mut()?.client.as_mut();
+        local.filter(|(cseq, _)| *cseq == number).map(|(_, client)| client)
     }
 
     /// A side has answered.
-    pub(super) fn alive_answered(
+    pub(super) fn on_probe_response(
         &mut self,
         ctx: &mut Ctx<'_>,
         side: Side,
@@ -195,8 +195,8 @@ impl Call {
         let class = ResponseClass::of(status);
         let now = ctx.now;
         let watch = self.watch(side).as_deref_mut();
-        let asked = watch.filter(|it| it.client.as_ref().is_some_and(|(cseq, _)| *cseq == number));
-        let Some(SideWatch { client: Some((_, client)), missed, no_update, .. }) = asked else {
+        let local = watch.filter(|it| it.client.as_ref().is_some_and(|(cseq, _)| *cseq == number));
+        let Some(SideWatch { client: Some((_, client)), missed, no_update, .. }) = local else {
             ctx.dropped(DropReason::StrayResponse);
             return;
         };
@@ -209,7 +209,7 @@ impl Call {
         }
         self.drain_watch(ctx, side);
         if is_final {
-            self.ask_again_later(ctx, side);
+            self.schedule_next_probe(ctx, side);
             if matches!(status, 481 | 408) {
                 self.push(ctx, CallEvent::Gone { side, status });
             } else if *message.method() == Method::Update && class == ResponseClass::Success {
@@ -252,7 +252,7 @@ impl Call {
         let Some(flow) = self.dialog(side).map(|dialog| self.flow_to(side, dialog.flow)) else {
             return;
         };
-        let Some(asking) = self.asking(ctx, side) else {
+        let Some(probe_schedule) = self.probe_schedule(ctx, side) else {
             // Another configuration: nobody is asked any more.
             *self.watch(side) = None;
             return;
@@ -265,19 +265,19 @@ impl Call {
         }
         if outcome.gave_up {
             watch.missed = watch.missed.saturating_add(1);
-            if watch.missed >= asking.failures {
+            if watch.missed >= probe_schedule.failures {
                 self.enqueue(ctx, CallEvent::Gone { side, status: 408 });
             } else {
-                self.ask_again_later(ctx, side);
+                self.schedule_next_probe(ctx, side);
             }
         }
     }
 
-    fn ask_again_later(&mut self, ctx: &Ctx<'_>, side: Side) {
-        let interval = self.asking(ctx, side).map(|asking| Millis::from(asking.interval).0);
-        let ask_at = interval.map(|interval_ms| ctx.now.plus_ms(interval_ms.max(1)));
+    fn schedule_next_probe(&mut self, ctx: &Ctx<'_>, side: Side) {
+        let interval = self.probe_schedule(ctx, side).map(|probe_schedule| Millis::from(probe_schedule.interval).0);
+        let probe_at = interval.map(|interval_ms| ctx.now.plus_ms(interval_ms.max(1)));
         if let Some(watch) = self.watch(side) {
-            watch.ask_at = ask_at;
+            watch.probe_at = probe_at;
         }
     }
 }

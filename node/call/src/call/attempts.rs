@@ -30,7 +30,7 @@ impl Call {
     }
 
     /// A target has answered with this status, or is given up for its silence.
-    pub(super) fn attempt_heard(&mut self, now: Millis, target: u16, status: Option<u16>) {
+    pub(super) fn record_attempt_result(&mut self, now: Millis, target: u16, status: Option<u16>) {
         let age_ms = Some(self.age_ms(now));
         let mut open = self.set_up.attempts.iter_mut().filter(|it| it.over_ms.is_none());
         let Some(attempt) = open.find(|it| it.target == target) else { return };

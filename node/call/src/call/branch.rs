@@ -19,7 +19,7 @@ use holdline_sip::transaction::{
 use super::call_event::CallEvent;
 use super::inviting::{REQUEST_TIMEOUT, disposition, given_up};
 use super::transact::drain_request;
-use super::trunk_outcome::TrunkTrial;
+use super::trunk_outcome::TrunkReport;
 use super::{Call, Ctx};
 use crate::messages::{self, status_of};
 use crate::registrar::USERS;
@@ -39,7 +39,7 @@ pub(crate) struct Branch {
     /// Another one has won.
     pub(crate) has_lost: bool,
     /// What is still to be told of its trunk.
-    pub(super) trial: TrunkTrial,
+    pub(super) report: TrunkReport,
 }
 
 impl Branch {
@@ -50,7 +50,7 @@ impl Branch {
             cancel: None,
             silent_at: None,
             has_lost: false,
-            trial: TrunkTrial::none(),
+            report: TrunkReport::none(),
         }
     }
 
@@ -71,7 +71,7 @@ impl Call {
             let client = InviteClient::new(ctx.now, timers, reliable, invite);
             let mut branch = Branch::new(attempt, client);
             branch.silent_at = self.silent_at(ctx, ctx.now);
-            branch.trial = TrunkTrial::begun(ctx.now);
+            branch.report = TrunkReport::begun(ctx.now);
             self.attempt_sent(Some(ctx.now), attempt);
             self.transactions.branches.push(branch);
         }
@@ -112,7 +112,7 @@ impl Call {
     ) {
         let attempt = failure.attempt;
         let status = failure.status;
-        let is_heard = !failure.response.is_empty();
+        let has_responded = !failure.response.is_empty();
         let better = self.record.best().is_none_or(|best| rank(&failure) < rank(best));
         if self.record.pending().any(|other| other != attempt) {
             let best = (better && self.record.cancel.is_none()).then_some(failure);
@@ -129,7 +129,7 @@ impl Call {
             Some(best) if !better => best.clone(),
             Some(_) | None => failure,
         };
-        let change = match self.next_round(ctx, status, best.status, is_heard) {
+        let change = match self.next_round(ctx, status, best.status, has_responded) {
             Some(index) => {
                 let best = self.is_to_user().then(|| Box::new(best));
                 CallChange::Attempt(Box::new(Attempt { index, targets: Vec::new(), best }))
@@ -154,19 +154,19 @@ impl Call {
     /// The round to try after a failure, if one is left. After a trunk's failure only if it is of the
     /// kind that another trunk may not have; a user's bindings are all tried, unless one of them
     /// refuses for all (RFC 3261 section 16.7). `is_heard`: the last one has answered.
-    fn next_round(&self, ctx: &Ctx<'_>, status: u16, best: u16, is_heard: bool) -> Option<u16> {
+    fn next_round(&self, ctx: &Ctx<'_>, status: u16, best: u16, has_responded: bool) -> Option<u16> {
         let index = self.record.round().end;
         let next = self.record.targets.get(usize::from(index))?;
         // Section 8.1.3.4: the contacts of a redirection are tried in turn, too. One that had led to this call before it
         // was admitted does not count.
         let redirects = self.record.targets.first().map_or(0, |target| target.redirects);
         let (is_to_user, is_contact) = (self.is_to_user(), next.redirects > redirects);
-        let goes_on = is_to_user || is_contact || ctx.options.failover_statuses.contains(&status);
-        if best >= 600 || !goes_on {
+        let may_fail_over = is_to_user || is_contact || ctx.options.failover_statuses.contains(&status);
+        if best >= 600 || !may_fail_over {
             return None;
         }
         // RFC 3263 section 4.3: another address of the same name may help against silence and 503.
-        let of_place = is_to_user || matches!(status, REQUEST_TIMEOUT | UNAVAILABLE);
+        let allows_same_uri = is_to_user || matches!(status, REQUEST_TIMEOUT | UNAVAILABLE);
         let failed = self.record.targets.get(usize::from(self.record.attempt))?;
         // Over UDP, because it might not have answered over TCP ([`crate::udp_mtu`]).
         let is_again = |target: &Target| {
@@ -176,14 +176,14 @@ impl Call {
                     == (&failed.trunk, &failed.uri, failed.flow.peer)
         };
         let is_elsewhere =
-            |target: &Target| of_place || target.trunk != failed.trunk || target.uri != failed.uri;
-        let is_other = |target: &Target| is_elsewhere(target) && !(is_heard && is_again(target));
+            |target: &Target| allows_same_uri || target.trunk != failed.trunk || target.uri != failed.uri;
+        let is_other = |target: &Target| is_elsewhere(target) && !(has_responded && is_again(target));
         let mut later = self.record.targets.iter().enumerate().skip(usize::from(index));
         u16::try_from(later.find(|(_, target)| is_other(target))?.0).ok()
     }
 
     /// Whether the call goes on to another address of the trunk that is tried.
-    pub(super) fn has_other_place(&self, attempt: u16) -> bool {
+    pub(super) fn has_other_address(&self, attempt: u16) -> bool {
         let index = usize::from(attempt);
         let target = |index: usize| self.record.targets.get(index);
         let next = index.checked_add(1).and_then(target);
@@ -218,9 +218,9 @@ impl Call {
     pub(super) fn wait_for_losers(&mut self, now: Millis) {
         let proceeding = InviteClientState::Proceeding;
         let mut branches = self.transactions.branches.iter();
-        let is_heard = branches.any(|branch| branch.client.state() == proceeding);
-        let patience_ms = if is_heard { CANCEL_PATIENCE_MS } else { 0 };
-        self.set_up.over_at.get_or_insert(now.plus_ms(patience_ms));
+        let has_responded = branches.any(|branch| branch.client.state() == proceeding);
+        let timeout_ms = if has_responded { CANCEL_GRACE_MS } else { 0 };
+        self.set_up.over_at.get_or_insert(now.plus_ms(timeout_ms));
     }
 
     /// Ends a call that was given up, and whose targets say nothing; false if it is not time yet.
@@ -255,7 +255,7 @@ impl Call {
     }
 
     /// Committed: one has won, or the call is over by one that answered too late.
-    pub(super) fn tell_losers(&mut self, ctx: &mut Ctx<'_>) {
+    pub(super) fn cancel_losers(&mut self, ctx: &mut Ctx<'_>) {
         // Of a call that was given up, those that have not said a last word go on being told.
         let is_given_up = self.is_finished() && self.is_given_up();
         let record = &self.record;
@@ -280,8 +280,8 @@ impl Call {
         let all = self.record.phase == Phase::Inviting && self.is_given_up();
         let mut attempts = Vec::new();
         for branch in &self.transactions.branches {
-            let is_heard = branch.client.state() == InviteClientState::Proceeding;
-            if (all || branch.has_lost) && is_heard && branch.cancel.is_none() {
+            let has_responded = branch.client.state() == InviteClientState::Proceeding;
+            if (all || branch.has_lost) && has_responded && branch.cancel.is_none() {
                 attempts.push(branch.attempt);
             }
         }
@@ -293,8 +293,8 @@ impl Call {
 
     /// The CANCEL of one INVITE.
     pub(super) fn cancel_of(&self, attempt: u16) -> Option<bytes::Bytes> {
-        let (invite, parting) = (&self.set_up.invite, &self.transactions.parting);
-        messages::cancel(&self.record, invite.as_deref(), attempt, parting.as_deref())
+        let (invite, terminating_request) = (&self.set_up.invite, &self.transactions.terminating_request);
+        messages::cancel(&self.record, invite.as_deref(), attempt, terminating_request.as_deref())
     }
 
     /// Sends the CANCEL of one INVITE, at once or, after a takeover, at `resend_at`.
@@ -314,13 +314,13 @@ impl Call {
     /// A target that lost is over.
     pub(super) fn loser_over(&mut self, ctx: &Ctx<'_>, attempt: u16) {
         self.transactions.branches.retain(|branch| branch.attempt != attempt);
-        if self.settled_note().is_some() {
-            self.note(ctx);
+        if self.lazy_losers_change().is_some() {
+            self.schedule_lazy_commit(ctx);
         }
     }
 
     /// What may be lost, and is proposed when there is nothing else: that all losers are over.
-    pub(super) fn settled_note(&self) -> Option<CallChange> {
+    pub(super) fn lazy_losers_change(&self) -> Option<CallChange> {
         let is_up = matches!(self.record.phase, Phase::Answered | Phase::Confirmed);
         let is_settled = !self.record.losers().is_empty() && self.transactions.branches.is_empty();
         (is_up && is_settled).then_some(CallChange::BranchesCanceled)
@@ -330,7 +330,7 @@ impl Call {
     pub(super) fn drain_branches(&mut self, ctx: &mut Ctx<'_>) {
         let (record, call) = (&self.record, self.record.call);
         let mut silent = Vec::new();
-        let mut unheard = Vec::new();
+        let mut unresponsive = Vec::new();
         self.transactions.branches.retain_mut(|branch| {
             let Some(target) = record.targets.get(usize::from(branch.attempt)) else {
                 return false;
@@ -345,7 +345,7 @@ impl Call {
                     ) => {
                         silent.push(branch.attempt);
                         if branch.has_lost && branch.cancel.is_none() {
-                            unheard.push(branch.attempt);
+                            unresponsive.push(branch.attempt);
                         }
                     }
                     InviteClientOutput::Event(InviteClientEvent::Terminated) => over = true,
@@ -365,7 +365,7 @@ impl Call {
             }
             !over
         });
-        for attempt in unheard {
+        for attempt in unresponsive {
             self.trunk_silent(ctx, attempt);
         }
         for attempt in silent {
@@ -482,9 +482,9 @@ impl Call {
     }
 
     /// A target's message came over a connection. Of several, only the winner's counts.
-    pub(super) fn heard_over_branch(&mut self, attempt: u16, flow: holdline_model::Flow) {
+    pub(super) fn record_branch_flow(&mut self, attempt: u16, flow: holdline_model::Flow) {
         if !self.is_forking() && attempt == self.record.attempt {
-            self.heard_over(Side::Callee, flow);
+            self.record_flow(Side::Callee, flow);
         }
     }
 }
@@ -492,7 +492,7 @@ impl Call {
 const UNAVAILABLE: u16 = 503;
 
 /// For how long the caller of a call that was given up waits for targets that have rung.
-pub(super) const CANCEL_PATIENCE_MS: u64 = 1_000;
+pub(super) const CANCEL_GRACE_MS: u64 = 1_000;
 
 /// How a call ends that goes on to the next contact of the redirection that had made it.
 fn redirected_after(best: &BranchFailure, redirection: &Message) -> Fail {

@@ -55,7 +55,7 @@ pub(crate) enum CallEvent {
     /// An administrator hangs up.
     HangUp,
     /// A request to be passed on once its number is committed.
-    Through(Side, ReceivedRequest),
+    Relay(Side, ReceivedRequest),
     /// A 2xx to an UPDATE that was passed on.
     Updated {
         /// Who sent the UPDATE.
@@ -121,7 +121,7 @@ pub(crate) enum CallEvent {
 
 impl CallEvent {
     /// Whether this is the same thing again, as far as a proposal is concerned: a retransmission.
-    fn repeats(&self, other: &Self) -> bool {
+    fn is_duplicate_of(&self, other: &Self) -> bool {
         match (self, other) {
             (
                 Self::Provisional { attempt, message },
@@ -136,7 +136,7 @@ impl CallEvent {
             (Self::Bye(side, request), Self::Bye(other_side, other)) => {
                 side == other_side && request.message.cseq().number == other.message.cseq().number
             }
-            (Self::Through(side, request), Self::Through(other_side, other)) => {
+            (Self::Relay(side, request), Self::Relay(other_side, other)) => {
                 side == other_side && request.message.cseq().number == other.message.cseq().number
             }
             (
@@ -173,7 +173,7 @@ impl CallEvent {
                 | Self::Ack(_)
                 | Self::NoAck
                 | Self::Bye(..)
-                | Self::Through(..)
+                | Self::Relay(..)
                 | Self::Updated { .. }
                 | Self::Challenged { .. }
                 | Self::Pracked { .. }
@@ -231,7 +231,7 @@ impl EventQueue {
         deciding: Option<&CallEvent>,
         limit: usize,
     ) -> EnqueueOutcome {
-        if deciding.into_iter().chain(&self.work).any(|other| other.repeats(&work)) {
+        if deciding.into_iter().chain(&self.work).any(|other| other.is_duplicate_of(&work)) {
             return EnqueueOutcome::Repeated;
         }
         if self.work.len() >= limit && !work.is_internal() {

@@ -49,8 +49,8 @@ impl Call {
         if !is_new || count > MAX_CHALLENGES || self.record.targets.len() >= limits::MAX_TARGETS {
             return None;
         }
-        let asked = ChallengedRequest { method: "INVITE", uri: &target.uri, nc: 1 };
-        let value = self.proof(credentials, &challenge, &asked);
+        let request = ChallengedRequest { method: "INVITE", uri: &target.uri, nc: 1 };
+        let value = self.authorization(credentials, &challenge, &request);
         let mut fields = target.fields.clone();
         fields.retain(|field| !is_credentials(field));
         fields.push(field_for(message, &value));
@@ -87,21 +87,21 @@ impl Call {
         let credentials = ctx.credentials(&target.trunk)?;
         let uri = crate::dialogs::address(dialog).uri;
         let nc = cseq.saturating_sub(messages::invite_cseq(attempt)).saturating_add(1);
-        let value = self.proof(credentials, &challenge, &ChallengedRequest { method, uri, nc });
+        let value = self.authorization(credentials, &challenge, &ChallengedRequest { method, uri, nc });
         let (name, _) = field.split_once(": ")?;
         Some(format!("{name}: {value}"))
     }
 
     /// Whether an answer is one to the last try of a request that went through to `to`; `None` if there is no such
     /// request.
-    pub(super) fn is_of_the_last_try(
+    pub(super) fn matches_last_try(
         &self,
         to: Side,
         number: u32,
-        answer: &Message,
+        response: &Message,
     ) -> Option<bool> {
-        let branch = messages::through::branch(&self.record, to, self.dialog(to)?, number);
-        Some(answer.top_via().branch == Some(branch.as_str()))
+        let branch = messages::relayed::branch(&self.record, to, self.dialog(to)?, number);
+        Some(response.top_via().branch == Some(branch.as_str()))
     }
 
     /// A request that went through, and is no INVITE, was challenged.
@@ -113,14 +113,14 @@ impl Call {
         message: Message,
     ) {
         let trigger = CallEvent::Challenged { from, number, message: message.clone() };
-        if !self.ask_to_prove(ctx, from, number, &message, trigger) {
-            self.answer_through(ctx, from, number, &message);
+        if !self.propose_auth_retry(ctx, from, number, &message, trigger) {
+            self.relay_response(ctx, from, number, &message);
         }
     }
 
     /// Proposes the number with which a challenged request goes out once more; false if that cannot help: there are
     /// no credentials, or they were refused, or a later request has gone through since.
-    pub(super) fn ask_to_prove(
+    pub(super) fn propose_auth_retry(
         &mut self,
         ctx: &mut Ctx<'_>,
         from: Side,
@@ -131,7 +131,7 @@ impl Call {
         let to = from.other();
         let is_last = number >= self.party(from).seen_cseq;
         if !is_last
-            || self.proof_within(ctx, from, number, message).is_none()
+            || self.authorization_for(ctx, from, number, message).is_none()
             || !self.may_change(ctx, to)
         {
             return false;
@@ -143,36 +143,36 @@ impl Call {
     }
 
     /// Committed: the challenged request has its new number.
-    pub(super) fn prove(&mut self, ctx: &mut Ctx<'_>, trigger: CallEvent) {
+    pub(super) fn retry_with_credentials(&mut self, ctx: &mut Ctx<'_>, trigger: CallEvent) {
         let (CallEvent::Reinvited { from, number, message }
         | CallEvent::Challenged { from, number, message }) = trigger
         else {
             return;
         };
         let to = from.other();
-        let proof = self.proof_within(ctx, from, number, &message);
+        let authorization = self.authorization_for(ctx, from, number, &message);
         let Some(dialog) = self.dialog(to).cloned() else { return };
         self.used(to, dialog.passed_cseq(number));
         self.party_mut(to).is_recovered = false;
         if *message.method() == Method::Invite {
-            self.ack_refused(ctx, to, &message);
+            self.ack_reinvite_failure(ctx, to, &message);
             if let Some(invite) = &mut self.transactions.reinvite {
-                invite.proof = proof;
+                invite.authorization = authorization;
             }
             self.send_reinvite(ctx, to);
             return;
         }
-        let mut known = self.transactions.through.iter();
+        let mut known = self.transactions.relayed.iter();
         let Some(index) = known.position(|exchange| exchange.is(from, number)) else { return };
-        if let Some(exchange) = self.transactions.through.get_mut(index) {
-            exchange.proof = proof;
+        if let Some(exchange) = self.transactions.relayed.get_mut(index) {
+            exchange.authorization = authorization;
         }
-        self.send_through(ctx, to, &dialog, index);
+        self.send_relayed(ctx, to, &dialog, index);
     }
 
     /// The header field that answers the challenge of a request that went through; `None` if there are no
     /// credentials, or if they were refused.
-    fn proof_within(
+    fn authorization_for(
         &self,
         ctx: &Ctx<'_>,
         from: Side,
@@ -185,11 +185,11 @@ impl Call {
         let to = from.other();
         let credentials = ctx.credentials(self.record.trunk(to)?)?;
         let challenge = challenge_in(message, credentials)?;
-        let mut through = self.transactions.through.iter();
+        let mut relayed = self.transactions.relayed.iter();
         let before = if *message.method() == Method::Invite {
-            self.transactions.reinvite.as_ref().and_then(|invite| invite.proof.as_deref())
+            self.transactions.reinvite.as_ref().and_then(|invite| invite.authorization.as_deref())
         } else {
-            through.find(|known| known.is(from, number)).and_then(|known| known.proof.as_deref())
+            relayed.find(|known| known.is(from, number)).and_then(|known| known.authorization.as_deref())
         };
         if let Some(before) = before.and_then(answered_by)
             && !(challenge.stale && challenge.nonce() != before.nonce())
@@ -198,7 +198,7 @@ impl Call {
         }
         let uri = crate::dialogs::address(self.dialog(to)?).uri;
         let method = message.method().as_str();
-        let value = self.proof(credentials, &challenge, &ChallengedRequest { method, uri, nc: 1 });
+        let value = self.authorization(credentials, &challenge, &ChallengedRequest { method, uri, nc: 1 });
         Some(field_for(message, &value))
     }
 
@@ -222,29 +222,29 @@ impl Call {
         };
         let uri = crate::dialogs::address(dialog).uri;
         let value =
-            self.proof(credentials, &challenge, &ChallengedRequest { method: "BYE", uri, nc: 1 });
+            self.authorization(credentials, &challenge, &ChallengedRequest { method: "BYE", uri, nc: 1 });
         let field = field_for(message, &value);
         self.repeat_bye(ctx, side, &field);
     }
 
-    fn proof(
+    fn authorization(
         &self,
         credentials: &TrunkCredentials,
         challenge: &Challenge,
-        asked: &ChallengedRequest<'_>,
+        request: &ChallengedRequest<'_>,
     ) -> String {
         let ha1 = credentials.ha1(&challenge.realm);
         // The same whoever owns the call.
-        let cnonce = format!("{}{:x}", self.record.call, asked.nc);
-        let answer = ClientCredentials {
+        let cnonce = format!("{}{:x}", self.record.call, request.nc);
+        let response = ClientCredentials {
             username: &credentials.username,
             ha1: &ha1,
-            method: asked.method,
-            uri: asked.uri,
-            nc: asked.nc,
+            method: request.method,
+            uri: request.uri,
+            nc: request.nc,
             cnonce: &cnonce,
         };
-        answer.to(challenge)
+        response.to(challenge)
     }
 }
 

@@ -10,7 +10,7 @@ use super::call_event::CallEvent;
 use super::{Call, Ctx};
 use crate::Event;
 use crate::messages;
-use crate::redirect::went_on;
+use crate::redirect::superseded;
 
 impl Call {
     pub(super) fn committed(
@@ -35,15 +35,15 @@ impl Call {
                     self.set_up.ringing =
                         self.set_up.ringing.filter(|(other, _)| *other != attempt);
                     self.relay_provisional(ctx, attempt, &message);
-                } else if let Some(CallEvent::Through(side, request)) = trigger {
-                    self.pass(ctx, side, request);
+                } else if let Some(CallEvent::Relay(side, request)) = trigger {
+                    self.relay(ctx, side, request);
                 }
             }
             CallChange::BranchFailed(over) => self.on_branch_over(ctx, over.attempt, trigger),
             CallChange::BranchesCanceled => {}
-            CallChange::LocalRequest(asked) => match trigger {
-                None => self.on_asked(ctx, *asked),
-                Some(trigger) => self.prove(ctx, trigger),
+            CallChange::LocalRequest(local) => match trigger {
+                None => self.send_probe(ctx, *local),
+                Some(trigger) => self.retry_with_credentials(ctx, trigger),
             },
             CallChange::Cancel(_) => self.on_cancel(ctx, trigger),
             CallChange::Answer(answer) => {
@@ -60,18 +60,18 @@ impl Call {
             CallChange::ReinviteAcked(_) => self.on_reinvite_acked(ctx, trigger),
             CallChange::Updated(_) => {
                 if let Some(CallEvent::Updated { from, number, message }) = trigger {
-                    self.answer_through(ctx, from, number, &message);
+                    self.relay_response(ctx, from, number, &message);
                 }
                 self.session_changed(ctx);
             }
             CallChange::Pracked(_) => {
                 if let Some(CallEvent::Pracked { number, message }) = trigger {
-                    self.answer_through(ctx, Side::Caller, number, &message);
+                    self.relay_response(ctx, Side::Caller, number, &message);
                 }
             }
             CallChange::CseqAdvanced(_) => {
-                if let Some(CallEvent::Through(side, request)) = trigger {
-                    self.on_counted(ctx, side, request);
+                if let Some(CallEvent::Relay(side, request)) = trigger {
+                    self.relay_queued(ctx, side, request);
                 }
             }
             CallChange::Fail(fail) => {
@@ -102,13 +102,13 @@ impl Call {
         if self.record.targets.is_empty() {
             return;
         }
-        let patience_ms = ctx.options.timers.transaction_timeout_ms();
-        if ctx.now.since(self.record.admission.at) >= patience_ms {
+        let timeout_ms = ctx.options.timers.transaction_timeout_ms();
+        if ctx.now.since(self.record.admission.at) >= timeout_ms {
             // Nothing was said for as long as a client waits (timer B): nobody is to be rung for it any more.
             self.given_up_while_held(ctx, CancelCause::Caller);
             return;
         }
-        self.say_trying(ctx);
+        self.send_trying(ctx);
         self.set_up.release_at = self.held_until(ctx.now);
         if self.set_up.release_at.is_none() {
             self.start_round(ctx);
@@ -137,16 +137,16 @@ impl Call {
     }
 
     /// Confirms the BYE or CANCEL that ends a call, and keeps what it says for the other side.
-    fn part(&mut self, ctx: &mut Ctx<'_>, trigger: Option<CallEvent>) {
+    fn confirm_termination(&mut self, ctx: &mut Ctx<'_>, trigger: Option<CallEvent>) {
         let Some(trigger) = trigger else { return };
         self.confirm_request(ctx, &trigger);
         if let CallEvent::Bye(_, request) | CallEvent::Cancel(request) = trigger {
-            self.transactions.parting = Some(Box::new(request.message));
+            self.transactions.terminating_request = Some(Box::new(request.message));
         }
     }
 
     fn on_cancel(&mut self, ctx: &mut Ctx<'_>, trigger: Option<CallEvent>) {
-        self.part(ctx, trigger);
+        self.confirm_termination(ctx, trigger);
         self.set_up.forget_ringing();
         self.cancel_unwanted(ctx);
         self.wait_for_losers(ctx.now);
@@ -170,14 +170,14 @@ impl Call {
         if !self.is_late_offer() {
             self.ack_callee(ctx);
         }
-        self.tell_losers(ctx);
+        self.cancel_losers(ctx);
     }
 
     /// The callee's answer goes to the caller, until that acknowledges it.
     pub(super) fn relay_answer(&mut self, ctx: &mut Ctx<'_>, message: &Message) {
-        let Some(invite) = self.set_up.answered_invite() else { return };
+        let Some(invite) = self.set_up.current_invite() else { return };
         let response = messages::answer(&self.record, invite, message);
-        self.answer_caller(ctx, InviteServerInput::Success { response, until_ack: true });
+        self.respond_to_caller(ctx, InviteServerInput::Success { response, until_ack: true });
     }
 
     fn on_ack_seen(&mut self, ctx: &mut Ctx<'_>, was_late_offer: bool) {
@@ -197,27 +197,27 @@ impl Call {
             self.ack_callee(ctx);
             self.start_bye(ctx, Side::Callee, None);
         }
-        if went_on(&self.record) {
+        if superseded(&self.record) {
             // The caller's transaction is that of the call that it went on as.
             self.transactions.caller = None;
         } else if let Some(failure) = self.failure_to_caller() {
-            self.answer_caller(ctx, InviteServerInput::Failure(failure));
+            self.respond_to_caller(ctx, InviteServerInput::Failure(failure));
         }
         self.leave_early_dialog(ctx);
-        self.tell_losers(ctx);
+        self.cancel_losers(ctx);
     }
 
     /// The final failure that a failed call's record holds for the caller; `None` if it went on as another call.
     pub(super) fn failure_to_caller(&self) -> Option<bytes::Bytes> {
-        let end = self.record.end.as_ref().filter(|_| !went_on(&self.record))?;
-        let invite = self.set_up.answered_invite()?;
+        let end = self.record.end.as_ref().filter(|_| !superseded(&self.record))?;
+        let invite = self.set_up.current_invite()?;
         let response =
             (!end.response.is_empty()).then(|| Message::parse(end.response.clone()).ok()).flatten();
         Some(messages::failure(&self.record, invite, end.cause.status, response.as_ref()))
     }
 
     fn on_end(&mut self, ctx: &mut Ctx<'_>, trigger: Option<CallEvent>) {
-        self.part(ctx, trigger);
+        self.confirm_termination(ctx, trigger);
         self.transactions.watches = [None, None];
         let (to_caller, to_callee, status) = match &self.record.end {
             Some(end) => (end.bye_caller, end.bye_callee, end.cause.status),

@@ -3,8 +3,8 @@
 use holdline_model::{CallChange, CdrId, Millis, Phase, Rejection, Reply, Step};
 
 use super::{Call, Ctx};
-use crate::messages::{self, Refuse};
-use crate::{DropReason, Event, Refusal, Undecided};
+use crate::messages::{self, ErrorResponse};
+use crate::{DropReason, Event, RejectReason, Undecided};
 
 /// How often the time is doubled after which an undecided proposal is made again: who cannot keep up is
 /// not asked more often.
@@ -48,7 +48,7 @@ impl Call {
                 self.record.set_permit(&permit);
                 self.accepted(ctx, None)
             }
-            Ok(Reply::Limited(refusal)) => self.limited(ctx, refusal),
+            Ok(Reply::Limited(rejection)) => self.limited(ctx, rejection),
             Ok(Reply::Ended(cdr)) => self.accepted(ctx, Some(cdr)),
             Ok(Reply::Rejected(rejection)) => self.rejected(ctx, &rejection),
         }
@@ -59,8 +59,8 @@ impl Call {
             self.committed(ctx, &proposal.command, proposal.trigger, cdr);
         }
         let rings = self.set_up.ringing.is_some() && self.record.phase == Phase::Inviting;
-        if rings || self.next_note().is_some() {
-            self.note(ctx);
+        if rings || self.next_lazy_change().is_some() {
+            self.schedule_lazy_commit(ctx);
         }
         self.run(ctx);
         CallFate::Keep
@@ -98,21 +98,21 @@ impl Call {
             | Rejection::CdrHeld { .. }
             | Rejection::CursorGoesBack { .. }
             | Rejection::CdrsPurged { .. }
-            | Rejection::ConfigVersion { .. } => self.refused(ctx, rejection),
+            | Rejection::ConfigVersion { .. } => self.rejected_unexpectedly(ctx, rejection),
         }
     }
 
     /// No correct owner gets here. The call goes on without the change, and deadlines hold off for
     /// a while, so that a fault of ours cannot become a storm of proposals.
-    fn refused(&mut self, ctx: &mut Ctx<'_>, rejection: &Rejection) -> CallFate {
+    fn rejected_unexpectedly(&mut self, ctx: &mut Ctx<'_>, rejection: &Rejection) -> CallFate {
         let reason = rejection.to_string();
-        ctx.event(Event::Rejected { call: self.record.call, reason });
+        ctx.event(Event::ProposalRejected { call: self.record.call, reason });
         let Some(proposal) = self.proposal.take() else { return CallFate::Keep };
         if matches!(proposal.command.change, CallChange::Admit(_)) {
             if let Some(invite) = &self.set_up.invite {
                 let bytes =
-                    messages::refuse(invite, self.record.admission.flow, Refuse::InternalError);
-                self.tell_refused(ctx, Refusal::NotAdmitted);
+                    messages::reject(invite, self.record.admission.flow, ErrorResponse::InternalError);
+                self.report_rejection(ctx, RejectReason::NotAdmitted);
                 ctx.respond(self.reply_to, "INVITE", 500, bytes);
             }
             return CallFate::Forget;

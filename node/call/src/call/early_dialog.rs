@@ -12,20 +12,20 @@ use holdline_sip::transaction::{NonInviteClientInput, ResponseClass};
 
 use super::{Call, Ctx, ReceivedRequest};
 use crate::dialogs;
-use crate::messages::{self, Refuse, status_of};
+use crate::messages::{self, ErrorResponse, status_of};
 
 impl Call {
     /// The early dialog is over before the call is answered: what was passed on in it gets its answer from
     /// us, since the callee's can no longer be told from a stranger's.
     pub(super) fn leave_early_dialog(&mut self, ctx: &mut Ctx<'_>) {
-        let refuse = if self.is_finished() { Refuse::NoDialog } else { Refuse::Overlapping };
-        for exchange in self.transactions.through.iter_mut().filter(|known| known.is_pending()) {
+        let error = if self.is_finished() { ErrorResponse::NoDialog } else { ErrorResponse::Overlapping };
+        for exchange in self.transactions.relayed.iter_mut().filter(|known| known.is_pending()) {
             let ReceivedRequest { flow, message } = exchange.request.as_ref();
             let (status, answer) = if *message.method() == Method::Prack {
                 // RFC 3262 section 3: it acknowledges an answer of ours.
-                (200, messages::through::own_answer(message, *flow, 200))
+                (200, messages::relayed::own_response(message, *flow, 200))
             } else {
-                (refuse.status(), messages::refuse(message, *flow, refuse))
+                (error.status(), messages::reject(message, *flow, error))
             };
             let to = messages::reply_flow(message, *flow);
             ctx.respond(to, messages::label(message.method()), status, answer.clone());
@@ -37,7 +37,7 @@ impl Call {
     }
 
     /// The provisional answer that made the early dialog in which requests are passed on.
-    pub(super) fn early_answer(&self) -> Option<Message> {
+    pub(super) fn early_response(&self) -> Option<Message> {
         let early = self.record.early_of(self.record.attempt)?;
         Message::parse(early.response.clone()).ok()
     }
@@ -60,7 +60,7 @@ impl Call {
             return None;
         }
         let attempt = self.record.attempt;
-        let (_, message) = self.set_up.heard.as_ref().filter(|(whose, _)| *whose == attempt)?;
+        let (_, message) = self.set_up.last_provisional.as_ref().filter(|(whose, _)| *whose == attempt)?;
         let is_known = self.record.early_of(attempt).is_some_and(|it| !it.response.is_empty());
         let is_new = !is_known && message.to().tag.is_some();
         (is_new && self.is_within(side, request, message)).then(|| Early {
@@ -84,7 +84,7 @@ impl Call {
         }
         let invite = self.set_up.invite.as_deref()?;
         let attempt = self.record.attempt;
-        let early = self.early_answer()?;
+        let early = self.early_response()?;
         match side {
             Side::Caller => {
                 Some(Cow::Owned(dialogs::caller(&self.record, invite, attempt, &early, None)))

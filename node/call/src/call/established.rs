@@ -9,7 +9,7 @@ use super::call_event::CallEvent;
 use super::{Call, Ctx};
 
 impl Call {
-    pub(super) fn work_up(&mut self, ctx: &mut Ctx<'_>, work: CallEvent) {
+    pub(super) fn work_established(&mut self, ctx: &mut Ctx<'_>, work: CallEvent) {
         match work {
             CallEvent::Success { attempt, message } => self.answered_again(ctx, attempt, &message),
             // A fork's failure, or a late repetition; what followed from it is committed.
@@ -25,14 +25,14 @@ impl Call {
             CallEvent::HangUp => {
                 self.end_both(ctx, HangupBy::Admin, 200, EndReason::AdminHangup, CallEvent::HangUp);
             }
-            CallEvent::Through(side, request) => self.count(ctx, side, request),
+            CallEvent::Relay(side, request) => self.commit_then_relay(ctx, side, request),
             CallEvent::Updated { from, number, message } => {
-                self.update_answered(ctx, from, number, message);
+                self.on_update_success(ctx, from, number, message);
             }
             CallEvent::Challenged { from, number, message } => {
                 self.challenged_within(ctx, from, number, message);
             }
-            CallEvent::Pracked { number, message } => self.prack_answered(ctx, number, message),
+            CallEvent::Pracked { number, message } => self.on_prack_success(ctx, number, message),
             CallEvent::ReinviteProgress { from, number, message } => {
                 self.reinvite_progress(ctx, from, number, message);
             }
@@ -51,7 +51,7 @@ impl Call {
 
     /// A 2xx after the answer: a repetition, or another fork's.
     fn answered_again(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: &Message) {
-        if self.is_the_answer(attempt, message) {
+        if self.is_recorded_answer(attempt, message) {
             if self.may_ack_callee() {
                 self.ack_callee(ctx);
             }
@@ -78,12 +78,12 @@ impl Call {
             return;
         }
         // Nothing hangs on it: a new owner that does not know repeats the answer, and is ACKed.
-        self.has_the_answer();
-        self.note(ctx);
+        self.mark_answer_received();
+        self.schedule_lazy_commit(ctx);
     }
 
     /// The caller has the answer to its INVITE: it has acknowledged it, or begun the next.
-    pub(super) fn has_the_answer(&mut self) {
+    pub(super) fn mark_answer_received(&mut self) {
         if self.record.phase == Phase::Answered {
             self.ack.has_come = true;
             self.transactions.caller = None;
@@ -92,18 +92,18 @@ impl Call {
     }
 
     /// That the caller has acknowledged the answer, if the record does not know it yet.
-    fn ack_note(&self) -> Option<CallChange> {
+    fn lazy_ack_change(&self) -> Option<CallChange> {
         let is_new = self.ack.has_come && self.record.phase == Phase::Answered;
         is_new.then(|| CallChange::AckSeen(AckSeen { ack: Bytes::new() }))
     }
 
     /// What is to be noted next.
-    pub(super) fn next_note(&self) -> Option<CallChange> {
-        self.ack_note().or_else(|| self.reinvite_note()).or_else(|| self.settled_note())
+    pub(super) fn next_lazy_change(&self) -> Option<CallChange> {
+        self.lazy_ack_change().or_else(|| self.lazy_reinvite_change()).or_else(|| self.lazy_losers_change())
     }
 
     /// Proposes what is due in an answered call; false if there is nothing.
-    pub(super) fn due_up(&mut self, ctx: &mut Ctx<'_>) -> bool {
+    pub(super) fn due_established(&mut self, ctx: &mut Ctx<'_>) -> bool {
         let end_by = self.record.answer.as_ref().and_then(|answer| answer.end_by);
         if end_by.is_some_and(|at| at <= ctx.now) {
             self.end_by_duration(ctx);
@@ -117,24 +117,24 @@ impl Call {
             self.propose(ctx, CallChange::End(end), None);
             return true;
         }
-        if self.is_note_due(ctx.now)
-            && let Some(change) = self.next_note()
+        if self.is_lazy_commit_due(ctx.now)
+            && let Some(change) = self.next_lazy_change()
         {
             self.propose(ctx, change, None);
             return true;
         }
-        self.note_at = self.note_at.filter(|at| ctx.now < *at);
-        self.ask_if_due(ctx)
+        self.lazy_commit_at = self.lazy_commit_at.filter(|at| ctx.now < *at);
+        self.probe_if_due(ctx)
     }
 
     fn ack_missing(&mut self, ctx: &mut Ctx<'_>) {
         if self.record.phase != Phase::Answered {
             return;
         }
-        if self.party(Side::Caller).has_gone_on && !self.is_late_offer() {
+        if self.party(Side::Caller).has_sent_request && !self.is_late_offer() {
             // It speaks within the dialog, so it has the answer: its ACKs are lost, or only a former owner saw one.
-            self.has_the_answer();
-            self.note(ctx);
+            self.mark_answer_received();
+            self.schedule_lazy_commit(ctx);
             return;
         }
         let cause = EndReason::AckTimeout.cause(408);

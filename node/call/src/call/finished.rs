@@ -7,7 +7,7 @@ use holdline_sip::message::Message;
 use super::call_event::CallEvent;
 use super::{Call, Ctx};
 use crate::DropReason;
-use crate::redirect::went_on;
+use crate::redirect::superseded;
 
 impl Call {
     pub(super) fn work_finished(&mut self, ctx: &mut Ctx<'_>, work: CallEvent) {
@@ -20,19 +20,19 @@ impl Call {
                 self.loser_over(ctx, attempt);
             }
             // The caller says it again, to the call that this one went on as.
-            CallEvent::Cancel(_) if went_on(&self.record) => ctx.dropped(DropReason::Absorbed),
+            CallEvent::Cancel(_) if superseded(&self.record) => ctx.dropped(DropReason::Absorbed),
             // The same answer as the first time; with BYEs from both sides, the second one's.
             CallEvent::Bye(_, request) | CallEvent::Cancel(request) => self.reply_ok(ctx, &request),
             CallEvent::HangUp => ctx.dropped(DropReason::UnknownCall),
             // It waited for an ACK when the call ended, or did not hear it.
             CallEvent::Reinvited { .. } => self.ack_reinvite(ctx),
-            CallEvent::Through(side, request) => self.count(ctx, side, request),
+            CallEvent::Relay(side, request) => self.commit_then_relay(ctx, side, request),
             CallEvent::Updated { from, number, message }
             | CallEvent::Challenged { from, number, message } => {
-                self.answer_through(ctx, from, number, &message);
+                self.relay_response(ctx, from, number, &message);
             }
             CallEvent::Pracked { number, message } => {
-                self.answer_through(ctx, Side::Caller, number, &message);
+                self.relay_response(ctx, Side::Caller, number, &message);
             }
             CallEvent::Silent { attempt } => self.loser_over(ctx, attempt),
             CallEvent::Ack(_)
@@ -48,7 +48,7 @@ impl Call {
 
     /// A 2xx for a call that is over. If it is the one that the record knows, only its ACK was lost.
     fn answered_too_late(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: &Message) {
-        if self.is_the_answer(attempt, message) {
+        if self.is_recorded_answer(attempt, message) {
             self.ack_callee(ctx);
         } else {
             self.hang_up_other(ctx, attempt, message);

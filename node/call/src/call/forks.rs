@@ -10,7 +10,7 @@ use holdline_model::Dialog;
 use holdline_sip::message::Message;
 use holdline_sip::transaction::{NonInviteClient, NonInviteClientState};
 
-use super::responses::heard;
+use super::responses::deliver_response;
 use super::transactions::Fork;
 use super::{Call, Ctx};
 use crate::dialogs;
@@ -25,7 +25,7 @@ impl Call {
     }
 
     /// Whether a 2xx is the one that the record knows.
-    pub(super) fn is_the_answer(&self, attempt: u16, message: &Message) -> bool {
+    pub(super) fn is_recorded_answer(&self, attempt: u16, message: &Message) -> bool {
         attempt == self.record.attempt
             && self
                 .callee_dialog()
@@ -38,7 +38,7 @@ impl Call {
             self.set_up.invite.as_deref(),
             attempt,
             message,
-            ctx.places(),
+            ctx.hosts(),
         ) {
             self.hang_up_fork(ctx, attempt, dialog);
         } else {
@@ -58,8 +58,8 @@ impl Call {
             ctx.dropped(DropReason::TooManyForks);
             return;
         }
-        let asked = ("BYE", messages::bye_cseq(&dialog));
-        let credentials = self.credentials_at(ctx, attempt, &dialog, asked);
+        let request = ("BYE", messages::bye_cseq(&dialog));
+        let credentials = self.credentials_at(ctx, attempt, &dialog, request);
         let bye = messages::fork_bye(&self.record, attempt, &dialog, credentials.as_deref());
         let bye = NonInviteClient::new(
             ctx.now,
@@ -84,14 +84,14 @@ impl Call {
     }
 
     /// A fork has answered our BYE.
-    pub(super) fn fork_answered(&mut self, ctx: &mut Ctx<'_>, message: &Message) {
+    pub(super) fn on_fork_response(&mut self, ctx: &mut Ctx<'_>, message: &Message) {
         let branch = message.top_via().branch.unwrap_or_default();
         let Some(index) = self.fork_at(branch) else {
             ctx.dropped(DropReason::StrayResponse);
             return;
         };
         if let Some(fork) = self.transactions.forks.get_mut(index) {
-            heard(&mut fork.bye, ctx, message);
+            deliver_response(&mut fork.bye, ctx, message);
         }
         self.ack_fork_if_hung_up(ctx, index);
         self.drain_forks(ctx);

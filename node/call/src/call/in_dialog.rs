@@ -8,8 +8,8 @@ use holdline_sip::transaction::{InviteServerInput, InviteServerState};
 
 use super::call_event::{CallEvent, ReceivedRequest};
 use super::{Call, Ctx};
-use crate::messages::{self, Refuse};
-use crate::{DropReason, Refusal, dialogs};
+use crate::messages::{self, ErrorResponse};
+use crate::{DropReason, RejectReason, dialogs};
 
 impl Call {
     /// Which dialog a request belongs to, by Call-ID and both tags; the Request-URI does not
@@ -47,7 +47,7 @@ impl Call {
 
     /// A request within one of the call's dialogs.
     pub(crate) fn request(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
-        self.heard_over(side, request.flow);
+        self.record_flow(side, request.flow);
         self.party_mut(side).is_withheld |= messages::is_withheld(&request.message);
         let method = request.message.method();
         if !self.is_admitted() && !self.is_finished() {
@@ -55,7 +55,7 @@ impl Call {
             if *method == Method::Ack {
                 ctx.dropped(DropReason::StrayAck);
             } else {
-                ctx.refuse(&request, Refuse::NoDialog, Refusal::NoDialog);
+                ctx.reject(&request, ErrorResponse::NoDialog, RejectReason::NoDialog);
             }
             return;
         }
@@ -67,18 +67,18 @@ impl Call {
             self.cancel_within(ctx, side, &request);
             return;
         }
-        if self.is_repeated(ctx, side, &request) {
+        if self.handle_retransmission(ctx, side, &request) {
             return;
         }
         let number = request.message.cseq().number;
-        if *method != Method::Bye && self.uses_numbers_up(side, number) {
-            let refuse = Refuse::BadRequest("CSeq too high");
-            ctx.refuse(&request, refuse, Refusal::BadRequest);
+        if *method != Method::Bye && self.exhausts_cseq(side, number) {
+            let error = ErrorResponse::BadRequest("CSeq too high");
+            ctx.reject(&request, error, RejectReason::BadRequest);
             return;
         }
         match self.order(side, &request.message) {
-            Ordering::Less if !self.may_be_a_predecessors(ctx, side, number) => {
-                ctx.refuse(&request, Refuse::InternalError, Refusal::OldCSeq);
+            Ordering::Less if !self.may_predate_takeover(ctx, side, number) => {
+                ctx.reject(&request, ErrorResponse::InternalError, RejectReason::OldCSeq);
             }
             Ordering::Less | Ordering::Equal | Ordering::Greater => {
                 self.in_order(ctx, side, request);
@@ -87,12 +87,12 @@ impl Call {
     }
 
     /// Whether a request would leave none of the numbers of the other side's dialog to our BYE.
-    fn uses_numbers_up(&self, side: Side, number: u32) -> bool {
+    fn exhausts_cseq(&self, side: Side, number: u32) -> bool {
         if number <= self.party(side).seen_cseq {
             return false;
         }
         let passed = self.dialog_within(side.other()).map(|dialog| dialog.passed_cseq(number));
-        passed.is_some_and(|passed| passed > Dialog::MAX_CSEQ - OWN_NUMBERS)
+        passed.is_some_and(|passed| passed > Dialog::MAX_CSEQ - RESERVED_CSEQS)
     }
 
     /// How a request's CSeq compares with the highest one seen from that side. It is remembered.
@@ -107,9 +107,9 @@ impl Call {
     fn in_order(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         // A PRACK belongs to what came before the answer.
         if self.record.phase == Phase::Answered && *request.message.method() != Method::Prack {
-            self.party_mut(side).has_gone_on = true;
+            self.party_mut(side).has_sent_request = true;
         }
-        let (refuse, reason) = match request.message.method() {
+        let (error, reason) = match request.message.method() {
             Method::Bye => {
                 self.push(ctx, CallEvent::Bye(side, request));
                 return;
@@ -122,13 +122,13 @@ impl Call {
             }
             // RFC 5057: a subscription made by REFER outlives the call in its dialog.
             method
-                if Self::goes_through(method)
+                if Self::is_relayed_method(method)
                     && (!self.is_finished() || *method == Method::Notify) =>
             {
-                self.pass(ctx, side, request);
+                self.relay(ctx, side, request);
                 return;
             }
-            _ if self.is_finished() => (Refuse::NoDialog, Refusal::NoDialog),
+            _ if self.is_finished() => (ErrorResponse::NoDialog, RejectReason::NoDialog),
             Method::Invite => {
                 self.reinvite(ctx, side, request);
                 return;
@@ -137,7 +137,7 @@ impl Call {
                 self.prack(ctx, side, request);
                 return;
             }
-            Method::Other(_) => (Refuse::NotImplemented, Refusal::Method),
+            Method::Other(_) => (ErrorResponse::NotImplemented, RejectReason::Method),
             Method::Ack
             | Method::Cancel
             | Method::Options
@@ -148,9 +148,9 @@ impl Call {
             | Method::Notify
             | Method::Subscribe
             | Method::Message
-            | Method::Publish => (Refuse::NotAllowed, Refusal::Method),
+            | Method::Publish => (ErrorResponse::NotAllowed, RejectReason::Method),
         };
-        ctx.refuse(&request, refuse, reason);
+        ctx.reject(&request, error, reason);
     }
 
     /// An ACK: of our 2xx, of our failure, or of the answer to a change of the session.
@@ -166,9 +166,9 @@ impl Call {
 
     /// The caller has our final answer. `request` is the ACK if it came within the dialog.
     pub(crate) fn ack_of_invite(&mut self, ctx: &mut Ctx<'_>, request: Option<ReceivedRequest>) {
-        let mut heard_2xx = false;
+        let mut is_2xx_ack = false;
         if let Some(server) = &mut self.transactions.caller {
-            heard_2xx = server.state() == InviteServerState::Accepted;
+            is_2xx_ack = server.state() == InviteServerState::Accepted;
             server.handle(ctx.now, InviteServerInput::Ack);
             self.drain_caller(ctx);
         }
@@ -178,7 +178,7 @@ impl Call {
                     self.push(ctx, CallEvent::Ack(request));
                 }
             }
-            Phase::Finished if heard_2xx => self.release_bye_to_caller(ctx),
+            Phase::Finished if is_2xx_ack => self.release_bye_to_caller(ctx),
             // A repeated ACK, or the ACK of a failure.
             Phase::Confirmed | Phase::Finished => {}
             Phase::Inviting => ctx.dropped(DropReason::StrayAck),
@@ -187,4 +187,4 @@ impl Call {
 }
 
 /// The highest numbers of each dialog, which are for requests of our own.
-const OWN_NUMBERS: u32 = 1 << 16;
+const RESERVED_CSEQS: u32 = 1 << 16;

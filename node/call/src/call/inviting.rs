@@ -12,9 +12,9 @@ use super::call_event::{CallEvent, ReceivedRequest};
 use super::challenged::is_challenge;
 use super::{Call, Ctx};
 use crate::dialogs;
-use crate::messages::{self, Refuse, status_of};
+use crate::messages::{self, ErrorResponse, status_of};
 use crate::redirect::{Redirected, is_redirection};
-use crate::{DropReason, Refusal, session_timer};
+use crate::{DropReason, RejectReason, session_timer};
 use holdline_routing::Routing;
 
 impl Call {
@@ -31,20 +31,20 @@ impl Call {
             }
             // Section 15: the callee cannot; an early dialog is ended with a failure.
             CallEvent::Bye(Side::Callee, request) => {
-                ctx.refuse(&request, Refuse::NoDialog, Refusal::NoDialog);
+                ctx.reject(&request, ErrorResponse::NoDialog, RejectReason::NoDialog);
             }
             CallEvent::HangUp => self.give_up(ctx, CancelCause::Admin, None),
             // Section 13.2.2.4: there is no 2xx yet that it could be for.
             CallEvent::Ack(_) => ctx.dropped(DropReason::StrayAck),
-            CallEvent::Through(side, request) => self.count(ctx, side, request),
+            CallEvent::Relay(side, request) => self.commit_then_relay(ctx, side, request),
             CallEvent::Updated { from, number, message } => {
-                self.update_answered(ctx, from, number, message);
+                self.on_update_success(ctx, from, number, message);
             }
             // An early dialog has no numbers for a second try.
             CallEvent::Challenged { from, number, message } => {
-                self.answer_through(ctx, from, number, &message);
+                self.relay_response(ctx, from, number, &message);
             }
-            CallEvent::Pracked { number, message } => self.prack_answered(ctx, number, message),
+            CallEvent::Pracked { number, message } => self.on_prack_success(ctx, number, message),
             // Within an answered call only.
             CallEvent::NoAck
             | CallEvent::ReinviteProgress { .. }
@@ -88,7 +88,7 @@ impl Call {
 
     fn picked_up(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: Message) {
         let invite = self.set_up.invite.as_deref();
-        let Some(callee) = dialogs::callee(&self.record, invite, attempt, &message, ctx.places())
+        let Some(callee) = dialogs::callee(&self.record, invite, attempt, &message, ctx.hosts())
         else {
             ctx.dropped(DropReason::StrayResponse);
             return;
@@ -118,12 +118,12 @@ impl Call {
         message: &Message,
     ) -> Option<CalleeAnswer> {
         let invite = self.set_up.invite.as_deref()?;
-        let caller = dialogs::caller(&self.record, invite, attempt, message, ctx.places());
+        let caller = dialogs::caller(&self.record, invite, attempt, message, ctx.hosts());
         let longest =
             self.record.terms().map_or(ctx.options.max_call_duration, |it| it.max_duration);
         let end_by = longest.map(|limit| ctx.now + limit);
         let timer = session_timer::to_caller(&self.record, invite, message);
-        let session_by = messages::through::session_by(&self.record, ctx.now, timer, message);
+        let session_by = messages::relayed::session_by(&self.record, ctx.now, timer, message);
         let response = message.bytes().clone();
         Some(CalleeAnswer { attempt, response, caller, callee, end_by, session_by })
     }
@@ -136,12 +136,12 @@ impl Call {
             self.ack_failure(ctx, attempt, &message);
             return;
         }
-        if let Some(fail) = self.goes_on(attempt, &message) {
+        if let Some(fail) = self.superseded_by_redirect(attempt, &message) {
             let trigger = CallEvent::Failure { attempt, message };
             self.propose(ctx, CallChange::Fail(Box::new(fail)), Some(trigger));
             return;
         }
-        let targets = self.led_to(ctx, attempt, &message);
+        let targets = self.follow_up_targets(ctx, attempt, &message);
         if !targets.is_empty() {
             let change = Attempt { index: self.record.round().end, targets, best: None };
             let trigger = CallEvent::Failure { attempt, message };
@@ -160,13 +160,13 @@ impl Call {
 
     /// The targets that a failure itself leads to: those of a redirection, or the same once more with what
     /// it asks for.
-    fn led_to(&mut self, ctx: &Ctx<'_>, attempt: u16, message: &Message) -> Vec<Target> {
+    fn follow_up_targets(&mut self, ctx: &Ctx<'_>, attempt: u16, message: &Message) -> Vec<Target> {
         if self.is_forking() || self.is_given_up() {
             return Vec::new();
         }
         if is_redirection(message) {
             return match self.set_up.redirected.take() {
-                Some((other, Redirected::Places(targets))) if other == attempt => targets,
+                Some((other, Redirected::Targets(targets))) if other == attempt => targets,
                 Some(_) | None => Vec::new(),
             };
         }
@@ -179,7 +179,7 @@ impl Call {
     }
 
     /// How the call ends that is redirected to another number: it goes on as a call to that.
-    fn goes_on(&self, attempt: u16, message: &Message) -> Option<Fail> {
+    fn superseded_by_redirect(&self, attempt: u16, message: &Message) -> Option<Fail> {
         let (by, to) = self.set_up.redirected.as_ref()?;
         let Redirected::Number(uri, _) = to else { return None };
         let is_open = !self.is_forking() && !self.is_given_up();
@@ -219,7 +219,7 @@ impl Call {
         }
         // Also if the caller gave up before: that is what callers do at a trunk that is silent.
         self.trunk_silent(ctx, attempt);
-        self.attempt_heard(ctx.now, attempt, None);
+        self.record_attempt_result(ctx.now, attempt, None);
         let failure = BranchFailure { attempt, status: REQUEST_TIMEOUT, response: Bytes::new() };
         self.branch_failed(ctx, failure, CallEvent::Silent { attempt });
     }
@@ -250,8 +250,8 @@ impl Call {
 
     /// No route leads to the dialled number, or a rule refuses the call.
     pub(super) fn fail_without_route(&mut self, ctx: &mut Ctx<'_>) {
-        let (cause, reason) = crate::terms::refusal(&self.record);
-        self.tell_refused(ctx, reason);
+        let (cause, reason) = crate::terms::rejection(&self.record);
+        self.report_rejection(ctx, reason);
         let fail = Fail {
             attempt: 0,
             by: HangupBy::Switch,
@@ -266,10 +266,10 @@ impl Call {
     /// Tells the record that a provisional answer came: asynchronously, when there is nothing else
     /// to propose, so that it never holds up anything that matters more.
     pub(super) fn propose_ringing(&mut self, ctx: &mut Ctx<'_>) -> bool {
-        if !self.is_note_due(ctx.now) {
+        if !self.is_lazy_commit_due(ctx.now) {
             return false;
         }
-        self.note_at = None;
+        self.lazy_commit_at = None;
         let Some((attempt, status)) = self.set_up.ringing.take() else { return false };
         let is_known = self.record.early_of(attempt).is_some();
         if is_known || !self.is_pending(attempt) || self.record.cancel.is_some() {
@@ -290,7 +290,7 @@ impl Call {
             | CallEvent::Silent { .. }
             | CallEvent::Ack(_)
             | CallEvent::NoAck
-            | CallEvent::Through(..)
+            | CallEvent::Relay(..)
             | CallEvent::Updated { .. }
             | CallEvent::Challenged { .. }
             | CallEvent::Pracked { .. }

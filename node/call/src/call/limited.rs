@@ -7,41 +7,41 @@ use holdline_model::{
 };
 
 use super::{Call, CallFate, Ctx};
-use crate::messages::{self, Refuse};
-use crate::{Event, Refusal};
+use crate::messages::{self, ErrorResponse};
+use crate::{Event, RejectReason};
 
 impl Call {
     /// A limit refuses the call, or its next target. That is committed: nobody else will answer
     /// otherwise.
-    pub(super) fn limited(&mut self, ctx: &mut Ctx<'_>, refusal: LimitRejection) -> CallFate {
+    pub(super) fn limited(&mut self, ctx: &mut Ctx<'_>, rejection: LimitRejection) -> CallFate {
         let Some(proposal) = self.proposal.take() else { return CallFate::Keep };
         if let CallChange::Attempt(attempt) = &proposal.command.change {
             let change = self.after_full_target(attempt);
-            ctx.event(limit_event(&refusal));
+            ctx.event(limit_event(&rejection));
             self.propose(ctx, change, proposal.trigger);
             return CallFate::Keep;
         }
-        if self.set_up.has_spoken {
+        if self.set_up.has_responded {
             // The caller was told to wait, and repeats nothing: the refusal is repeated until it is acknowledged.
-            ctx.event(limit_event(&refusal));
-            self.record.failed(&refused(&refusal), ctx.now, CdrId::default());
+            ctx.event(limit_event(&rejection));
+            self.record.failed(&rejected_by_limit(&rejection), ctx.now, CdrId::default());
             self.on_fail(ctx, None);
             return CallFate::Keep;
         }
         if let Some(invite) = &self.set_up.invite {
-            let LimitRejection { status, retry_after_ms, .. } = refusal;
-            let refuse = Refuse::Limited { status, retry_after_ms };
-            let bytes = messages::refuse(invite, self.record.admission.flow, refuse);
-            ctx.event(limit_event(&refusal));
-            self.tell_refused(ctx, Refusal::Limited);
+            let LimitRejection { status, retry_after_ms, .. } = rejection;
+            let error = ErrorResponse::Limited { status, retry_after_ms };
+            let bytes = messages::reject(invite, self.record.admission.flow, error);
+            ctx.event(limit_event(&rejection));
+            self.report_rejection(ctx, RejectReason::Limited);
             ctx.respond(self.reply_to, "INVITE", status, bytes);
         }
         CallFate::Forget
     }
 
     /// The caller's INVITE is refused.
-    pub(super) fn tell_refused(&self, ctx: &mut Ctx<'_>, reason: Refusal) {
-        ctx.event(Event::Refused { reason, method: "INVITE", flow: self.record.admission.flow });
+    pub(super) fn report_rejection(&self, ctx: &mut Ctx<'_>, reason: RejectReason) {
+        ctx.event(Event::RequestRejected { reason, method: "INVITE", flow: self.record.admission.flow });
     }
 
     /// The target's trunk has too many calls: the one after it is tried, or the call has failed.
@@ -84,18 +84,18 @@ impl Call {
 }
 
 /// How a call ends that is refused after its caller was told to wait.
-fn refused(refusal: &LimitRejection) -> Fail {
+fn rejected_by_limit(rejection: &LimitRejection) -> Fail {
     Fail {
         attempt: 0,
         by: HangupBy::Switch,
-        cause: EndReason::LimitReached.cause_with(refusal.status, &refusal.class),
+        cause: EndReason::LimitReached.cause_with(rejection.status, &rejection.class),
         disposition: Disposition::Failed,
         response: Bytes::new(),
         late_answer: None,
     }
 }
 
-fn limit_event(refusal: &LimitRejection) -> Event {
-    let LimitRejection { class, shortage, status, .. } = refusal;
+fn limit_event(rejection: &LimitRejection) -> Event {
+    let LimitRejection { class, shortage, status, .. } = rejection;
     Event::Limited { class: class.clone(), shortage: *shortage, status: *status }
 }

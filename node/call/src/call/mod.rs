@@ -11,7 +11,7 @@
 
 mod alive;
 mod attempts;
-mod begun_anew;
+mod restarted;
 mod branch;
 mod call_event;
 mod challenged;
@@ -28,7 +28,7 @@ mod party;
 mod prack;
 mod recover;
 mod reinvite;
-mod reinvite_answer;
+mod reinvite_response;
 mod relay;
 mod responses;
 mod sent;
@@ -50,9 +50,9 @@ use holdline_sip::transaction::InviteServerInput;
 
 use crate::call_table::CallWaits;
 use crate::messages;
-use crate::reach::{PeerReach, TrunkPlaces};
+use crate::reach::{PeerReach, TrunkHosts};
 use crate::redirect::Redirected;
-use crate::room::TakenRoom;
+use crate::capacity::CapacityGuard;
 use crate::udp_mtu::LargeRequests;
 use crate::{CallOptions, DropReason, Event, Output, USERS};
 use holdline_routing::TrunkCredentials;
@@ -64,7 +64,7 @@ pub(crate) use party::Party;
 pub(crate) use sent::CallPeer;
 
 use call_event::{CallEvent, EnqueueOutcome, EventQueue};
-use relay::RefusedRequest;
+use relay::RejectedRequest;
 use set_up::{LateAck, SetUp};
 use transactions::Transactions;
 
@@ -87,8 +87,8 @@ pub(crate) struct Ctx<'a> {
 
 impl<'a> Ctx<'a> {
     /// Whose hosts are whose.
-    pub(crate) const fn places(&self) -> Option<TrunkPlaces<'a>> {
-        Some(TrunkPlaces { routing: self.routing, names: self.names })
+    pub(crate) const fn hosts(&self) -> Option<TrunkHosts<'a>> {
+        Some(TrunkHosts { routing: self.routing, names: self.names })
     }
 
     /// Who we are to a trunk.
@@ -140,18 +140,18 @@ pub(crate) struct Call {
     /// The ACK for the answer to the last re-INVITE.
     reinvite_ack: LateAck,
     /// When what may be lost (`ringing`, an ACK that came) is proposed, unless something else is before.
-    note_at: Option<Millis>,
+    lazy_commit_at: Option<Millis>,
     /// No deadline proposes anything before: the last proposal was refused.
     hold_until: Option<Millis>,
     transactions: Transactions,
     /// Until when numbers may come out of order, because a predecessor passed some on.
-    lenient_until: Option<Millis>,
+    tolerate_reordering_until: Option<Millis>,
     /// Requests that were to be passed on and were refused, the last one first.
-    refused: Vec<RefusedRequest>,
+    rejected: Vec<RejectedRequest>,
     /// Its sides are users of two tenants, as far as that matters yet.
     pub(crate) has_two_tenants: bool,
     /// What it takes of the node's room; `None` until the engine knows it.
-    pub(crate) room: Option<TakenRoom>,
+    pub(crate) capacity: Option<CapacityGuard>,
 }
 
 impl Call {
@@ -195,13 +195,13 @@ impl Call {
             set_up: SetUp { invite, attempts, ..SetUp::default() },
             ack: LateAck::default(),
             reinvite_ack: LateAck::default(),
-            note_at: None,
+            lazy_commit_at: None,
             hold_until: None,
             transactions: Transactions::default(),
-            lenient_until: None,
-            refused: Vec::new(),
+            tolerate_reordering_until: None,
+            rejected: Vec::new(),
             has_two_tenants: false,
-            room: None,
+            capacity: None,
         }
     }
 
@@ -215,11 +215,11 @@ impl Call {
     }
 
     /// Takes as much room as it needs now.
-    pub(crate) fn take_room(&mut self) {
-        let exchanges = self.transactions.through.iter();
+    pub(crate) fn update_usage(&mut self) {
+        let exchanges = self.transactions.relayed.iter();
         let passing = exchanges.map(|it| it.request.message.bytes().len() + it.answer.len()).sum();
-        if let Some(room) = &mut self.room {
-            room.follow(&self.record, passing);
+        if let Some(capacity) = &mut self.capacity {
+            capacity.follow(&self.record, passing);
         }
     }
 
@@ -245,19 +245,19 @@ impl Call {
     }
 
     /// The call's INVITE came again (same branch).
-    pub(crate) fn invite_again(&mut self, ctx: &mut Ctx<'_>, flow: Flow) {
+    pub(crate) fn invite_retransmitted(&mut self, ctx: &mut Ctx<'_>, flow: Flow) {
         if flow.transport.is_reliable() {
             // It comes again because its connection broke: what answers it goes over the new one.
             self.reply_to = flow;
-            self.heard_over(Side::Caller, flow);
+            self.record_flow(Side::Caller, flow);
         }
         if !self.is_admitted() {
             // Rule one: the caller keeps repeating its INVITE until the admission is committed.
             ctx.dropped(DropReason::Absorbed);
             return;
         }
-        if self.record.phase == Phase::Inviting && !self.set_up.has_spoken {
-            self.say_trying(ctx);
+        if self.record.phase == Phase::Inviting && !self.set_up.has_responded {
+            self.send_trying(ctx);
             return;
         }
         if let Some(server) = &mut self.transactions.caller {
@@ -277,8 +277,8 @@ impl Call {
     }
 
     /// The same as a call that another one goes on as: its caller was told to wait.
-    pub(crate) const fn going_on(mut self) -> Self {
-        self.set_up.has_spoken = true;
+    pub(crate) const fn into_successor(mut self) -> Self {
+        self.set_up.has_responded = true;
         self
     }
 
@@ -291,7 +291,7 @@ impl Call {
     /// Where a side may have its requests sent.
     fn reach<'s>(&'s self, ctx: &Ctx<'s>, side: Side) -> PeerReach<'s> {
         let party = self.record.trunk(side).map_or(USERS, Name::as_str);
-        PeerReach { party, places: ctx.places() }
+        PeerReach { party, hosts: ctx.hosts() }
     }
 
     /// Whether a side may change something, which takes a commit: whoever does so without end would otherwise take the
@@ -301,7 +301,7 @@ impl Call {
     }
 
     /// A side's message came over a connection: requests to it go over the same.
-    fn heard_over(&mut self, side: Side, flow: Flow) {
+    fn record_flow(&mut self, side: Side, flow: Flow) {
         if flow.transport.is_reliable() {
             self.party_mut(side).last_flow = Some(flow);
         }
@@ -341,7 +341,7 @@ impl Call {
             if let Some(work) = self.waiting.pop() {
                 match self.record.phase {
                     Phase::Inviting => self.work_inviting(ctx, work),
-                    Phase::Answered | Phase::Confirmed => self.work_up(ctx, work),
+                    Phase::Answered | Phase::Confirmed => self.work_established(ctx, work),
                     Phase::Finished => self.work_finished(ctx, work),
                 }
             } else if !self.propose_what_is_due(ctx) {
@@ -353,17 +353,17 @@ impl Call {
     /// Something happened that may be lost: it is proposed later, with that of other calls, unless
     /// the call has gone on by then. All calls share the same moments, so that one entry carries
     /// them all.
-    fn note(&mut self, ctx: &Ctx<'_>) {
-        let every = Millis::from(ctx.options.note_every).0;
+    fn schedule_lazy_commit(&mut self, ctx: &Ctx<'_>) {
+        let every = Millis::from(ctx.options.lazy_commit_interval).0;
         let due = match ctx.now.0.checked_div(every) {
             Some(moments) => Millis(moments.saturating_add(2).saturating_mul(every)),
             None => ctx.now,
         };
-        self.note_at.get_or_insert(due);
+        self.lazy_commit_at.get_or_insert(due);
     }
 
-    fn is_note_due(&self, now: Millis) -> bool {
-        self.note_at.is_some_and(|at| at <= now)
+    fn is_lazy_commit_due(&self, now: Millis) -> bool {
+        self.lazy_commit_at.is_some_and(|at| at <= now)
     }
 
     fn propose(&mut self, ctx: &mut Ctx<'_>, change: CallChange, trigger: Option<CallEvent>) {

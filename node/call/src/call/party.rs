@@ -19,7 +19,7 @@ pub(crate) struct Party {
     /// Somebody else owned the call before, and may have used more numbers towards it than are committed.
     pub(super) is_recovered: bool,
     /// It has sent a request since the callee has answered.
-    pub(super) has_gone_on: bool,
+    pub(super) has_sent_request: bool,
     /// Our BYE to it was sent once more, with credentials.
     pub(super) has_bye_again: bool,
 }

@@ -9,29 +9,29 @@ use holdline_sip::message::{HeaderName, Message, Method};
 
 use super::call_event::{CallEvent, ReceivedRequest};
 use super::{Call, Ctx};
-use crate::messages::Refuse;
-use crate::{DropReason, Refusal, dialogs};
+use crate::messages::ErrorResponse;
+use crate::{DropReason, RejectReason, dialogs};
 
 impl Call {
     /// The RSeq of a provisional answer, if it is to be relayed reliably: the caller must have said
     /// that it can, and only one target is tried, since those tried together are not offered it.
-    pub(super) fn rseq_of(&self, attempt: u16, answer: &Message) -> Option<u32> {
+    pub(super) fn rseq_of(&self, attempt: u16, response: &Message) -> Option<u32> {
         if self.record.is_branch(attempt) {
             return None;
         }
         let invite = self.set_up.invite.as_deref()?;
-        let says = |message: &Message, name: HeaderName| {
+        let lists = |message: &Message, name: HeaderName| {
             message.list(name).iter().any(|option| option.eq_ignore_ascii_case("100rel"))
         };
-        let can = says(invite, HeaderName::Supported) || says(invite, HeaderName::Require);
-        (can && says(answer, HeaderName::Require)).then(|| answer.rseq()).flatten()
+        let can = lists(invite, HeaderName::Supported) || lists(invite, HeaderName::Require);
+        (can && lists(response, HeaderName::Require)).then(|| response.rseq()).flatten()
     }
 
     /// A PRACK of the caller's.
     pub(super) fn prack(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         let Some((dialog, rack)) = self.pracked_dialog(side, &request.message) else {
             // Section 3: it matches no provisional answer.
-            ctx.refuse(&request, Refuse::NoDialog, Refusal::NoDialog);
+            ctx.reject(&request, ErrorResponse::NoDialog, RejectReason::NoDialog);
             return;
         };
         let (_, attempt) = rack;
@@ -42,13 +42,13 @@ impl Call {
             return;
         }
         let number = request.message.cseq().number;
-        let too_many = (Refuse::Overlapping, Refusal::TooManyRequests);
-        let objection = self.runs_ahead(side, number).then_some(too_many);
-        if let Some((refuse, reason)) = objection.or_else(|| self.objection_to_more(ctx)) {
-            ctx.refuse(&request, refuse, reason);
+        let too_many = (ErrorResponse::Overlapping, RejectReason::TooManyRequests);
+        let rejection = self.runs_ahead(side, number).then_some(too_many);
+        if let Some((error, reason)) = rejection.or_else(|| self.reserve_relay(ctx)) {
+            ctx.reject(&request, error, reason);
             return;
         }
-        self.pass_in(ctx, side, request, &dialog, Some(rack));
+        self.relay_in(ctx, side, request, &dialog, Some(rack));
     }
 
     /// The early dialog that a PRACK goes to, and what it acknowledges there.
@@ -59,21 +59,21 @@ impl Call {
         }
         let index = usize::try_from(rack.rseq).ok()?.checked_sub(1)?;
         let reliable = self.record.session.as_ref()?.reliable.get(index)?;
-        let answer = Message::parse(reliable.response.clone()).ok()?;
+        let response = Message::parse(reliable.response.clone()).ok()?;
         let invite = self.set_up.invite.as_deref();
-        let dialog = dialogs::callee(&self.record, invite, reliable.attempt, &answer, None)?;
+        let dialog = dialogs::callee(&self.record, invite, reliable.attempt, &response, None)?;
         Some((dialog, (reliable.rseq, reliable.attempt)))
     }
 
     /// A PRACK has its 2xx: committed before that is relayed.
-    pub(super) fn prack_answered(&mut self, ctx: &mut Ctx<'_>, number: u32, message: Message) {
-        let mut known = self.transactions.through.iter();
+    pub(super) fn on_prack_success(&mut self, ctx: &mut Ctx<'_>, number: u32, message: Message) {
+        let mut known = self.transactions.relayed.iter();
         let Some(exchange) = known.find(|exchange| exchange.is(Side::Caller, number)) else {
             ctx.dropped(DropReason::StrayResponse);
             return;
         };
         let Some(rack) = exchange.request.message.rack() else {
-            self.answer_through(ctx, Side::Caller, number, &message);
+            self.relay_response(ctx, Side::Caller, number, &message);
             return;
         };
         let reliable = self.record.session.as_ref().map(|state| &state.reliable);
@@ -81,7 +81,7 @@ impl Call {
         let known = reliable.zip(index).and_then(|(reliable, index)| reliable.get(index));
         if known.is_some_and(|known| known.acked) {
             // Acknowledged once more, which changes nothing.
-            self.answer_through(ctx, Side::Caller, number, &message);
+            self.relay_response(ctx, Side::Caller, number, &message);
             return;
         }
         let change = CallChange::Pracked(Pracked { rseq: rack.rseq });

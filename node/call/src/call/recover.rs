@@ -6,7 +6,7 @@ use holdline_model::{CallRecord, Epoch, Millis, Phase, Side};
 use holdline_sip::message::{Message, ParseError};
 use holdline_sip::transaction::InviteServer;
 
-use super::branch::CANCEL_PATIENCE_MS;
+use super::branch::CANCEL_GRACE_MS;
 use super::{Call, Ctx};
 use crate::messages;
 
@@ -31,7 +31,7 @@ impl Call {
         let reply_to = invite.as_deref().map_or(flow, |invite| messages::reply_flow(invite, flow));
         let mut call = Self::around(record, epoch, invite, reply_to);
         call.parties.iter_mut().for_each(|party| party.is_recovered = true);
-        call.be_lenient(ctx);
+        call.tolerate_reordering(ctx);
         let resends = match call.record.phase {
             Phase::Inviting => call.recover_inviting(ctx, resend_at)?,
             Phase::Answered => {
@@ -60,9 +60,9 @@ impl Call {
         let resends = self.recover_branches(ctx, resend_at);
         if self.is_given_up() {
             // A target may have answered in that moment, which it repeats after T2 at the latest.
-            let patience_ms =
-                u64::from(ctx.options.timers.t2_ms()).saturating_add(CANCEL_PATIENCE_MS);
-            self.set_up.over_at = Some(resend_at.plus_ms(patience_ms));
+            let timeout_ms =
+                u64::from(ctx.options.timers.t2_ms()).saturating_add(CANCEL_GRACE_MS);
+            self.set_up.over_at = Some(resend_at.plus_ms(timeout_ms));
             return Ok(resends);
         }
         let early: Vec<(u16, Bytes)> = self
@@ -89,7 +89,7 @@ impl Call {
                 resend_at,
             );
             self.transactions.caller = Some(Box::new(server));
-            self.set_up.has_spoken = true;
+            self.set_up.has_responded = true;
             self.drain_caller(ctx);
         }
         Ok(true)
@@ -112,7 +112,7 @@ impl Call {
         ctx: &mut Ctx<'_>,
         resend_at: Millis,
     ) -> Result<bool, BadRecord> {
-        let resends = self.answer_caller_again(ctx, resend_at)?;
+        let resends = self.retransmit_answer(ctx, resend_at)?;
         if !self.is_late_offer() {
             self.ack.again_at = Some(resend_at);
         }
@@ -120,7 +120,7 @@ impl Call {
     }
 
     /// Resends the 2xx to the caller until its ACK comes; false if it is known to have come.
-    fn answer_caller_again(
+    fn retransmit_answer(
         &mut self,
         ctx: &mut Ctx<'_>,
         resend_at: Millis,
@@ -141,7 +141,7 @@ impl Call {
             resend_at,
         );
         self.transactions.caller = Some(Box::new(server));
-        self.set_up.has_spoken = true;
+        self.set_up.has_responded = true;
         self.drain_caller(ctx);
         Ok(true)
     }
@@ -168,7 +168,7 @@ impl Call {
         let Some(end) = &self.record.end else { return Ok(false) };
         let (bye_caller, bye_callee) = (end.bye_caller, end.bye_callee);
         let has_late_answer = end.late_answer.is_some();
-        if bye_caller && !self.answer_caller_again(ctx, resend_at)? {
+        if bye_caller && !self.retransmit_answer(ctx, resend_at)? {
             self.start_bye(ctx, Side::Caller, Some(resend_at));
         }
         if bye_callee {
@@ -190,7 +190,7 @@ impl Call {
                 resend_at,
             );
             self.transactions.caller = Some(Box::new(server));
-            self.set_up.has_spoken = true;
+            self.set_up.has_responded = true;
             self.drain_caller(ctx);
             resends = true;
         }

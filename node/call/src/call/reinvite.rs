@@ -19,12 +19,12 @@ use super::call_event::{CallEvent, ReceivedRequest};
 use super::relay::status_in;
 use super::transact::drain_request;
 use super::{Call, Ctx};
-use crate::messages::{self, Refuse, status_of};
-use crate::{Event, Refusal, Unconfirmed};
+use crate::messages::{self, ErrorResponse, status_of};
+use crate::{Event, RejectReason, Unconfirmed};
 
 /// The INVITE that goes through, while it is not answered and acknowledged.
 #[derive(Debug)]
-pub(crate) struct InviteThrough {
+pub(crate) struct RelayedInvite {
     /// Who sent it.
     pub(crate) from: Side,
     /// As it came.
@@ -32,7 +32,7 @@ pub(crate) struct InviteThrough {
     /// How it went on, if not as the dialog says.
     pub(crate) over: Option<Flow>,
     /// The header field that answers a challenge of its own.
-    pub(super) proof: Option<String>,
+    pub(super) authorization: Option<String>,
     /// Ours; gone when its answer is committed.
     pub(crate) client: Option<InviteClient>,
     /// Theirs.
@@ -43,7 +43,7 @@ pub(crate) struct InviteThrough {
     pub(crate) cancel: Option<NonInviteClient>,
 }
 
-impl InviteThrough {
+impl RelayedInvite {
     pub(super) fn number(&self) -> u32 {
         self.request.message.cseq().number
     }
@@ -63,7 +63,7 @@ impl InviteThrough {
 
 impl Call {
     /// An INVITE to `to` did not leave over TCP, to which it had grown: it goes over UDP.
-    pub(super) fn reinvite_again(&mut self, ctx: &mut Ctx<'_>, to: Side, number: u32) {
+    pub(super) fn reinvite_over_udp(&mut self, ctx: &mut Ctx<'_>, to: Side, number: u32) {
         let Some(invite) = self.transactions.reinvite.as_deref() else { return };
         if !self.is_current(to.other(), number) || invite.over.is_none() || !invite.is_pending() {
             return;
@@ -75,8 +75,8 @@ impl Call {
     pub(super) fn send_reinvite(&mut self, ctx: &mut Ctx<'_>, to: Side) {
         let Some(invite) = self.transactions.reinvite.as_deref() else { return };
         let Some(dialog) = self.dialog(to) else { return };
-        let (request, proof) = (&invite.request.message, invite.proof.as_deref());
-        let (bytes, flow) = self.passed(ctx, to, dialog, request, None, proof);
+        let (request, authorization) = (&invite.request.message, invite.authorization.as_deref());
+        let (bytes, flow) = self.build_relayed(ctx, to, dialog, request, None, authorization);
         let over = (flow != dialog.flow).then_some(flow);
         let reliable = flow.transport.is_reliable();
         let client = InviteClient::new(ctx.now, ctx.options.timers, reliable, bytes);
@@ -102,7 +102,7 @@ impl Call {
     }
 
     /// Whether an INVITE came before; then it was dealt with.
-    pub(super) fn is_reinvite_repeated(
+    pub(super) fn handle_reinvite_retransmission(
         &mut self,
         ctx: &mut Ctx<'_>,
         side: Side,
@@ -133,37 +133,37 @@ impl Call {
     /// An INVITE within a dialog.
     pub(super) fn reinvite(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         let number = request.message.cseq().number;
-        if let Some((refuse, reason)) = self.objection_to_reinvite(side, &request.message) {
-            self.refuse_to_pass(ctx, side, &request, refuse, reason);
+        if let Some((error, reason)) = self.check_reinvite(side, &request.message) {
+            self.reject_relay(ctx, side, &request, error, reason);
             return;
         }
         if self.must_wait(side, number) {
-            self.push(ctx, CallEvent::Through(side, request));
+            self.push(ctx, CallEvent::Relay(side, request));
             return;
         }
         if !self.may_change(ctx, side) {
-            let refused = (Refuse::Overlapping, Refusal::TooManyRequests);
-            self.refuse_to_pass(ctx, side, &request, refused.0, refused.1);
+            let rejected = (ErrorResponse::Overlapping, RejectReason::TooManyRequests);
+            self.reject_relay(ctx, side, &request, rejected.0, rejected.1);
             return;
         }
         let to = side.other();
         let Some(dialog) = self.dialog(to) else {
-            self.refuse_to_pass(ctx, side, &request, Refuse::NoDialog, Refusal::NoDialog);
+            self.reject_relay(ctx, side, &request, ErrorResponse::NoDialog, RejectReason::NoDialog);
             return;
         };
-        let (bytes, flow) = self.passed(ctx, to, dialog, &request.message, None, None);
+        let (bytes, flow) = self.build_relayed(ctx, to, dialog, &request.message, None, None);
         let (timers, reliable) = (ctx.options.timers, flow.transport.is_reliable());
         let over = (flow != dialog.flow).then_some(flow);
         let passed = dialog.passed_cseq(number);
         self.used(to, passed);
         if side == Side::Caller {
-            self.has_the_answer();
+            self.mark_answer_received();
         }
         self.reinvite_ack.has_come = false;
-        self.transactions.reinvite = Some(Box::new(InviteThrough {
+        self.transactions.reinvite = Some(Box::new(RelayedInvite {
             from: side,
             over,
-            proof: None,
+            authorization: None,
             server: InviteServer::new(timers, request.flow.transport.is_reliable()),
             request: Box::new(request),
             client: Some(InviteClient::new(ctx.now, timers, reliable, bytes)),
@@ -171,15 +171,15 @@ impl Call {
             cancel: None,
         }));
         self.drain_reinvite(ctx);
-        self.note(ctx);
+        self.schedule_lazy_commit(ctx);
     }
 
-    fn objection_to_reinvite(&self, side: Side, request: &Message) -> Option<(Refuse, Refusal)> {
-        if let Some(objection) = self.objection_within(side, request) {
-            return Some(objection);
+    fn check_reinvite(&self, side: Side, request: &Message) -> Option<(ErrorResponse, RejectReason)> {
+        if let Some(rejection) = self.check_in_dialog(side, request) {
+            return Some(rejection);
         }
-        let overlapping = Some((Refuse::Overlapping, Refusal::Overlapping));
-        let glare = Some((Refuse::Pending, Refusal::Glare));
+        let overlapping = Some((ErrorResponse::Overlapping, RejectReason::Overlapping));
+        let glare = Some((ErrorResponse::Pending, RejectReason::Glare));
         match self.record.phase {
             // Section 14.1: no INVITE while another one is in progress.
             Phase::Inviting => return overlapping,
@@ -197,7 +197,7 @@ impl Call {
     }
 
     /// An answer to an INVITE that was passed on to `to`.
-    pub(super) fn reinvite_answered(
+    pub(super) fn on_reinvite_response(
         &mut self,
         ctx: &mut Ctx<'_>,
         to: Side,
@@ -206,10 +206,10 @@ impl Call {
     ) {
         let from = to.other();
         let class = ResponseClass::of(status_of(&message));
-        if self.is_of_the_last_try(to, number, &message) == Some(false) {
+        if self.matches_last_try(to, number, &message) == Some(false) {
             // A challenge that was answered, whose ACK was lost.
             if class == ResponseClass::Failure {
-                self.ack_refused(ctx, to, &message);
+                self.ack_reinvite_failure(ctx, to, &message);
             }
             return;
         }
@@ -222,7 +222,7 @@ impl Call {
         }
         match class {
             ResponseClass::Provisional => {
-                self.cancel_reinvite_if_heard(ctx);
+                self.cancel_reinvite_if_proceeding(ctx);
                 if status_of(&message) > 100 && self.is_current(from, number) {
                     self.push(ctx, CallEvent::ReinviteProgress { from, number, message });
                 }
@@ -274,12 +274,12 @@ impl Call {
 
     pub(super) fn reinvite_response(
         &self,
-        invite: &InviteThrough,
+        invite: &RelayedInvite,
         message: &Message,
     ) -> Option<Bytes> {
         let ReceivedRequest { flow, message: request } = invite.request.as_ref();
         let dialog = self.dialog(invite.from)?;
-        Some(messages::through::answer(&self.record, dialog, request, *flow, message))
+        Some(messages::relayed::answer(&self.record, dialog, request, *flow, message))
     }
 
     /// Committed: it takes long.
@@ -305,36 +305,36 @@ impl Call {
     ) {
         let number = request.message.cseq().number;
         let branch = request.message.top_via().branch;
-        let same = |invite: &InviteThrough| invite.request.message.top_via().branch == branch;
+        let same = |invite: &RelayedInvite| invite.request.message.top_via().branch == branch;
         let is_ours = self.is_current(side, number)
             && self.transactions.reinvite.as_deref().is_some_and(same);
         // Section 9.2: it has no effect on an INVITE that has its final answer.
         if !is_ours && !self.is_known_reinvite(side, number) {
-            ctx.refuse(request, Refuse::NoDialog, Refusal::NoDialog);
+            ctx.reject(request, ErrorResponse::NoDialog, RejectReason::NoDialog);
             return;
         }
-        let bytes = messages::through::own_answer(&request.message, request.flow, 200);
+        let bytes = messages::relayed::own_response(&request.message, request.flow, 200);
         let to = messages::reply_flow(&request.message, request.flow);
         ctx.respond(to, "CANCEL", 200, bytes);
         if let Some(invite) = self.transactions.reinvite.as_mut().filter(|_| is_ours) {
             invite.cancelled = true;
         }
-        self.cancel_reinvite_if_heard(ctx);
+        self.cancel_reinvite_if_proceeding(ctx);
     }
 
-    fn cancel_reinvite_if_heard(&mut self, ctx: &mut Ctx<'_>) {
+    fn cancel_reinvite_if_proceeding(&mut self, ctx: &mut Ctx<'_>) {
         let Some(invite) = &self.transactions.reinvite else { return };
-        let heard = |client: &InviteClient| client.state() == InviteClientState::Proceeding;
+        let is_proceeding = |client: &InviteClient| client.state() == InviteClientState::Proceeding;
         if !invite.cancelled
             || invite.cancel.is_some()
-            || !invite.client.as_ref().is_some_and(heard)
+            || !invite.client.as_ref().is_some_and(is_proceeding)
         {
             return;
         }
         let to = invite.from.other();
         let Some(dialog) = self.dialog(to) else { return };
         let via = invite.over.unwrap_or(dialog.flow);
-        let bytes = messages::through::cancel(&self.record, to, dialog, via, invite.number());
+        let bytes = messages::relayed::cancel(&self.record, to, dialog, via, invite.number());
         let (timers, reliable) = (ctx.options.timers, via.transport.is_reliable());
         if let Some(invite) = &mut self.transactions.reinvite {
             if let Some(client) = &mut invite.client {
@@ -346,7 +346,7 @@ impl Call {
     }
 
     /// An answer to our CANCEL of an INVITE that was passed on.
-    pub(super) fn reinvite_cancel_answered(&mut self, ctx: &mut Ctx<'_>, message: &Message) {
+    pub(super) fn on_reinvite_cancel_response(&mut self, ctx: &mut Ctx<'_>, message: &Message) {
         let class = ResponseClass::of(status_of(message));
         if let Some(cancel) =
             self.transactions.reinvite.as_mut().and_then(|invite| invite.cancel.as_mut())
@@ -373,7 +373,7 @@ impl Call {
         };
         invite.cancel = None;
         let ReceivedRequest { flow, message } = invite.request.as_ref();
-        let response = messages::through::own_answer(message, *flow, status);
+        let response = messages::relayed::own_response(message, *flow, status);
         invite.server.handle(ctx.now, InviteServerInput::Failure(response));
         self.drain_reinvite(ctx);
     }
@@ -452,7 +452,7 @@ impl Call {
     }
 
     /// Whether a method's requests go through.
-    pub(super) const fn goes_through(method: &Method) -> bool {
+    pub(super) const fn is_relayed_method(method: &Method) -> bool {
         matches!(
             method,
             Method::Update

@@ -25,15 +25,15 @@ use super::call_event::{CallEvent, ReceivedRequest};
 use super::challenged::is_challenge;
 use super::transact::drain_request;
 use super::{Call, Ctx};
-use crate::messages::{self, Refuse, status_of};
+use crate::messages::{self, ErrorResponse, status_of};
 use crate::replaces::dialog_in;
-use crate::room::TakenRoom;
-use crate::{DropReason, Event, Refusal, Unconfirmed, dialogs, session_timer};
+use crate::capacity::CapacityGuard;
+use crate::{DropReason, Event, RejectReason, Unconfirmed, dialogs, session_timer};
 use holdline_routing::Trust;
 
 /// Refused requests that may be repeated, or that a predecessor passed on, of which the last are
 /// remembered.
-const MAX_REFUSED: usize = 8;
+const MAX_REJECTED: usize = 8;
 
 /// Events that tell something and command nothing (RFC 3515, RFC 4235, RFC 4575, RFC 4730, RFC 3842, RFC 3856).
 const INFORMING: [&str; 7] =
@@ -41,13 +41,13 @@ const INFORMING: [&str; 7] =
 
 /// A request that was to be passed on and was refused.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RefusedRequest {
+pub(super) struct RejectedRequest {
     /// Who sent it.
     from: Side,
     /// Its CSeq number.
     cseq: u32,
     /// Why.
-    refuse: Refuse,
+    error: ErrorResponse,
 }
 
 /// A request that went through and may be repeated, or answered.
@@ -62,7 +62,7 @@ pub(crate) struct RelayedRequest {
     /// Of a PRACK, what it acknowledges.
     pub(crate) rack: Option<(u32, u16)>,
     /// The header field that answers a challenge of its own.
-    pub(super) proof: Option<String>,
+    pub(super) authorization: Option<String>,
     /// Ours.
     pub(crate) client: NonInviteClient,
     /// The answer that its sender got; empty before.
@@ -88,26 +88,26 @@ impl RelayedRequest {
 
 impl Call {
     /// Whether a request came before; then it was dealt with.
-    pub(super) fn is_repeated(
+    pub(super) fn handle_retransmission(
         &mut self,
         ctx: &mut Ctx<'_>,
         side: Side,
         request: &ReceivedRequest,
     ) -> bool {
         let cseq = request.message.cseq().number;
-        if let Some(refuse) = self.refusal_of(side, cseq) {
+        if let Some(error) = self.previous_rejection(side, cseq) {
             // Whatever spoke against it is perhaps over; but its sender may have heard the answer.
-            let bytes = messages::refuse(&request.message, request.flow, refuse);
+            let bytes = messages::reject(&request.message, request.flow, error);
             let to = messages::reply_flow(&request.message, request.flow);
             let method = messages::label(request.message.method());
-            ctx.respond(to, method, refuse.status(), bytes);
+            ctx.respond(to, method, error.status(), bytes);
             return true;
         }
         if *request.message.method() == Method::Invite {
-            return self.is_reinvite_repeated(ctx, side, request);
+            return self.handle_reinvite_retransmission(ctx, side, request);
         }
         let number = request.message.cseq().number;
-        let mut known = self.transactions.through.iter();
+        let mut known = self.transactions.relayed.iter();
         let Some(known) = known.find(|exchange| exchange.is(side, number)) else { return false };
         let branch = known.request.message.top_via().branch;
         if branch != request.message.top_via().branch {
@@ -122,49 +122,49 @@ impl Call {
     }
 
     /// A request to be passed on.
-    pub(super) fn pass(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
+    pub(super) fn relay(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         if self.early_to_commit(side, &request.message).is_some() {
-            self.push(ctx, CallEvent::Through(side, request));
-        } else if let Some((refuse, reason)) =
-            self.objection_to_passing(ctx, side, &request.message)
+            self.push(ctx, CallEvent::Relay(side, request));
+        } else if let Some((error, reason)) =
+            self.check_relay(ctx, side, &request.message)
         {
-            self.refuse_to_pass(ctx, side, &request, refuse, reason);
+            self.reject_relay(ctx, side, &request, error, reason);
         } else if self.must_wait(side, request.message.cseq().number) {
-            self.push(ctx, CallEvent::Through(side, request));
+            self.push(ctx, CallEvent::Relay(side, request));
         } else {
-            self.pass_now(ctx, side, request);
+            self.relay_now(ctx, side, request);
         }
     }
 
     /// Refuses a request that would have to be passed on, and keeps to that when it is repeated.
-    pub(super) fn refuse_to_pass(
+    pub(super) fn reject_relay(
         &mut self,
         ctx: &mut Ctx<'_>,
         side: Side,
         request: &ReceivedRequest,
-        refuse: Refuse,
-        reason: Refusal,
+        error: ErrorResponse,
+        reason: RejectReason,
     ) {
         let cseq = request.message.cseq().number;
-        self.refused.insert(0, RefusedRequest { from: side, cseq, refuse });
-        self.refused.truncate(MAX_REFUSED);
-        ctx.refuse(request, refuse, reason);
+        self.rejected.insert(0, RejectedRequest { from: side, cseq, error });
+        self.rejected.truncate(MAX_REJECTED);
+        ctx.reject(request, error, reason);
     }
 
     /// How a request that would have to be passed on was refused, if it was.
-    pub(super) fn refusal_of(&self, from: Side, cseq: u32) -> Option<Refuse> {
-        let mut refused = self.refused.iter();
-        refused.find(|known| (known.from, known.cseq) == (from, cseq)).map(|known| known.refuse)
+    pub(super) fn previous_rejection(&self, from: Side, cseq: u32) -> Option<ErrorResponse> {
+        let mut rejected = self.rejected.iter();
+        rejected.find(|known| (known.from, known.cseq) == (from, cseq)).map(|known| known.error)
     }
 
     /// Whether a request cannot be passed on at once: its number must be committed, or that of a request of
     /// our own is about to be, which it is to come after.
     pub(super) fn must_wait(&self, from: Side, number: u32) -> bool {
-        self.must_count(from, number) || self.is_asking(from.other())
+        self.must_commit_cseq(from, number) || self.is_reserving_cseq(from.other())
     }
 
     /// Whether a request's number must be committed before it is passed on.
-    pub(super) fn must_count(&self, from: Side, number: u32) -> bool {
+    pub(super) fn must_commit_cseq(&self, from: Side, number: u32) -> bool {
         let Some(answer) = &self.record.answer else { return false };
         let dialog = match from.other() {
             Side::Caller => &answer.caller,
@@ -175,57 +175,57 @@ impl Call {
     }
 
     /// A request that waited for its number to be committed.
-    pub(super) fn count(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
+    pub(super) fn commit_then_relay(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         let cseq = request.message.cseq().number;
         if let Some(early) = self.early_to_commit(side, &request.message) {
-            self.propose(ctx, CallChange::Early(early), Some(CallEvent::Through(side, request)));
-        } else if self.must_count(side, cseq) {
+            self.propose(ctx, CallChange::Early(early), Some(CallEvent::Relay(side, request)));
+        } else if self.must_commit_cseq(side, cseq) {
             let change = CallChange::CseqAdvanced(CseqAdvanced { from: side, cseq });
-            self.propose(ctx, change, Some(CallEvent::Through(side, request)));
+            self.propose(ctx, change, Some(CallEvent::Relay(side, request)));
         } else {
-            self.on_counted(ctx, side, request);
+            self.relay_queued(ctx, side, request);
         }
     }
 
-    pub(super) fn on_counted(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
+    pub(super) fn relay_queued(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         if *request.message.method() == Method::Invite {
             self.reinvite(ctx, side, request);
         } else {
-            self.pass_now(ctx, side, request);
+            self.relay_now(ctx, side, request);
         }
     }
 
-    fn objection_to_passing(
+    fn check_relay(
         &mut self,
         ctx: &Ctx<'_>,
         side: Side,
         request: &Message,
-    ) -> Option<(Refuse, Refusal)> {
+    ) -> Option<(ErrorResponse, RejectReason)> {
         if self.is_forking() {
             // Which of several early dialogs goes on is not known yet.
-            return Some((Refuse::Overlapping, Refusal::Overlapping));
+            return Some((ErrorResponse::Overlapping, RejectReason::Overlapping));
         }
-        if let Some(objection) = self.objection_within(side, request) {
-            return Some(objection);
+        if let Some(rejection) = self.check_in_dialog(side, request) {
+            return Some(rejection);
         }
         if *request.method() == Method::Notify && !self.may_notify(ctx, side, request) {
-            return Some((Refuse::BadEvent, Refusal::BadRequest));
+            return Some((ErrorResponse::BadEvent, RejectReason::BadRequest));
         }
         let names_a_number = |value| dialog_in(value).is_none();
         if request.header(HeaderName::ReferTo).is_some_and(names_a_number)
             && !self.may_direct(ctx, side)
         {
-            return Some((Refuse::Forbidden, Refusal::Transit));
+            return Some((ErrorResponse::Forbidden, RejectReason::Transit));
         }
         if self.record.answer.is_none() && self.runs_ahead(side, request.cseq().number) {
-            return Some((Refuse::Overlapping, Refusal::TooManyRequests));
+            return Some((ErrorResponse::Overlapping, RejectReason::TooManyRequests));
         }
         let is_change =
-            *request.method() == Method::Update || self.must_count(side, request.cseq().number);
+            *request.method() == Method::Update || self.must_commit_cseq(side, request.cseq().number);
         if is_change && !self.may_change(ctx, side) {
-            return Some((Refuse::Overlapping, Refusal::TooManyRequests));
+            return Some((ErrorResponse::Overlapping, RejectReason::TooManyRequests));
         }
-        self.objection_to_more(ctx)
+        self.reserve_relay(ctx)
     }
 
     /// Whether a side may tell the other one of an event: phones take others than these for commands (to answer by
@@ -258,64 +258,64 @@ impl Call {
     }
 
     /// Makes room for one more request that goes through.
-    pub(super) fn objection_to_more(&mut self, ctx: &Ctx<'_>) -> Option<(Refuse, Refusal)> {
+    pub(super) fn reserve_relay(&mut self, ctx: &Ctx<'_>) -> Option<(ErrorResponse, RejectReason)> {
         self.transactions
-            .through
+            .relayed
             .retain(|exchange| exchange.is_pending() || ctx.now < exchange.over_at);
-        if self.room.as_ref().is_some_and(TakenRoom::is_full) {
+        if self.capacity.as_ref().is_some_and(CapacityGuard::is_full) {
             // One at a time, and none is kept for repetitions: a call that is up goes on.
-            self.transactions.through.retain(RelayedRequest::is_pending);
-            if !self.transactions.through.is_empty() {
-                return Some((Refuse::Overlapping, Refusal::NoRoom));
+            self.transactions.relayed.retain(RelayedRequest::is_pending);
+            if !self.transactions.relayed.is_empty() {
+                return Some((ErrorResponse::Overlapping, RejectReason::NoCapacity));
             }
         }
-        if self.transactions.through.len() >= ctx.options.max_through.get() {
+        if self.transactions.relayed.len() >= ctx.options.max_relayed.get() {
             // Those that are answered are kept for repetitions only.
             let Some(oldest) =
-                self.transactions.through.iter().position(|known| !known.is_pending())
+                self.transactions.relayed.iter().position(|known| !known.is_pending())
             else {
-                return Some((Refuse::Overlapping, Refusal::TooManyRequests));
+                return Some((ErrorResponse::Overlapping, RejectReason::TooManyRequests));
             };
-            self.transactions.through.remove(oldest);
+            self.transactions.relayed.remove(oldest);
         }
         None
     }
 
     /// What speaks against passing on any request within a dialog.
-    pub(super) fn objection_within(
+    pub(super) fn check_in_dialog(
         &self,
         side: Side,
         request: &Message,
-    ) -> Option<(Refuse, Refusal)> {
+    ) -> Option<(ErrorResponse, RejectReason)> {
         if request.max_forwards() == Some(0) {
-            return Some((Refuse::TooManyHops, Refusal::TooManyHops));
+            return Some((ErrorResponse::TooManyHops, RejectReason::TooManyHops));
         }
         if messages::has_bad_extension(request) {
-            return Some((Refuse::BadExtension, Refusal::BadExtension));
+            return Some((ErrorResponse::BadExtension, RejectReason::BadExtension));
         }
         if self.record.phase == Phase::Inviting {
             // The tag has made a dialog (section 12.1), but perhaps one that only a predecessor knows, or one of
             // several of which another goes on: that will be known in a moment.
-            let early = self.early_answer();
+            let early = self.early_response();
             let is_its = early.is_some_and(|early| self.is_within(side, request, &early));
-            return (!is_its).then_some((Refuse::Overlapping, Refusal::Overlapping));
+            return (!is_its).then_some((ErrorResponse::Overlapping, RejectReason::Overlapping));
         }
         let is_there = self.dialog(side.other()).is_some() && self.dialog(side).is_some();
-        (!is_there).then_some((Refuse::NoDialog, Refusal::NoDialog))
+        (!is_there).then_some((ErrorResponse::NoDialog, RejectReason::NoDialog))
     }
 
-    fn pass_now(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
+    fn relay_now(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         match self.dialog_within(side.other()).map(Cow::into_owned) {
-            Some(dialog) => self.pass_in(ctx, side, request, &dialog, None),
+            Some(dialog) => self.relay_in(ctx, side, request, &dialog, None),
             // The dialog has gone while the request waited for a commit.
             None => {
-                self.refuse_to_pass(ctx, side, &request, Refuse::NoDialog, Refusal::NoDialog);
+                self.reject_relay(ctx, side, &request, ErrorResponse::NoDialog, RejectReason::NoDialog);
             }
         }
     }
 
     /// Passes a request on within a dialog of the other side.
-    pub(super) fn pass_in(
+    pub(super) fn relay_in(
         &mut self,
         ctx: &mut Ctx<'_>,
         side: Side,
@@ -324,88 +324,88 @@ impl Call {
         rack: Option<(u32, u16)>,
     ) {
         let to = side.other();
-        let (bytes, flow) = self.passed(ctx, to, dialog, &request.message, rack, None);
+        let (bytes, flow) = self.build_relayed(ctx, to, dialog, &request.message, rack, None);
         let reliable = flow.transport.is_reliable();
         self.used(to, dialog.passed_cseq(request.message.cseq().number));
         let exchange = RelayedRequest {
             from: side,
             flow,
             rack,
-            proof: None,
+            authorization: None,
             client: NonInviteClient::new(ctx.now, ctx.options.timers, reliable, bytes),
             request: Box::new(request),
             answer: Bytes::new(),
             over_at: ctx.now.plus_ms(ctx.options.timers.transaction_timeout_ms()),
         };
-        self.transactions.through.push(exchange);
-        self.drain_through(ctx);
+        self.transactions.relayed.push(exchange);
+        self.drain_relayed(ctx);
     }
 
     /// A request as it goes on, and how.
-    pub(super) fn passed(
+    pub(super) fn build_relayed(
         &self,
         ctx: &Ctx<'_>,
         to: Side,
         dialog: &Dialog,
         request: &Message,
         rack: Option<(u32, u16)>,
-        proof: Option<&str>,
+        authorization: Option<&str>,
     ) -> (Bytes, Flow) {
         let (method, cseq) = (request.method().as_str(), dialog.passed_cseq(request.cseq().number));
         let known = || self.credentials_within(ctx, to, dialog, method, cseq);
-        let credentials = proof.map(str::to_owned).or_else(known);
+        let credentials = authorization.map(str::to_owned).or_else(known);
         let there = self.dialog_within(to.other()).map(|there| self.record.as_advertised(there.flow).local);
         let credentials = credentials.as_deref();
         let names_dialogs_only = !self.may_direct(ctx, to.other());
-        let with = messages::through::RelayExtras {
+        let with = messages::relayed::RelayExtras {
             rack,
             credentials,
             there,
             over: None,
             names_dialogs_only,
         };
-        let bytes = messages::through::request(&self.record, to, dialog, request, with);
+        let bytes = messages::relayed::request(&self.record, to, dialog, request, with);
         let Some(flow) = ctx.large.instead(ctx.now, dialog.flow, bytes.len()) else {
             return (bytes, dialog.flow);
         };
-        let with = messages::through::RelayExtras { over: Some(flow), ..with };
-        (messages::through::request(&self.record, to, dialog, request, with), flow)
+        let with = messages::relayed::RelayExtras { over: Some(flow), ..with };
+        (messages::relayed::request(&self.record, to, dialog, request, with), flow)
     }
 
     /// A request to `to` did not leave over TCP, to which it had grown: it goes over UDP.
-    pub(super) fn pass_again(&mut self, ctx: &mut Ctx<'_>, to: Side, number: u32) {
+    pub(super) fn relay_over_udp(&mut self, ctx: &mut Ctx<'_>, to: Side, number: u32) {
         let Some(dialog) = self.dialog_within(to).map(Cow::into_owned) else { return };
-        let mut known = self.transactions.through.iter();
+        let mut known = self.transactions.relayed.iter();
         let Some(index) = known.position(|exchange| exchange.is(to.other(), number)) else {
             return;
         };
-        let Some(exchange) = self.transactions.through.get(index) else { return };
+        let Some(exchange) = self.transactions.relayed.get(index) else { return };
         if exchange.flow != dialog.flow && exchange.is_pending() {
-            self.send_through(ctx, to, &dialog, index);
+            self.send_relayed(ctx, to, &dialog, index);
         }
     }
 
     /// Sends a request that goes through once more, as the dialog and its proof say now.
-    pub(super) fn send_through(
+    pub(super) fn send_relayed(
         &mut self,
         ctx: &mut Ctx<'_>,
         to: Side,
         dialog: &Dialog,
         index: usize,
     ) {
-        let Some(exchange) = self.transactions.through.get(index) else { return };
-        let (request, proof) = (&exchange.request.message, exchange.proof.as_deref());
-        let (bytes, flow) = self.passed(ctx, to, dialog, request, exchange.rack, proof);
+        let Some(exchange) = self.transactions.relayed.get(index) else { return };
+        let (request, authorization) = (&exchange.request.message, exchange.authorization.as_deref());
+        let (bytes, flow) = self.build_relayed(ctx, to, dialog, request, exchange.rack, authorization);
         let reliable = flow.transport.is_reliable();
         let client = NonInviteClient::new(ctx.now, ctx.options.timers, reliable, bytes);
-        if let Some(exchange) = self.transactions.through.get_mut(index) {
+        if let Some(exchange) = self.transactions.relayed.get_mut(index) {
             (exchange.flow, exchange.client) = (flow, client);
         }
-        self.drain_through(ctx);
+        self.drain_relayed(ctx);
     }
 
     /// An answer to a request that was passed on to `to`.
-    pub(super) fn through_answered(
+    pub(super) fn on_relayed_response(
         &mut self,
         ctx: &mut Ctx<'_>,
         to: Side,
@@ -413,11 +413,11 @@ impl Call {
         message: Message,
     ) {
         let from = to.other();
-        if self.is_of_the_last_try(to, number, &message) == Some(false) {
+        if self.matches_last_try(to, number, &message) == Some(false) {
             // A challenge that was answered.
             return;
         }
-        let mut known = self.transactions.through.iter_mut();
+        let mut known = self.transactions.relayed.iter_mut();
         let Some(exchange) = known.find(|exchange| exchange.is(from, number)) else {
             // A predecessor passed it on; its sender repeats it until it hears an answer.
             ctx.dropped(DropReason::StrayResponse);
@@ -426,7 +426,7 @@ impl Call {
         let class = ResponseClass::of(status_of(&message));
         exchange.client.handle(ctx.now, NonInviteClientInput::Response(class));
         let (pending, method) = (exchange.is_pending(), exchange.request.message.method().clone());
-        self.drain_through(ctx);
+        self.drain_relayed(ctx);
         if !pending || class == ResponseClass::Provisional {
             // Section 17.2.2 and RFC 4320: of provisional answers only the next hop is told.
             return;
@@ -443,7 +443,7 @@ impl Call {
             self.push(ctx, CallEvent::Challenged { from, number, message });
             return;
         }
-        self.answer_through(ctx, from, number, &message);
+        self.relay_response(ctx, from, number, &message);
         let is_gone = matches!(status_of(&message), 481 | 408);
         if method == Method::Update && is_gone {
             self.push(ctx, CallEvent::Gone { side: to, status: status_of(&message) });
@@ -451,14 +451,14 @@ impl Call {
     }
 
     /// An UPDATE has its 2xx.
-    pub(super) fn update_answered(
+    pub(super) fn on_update_success(
         &mut self,
         ctx: &mut Ctx<'_>,
         from: Side,
         number: u32,
         message: Message,
     ) {
-        let mut known = self.transactions.through.iter();
+        let mut known = self.transactions.relayed.iter();
         let Some(exchange) = known.find(|exchange| exchange.is(from, number)) else {
             ctx.dropped(DropReason::StrayResponse);
             return;
@@ -466,7 +466,7 @@ impl Call {
         let request = &exchange.request;
         let (caller_target, callee_target) = self.new_targets(ctx, from, request, &message);
         let timer = session_timer::within(&self.record, &request.message, &message);
-        let session_by = messages::through::session_by(&self.record, ctx.now, timer, &message);
+        let session_by = messages::relayed::session_by(&self.record, ctx.now, timer, &message);
         let updated = Updated { from, cseq: number, caller_target, callee_target, session_by };
         let trigger = CallEvent::Updated { from, number, message };
         self.propose(ctx, CallChange::Updated(Box::new(updated)), Some(trigger));
@@ -493,22 +493,22 @@ impl Call {
     }
 
     /// Gives the sender of a request its answer.
-    pub(super) fn answer_through(
+    pub(super) fn relay_response(
         &mut self,
         ctx: &mut Ctx<'_>,
         from: Side,
         number: u32,
         message: &Message,
     ) {
-        let index = self.transactions.through.iter().position(|known| known.is(from, number));
+        let index = self.transactions.relayed.iter().position(|known| known.is(from, number));
         let dialog = self.dialog_within(from).map(Cow::into_owned);
         let (Some(index), Some(dialog)) = (index, dialog) else {
             ctx.dropped(DropReason::StrayResponse);
             return;
         };
-        let Some(exchange) = self.transactions.through.get_mut(index) else { return };
+        let Some(exchange) = self.transactions.relayed.get_mut(index) else { return };
         let ReceivedRequest { flow, message: request } = exchange.request.as_ref();
-        let answer = messages::through::answer(&self.record, &dialog, request, *flow, message);
+        let answer = messages::relayed::answer(&self.record, &dialog, request, *flow, message);
         let to = messages::reply_flow(request, *flow);
         let method = messages::label(request.method());
         exchange.answer = answer.clone();
@@ -517,11 +517,11 @@ impl Call {
     }
 
     /// Sends what requests that went through want to send, and drops those that are over.
-    pub(super) fn drain_through(&mut self, ctx: &mut Ctx<'_>) {
+    pub(super) fn drain_relayed(&mut self, ctx: &mut Ctx<'_>) {
         let mut gone = None;
         let call = self.record.call;
         let now = ctx.now;
-        self.transactions.through.retain_mut(|exchange| {
+        self.transactions.relayed.retain_mut(|exchange| {
             let flow = exchange.flow;
             let outcome = drain_request(&mut exchange.client, |bytes| ctx.send(flow, bytes));
             if outcome.gave_up {
@@ -539,20 +539,20 @@ impl Call {
         }
     }
 
-    pub(super) fn tick_through(&mut self, ctx: &mut Ctx<'_>) {
+    pub(super) fn tick_relayed(&mut self, ctx: &mut Ctx<'_>) {
         let now = ctx.now;
         let mut any = false;
-        for exchange in &mut self.transactions.through {
+        for exchange in &mut self.transactions.relayed {
             if exchange.next_timer().is_some_and(|at| at <= now) {
                 exchange.client.handle(now, NonInviteClientInput::Timer);
                 any = true;
             }
         }
         if any {
-            self.drain_through(ctx);
+            self.drain_relayed(ctx);
         }
-        if self.transactions.through.is_empty() {
-            self.transactions.through = Vec::new();
+        if self.transactions.relayed.is_empty() {
+            self.transactions.relayed = Vec::new();
         }
     }
 
@@ -574,15 +574,15 @@ impl Call {
 
     /// Whether a number below the highest one seen may have been passed on by a predecessor, whose
     /// repetition it is.
-    pub(super) fn may_be_a_predecessors(&self, ctx: &Ctx<'_>, side: Side, number: u32) -> bool {
+    pub(super) fn may_predate_takeover(&self, ctx: &Ctx<'_>, side: Side, number: u32) -> bool {
         let committed = self.dialog(side).map_or(0, |dialog| dialog.remote_cseq);
-        self.lenient_until.is_some_and(|until| ctx.now < until) && number > committed
+        self.tolerate_reordering_until.is_some_and(|until| ctx.now < until) && number > committed
     }
 
     /// For how long after a takeover numbers may come out of order.
-    pub(super) fn be_lenient(&mut self, ctx: &Ctx<'_>) {
-        let patience = ctx.options.timers.transaction_timeout_ms();
-        self.lenient_until = Some(ctx.now.plus_ms(patience));
+    pub(super) fn tolerate_reordering(&mut self, ctx: &Ctx<'_>) {
+        let timeout_ms = ctx.options.timers.transaction_timeout_ms();
+        self.tolerate_reordering_until = Some(ctx.now.plus_ms(timeout_ms));
     }
 }
 

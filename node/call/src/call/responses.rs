@@ -11,51 +11,51 @@ use holdline_sip::transaction::{
 
 use super::call_event::CallEvent;
 use super::{Call, Ctx};
-use crate::messages::{self, Answered, status_of};
+use crate::messages::{self, RequestKind, status_of};
 use crate::{DropReason, Event, Unconfirmed};
 
 impl Call {
     /// An answer whose branch names this call.
     pub(crate) fn response(&mut self, ctx: &mut Ctx<'_>, flow: Flow, message: Message, suffix: &str) {
-        let answered = Answered::from_suffix(suffix);
-        let side = match answered {
-            Some(Answered::Invite(attempt)) => {
-                self.heard_over_branch(attempt, flow);
+        let kind = RequestKind::from_suffix(suffix);
+        let side = match kind {
+            Some(RequestKind::Invite(attempt)) => {
+                self.record_branch_flow(attempt, flow);
                 Some(Side::Callee)
             }
-            Some(Answered::Bye(side) | Answered::Through(side, _) | Answered::Own(side, _)) => {
-                self.heard_over(side, flow);
+            Some(RequestKind::Bye(side) | RequestKind::Relay(side, _) | RequestKind::Own(side, _)) => {
+                self.record_flow(side, flow);
                 Some(side)
             }
-            Some(Answered::Fork) | None => None,
+            Some(RequestKind::Fork) | None => None,
         };
         if let Some(side) = side {
             self.party_mut(side).is_withheld |= messages::is_withheld(&message);
         }
-        match (answered, message.method()) {
-            (Some(Answered::Invite(attempt)), Method::Invite) => {
-                self.invite_answered(ctx, attempt, message);
+        match (kind, message.method()) {
+            (Some(RequestKind::Invite(attempt)), Method::Invite) => {
+                self.on_invite_response(ctx, attempt, message);
             }
-            (Some(Answered::Invite(attempt)), Method::Cancel) => {
-                self.cancel_answered(ctx, attempt, &message);
+            (Some(RequestKind::Invite(attempt)), Method::Cancel) => {
+                self.on_cancel_response(ctx, attempt, &message);
             }
-            (Some(Answered::Bye(side)), Method::Bye) => self.bye_answered(ctx, side, &message),
-            (Some(Answered::Own(side, number)), Method::Options | Method::Update) => {
-                self.alive_answered(ctx, side, number, &message);
+            (Some(RequestKind::Bye(side)), Method::Bye) => self.on_bye_response(ctx, side, &message),
+            (Some(RequestKind::Own(side, number)), Method::Options | Method::Update) => {
+                self.on_probe_response(ctx, side, number, &message);
             }
-            (Some(Answered::Fork), Method::Bye) => self.fork_answered(ctx, &message),
-            (Some(Answered::Through(to, number)), Method::Invite) => {
-                self.reinvite_answered(ctx, to, number, message);
+            (Some(RequestKind::Fork), Method::Bye) => self.on_fork_response(ctx, &message),
+            (Some(RequestKind::Relay(to, number)), Method::Invite) => {
+                self.on_reinvite_response(ctx, to, number, message);
             }
-            (Some(Answered::Through(..)), Method::Cancel) => {
-                self.reinvite_cancel_answered(ctx, &message);
+            (Some(RequestKind::Relay(..)), Method::Cancel) => {
+                self.on_reinvite_cancel_response(ctx, &message);
             }
-            (Some(Answered::Through(to, number)), _) => {
-                self.through_answered(ctx, to, number, message);
+            (Some(RequestKind::Relay(to, number)), _) => {
+                self.on_relayed_response(ctx, to, number, message);
             }
             // RFC 3261 section 17.1.3: branch and method must both match.
             (
-                Some(Answered::Invite(_) | Answered::Bye(_) | Answered::Fork | Answered::Own(..))
+                Some(RequestKind::Invite(_) | RequestKind::Bye(_) | RequestKind::Fork | RequestKind::Own(..))
                 | None,
                 _,
             ) => {
@@ -66,21 +66,21 @@ impl Call {
 
     /// Who was tried over TCP because a request was too large for UDP, if that one was.
     pub(crate) fn tried_over_tcp(&self, suffix: &str) -> Option<SocketAddr> {
-        let (tried, otherwise) = match Answered::from_suffix(suffix)? {
-            Answered::Invite(attempt) => {
+        let (tried, otherwise) = match RequestKind::from_suffix(suffix)? {
+            RequestKind::Invite(attempt) => {
                 let target = |index: u16| self.record.targets.get(usize::from(index));
                 (target(attempt)?.flow, target(attempt.checked_add(1)?)?.flow)
             }
-            Answered::Through(to, number) => {
+            RequestKind::Relay(to, number) => {
                 let dialog = self.dialog_within(to)?;
-                let mut through = self.transactions.through.iter();
-                let exchange = through.find(|exchange| exchange.is(to.other(), number));
+                let mut relayed = self.transactions.relayed.iter();
+                let exchange = relayed.find(|exchange| exchange.is(to.other(), number));
                 let reinvite = self.transactions.reinvite.as_deref();
                 let reinvite = reinvite.filter(|_| self.is_current(to.other(), number));
                 let tried = exchange.map(|exchange| exchange.flow);
                 (tried.or_else(|| reinvite?.over)?, dialog.flow)
             }
-            Answered::Bye(_) | Answered::Fork | Answered::Own(..) => return None,
+            RequestKind::Bye(_) | RequestKind::Fork | RequestKind::Own(..) => return None,
         };
         let is_other_way = tried.transport == Transport::Tcp
             && otherwise.transport == Transport::Udp
@@ -90,21 +90,21 @@ impl Call {
 
     /// A request of ours did not leave: its transaction need not wait for an answer (section 8.1.3.1).
     pub(crate) fn unsent(&mut self, ctx: &mut Ctx<'_>, method: &Method, suffix: &str) {
-        let attempt = match (Answered::from_suffix(suffix), method) {
-            (Some(Answered::Invite(attempt)), Method::Invite) => attempt,
-            (Some(Answered::Through(to, number)), Method::Invite) => {
-                self.reinvite_again(ctx, to, number);
+        let attempt = match (RequestKind::from_suffix(suffix), method) {
+            (Some(RequestKind::Invite(attempt)), Method::Invite) => attempt,
+            (Some(RequestKind::Relay(to, number)), Method::Invite) => {
+                self.reinvite_over_udp(ctx, to, number);
                 return;
             }
-            (Some(Answered::Through(to, number)), _) => {
-                self.pass_again(ctx, to, number);
+            (Some(RequestKind::Relay(to, number)), _) => {
+                self.relay_over_udp(ctx, to, number);
                 return;
             }
             // Its peer repeats what it is for.
             (_, Method::Ack) => return,
-            (Some(answered), _) => {
+            (Some(kind), _) => {
                 // Whoever does not hear a BYE stays in the call, and whoever is not asked seems to be gone.
-                if let Some(client) = self.client_of(answered, suffix) {
+                if let Some(client) = self.client_of(kind, suffix) {
                     client.handle(ctx.now, NonInviteClientInput::Retransmit);
                 }
                 return;
@@ -123,7 +123,7 @@ impl Call {
     /// Nobody listens where an INVITE went, as the network says. Anybody can say so, so it only shortens how long silence
     /// is borne: of a target that has said nothing, while there is another one.
     pub(crate) fn unreachable(&mut self, ctx: &mut Ctx<'_>, suffix: &str) {
-        let Some(Answered::Invite(attempt)) = Answered::from_suffix(suffix) else { return };
+        let Some(RequestKind::Invite(attempt)) = RequestKind::from_suffix(suffix) else { return };
         if let Some(branch) = self.branch(attempt) {
             branch.silent_at = branch.silent_at.map(|_| ctx.now);
         }
@@ -133,21 +133,21 @@ impl Call {
     }
 
     /// The transaction of a request of our own, other than an INVITE.
-    fn client_of(&mut self, answered: Answered, suffix: &str) -> Option<&mut NonInviteClient> {
-        match answered {
-            Answered::Bye(Side::Caller) => self.transactions.bye_caller.as_deref_mut(),
-            Answered::Bye(Side::Callee) => self.transactions.bye_callee.as_deref_mut(),
-            Answered::Own(side, number) => self.question_to(side, number),
-            Answered::Fork => {
+    fn client_of(&mut self, kind: RequestKind, suffix: &str) -> Option<&mut NonInviteClient> {
+        match kind {
+            RequestKind::Bye(Side::Caller) => self.transactions.bye_caller.as_deref_mut(),
+            RequestKind::Bye(Side::Callee) => self.transactions.bye_callee.as_deref_mut(),
+            RequestKind::Own(side, number) => self.probe_client(side, number),
+            RequestKind::Fork => {
                 let index = self.fork_at(&self.record.identifiers().branch(suffix))?;
                 Some(&mut self.transactions.forks.get_mut(index)?.bye)
             }
-            Answered::Invite(attempt) => self.branch(attempt)?.cancel.as_mut(),
-            Answered::Through(..) => None,
+            RequestKind::Invite(attempt) => self.branch(attempt)?.cancel.as_mut(),
+            RequestKind::Relay(..) => None,
         }
     }
 
-    fn invite_answered(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: Message) {
+    fn on_invite_response(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: Message) {
         if attempt >= self.record.round().end {
             ctx.dropped(DropReason::StrayResponse);
             return;
@@ -164,8 +164,8 @@ impl Call {
             self.drain_branches(ctx);
         }
         if current {
-            self.trunk_answered(ctx, attempt, &message);
-            self.attempt_heard(ctx.now, attempt, Some(status_of(&message)));
+            self.on_trunk_response(ctx, attempt, &message);
+            self.record_attempt_result(ctx.now, attempt, Some(status_of(&message)));
         }
         match class {
             ResponseClass::Provisional if current => self.provisional(ctx, attempt, message),
@@ -192,10 +192,10 @@ impl Call {
             return;
         }
         self.relay_provisional(ctx, attempt, &message);
-        self.set_up.heard = Some((attempt, message));
+        self.set_up.last_provisional = Some((attempt, message));
         if self.record.early_of(attempt).is_none() && self.set_up.ringing.is_none() {
             self.set_up.ringing = Some((attempt, status));
-            self.note(ctx);
+            self.schedule_lazy_commit(ctx);
             self.run(ctx);
         }
     }
@@ -212,7 +212,7 @@ impl Call {
         }
     }
 
-    fn cancel_answered(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: &Message) {
+    fn on_cancel_response(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: &Message) {
         let status = status_of(message);
         let is_up = self.record.phase != Phase::Inviting;
         // The answer to a CANCEL that was sent once, or by a predecessor, or is over, means nothing.
@@ -227,7 +227,7 @@ impl Call {
         }
     }
 
-    fn bye_answered(&mut self, ctx: &mut Ctx<'_>, side: Side, message: &Message) {
+    fn on_bye_response(&mut self, ctx: &mut Ctx<'_>, side: Side, message: &Message) {
         let is_of_second = message.top_via().branch.is_some_and(|branch| branch.ends_with('1'));
         if self.is_bye_repeated(side) != is_of_second {
             // A late answer to the first one, which was sent once more with credentials.
@@ -242,9 +242,9 @@ impl Call {
             Side::Callee => &mut self.transactions.bye_callee,
         };
         if let Some(client) = slot {
-            let is_news = client.state() != NonInviteClientState::Completed;
-            heard(client, ctx, message);
-            if is_news && matches!(status_of(message), 300..=407 | 409..=480 | 482..) {
+            let is_first_final = client.state() != NonInviteClientState::Completed;
+            deliver_response(client, ctx, message);
+            if is_first_final && matches!(status_of(message), 300..=407 | 409..=480 | 482..) {
                 // Section 15.1.1: the call is over here all the same; a carrier may bill it on.
                 let (call, what) = (self.record.call, Unconfirmed::Bye);
                 ctx.event(Event::GaveUp { call, what });
@@ -257,7 +257,7 @@ impl Call {
 }
 
 /// Tells the transaction of a request of ours that an answer came.
-pub(super) fn heard(client: &mut NonInviteClient, ctx: &Ctx<'_>, message: &Message) {
+pub(super) fn deliver_response(client: &mut NonInviteClient, ctx: &Ctx<'_>, message: &Message) {
     let class = ResponseClass::of(status_of(message));
     client.handle(ctx.now, NonInviteClientInput::Response(class));
 }

@@ -8,7 +8,7 @@ use holdline_sip::message::{Message, Method};
 
 use super::Call;
 use crate::dialogs;
-use crate::messages::{self, Answered};
+use crate::messages::{self, RequestKind};
 
 /// A request of ours.
 #[derive(Debug)]
@@ -46,12 +46,12 @@ impl<'a> SentRequest<'a> {
     }
 
     /// Whether an answer is one to it.
-    pub(crate) fn is_named_by(&self, answer: &Message) -> bool {
-        let to_tag = answer.to().tag.unwrap_or_default();
-        answer.call_id() == self.call_id
-            && answer.from().tag == Some(self.from_tag.as_str())
+    pub(crate) fn is_named_by(&self, response: &Message) -> bool {
+        let to_tag = response.to().tag.unwrap_or_default();
+        response.call_id() == self.call_id
+            && response.from().tag == Some(self.from_tag.as_str())
             && self.to_tag.as_ref().is_none_or(|tag| tag == to_tag)
-            && self.cseq.is_none_or(|cseq| answer.cseq().number == cseq)
+            && self.cseq.is_none_or(|cseq| response.cseq().number == cseq)
     }
 }
 
@@ -60,33 +60,33 @@ impl Call {
     pub(crate) fn sent(&self, branch: &str, method: &Method) -> Option<SentRequest<'_>> {
         let (_, suffix) = branch.split_once('.')?;
         let within = |side, dialog: &'_ Dialog| self.peer(side, dialog.flow);
-        match Answered::from_suffix(suffix)? {
-            Answered::Invite(attempt) => Some(SentRequest {
+        match RequestKind::from_suffix(suffix)? {
+            RequestKind::Invite(attempt) => Some(SentRequest {
                 call_id: self.record.identifiers().callee_call_id().into(),
                 from_tag: self.record.identifiers().callee_tag(),
                 to_tag: None,
                 cseq: Some(messages::invite_cseq(attempt)),
                 to: self.target_peer(attempt)?,
             }),
-            Answered::Bye(side) => {
+            RequestKind::Bye(side) => {
                 let dialog = self.dialog(side)?;
                 let again = u32::from(suffix.ends_with('1'));
                 let cseq = messages::bye_cseq(dialog).saturating_add(again);
                 Some(SentRequest::within(Cow::Borrowed(dialog), Some(cseq), within(side, dialog)))
             }
-            Answered::Fork => {
+            RequestKind::Fork => {
                 let dialog = self.fork(branch)?;
                 Some(SentRequest::within(Cow::Borrowed(dialog), None, within(Side::Callee, dialog)))
             }
-            Answered::Own(side, number) => {
+            RequestKind::Own(side, number) => {
                 let dialog = self.dialog(side)?;
                 Some(SentRequest::within(Cow::Borrowed(dialog), Some(number), within(side, dialog)))
             }
-            Answered::Through(side, number) => {
+            RequestKind::Relay(side, number) => {
                 let dialog = self.dialog_within(side)?;
                 // Unless it is of an earlier try, which was challenged.
                 let is_last =
-                    messages::through::branch(&self.record, side, &dialog, number) == branch;
+                    messages::relayed::branch(&self.record, side, &dialog, number) == branch;
                 let (cseq, to) = (dialog.passed_cseq(number), within(side, &dialog));
                 let sent = SentRequest::within(dialog, is_last.then_some(cseq), to);
                 // A PRACK goes to the fork whose answer it acknowledges, in its dialog.

@@ -12,14 +12,14 @@ pub(super) struct SetUp {
     pub(super) invite: Option<Box<Message>>,
     /// The same as another transaction, which the caller has begun because its connection broke: it waits for answers
     /// to that one. A later owner need not know: the connection ends with this one's time.
-    pub(super) begun_anew: Option<Box<Message>>,
+    pub(super) restarted: Option<Box<Message>>,
     /// The caller was told something about its INVITE in this owner's time.
-    pub(super) has_spoken: bool,
+    pub(super) has_responded: bool,
     /// A provisional answer was relayed that the record does not know of yet: whose, and its status.
     pub(super) ringing: Option<(u16, u16)>,
     /// The last provisional answer without SDP, and whose: it has made an early dialog, which is committed when a
     /// request is to go through in it.
-    pub(super) heard: Option<(u16, Message)>,
+    pub(super) last_provisional: Option<(u16, Message)>,
     /// When the caller of a call that was given up no longer waits for its targets.
     pub(super) over_at: Option<Millis>,
     /// When the INVITE that a limit holds back may go to the first target.
@@ -34,14 +34,14 @@ pub(super) struct SetUp {
 
 impl SetUp {
     /// The caller's INVITE as it is to be answered.
-    pub(super) fn answered_invite(&self) -> Option<&Message> {
+    pub(super) fn current_invite(&self) -> Option<&Message> {
         let invite = self.invite.as_deref()?;
-        Some(self.begun_anew.as_deref().unwrap_or(invite))
+        Some(self.restarted.as_deref().unwrap_or(invite))
     }
 
     /// The targets that rang do not matter any more.
     pub(super) fn forget_ringing(&mut self) {
-        (self.ringing, self.heard) = (None, None);
+        (self.ringing, self.last_provisional) = (None, None);
     }
 }
 

@@ -43,7 +43,7 @@ impl Call {
             (None, Some(hold)) => Some(hold),
             (None, None) => self.next_deadline(),
         };
-        let tombstone = self.tombstone_end().filter(|_| !self.has_unfinished_business());
+        let tombstone = self.tombstone_end().filter(|_| !self.has_pending_work());
         let release = self.set_up.release_at.filter(|_| self.record.cancel.is_none());
         let acks = [self.ack.again_at, self.reinvite_ack.again_at, self.set_up.early_again_at];
         let own = [retry, deadline, tombstone, release, self.transactions.next_timer()];
@@ -53,15 +53,15 @@ impl Call {
     fn next_deadline(&self) -> Option<Millis> {
         match self.record.phase {
             Phase::Inviting if self.record.cancel.is_none() => {
-                let own = [self.next_silence(), self.note_at, self.set_up.over_at];
+                let own = [self.next_silence(), self.lazy_commit_at, self.set_up.over_at];
                 own.into_iter().flatten().chain([self.record.answer_by]).min()
             }
             Phase::Inviting => self.set_up.over_at,
             Phase::Answered | Phase::Confirmed => {
                 let end_by = self.record.answer.as_ref().and_then(|answer| answer.end_by);
                 let session_by = self.record.answer.as_ref().and_then(|answer| answer.session_by);
-                let asks = self.next_ask().filter(|_| self.record.phase == Phase::Confirmed);
-                [end_by, session_by, self.note_at, asks].into_iter().flatten().min()
+                let probe = self.next_probe().filter(|_| self.record.phase == Phase::Confirmed);
+                [end_by, session_by, self.lazy_commit_at, probe].into_iter().flatten().min()
             }
             Phase::Finished => None,
         }
@@ -74,7 +74,7 @@ impl Call {
         }
         match self.record.phase {
             Phase::Inviting => self.due_inviting(ctx),
-            Phase::Answered | Phase::Confirmed => self.due_up(ctx),
+            Phase::Answered | Phase::Confirmed => self.due_established(ctx),
             Phase::Finished => false,
         }
     }
@@ -143,7 +143,7 @@ impl Call {
             self.drain_forks(ctx);
         }
         self.tick_reinvite(ctx);
-        self.tick_through(ctx);
+        self.tick_relayed(ctx);
         self.tick_watches(ctx);
     }
 
@@ -152,7 +152,7 @@ impl Call {
     }
 
     /// A request of ours still waits for its answer, or a BYE for the caller's ACK (section 15).
-    fn has_unfinished_business(&self) -> bool {
+    fn has_pending_work(&self) -> bool {
         let owed = self.record.end.as_ref().is_some_and(|end| end.bye_caller);
         self.transactions.has_pending_requests() || (owed && self.transactions.caller.is_some())
     }
@@ -160,7 +160,7 @@ impl Call {
     /// Its time as a tombstone is over, and nothing is left to be sent.
     fn is_forgettable(&self, now: Millis) -> bool {
         let over = self.tombstone_end().is_some_and(|end| end <= now);
-        over && self.proposal.is_none() && !self.has_unfinished_business()
+        over && self.proposal.is_none() && !self.has_pending_work()
     }
 }
 

@@ -12,8 +12,8 @@ use holdline_sip::transaction::{
 use super::call_event::CallEvent;
 use super::relay::status_in;
 use super::{Call, Ctx, ReceivedRequest};
-use crate::messages::{self, Refuse, status_of};
-use crate::{Event, Refusal, Unconfirmed};
+use crate::messages::{self, ErrorResponse, status_of};
+use crate::{Event, RejectReason, Unconfirmed};
 
 /// What became of a request of ours.
 #[derive(Clone, Copy, Debug, Default)]
@@ -46,22 +46,22 @@ pub(super) fn drain_request(
 }
 
 impl Call {
-    pub(crate) fn say_trying(&mut self, ctx: &mut Ctx<'_>) {
-        let Some(invite) = self.set_up.answered_invite() else { return };
+    pub(crate) fn send_trying(&mut self, ctx: &mut Ctx<'_>) {
+        let Some(invite) = self.set_up.current_invite() else { return };
         let trying = messages::trying(invite, self.record.admission.flow);
-        self.answer_caller(ctx, InviteServerInput::Provisional(trying));
+        self.respond_to_caller(ctx, InviteServerInput::Provisional(trying));
     }
 
     /// A provisional answer of the callee's goes to the caller.
     pub(super) fn relay_provisional(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: &Message) {
-        let Some(invite) = self.set_up.answered_invite() else { return };
+        let Some(invite) = self.set_up.current_invite() else { return };
         let response = messages::provisional(&self.record, invite, attempt, message);
-        self.answer_caller(ctx, InviteServerInput::Provisional(response));
+        self.respond_to_caller(ctx, InviteServerInput::Provisional(response));
     }
 
     /// Says something about the caller's INVITE.
-    pub(super) fn answer_caller(&mut self, ctx: &mut Ctx<'_>, input: InviteServerInput) {
-        self.set_up.has_spoken = true;
+    pub(super) fn respond_to_caller(&mut self, ctx: &mut Ctx<'_>, input: InviteServerInput) {
+        self.set_up.has_responded = true;
         let reliable = self.caller_is_reliable();
         let server = self
             .transactions
@@ -138,7 +138,7 @@ impl Call {
         let cseq = messages::bye_cseq(dialog);
         let credentials = self.credentials_within(ctx, side, dialog, "BYE", cseq);
         let bye =
-            messages::bye(&self.record, side, dialog, credentials.as_deref(), self.parting(side));
+            messages::bye(&self.record, side, dialog, credentials.as_deref(), self.terminating_request(side));
         let (timers, reliable) = (ctx.options.timers, dialog.flow.transport.is_reliable());
         let client = match resend_at {
             None => NonInviteClient::new(ctx.now, timers, reliable, bye),
@@ -152,15 +152,15 @@ impl Call {
     }
 
     /// The BYE of the other side.
-    fn parting(&self, to: Side) -> Option<&Message> {
-        let parting = self.transactions.parting.as_deref();
-        parting.filter(|bye| *bye.method() == Method::Bye && self.side_of(bye) == Some(to.other()))
+    fn terminating_request(&self, to: Side) -> Option<&Message> {
+        let terminating_request = self.transactions.terminating_request.as_deref();
+        terminating_request.filter(|bye| *bye.method() == Method::Bye && self.side_of(bye) == Some(to.other()))
     }
 
     /// Sends our BYE once more, with credentials.
     pub(super) fn repeat_bye(&mut self, ctx: &mut Ctx<'_>, side: Side, credentials: &str) {
         let Some(dialog) = self.dialog(side) else { return };
-        let bye = messages::bye_again(&self.record, side, dialog, credentials, self.parting(side));
+        let bye = messages::bye_again(&self.record, side, dialog, credentials, self.terminating_request(side));
         let (timers, reliable) = (ctx.options.timers, dialog.flow.transport.is_reliable());
         let client = Some(Box::new(NonInviteClient::new(ctx.now, timers, reliable, bye)));
         self.party_mut(side).has_bye_again = true;
@@ -246,16 +246,16 @@ impl Ctx<'_> {
     }
 
     /// Refuses a request without state.
-    pub(crate) fn refuse(&mut self, request: &ReceivedRequest, refuse: Refuse, reason: Refusal) {
-        let bytes = messages::refuse(&request.message, request.flow, refuse);
+    pub(crate) fn reject(&mut self, request: &ReceivedRequest, error: ErrorResponse, reason: RejectReason) {
+        let bytes = messages::reject(&request.message, request.flow, error);
         let to = messages::reply_flow(&request.message, request.flow);
         let method = messages::label(request.message.method());
-        self.event(Event::Refused { reason, method, flow: request.flow });
-        self.respond(to, method, refuse.status(), bytes);
+        self.event(Event::RequestRejected { reason, method, flow: request.flow });
+        self.respond(to, method, error.status(), bytes);
     }
 
     /// Counts an answer that a peer sent.
-    pub(crate) fn heard(&mut self, message: &Message) {
+    pub(crate) fn count_response(&mut self, message: &Message) {
         let method = messages::label(message.method());
         self.event(Event::ResponseReceived { method, class: status_of(message) / 100 });
     }

@@ -7,7 +7,7 @@ use holdline_sip::transaction::{InviteServer, NonInviteClient};
 
 use super::alive::SideWatch;
 use super::branch::Branch;
-use super::reinvite::InviteThrough;
+use super::reinvite::RelayedInvite;
 use super::relay::RelayedRequest;
 
 /// The running transactions of one call.
@@ -23,15 +23,15 @@ pub(crate) struct Transactions {
     pub(crate) bye_callee: Option<Box<NonInviteClient>>,
     /// The BYE that ended the call, or the CANCEL: what it says besides goes on with ours. Nothing hangs on it: a new
     /// owner's BYE is the same transaction without it.
-    pub(crate) parting: Option<Box<Message>>,
+    pub(crate) terminating_request: Option<Box<Message>>,
     /// Answers of other forks that are being hung up.
     pub(crate) forks: Vec<Fork>,
     /// An INVITE that goes through from one side to the other.
-    pub(crate) reinvite: Option<Box<InviteThrough>>,
+    pub(crate) reinvite: Option<Box<RelayedInvite>>,
     /// Whether the caller and the callee are still there.
     pub(crate) watches: [Option<Box<SideWatch>>; 2],
     /// Other requests that go through.
-    pub(crate) through: Vec<RelayedRequest>,
+    pub(crate) relayed: Vec<RelayedRequest>,
 }
 
 /// A 2xx that came after the call was decided otherwise: it is acknowledged and hung up.
@@ -59,7 +59,7 @@ impl Transactions {
             .chain(forks)
             .chain(self.watches.iter().flatten().filter_map(|watch| watch.next_timer()))
             .chain(self.branches.iter().filter_map(Branch::next_timer))
-            .chain(self.through.iter().filter_map(RelayedRequest::next_timer))
+            .chain(self.relayed.iter().filter_map(RelayedRequest::next_timer))
             .min()
     }
 

@@ -15,19 +15,19 @@ use holdline_routing::{InviteOutcome, CallOutcome};
 
 /// What is still to be told.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct TrunkTrial {
+pub(super) struct TrunkReport {
     /// When the INVITE was sent by this owner.
     since: Option<Millis>,
     /// The first answer was told.
-    is_heard: bool,
+    is_latency_reported: bool,
     /// Whether it works was told.
-    is_judged: bool,
+    is_outcome_reported: bool,
 }
 
-impl TrunkTrial {
+impl TrunkReport {
     /// Of a target that a predecessor has tried.
     pub(super) const fn none() -> Self {
-        Self { since: None, is_heard: false, is_judged: false }
+        Self { since: None, is_latency_reported: false, is_outcome_reported: false }
     }
 
     pub(super) fn begun(now: Millis) -> Self {
@@ -37,14 +37,14 @@ impl TrunkTrial {
 
 impl Call {
     /// The trunk of a target that is tried has answered our INVITE.
-    pub(super) fn trunk_answered(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: &Message) {
-        let Some(mut trial) = self.branch(attempt).map(|branch| branch.trial) else { return };
-        if let Some(since) = trial.since.filter(|_| !trial.is_heard) {
-            trial.is_heard = true;
-            self.tell_trunk(
+    pub(super) fn on_trunk_response(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: &Message) {
+        let Some(mut report) = self.branch(attempt).map(|branch| branch.report) else { return };
+        if let Some(since) = report.since.filter(|_| !report.is_latency_reported) {
+            report.is_latency_reported = true;
+            self.report_trunk_outcome(
                 ctx,
                 attempt,
-                trial,
+                report,
                 InviteOutcome::First { after_ms: ctx.now.since(since) },
             );
         }
@@ -52,41 +52,41 @@ impl Call {
             // The next hop has it; that says nothing of the trunk beyond.
             100 => None,
             101..=299 => Some(InviteOutcome::Progress),
-            503 if self.has_other_place(attempt) => Some(InviteOutcome::AddressFailed),
+            503 if self.has_other_address(attempt) => Some(InviteOutcome::AddressFailed),
             status => Some(InviteOutcome::Failed { status, retry_after_s: retry_after(message) }),
         };
         if let Some(result) = result
-            && (!trial.is_judged
+            && (!report.is_outcome_reported
                 || matches!(
                     result,
                     InviteOutcome::Failed { status: 503, .. } | InviteOutcome::AddressFailed
                 ))
         {
-            trial.is_judged = true;
-            self.tell_trunk(ctx, attempt, trial, result);
+            report.is_outcome_reported = true;
+            self.report_trunk_outcome(ctx, attempt, report, result);
         }
         if let Some(branch) = self.branch(attempt) {
-            branch.trial = trial;
+            branch.report = report;
         }
     }
 
     /// The trunk of a target that is tried said nothing in time.
     pub(super) fn trunk_silent(&mut self, ctx: &mut Ctx<'_>, attempt: u16) {
-        let trial = self.branch(attempt).map_or_else(TrunkTrial::none, |branch| branch.trial);
-        if !trial.is_heard && !trial.is_judged {
+        let report = self.branch(attempt).map_or_else(TrunkReport::none, |branch| branch.report);
+        if !report.is_latency_reported && !report.is_outcome_reported {
             if let Some(branch) = self.branch(attempt) {
-                branch.trial.is_judged = true;
+                branch.report.is_outcome_reported = true;
             }
-            let is_one_of_many = self.has_other_place(attempt);
+            let is_one_of_many = self.has_other_address(attempt);
             let result =
                 if is_one_of_many { InviteOutcome::AddressFailed } else { InviteOutcome::TimedOut };
-            self.tell_trunk(ctx, attempt, trial, result);
+            self.report_trunk_outcome(ctx, attempt, report, result);
         }
     }
 
-    fn tell_trunk(&self, ctx: &mut Ctx<'_>, attempt: u16, trial: TrunkTrial, result: InviteOutcome) {
+    fn report_trunk_outcome(&self, ctx: &mut Ctx<'_>, attempt: u16, report: TrunkReport, result: InviteOutcome) {
         let Some(target) = self.record.targets.get(usize::from(attempt)) else { return };
-        let tried_at = trial.since.unwrap_or(ctx.now);
+        let tried_at = report.since.unwrap_or(ctx.now);
         let (trunk, peer) = (target.trunk.clone(), target.flow.peer);
         let admission = &self.record.admission;
         let is_users = admission.trunk.as_str() == USERS;

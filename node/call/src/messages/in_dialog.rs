@@ -5,7 +5,7 @@ use holdline_model::{CallRecord, Dialog, Flow, Side};
 use holdline_sip::message::{Builder, HeaderName, Message, Method};
 
 use super::invite::{DEFAULT_MAX_FORWARDS, invite_cseq};
-use super::{pass, suffix};
+use super::{header_policy, suffix};
 use crate::dialogs;
 use crate::session_timer::TimerRewrite;
 use holdline_routing::{OurContact, OurVia, is_sips};
@@ -41,7 +41,7 @@ pub(super) fn carry_body(builder: Builder, from: &Message) -> Bytes {
 
 /// By what a side is asked whether it is there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AliveQuestion {
+pub(crate) enum Probe {
     /// OPTIONS.
     Alive,
     /// UPDATE without an offer: the session goes on (RFC 4028 section 7.4).
@@ -51,7 +51,7 @@ pub(crate) enum AliveQuestion {
     },
 }
 
-impl AliveQuestion {
+impl Probe {
     pub(crate) const fn method(self) -> Method {
         match self {
             Self::Alive => Method::Options,
@@ -61,20 +61,20 @@ impl AliveQuestion {
 }
 
 /// The request by which a side is asked whether it is there.
-pub(crate) fn question(
+pub(crate) fn probe(
     record: &CallRecord,
     to: Side,
     dialog: &Dialog,
     cseq: u32,
-    question: AliveQuestion,
+    probe: Probe,
     credentials: Option<&str>,
 ) -> Bytes {
     let branch = record.identifiers().branch(&suffix::own(to, cseq));
-    let method = question.method();
+    let method = probe.method();
     let builder = head(record, dialog, &method, cseq, &branch, DEFAULT_MAX_FORWARDS);
-    let builder = match question {
-        AliveQuestion::Alive => builder.header(HeaderName::Accept, "application/sdp"),
-        AliveQuestion::Refresh { expires_s } => {
+    let builder = match probe {
+        Probe::Alive => builder.header(HeaderName::Accept, "application/sdp"),
+        Probe::Refresh { expires_s } => {
             let secure = is_sips(&record.admission.to);
             let contact = OurContact { flow: record.as_advertised(dialog.flow), secure };
             builder
@@ -95,18 +95,18 @@ pub(crate) fn bye(
     side: Side,
     dialog: &Dialog,
     credentials: Option<&str>,
-    parting: Option<&Message>,
+    terminating_request: Option<&Message>,
 ) -> Bytes {
     let branch = record.identifiers().branch(suffix::bye(side));
     let cseq = bye_cseq(dialog);
     let builder = head(record, dialog, &Method::Bye, cseq, &branch, DEFAULT_MAX_FORWARDS);
-    with_parting(with_field(builder, credentials), parting)
+    finish_bye(with_field(builder, credentials), terminating_request)
 }
 
 /// Ends a BYE with what the other side's says.
-fn with_parting(builder: Builder, parting: Option<&Message>) -> Bytes {
-    match parting {
-        Some(bye) => pass::through(builder, bye, pass::MessageKind::Within, TimerRewrite::Strip)
+fn finish_bye(builder: Builder, terminating_request: Option<&Message>) -> Bytes {
+    match terminating_request {
+        Some(bye) => header_policy::copy_headers(builder, bye, header_policy::MessageKind::Within, TimerRewrite::Strip)
             .body(bye.body()),
         None => builder.finish(),
     }
@@ -118,12 +118,12 @@ pub(crate) fn bye_again(
     side: Side,
     dialog: &Dialog,
     credentials: &str,
-    parting: Option<&Message>,
+    terminating_request: Option<&Message>,
 ) -> Bytes {
     let branch = record.identifiers().branch(&suffix::bye_again(side));
     let cseq = bye_cseq(dialog).saturating_add(1);
     let builder = head(record, dialog, &Method::Bye, cseq, &branch, DEFAULT_MAX_FORWARDS);
-    with_parting(with_field(builder, Some(credentials)), parting)
+    finish_bye(with_field(builder, Some(credentials)), terminating_request)
 }
 
 /// The CSeq number of our BYE.

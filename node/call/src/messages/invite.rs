@@ -5,7 +5,7 @@ use bytes::Bytes;
 use holdline_model::{CallRecord, SessionTimer, Target};
 use holdline_sip::message::{Builder, HeaderName, Message, Method};
 
-use super::{pass, suffix};
+use super::{header_policy, suffix};
 use crate::dialogs;
 use crate::rewrite;
 use crate::session_timer::TimerRewrite;
@@ -26,7 +26,7 @@ pub(crate) fn invite(record: &CallRecord, invite: &Message, attempt: u16) -> Opt
             builder = builder.header_named(name, value);
         }
     }
-    builder = pass::with_allow(builder, invite);
+    builder = header_policy::with_allow(builder, invite);
     for field in &target.fields {
         if let Some((name, value)) = field.split_once(": ") {
             builder = builder.header_named(name, value);
@@ -34,13 +34,13 @@ pub(crate) fn invite(record: &CallRecord, invite: &Message, attempt: u16) -> Opt
     }
     // Reliable provisional answers of several targets would be several sequences in one dialog.
     let is_branch = record.is_branch(attempt);
-    let kind = if is_branch { pass::MessageKind::Within } else { pass::MessageKind::Initial };
+    let kind = if is_branch { header_policy::MessageKind::Within } else { header_policy::MessageKind::Initial };
     let timer = match record.admission.timer {
         SessionTimer::Off => TimerRewrite::Strip,
         SessionTimer::Pass | SessionTimer::Insert => TimerRewrite::Keep,
     };
     let is_removed = |name: &str| rewrite::is_removed(target, name);
-    Some(pass::through_except(builder, invite, kind, timer, is_removed).body(invite.body()))
+    Some(header_policy::copy_headers_except(builder, invite, kind, timer, is_removed).body(invite.body()))
 }
 
 /// CSeq number of the INVITE to a target.
@@ -54,13 +54,13 @@ pub(crate) fn cancel(
     record: &CallRecord,
     invite: Option<&Message>,
     attempt: u16,
-    parting: Option<&Message>,
+    terminating_request: Option<&Message>,
 ) -> Option<Bytes> {
     let head = head(record, invite, attempt, &Method::Cancel, None, DEFAULT_MAX_FORWARDS)?;
     let head = if record.answer.is_some() {
         head.header(HeaderName::Reason, "SIP;cause=200;text=\"Call completed elsewhere\"")
     } else {
-        let reasons = parting.into_iter().flat_map(|it| it.header_values(HeaderName::Reason));
+        let reasons = terminating_request.into_iter().flat_map(|it| it.header_values(HeaderName::Reason));
         reasons.fold(head, |head, reason| head.header(HeaderName::Reason, reason))
     };
     Some(head.finish())

@@ -15,10 +15,10 @@
 
 mod in_dialog;
 mod invite;
-mod pass;
+mod header_policy;
 mod registrar;
 mod reply;
-pub(crate) mod through;
+pub(crate) mod relayed;
 mod to_caller;
 
 use std::net::SocketAddr;
@@ -26,13 +26,13 @@ use std::net::SocketAddr;
 use holdline_sip::message::{Message, Method, Rport, Start, Via, reason_phrase};
 
 pub(crate) use in_dialog::{
-    AliveQuestion, ack, bye, bye_again, bye_cseq, fork_ack, fork_branch, fork_bye, question,
+    Probe, ack, bye, bye_again, bye_cseq, fork_ack, fork_branch, fork_bye, probe,
 };
 pub(crate) use invite::{cancel, failure_ack, invite, invite_cseq};
-pub use pass::is_editable;
-pub(crate) use pass::{TrustBoundary, cleaned, is_withheld, may_tell};
+pub use header_policy::is_editable;
+pub(crate) use header_policy::{TrustBoundary, filter_headers, is_withheld, may_disclose};
 pub(crate) use registrar::{challenge, has_bad_registration_extension, registered};
-pub(crate) use reply::{Refuse, has_bad_extension, malformed, ok, options, refuse};
+pub(crate) use reply::{ErrorResponse, has_bad_extension, malformed, ok, options, reject};
 pub(crate) use to_caller::{answer, failure, provisional, trying};
 
 use holdline_model::{Flow, Side};
@@ -51,17 +51,17 @@ mod suffix {
     }
 
     /// Of a request that goes through to one side; `number` is the CSeq number that it came with.
-    pub(super) fn through(to: Side, number: u32) -> String {
+    pub(super) fn relayed(to: Side, number: u32) -> String {
         format!("p{}{number}", side(to))
     }
 
     /// Of one whose number follows on a request of our own, or on the same one that was challenged.
-    pub(super) fn through_again(to: Side, number: u32, passed: u32) -> String {
-        format!("{}.{passed}", through(to, number))
+    pub(super) fn relayed_retry(to: Side, number: u32, passed: u32) -> String {
+        format!("{}.{passed}", relayed(to, number))
     }
 
     /// Of the ACK of the 2xx of an INVITE that goes through.
-    pub(super) fn through_ack(to: Side, number: u32) -> String {
+    pub(super) fn relayed_ack(to: Side, number: u32) -> String {
         format!("k{}{number}", side(to))
     }
 
@@ -99,7 +99,7 @@ mod suffix {
 
 /// What an answer of a peer's is for, by the branch that it brings back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Answered {
+pub(crate) enum RequestKind {
     /// Our INVITE or CANCEL to a target.
     Invite(u16),
     /// Our BYE to one side.
@@ -107,12 +107,12 @@ pub(crate) enum Answered {
     /// Our BYE to a fork; the branch tells which.
     Fork,
     /// A request that went through to this side, by the CSeq number that it came with.
-    Through(Side, u32),
+    Relay(Side, u32),
     /// A request of our own to this side, by its CSeq number.
     Own(Side, u32),
 }
 
-impl Answered {
+impl RequestKind {
     /// Reads what follows the call in a branch of ours.
     pub(crate) fn from_suffix(suffix: &str) -> Option<Self> {
         match suffix {
@@ -122,7 +122,7 @@ impl Answered {
             _ if suffix.starts_with('p') => {
                 let suffix = suffix.strip_prefix('p')?;
                 let (to, number) = to_side(suffix.split_once('.').map_or(suffix, |(it, _)| it))?;
-                Some(Self::Through(to, number))
+                Some(Self::Relay(to, number))
             }
             _ if suffix.starts_with('q') => {
                 let (to, number) = to_side(suffix.strip_prefix('q')?)?;

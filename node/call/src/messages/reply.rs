@@ -7,11 +7,11 @@ use bytes::Bytes;
 use holdline_model::{CallIdentifier, Flow};
 use holdline_sip::message::{Builder, HeaderName, Message, ParseError};
 
-use super::pass;
+use super::header_policy;
 
 /// Why, and with what, a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refuse {
+pub(crate) enum ErrorResponse {
     /// 400, with the reason phrase saying what is wrong.
     BadRequest(&'static str),
     /// 403.
@@ -59,7 +59,7 @@ pub(crate) enum Refuse {
     },
 }
 
-impl Refuse {
+impl ErrorResponse {
     pub(crate) const fn status(self) -> u16 {
         match self {
             Self::BadRequest(_) => 400,
@@ -85,69 +85,69 @@ impl Refuse {
 }
 
 /// A refusal. Its To tag is the stateless one, unless the request has a tag.
-pub(crate) fn refuse(request: &Message, flow: Flow, why: Refuse) -> Bytes {
+pub(crate) fn reject(request: &Message, flow: Flow, why: ErrorResponse) -> Bytes {
     let reason = match why {
-        Refuse::BadRequest(reason) => reason,
-        Refuse::Forbidden
-        | Refuse::NotFound
-        | Refuse::NotAllowed
-        | Refuse::BadExtension
-        | Refuse::TooSmall(_)
-        | Refuse::TooBrief(_)
-        | Refuse::Absent
-        | Refuse::NotSecure
-        | Refuse::NoDialog
-        | Refuse::Merged
-        | Refuse::TooManyHops
-        | Refuse::BadEvent
-        | Refuse::Pending
-        | Refuse::Overlapping
-        | Refuse::InternalError
-        | Refuse::NotImplemented
-        | Refuse::Unavailable(_)
-        | Refuse::TooLong
-        | Refuse::Limited { .. } => "",
+        ErrorResponse::BadRequest(reason) => reason,
+        ErrorResponse::Forbidden
+        | ErrorResponse::NotFound
+        | ErrorResponse::NotAllowed
+        | ErrorResponse::BadExtension
+        | ErrorResponse::TooSmall(_)
+        | ErrorResponse::TooBrief(_)
+        | ErrorResponse::Absent
+        | ErrorResponse::NotSecure
+        | ErrorResponse::NoDialog
+        | ErrorResponse::Merged
+        | ErrorResponse::TooManyHops
+        | ErrorResponse::BadEvent
+        | ErrorResponse::Pending
+        | ErrorResponse::Overlapping
+        | ErrorResponse::InternalError
+        | ErrorResponse::NotImplemented
+        | ErrorResponse::Unavailable(_)
+        | ErrorResponse::TooLong
+        | ErrorResponse::Limited { .. } => "",
     };
     let builder = Builder::response_to(request, why.status(), reason)
         .with_source(flow.peer)
         .to_tag(&CallIdentifier::stateless_tag());
     match why {
-        Refuse::NotAllowed | Refuse::NotImplemented => {
-            builder.header(HeaderName::Allow, pass::ALLOW)
+        ErrorResponse::NotAllowed | ErrorResponse::NotImplemented => {
+            builder.header(HeaderName::Allow, header_policy::ALLOW)
         }
-        Refuse::BadExtension => {
+        ErrorResponse::BadExtension => {
             let kind = kind_of(request);
             let options = request.require();
             let unsupported: Vec<&str> =
-                options.into_iter().filter(|option| !pass::is_transparent(option, kind)).collect();
+                options.into_iter().filter(|option| !header_policy::is_transparent(option, kind)).collect();
             builder.header(HeaderName::Unsupported, unsupported.join(", "))
         }
-        Refuse::Unavailable(after) => {
+        ErrorResponse::Unavailable(after) => {
             builder.header(HeaderName::RetryAfter, after.as_secs().max(1).to_string())
         }
-        Refuse::TooSmall(min) => builder.header_display(HeaderName::MinSe, min),
-        Refuse::TooBrief(min) => builder.header_display(HeaderName::MinExpires, min),
-        Refuse::NotSecure => {
-            let warning = format!("380 {} \"SIPS Not Allowed\"", pass::AGENT);
+        ErrorResponse::TooSmall(min) => builder.header_display(HeaderName::MinSe, min),
+        ErrorResponse::TooBrief(min) => builder.header_display(HeaderName::MinExpires, min),
+        ErrorResponse::NotSecure => {
+            let warning = format!("380 {} \"SIPS Not Allowed\"", header_policy::AGENT);
             builder.header(HeaderName::Warning, warning)
         }
         // RFC 3261 section 14.2: between 0 and 10 seconds.
-        Refuse::Overlapping => builder.header(HeaderName::RetryAfter, "1"),
-        Refuse::Limited { retry_after_ms, .. } => {
+        ErrorResponse::Overlapping => builder.header(HeaderName::RetryAfter, "1"),
+        ErrorResponse::Limited { retry_after_ms, .. } => {
             let seconds = retry_after_ms.div_ceil(1_000).max(1);
             builder.header(HeaderName::RetryAfter, seconds.to_string())
         }
-        Refuse::BadRequest(_)
-        | Refuse::Forbidden
-        | Refuse::NotFound
-        | Refuse::Absent
-        | Refuse::TooLong
-        | Refuse::Pending
-        | Refuse::BadEvent
-        | Refuse::NoDialog
-        | Refuse::Merged
-        | Refuse::TooManyHops
-        | Refuse::InternalError => builder,
+        ErrorResponse::BadRequest(_)
+        | ErrorResponse::Forbidden
+        | ErrorResponse::NotFound
+        | ErrorResponse::Absent
+        | ErrorResponse::TooLong
+        | ErrorResponse::Pending
+        | ErrorResponse::BadEvent
+        | ErrorResponse::NoDialog
+        | ErrorResponse::Merged
+        | ErrorResponse::TooManyHops
+        | ErrorResponse::InternalError => builder,
     }
     .finish()
 }
@@ -155,13 +155,13 @@ pub(crate) fn refuse(request: &Message, flow: Flow, why: Refuse) -> Bytes {
 /// Whether a request insists on an extension that does not work through us.
 pub(crate) fn has_bad_extension(request: &Message) -> bool {
     let kind = kind_of(request);
-    request.require().iter().any(|option| !pass::is_transparent(option, kind))
+    request.require().iter().any(|option| !header_policy::is_transparent(option, kind))
 }
 
-fn kind_of(request: &Message) -> pass::MessageKind {
+fn kind_of(request: &Message) -> header_policy::MessageKind {
     match request.to().tag {
-        Some(_) => pass::MessageKind::Within,
-        None => pass::MessageKind::Initial,
+        Some(_) => header_policy::MessageKind::Within,
+        None => header_policy::MessageKind::Initial,
     }
 }
 
@@ -175,7 +175,7 @@ pub(crate) fn options(request: &Message, flow: Flow) -> Bytes {
     Builder::response_to(request, 200, "")
         .with_source(flow.peer)
         .to_tag(&CallIdentifier::stateless_tag())
-        .header(HeaderName::Allow, pass::ALLOW)
+        .header(HeaderName::Allow, header_policy::ALLOW)
         .header(HeaderName::Accept, "application/sdp")
         .header(HeaderName::Supported, "")
         .finish()

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use holdline_model::{CallRecord, Flow};
 use holdline_sip::message::{Builder, HeaderName, Message};
 
-use super::{pass, reason_of, status_of};
+use super::{header_policy, reason_of, status_of};
 use crate::dialogs;
 use crate::session_timer::to_caller;
 use holdline_routing::{OurContact, is_sips};
@@ -53,12 +53,12 @@ pub(crate) fn failure(
         .to_tag(&tag);
     let Some(response) = response else { return builder.finish() };
     let builder =
-        if status == pass::NOT_ALLOWED { pass::with_allow(builder, response) } else { builder };
+        if status == header_policy::NOT_ALLOWED { header_policy::with_allow(builder, response) } else { builder };
     // In a redirection, and in a 485, the Contacts are what the answer is about.
     let with_contact = (300..400).contains(&status) || status == 485;
     let kind =
-        if with_contact { pass::MessageKind::Redirection } else { pass::MessageKind::Initial };
-    pass::through(builder, response, kind, to_caller(record, invite, response))
+        if with_contact { header_policy::MessageKind::Redirection } else { header_policy::MessageKind::Initial };
+    header_policy::copy_headers(builder, response, kind, to_caller(record, invite, response))
         .body(response.body())
 }
 
@@ -71,16 +71,16 @@ fn in_dialog(record: &CallRecord, invite: &Message, attempt: u16, answer: &Messa
         .to_tag(&dialogs::caller_tag(record, attempt, answer))
         .record_routes_of(invite)
         .header_display(HeaderName::Contact, contact);
-    let builder = pass::with_allow(builder, answer);
+    let builder = header_policy::with_allow(builder, answer);
     let timer = to_caller(record, invite, answer);
     match record.reliable(answer.bytes()) {
         Some((rseq, _)) => {
             let builder = builder.header_display(HeaderName::RSeq, rseq);
-            pass::through(builder, answer, pass::MessageKind::Initial, timer).body(answer.body())
+            header_policy::copy_headers(builder, answer, header_policy::MessageKind::Initial, timer).body(answer.body())
         }
         // One that is not relayed reliably does not say that it is.
         None => {
-            pass::through(builder, answer, pass::MessageKind::Within, timer).body(answer.body())
+            header_policy::copy_headers(builder, answer, header_policy::MessageKind::Within, timer).body(answer.body())
         }
     }
 }

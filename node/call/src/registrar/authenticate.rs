@@ -39,13 +39,13 @@ pub(crate) enum CheckedRequest {
     /// their sender.
     Foreign,
     /// They prove nothing, as far as this node knows the users. Their nonce was given to this address.
-    Unproved(IpAddr),
+    Unverified(IpAddr),
     /// The password is right, but the nonce is over, of another owner, or was given to another address.
     Stale(Box<UserRecord>),
     /// The password is right, but the nonce was used with this count by another request.
     Replayed,
     /// The password is right and the nonce is good.
-    Proved(Box<UserRecord>, NonceUse),
+    Verified(Box<UserRecord>, NonceUse),
 }
 
 /// What credentials are worth.
@@ -60,7 +60,7 @@ pub(crate) enum CredentialVerdict {
     /// They are right, but the nonce was used with this count by another request.
     Replayed,
     /// They are right and the nonce is good.
-    Proved(NonceUse),
+    Verified(NonceUse),
 }
 
 impl ChallengeScope<'_> {
@@ -79,14 +79,14 @@ impl ChallengeScope<'_> {
 
 /// Tells a request from all others, and a retransmission from a replay: by where it came from, and by
 /// all its bytes.
-pub(crate) fn print_of(request: &ReceivedRequest) -> u128 {
+pub(crate) fn hash_request(request: &ReceivedRequest) -> u128 {
     let peer = request.flow.peer.to_string();
     fingerprint(&[peer.as_bytes(), request.message.bytes()])
 }
 
 impl Registrar {
     /// See [`NonceKey::verifies_source`].
-    pub(crate) fn was_heard_at(&self, now: Millis, address: IpAddr, message: &Message) -> bool {
+    pub(crate) fn verifies_source(&self, now: Millis, address: IpAddr, message: &Message) -> bool {
         self.key.verifies_source(now, address, message)
     }
 
@@ -94,40 +94,40 @@ impl Registrar {
     pub(crate) fn challenge(
         &self,
         now: Millis,
-        question: &ChallengeScope<'_>,
+        scope: &ChallengeScope<'_>,
         (salt, issued_to): (u64, IpAddr),
         stale: bool,
     ) -> [(HeaderName, String); 2] {
-        let ChallengeScope { realm, slot, epoch, .. } = *question;
+        let ChallengeScope { realm, slot, epoch, .. } = *scope;
         let nonce = self.key.sign(&Nonce { issued: now, slot, epoch, salt, issued_to }, realm);
-        challenges(realm, &nonce, stale).map(|value| (question.challenge(), value))
+        challenges(realm, &nonce, stale).map(|value| (scope.challenge(), value))
     }
 
     /// Checks the credentials of a request. The work is the same whether there is such a user or not.
     pub(crate) fn check(
         &mut self,
         now: Millis,
-        question: &ChallengeScope<'_>,
+        scope: &ChallengeScope<'_>,
         request: &ReceivedRequest,
-        print: u128,
+        request_hash: u128,
     ) -> Result<CheckedRequest, Unreadable> {
         let message = &request.message;
-        let Some(credentials) = credentials_for(message, question) else {
+        let Some(credentials) = credentials_for(message, scope) else {
             return Ok(CheckedRequest::Missing);
         };
-        let user = match Aor::new(&credentials.username, question.realm) {
+        let user = match Aor::new(&credentials.username, scope.realm) {
             Ok(aor) => self.directory.user(&aor)?,
             Err(_) => None,
         };
-        let nobody = self.key.dummy_ha1(&credentials.username, question.realm);
-        let ha1: &Ha1 = user.as_ref().map_or(&nobody, |user| &user.ha1);
-        let judged = self.judge(now, question, request, print, (&credentials, ha1));
-        Ok(match (judged, user.map(Box::new)) {
-            (CredentialVerdict::Wrong(heard_at), _) => CheckedRequest::Unproved(heard_at),
+        let dummy = self.key.dummy_ha1(&credentials.username, scope.realm);
+        let ha1: &Ha1 = user.as_ref().map_or(&dummy, |user| &user.ha1);
+        let verdict = self.verify(now, scope, request, request_hash, (&credentials, ha1));
+        Ok(match (verdict, user.map(Box::new)) {
+            (CredentialVerdict::Wrong(issued_to), _) => CheckedRequest::Unverified(issued_to),
             (CredentialVerdict::Stale, Some(user)) => CheckedRequest::Stale(user),
             (CredentialVerdict::Replayed, Some(_)) => CheckedRequest::Replayed,
-            (CredentialVerdict::Proved(accepted), Some(user)) => {
-                CheckedRequest::Proved(user, accepted)
+            (CredentialVerdict::Verified(accepted), Some(user)) => {
+                CheckedRequest::Verified(user, accepted)
             }
             // Nobody proves to be nobody.
             (CredentialVerdict::Foreign, _) | (_, None) => CheckedRequest::Foreign,
@@ -139,30 +139,30 @@ impl Registrar {
     pub(crate) fn check_peer(
         &mut self,
         now: Millis,
-        question: &ChallengeScope<'_>,
+        scope: &ChallengeScope<'_>,
         request: &ReceivedRequest,
-        print: u128,
+        request_hash: u128,
         secret: impl FnOnce(&str) -> Option<Ha1>,
     ) -> Option<CredentialVerdict> {
-        let credentials = credentials_for(&request.message, question)?;
+        let credentials = credentials_for(&request.message, scope)?;
         let found = secret(&credentials.username);
-        let nobody = self.key.dummy_ha1(&credentials.username, question.realm);
-        let ha1 = found.as_ref().unwrap_or(&nobody);
-        Some(self.judge(now, question, request, print, (&credentials, ha1)))
+        let dummy = self.key.dummy_ha1(&credentials.username, scope.realm);
+        let ha1 = found.as_ref().unwrap_or(&dummy);
+        Some(self.verify(now, scope, request, request_hash, (&credentials, ha1)))
     }
 
     /// What credentials are worth to somebody with this HA1.
-    fn judge(
+    fn verify(
         &mut self,
         now: Millis,
-        question: &ChallengeScope<'_>,
+        scope: &ChallengeScope<'_>,
         request: &ReceivedRequest,
-        print: u128,
+        request_hash: u128,
         (credentials, ha1): (&Credentials, &Ha1),
     ) -> CredentialVerdict {
         let message = &request.message;
         let uri = message.request_uri().unwrap_or_default();
-        let nonce = self.key.read(&credentials.nonce, question.realm);
+        let nonce = self.key.read(&credentials.nonce, scope.realm);
         // Whoever makes nonces up would guess for nothing, or at another's expense.
         let Some(nonce) = nonce else { return CredentialVerdict::Foreign };
         if !credentials.verify(ha1, message.method().as_str(), uri) {
@@ -173,21 +173,21 @@ impl Registrar {
                 CredentialVerdict::Wrong(nonce.issued_to)
             };
         }
-        let is_of_another = (nonce.slot, nonce.epoch) != (question.slot, question.epoch);
+        let is_of_another = (nonce.slot, nonce.epoch) != (scope.slot, scope.epoch);
         if is_of_another || !nonce.was_issued_to(request.flow.peer.ip()) {
             return CredentialVerdict::Stale;
         }
-        match self.replays.record(now, &nonce, credentials.nc, print) {
+        match self.replays.record(now, &nonce, credentials.nc, request_hash) {
             NonceUse::Stale => CredentialVerdict::Stale,
             NonceUse::Replayed => CredentialVerdict::Replayed,
-            accepted @ (NonceUse::First | NonceUse::Retransmission) => CredentialVerdict::Proved(accepted),
+            accepted @ (NonceUse::First | NonceUse::Retransmission) => CredentialVerdict::Verified(accepted),
         }
     }
 }
 
 /// The first credentials for the realm.
-fn credentials_for(message: &Message, question: &ChallengeScope<'_>) -> Option<Credentials> {
-    let values = message.header_values(question.credentials());
+fn credentials_for(message: &Message, scope: &ChallengeScope<'_>) -> Option<Credentials> {
+    let values = message.header_values(scope.credentials());
     let mut all = values.filter_map(|value| Credentials::parse(value).ok());
-    all.find(|credentials| credentials.realm == question.realm)
+    all.find(|credentials| credentials.realm == scope.realm)
 }

@@ -24,7 +24,7 @@ impl RegisterChanges {
     /// Takes one change of a user's, if it may have one now.
     pub(super) fn take(&mut self, now: Millis, user: &Aor) -> bool {
         let now_ns = now.0.saturating_mul(1_000_000);
-        if self.users.len() > LEAST.max(2 * self.busy) {
+        if self.users.len() > MIN_SWEEP_SIZE.max(2 * self.busy) {
             self.users.retain(|_, meter| !meter.is_idle(now_ns));
             self.busy = self.users.len();
         }
@@ -33,7 +33,7 @@ impl RegisterChanges {
 }
 
 /// As many are not worth looking at.
-const LEAST: usize = 1_024;
+const MIN_SWEEP_SIZE: usize = 1_024;
 
 #[cfg(test)]
 mod tests {

@@ -70,7 +70,7 @@ impl Registrar {
         bindings.sort_by(|a, b| b.q.cmp(&a.q).then(b.at.cmp(&a.at)));
         let (mut before, mut count) = (None, 0);
         let target = |binding: Binding| {
-            let (flow, routes) = self.way_to(&binding, is_taken)?;
+            let (flow, routes) = self.flow_to(&binding, is_taken)?;
             let parallel = before.replace(binding.q) == Some(binding.q) && count < at_once;
             count = if parallel { count + 1 } else { 1 };
             Some(Target { parallel, routes, ..Target::new(USERS.into(), flow, binding.contact) })
@@ -82,14 +82,14 @@ impl Registrar {
     /// its Contact if that is where the REGISTER came from; else, since the device is then behind a NAT or has a
     /// name for an address, back the way that the REGISTER came. `None`: a proxy would pass the call on to
     /// somebody who believes us.
-    fn way_to(
+    fn flow_to(
         &self,
         binding: &Binding,
         is_taken: &dyn Fn(IpAddr) -> bool,
     ) -> Option<(Flow, Vec<String>)> {
         let flow = binding.flow;
         let contact = address(&binding.contact, flow);
-        let routes = self.options.believed(&binding.path, flow);
+        let routes = self.options.trusted_path(&binding.path, flow);
         if let Some(first) = routes.first() {
             if contact.is_some_and(|contact| is_taken(contact.ip())) {
                 return None;

@@ -36,7 +36,7 @@ use crate::call::ReceivedRequest;
 use crate::event::Registration;
 use crate::{CallOptions, Undecided};
 
-pub(crate) use authenticate::{ChallengeScope, CheckedRequest, CredentialVerdict, print_of};
+pub(crate) use authenticate::{ChallengeScope, CheckedRequest, CredentialVerdict, hash_request};
 pub use directory::{Directory, NoUsers, Unreadable};
 pub(crate) use locate::LocatedUri;
 pub use options::RegistrarOptions;
@@ -59,7 +59,7 @@ pub(crate) struct Registrar {
     /// moment later. At most [`RegistrarOptions::max_pending`].
     waiting: Vec<CommittedRegister>,
     /// When they are looked at next.
-    look_at: Option<Millis>,
+    poll_at: Option<Millis>,
     /// The last entry that a REGISTER of ours is known to be.
     last_index: u64,
     /// The highest CSeq that was answered without a commit, by address and Call-ID. At most
@@ -73,7 +73,7 @@ pub(crate) struct Registrar {
 struct PendingRegister {
     request: ReceivedRequest,
     /// Tells it from other requests.
-    print: u128,
+    request_hash: u128,
     command: holdline_model::Register,
 }
 
@@ -82,14 +82,14 @@ struct PendingRegister {
 struct CommittedRegister {
     index: u64,
     slot: holdline_model::SlotId,
-    print: u128,
+    request_hash: u128,
     aor: holdline_model::Aor,
     request: ReceivedRequest,
     outcome: Registration,
 }
 
 /// How often it is looked whether this node has applied what it waits for, in milliseconds.
-const LOOK_EVERY_MS: u64 = 5;
+const POLL_INTERVAL_MS: u64 = 5;
 
 impl crate::CallEngine {
     /// Uses other times, limits and domains from now on. Timers that run, and bindings, keep their ends. Its site and
@@ -118,7 +118,7 @@ impl Registrar {
             pending: BTreeMap::new(),
             last_ticket: 0,
             waiting: Vec::new(),
-            look_at: None,
+            poll_at: None,
             last_index: 0,
             refreshed: HashMap::new(),
             changes: changes::RegisterChanges::default(),
@@ -132,7 +132,7 @@ impl Registrar {
 
     /// When something waits to be answered.
     pub(crate) const fn next_timer(&self) -> Option<Millis> {
-        self.look_at
+        self.poll_at
     }
 
     /// Whether this node has applied all that it is known to have committed.
@@ -170,13 +170,13 @@ impl Registrar {
 
     /// The outcome of a commit that came while nothing may be said. The device says its REGISTER again,
     /// and then it must not be taken for one that is still waited for.
-    pub(crate) fn heard_in_silence(&mut self, ticket: u64, outcome: &Result<Reply, Undecided>) {
+    pub(crate) fn decided_while_suspended(&mut self, ticket: u64, outcome: &Result<Reply, Undecided>) {
         self.pending.remove(&ticket);
-        self.heard(outcome);
+        self.track_index(outcome);
     }
 
     /// Notes up to where this node must have applied the log before it is current.
-    fn heard(&mut self, outcome: &Result<Reply, Undecided>) {
+    fn track_index(&mut self, outcome: &Result<Reply, Undecided>) {
         if let Ok(Reply::At(index)) = outcome {
             self.last_index = self.last_index.max(*index);
         }

@@ -57,16 +57,16 @@ impl RegistrarOptions {
     /// The part of a REGISTER's Path that is believed: what names the host that it came from, which gets the calls
     /// anyway; and if that is a proxy between devices and us, what names such proxies by their addresses. With more a
     /// phone would have us, or them, send calls wherever it likes.
-    pub(crate) fn believed<'a, T: AsRef<str>>(&self, path: &'a [T], flow: Flow) -> Vec<&'a str> {
+    pub(crate) fn trusted_path<'a, T: AsRef<str>>(&self, path: &'a [T], flow: Flow) -> Vec<&'a str> {
         let sender = flow.peer.ip().to_canonical();
         let is_edge = |ip: IpAddr| self.edge_proxies.iter().any(|block| block.contains(ip));
         let may_name = |ip: IpAddr| ip.to_canonical() == sender || is_edge(ip) && is_edge(sender);
-        let is_believed = |route: &&str| {
+        let is_trusted = |route: &&str| {
             let address = Address::parse(route.as_bytes()).ok();
             let host = address.and_then(|address| Uri::parse(address.uri).ok()?.host_ip());
             host.is_some_and(may_name)
         };
-        path.iter().map(AsRef::as_ref).take_while(is_believed).collect()
+        path.iter().map(AsRef::as_ref).take_while(is_trusted).collect()
     }
 
     /// Whether a domain, in whatever case, is one of ours.

@@ -9,25 +9,25 @@ use holdline_sip::digest::{NonceUse, fingerprint};
 use holdline_sip::message::HeaderName;
 use rand::Rng as _;
 
-use super::authenticate::print_of;
-use super::request::{self, RegisterFault, RegisterRequest};
+use super::authenticate::hash_request;
+use super::request::{self, RegisterError, RegisterRequest};
 use super::{
-    ChallengeScope, CheckedRequest, CommittedRegister, LOOK_EVERY_MS, PendingRegister, Registrar,
+    ChallengeScope, CheckedRequest, CommittedRegister, POLL_INTERVAL_MS, PendingRegister, Registrar,
     USERS,
 };
 use crate::await_apply;
 use crate::call::{Ctx, ReceivedRequest};
 use crate::event::{Authentication, Registration};
-use crate::messages::{self, Refuse};
-use crate::{CallEngine, DropReason, Event, Output, Refusal, Undecided};
+use crate::messages::{self, ErrorResponse};
+use crate::{CallEngine, DropReason, Event, Output, RejectReason, Undecided};
 
 /// A REGISTER whose sender is who it says.
-struct ProvedRegister {
+struct VerifiedRegister {
     aor: Aor,
     /// Whose user it is.
     tenant: Name,
     /// Tells the request from others.
-    print: u128,
+    request_hash: u128,
     slot: SlotId,
     epoch: Epoch,
 }
@@ -43,7 +43,7 @@ impl CallEngine {
         is_current: bool,
     ) {
         if self.registrar.options.domains.is_empty() {
-            self.refuse(&request, Refuse::NotAllowed, Refusal::Method);
+            self.reject(&request, ErrorResponse::NotAllowed, RejectReason::Method);
             return;
         }
         let Some(epoch) = self.slots.get(&slot).copied() else {
@@ -51,112 +51,112 @@ impl CallEngine {
             return;
         };
         let Some(aor) = request::aor_of(&request.message, &self.registrar.options) else {
-            self.refuse(&request, Refuse::NotFound, Refusal::UnknownDomain);
+            self.reject(&request, ErrorResponse::NotFound, RejectReason::UnknownDomain);
             return;
         };
         if messages::has_bad_registration_extension(&request.message) {
-            self.refuse(&request, Refuse::BadExtension, Refusal::BadExtension);
+            self.reject(&request, ErrorResponse::BadExtension, RejectReason::BadExtension);
             return;
         }
         if self.read_barrier.holds(&request.message) {
             self.dropped(DropReason::Waiting);
             return;
         }
-        let print = print_of(&request);
+        let request_hash = hash_request(&request);
         let realm = aor.domain().to_owned();
-        let question = ChallengeScope { realm: &realm, slot, epoch, as_registrar: true };
-        let Ok(checked) = self.registrar.check(now, &question, &request, print) else {
+        let scope = ChallengeScope { realm: &realm, slot, epoch, as_registrar: true };
+        let Ok(checked) = self.registrar.check(now, &scope, &request, request_hash) else {
             self.dropped(DropReason::Unreadable);
             return;
         };
         match checked {
             CheckedRequest::Missing => {
-                self.ask(now, &question, &request, Authentication::Challenged)
+                self.send_challenge(now, &scope, &request, Authentication::Challenged)
             }
-            CheckedRequest::Unproved(_) if !is_current && self.read_barrier.has_room() => {
-                self.catch_up_before(await_apply::AwaitingApply::Unproved {
+            CheckedRequest::Unverified(_) if !is_current && self.read_barrier.has_capacity() => {
+                self.catch_up_before(await_apply::AwaitingApply::Unverified {
                     request: Box::new(request),
                     slot,
                 });
             }
-            CheckedRequest::Unproved(heard_at) => {
-                self.ask(now, &question, &request, Authentication::Wrong { heard_at });
+            CheckedRequest::Unverified(issued_to) => {
+                self.send_challenge(now, &scope, &request, Authentication::Wrong { issued_to });
             }
             CheckedRequest::Replayed => {
-                self.ask(now, &question, &request, Authentication::Replayed)
+                self.send_challenge(now, &scope, &request, Authentication::Replayed)
             }
             CheckedRequest::Stale(user)
-                if user.aor == aor && self.registrar.was_committed(&aor, print) =>
+                if user.aor == aor && self.registrar.was_committed(&aor, request_hash) =>
             {
                 // Committed by the owner before us, whose answer was lost.
                 let mut ctx = self.env.ctx(now, &mut self.out);
                 self.registrar.registered(&mut ctx, slot, aor, request, Registration::Repeated);
             }
             CheckedRequest::Foreign | CheckedRequest::Stale(_) => {
-                self.ask(now, &question, &request, Authentication::Stale);
+                self.send_challenge(now, &scope, &request, Authentication::Stale);
             }
-            CheckedRequest::Proved(user, _) if user.aor != aor => {
-                self.refuse(&request, Refuse::Forbidden, Refusal::OtherUser);
+            CheckedRequest::Verified(user, _) if user.aor != aor => {
+                self.reject(&request, ErrorResponse::Forbidden, RejectReason::OtherUser);
             }
-            CheckedRequest::Proved(user, NonceUse::First) => {
-                self.event(Event::Authenticated { outcome: Authentication::Proved });
-                let proof = ProvedRegister { aor, tenant: user.tenant, print, slot, epoch };
-                self.carry_out(now, proof, request);
+            CheckedRequest::Verified(user, NonceUse::First) => {
+                self.event(Event::Authenticated { outcome: Authentication::Verified });
+                let verified = VerifiedRegister { aor, tenant: user.tenant, request_hash, slot, epoch };
+                self.execute(now, verified, request);
             }
-            CheckedRequest::Proved(
+            CheckedRequest::Verified(
                 user,
                 NonceUse::Retransmission | NonceUse::Replayed | NonceUse::Stale,
             ) => {
-                let proof = ProvedRegister { aor, tenant: user.tenant, print, slot, epoch };
-                self.proved_again(now, proof, request);
+                let verified = VerifiedRegister { aor, tenant: user.tenant, request_hash, slot, epoch };
+                self.register_retransmitted(now, verified, request);
             }
         }
     }
 
     /// Challenges a request, without state.
-    pub(crate) fn ask(
+    pub(crate) fn send_challenge(
         &mut self,
         now: Millis,
-        question: &ChallengeScope<'_>,
+        scope: &ChallengeScope<'_>,
         request: &ReceivedRequest,
         why: Authentication,
     ) {
         let stale = matches!(why, Authentication::Stale | Authentication::Replayed);
         let mark = (self.rng.next_u64(), request.flow.peer.ip());
-        let fields = self.registrar.challenge(now, question, mark, stale);
-        let bytes = messages::challenge(&request.message, request.flow, question.status(), &fields);
+        let fields = self.registrar.challenge(now, scope, mark, stale);
+        let bytes = messages::challenge(&request.message, request.flow, scope.status(), &fields);
         let to = messages::reply_flow(&request.message, request.flow);
         let method = messages::label(request.message.method());
         self.event(Event::Authenticated { outcome: why });
-        self.ctx(now).respond(to, method, question.status(), bytes);
+        self.ctx(now).respond(to, method, scope.status(), bytes);
     }
 
     /// A retransmission. If the first copy is not waiting any more it was answered, or its outcome is
     /// not known. Carrying it out again does no harm: apply knows it, and a refresh is one.
-    fn proved_again(&mut self, now: Millis, proof: ProvedRegister, request: ReceivedRequest) {
+    fn register_retransmitted(&mut self, now: Millis, verified: VerifiedRegister, request: ReceivedRequest) {
         let registrar = &mut self.registrar;
-        let waits = registrar.pending.values().any(|known| known.print == proof.print)
-            || registrar.waiting.iter().any(|known| known.print == proof.print);
+        let waits = registrar.pending.values().any(|known| known.request_hash == verified.request_hash)
+            || registrar.waiting.iter().any(|known| known.request_hash == verified.request_hash);
         if waits {
             self.dropped(DropReason::Absorbed);
             return;
         }
-        let was_refresh = registrar.refreshed.get(&cseq_key(&proof.aor, &request))
+        let was_refresh = registrar.refreshed.get(&cseq_key(&verified.aor, &request))
             == Some(&request.message.cseq().number);
-        if was_refresh || registrar.was_committed(&proof.aor, proof.print) {
+        if was_refresh || registrar.was_committed(&verified.aor, verified.request_hash) {
             let mut ctx = self.env.ctx(now, &mut self.out);
-            registrar.registered(&mut ctx, proof.slot, proof.aor, request, Registration::Repeated);
+            registrar.registered(&mut ctx, verified.slot, verified.aor, request, Registration::Repeated);
         } else {
-            self.carry_out(now, proof, request);
+            self.execute(now, verified, request);
         }
     }
 
     /// Only now does a REGISTER spend tokens: it is known whose they are, and a challenge costs next to
     /// nothing. One that is repeated because it waits, or waited, for them comes here once more.
-    fn carry_out(&mut self, now: Millis, proof: ProvedRegister, request: ReceivedRequest) {
-        let whose = (proof.tenant.as_str(), USERS);
-        if self.allows(now, proof.slot, Operation::Register, whose, &request) {
-            self.registrar.carry_out(&mut self.env.ctx(now, &mut self.out), proof, request);
+    fn execute(&mut self, now: Millis, verified: VerifiedRegister, request: ReceivedRequest) {
+        let whose = (verified.tenant.as_str(), USERS);
+        if self.allows(now, verified.slot, Operation::Register, whose, &request) {
+            self.registrar.execute(&mut self.env.ctx(now, &mut self.out), verified, request);
         }
     }
 
@@ -175,34 +175,34 @@ impl CallEngine {
 }
 
 impl Registrar {
-    fn was_committed(&self, aor: &Aor, print: u128) -> bool {
+    fn was_committed(&self, aor: &Aor, request_hash: u128) -> bool {
         let location = self.directory.location(aor);
-        location.is_ok_and(|known| known.is_some_and(|known| known.requests.contains(&print)))
+        location.is_ok_and(|known| known.is_some_and(|known| known.requests.contains(&request_hash)))
     }
 
     /// Does what a REGISTER asks for that is let in.
-    fn carry_out(&mut self, ctx: &mut Ctx<'_>, proof: ProvedRegister, request: ReceivedRequest) {
-        let ProvedRegister { aor, print, slot, epoch, .. } = proof;
+    fn execute(&mut self, ctx: &mut Ctx<'_>, verified: VerifiedRegister, request: ReceivedRequest) {
+        let VerifiedRegister { aor, request_hash, slot, epoch, .. } = verified;
         let changes = match request::read(ctx.now, &request, &self.options) {
             Ok(RegisterRequest::Nothing) => {
                 self.registered(ctx, slot, aor, request, Registration::Queried);
                 return;
             }
             Ok(RegisterRequest::Changes(changes)) => changes,
-            Err(RegisterFault::Bad(reason)) => {
-                ctx.refuse(&request, Refuse::BadRequest(reason), Refusal::BadRequest);
+            Err(RegisterError::Bad(reason)) => {
+                ctx.reject(&request, ErrorResponse::BadRequest(reason), RejectReason::BadRequest);
                 return;
             }
-            Err(RegisterFault::TooBrief) => {
+            Err(RegisterError::TooBrief) => {
                 let min = request::seconds(self.options.min_expires);
-                ctx.refuse(&request, Refuse::TooBrief(min), Refusal::TooBrief);
+                ctx.reject(&request, ErrorResponse::TooBrief(min), RejectReason::TooBrief);
                 return;
             }
         };
         let cseq = request.message.cseq().number;
         let key = cseq_key(&aor, &request);
         if self.refreshed.get(&key).is_some_and(|last| *last >= cseq) {
-            ctx.refuse(&request, Refuse::InternalError, Refusal::OldCSeq);
+            ctx.reject(&request, ErrorResponse::InternalError, RejectReason::OldCSeq);
             return;
         }
         let Ok(location) = self.directory.location(&aor) else {
@@ -210,17 +210,17 @@ impl Registrar {
             return;
         };
         // What is committed, but not applied here, might have ended a binding.
-        let room = self.is_current()
+        let may_skip_commit = self.is_current()
             && (self.refreshed.len() < self.options.max_nonces.get()
                 || self.refreshed.contains_key(&key));
-        if room && location.is_some_and(|known| changes_nothing(&known, &changes)) {
+        if may_skip_commit && location.is_some_and(|known| changes_nothing(&known, &changes)) {
             self.refreshed.insert(key, cseq);
             self.registered(ctx, slot, aor, request, Registration::Refreshed);
             return;
         }
         if !self.changes.take(ctx.now, &aor) {
-            let refuse = Refuse::Limited { status: 503, retry_after_ms: 1_000 };
-            ctx.refuse(&request, refuse, Refusal::TooManyRequests);
+            let error = ErrorResponse::Limited { status: 503, retry_after_ms: 1_000 };
+            ctx.reject(&request, error, RejectReason::TooManyRequests);
             return;
         }
         let command = Register {
@@ -228,20 +228,20 @@ impl Registrar {
             slot,
             epoch,
             at: ctx.now,
-            request: print,
+            request: request_hash,
             call_id: request.message.call_id().to_owned(),
             cseq,
             changes,
             bounds: self.options.bounds,
         };
-        self.propose(ctx, request, print, command);
+        self.propose(ctx, request, request_hash, command);
     }
 
     fn propose(
         &mut self,
         ctx: &mut Ctx<'_>,
         request: ReceivedRequest,
-        print: u128,
+        request_hash: u128,
         command: Register,
     ) {
         if self.pending.len() >= self.options.max_pending.get() {
@@ -251,7 +251,7 @@ impl Registrar {
         self.last_ticket += 1;
         let ticket = self.last_ticket;
         ctx.out.push_back(Output::Register { ticket, command: Box::new(command.clone()) });
-        self.pending.insert(ticket, PendingRegister { request, print, command });
+        self.pending.insert(ticket, PendingRegister { request, request_hash, command });
     }
 
     /// Answers by the outcome of a REGISTER's commit. If that tells that the slot has another owner: the slot, and
@@ -275,7 +275,7 @@ impl Registrar {
                 ctx.dropped(DropReason::StrayDecision);
             }
             Ok(Reply::Done | Reply::Count(_) | Reply::At(_) | Reply::Ended(_)) => {
-                self.heard(&outcome);
+                self.track_index(&outcome);
                 self.refreshed.remove(&cseq_key(&command.aor, &request));
                 let (slot, aor) = (command.slot, command.aor);
                 self.registered(ctx, slot, aor, request, Registration::Committed);
@@ -294,12 +294,12 @@ impl Registrar {
         outcome: Registration,
     ) {
         if self.is_current() {
-            self.tell_registered(ctx, &aor, &request, outcome);
+            self.send_bindings(ctx, &aor, &request, outcome);
         } else if self.waiting.len() < self.options.max_pending.get() {
-            let (index, print) = (self.last_index, print_of(&request));
-            let waiting = CommittedRegister { index, slot, print, aor, request, outcome };
+            let (index, request_hash) = (self.last_index, hash_request(&request));
+            let waiting = CommittedRegister { index, slot, request_hash, aor, request, outcome };
             self.waiting.push(waiting);
-            self.look_at.get_or_insert(ctx.now.plus_ms(LOOK_EVERY_MS));
+            self.poll_at.get_or_insert(ctx.now.plus_ms(POLL_INTERVAL_MS));
         } else {
             ctx.dropped(DropReason::QueueFull);
         }
@@ -307,7 +307,7 @@ impl Registrar {
 
     /// Answers what waited for this node to apply it.
     pub(crate) fn tick(&mut self, ctx: &mut Ctx<'_>) {
-        if self.look_at.is_none_or(|at| ctx.now < at) {
+        if self.poll_at.is_none_or(|at| ctx.now < at) {
             return;
         }
         let applied = self.directory.applied();
@@ -315,15 +315,15 @@ impl Registrar {
         let (ready, later) = waiting.into_iter().partition(|known| known.index <= applied);
         self.waiting = later;
         let is_over = self.waiting.is_empty();
-        self.look_at = (!is_over).then(|| ctx.now.plus_ms(LOOK_EVERY_MS));
+        self.poll_at = (!is_over).then(|| ctx.now.plus_ms(POLL_INTERVAL_MS));
         let ready: Vec<CommittedRegister> = ready;
         for CommittedRegister { aor, request, outcome, .. } in ready {
-            self.tell_registered(ctx, &aor, &request, outcome);
+            self.send_bindings(ctx, &aor, &request, outcome);
         }
     }
 
     /// What is registered now.
-    fn tell_registered(
+    fn send_bindings(
         &mut self,
         ctx: &mut Ctx<'_>,
         aor: &Aor,
@@ -337,7 +337,7 @@ impl Registrar {
         let bindings: Vec<Binding> =
             location.map(|known| known.live(ctx.now).cloned().collect()).unwrap_or_default();
         let path = request.message.list(HeaderName::Path);
-        let path = self.options.believed(&path, request.flow);
+        let path = self.options.trusted_path(&path, request.flow);
         let bytes = messages::registered(&request.message, request.flow, ctx.now, &bindings, &path);
         let to = messages::reply_flow(&request.message, request.flow);
         ctx.event(Event::Registered { outcome });
@@ -351,16 +351,16 @@ fn rejected(
     request: &ReceivedRequest,
     rejection: &Rejection,
 ) -> Option<(SlotId, Epoch)> {
-    let (refuse, reason) = match rejection {
+    let (error, reason) = match rejection {
         Rejection::StaleEpoch { slot, proposed, .. } => return Some((*slot, *proposed)),
         // The user went while its REGISTER was on its way.
-        Rejection::UnknownUser => (Refuse::Forbidden, Refusal::OtherUser),
-        Rejection::OldCSeq { .. } => (Refuse::InternalError, Refusal::OldCSeq),
-        Rejection::TooManyBindings { .. } => (Refuse::Forbidden, Refusal::TooManyBindings),
+        Rejection::UnknownUser => (ErrorResponse::Forbidden, RejectReason::OtherUser),
+        Rejection::OldCSeq { .. } => (ErrorResponse::InternalError, RejectReason::OldCSeq),
+        Rejection::TooManyBindings { .. } => (ErrorResponse::Forbidden, RejectReason::TooManyBindings),
         Rejection::RegistrarFull { .. } => {
-            (Refuse::Unavailable(ctx.options.retry_after), Refusal::TooManyBindings)
+            (ErrorResponse::Unavailable(ctx.options.retry_after), RejectReason::TooManyBindings)
         }
-        Rejection::OutOfBounds { .. } => (Refuse::BadRequest("Too large"), Refusal::BadRequest),
+        Rejection::OutOfBounds { .. } => (ErrorResponse::BadRequest("Too large"), RejectReason::BadRequest),
         Rejection::UnknownSlot { .. }
         | Rejection::UnknownCall { .. }
         | Rejection::StepGap { .. }
@@ -381,9 +381,9 @@ fn rejected(
         | Rejection::CursorGoesBack { .. }
         | Rejection::CdrsPurged { .. }
         | Rejection::ConfigVersion { .. }
-        | Rejection::UserExists => (Refuse::InternalError, Refusal::NotAdmitted),
+        | Rejection::UserExists => (ErrorResponse::InternalError, RejectReason::NotAdmitted),
     };
-    ctx.refuse(request, refuse, reason);
+    ctx.reject(request, error, reason);
     None
 }
 

@@ -19,7 +19,7 @@ pub(super) enum RegisterRequest {
 
 /// Why it cannot be done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RegisterFault {
+pub(super) enum RegisterError {
     /// 400, with the reason.
     Bad(&'static str),
     /// 423.
@@ -45,7 +45,7 @@ pub(super) fn read(
     now: Millis,
     request: &ReceivedRequest,
     options: &RegistrarOptions,
-) -> Result<RegisterRequest, RegisterFault> {
+) -> Result<RegisterRequest, RegisterError> {
     let message = &request.message;
     let contacts = message.list(HeaderName::Contact);
     if contacts.is_empty() {
@@ -54,11 +54,11 @@ pub(super) fn read(
     if contacts.iter().any(|contact| contact.trim() == "*") {
         return match (contacts.len(), message.expires()) {
             (1, Some(0)) => Ok(RegisterRequest::Changes(vec![BindingChange::RemoveAll])),
-            _ => Err(RegisterFault::Bad("Contact * stands alone and with Expires 0")),
+            _ => Err(RegisterError::Bad("Contact * stands alone and with Expires 0")),
         };
     }
     if contacts.len() > limits::MAX_BINDINGS_PER_AOR {
-        return Err(RegisterFault::Bad("Too many Contacts"));
+        return Err(RegisterError::Bad("Too many Contacts"));
     }
     let changes = contacts.iter().map(|contact| change(now, request, contact, options));
     Ok(RegisterRequest::Changes(changes.collect::<Result<_, _>>()?))
@@ -69,8 +69,8 @@ fn change(
     request: &ReceivedRequest,
     contact: &str,
     options: &RegistrarOptions,
-) -> Result<BindingChange, RegisterFault> {
-    let bad = RegisterFault::Bad("Bad Contact");
+) -> Result<BindingChange, RegisterError> {
+    let bad = RegisterError::Bad("Bad Contact");
     let address = Address::parse(contact.as_bytes()).map_err(|_| bad)?;
     let uri = Uri::parse(address.uri).ok().filter(Uri::is_sip).ok_or(bad)?;
     let text = |name| {
@@ -84,13 +84,13 @@ fn change(
         _ => canonical(&uri),
     };
     let message = &request.message;
-    let asked = text("expires").map_or(message.expires(), |text| text.parse().ok());
-    let granted_s = match asked {
+    let requested = text("expires").map_or(message.expires(), |text| text.parse().ok());
+    let granted_s = match requested {
         Some(0) => return Ok(BindingChange::Remove { key }),
-        Some(asked) if Duration::from_secs(asked.into()) < options.min_expires => {
-            return Err(RegisterFault::TooBrief);
+        Some(requested) if Duration::from_secs(requested.into()) < options.min_expires => {
+            return Err(RegisterError::TooBrief);
         }
-        Some(asked) => asked.min(seconds(options.max_expires)),
+        Some(requested) => requested.min(seconds(options.max_expires)),
         None => seconds(options.default_expires),
     };
     let q = match text("q") {
@@ -98,7 +98,7 @@ fn change(
         Some(q) => thousandths(&q).ok_or(bad)?,
     };
     let path = message.list(HeaderName::Path);
-    let path = options.believed(&path, request.flow).into_iter().map(str::to_owned).collect();
+    let path = options.trusted_path(&path, request.flow).into_iter().map(str::to_owned).collect();
     let granted_ms = u64::from(granted_s).saturating_mul(1_000);
     let binding = Binding {
         key,

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::driver;
 use super::registrar_world::{Decide, Device, World};
 use super::was_refused;
-use crate::{Allowance, Allowed, Event, Refusal, Registration, Throttled};
+use crate::{Allowance, Allowed, Event, RejectReason, Registration, Throttled};
 
 /// A fake limiter that returns scripted verdicts, then allows everything. It records each request.
 #[derive(Debug, Default)]
@@ -94,7 +94,7 @@ fn an_authenticated_register_costs_the_tenant_one_token() {
 
 #[test]
 fn a_throttled_register_is_rejected_with_retry_after_and_leaves_no_state() {
-    let script = Script::saying([Allowed::Refused(throttled())]);
+    let script = Script::saying([Allowed::Rejected(throttled())]);
     let mut world = world(&script);
     let (_, text) = proved(&mut world);
     let answer = world.answer(&text);
@@ -102,7 +102,7 @@ fn a_throttled_register_is_rejected_with_retry_after_and_leaves_no_state() {
     assert_eq!(driver::values(&answer, "Retry-After"), ["3"]);
     assert_eq!((world.commits, world.contacts()), (0, vec![]));
     let event = Event::Throttled { class: "phones".into(), operation: REGISTER, status: 429 };
-    assert!(world.events.contains(&event) && was_refused(&world.events, Refusal::Limited));
+    assert!(world.events.contains(&event) && was_refused(&world.events, RejectReason::Limited));
     // The device retries, and tokens are now available.
     assert_eq!(world.answer(&text).status(), Some(200));
 }
@@ -204,7 +204,7 @@ fn only_options_message_subscribe_and_publish_cost_tokens_outside_a_dialog() {
             operation.map(|operation| (operation, "acme".into(), "carrier".into(), false));
         assert_eq!(asked, expected.into_iter().collect::<Vec<_>>(), "{method}");
         if operation.is_some() {
-            script.says.lock().push_back(Allowed::Refused(throttled()));
+            script.says.lock().push_back(Allowed::Rejected(throttled()));
             assert_eq!(world.receive_at(0, trunk, &text)[0].status(), Some(429), "{method}");
             script.asked();
             let stranger = "203.0.113.5:5062";

@@ -88,7 +88,7 @@ fn without_an_ack_both_sides_get_a_bye_after_64_t1() {
 fn an_in_dialog_request_confirms_a_call_whose_ack_was_lost_in_a_takeover() {
     for method in ["INFO", "OPTIONS", "UPDATE", "INVITE"] {
         let mut world = World::with(|options| {
-            options.note_every = std::time::Duration::from_millis(250);
+            options.lazy_commit_interval = std::time::Duration::from_millis(250);
         });
         let (_, ok) = world.answered();
         world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));

@@ -8,7 +8,7 @@ use holdline_sip::message::{HeaderName, Message};
 use super::registrar_world::{DOMAIN, Decide, Device, SLOT, START, World, aor};
 use super::was_refused;
 use crate::await_apply::MAX_WAITING;
-use crate::{Authentication, DropReason, Event, Input, Refusal};
+use crate::{Authentication, DropReason, Event, Input, RejectReason};
 
 const TRUNK: &str = "198.51.100.1:5060";
 
@@ -84,7 +84,7 @@ fn without_quorum_an_unregistered_user_gets_503_rather_than_480() {
     let sent = caught_up(&mut world, false);
     assert_eq!(sent[0].status(), Some(503));
     assert!(sent[0].header(HeaderName::RetryAfter).is_some());
-    assert!(was_refused(&world.events, Refusal::NotCurrent));
+    assert!(was_refused(&world.events, RejectReason::NotCurrent));
     let again = call(&mut world, "bob", "c1");
     assert_eq!(again[0].status(), Some(503), "a retransmission gets the same response");
 }

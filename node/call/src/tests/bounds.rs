@@ -2,7 +2,7 @@ use std::num::NonZeroUsize;
 
 use super::driver::*;
 use super::was_refused;
-use crate::{DropReason, Event, Refusal};
+use crate::{DropReason, Event, RejectReason};
 
 #[test]
 fn calls_over_the_limit_get_503_with_retry_after() {
@@ -16,7 +16,7 @@ fn calls_over_the_limit_get_503_with_retry_after() {
     world.receive(caller(), invite("3"));
     let answer = world.the("503 INVITE > caller").message();
     assert_eq!(values(&answer, "Retry-After"), ["5"]);
-    assert!(was_refused(&world.events, Refusal::TooManyCalls));
+    assert!(was_refused(&world.events, RejectReason::TooManyCalls));
     assert_eq!(world.engine.live_calls(), 2);
 }
 

@@ -140,7 +140,7 @@ impl World {
         // Disable lazy commits so that the record is always current. They are tested separately.
         let mut options = CallOptions {
             max_calls: NonZeroUsize::new(100).unwrap(),
-            note_every: std::time::Duration::ZERO,
+            lazy_commit_interval: std::time::Duration::ZERO,
             ..CallOptions::default()
         };
         change(&mut options);

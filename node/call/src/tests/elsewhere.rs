@@ -9,7 +9,7 @@ use holdline_sip::message::Message;
 
 use super::driver::*;
 use super::was_refused;
-use crate::Refusal;
+use crate::RejectReason;
 
 /// Returns a peer's response with `fields` in place of its Contact.
 fn answer(request: &Message, status: u16, fields: &str) -> String {
@@ -54,7 +54,7 @@ fn a_call_to_a_sips_uri_requires_tls() {
     world.receive(caller(), text.clone());
     let refused = world.the("480 INVITE > caller").message();
     assert_eq!(values(&refused, "Warning"), ["380 holdline \"SIPS Not Allowed\""]);
-    assert!(was_refused(&world.events, Refusal::NotSecure));
+    assert!(was_refused(&world.events, RejectReason::NotSecure));
     let mut world = World::to_targets_over(Transport::Tls);
     world.receive(caller(), text);
     let out = world.the("INVITE > target0").message();

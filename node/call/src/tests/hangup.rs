@@ -2,7 +2,7 @@ use holdline_model::{Disposition, HangupBy, Side};
 
 use super::driver::*;
 use super::was_refused;
-use crate::{Event, Input, Refusal, Unconfirmed};
+use crate::{Event, Input, RejectReason, Unconfirmed};
 
 #[test]
 fn the_callers_bye_is_accepted_and_relayed_after_its_commit() {
@@ -142,7 +142,7 @@ fn a_request_with_a_lower_cseq_gets_500() {
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("BYE", 0, &ok, ""));
     assert_eq!(world.summaries(), ["500 BYE > caller"]);
-    assert!(was_refused(&world.events, Refusal::OldCSeq));
+    assert!(was_refused(&world.events, RejectReason::OldCSeq));
     assert!(world.state.cdrs.is_empty());
 }
 

@@ -10,7 +10,7 @@ use holdline_model::{HangupBy, Phase};
 
 use super::driver::*;
 use super::was_refused;
-use crate::{Event, Refusal};
+use crate::{Event, RejectReason};
 
 /// Returns a class that allows 1 CPS with a burst of 1.
 fn class() -> ClassConfig {
@@ -75,7 +75,7 @@ fn a_call_over_the_rate_limit_is_rejected_with_retry_after_and_leaves_no_record(
             status: status.unwrap_or(503),
         };
         assert!(world.events.contains(&event), "{:?}", world.events);
-        assert!(was_refused(&world.events, Refusal::Limited));
+        assert!(was_refused(&world.events, RejectReason::Limited));
     }
 }
 

@@ -45,8 +45,8 @@ mod trunks;
 mod trust;
 
 /// Returns whether a request was rejected for the given reason.
-fn was_refused(events: &[crate::Event], wanted: crate::Refusal) -> bool {
-    events.iter().any(|it| matches!(it, crate::Event::Refused { reason, .. } if *reason == wanted))
+fn was_refused(events: &[crate::Event], wanted: crate::RejectReason) -> bool {
+    events.iter().any(|it| matches!(it, crate::Event::RequestRejected { reason, .. } if *reason == wanted))
 }
 
 /// The Allow header value that the switch sends.

@@ -9,7 +9,7 @@ use super::driver::*;
 const EVERY: u64 = 250;
 
 fn world() -> World {
-    World::with(|options| options.note_every = Duration::from_millis(EVERY))
+    World::with(|options| options.lazy_commit_interval = Duration::from_millis(EVERY))
 }
 
 #[test]

@@ -3,9 +3,9 @@ use holdline_sip::message::Message;
 
 use super::driver::*;
 use super::was_refused;
-use crate::{DropReason, Event, Input, Refusal};
+use crate::{DropReason, Event, Input, RejectReason};
 
-fn refused(world: &mut World, text: String, line: &str, reason: Refusal) -> Message {
+fn refused(world: &mut World, text: String, line: &str, reason: RejectReason) -> Message {
     world.receive(caller(), text);
     let answer = world.the(line).message();
     assert!(was_refused(&world.events, reason));
@@ -20,7 +20,7 @@ fn an_unknown_source_gets_403_without_creating_state() {
     let stranger = "203.0.113.9:5060".parse().unwrap();
     world.receive(stranger, invite("1"));
     assert_eq!(world.summaries(), ["403 INVITE > 203.0.113.9:5060"]);
-    assert!(was_refused(&world.events, Refusal::UnknownSource));
+    assert!(was_refused(&world.events, RejectReason::UnknownSource));
     assert_eq!((world.proposed, world.engine.live_calls()), (0, 0));
 }
 
@@ -28,14 +28,14 @@ fn an_unknown_source_gets_403_without_creating_state() {
 fn max_forwards_of_zero_gets_483() {
     let mut world = World::new();
     let text = invite("1").replace("Max-Forwards: 70", "Max-Forwards: 0");
-    refused(&mut world, text, "483 INVITE > caller", Refusal::TooManyHops);
+    refused(&mut world, text, "483 INVITE > caller", RejectReason::TooManyHops);
 }
 
 #[test]
 fn an_unsupported_required_extension_gets_420_with_unsupported() {
     let mut world = World::new();
     let text = invite("1").replace("Supported: ", "Require: histinfo, eventlist, ");
-    let answer = refused(&mut world, text, "420 INVITE > caller", Refusal::BadExtension);
+    let answer = refused(&mut world, text, "420 INVITE > caller", RejectReason::BadExtension);
     assert_eq!(values(&answer, "Unsupported"), ["eventlist"]);
 }
 
@@ -43,16 +43,16 @@ fn an_unsupported_required_extension_gets_420_with_unsupported() {
 fn an_invite_without_contact_gets_400() {
     let mut world = World::new();
     let text = invite("1").replace("Contact: ", "X-Contact: ");
-    refused(&mut world, text, "400 INVITE > caller", Refusal::BadRequest);
+    refused(&mut world, text, "400 INVITE > caller", RejectReason::BadRequest);
 }
 
 #[test]
 fn other_out_of_dialog_methods_get_405_501_or_481() {
     for (method, status, reason) in [
-        ("REGISTER", 405, Refusal::Method),
-        ("SUBSCRIBE", 405, Refusal::Method),
-        ("DANCE", 501, Refusal::Method),
-        ("BYE", 481, Refusal::NoDialog),
+        ("REGISTER", 405, RejectReason::Method),
+        ("SUBSCRIBE", 405, RejectReason::Method),
+        ("DANCE", 501, RejectReason::Method),
+        ("BYE", 481, RejectReason::NoDialog),
     ] {
         let mut world = World::new();
         let text = invite("1").replace("INVITE", method);
@@ -137,7 +137,7 @@ fn a_malformed_request_gets_400_when_possible() {
     let error = parse(invite("1").replace("Max-Forwards: 70", "Max-Forwards: many"));
     world.input(Input::Malformed { flow, error });
     assert_eq!(world.summaries(), ["400 INVITE > caller"]);
-    assert!(was_refused(&world.events, Refusal::Malformed));
+    assert!(was_refused(&world.events, RejectReason::Malformed));
     let error = parse("noise".to_owned());
     world.input(Input::Malformed { flow, error });
     assert_eq!(world.summaries(), Vec::<String>::new());

@@ -10,7 +10,7 @@ use holdline_sip::message::{HeaderName, Message};
 
 use super::registrar_world::*;
 use super::was_refused;
-use crate::{Authentication, CallRoom, Event, Input, Refusal, Registration, RoomOptions};
+use crate::{Authentication, CallCapacity, Event, Input, RejectReason, Registration, CapacityOptions};
 
 fn contact_of(answer: &Message) -> Vec<&str> {
     answer.list(HeaderName::Contact)
@@ -369,7 +369,7 @@ fn calls_from_foreign_domains_or_with_another_users_identity_get_403() {
     let text = device.invite("sip:bob@example.com");
     let impostor = text.replace("From: <sip:alice@example.com>", "From: <sip:bob@example.com>");
     assert_eq!(world.answer(&impostor).status(), Some(403), "alice's password with bob's identity");
-    assert!(was_refused(&world.events, Refusal::OtherUser));
+    assert!(was_refused(&world.events, RejectReason::OtherUser));
 }
 
 #[test]
@@ -509,7 +509,7 @@ fn wrong_passwords_count_against_the_address_that_received_the_nonce() {
     let counted = |world: &mut World| {
         let heard = world.events.drain(..).filter_map(|event| {
             let Event::Authenticated { outcome } = event else { return None };
-            if let Authentication::Wrong { heard_at } = outcome { Some(heard_at) } else { None }
+            if let Authentication::Wrong { issued_to } = outcome { Some(issued_to) } else { None }
         });
         heard.map(|address| address.to_string()).collect::<Vec<_>>()
     };
@@ -555,8 +555,8 @@ fn the_right_password_is_accepted_only_from_the_address_that_received_the_nonce(
 fn concurrent_calls_and_message_size_are_limited_per_user() {
     let mut world = World::new();
     let user_calls = NonZeroUsize::new(2).unwrap();
-    world.nodes[0].calls.room =
-        Arc::new(CallRoom::new(RoomOptions { user_calls, ..RoomOptions::default() }));
+    world.nodes[0].calls.capacity =
+        Arc::new(CallCapacity::new(CapacityOptions { user_calls, ..CapacityOptions::default() }));
     let place = |world: &mut World, call_id: &'static str, more: &str| {
         let fields = format!("Contact: <sip:alice@203.0.113.5:5062>\r\n{more}");
         let mut device = Device { call_id, fields, ..Device::new() };
@@ -579,8 +579,8 @@ fn concurrent_calls_and_message_size_are_limited_per_user() {
     assert_eq!(world.nodes[0].live_calls(), 2);
     world.input(Input::Lost { slot: SLOT });
     assert_eq!(
-        format!("{:?}", world.nodes[0].calls.room),
-        format!("{:?}", CallRoom::new(RoomOptions { user_calls, ..RoomOptions::default() })),
+        format!("{:?}", world.nodes[0].calls.capacity),
+        format!("{:?}", CallCapacity::new(CapacityOptions { user_calls, ..CapacityOptions::default() })),
         "the whole quota is released"
     );
 }

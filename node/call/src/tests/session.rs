@@ -5,7 +5,7 @@ use holdline_sip::message::Message;
 
 use super::driver::*;
 use super::was_refused;
-use crate::Refusal;
+use crate::RejectReason;
 
 #[test]
 fn a_reinvite_is_relayed_immediately_with_the_next_cseq_and_our_identifiers() {
@@ -56,7 +56,7 @@ fn a_failed_reinvite_leaves_the_session_unchanged() {
 #[test]
 fn a_late_copy_of_a_completed_reinvite_is_absorbed_before_its_ack_is_committed() {
     let mut world = World::with(|options| {
-        options.note_every = std::time::Duration::from_secs(60);
+        options.lazy_commit_interval = std::time::Duration::from_secs(60);
     });
     let (ok, passed) = reinviting(&mut world);
     world.receive(target(0), response(&passed, 200, SDP));
@@ -110,7 +110,7 @@ fn a_crossing_reinvite_gets_491_and_an_overlapping_one_gets_500_with_retry_after
     world.the("INVITE > target0");
     world.receive(target(0), request_from_callee("INVITE", 1, &invite));
     assert_eq!(world.summaries(), ["491 INVITE > target0"]);
-    assert!(was_refused(&world.events, Refusal::Glare));
+    assert!(was_refused(&world.events, RejectReason::Glare));
     world.receive(caller(), request_from_caller("INVITE", 3, &ok, SDP));
     let refusal = world.the("500 INVITE > caller").message();
     assert_eq!(values(&refusal, "Retry-After"), ["1"]);
@@ -138,7 +138,7 @@ fn a_retransmission_of_a_rejected_reinvite_is_rejected_again() {
 #[test]
 fn a_slow_reinvite_is_committed_before_a_provisional_response_is_sent() {
     let mut world = World::with(|options| {
-        options.note_every = std::time::Duration::from_millis(250);
+        options.lazy_commit_interval = std::time::Duration::from_millis(250);
     });
     let (ok, passed) = reinviting(&mut world);
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
@@ -255,7 +255,7 @@ fn pending_relayed_requests_are_bounded() {
     }
     world.receive(caller(), request_from_caller("INFO", 10, &ok, ""));
     assert_eq!(world.summaries(), ["500 INFO > caller"]);
-    assert!(was_refused(&world.events, Refusal::TooManyRequests));
+    assert!(was_refused(&world.events, RejectReason::TooManyRequests));
 }
 
 #[test]

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::driver::*;
 use super::was_refused;
-use crate::Refusal;
-use crate::refused::MAX_REFUSED;
+use crate::RejectReason;
+use crate::rejected_invites::MAX_REJECTED;
 
 const LATER: Duration = Duration::from_secs(7);
 
@@ -15,7 +15,7 @@ fn a_new_call_gets_503_with_retry_after_and_creates_no_state() {
     world.shed(caller(), invite("1"), LATER);
     let refusal = world.the("503 INVITE > caller").message();
     assert_eq!(values(&refusal, "Retry-After"), ["7"]);
-    assert!(was_refused(&world.events, Refusal::Overload));
+    assert!(was_refused(&world.events, RejectReason::Overload));
     assert_eq!((world.proposed, world.engine.live_calls()), (0, 0));
 }
 
@@ -71,10 +71,10 @@ fn an_invite_from_an_unknown_source_does_not_count_as_a_new_call() {
 #[test]
 fn the_rejection_cache_is_bounded() {
     let mut world = World::new();
-    for n in 0..MAX_REFUSED + 10 {
+    for n in 0..MAX_REJECTED + 10 {
         world.shed(caller(), invite(&n.to_string()), LATER);
     }
-    assert_eq!(world.engine.refused.len(), MAX_REFUSED);
+    assert_eq!(world.engine.rejected.len(), MAX_REJECTED);
     assert!(world.begins_call(caller(), invite("0")), "the oldest entry is evicted");
     assert!(!world.begins_call(caller(), invite("11")));
 }

@@ -34,9 +34,9 @@ fn a_response_is_accepted_only_from_the_peer_that_got_the_request() {
     let invite = world.inviting();
     for status in [180, 183, 200, 302, 401, 486, 503, 603] {
         let answer = text(&response(&invite, status, SDP));
-        world.ignores(stranger(), &answer, DropReason::Stranger);
+        world.ignores(stranger(), &answer, DropReason::UnexpectedSource);
         // The other carrier is a known peer, but is not part of this call.
-        world.ignores(target(1), &answer, DropReason::Stranger);
+        world.ignores(target(1), &answer, DropReason::UnexpectedSource);
     }
     world.receive(target(0), response(&invite, 200, SDP));
     assert_eq!(world.summaries(), ["200 INVITE > caller", "ACK > target0"]);
@@ -122,7 +122,7 @@ fn a_udp_response_to_a_request_sent_over_a_connection_is_dropped() {
     let invite: Message = sent.last().unwrap().message();
     let answer = text(&response(&invite, 503, ""));
     if sent.last().unwrap().flow.transport == Transport::Tls {
-        world.ignores(target(0), &answer, DropReason::Stranger);
+        world.ignores(target(0), &answer, DropReason::UnexpectedSource);
     }
 }
 

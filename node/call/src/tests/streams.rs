@@ -4,7 +4,7 @@ use holdline_sip::message::Message;
 
 use super::driver::*;
 use super::registrar_world::{self, Device};
-use crate::Refusal;
+use crate::RejectReason;
 
 /// Duration and rate of each flood.
 const SECONDS: u64 = 10;
@@ -94,7 +94,7 @@ fn a_register_flood_causes_few_log_entries_and_does_not_block_other_users() {
     }
     let count = world.commits - before;
     assert!((10..=MOST).contains(&count) && refused > 300, "{count} commits, {refused} rejected");
-    assert!(super::was_refused(&world.events, Refusal::TooManyRequests));
+    assert!(super::was_refused(&world.events, RejectReason::TooManyRequests));
     let mut other = Device { user: "bob", call_id: "reg-2", ..Device::new() };
     let text = other.register().replace("sip:alice@", "sip:bob@");
     let challenge = world.answer(&text);

@@ -6,7 +6,7 @@ use holdline_model::{Millis, Name};
 
 use super::driver::*;
 use super::was_refused;
-use crate::{Emergency, Event, Input, Refusal};
+use crate::{Emergency, Event, Input, RejectReason};
 use holdline_routing::{
     GroupMember, InviteOutcome, Policy, TrunkState, TrunkHealth, CallOutcome, Reachability,
     TrunksView,
@@ -73,7 +73,7 @@ fn shut_group(world: &mut World) {
         name: "out".into(),
         policy: Policy::RoundRobin,
         members: members.into(),
-        when_down: WhenDown::Refuse,
+        when_down: WhenDown::Reject,
     };
     let route = Route { group: Some("out".into()), ..Route::default() };
     let routing = Routing::with_groups(trunks, vec![group], vec![route]).unwrap();
@@ -89,7 +89,7 @@ fn a_call_is_rejected_with_retry_after_when_all_trunks_are_down() {
     world.receive(caller(), invite_to("1", "+49", SDP));
     let answer = world.the("503 INVITE > caller").message();
     assert_eq!(values(&answer, "Retry-After"), ["7"]);
-    assert!(was_refused(&world.events, Refusal::TrunksDown));
+    assert!(was_refused(&world.events, RejectReason::TrunksDown));
     assert_eq!((world.proposed, world.engine.live_calls()), (0, 0), "no state is created");
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 
-use holdline_call::{CallOptions, RoomOptions};
+use holdline_call::{CallOptions, CapacityOptions};
 use holdline_model::{Listener, NodeRole, Transport};
 use holdline_transport::{ClientCertificates, StreamOptions, TlsFiles};
 
@@ -33,7 +33,7 @@ pub struct SipConfig {
     pub shards: NonZeroUsize,
     pub max_calls: NonZeroUsize,
     /// The memory and per-user limits of the whole node.
-    pub capacity: RoomOptions,
+    pub capacity: CapacityOptions,
 }
 
 /// Parses the IP address of a SIP peer. The port defaults to 5060.
@@ -45,7 +45,7 @@ pub fn sip_address(text: &str) -> Result<SocketAddr, InvalidValue> {
 }
 
 pub(super) fn read(table: &Table<'_>, node: Option<&NodeConfig>) -> Option<SipConfig> {
-    let mut capacity = RoomOptions::default();
+    let mut capacity = CapacityOptions::default();
     keys! { table:
         /// The UDP addresses on which this node receives SIP. They are virtual IPs: another node
         /// takes them over if this node fails.

@@ -39,7 +39,7 @@ pub(super) fn read(
         /// The input for `policy = "hash"`: the Call-ID, the source IP address or the called number.
         hash_over: ty::choice(HASH_INPUTS), or(HashOver::CallId);
         /// What to do when all members are down: `try` them anyway, or `reject` the call with 503.
-        when_down: ty::choice([("try", WhenDown::Try), ("reject", WhenDown::Refuse)]), or(WhenDown::Try);
+        when_down: ty::choice([("try", WhenDown::Try), ("reject", WhenDown::Reject)]), or(WhenDown::Try);
         /// A trunk in the group.
         members: ty::tables(|table| read_member(table, trunk_names)).length(1..=TrunkGroup::MAX_MEMBERS), required();
     }

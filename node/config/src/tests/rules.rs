@@ -16,7 +16,7 @@ fn outcome(shared: &SharedConfig, origin: CallOrigin<'_>, number: &str) -> Strin
         CallOrigin { caller: screened.caller.as_deref().unwrap_or(origin.caller), ..origin };
     let route =
         routing.route(&screened.uri.unwrap_or(uri), &origin).map_or("none", |route| route.id());
-    screened.refusal.map_or(route.to_owned(), |cause| format!("{} {}", cause.status, cause.text))
+    screened.rejection.map_or(route.to_owned(), |cause| format!("{} {}", cause.status, cause.text))
 }
 
 fn office() -> CallOrigin<'static> {

@@ -18,7 +18,7 @@ pub enum Destination {
     /// The named trunk, or local users.
     Party(Name),
     /// The call is rejected with this status code.
-    Refused(u16),
+    Rejected(u16),
 }
 
 impl Routing {
@@ -34,7 +34,7 @@ impl Routing {
     ) -> Destination {
         let from = self.trunk(&cdr.trunk_in);
         if from.is_none() && cdr.trunk_in.as_str() != users {
-            return Destination::Refused(403);
+            return Destination::Rejected(403);
         }
         let (caller, uri) = cdr.received();
         let origin = CallOrigin {
@@ -52,8 +52,8 @@ impl Routing {
             dialled_by: (is_to_user && uri == cdr.to).then_some(Rules::NONE),
         };
         let screened = self.screen(&call, is_listed, &mut Steps::default());
-        match screened.refusal {
-            Some(cause) => return Destination::Refused(cause.status),
+        match screened.rejection {
+            Some(cause) => return Destination::Rejected(cause.status),
             None if is_to_user => return Destination::Party(users.into()),
             None => {}
         }
@@ -71,14 +71,14 @@ impl Routing {
             },
         };
         let Some((found, dialled)) = self.find(request.uri, &request.origin) else {
-            return Destination::Refused(404);
+            return Destination::Rejected(404);
         };
         match Selector::new(cdr.call.nonce).trunks(self, found, &dialled.number(), &request) {
             Ok(trunks) => self
                 .first(found, &trunks, cdr.call.nonce)
-                .map_or(Destination::Refused(503), Destination::Party),
-            Err(TrunkChoice::Refused(cause)) => Destination::Refused(cause.status),
-            Err(_) => Destination::Refused(403),
+                .map_or(Destination::Rejected(503), Destination::Party),
+            Err(TrunkChoice::Rejected(cause)) => Destination::Rejected(cause.status),
+            Err(_) => Destination::Rejected(403),
         }
     }
 
@@ -105,7 +105,7 @@ impl fmt::Display for Destination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Party(name) => name.fmt(f),
-            Self::Refused(status) => write!(f, "refused ({status})"),
+            Self::Rejected(status) => write!(f, "rejected ({status})"),
         }
     }
 }

@@ -71,7 +71,7 @@ pub enum WhenDown {
     #[default]
     Try,
     /// Reject the call at once with 503. Retry-After gives the time of the next trial call.
-    Refuse,
+    Reject,
 }
 
 impl TrunkGroup {

@@ -33,7 +33,7 @@ pub struct ScreenedCall {
     /// Whether this is an emergency call, which no rule may reject.
     pub is_emergency: bool,
     /// The cause, if the call is rejected.
-    pub refusal: Option<Cause>,
+    pub rejection: Option<Cause>,
 }
 
 impl Routing {
@@ -68,7 +68,7 @@ impl Routing {
                 uri: None,
                 caller: None,
                 is_emergency: is_listed(call.uri),
-                refusal: None,
+                rejection: None,
             };
         }
         let rules = self.inbound_rules(call.origin.trunk, call.origin.tenant);
@@ -107,16 +107,16 @@ impl Routing {
                 let origin = CallOrigin { caller: &caller, ..origin };
                 self.barrings.iter().find(|barring| barring.bars(&origin, &called))
             });
-        let mut refusal = match shown {
+        let mut rejection = match shown {
             Some(_) => barring.map(|barring| barring.cause()),
             None => Some(
                 EndReason::CallerIdNotAllowed
                     .cause_with(403, format_args!("{received} from {}", origin.trunk)),
             ),
         };
-        if let Some(cause) = refusal.take_if(|_| is_exempt(dialled)) {
+        if let Some(cause) = rejection.take_if(|_| is_exempt(dialled)) {
             steps.record(|| format!("emergency call allowed despite: {}", cause.text));
         }
-        ScreenedCall { is_emergency: is_emergency(dialled), uri, caller, refusal }
+        ScreenedCall { is_emergency: is_emergency(dialled), uri, caller, rejection }
     }
 }

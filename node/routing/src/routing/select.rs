@@ -58,7 +58,7 @@ pub enum TrunkChoice {
         until: Option<Millis>,
     },
     /// All trunks are excluded by their rate decks or caller ID rules.
-    Refused(Cause),
+    Rejected(Cause),
 }
 
 /// Selects trunks for calls, and keeps the load-balancing state between them.
@@ -125,7 +125,7 @@ impl Selector {
         let is_emergency = request.is_emergency || found.route.is_emergency(&number);
         let usable = match self.trunks(routing, found, &number, request) {
             Ok(usable) => usable,
-            Err(refusal) => return refusal,
+            Err(rejection) => return rejection,
         };
         if let Some(first) = usable.first() {
             *self.given.entry(first.name.clone()).or_default() += 1;
@@ -166,14 +166,14 @@ impl Selector {
             None => {}
             Some(Exclusion::Transit) => return Err(TrunkChoice::NoTransit),
             Some(Exclusion::NoRate) => {
-                return Err(TrunkChoice::Refused(EndReason::NoRate.cause(404)));
+                return Err(TrunkChoice::Rejected(EndReason::NoRate.cause(404)));
             }
             Some(Exclusion::Blocked) => {
-                return Err(TrunkChoice::Refused(EndReason::BlockedByDeck.cause(403)));
+                return Err(TrunkChoice::Rejected(EndReason::BlockedByDeck.cause(403)));
             }
             Some(Exclusion::CallerId) => {
                 let cause = EndReason::NoTrunkForCallerId.cause_with(403, &request.origin.caller);
-                return Err(TrunkChoice::Refused(cause));
+                return Err(TrunkChoice::Rejected(cause));
             }
         }
         let key = key(found.group.policy, request, number);
@@ -184,7 +184,7 @@ impl Selector {
         };
         let SortedTrunks { mut usable, down, until } =
             self.sort(routing, found, &key, &reaches, &cost);
-        if usable.is_empty() && !is_emergency && found.group.when_down == WhenDown::Refuse {
+        if usable.is_empty() && !is_emergency && found.group.when_down == WhenDown::Reject {
             return Err(TrunkChoice::AllDown { until });
         }
         if usable.is_empty() || is_emergency {
@@ -282,11 +282,11 @@ impl TrunksView {
     /// Appends a trunk to the failover order. A recovering trunk is added only in first position:
     /// further down it might never be called, and its trial would be wasted.
     fn admit<'a>(&self, trunk: &'a Trunk, sorted: &mut SortedTrunks<'a>) {
-        let on_trial = match self.trunks.get(&trunk.name).map(|health| &health.state) {
+        let recovering = match self.trunks.get(&trunk.name).map(|health| &health.state) {
             Some(TrunkState::Recovering(trials)) => Some(trials),
             None | Some(TrunkState::Up | TrunkState::Down { .. } | TrunkState::Disabled) => None,
         };
-        match on_trial {
+        match recovering {
             Some(trials) if !sorted.usable.is_empty() || !trials.take() => sorted.down.push(trunk),
             Some(_) | None => sorted.usable.push(trunk),
         }

@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use holdline_call::{CallEngine, CallRoom, Directory};
+use holdline_call::{CallEngine, CallCapacity, Directory};
 use holdline_cluster::forward::{self, Forwarder};
 use holdline_cluster::gossip::{ClusterView, Gossip, GossipBroadcast};
 use holdline_cluster::ownership::PlanOptions;
@@ -261,7 +261,7 @@ impl NodeShared<'_> {
         channels: &TrunkChannels,
     ) -> Result<ShardCounts, NodeError> {
         let mut counts = ShardCounts::default();
-        let room = Arc::new(CallRoom::new(self.config().sip.capacity));
+        let capacity = Arc::new(CallCapacity::new(self.config().sip.capacity));
         let active = Arc::clone(&self.active.borrow());
         let directory: Arc<dyn Directory> =
             Arc::new(StateDirectory { state: self.raft.state(), raft: self.raft.clone() });
@@ -279,7 +279,7 @@ impl NodeShared<'_> {
             let parts = shard::ShardParts {
                 engine: engine
                     .with_emergency(emergency)
-                    .with_room(Arc::clone(&room))
+                    .with_shared_capacity(Arc::clone(&capacity))
                     .with_allowance(allowance)
                     .with_certificates(Arc::new(PeerCertificates(self.ports.clone())))
                     .with_names(Arc::new(KnownNames(self.locator.clone()))),

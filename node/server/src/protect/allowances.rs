@@ -140,7 +140,7 @@ impl Allowances {
                 |retry_after_ms| Throttled { class: class.name.clone(), status, retry_after_ms };
             return match short {
                 SpendOutcome::Empty { retry_after_ms } => {
-                    Allowed::Refused(throttled(retry_after_ms))
+                    Allowed::Rejected(throttled(retry_after_ms))
                 }
                 SpendOutcome::NotYet | SpendOutcome::Taken => {
                     Allowed::Wait(throttled(UNKNOWN_RETRY_MS))

@@ -44,7 +44,7 @@ pub(crate) fn event(event: &Event) {
         Event::Registered { outcome } => {
             holdline_metrics::registrations_total(outcome.as_str()).increment(1);
         }
-        Event::Refused { reason, .. } => {
+        Event::RequestRejected { reason, .. } => {
             holdline_metrics::sip_requests_rejected_total(reason.as_str()).increment(1);
         }
         Event::Unreadable { trunk, why } => {
@@ -58,7 +58,7 @@ pub(crate) fn event(event: &Event) {
             holdline_metrics::call_proposals_undecided_total().increment(1);
             debug!(%call, "the outcome of a proposal is unknown; retrying");
         }
-        Event::Rejected { call, reason } => {
+        Event::ProposalRejected { call, reason } => {
             holdline_metrics::call_proposals_rejected_total().increment(1);
             error!(
                 event = "proposal.rejected", %call, reason,

@@ -473,14 +473,14 @@ impl Shard {
     /// Counts and logs an engine event.
     fn report(&mut self, now: Millis, event: &Event) {
         match event {
-            Event::Authenticated { outcome: Authentication::Wrong { heard_at } } => {
-                self.parts.protection.auth_failed(*heard_at);
-                let (reason, from) = ("wrong_password", *heard_at);
+            Event::Authenticated { outcome: Authentication::Wrong { issued_to } } => {
+                self.parts.protection.auth_failed(*issued_to);
+                let (reason, from) = ("wrong_password", *issued_to);
                 if self.rejections.may_log(now, from, reason) {
                     report::rejected(None, from, "REGISTER or INVITE", reason);
                 }
             }
-            Event::Refused { reason, method, flow } => {
+            Event::RequestRejected { reason, method, flow } => {
                 let (reason, from) = (reason.as_str(), flow.peer.ip());
                 if self.rejections.may_log(now, from, reason) {
                     report::rejected(self.parts.engine.trunk(*flow), from, method, reason);

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_call::{Authentication, CallEngine, DropReason, Event, Input, Refusal};
+use holdline_call::{Authentication, CallEngine, DropReason, Event, Input, RejectReason};
 use holdline_model::limit::LimitRejection;
 use holdline_model::{
     CallChange, CallCommand, CallId, CallRecord, Epoch, Flow, Millis, Name, Reply, SlotId,
@@ -128,10 +128,10 @@ impl TraceTap {
     pub(crate) fn event(&mut self, now: Millis, engine: &CallEngine, event: &Event) {
         match event {
             // A rejection by a limit was already recorded when it was decided.
-            Event::Refused { reason, method: "INVITE", .. } if *reason != Refusal::Limited => {
+            Event::RequestRejected { reason, method: "INVITE", .. } if *reason != RejectReason::Limited => {
                 self.rejection = Some(reason.as_str());
             }
-            Event::Authenticated { outcome: Authentication::Proved } => {}
+            Event::Authenticated { outcome: Authentication::Verified } => {}
             Event::Authenticated { outcome: Authentication::Wrong { .. } } => {
                 self.rejection = Some("wrong_password")
             }

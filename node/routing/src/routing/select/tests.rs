@@ -79,7 +79,7 @@ fn chosen(selector: &mut Selector, routing: &Routing, request: &TrunkRequest<'_>
         }
         TrunkChoice::NoRoute => "no route".to_owned(),
         TrunkChoice::NoTransit => "no transit".to_owned(),
-        TrunkChoice::Refused(cause) => cause.text.to_string(),
+        TrunkChoice::Rejected(cause) => cause.text.to_string(),
         TrunkChoice::NotSecure => "not secure".to_owned(),
         TrunkChoice::AllDown { until } => format!("down until {:?}", until.map(|at| at.0)),
     }
@@ -108,14 +108,14 @@ fn when_all_trunks_are_down_they_are_tried_or_the_call_is_rejected() {
         [("a", DOWN), ("b", TrunkState::Down { until: Some(Millis(700)) }), ("spare", DOWN)];
     let try_all = routing(Policy::InOrder, WhenDown::Try);
     assert_eq!(chosen(&mut selector(&states), &try_all, &request("sip:1@h")), "a b spare");
-    let refuse = routing(Policy::InOrder, WhenDown::Refuse);
+    let rejecting = routing(Policy::InOrder, WhenDown::Reject);
     let down = "down until Some(700)";
-    assert_eq!(chosen(&mut selector(&states), &refuse, &request("sip:1@h")), down);
+    assert_eq!(chosen(&mut selector(&states), &rejecting, &request("sip:1@h")), down);
 }
 
 #[test]
 fn an_emergency_call_tries_trunks_that_are_down_after_the_others() {
-    let routing = routing(Policy::InOrder, WhenDown::Refuse);
+    let routing = routing(Policy::InOrder, WhenDown::Reject);
     let mut all_down = selector(&[("a", DOWN), ("b", DOWN), ("spare", DOWN)]);
     assert_eq!(chosen(&mut all_down, &routing, &request("sip:112@h")), "a b spare");
     let flagged = TrunkRequest { is_emergency: true, ..request("sip:1@h") };
@@ -182,7 +182,7 @@ fn the_same_hash_key_selects_the_same_trunk() {
 
 #[test]
 fn an_unroutable_uri_has_no_trunk() {
-    let routing = routing(Policy::InOrder, WhenDown::Refuse);
+    let routing = routing(Policy::InOrder, WhenDown::Reject);
     assert_eq!(
         chosen(&mut selector(&[]), &routing, &request("urn:service:counseling")),
         "no route"
@@ -263,7 +263,7 @@ fn exact_numbers_do_not_match_longer_numbers() {
         };
         routing.screen(&call, &|uri| uri == "tel:1120000000", &mut crate::Steps::recording())
     };
-    let barred = ["tel:100", "tel:1001", "tel:2001"].map(|uri| screen(uri).refusal.is_some());
+    let barred = ["tel:100", "tel:1001", "tel:2001"].map(|uri| screen(uri).rejection.is_some());
     assert_eq!(barred, [true, false, true]);
     let uris = ["tel:112", "urn:service:sos", "tel:1120000000", "tel:1123456789"];
     assert_eq!(uris.map(|uri| screen(uri).is_emergency), [true, true, true, false]);

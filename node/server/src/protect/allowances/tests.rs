@@ -55,7 +55,7 @@ fn left(allowances: &Allowances, class: &str) -> u64 {
 fn short_of(allowed: Allowed) -> (String, u16) {
     match allowed {
         Allowed::Wait(Throttled { class, status, .. })
-        | Allowed::Refused(Throttled { class, status, .. }) => (class.to_string(), status),
+        | Allowed::Rejected(Throttled { class, status, .. }) => (class.to_string(), status),
         Allowed::Pass => panic!("the request was allowed"),
     }
 }

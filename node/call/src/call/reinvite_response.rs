@@ -9,7 +9,7 @@ use holdline_sip::message::Message;
 use holdline_sip::transaction::{InviteClient, InviteServer, InviteServerInput};
 
 use super::call_event::{CallEvent, ReceivedRequest};
-use super::reinvite::InviteThrough;
+use super::reinvite::RelayedInvite;
 use super::{Call, Ctx};
 use crate::DropReason;
 use crate::messages::{self, status_of};
@@ -35,16 +35,16 @@ impl Call {
             if status_of(&message) < 300 {
                 self.ack_one(ctx, before);
             } else {
-                self.ack_refused(ctx, from.other(), &message);
+                self.ack_reinvite_failure(ctx, from.other(), &message);
             }
             return;
         }
         let Some(invite) =
             self.transactions.reinvite.as_ref().filter(|_| self.is_current(from, number))
         else {
-            if status_of(&message) >= 300 && self.refusal_of(from, number).is_some() {
+            if status_of(&message) >= 300 && self.previous_rejection(from, number).is_some() {
                 // A predecessor passed it on; its sender has heard our refusal, and repeats nothing.
-                self.ack_refused(ctx, from.other(), &message);
+                self.ack_reinvite_failure(ctx, from.other(), &message);
                 return;
             }
             // A predecessor passed it on; its sender repeats it until it hears an answer.
@@ -53,7 +53,7 @@ impl Call {
         };
         let status = status_of(&message);
         let trigger = CallEvent::Reinvited { from, number, message: message.clone() };
-        if !invite.cancelled && self.ask_to_prove(ctx, from, number, &message, trigger) {
+        if !invite.cancelled && self.propose_auth_retry(ctx, from, number, &message, trigger) {
             return;
         }
         let Some(invite) = &self.transactions.reinvite else { return };
@@ -62,7 +62,7 @@ impl Call {
             (caller_target, callee_target) = self.new_targets(ctx, from, &invite.request, &message);
         }
         let timer = session_timer::within(&self.record, &invite.request.message, &message);
-        let session_by = messages::through::session_by(&self.record, ctx.now, timer, &message);
+        let session_by = messages::relayed::session_by(&self.record, ctx.now, timer, &message);
         let change = CallChange::Reinvited(Box::new(Reinvited {
             from,
             cseq: number,
@@ -105,7 +105,7 @@ impl Call {
 
     /// Whether the offer came with the 2xx, so that the answer comes with the sender's ACK.
     pub(super) fn is_late_reinvite(&self) -> bool {
-        let offered = |invite: &InviteThrough| invite.request.message.has_sdp();
+        let offered = |invite: &RelayedInvite| invite.request.message.has_sdp();
         self.transactions.reinvite.as_deref().is_some_and(|invite| !offered(invite))
             && self.reinvite_state().is_some_and(|known| known.is_success() && !known.acked)
     }
@@ -118,11 +118,11 @@ impl Call {
     }
 
     /// RFC 3261 section 17.1.1.3: the ACK of a failure goes as its INVITE went, which the failure tells.
-    pub(super) fn ack_refused(&self, ctx: &mut Ctx<'_>, to: Side, failure: &Message) {
+    pub(super) fn ack_reinvite_failure(&self, ctx: &mut Ctx<'_>, to: Side, failure: &Message) {
         let Some(dialog) = self.dialog(to) else { return };
-        let over = as_it_went(ctx, dialog, failure);
+        let over = upgraded_flow(ctx, dialog, failure);
         let via = over.unwrap_or(dialog.flow);
-        let bytes = messages::through::failure_ack(&self.record, dialog, via, failure);
+        let bytes = messages::relayed::failure_ack(&self.record, dialog, via, failure);
         ctx.send(over.unwrap_or_else(|| self.flow_to(to, dialog.flow)), bytes);
     }
 
@@ -137,12 +137,12 @@ impl Call {
         let to = known.from.other();
         let Some(dialog) = self.dialog(to) else { return };
         if known.is_success() {
-            let bytes = messages::through::success_ack(&self.record, dialog, known);
+            let bytes = messages::relayed::success_ack(&self.record, dialog, known);
             ctx.send(self.flow_to(to, dialog.flow), bytes);
             return;
         }
         if let Ok(failure) = Message::parse(known.response.clone()) {
-            self.ack_refused(ctx, to, &failure);
+            self.ack_reinvite_failure(ctx, to, &failure);
         }
     }
 
@@ -167,7 +167,7 @@ impl Call {
         }
         self.transactions.reinvite = None;
         self.reinvite_ack.has_come = true;
-        self.note(ctx);
+        self.schedule_lazy_commit(ctx);
     }
 
     pub(super) fn reinvite_ack_came(&mut self, ctx: &mut Ctx<'_>, request: ReceivedRequest) {
@@ -190,7 +190,7 @@ impl Call {
 
     /// What may be lost, and is proposed when there is nothing else: that an INVITE takes long, and
     /// that its answer was acknowledged.
-    pub(super) fn reinvite_note(&self) -> Option<CallChange> {
+    pub(super) fn lazy_reinvite_change(&self) -> Option<CallChange> {
         if self.reinvite_ack.has_come && self.reinvite_state().is_some_and(|known| !known.acked) {
             return Some(CallChange::ReinviteAcked(AckSeen { ack: Bytes::new() }));
         }
@@ -238,10 +238,10 @@ impl Call {
         let Some(dialog) = self.dialog(known.from.other()) else { return Ok(false) };
         let (now, timers) = (ctx.now, ctx.options.timers);
         let near = known.flow.transport.is_reliable();
-        let mut invite = Box::new(InviteThrough {
+        let mut invite = Box::new(RelayedInvite {
             from: known.from,
             over: None,
-            proof: None,
+            authorization: None,
             client: None,
             server: InviteServer::new(timers, near),
             request: Box::new(request),
@@ -250,7 +250,7 @@ impl Call {
         });
         if known.is_pending() {
             let to = known.from.other();
-            let (bytes, flow) = self.passed(ctx, to, dialog, &invite.request.message, None, None);
+            let (bytes, flow) = self.build_relayed(ctx, to, dialog, &invite.request.message, None, None);
             invite.over = (flow != dialog.flow).then_some(flow);
             let far = flow.transport.is_reliable();
             invite.client = Some(InviteClient::recover_calling(now, timers, far, bytes, resend_at));
@@ -276,7 +276,7 @@ impl Call {
 }
 
 /// How a request of ours went that this is the answer to, if not as the dialog says.
-fn as_it_went(ctx: &Ctx<'_>, dialog: &Dialog, answer: &Message) -> Option<Flow> {
+fn upgraded_flow(ctx: &Ctx<'_>, dialog: &Dialog, answer: &Message) -> Option<Flow> {
     let went_over_tcp = answer.top_via().transport.eq_ignore_ascii_case("TCP");
     if went_over_tcp { ctx.large.known_over_tcp(dialog.flow) } else { None }
 }

@@ -15,10 +15,10 @@ use crate::{CallEngine, DropReason};
 
 impl CallEngine {
     /// The call that an answer is for; why it is none.
-    pub(crate) fn answered(
+    pub(crate) fn match_response(
         &self,
         flow: Flow,
-        answer: &Message,
+        response: &Message,
         branch: &str,
     ) -> Result<CallId, DropReason> {
         let stray = DropReason::StrayResponse;
@@ -27,11 +27,11 @@ impl CallEngine {
         if !call.record().identifiers().has(&token) {
             return Err(DropReason::Forged);
         }
-        let sent = call.sent(branch, answer.method()).ok_or(stray)?;
-        if !sent.is_named_by(answer) {
+        let sent = call.sent(branch, response.method()).ok_or(stray)?;
+        if !sent.is_named_by(response) {
             return Err(stray);
         }
-        if self.is_from(flow, sent.to) { Ok(token.call) } else { Err(DropReason::Stranger) }
+        if self.is_from(flow, sent.to) { Ok(token.call) } else { Err(DropReason::UnexpectedSource) }
     }
 
     /// The call whose INVITE has the same Call-ID, From tag, CSeq number and branch (section 17.2.3; 9.1 for
@@ -45,9 +45,9 @@ impl CallEngine {
     }
 
     /// Whether a call's INVITE comes again as another transaction, because the caller's connection broke.
-    pub(crate) fn is_begun_anew(&self, id: CallId, request: &ReceivedRequest) -> bool {
+    pub(crate) fn is_restarted(&self, id: CallId, request: &ReceivedRequest) -> bool {
         self.calls.get(id).is_some_and(|call| {
-            call.may_begin_anew(request) && self.is_from(request.flow, call.caller_peer())
+            call.may_restart(request) && self.is_from(request.flow, call.caller_peer())
         })
     }
 

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 /// How much room there is. [`RoomOptions::default`] is the one set of defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RoomOptions {
+pub struct CapacityOptions {
     /// Memory of all calls, in bytes; when it is full, new calls get 503.
     pub bytes: NonZeroUsize,
     /// Calls that one user has placed and that are up or being set up; more get 503, but for emergencies.
@@ -25,7 +25,7 @@ pub struct RoomOptions {
     pub user_bytes: NonZeroUsize,
 }
 
-impl Default for RoomOptions {
+impl Default for CapacityOptions {
     fn default() -> Self {
         let size = |bytes| NonZeroUsize::new(bytes).unwrap_or(NonZeroUsize::MIN);
         Self { bytes: size(1 << 30), user_calls: size(100), user_bytes: size(8 << 20) }
@@ -34,39 +34,39 @@ impl Default for RoomOptions {
 
 /// The room of a node, shared by its engines.
 #[derive(Debug, Default)]
-pub struct CallRoom {
-    options: RoomOptions,
+pub struct CallCapacity {
+    options: CapacityOptions,
     bytes: AtomicUsize,
     /// Without those that have no calls.
-    placers: Mutex<BTreeMap<CallPlacer, UsedRoom>>,
+    originators: Mutex<BTreeMap<Originator, Usage>>,
 }
 
 /// Who has placed a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum CallPlacer {
+pub(crate) enum Originator {
     /// By address of record.
     User(Arc<str>),
     Trunk(Name),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct UsedRoom {
+struct Usage {
     calls: usize,
     bytes: usize,
 }
 
 /// What one call takes.
 #[derive(Debug)]
-pub(crate) struct TakenRoom {
-    room: Arc<CallRoom>,
-    placer: CallPlacer,
-    used: UsedRoom,
+pub(crate) struct CapacityGuard {
+    capacity: Arc<CallCapacity>,
+    originator: Originator,
+    used: Usage,
 }
 
-impl CallRoom {
+impl CallCapacity {
     /// Nothing is taken.
     #[must_use]
-    pub fn new(options: RoomOptions) -> Self {
+    pub fn new(options: CapacityOptions) -> Self {
         Self { options, ..Self::default() }
     }
 
@@ -76,80 +76,80 @@ impl CallRoom {
     }
 
     /// Whether another call of somebody fits in.
-    pub(crate) fn has_room(&self, placer: &CallPlacer) -> bool {
+    pub(crate) fn has_capacity(&self, originator: &Originator) -> bool {
         let all = self.bytes();
-        let is_fair = match placer {
-            CallPlacer::User(_) => true,
+        let is_fair = match originator {
+            Originator::User(_) => true,
             // The last quarter is for the others, if there are any.
-            CallPlacer::Trunk(_) => {
-                let placers = self.placers.lock();
-                let used = placers.get(placer).map_or(0, |used| used.bytes);
-                all < self.options.bytes.get() / 4 * 3 || used < all / 2 || placers.len() == 1
+            Originator::Trunk(_) => {
+                let originators = self.originators.lock();
+                let used = originators.get(originator).map_or(0, |used| used.bytes);
+                all < self.options.bytes.get() / 4 * 3 || used < all / 2 || originators.len() == 1
             }
         };
-        is_fair && self.fits(placer, self.options)
+        is_fair && self.fits(originator, self.options)
     }
 
     /// The same for a call for help, which finds room when others do not: up to a reserve.
-    pub(crate) fn has_reserve(&self, placer: &CallPlacer) -> bool {
-        let RoomOptions { bytes, user_calls, user_bytes } = self.options;
-        let twice = |room: NonZeroUsize| room.saturating_add(room.get());
-        let options = RoomOptions {
+    pub(crate) fn has_reserve(&self, originator: &Originator) -> bool {
+        let CapacityOptions { bytes, user_calls, user_bytes } = self.options;
+        let twice = |capacity: NonZeroUsize| capacity.saturating_add(capacity.get());
+        let options = CapacityOptions {
             bytes: bytes.saturating_add(bytes.get() / 8),
             user_calls: twice(user_calls),
             user_bytes: twice(user_bytes),
         };
-        self.fits(placer, options)
+        self.fits(originator, options)
     }
 
-    fn fits(&self, placer: &CallPlacer, options: RoomOptions) -> bool {
-        let RoomOptions { bytes, user_calls, user_bytes } = options;
-        let used = self.placers.lock().get(placer).copied().unwrap_or_default();
-        let is_user = matches!(placer, CallPlacer::User(_));
+    fn fits(&self, originator: &Originator, options: CapacityOptions) -> bool {
+        let CapacityOptions { bytes, user_calls, user_bytes } = options;
+        let used = self.originators.lock().get(originator).copied().unwrap_or_default();
+        let is_user = matches!(originator, Originator::User(_));
         self.bytes() < bytes.get()
             && (!is_user || (used.calls < user_calls.get() && used.bytes < user_bytes.get()))
     }
 
     /// Notes a call.
-    pub(crate) fn take(self: &Arc<Self>, placer: CallPlacer, record: &CallRecord) -> TakenRoom {
-        let mut taken = TakenRoom { room: Arc::clone(self), placer, used: UsedRoom::default() };
+    pub(crate) fn take(self: &Arc<Self>, originator: Originator, record: &CallRecord) -> CapacityGuard {
+        let mut taken = CapacityGuard { capacity: Arc::clone(self), originator, used: Usage::default() };
         taken.follow(record, 0);
         taken
     }
 }
 
-impl TakenRoom {
+impl CapacityGuard {
     /// The call has gone on; `passing`: bytes of what goes through it.
     pub(crate) fn follow(&mut self, record: &CallRecord, passing: usize) {
         let calls = usize::from(record.phase != Phase::Finished);
-        self.set(UsedRoom { calls, bytes: bytes_of(record) + COPIES * passing });
+        self.set(Usage { calls, bytes: bytes_of(record) + COPIES * passing });
     }
 
     /// Whether more may go through.
     pub(crate) fn is_full(&self) -> bool {
-        self.room.bytes() >= self.room.options.bytes.get()
+        self.capacity.bytes() >= self.capacity.options.bytes.get()
     }
 
-    fn set(&mut self, used: UsedRoom) {
+    fn set(&mut self, used: Usage) {
         let before = std::mem::replace(&mut self.used, used);
         if before == used {
             return;
         }
-        self.room.bytes.fetch_add(used.bytes, Ordering::Relaxed);
-        self.room.bytes.fetch_sub(before.bytes, Ordering::Relaxed);
-        let mut placers = self.room.placers.lock();
-        let all = placers.entry(self.placer.clone()).or_default();
+        self.capacity.bytes.fetch_add(used.bytes, Ordering::Relaxed);
+        self.capacity.bytes.fetch_sub(before.bytes, Ordering::Relaxed);
+        let mut originators = self.capacity.originators.lock();
+        let all = originators.entry(self.originator.clone()).or_default();
         all.calls = (all.calls + used.calls).saturating_sub(before.calls);
         all.bytes = (all.bytes + used.bytes).saturating_sub(before.bytes);
-        if *all == UsedRoom::default() {
-            placers.remove(&self.placer);
+        if *all == Usage::default() {
+            originators.remove(&self.originator);
         }
     }
 }
 
-impl Drop for TakenRoom {
+impl Drop for CapacityGuard {
     fn drop(&mut self) {
-        self.set(UsedRoom::default());
+        self.set(Usage::default());
     }
 }
 
@@ -183,31 +183,31 @@ mod tests {
     #[test]
     fn calls_for_help_find_room_when_others_do_not_but_not_without_end() {
         let size = |bytes| NonZeroUsize::new(bytes).unwrap();
-        let options = RoomOptions { bytes: size(800), user_calls: size(2), user_bytes: size(100) };
-        let room = CallRoom::new(options);
-        let alice = CallPlacer::User("alice".into());
+        let options = CapacityOptions { bytes: size(800), user_calls: size(2), user_bytes: size(100) };
+        let capacity = CallCapacity::new(options);
+        let alice = Originator::User("alice".into());
         let taken = |calls, bytes| {
-            room.placers.lock().insert(alice.clone(), UsedRoom { calls, bytes });
-            (room.has_room(&alice), room.has_reserve(&alice))
+            capacity.originators.lock().insert(alice.clone(), Usage { calls, bytes });
+            (capacity.has_capacity(&alice), capacity.has_reserve(&alice))
         };
         assert_eq!(taken(1, 50), (true, true));
         assert_eq!(taken(2, 50), (false, true));
         assert_eq!(taken(4, 50), (false, false));
         assert_eq!(taken(1, 200), (false, false));
-        let (one, other) = (CallPlacer::Trunk("one".into()), CallPlacer::Trunk("other".into()));
-        room.bytes.store(800, Ordering::Relaxed);
-        assert_eq!((room.has_room(&other), room.has_reserve(&other)), (false, true));
-        room.bytes.store(900, Ordering::Relaxed);
-        assert!(!room.has_reserve(&other));
+        let (one, other) = (Originator::Trunk("one".into()), Originator::Trunk("other".into()));
+        capacity.bytes.store(800, Ordering::Relaxed);
+        assert_eq!((capacity.has_capacity(&other), capacity.has_reserve(&other)), (false, true));
+        capacity.bytes.store(900, Ordering::Relaxed);
+        assert!(!capacity.has_reserve(&other));
         // One that has taken most of it leaves the rest to the others.
-        let has_room = |bytes| {
-            room.bytes.store(bytes, Ordering::Relaxed);
-            room.placers.lock().insert(one.clone(), UsedRoom { calls: 1, bytes });
-            [&one, &other].map(|trunk| room.has_room(trunk))
+        let has_capacity = |bytes| {
+            capacity.bytes.store(bytes, Ordering::Relaxed);
+            capacity.originators.lock().insert(one.clone(), Usage { calls: 1, bytes });
+            [&one, &other].map(|trunk| capacity.has_capacity(trunk))
         };
-        assert_eq!(has_room(599), [true, true]);
-        assert_eq!(has_room(600), [false, true]);
-        room.placers.lock().remove(&alice);
-        assert_eq!(has_room(600), [true, true], "there are no others");
+        assert_eq!(has_capacity(599), [true, true]);
+        assert_eq!(has_capacity(600), [false, true]);
+        capacity.originators.lock().remove(&alice);
+        assert_eq!(has_capacity(600), [true, true], "there are no others");
     }
 }

@@ -8,14 +8,14 @@ use holdline_sip::message::Message;
 
 use crate::call::{Call, ReceivedRequest};
 use crate::dialogs;
-use crate::messages::{Answered, TrustBoundary, cleaned, is_withheld};
+use crate::messages::{RequestKind, TrustBoundary, filter_headers, is_withheld};
 use crate::{CallEngine, USERS};
 use holdline_routing::Trust;
 
 impl CallEngine {
     /// The INVITE of a new call. It is kept once for all targets: as the least trusted of them may hear it.
     /// `translated`: its Request-URI, if number rules have changed that.
-    pub(crate) fn clean_invite(
+    pub(crate) fn filter_invite(
         &self,
         from: &Name,
         targets: &[Target],
@@ -24,9 +24,9 @@ impl CallEngine {
     ) -> Option<Message> {
         let is_emergency =
             self.env.emergency.matches(translated.or(message.request_uri()).unwrap_or_default());
-        cleaned(message, || {
-            let heard_by = targets.iter().map(|target| self.env.routing.trust(&target.trunk));
-            let to = heard_by.min().unwrap_or_default();
+        filter_headers(message, || {
+            let trust_levels = targets.iter().map(|target| self.env.routing.trust(&target.trunk));
+            let to = trust_levels.min().unwrap_or_default();
             // Whoever comes to help has to know who calls.
             let to = if is_emergency { Trust::Internal } else { to };
             TrustBoundary { from: self.env.routing.trust(from), to, is_withheld: false }
@@ -34,11 +34,11 @@ impl CallEngine {
     }
 
     /// Whether a target that a redirection leads to may get the INVITE as it was kept for those before it.
-    pub(crate) fn may_hear_invite(&self, record: &CallRecord, target: &Target) -> bool {
-        let is_told =
+    pub(crate) fn may_receive_invite(&self, record: &CallRecord, target: &Target) -> bool {
+        let is_allowed =
             |target: &Target| self.env.routing.trust_in(record, &target.trunk) != Trust::Untrusted;
         self.env.routing.trust(&target.trunk) != Trust::Untrusted
-            || !record.targets.iter().all(is_told)
+            || !record.targets.iter().all(is_allowed)
             || Message::parse(record.invite.clone()).is_ok_and(|invite| !is_withheld(&invite))
     }
 
@@ -52,49 +52,49 @@ impl CallEngine {
     ) -> Option<String> {
         let is_inside = self.env.routing.trust(&target.trunk) == Trust::Internal;
         let aor = self.registrar.local_aor(invite.from().uri)?;
-        let is_told = is_inside && from.as_str() == USERS;
-        is_told.then(|| format!("P-Asserted-Identity: <sip:{}>", aor.as_str()))
+        let is_allowed = is_inside && from.as_str() == USERS;
+        is_allowed.then(|| format!("P-Asserted-Identity: <sip:{}>", aor.as_str()))
     }
 
     /// A request within a dialog.
-    pub(crate) fn clean_within(
+    pub(crate) fn filter_in_dialog(
         &self,
         call: CallId,
         side: Side,
         request: ReceivedRequest,
     ) -> Option<ReceivedRequest> {
         let ReceivedRequest { flow, message } = request;
-        let message = self.clean_between(self.calls.get(call)?, side, message)?;
+        let message = self.filter_from(self.calls.get(call)?, side, message)?;
         Some(ReceivedRequest { flow, message })
     }
 
     /// An answer to a request of ours; `suffix`: that of its branch.
-    pub(crate) fn clean_answer(
+    pub(crate) fn filter_response(
         &self,
         call: CallId,
         suffix: &str,
         message: Message,
     ) -> Option<Message> {
         let Some(known) = self.calls.get(call) else { return Some(message) };
-        let from = match Answered::from_suffix(suffix) {
-            Some(Answered::Invite(_)) => Side::Callee,
-            Some(Answered::Through(side, _)) => side,
+        let from = match RequestKind::from_suffix(suffix) {
+            Some(RequestKind::Invite(_)) => Side::Callee,
+            Some(RequestKind::Relay(side, _)) => side,
             // Nobody hears these.
-            Some(Answered::Bye(_) | Answered::Fork | Answered::Own(..)) | None => {
+            Some(RequestKind::Bye(_) | RequestKind::Fork | RequestKind::Own(..)) | None => {
                 return Some(message);
             }
         };
-        self.clean_between(known, from, message)
+        self.filter_from(known, from, message)
     }
 
-    fn clean_between(&self, call: &Call, from: Side, message: Message) -> Option<Message> {
+    fn filter_from(&self, call: &Call, from: Side, message: Message) -> Option<Message> {
         let record = call.record();
         let trust = |side| {
             record
                 .trunk(side)
                 .map_or(Trust::Untrusted, |name| self.env.routing.trust_in(record, name))
         };
-        cleaned(message, || {
+        filter_headers(message, || {
             let callee = record.answer.as_ref().map(|answer| &answer.callee);
             let is_anonymous = from == Side::Caller
                 && callee.is_some_and(|callee| dialogs::is_anonymous(&callee.local));

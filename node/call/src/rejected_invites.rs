@@ -15,14 +15,14 @@ use holdline_sip::message::Message;
 
 /// What was refused lately.
 #[derive(Debug, Default)]
-pub(crate) struct RefusedInvites {
+pub(crate) struct RejectedInvites {
     /// By the INVITE's transaction: what Retry-After said.
     answers: HashMap<u64, Duration>,
     /// When each was refused, the oldest first.
     order: VecDeque<(Millis, u64)>,
 }
 
-impl RefusedInvites {
+impl RejectedInvites {
     /// What Retry-After said to this INVITE, if it was refused.
     pub(crate) fn find(&self, invite: &Message) -> Option<Duration> {
         if self.answers.is_empty() { None } else { self.answers.get(&key(invite)).copied() }
@@ -31,7 +31,7 @@ impl RefusedInvites {
     /// An INVITE is refused.
     pub(crate) fn insert(&mut self, now: Millis, invite: &Message, retry_after: Duration) {
         while let Some((at, oldest)) = self.order.front().copied() {
-            if self.order.len() < MAX_REFUSED && now.since(at) < limits::TOMBSTONE_MS {
+            if self.order.len() < MAX_REJECTED && now.since(at) < limits::TOMBSTONE_MS {
                 break;
             }
             self.order.pop_front();
@@ -60,4 +60,4 @@ pub(crate) fn key(invite: &Message) -> u64 {
 }
 
 /// About 1 MiB.
-pub(crate) const MAX_REFUSED: usize = 32_768;
+pub(crate) const MAX_REJECTED: usize = 32_768;

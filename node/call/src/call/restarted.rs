@@ -13,14 +13,14 @@ use crate::DropReason;
 impl Call {
     /// Whether a branch is that of the caller's INVITE.
     pub(crate) fn is_invite_branch(&self, branch: &str) -> bool {
-        let anew = self.set_up.begun_anew.as_deref();
+        let anew = self.set_up.restarted.as_deref();
         self.record.admission.branch == branch
             || anew.is_some_and(|invite| invite.top_via().branch == Some(branch))
     }
 
     /// Whether the caller may have begun its INVITE anew, as another transaction (RFC 3263 section 4.3), with what
     /// came: over a connection, as the first one, but another.
-    pub(crate) fn may_begin_anew(&self, request: &ReceivedRequest) -> bool {
+    pub(crate) fn may_restart(&self, request: &ReceivedRequest) -> bool {
         let is_over_another =
             request.flow.transport.is_reliable() && request.flow != self.caller_flow();
         let vias = |message: &Message| message.header_values(HeaderName::Via).count();
@@ -32,10 +32,10 @@ impl Call {
 
     /// The caller's connection broke, and it says its INVITE in another transaction: that is told all that the first
     /// one was.
-    pub(crate) fn begin_anew(&mut self, ctx: &mut Ctx<'_>, request: ReceivedRequest) {
+    pub(crate) fn restart_invite(&mut self, ctx: &mut Ctx<'_>, request: ReceivedRequest) {
         self.reply_to = request.flow;
-        self.heard_over(Side::Caller, request.flow);
-        self.set_up.begun_anew = Some(Box::new(request.message));
+        self.record_flow(Side::Caller, request.flow);
+        self.set_up.restarted = Some(Box::new(request.message));
         if !self.is_admitted() {
             ctx.dropped(DropReason::Absorbed);
             return;
@@ -43,9 +43,9 @@ impl Call {
         self.transactions.caller = None;
         match self.record.phase {
             Phase::Inviting => {
-                self.say_trying(ctx);
+                self.send_trying(ctx);
                 self.relay_early_again(ctx);
-                if let Some((attempt, ringing)) = self.set_up.heard.clone() {
+                if let Some((attempt, ringing)) = self.set_up.last_provisional.clone() {
                     self.relay_provisional(ctx, attempt, &ringing);
                 }
             }
@@ -59,7 +59,7 @@ impl Call {
             Phase::Confirmed => {}
             Phase::Finished => {
                 if let Some(failure) = self.failure_to_caller() {
-                    self.answer_caller(ctx, InviteServerInput::Failure(failure));
+                    self.respond_to_caller(ctx, InviteServerInput::Failure(failure));
                 }
             }
         }

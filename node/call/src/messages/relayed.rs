@@ -10,7 +10,7 @@ use holdline_sip::message::{Builder, HeaderName, Message, Method};
 
 use super::in_dialog::{carry_body, head, head_over, with_field};
 use super::invite::{DEFAULT_MAX_FORWARDS, invite_cseq};
-use super::{pass, reason_of, status_of, suffix};
+use super::{header_policy, reason_of, status_of, suffix};
 use crate::replaces::{dialog_in, refer_to};
 use crate::session_timer::{self, TimerRewrite};
 use holdline_routing::{OurContact, is_sips};
@@ -36,9 +36,9 @@ pub(crate) fn branch(record: &CallRecord, to: Side, dialog: &Dialog, number: u32
     let CseqShift { before, pivot, after } = dialog.shift;
     let is_next = before != after && pivot.checked_add(1) == Some(number);
     record.identifiers().branch(&if is_next {
-        suffix::through_again(to, number, dialog.passed_cseq(number))
+        suffix::relayed_retry(to, number, dialog.passed_cseq(number))
     } else {
-        suffix::through(to, number)
+        suffix::relayed(to, number)
     })
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn request(
         SessionTimer::Off => TimerRewrite::Strip,
         SessionTimer::Pass | SessionTimer::Insert => TimerRewrite::Keep,
     };
-    pass::through(builder, request, pass::MessageKind::Within, timer).body(request.body())
+    header_policy::copy_headers(builder, request, header_policy::MessageKind::Within, timer).body(request.body())
 }
 
 /// The CANCEL of an INVITE that was passed on over `via`.
@@ -107,7 +107,7 @@ pub(crate) fn failure_ack(record: &CallRecord, dialog: &Dialog, via: Flow, of: &
 /// ACK that came.
 pub(crate) fn success_ack(record: &CallRecord, dialog: &Dialog, invite: &Reinvite) -> Bytes {
     let to = invite.from.other();
-    let branch = record.identifiers().branch(&suffix::through_ack(to, invite.cseq));
+    let branch = record.identifiers().branch(&suffix::relayed_ack(to, invite.cseq));
     let cseq = dialog.passed_cseq(invite.cseq);
     let builder = head(record, dialog, &Method::Ack, cseq, &branch, DEFAULT_MAX_FORWARDS);
     match Message::parse(invite.ack.clone()) {
@@ -122,21 +122,21 @@ pub(crate) fn answer(
     dialog: &Dialog,
     request: &Message,
     flow: Flow,
-    answer: &Message,
+    response: &Message,
 ) -> Bytes {
     // Who we are to a peer is nothing that the other one could prove.
-    let (status, reason) = match status_of(answer) {
+    let (status, reason) = match status_of(response) {
         401 | 407 => (500, ""),
-        status => (status, reason_of(answer)),
+        status => (status, reason_of(response)),
     };
     let builder = Builder::response_to(request, status, reason).with_source(flow.peer);
-    let builder = with_contact(builder, record, dialog, answer);
-    let timer = session_timer::within(record, request, answer);
-    pass::through(builder, answer, pass::MessageKind::Within, timer).body(answer.body())
+    let builder = with_contact(builder, record, dialog, response);
+    let timer = session_timer::within(record, request, response);
+    header_policy::copy_headers(builder, response, header_policy::MessageKind::Within, timer).body(response.body())
 }
 
 /// An answer of ours to a request within a dialog.
-pub(crate) fn own_answer(request: &Message, flow: Flow, status: u16) -> Bytes {
+pub(crate) fn own_response(request: &Message, flow: Flow, status: u16) -> Bytes {
     Builder::response_to(request, status, "").with_source(flow.peer).finish()
 }
 
@@ -145,9 +145,9 @@ pub(crate) fn session_by(
     record: &CallRecord,
     at: Millis,
     timer: TimerRewrite,
-    answer: &Message,
+    response: &Message,
 ) -> Option<Millis> {
-    let seconds = session_timer::agreed(record, timer, answer)?;
+    let seconds = session_timer::agreed(record, timer, response)?;
     Some(at.plus_ms(u64::from(seconds.max(1)).saturating_mul(1_000)))
 }
 
@@ -162,9 +162,9 @@ fn with_contact(
         Some(_) => builder.header_display(HeaderName::Contact, our_contact(record, dialog)),
         None => builder,
     };
-    let is_not_allowed = message.status() == Some(pass::NOT_ALLOWED);
+    let is_not_allowed = message.status() == Some(header_policy::NOT_ALLOWED);
     if is_not_allowed || matches!(message.method(), Method::Invite | Method::Update) {
-        pass::with_allow(builder, message)
+        header_policy::with_allow(builder, message)
     } else {
         builder
     }

@@ -62,17 +62,17 @@ pub(super) fn with_allow(builder: Builder, from: &Message) -> Builder {
 /// Adds the header fields of `from` that go through.
 ///
 /// `timer`: what becomes of its session timer.
-pub(super) fn through(
+pub(super) fn copy_headers(
     builder: Builder,
     from: &Message,
     kind: MessageKind,
     timer: TimerRewrite,
 ) -> Builder {
-    through_except(builder, from, kind, timer, |_| false)
+    copy_headers_except(builder, from, kind, timer, |_| false)
 }
 
 /// The same without those whose names are removed.
-pub(super) fn through_except(
+pub(super) fn copy_headers_except(
     mut builder: Builder,
     from: &Message,
     kind: MessageKind,
@@ -86,7 +86,7 @@ pub(super) fn through_except(
         }
         match verdict(&header) {
             // What may not be told was taken off when it came in.
-            HeaderRule::Pass | HeaderRule::Told(_) => {
+            HeaderRule::Pass | HeaderRule::Restricted(_) => {
                 // Names that have a compact form go out in the long one.
                 builder = builder.header_named(header.raw_name, header.value);
             }
@@ -97,7 +97,7 @@ pub(super) fn through_except(
         }
     }
     for warning in from.list(HeaderName::Warning) {
-        if let Some(warning) = by_us(warning) {
+        if let Some(warning) = with_our_agent(warning) {
             builder = builder.header(HeaderName::Warning, warning);
         }
     }
@@ -120,7 +120,7 @@ pub(super) fn through_except(
 }
 
 /// A Warning as if it were ours: who gave it is hidden (RFC 3261 section 20.43).
-fn by_us(warning: &str) -> Option<String> {
+fn with_our_agent(warning: &str) -> Option<String> {
     let (code, rest) = warning.split_once(' ')?;
     let (_agent, text) = rest.trim_start().split_once(' ')?;
     Some(format!("{code} {AGENT} {text}"))
@@ -135,7 +135,7 @@ enum HeaderRule {
     /// Goes through as it is.
     Pass,
     /// Goes through as it is, as far as its sender may say it and the other side hear it.
-    Told(HeaderTrust),
+    Restricted(HeaderTrust),
     /// Goes through in a redirection only.
     Contact,
     /// Goes through with the option tags that work through us.
@@ -150,24 +150,24 @@ enum HeaderRule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct HeaderTrust {
     /// A party that is not believed ([`Trust::Untrusted`]: users' phones) may say it.
-    by_anybody: bool,
+    from_untrusted: bool,
     /// A party that is not believed hears it.
-    to_anybody: bool,
+    to_untrusted: bool,
     /// A party that is not believed hears it although its sender withholds who it is.
-    though_withheld: bool,
+    despite_privacy: bool,
 }
 
 /// Who somebody is, or was called as; with a picture to fetch.
-const IDENTITY: HeaderRule = told(false, true, false);
+const IDENTITY: HeaderRule = restricted(false, true, false);
 /// What the far end's device is to do: ring like an alarm, answer by itself.
-const COMMAND: HeaderRule = told(false, true, true);
+const COMMAND: HeaderRule = restricted(false, true, true);
 /// What networks tell each other: rank, charges, where a call came in.
-const NETWORK: HeaderRule = told(false, false, true);
+const NETWORK: HeaderRule = restricted(false, false, true);
 /// What people say about themselves.
-const PERSONAL: HeaderRule = told(true, true, false);
+const PERSONAL: HeaderRule = restricted(true, true, false);
 
-const fn told(by_anybody: bool, to_anybody: bool, though_withheld: bool) -> HeaderRule {
-    HeaderRule::Told(HeaderTrust { by_anybody, to_anybody, though_withheld })
+const fn restricted(from_untrusted: bool, to_untrusted: bool, despite_privacy: bool) -> HeaderRule {
+    HeaderRule::Restricted(HeaderTrust { from_untrusted, to_untrusted, despite_privacy })
 }
 
 /// The same for header fields that the lexer has no name for. All others that begin with `P-` are of a network
@@ -281,9 +281,9 @@ impl HeaderTrust {
     fn allows(self, value: &[u8], between: TrustBoundary) -> bool {
         let TrustBoundary { from, to, is_withheld } = between;
         let is_withheld = is_withheld || withholds(value);
-        (self.by_anybody || from != Trust::Untrusted)
-            && (self.to_anybody || to != Trust::Untrusted)
-            && (self.though_withheld || to != Trust::Untrusted || !is_withheld)
+        (self.from_untrusted || from != Trust::Untrusted)
+            && (self.to_untrusted || to != Trust::Untrusted)
+            && (self.despite_privacy || to != Trust::Untrusted || !is_withheld)
     }
 }
 
@@ -298,31 +298,31 @@ pub(crate) struct TrustBoundary {
 
 /// A message without what its sender may not say, or the other side not hear: what comes in is cleaned once, before
 /// it is kept, so all that is made of it is clean. `None` if nothing can be made of the rest.
-pub(crate) fn cleaned(
+pub(crate) fn filter_headers(
     message: Message,
     between: impl FnOnce() -> TrustBoundary,
 ) -> Option<Message> {
-    if !message.headers().any(|header| matches!(verdict(&header), HeaderRule::Told(_))) {
+    if !message.headers().any(|header| matches!(verdict(&header), HeaderRule::Restricted(_))) {
         return Some(message);
     }
     let mut between = between();
     between.is_withheld |= is_withheld(&message);
-    let is_told = |header: &Header<'_>| match verdict(header) {
-        HeaderRule::Told(telling) => telling.allows(header.value, between),
+    let is_allowed = |header: &Header<'_>| match verdict(header) {
+        HeaderRule::Restricted(trust) => trust.allows(header.value, between),
         HeaderRule::Pass
         | HeaderRule::Contact
         | HeaderRule::Options
         | HeaderRule::Warning
         | HeaderRule::Stop => true,
     };
-    if message.headers().all(|header| is_told(&header)) {
+    if message.headers().all(|header| is_allowed(&header)) {
         return Some(message);
     }
     let builder = match message.start() {
         Start::Request { method, uri } => Builder::request(method, uri),
         Start::Response { status, reason } => Builder::response(status, reason),
     };
-    let kept = message.headers().filter(is_told);
+    let kept = message.headers().filter(is_allowed);
     let builder =
         kept.fold(builder, |builder, header| builder.header_named(header.raw_name, header.value));
     Message::parse(builder.body(message.body())).ok()
@@ -335,7 +335,7 @@ pub fn is_editable(raw_name: &str) -> bool {
     let name = H::from_bytes(raw_name.as_bytes());
     let passes = matches!(
         verdict(&Header { name, raw_name, value: &[] }),
-        HeaderRule::Pass | HeaderRule::Told(_)
+        HeaderRule::Pass | HeaderRule::Restricted(_)
     );
     let is_needed =
         matches!(name, H::ContentType | H::ContentEncoding | H::SessionExpires | H::MinSe);
@@ -343,11 +343,11 @@ pub fn is_editable(raw_name: &str) -> bool {
 }
 
 /// Whether a header field goes through that stands elsewhere than in a message's own.
-pub(crate) fn may_tell(name: &str, value: &str, between: TrustBoundary) -> bool {
+pub(crate) fn may_disclose(name: &str, value: &str, between: TrustBoundary) -> bool {
     let (known, value) = (HeaderName::from_bytes(name.as_bytes()), value.as_bytes());
     match verdict(&Header { name: known, raw_name: name, value }) {
         HeaderRule::Pass => true,
-        HeaderRule::Told(telling) => telling.allows(value, between),
+        HeaderRule::Restricted(trust) => trust.allows(value, between),
         HeaderRule::Contact | HeaderRule::Options | HeaderRule::Warning | HeaderRule::Stop => false,
     }
 }
