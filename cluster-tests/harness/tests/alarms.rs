@@ -223,6 +223,7 @@ async fn a_carrier_that_turns_busy_is_an_anomaly() {
     until("the next minute", async || (minute() > good).then_some(())).await;
     call("uac_busy.xml", "uas_busy.xml").await;
     let alarm = raised(&cluster, "anomaly", "+33 via b").await;
-    assert!(alarm.to_string().contains("→ 0 %, 486 since"), "{alarm}");
+    let text = alarm.to_string();
+    assert!(text.contains("to 0% since") && text.contains("more 486 responses"), "{text}");
     cluster.pass().unwrap();
 }

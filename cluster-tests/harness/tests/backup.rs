@@ -258,7 +258,7 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
     let new = exported(&stage.cluster, seen.last());
     assert!(new.len() == 15 && !new.iter().any(|id| seen.contains(id)), "{new:?} after {seen:?}");
     for (after, words) in
-        [(seen[0].as_str(), "was restored from a backup after record"), ("3000000000000.0", "of this cluster")]
+        [(seen[0].as_str(), "was restored from a backup after record"), ("3000000000000.0", "is from this cluster")]
     {
         let output = holdline(&stage.cluster, &["cdr", "export", "--after", after]);
         let printed = String::from_utf8_lossy(&output.stderr);
@@ -302,8 +302,8 @@ async fn node_removed_before_the_backup_can_be_a_member_of_the_restored_cluster(
     }
     stage.cluster.start_all().await.unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
-    let owned = stage.cluster.admin(1).document("/v1/nodes").await.unwrap();
-    assert!(!owned.to_string().contains("removed"), "{owned}");
+    let members = stage.cluster.admin(1).members().await.unwrap();
+    assert_eq!(members.state(3), "voter", "{members:?}");
     // Its slots must fail over like those of any other member.
     let mut calls = stage.bring_up(20, 3).await.unwrap();
     stage.cluster.kill(3).unwrap();

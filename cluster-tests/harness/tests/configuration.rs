@@ -125,7 +125,7 @@ async fn one_command_adds_a_carrier_on_all_nodes_and_can_be_rolled_back() {
     let back = run_ok(&mut cluster.operator(&["config", "rollback"]));
     assert!(back.contains("removed: trunk \"carrier-c\""), "{back}");
     wait_active(&cluster, 3).await;
-    assert!(!call(&cluster, 1, "771", "taken-back").await);
+    assert!(!call(&cluster, 1, "771", "rolled-back").await);
     let history = run_ok(&mut cluster.operator(&["config", "history"]));
     assert!(history.contains("carrier C\n  added: route \"77\""), "{history}");
     callee.end().await.unwrap();

@@ -116,7 +116,7 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     assert_eq!(call(&cluster, 2, "7721").await.unwrap()["trunk_out"], "a");
     assert_eq!(call(&cluster, 3, "7729").await, None, "blocked by deck a and missing from deck b");
     let tested = run(&cluster, "route test 7711 --trunk caller");
-    assert!(tested.contains("deck \"a\" has +771 at 0.0200 EUR a minute"), "{tested}");
+    assert!(tested.contains("deck \"a\" has +771 at 0.0200 EUR per minute"), "{tested}");
 
     // A deck that spans several chunks and raises the rate.
     fs::write(cluster.dir().join("new.csv"), deck_of(9_999) + "771,,0.5,1,1,\n").unwrap();

@@ -165,7 +165,7 @@ async fn new_user_can_immediately_register_on_every_node() {
         let response = phone.register(stage.cluster.sip(node), 600).await.unwrap();
         assert_eq!((response.status, response.challenges, response.stale), (200, 1, false), "{response:?}");
     }
-    assert!(read_barriers(&stage).await > 0.0, "every node already had every user, so the race was not tested");
+    assert!(read_barriers(&stage).await > 0.0, "ursulary node already had every user, so the race was not tested");
     stage.cluster.pass().unwrap();
 }
 
@@ -219,29 +219,29 @@ async fn credentials_accepted_by_one_node_cannot_be_replayed_on_any_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn users_are_managed_by_the_command_line() {
     let mut cluster = Cluster::start(&options()).await.unwrap();
-    let made = stdout(&holdline(&cluster, &["user", "add", "eve@users.test", "--generate"]));
+    let made = stdout(&holdline(&cluster, &["user", "add", "ursula@users.test", "--generate"]));
     wait_users(&cluster, 1).await;
     let local = cluster.site().backup();
-    let mut phone = Phone::new(local, "eve", "users.test", made.trim(), local).await.unwrap();
+    let mut phone = Phone::new(local, "ursula", "users.test", made.trim(), local).await.unwrap();
     assert_eq!(phone.register(cluster.sip(2), 120).await.unwrap().status, 200);
-    assert!(stdout(&holdline(&cluster, &["user", "list"])).contains("eve@users.test"));
-    assert!(stdout(&holdline(&cluster, &["user", "show", "eve@users.test"])).contains("default"));
+    assert!(stdout(&holdline(&cluster, &["user", "list"])).contains("ursula@users.test"));
+    assert!(stdout(&holdline(&cluster, &["user", "show", "ursula@users.test"])).contains("default"));
     wait_bindings(&cluster, 1).await;
-    let shown = stdout(&holdline(&cluster, &["registration", "show", "eve@users.test"]));
+    let shown = stdout(&holdline(&cluster, &["registration", "show", "ursula@users.test"]));
     assert!(shown.contains(&local.to_string()) && shown.contains("120 s granted"), "{shown}");
-    stdout(&holdline(&cluster, &["registration", "remove", "eve@users.test"]));
+    stdout(&holdline(&cluster, &["registration", "remove", "ursula@users.test"]));
     wait_bindings(&cluster, 0).await;
     assert_eq!(phone.query(cluster.sip(3)).await.unwrap().contacts.len(), 0);
-    stdout(&holdline(&cluster, &["user", "remove", "eve@users.test"]));
+    stdout(&holdline(&cluster, &["user", "remove", "ursula@users.test"]));
     wait_users(&cluster, 0).await;
     let rejected = phone.register(cluster.sip(1), 120).await.unwrap();
     assert_eq!((rejected.status, rejected.stale), (401, false));
-    let gone = holdline(&cluster, &["user", "show", "eve@users.test"]);
+    let gone = holdline(&cluster, &["user", "show", "ursula@users.test"]);
     assert_eq!(gone.status.code(), Some(4));
     for node in cluster.nodes() {
         let log = node.log_tail(10_000);
         assert!(
-            !log.replace("event=", "").contains("eve") && !log.contains(made.trim()),
+            !log.contains("ursula") && !log.contains(made.trim()),
             "personal data in a log: {log}"
         );
     }

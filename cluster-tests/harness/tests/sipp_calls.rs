@@ -137,7 +137,7 @@ async fn the_owner_is_killed_mid_call() {
         plan.hold_ms = 1500;
         let caller = plan.start(&dir, "caller").unwrap();
         let up = |calls: u64| move |all: &[_]| active_calls(all) >= calls;
-        cluster.wait(LIMIT, "calls up", up(60)).await.unwrap();
+        cluster.wait(LIMIT, "calls are active", up(60)).await.unwrap();
         cluster.kill(victim).unwrap();
         let report = caller.wait(LIMIT).await.unwrap();
         assert_eq!((report.failed, report.successful), (0, u64::from(MANY)), "{}", report.errors);

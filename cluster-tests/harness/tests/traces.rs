@@ -113,7 +113,7 @@ async fn kill_in(phases: &[StagePhase]) {
             assert_eq!(ladder["participants"][1]["name"], format!("node {node}"));
             let text = trace(&stage.cluster, &[number]);
             let goes_on = if phase == StagePhase::Received { "100 Trying" } else { "takes over" };
-            let end = if phase == StagePhase::Canceling { "gave up" } else { "the caller hung up" };
+            let end = if phase == StagePhase::Canceling { "the caller canceled" } else { "the caller hung up" };
             assert_contains(&text, &["INVITE", &format!("gap: node {node} failed"), goes_on, end]);
         }
     }
