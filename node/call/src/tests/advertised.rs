@@ -71,6 +71,6 @@ fn the_bound_address_is_used_when_none_is_advertised() {
     let mut world = World::new();
     world.engine.set_listeners(listeners(None));
     world.receive(caller(), invite("1"));
-    let out = world.the("INVITE > target0").message();
+    let out = world.expect_sent("INVITE > target0").message();
     assert_eq!(out.contact_uri(), Some(format!("sip:{}", switch()).as_str()));
 }

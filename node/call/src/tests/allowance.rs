@@ -8,31 +8,31 @@ use parking_lot::Mutex;
 
 use super::driver;
 use super::registrar_world::{Decide, Device, World};
-use super::was_refused;
+use super::was_rejected;
 use crate::{Allowance, Allowed, Event, RejectReason, Registration, Throttled};
 
 /// A fake limiter that returns scripted verdicts, then allows everything. It records each request.
 #[derive(Debug, Default)]
 struct Script {
-    says: Mutex<VecDeque<Allowed>>,
-    asked: Mutex<Vec<(Operation, String, String, bool)>>,
+    verdicts: Mutex<VecDeque<Allowed>>,
+    requests: Mutex<Vec<(Operation, String, String, bool)>>,
 }
 
 impl Allowance for Script {
     fn take(&self, request: &LimitRequest<'_>, again: bool) -> Allowed {
         let (tenant, trunk) = (request.tenant.to_owned(), request.trunk.to_owned());
-        self.asked.lock().push((request.operation, tenant, trunk, again));
-        self.says.lock().pop_front().unwrap_or(Allowed::Pass)
+        self.requests.lock().push((request.operation, tenant, trunk, again));
+        self.verdicts.lock().pop_front().unwrap_or(Allowed::Pass)
     }
 }
 
 impl Script {
-    fn saying(says: impl IntoIterator<Item = Allowed>) -> Arc<Self> {
-        Arc::new(Self { says: Mutex::new(says.into_iter().collect()), ..Self::default() })
+    fn returning(verdicts: impl IntoIterator<Item = Allowed>) -> Arc<Self> {
+        Arc::new(Self { verdicts: Mutex::new(verdicts.into_iter().collect()), ..Self::default() })
     }
 
-    fn asked(&self) -> Vec<(Operation, String, String, bool)> {
-        std::mem::take(&mut self.asked.lock())
+    fn requests(&self) -> Vec<(Operation, String, String, bool)> {
+        std::mem::take(&mut self.requests.lock())
     }
 }
 
@@ -61,7 +61,7 @@ fn world(script: &Arc<Script>) -> World {
 }
 
 /// Returns a challenged device and its next, authenticated REGISTER.
-fn proved(world: &mut World) -> (Device, String) {
+fn challenged_device(world: &mut World) -> (Device, String) {
     let mut device = Device::new();
     let text = device.register();
     let challenge = world.answer(&text);
@@ -82,53 +82,53 @@ const REGISTER: Operation = Operation::Register;
 
 #[test]
 fn an_authenticated_register_costs_the_tenant_one_token() {
-    let script = Script::saying([]);
+    let script = Script::returning([]);
     let mut world = world(&script);
-    let (_, text) = proved(&mut world);
-    assert_eq!(script.asked(), [], "a challenge costs no token");
+    let (_, text) = challenged_device(&mut world);
+    assert_eq!(script.requests(), [], "a challenge costs no token");
     assert_eq!(world.answer(&text).status(), Some(200));
-    assert_eq!(script.asked(), [(REGISTER, "acme".into(), "users".into(), false)]);
+    assert_eq!(script.requests(), [(REGISTER, "acme".into(), "users".into(), false)]);
     assert_eq!(world.answer(&text).status(), Some(200), "a retransmission");
-    assert_eq!(script.asked(), [], "a retransmission costs no token");
+    assert_eq!(script.requests(), [], "a retransmission costs no token");
 }
 
 #[test]
 fn a_throttled_register_is_rejected_with_retry_after_and_leaves_no_state() {
-    let script = Script::saying([Allowed::Rejected(throttled())]);
+    let script = Script::returning([Allowed::Rejected(throttled())]);
     let mut world = world(&script);
-    let (_, text) = proved(&mut world);
+    let (_, text) = challenged_device(&mut world);
     let answer = world.answer(&text);
     assert_eq!(answer.status(), Some(429));
     assert_eq!(driver::values(&answer, "Retry-After"), ["3"]);
     assert_eq!((world.commits, world.contacts()), (0, vec![]));
     let event = Event::Throttled { class: "phones".into(), operation: REGISTER, status: 429 };
-    assert!(world.events.contains(&event) && was_refused(&world.events, RejectReason::Limited));
+    assert!(world.events.contains(&event) && was_rejected(&world.events, RejectReason::Limited));
     // The device retries, and tokens are now available.
     assert_eq!(world.answer(&text).status(), Some(200));
 }
 
 #[test]
 fn a_register_is_queued_while_tokens_are_being_leased() {
-    let script = Script::saying([waiting(), waiting()]);
+    let script = Script::returning([waiting(), waiting()]);
     let mut world = world(&script);
-    let (_, text) = proved(&mut world);
+    let (_, text) = challenged_device(&mut world);
     assert!(world.receive(&text).is_empty(), "the request is queued");
-    for (pass_ms, answers) in [(10, 0), (10, 1), (10, 0)] {
+    for (pass_ms, responses) in [(10, 0), (10, 1), (10, 0)] {
         world.now += pass_ms;
         world.sent.clear();
         world.input(crate::Input::Tick);
-        assert_eq!(world.sent.len(), answers, "after {} ms", world.now);
+        assert_eq!(world.sent.len(), responses, "after {} ms", world.now);
     }
-    let again: Vec<bool> = script.asked().iter().map(|asked| asked.3).collect();
+    let again: Vec<bool> = script.requests().iter().map(|requests| requests.3).collect();
     assert_eq!(again, [false, true, true], "retries count as one request");
     assert_eq!(world.commits, 1);
 }
 
 #[test]
 fn a_queued_request_is_rejected_before_its_first_retransmission_is_due() {
-    let script = Script::saying(std::iter::repeat_n(waiting(), 100));
+    let script = Script::returning(std::iter::repeat_n(waiting(), 100));
     let mut world = world(&script);
-    let (_, text) = proved(&mut world);
+    let (_, text) = challenged_device(&mut world);
     world.receive(&text);
     let engine = &mut world.nodes[0];
     let mut ticks = 0;
@@ -146,9 +146,9 @@ fn a_queued_request_is_rejected_before_its_first_retransmission_is_due() {
 
 #[test]
 fn a_queued_register_and_its_retransmission_are_committed_once() {
-    let script = Script::saying([waiting(), waiting()]);
+    let script = Script::returning([waiting(), waiting()]);
     let mut world = world(&script);
-    let (_, text) = proved(&mut world);
+    let (_, text) = challenged_device(&mut world);
     assert!(world.receive(&text).is_empty());
     assert!(world.receive(&text).is_empty());
     world.decide = Decide::Hold;
@@ -164,9 +164,9 @@ fn a_queued_register_and_its_retransmission_are_committed_once() {
 
 #[test]
 fn queued_requests_are_dropped_when_their_slot_is_lost() {
-    let script = Script::saying([waiting()]);
+    let script = Script::returning([waiting()]);
     let mut world = world(&script);
-    let (_, text) = proved(&mut world);
+    let (_, text) = challenged_device(&mut world);
     world.receive(&text);
     world.input(crate::Input::Lost { slot: super::registrar_world::SLOT });
     assert_eq!(world.nodes[0].held.len(), 0);
@@ -174,7 +174,7 @@ fn queued_requests_are_dropped_when_their_slot_is_lost() {
 
 #[test]
 fn the_queue_of_requests_awaiting_tokens_is_bounded() {
-    let script = Script::saying(std::iter::repeat_n(waiting(), 2_000));
+    let script = Script::returning(std::iter::repeat_n(waiting(), 2_000));
     let mut world = world(&script);
     let trunk = "198.51.100.1:5060";
     let text = request("MESSAGE", trunk);
@@ -194,30 +194,30 @@ fn only_options_message_subscribe_and_publish_cost_tokens_outside_a_dialog() {
         ("INFO", None, 481),
         ("BYE", None, 481),
     ] {
-        let script = Script::saying([]);
+        let script = Script::returning([]);
         let mut world = world(&script);
         let text = request(method, trunk);
-        let answers = world.receive_at(0, trunk, &text);
-        assert_eq!(answers[0].status(), Some(status), "{method}");
-        let asked = script.asked();
+        let responses = world.receive_at(0, trunk, &text);
+        assert_eq!(responses[0].status(), Some(status), "{method}");
+        let requests = script.requests();
         let expected =
             operation.map(|operation| (operation, "acme".into(), "carrier".into(), false));
-        assert_eq!(asked, expected.into_iter().collect::<Vec<_>>(), "{method}");
+        assert_eq!(requests, expected.into_iter().collect::<Vec<_>>(), "{method}");
         if operation.is_some() {
-            script.says.lock().push_back(Allowed::Rejected(throttled()));
+            script.verdicts.lock().push_back(Allowed::Rejected(throttled()));
             assert_eq!(world.receive_at(0, trunk, &text)[0].status(), Some(429), "{method}");
-            script.asked();
-            let stranger = "203.0.113.5:5062";
-            let refused = world.receive_at(0, stranger, &request(method, stranger))[0].status();
-            assert!(matches!(refused, Some(403 | 405)), "{method}");
-            assert_eq!(script.asked().len(), 0, "an unknown source spends no token");
+            script.requests();
+            let unknown = "203.0.113.5:5062";
+            let rejected = world.receive_at(0, unknown, &request(method, unknown))[0].status();
+            assert!(matches!(rejected, Some(403 | 405)), "{method}");
+            assert_eq!(script.requests().len(), 0, "an unknown source spends no token");
         }
     }
 }
 
 #[test]
 fn calls_and_in_dialog_requests_use_no_leased_tokens() {
-    let script = Script::saying([]);
+    let script = Script::returning([]);
     let mut world = driver::World::new();
     let engine = std::mem::replace(
         &mut world.engine,
@@ -230,5 +230,5 @@ fn calls_and_in_dialog_requests_use_no_leased_tokens() {
         let request = driver::request_from_caller(method, cseq, &ok, "");
         world.receive(driver::caller(), request);
     }
-    assert_eq!(script.asked(), []);
+    assert_eq!(script.requests(), []);
 }

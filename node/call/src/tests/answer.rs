@@ -51,16 +51,16 @@ fn a_retransmitted_2xx_gets_an_identical_ack() {
 fn with_a_late_offer_the_ack_to_the_callee_carries_the_callers_sdp() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+1555", ""));
-    let invite = world.the("INVITE > target0").message();
+    let invite = world.expect_sent("INVITE > target0").message();
     world.receive(target(0), response(&invite, 200, SDP));
-    let ok = world.the("200 INVITE > caller").message();
+    let ok = world.expect_sent("200 INVITE > caller").message();
     world.receive(target(0), response(&invite, 200, SDP));
     assert_eq!(world.summaries(), Vec::<String>::new(), "no ACK without the caller's SDP");
     world.decide = Decide::Withhold;
     world.receive(caller(), request_from_caller("ACK", 1, &ok, "v=0 answer"));
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.commit_held();
-    let ack = world.the("ACK > target0");
+    let ack = world.expect_sent("ACK > target0");
     assert_eq!(ack.message().body(), b"v=0 answer");
     assert_eq!(values(&ack.message(), "Content-Type"), ["application/sdp"]);
     world.receive(target(0), response(&invite, 200, SDP));
@@ -127,12 +127,12 @@ fn a_2xx_from_another_fork_gets_a_bye_and_then_an_ack() {
     let (invite, _) = world.up();
     let other = response_tagged(&invite, 200, SDP, "other");
     world.receive(target(0), other.clone());
-    let bye = world.the("BYE > target0").message();
+    let bye = world.expect_sent("BYE > target0").message();
     assert_eq!(bye.to().tag, Some("other"));
     world.receive(target(0), other.clone());
     assert_eq!(world.summaries(), Vec::<String>::new(), "no ACK yet: a new owner would need the retransmitted 2xx");
     world.receive(target(0), response(&bye, 200, ""));
-    let ack = world.the("ACK > target0");
+    let ack = world.expect_sent("ACK > target0");
     assert_eq!(ack.message().to().tag, Some("other"));
     world.receive(target(0), other);
     assert_eq!(world.sent(), [ack]);
@@ -147,18 +147,18 @@ fn both_dialogs_are_recorded_per_rfc_3261_section_12() {
     let (invite, ok) = world.up();
     let record = world.record();
     let answer = record.answer.as_ref().unwrap();
-    let tokens = record.identifiers();
+    let identifiers = record.identifiers();
     assert_eq!(answer.caller.call_id, "call1@192.0.2.10");
     assert_eq!(answer.caller.route_set, ["<sip:192.0.2.10;lr>"]);
     assert_eq!(answer.caller.remote_target, "sip:alice@192.0.2.10:5060");
     assert_eq!((answer.caller.local_cseq, answer.caller.remote_cseq), (0, 1));
-    assert_eq!(answer.callee.call_id, tokens.callee_call_id());
+    assert_eq!(answer.callee.call_id, identifiers.callee_call_id());
     assert_eq!(answer.callee.local_cseq, 1);
     assert_eq!(answer.callee.remote_target, "sip:bob@198.51.100.1:5060");
-    assert_eq!(invite.from().tag, Some(tokens.callee_tag().as_str()));
+    assert_eq!(invite.from().tag, Some(identifiers.callee_tag().as_str()));
     let tag = ok.to().tag.unwrap();
     assert!(answer.caller.local.ends_with(&format!(";tag={tag}")));
-    assert!(tokens.has(&holdline_model::CallIdentifier::from_tag(tag.as_bytes()).unwrap()));
+    assert!(identifiers.has(&holdline_model::CallIdentifier::from_tag(tag.as_bytes()).unwrap()));
     assert_eq!(values(&ok, "Record-Route"), ["<sip:192.0.2.10;lr>"]);
     assert_eq!(values(&ok, "X-Callee"), ["kept"]);
 }

@@ -1,7 +1,7 @@
 use std::num::NonZeroUsize;
 
 use super::driver::*;
-use super::was_refused;
+use super::was_rejected;
 use crate::{DropReason, Event, RejectReason};
 
 #[test]
@@ -14,9 +14,9 @@ fn calls_over_the_limit_get_503_with_retry_after() {
     }
     world.sent();
     world.receive(caller(), invite("3"));
-    let answer = world.the("503 INVITE > caller").message();
+    let answer = world.expect_sent("503 INVITE > caller").message();
     assert_eq!(values(&answer, "Retry-After"), ["5"]);
-    assert!(was_refused(&world.events, RejectReason::TooManyCalls));
+    assert!(was_rejected(&world.events, RejectReason::TooManyCalls));
     assert_eq!(world.engine.live_calls(), 2);
 }
 

@@ -29,7 +29,7 @@ fn a_retransmitted_cancel_only_gets_its_200_again() {
     let mut world = World::new();
     world.ringing();
     world.receive(caller(), cancel("1"));
-    let first = world.the("200 CANCEL > caller");
+    let first = world.expect_sent("200 CANCEL > caller");
     world.receive(caller(), cancel("1"));
     assert_eq!(world.sent(), [first]);
 }
@@ -90,7 +90,7 @@ fn a_cancel_after_the_answer_gets_200_and_the_call_stays() {
 fn the_caller_gets_487_after_one_second_if_a_ringing_target_ignores_the_cancel() {
     // A new owner waits longer, so that the target can retransmit a response that the previous
     // owner missed.
-    for (is_taken_over, patience_ms) in [(false, 1_000), (true, 5_000)] {
+    for (is_taken_over, timeout_ms) in [(false, 1_000), (true, 5_000)] {
         let mut world = World::new();
         let invite = world.ringing();
         world.receive(caller(), cancel("1"));
@@ -98,7 +98,7 @@ fn the_caller_gets_487_after_one_second_if_a_ringing_target_ignores_the_cancel()
         if is_taken_over {
             world.take_over();
         }
-        world.pass(patience_ms - 1);
+        world.pass(timeout_ms - 1);
         assert!(world.summaries().iter().all(|line| line == "CANCEL > target0"));
         world.pass(10);
         let sent = world.summaries();
@@ -126,7 +126,7 @@ fn a_new_owner_resends_a_cancel_that_the_target_did_not_receive() {
         assert_eq!(world.cdr().disposition, Disposition::Canceled);
         world.take_over();
         world.pass(100);
-        let sent = world.the("CANCEL > target0").message();
+        let sent = world.expect_sent("CANCEL > target0").message();
         assert_eq!(sent.top_via().branch, invite.top_via().branch);
         world.receive(target(0), response(&sent, 200, ""));
         world.receive(target(0), response(&invite, 487, ""));
@@ -143,7 +143,7 @@ fn cancel_relays_the_callers_reason_headers() {
     let mut world = World::new();
     world.ringing();
     world.receive(caller(), cancel("1").replace("Content-Length", &(fields + "Content-Length")));
-    assert_eq!(values(&world.the("CANCEL > target0").message(), "Reason"), reasons);
+    assert_eq!(values(&world.expect_sent("CANCEL > target0").message(), "Reason"), reasons);
 }
 
 /// Returns the caller's ACK for a failure response.
@@ -163,7 +163,7 @@ fn a_bye_in_an_early_dialog_cancels_the_call() {
     let mut world = World::new();
     let invite = world.inviting();
     world.receive(target(0), response(&invite, 180, ""));
-    let ringing = world.the("180 INVITE > caller").message();
+    let ringing = world.expect_sent("180 INVITE > caller").message();
     world.receive(caller(), request_from_caller("BYE", 2, &ringing, ""));
     assert_eq!(world.summaries(), ["200 BYE > caller", "CANCEL > target0"]);
     world.receive(target(0), response(&invite, 487, ""));

@@ -126,9 +126,9 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// Creates an engine that signs its call identifiers.
 fn engine(options: CallOptions, routing: Arc<Routing>) -> CallEngine {
-    let nobody = NoUsers { identifier_key: IdentifierKey::new([7; 16]) };
+    let no_users = NoUsers { identifier_key: IdentifierKey::new([7; 16]) };
     let (registrar, key) = (RegistrarOptions::default(), NonceKey::new([7; 32]));
-    CallEngine::new(options, routing, [7; 32]).with_registrar(registrar, key, Arc::new(nobody))
+    CallEngine::new(options, routing, [7; 32]).with_registrar(registrar, key, Arc::new(no_users))
 }
 
 impl World {
@@ -223,7 +223,7 @@ impl World {
                     let is_shared = |leak: &String| {
                         leak.starts_with("tag callee ") || leak.starts_with("tag other ")
                     };
-                    let leak = self.topology.said(&flow.peer.ip().to_string(), &bytes);
+                    let leak = self.topology.find_leak(&flow.peer.ip().to_string(), &bytes);
                     let leak = leak.filter(|leak| known && !is_shared(leak));
                     assert_eq!(leak, None, "{}", String::from_utf8_lossy(&bytes));
                     self.sent.push(Sent { flow, to: flow.peer, bytes });
@@ -250,8 +250,8 @@ impl World {
             // A duplicate proposal may be applied after the call has advanced.
             let committed = self.state.calls.get(&call).map(|record| record.step);
             let late = committed.is_some_and(|committed| step < committed);
-            let refused = matches!(reply, Reply::Rejected(_));
-            assert!(!refused || late, "{command:?} returned {reply:?}");
+            let rejected = matches!(reply, Reply::Rejected(_));
+            assert!(!rejected || late, "{command:?} returned {reply:?}");
             self.input(Input::Decided { call, step, outcome: Ok(reply) });
             if let Some(record) = self.engine.record(call)
                 && self.held.is_empty()
@@ -264,7 +264,7 @@ impl World {
 
     /// Applies the withheld proposals without notifying the engine, as if the node crashed right
     /// after the commit.
-    pub(super) fn commit_held_in_silence(&mut self) {
+    pub(super) fn commit_held_unnotified(&mut self) {
         for command in std::mem::take(&mut self.held) {
             self.command(Command::Call(command));
         }
@@ -311,7 +311,7 @@ impl World {
     pub(super) fn receive_over(&mut self, flow: Flow, bytes: impl Into<Bytes>) {
         let bytes = bytes.into();
         let (whose, ours) = (flow.peer.ip().to_string(), switch().ip().to_string());
-        self.topology.heard(&whose, &ours, &bytes);
+        self.topology.record_received(&whose, &ours, &bytes);
         let message = Message::parse(bytes).unwrap();
         self.input(Input::Sip { flow, message, slot: SLOT });
     }
@@ -356,7 +356,7 @@ impl World {
 
     /// Takes the sent messages and returns the one with this summary. Panics unless there is
     /// exactly one.
-    pub(super) fn the(&mut self, summary: &str) -> Sent {
+    pub(super) fn expect_sent(&mut self, summary: &str) -> Sent {
         let sent = self.sent();
         let mut found = sent.iter().filter(|sent| sent.summary() == summary);
         match (found.next(), found.next()) {
@@ -381,7 +381,7 @@ impl World {
     /// Starts a call and returns the INVITE sent to target 0.
     pub(super) fn inviting(&mut self) -> Message {
         self.receive(caller(), invite("1"));
-        self.the("INVITE > target0").message()
+        self.expect_sent("INVITE > target0").message()
     }
 
     /// Like `inviting`, and target 0 responds with 180.
@@ -417,7 +417,7 @@ impl World {
 pub(super) fn reinviting(world: &mut World) -> (Message, Message) {
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
-    (ok, world.the("INVITE > target0").message())
+    (ok, world.expect_sent("INVITE > target0").message())
 }
 
 /// Returns the caller's INVITE to +1555.
@@ -499,7 +499,7 @@ fn in_dialog(
 ) -> String {
     let content = if sdp.is_empty() { "" } else { "Content-Type: application/sdp\r\n" };
     format!(
-        "{method} sip:whoever@ignored.example SIP/2.0\r\n\
+        "{method} sip:anyone@ignored.example SIP/2.0\r\n\
          Via: SIP/2.0/UDP {host}:5060;branch=z9hG4bK{method}{cseq}\r\n\
          From: {from}\r\nTo: {to}\r\nCall-ID: {call_id}\r\nCSeq: {cseq} {method}\r\n\
          Max-Forwards: 70\r\n{content}Content-Length: {}\r\n\r\n{sdp}",

@@ -7,7 +7,7 @@ use crate::{Event, Input};
 /// Starts a call to +49, which has two targets.
 fn inviting(world: &mut World) -> Message {
     world.receive(caller(), invite_to("1", "+49", SDP));
-    world.the("INVITE > target0").message()
+    world.expect_sent("INVITE > target0").message()
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn the_target_timeout_is_configurable() {
     world.receive(target(0), response(&first, 180, ""));
     assert_eq!(world.summaries(), ["CANCEL > target0"]);
     world.receive(target(0), response(&first, 200, SDP));
-    let bye = world.the("BYE > target0").message();
+    let bye = world.expect_sent("BYE > target0").message();
     world.receive(target(0), response(&bye, 200, ""));
     assert_eq!(world.summaries(), ["ACK > target0"]);
 }
@@ -74,7 +74,7 @@ fn an_icmp_unreachable_error_causes_immediate_failover() {
     let mut world = World::new();
     let first = inviting(&mut world);
     world.input(unreachable(&first));
-    let second = world.the("INVITE > target1").message();
+    let second = world.expect_sent("INVITE > target1").message();
     // The last target is not abandoned, because it may be restarting.
     world.input(unreachable(&second));
     world.input(unreachable(&first));
@@ -113,7 +113,7 @@ fn when_no_target_is_left_the_last_failure_is_relayed() {
     let mut world = World::new();
     let first = inviting(&mut world);
     world.receive(target(0), response(&first, 503, ""));
-    let second = world.the("INVITE > target1").message();
+    let second = world.expect_sent("INVITE > target1").message();
     world.receive(target(1), response(&second, 503, ""));
     let sent = world.sent();
     assert_eq!(sent[0].summary(), "ACK > target1");
@@ -157,7 +157,7 @@ fn a_failure_response_is_retransmitted_until_acknowledged() {
     let mut world = World::new();
     let first = world.inviting();
     world.receive(target(0), response(&first, 486, ""));
-    let busy = world.the("486 INVITE > caller");
+    let busy = world.expect_sent("486 INVITE > caller");
     world.pass(1_500);
     assert_eq!(world.sent(), [busy.clone(), busy.clone()]);
     world.receive(caller(), invite("1"));
@@ -198,7 +198,7 @@ fn the_cdr_lists_all_attempts_and_their_times_across_a_takeover_without_extra_co
         world.receive(target(1), response(&second, status, ""));
     }
     let attempts = world.cdr().attempts.iter();
-    let told: Vec<_> = attempts.map(|it| (it.sent_ms, it.rang_ms, it.over_ms, it.status)).collect();
-    assert_eq!(told, [(0, None, Some(30), Some(503)), (30, Some(60), Some(100), Some(486))]);
+    let timeline: Vec<_> = attempts.map(|it| (it.sent_ms, it.rang_ms, it.over_ms, it.status)).collect();
+    assert_eq!(timeline, [(0, None, Some(30), Some(503)), (30, Some(60), Some(100), Some(486))]);
     assert_eq!(world.record().step.0, 4, "expected four commits: admitted, attempted, ringing, failed");
 }

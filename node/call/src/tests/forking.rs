@@ -96,7 +96,7 @@ impl ForkedCall {
     }
 
     /// Returns the message with this summary from the most recent step.
-    fn the(&self, what: &str) -> Message {
+    fn expect_sent(&self, what: &str) -> Message {
         let mut sent = self.world.sent.iter();
         let found = sent.find(|(flow, message)| summary(flow, message) == what);
         found.unwrap_or_else(|| panic!("{what}: {:?}", self.sent())).1.clone()
@@ -129,7 +129,7 @@ impl ForkedCall {
         self.world.state.0.lock().calls.values().next().unwrap().clone()
     }
 
-    fn bill(&self) -> (Disposition, u16) {
+    fn outcome(&self) -> (Disposition, u16) {
         let state = self.world.state.0.lock();
         let cdr = state.cdrs.first().unwrap();
         (cdr.disposition, cdr.cause.status)
@@ -142,7 +142,7 @@ fn summary(flow: &Flow, message: &Message) -> String {
         DESK => "desk",
         SOFT => "soft",
         CELL => "cell",
-        _ => "somebody",
+        _ => "unknown",
     };
     match message.status() {
         Some(status) => format!("{status} {} > {who}", message.method()),
@@ -192,9 +192,9 @@ fn devices_with_equal_q_values_ring_in_parallel_on_separate_branches() {
     assert_eq!((desk.cseq().number, soft.cseq().number), (1, 2));
     assert_eq!(values(desk, "Supported"), ["timer"], "100rel is not offered");
     assert_eq!(call.answer(DESK, 180, ""), ["180 INVITE > caller"]);
-    let of_desk = call.the("180 INVITE > caller").to().tag.unwrap().to_owned();
+    let of_desk = call.expect_sent("180 INVITE > caller").to().tag.unwrap().to_owned();
     assert_eq!(call.answer(SOFT, 183, SDP), ["183 INVITE > caller"]);
-    let of_soft = call.the("183 INVITE > caller").to().tag.unwrap().to_owned();
+    let of_soft = call.expect_sent("183 INVITE > caller").to().tag.unwrap().to_owned();
     assert_ne!(of_desk, of_soft, "each device has its own early dialog");
 }
 
@@ -208,7 +208,7 @@ fn the_first_2xx_wins_and_other_branches_are_canceled_once_they_respond() {
     assert_eq!(call.record().losers(), [0, 2]);
     // The third device had not responded, so its CANCEL waits for a provisional response.
     assert_eq!(call.answer(CELL, 180, ""), ["CANCEL > cell"]);
-    let cancel = call.the("CANCEL > cell");
+    let cancel = call.expect_sent("CANCEL > cell");
     assert_eq!(cancel.top_via().branch, call.invite(CELL).top_via().branch);
     assert_eq!(call.answer(CELL, 487, ""), ["ACK > cell"]);
     assert_eq!(call.answer(DESK, 487, ""), ["ACK > desk"]);
@@ -224,7 +224,7 @@ fn a_2xx_that_crosses_the_cancel_gets_a_bye_and_an_ack() {
     call.answer(SOFT, 180, "");
     call.answer(SOFT, 200, SDP);
     assert_eq!(call.answer(DESK, 200, SDP), ["BYE > desk"]);
-    let bye = call.the("BYE > desk");
+    let bye = call.expect_sent("BYE > desk");
     assert_eq!(bye.to().tag, Some("t203011315060"));
     call.receive(DESK, response(&bye, DESK, 200, ""));
     assert_eq!(call.sent(), ["ACK > desk"]);
@@ -236,14 +236,14 @@ fn a_failed_branch_is_acknowledged_after_its_commit_and_is_not_retried() {
     let mut call = ForkedCall::to(&THREE);
     assert_eq!(call.answer(DESK, 486, ""), ["ACK > desk"]);
     assert_eq!(call.take_over(), ["INVITE > soft"]);
-    assert_eq!(call.the("INVITE > soft").bytes(), call.invite(SOFT).bytes());
+    assert_eq!(call.expect_sent("INVITE > soft").bytes(), call.invite(SOFT).bytes());
     // The best failure response survives both the takeover and the next round of branches.
     assert_eq!(call.answer(SOFT, 408, ""), ["ACK > soft", "INVITE > cell"]);
     call.invites = call.take_invites();
     assert_eq!(call.take_over(), ["INVITE > cell"]);
     let sent = call.answer(CELL, 480, "");
     assert_eq!(sent, ["ACK > cell", "486 INVITE > caller"]);
-    assert_eq!(call.bill(), (Disposition::Busy, 486));
+    assert_eq!(call.outcome(), (Disposition::Busy, 486));
 }
 
 #[test]
@@ -254,7 +254,7 @@ fn a_6xx_cancels_all_branches() {
     assert_eq!(call.answer(SOFT, 603, ""), ["ACK > soft", "CANCEL > desk"]);
     assert_eq!(call.take_over(), ["CANCEL > desk"]);
     assert_eq!(call.answer(DESK, 487, ""), ["ACK > desk", "603 INVITE > caller"]);
-    assert_eq!(call.bill(), (Disposition::Busy, 603));
+    assert_eq!(call.outcome(), (Disposition::Busy, 603));
 }
 
 #[test]
@@ -263,7 +263,7 @@ fn a_new_owner_cancels_branches_still_ringing_after_a_6xx() {
     call.answer(DESK, 180, "");
     call.answer(SOFT, 603, "");
     call.pass(1_100);
-    assert_eq!(call.bill(), (Disposition::Busy, 603));
+    assert_eq!(call.outcome(), (Disposition::Busy, 603));
     let sent = call.take_over();
     assert!(sent.iter().any(|line| line == "CANCEL > desk"), "{sent:?}");
     assert_eq!(call.answer(DESK, 487, ""), ["ACK > desk"]);
@@ -287,7 +287,7 @@ fn the_callers_cancel_cancels_all_branches() {
     assert_eq!(call.answer(SOFT, 180, ""), ["CANCEL > soft"]);
     assert_eq!(call.answer(DESK, 487, ""), ["ACK > desk"]);
     assert_eq!(call.answer(SOFT, 487, ""), ["ACK > soft", "487 INVITE > caller"]);
-    assert_eq!(call.bill(), (Disposition::Canceled, 487));
+    assert_eq!(call.outcome(), (Disposition::Canceled, 487));
 }
 
 #[test]
@@ -308,9 +308,9 @@ fn an_answer_after_cancel_gets_a_bye_and_other_branches_are_canceled() {
 fn a_new_owner_retransmits_early_media_from_every_branch() {
     let mut call = ForkedCall::to(&THREE);
     call.answer(DESK, 183, SDP);
-    let desk = call.the("183 INVITE > caller");
+    let desk = call.expect_sent("183 INVITE > caller");
     call.answer(SOFT, 183, SDP);
-    let soft = call.the("183 INVITE > caller");
+    let soft = call.expect_sent("183 INVITE > caller");
     assert_eq!(call.take_over(), ["183 INVITE > caller", "183 INVITE > caller"]);
     let again: Vec<&Message> = call.world.sent.iter().map(|(_, message)| message).collect();
     assert_eq!([again[0].bytes(), again[1].bytes()], [desk.bytes(), soft.bytes()]);
@@ -329,9 +329,9 @@ fn a_large_invite_forks_once_to_each_device() {
 fn only_the_winning_branchs_dialog_accepts_requests() {
     let mut call = ForkedCall::to(&THREE);
     call.answer(DESK, 183, SDP);
-    let early = call.the("183 INVITE > caller");
+    let early = call.expect_sent("183 INVITE > caller");
     call.answer(SOFT, 200, SDP);
-    let ok = call.the("200 INVITE > caller");
+    let ok = call.expect_sent("200 INVITE > caller");
     let request = |method: &str, cseq: u32, of: &Message| {
         format!(
             "{method} sip:x@192.0.2.1 SIP/2.0\r\nVia: SIP/2.0/UDP {CARRIER};branch=z9hG4bK{method}{cseq}\r\n\

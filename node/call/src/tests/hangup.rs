@@ -1,7 +1,7 @@
 use holdline_model::{Disposition, HangupBy, Side};
 
 use super::driver::*;
-use super::was_refused;
+use super::was_rejected;
 use crate::{Event, Input, RejectReason, Unconfirmed};
 
 #[test]
@@ -47,7 +47,7 @@ fn our_bye_is_retransmitted_until_it_gets_a_response() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
-    let bye = world.the("BYE > target0");
+    let bye = world.expect_sent("BYE > target0");
     world.pass(1_500);
     assert_eq!(world.sent(), [bye.clone(), bye.clone()]);
     world.receive(target(0), response(&bye.message(), 200, ""));
@@ -73,7 +73,7 @@ fn a_retransmitted_bye_gets_the_same_200() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
-    let first = world.the("200 BYE > caller");
+    let first = world.expect_sent("200 BYE > caller");
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
     assert_eq!(world.sent(), [first]);
 }
@@ -128,7 +128,7 @@ fn the_caller_gets_its_bye_after_the_ack_timeout() {
 fn with_a_late_offer_the_callee_is_acknowledged_before_its_bye() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+1555", ""));
-    let invite = world.the("INVITE > target0").message();
+    let invite = world.expect_sent("INVITE > target0").message();
     world.receive(target(0), response(&invite, 200, SDP));
     world.sent();
     let call = world.call();
@@ -142,7 +142,7 @@ fn a_request_with_a_lower_cseq_gets_500() {
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("BYE", 0, &ok, ""));
     assert_eq!(world.summaries(), ["500 BYE > caller"]);
-    assert!(was_refused(&world.events, RejectReason::OldCSeq));
+    assert!(was_rejected(&world.events, RejectReason::OldCSeq));
     assert!(world.state.cdrs.is_empty());
 }
 
@@ -152,7 +152,7 @@ fn unsupported_in_dialog_methods_get_405_or_501_with_allow() {
     let (_, ok) = world.up();
     for (cseq, method, status) in [(2, "PUBLISH", 405), (3, "REGISTER", 405), (4, "DANCE", 501)] {
         world.receive(caller(), request_from_caller(method, cseq, &ok, ""));
-        let answer = world.the(&format!("{status} {method} > caller")).message();
+        let answer = world.expect_sent(&format!("{status} {method} > caller")).message();
         assert_eq!(values(&answer, "Allow"), [super::ALLOW]);
     }
 }
@@ -162,7 +162,7 @@ fn a_tombstone_expires_after_32_s() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
-    let bye = world.the("BYE > target0").message();
+    let bye = world.expect_sent("BYE > target0").message();
     world.receive(target(0), response(&bye, 200, ""));
     world.pass(31_999);
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
@@ -185,7 +185,7 @@ fn bye_headers_and_body_are_relayed() {
         let bye = bye
             .replace("Content-Length: 0\r\n\r\n", &format!("{more}Content-Length: 3\r\n\r\nREL"));
         world.receive(from, bye);
-        let passed = world.the(to).message();
+        let passed = world.expect_sent(to).message();
         assert_eq!(passed.body(), b"REL");
         assert_eq!(values(&passed, "Content-Type"), ["application/isup"]);
         assert_eq!(values(&passed, "Reason"), ["Q.850;cause=16"]);

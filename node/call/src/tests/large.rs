@@ -32,7 +32,7 @@ fn over(sent: &Sent) -> Transport {
 fn a_large_invite_uses_tcp_with_a_matching_via() {
     let mut world = world();
     world.receive(caller(), invite_to("1", "+1", &large()));
-    let sent = world.the("INVITE > target0");
+    let sent = world.expect_sent("INVITE > target0");
     assert_eq!(over(&sent), Transport::Tcp);
     assert_eq!(sent.message().top_via().transport, "TCP");
     let transports: Vec<_> =
@@ -44,20 +44,20 @@ fn a_large_invite_uses_tcp_with_a_matching_via() {
 fn a_small_invite_uses_udp() {
     let mut world = world();
     world.receive(caller(), invite_to("1", "+1", SDP));
-    assert_eq!(over(&world.the("INVITE > target0")), Transport::Udp);
+    assert_eq!(over(&world.expect_sent("INVITE > target0")), Transport::Udp);
 }
 
 #[test]
 fn a_tcp_failure_falls_back_to_udp_and_is_remembered_for_the_next_call() {
     let mut world = world();
     world.receive(caller(), invite_to("1", "+1", &large()));
-    let message = world.the("INVITE > target0").message();
+    let message = world.expect_sent("INVITE > target0").message();
     world.input(Input::Unsent { message });
-    let again = world.the("INVITE > target0");
+    let again = world.expect_sent("INVITE > target0");
     assert_eq!(over(&again), Transport::Udp);
     assert_eq!(again.message().cseq().number, 2);
     world.receive(caller(), invite_to("2", "+1", &large()));
-    assert_eq!(over(&world.the("INVITE > target0")), Transport::Udp);
+    assert_eq!(over(&world.expect_sent("INVITE > target0")), Transport::Udp);
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn switching_to_tcp_can_be_disabled() {
     let home = vec![listener(Transport::Udp), listener(Transport::Tcp)];
     world.engine.set_listeners(Arc::new(Listeners::new(vec![home])));
     world.receive(caller(), invite_to("1", "+1", &large()));
-    assert_eq!(over(&world.the("INVITE > target0")), Transport::Udp);
+    assert_eq!(over(&world.expect_sent("INVITE > target0")), Transport::Udp);
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn a_target_that_responded_over_tcp_is_not_retried_over_udp() {
     for status in [486, 503] {
         let mut world = world();
         world.receive(caller(), invite_to("1", "+49", &large()));
-        let invite = world.the("INVITE > target0");
+        let invite = world.expect_sent("INVITE > target0");
         world.receive_over(invite.flow, response(&invite.message(), status, ""));
         let next = if status == 503 { "INVITE > target1" } else { "486 INVITE > caller" };
         assert_eq!(world.summaries(), ["ACK > target0", next], "{status}");
@@ -94,7 +94,7 @@ fn a_large_in_dialog_request_uses_tcp_while_the_dialog_stays_on_udp() {
     let (mut world, _, ok) = up();
     for (cseq, method) in [(2, "UPDATE"), (3, "INVITE")] {
         world.receive(caller(), request_from_caller(method, cseq, &ok, &large()));
-        let sent = world.the(&format!("{method} > target0"));
+        let sent = world.expect_sent(&format!("{method} > target0"));
         assert_eq!(over(&sent), Transport::Tcp);
         let message = sent.message();
         assert_eq!(message.top_via().transport, "TCP");
@@ -108,7 +108,7 @@ fn a_large_in_dialog_request_uses_tcp_while_the_dialog_stays_on_udp() {
         }
     }
     world.receive(caller(), request_from_caller("INFO", 4, &ok, ""));
-    assert_eq!(over(&world.the("INFO > target0")), Transport::Udp);
+    assert_eq!(over(&world.expect_sent("INFO > target0")), Transport::Udp);
 }
 
 #[test]
@@ -116,9 +116,9 @@ fn a_large_in_dialog_request_falls_back_to_udp_when_tcp_fails() {
     for method in ["UPDATE", "INVITE"] {
         let (mut world, _, ok) = up();
         world.receive(caller(), request_from_caller(method, 2, &ok, &large()));
-        let first = world.the(&format!("{method} > target0")).message();
+        let first = world.expect_sent(&format!("{method} > target0")).message();
         world.input(Input::Unsent { message: first.clone() });
-        let again = world.the(&format!("{method} > target0"));
+        let again = world.expect_sent(&format!("{method} > target0"));
         assert_eq!(over(&again), Transport::Udp);
         let again = again.message();
         assert_eq!(again.top_via().branch, first.top_via().branch);
@@ -129,7 +129,7 @@ fn a_large_in_dialog_request_falls_back_to_udp_when_tcp_fails() {
         assert_eq!(ack.map(|ack| over(&ack)), (method == "INVITE").then_some(Transport::Udp));
         world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
         world.receive(caller(), request_from_caller("INFO", 3, &ok, &large()));
-        assert_eq!(over(&world.the("INFO > target0")), Transport::Udp);
+        assert_eq!(over(&world.expect_sent("INFO > target0")), Transport::Udp);
     }
 }
 
@@ -137,7 +137,7 @@ fn a_large_in_dialog_request_falls_back_to_udp_when_tcp_fails() {
 fn the_ack_for_a_failure_uses_the_transport_of_its_invite() {
     let (mut world, _, ok) = up();
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, &large()));
-    let invite = world.the("INVITE > target0").message();
+    let invite = world.expect_sent("INVITE > target0").message();
     world.receive(target(0), response(&invite, 488, ""));
     let sent = world.sent();
     let ack = sent.iter().find(|sent| sent.summary() == "ACK > target0").unwrap();
@@ -151,7 +151,7 @@ fn the_ack_for_a_failure_uses_the_transport_of_its_invite_after_takeover() {
         let (mut world, _, ok) = up();
         let body = if large_one { large() } else { String::new() };
         world.receive(caller(), request_from_caller("INVITE", 2, &ok, &body));
-        let invite = world.the("INVITE > target0").message();
+        let invite = world.expect_sent("INVITE > target0").message();
         world.receive(target(0), response(&invite, 488, ""));
         let first = acks(&mut world);
         world.take_over();

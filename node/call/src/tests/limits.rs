@@ -9,7 +9,7 @@ use holdline_model::limit::{
 use holdline_model::{HangupBy, Phase};
 
 use super::driver::*;
-use super::was_refused;
+use super::was_rejected;
 use crate::{Event, RejectReason};
 
 /// Returns a class that allows 1 CPS with a burst of 1.
@@ -33,7 +33,7 @@ fn class() -> ClassConfig {
     }
 }
 
-fn cap(by: Dimension, calls: u32) -> ConcurrentConfig {
+fn concurrent_limit(by: Dimension, calls: u32) -> ConcurrentConfig {
     let name = "lines".into();
     ConcurrentConfig { name, matches: Match::default(), by: Some(by), calls, status: None }
 }
@@ -52,7 +52,7 @@ fn by_class(class: ClassConfig) -> World {
 fn spent(class: ClassConfig) -> World {
     let mut world = by_class(class);
     world.receive(caller(), invite("first"));
-    world.the("INVITE > target0");
+    world.expect_sent("INVITE > target0");
     world
 }
 
@@ -65,8 +65,8 @@ fn a_call_over_the_rate_limit_is_rejected_with_retry_after_and_leaves_no_record(
     for (status, text) in [(None, "503 INVITE > caller"), (Some(429), "429 INVITE > caller")] {
         let mut world = spent(ClassConfig { status, ..class() });
         world.receive(caller(), invite("1"));
-        let refusal = world.the(text).message();
-        assert_eq!(values(&refusal, "Retry-After"), ["1"]);
+        let rejection = world.expect_sent(text).message();
+        assert_eq!(values(&rejection, "Retry-After"), ["1"]);
         assert_eq!((world.state.calls.len(), world.state.cdrs.len()), (1, 0));
         assert_eq!(world.engine.live_calls(), 1, "no state is kept for the rejected call");
         let event = Event::Limited {
@@ -75,7 +75,7 @@ fn a_call_over_the_rate_limit_is_rejected_with_retry_after_and_leaves_no_record(
             status: status.unwrap_or(503),
         };
         assert!(world.events.contains(&event), "{:?}", world.events);
-        assert!(was_refused(&world.events, RejectReason::Limited));
+        assert!(was_rejected(&world.events, RejectReason::Limited));
     }
 }
 
@@ -86,32 +86,32 @@ fn nothing_is_sent_before_the_rejection_is_committed() {
     world.receive(caller(), invite("1"));
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.commit_held();
-    world.the("503 INVITE > caller");
+    world.expect_sent("503 INVITE > caller");
 }
 
 #[test]
 fn a_retransmission_of_a_rejected_invite_is_rejected_even_when_tokens_are_available() {
     let mut world = spent(class());
     world.receive(caller(), invite("1"));
-    let first = world.the("503 INVITE > caller");
+    let first = world.expect_sent("503 INVITE > caller");
     world.pass(3_000);
     world.sent();
     world.receive(caller(), invite("1"));
-    assert_eq!(world.the("503 INVITE > caller"), first, "same owner");
+    assert_eq!(world.expect_sent("503 INVITE > caller"), first, "same owner");
     world.take_over();
     world.sent();
     world.receive(caller(), invite("1"));
-    assert_eq!(world.the("503 INVITE > caller"), first, "new owner");
+    assert_eq!(world.expect_sent("503 INVITE > caller"), first, "new owner");
     world.receive(caller(), invite("2"));
-    world.the("INVITE > target0");
+    world.expect_sent("INVITE > target0");
 }
 
 #[test]
 fn the_ack_for_a_rejection_is_absorbed() {
     let mut world = spent(class());
     world.receive(caller(), invite("1"));
-    let refusal = world.the("503 INVITE > caller").message();
-    let ack = request_from_caller("ACK", 1, &refusal, "");
+    let rejection = world.expect_sent("503 INVITE > caller").message();
+    let ack = request_from_caller("ACK", 1, &rejection, "");
     world.receive(caller(), ack);
     assert_eq!(world.summaries(), Vec::<String>::new());
 }
@@ -120,18 +120,18 @@ fn the_ack_for_a_rejection_is_absorbed() {
 fn an_emergency_call_bypasses_rate_and_concurrent_call_limits() {
     let config = LimitConfig {
         class: vec![class()],
-        concurrent: vec![cap(Dimension::Trunk, 1)],
+        concurrent: vec![concurrent_limit(Dimension::Trunk, 1)],
         emergency: vec!["+1112".into()],
         ..LimitConfig::default()
     };
     let mut world = limited(&config);
     world.receive(caller(), invite("first"));
-    world.the("INVITE > target0");
+    world.expect_sent("INVITE > target0");
     world.receive(caller(), invite("1"));
-    world.the("503 INVITE > caller");
+    world.expect_sent("503 INVITE > caller");
     for n in 0..5 {
         world.receive(caller(), invite_to(&format!("e{n}"), "+1112", SDP));
-        world.the("INVITE > target0");
+        world.expect_sent("INVITE > target0");
     }
 }
 
@@ -144,7 +144,7 @@ fn delayed_calls_get_100_and_are_released_at_the_configured_rate() {
     let mut world = by_class(delaying());
     // A 180 stops retransmission of the INVITE.
     let ring = |world: &mut World| {
-        let invite = world.the("INVITE > target0").message();
+        let invite = world.expect_sent("INVITE > target0").message();
         world.receive(target(0), response(&invite, 180, ""));
         world.sent();
     };
@@ -170,8 +170,8 @@ fn a_call_that_would_exceed_the_maximum_delay_is_rejected() {
         assert_eq!(world.summaries(), ["100 INVITE > caller"]);
     }
     world.receive(caller(), invite("3"));
-    let refusal = world.the("503 INVITE > caller").message();
-    assert_eq!(values(&refusal, "Retry-After"), ["1"]);
+    let rejection = world.expect_sent("503 INVITE > caller").message();
+    assert_eq!(values(&rejection, "Retry-After"), ["1"]);
 }
 
 #[test]
@@ -206,9 +206,9 @@ fn a_delayed_call_that_is_canceled_never_reaches_its_target() {
     world.receive(caller(), invite("1"));
     world.sent();
     world.receive(caller(), cancel("1"));
-    let said = world.summaries();
-    assert!(said.contains(&"200 CANCEL > caller".to_owned()), "{said:?}");
-    assert!(said.contains(&"487 INVITE > caller".to_owned()), "{said:?}");
+    let summaries = world.summaries();
+    assert!(summaries.contains(&"200 CANCEL > caller".to_owned()), "{summaries:?}");
+    assert!(summaries.contains(&"487 INVITE > caller".to_owned()), "{summaries:?}");
     world.pass(5_000);
     let sent = world.sent();
     let ids: std::collections::BTreeSet<String> = sent
@@ -224,7 +224,7 @@ fn a_marked_call_keeps_its_header_after_takeover() {
     let mark = Some("X-Load: over".into());
     let mut world = spent(ClassConfig { action: LimitAction::Mark, mark, ..class() });
     world.receive(caller(), invite("1"));
-    let sent = world.the("INVITE > target0").message();
+    let sent = world.expect_sent("INVITE > target0").message();
     assert_eq!(values(&sent, "X-Load"), ["over"]);
     assert!(world.events.iter().any(|event| matches!(event, Event::Marked { .. })));
     world.take_over();
@@ -239,30 +239,30 @@ fn a_marked_call_keeps_its_header_after_takeover() {
 #[test]
 fn ending_a_call_releases_its_concurrent_call_count_exactly_once() {
     let mut world =
-        limited(&LimitConfig { concurrent: vec![cap(Dimension::Trunk, 1)], ..LimitConfig::default() });
+        limited(&LimitConfig { concurrent: vec![concurrent_limit(Dimension::Trunk, 1)], ..LimitConfig::default() });
     let (_, ok) = world.up();
     assert_eq!(active_calls(&world.state.limits), 1);
     world.receive(caller(), invite("2"));
-    world.the("503 INVITE > caller");
+    world.expect_sent("503 INVITE > caller");
     let bye = request_from_caller("BYE", 2, &ok, "");
     world.receive(caller(), bye.clone());
     world.receive(caller(), bye);
     assert_eq!(active_calls(&world.state.limits), 0);
     world.sent();
     world.receive(caller(), invite("3"));
-    world.the("INVITE > target0");
+    world.expect_sent("INVITE > target0");
 }
 
 #[test]
 fn concurrent_call_counts_are_exact_after_takeover() {
     let mut world =
-        limited(&LimitConfig { concurrent: vec![cap(Dimension::Trunk, 1)], ..LimitConfig::default() });
+        limited(&LimitConfig { concurrent: vec![concurrent_limit(Dimension::Trunk, 1)], ..LimitConfig::default() });
     let (_, ok) = world.up();
     world.take_over();
     world.sent();
     assert_eq!(active_calls(&world.state.limits), 1);
     world.receive(caller(), invite("2"));
-    world.the("503 INVITE > caller");
+    world.expect_sent("503 INVITE > caller");
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
     assert_eq!(active_calls(&world.state.limits), 0);
 }
@@ -272,20 +272,20 @@ fn hunting_skips_a_full_trunk() {
     let mut world = limited(&LimitConfig {
         concurrent: vec![ConcurrentConfig {
             matches: Match { trunk_out: vec!["carrier-a".into()], ..Match::default() },
-            ..cap(Dimension::TrunkOut, 1)
+            ..concurrent_limit(Dimension::TrunkOut, 1)
         }],
         ..LimitConfig::default()
     });
     world.receive(caller(), invite("1"));
-    world.the("INVITE > target0");
+    world.expect_sent("INVITE > target0");
     world.receive(caller(), invite_to("2", "+4969", SDP));
-    let sent = world.the("INVITE > target1").message();
+    let sent = world.expect_sent("INVITE > target1").message();
     // The only other target is full, so the call fails.
     world.receive(target(1), response(&sent, 503, ""));
-    let said = world.summaries();
+    let summaries = world.summaries();
     assert!(
-        said.iter().any(|said| said.ends_with("INVITE > caller") && said.starts_with("503")),
-        "{said:?}"
+        summaries.iter().any(|summaries| summaries.ends_with("INVITE > caller") && summaries.starts_with("503")),
+        "{summaries:?}"
     );
     let failed = world.state.calls.values().find(|call| call.phase == Phase::Finished).unwrap();
     assert_eq!(failed.end.as_ref().unwrap().by, HangupBy::Callee);
@@ -297,15 +297,15 @@ fn failover_to_a_full_trunk_fails_the_call_with_a_cdr() {
     let mut world = limited(&LimitConfig {
         concurrent: vec![ConcurrentConfig {
             matches: Match { trunk_out: vec!["carrier-b".into()], ..Match::default() },
-            ..cap(Dimension::TrunkOut, 0)
+            ..concurrent_limit(Dimension::TrunkOut, 0)
         }],
         ..LimitConfig::default()
     });
     world.receive(caller(), invite_to("1", "+4969", SDP));
-    let sent = world.the("INVITE > target0").message();
+    let sent = world.expect_sent("INVITE > target0").message();
     world.receive(target(0), response(&sent, 503, ""));
-    let said = world.summaries();
-    assert!(said.contains(&"503 INVITE > caller".to_owned()), "{said:?}");
+    let summaries = world.summaries();
+    assert!(summaries.contains(&"503 INVITE > caller".to_owned()), "{summaries:?}");
     let cdr = world.cdr();
     assert_eq!((cdr.hangup_by, cdr.cause.status), (HangupBy::Switch, 503));
     assert_eq!(active_calls(&world.state.limits), 0);

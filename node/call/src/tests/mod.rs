@@ -3,38 +3,38 @@
 //! commit.
 
 mod advertised;
-mod alive;
+mod keepalive;
 mod allowance;
 mod answer;
-mod behind;
+mod read_barrier;
 mod bounds;
 mod cancel;
 mod driver;
 mod early_dialogs;
-mod elsewhere;
+mod retargeting;
 mod failover;
 mod forking;
-mod habits;
+mod quirks;
 mod hangup;
 mod large;
 mod limits;
 mod messages;
 mod names;
-mod notes;
+mod lazy_commit;
 mod random;
 mod recovery;
 mod redirects;
-mod refusals;
+mod rejections;
 mod registrar;
 mod registrar_world;
-mod rule_one;
+mod commit_before_send;
 mod rules;
 mod session;
 mod session_timer;
 mod setup;
 mod shedding;
-mod strangers;
-mod streams;
+mod spoofing;
+mod floods;
 mod test_call;
 #[path = "../../tests/crash_points/topology.rs"]
 mod topology;
@@ -45,7 +45,7 @@ mod trunks;
 mod trust;
 
 /// Returns whether a request was rejected for the given reason.
-fn was_refused(events: &[crate::Event], wanted: crate::RejectReason) -> bool {
+fn was_rejected(events: &[crate::Event], wanted: crate::RejectReason) -> bool {
     events.iter().any(|it| matches!(it, crate::Event::RequestRejected { reason, .. } if *reason == wanted))
 }
 

@@ -16,15 +16,15 @@ use holdline_routing::{
 
 /// A fixed table of DNS results.
 #[derive(Clone, Debug, Default)]
-struct Book(BTreeMap<LocateRequest, Arc<Location>>);
+struct FakeDns(BTreeMap<LocateRequest, Arc<Location>>);
 
-impl Names for Book {
-    fn location(&self, asked: &LocateRequest) -> Option<Arc<Location>> {
-        self.0.get(asked).cloned()
+impl Names for FakeDns {
+    fn location(&self, locate_request: &LocateRequest) -> Option<Arc<Location>> {
+        self.0.get(locate_request).cloned()
     }
 }
 
-fn asked(text: &str) -> LocateRequest {
+fn locate_request(text: &str) -> LocateRequest {
     LocateRequest::name(text, None).unwrap()
 }
 
@@ -40,7 +40,7 @@ fn location(addresses: &[SocketAddr]) -> Arc<Location> {
 }
 
 /// Creates a world whose first outbound trunk has a DNS name and whose second has an IP address.
-fn world(names: Book, proxy: Option<TrunkProxy>) -> World {
+fn world(names: FakeDns, proxy: Option<TrunkProxy>) -> World {
     let trunk = |name: &str, address: TrunkAddress, proxy| Trunk {
         name: name.into(),
         tenant: "acme".into(),
@@ -52,7 +52,7 @@ fn world(names: Book, proxy: Option<TrunkProxy>) -> World {
     };
     let trunks = vec![
         trunk("pbx", caller().into(), None),
-        trunk("named", TrunkAddress::Name(asked("carrier.test")), proxy),
+        trunk("named", TrunkAddress::Name(locate_request("carrier.test")), proxy),
         trunk("other", "198.51.100.9:5060".parse().unwrap(), None),
     ];
     let trunk_names = vec!["named".into(), "other".into()];
@@ -66,27 +66,27 @@ fn world(names: Book, proxy: Option<TrunkProxy>) -> World {
     world
 }
 
-fn two_places() -> Book {
-    Book([(asked("carrier.test"), location(&[target(0), target(1)]))].into())
+fn two_addresses() -> FakeDns {
+    FakeDns([(locate_request("carrier.test"), location(&[target(0), target(1)]))].into())
 }
 
-fn news(world: &World) -> Vec<(SocketAddr, InviteOutcome)> {
-    let news = world.events.iter().filter_map(|event| {
+fn outcomes(world: &World) -> Vec<(SocketAddr, InviteOutcome)> {
+    let outcomes = world.events.iter().filter_map(|event| {
         let Event::Trunk(CallOutcome { peer, result, .. }) = event else { return None };
         Some((*peer, *result))
     });
-    news.collect()
+    outcomes.collect()
 }
 
 #[test]
 fn a_503_fails_over_to_the_next_address_before_the_next_trunk() {
-    let mut world = world(two_places(), None);
+    let mut world = world(two_addresses(), None);
     world.receive(caller(), invite_to("1", "+49", SDP));
-    let first = world.the("INVITE > target0").message();
+    let first = world.expect_sent("INVITE > target0").message();
     assert_eq!(first.request_uri(), Some("sip:+49@carrier.test"));
     world.receive(target(0), response(&first, 503, ""));
     assert_eq!(world.sent()[1].summary(), "INVITE > target1");
-    assert!(news(&world).contains(&(target(0), InviteOutcome::AddressFailed)), "{:?}", news(&world));
+    assert!(outcomes(&world).contains(&(target(0), InviteOutcome::AddressFailed)), "{:?}", outcomes(&world));
     let targets: Vec<String> =
         world.record().targets.iter().map(|target| target.flow.peer.to_string()).collect();
     assert_eq!(targets, ["198.51.100.1:5060", "198.51.100.2:5060", "198.51.100.9:5060"]);
@@ -95,47 +95,47 @@ fn a_503_fails_over_to_the_next_address_before_the_next_trunk() {
 
 #[test]
 fn other_failures_skip_directly_to_the_next_trunk() {
-    let mut world = world(two_places(), None);
+    let mut world = world(two_addresses(), None);
     world.receive(caller(), invite_to("1", "+49", SDP));
-    let first = world.the("INVITE > target0").message();
+    let first = world.expect_sent("INVITE > target0").message();
     world.receive(target(0), response(&first, 500, ""));
     assert_eq!(world.sent()[1].summary(), "INVITE > 198.51.100.9:5060");
-    assert!(!news(&world).iter().any(|(_, result)| *result == InviteOutcome::AddressFailed));
+    assert!(!outcomes(&world).iter().any(|(_, result)| *result == InviteOutcome::AddressFailed));
 }
 
 #[test]
 fn a_recently_failed_address_is_tried_last() {
-    let mut world = world(two_places(), None);
+    let mut world = world(two_addresses(), None);
     let view = TrunksView { avoid: [target(0)].into(), ..TrunksView::default() };
     world.input(Input::Trunks(Arc::new(view)));
     world.receive(caller(), invite_to("1", "+49", SDP));
-    world.the("INVITE > target1");
+    world.expect_sent("INVITE > target1");
 }
 
 #[test]
 fn a_trunk_whose_name_does_not_resolve_is_skipped() {
-    let mut world = world(Book::default(), None);
+    let mut world = world(FakeDns::default(), None);
     world.receive(caller(), invite_to("1", "+49", SDP));
-    world.the("INVITE > 198.51.100.9:5060");
+    world.expect_sent("INVITE > 198.51.100.9:5060");
 }
 
 #[test]
 fn calls_through_a_proxy_keep_their_request_uri_and_have_a_route() {
     let proxy = TrunkProxy {
-        address: TrunkAddress::Name(asked("proxy.test:5070")),
+        address: TrunkAddress::Name(locate_request("proxy.test:5070")),
         transport: Transport::Udp,
     };
-    let names = Book([(asked("proxy.test:5070"), location(&[target(0)]))].into());
+    let names = FakeDns([(locate_request("proxy.test:5070"), location(&[target(0)]))].into());
     let mut world = world(names, Some(proxy));
     world.receive(caller(), invite_to("1", "+49", SDP));
-    let invite = world.the("INVITE > target0").message();
+    let invite = world.expect_sent("INVITE > target0").message();
     assert_eq!(invite.request_uri(), Some("sip:+49@carrier.test"));
     assert_eq!(invite.routes(), ["<sip:proxy.test:5070;lr>"]);
 }
 
 #[test]
 fn a_call_from_a_resolved_address_is_attributed_to_its_trunk() {
-    let mut world = world(two_places(), None);
+    let mut world = world(two_addresses(), None);
     world.receive(target(1), invite_to("1", "+49", SDP));
     assert_eq!(world.record().admission.trunk.as_str(), "named");
 }

@@ -13,7 +13,7 @@ use super::driver::*;
 use crate::Input;
 
 #[derive(Clone, Copy, Debug)]
-enum Happening {
+enum ScriptStep {
     /// The caller sends or retransmits the INVITE of the call with this index.
     Invite(u8),
     Cancel(u8),
@@ -33,33 +33,33 @@ enum Happening {
     DieAfterCommit,
 }
 
-fn happening() -> impl Strategy<Value = Happening> {
+fn script_step() -> impl Strategy<Value = ScriptStep> {
     let status = prop::sample::select(vec![100, 180, 183, 200, 200, 302, 404, 486, 487, 503, 603]);
     prop_oneof![
-        3 => (0..3_u8).prop_map(Happening::Invite),
-        2 => (0..3_u8).prop_map(Happening::Cancel),
-        8 => (any::<u8>(), status, any::<bool>()).prop_map(|(i, s, sdp)| Happening::Answer(i, s, sdp)),
-        5 => (any::<u8>(), 0..5_u8).prop_map(|(i, m)| Happening::Caller(i, m)),
-        3 => (any::<u8>(), 0..5_u8).prop_map(|(i, m)| Happening::Callee(i, m)),
-        1 => any::<u8>().prop_map(Happening::HangUp),
-        4 => (0..40_000_u16).prop_map(Happening::Pass),
-        2 => Just(Happening::Withhold),
-        2 => Just(Happening::Commit),
-        1 => Just(Happening::Undecided),
-        1 => any::<bool>().prop_map(Happening::Suspend),
-        1 => Just(Happening::TakeOver),
-        1 => Just(Happening::DieAfterCommit),
+        3 => (0..3_u8).prop_map(ScriptStep::Invite),
+        2 => (0..3_u8).prop_map(ScriptStep::Cancel),
+        8 => (any::<u8>(), status, any::<bool>()).prop_map(|(i, s, sdp)| ScriptStep::Answer(i, s, sdp)),
+        5 => (any::<u8>(), 0..5_u8).prop_map(|(i, m)| ScriptStep::Caller(i, m)),
+        3 => (any::<u8>(), 0..5_u8).prop_map(|(i, m)| ScriptStep::Callee(i, m)),
+        1 => any::<u8>().prop_map(ScriptStep::HangUp),
+        4 => (0..40_000_u16).prop_map(ScriptStep::Pass),
+        2 => Just(ScriptStep::Withhold),
+        2 => Just(ScriptStep::Commit),
+        1 => Just(ScriptStep::Undecided),
+        1 => any::<bool>().prop_map(ScriptStep::Suspend),
+        1 => Just(ScriptStep::TakeOver),
+        1 => Just(ScriptStep::DieAfterCommit),
     ]
 }
 
 /// Messages that peers have received from the engine and can refer to.
 #[derive(Default)]
-struct Heard {
+struct Received {
     requests: Vec<Message>,
-    answers: Vec<Message>,
+    responses: Vec<Message>,
 }
 
-impl Heard {
+impl Received {
     fn listen(&mut self, world: &mut World) {
         for message in world.sent().iter().map(Sent::message) {
             if message.is_request() {
@@ -67,7 +67,7 @@ impl Heard {
                     self.requests.push(message);
                 }
             } else if *message.method() == Method::Invite && message.to().tag.is_some() {
-                self.answers.push(message);
+                self.responses.push(message);
             }
         }
     }
@@ -79,16 +79,16 @@ fn pick(list: &[Message], index: u8) -> Option<&Message> {
 
 const METHODS: [&str; 5] = ["ACK", "BYE", "INVITE", "OPTIONS", "INFO"];
 
-fn happen(world: &mut World, heard: &mut Heard, happening: Happening) {
-    match happening {
-        Happening::Invite(id) => {
+fn execute(world: &mut World, received: &mut Received, script_step: ScriptStep) {
+    match script_step {
+        ScriptStep::Invite(id) => {
             let number = if id == 0 { "+1555" } else { "+49" };
             let sdp = if id == 2 { "" } else { SDP };
             world.receive(caller(), invite_to(&id.to_string(), number, sdp));
         }
-        Happening::Cancel(id) => world.receive(caller(), cancel(&id.to_string())),
-        Happening::Answer(index, status, sdp) => {
-            if let Some(request) = pick(&heard.requests, index) {
+        ScriptStep::Cancel(id) => world.receive(caller(), cancel(&id.to_string())),
+        ScriptStep::Answer(index, status, sdp) => {
+            if let Some(request) = pick(&received.requests, index) {
                 let sdp = if sdp || status == 200 { SDP } else { "" };
                 let tag = if index > 200 { "other" } else { "callee" };
                 let answer = response_tagged(request, status, sdp, tag);
@@ -102,15 +102,15 @@ fn happen(world: &mut World, heard: &mut Heard, happening: Happening) {
                 }
             }
         }
-        Happening::Caller(index, method) => {
-            if let Some(answer) = pick(&heard.answers, index) {
+        ScriptStep::Caller(index, method) => {
+            if let Some(answer) = pick(&received.responses, index) {
                 let method = METHODS[usize::from(method)];
                 let cseq = if method == "ACK" { 1 } else { 2 };
                 world.receive(caller(), request_from_caller(method, cseq, answer, ""));
             }
         }
-        Happening::Callee(index, method) => {
-            let invites: Vec<Message> = heard
+        ScriptStep::Callee(index, method) => {
+            let invites: Vec<Message> = received
                 .requests
                 .iter()
                 .filter(|request| *request.method() == Method::Invite && request.to().tag.is_none())
@@ -121,23 +121,23 @@ fn happen(world: &mut World, heard: &mut Heard, happening: Happening) {
                 world.receive(target(0), request_from_callee(method, 5, invite));
             }
         }
-        Happening::HangUp(index) => {
+        ScriptStep::HangUp(index) => {
             let calls: Vec<_> = world.state.calls.keys().copied().collect();
             if let Some(place) = usize::from(index).checked_rem(calls.len()) {
                 world.input(Input::HangUp { call: calls[place] });
             }
         }
-        Happening::Pass(ms) => world.pass(u64::from(ms)),
-        Happening::Withhold => world.decide = Decide::Withhold,
-        Happening::Commit => {
+        ScriptStep::Pass(ms) => world.pass(u64::from(ms)),
+        ScriptStep::Withhold => world.decide = Decide::Withhold,
+        ScriptStep::Commit => {
             world.decide = Decide::Commit;
             world.commit_held();
         }
-        Happening::Undecided => world.leave_held_undecided(),
-        Happening::Suspend(suspended) => world.input(Input::Suspended(suspended)),
-        Happening::TakeOver => world.take_over(),
-        Happening::DieAfterCommit => {
-            world.commit_held_in_silence();
+        ScriptStep::Undecided => world.leave_held_undecided(),
+        ScriptStep::Suspend(suspended) => world.input(Input::Suspended(suspended)),
+        ScriptStep::TakeOver => world.take_over(),
+        ScriptStep::DieAfterCommit => {
+            world.commit_held_unnotified();
             world.take_over();
         }
     }
@@ -146,24 +146,24 @@ fn happen(world: &mut World, heard: &mut Heard, happening: Happening) {
         let other = others.find(|other| other.call == command.call && *other != command);
         assert_eq!(other, None, "a call has two different proposals in flight");
     }
-    heard.listen(world);
+    received.listen(world);
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_call_ends_once_and_is_removed(script in prop::collection::vec(happening(), 1..60)) {
+    fn every_call_ends_once_and_is_removed(script in prop::collection::vec(script_step(), 1..60)) {
         let mut world = World::with(|options| {
             options.answer_timeout = std::time::Duration::from_secs(60);
             options.max_call_duration = Some(std::time::Duration::from_secs(90));
         });
-        let mut heard = Heard::default();
+        let mut received = Received::default();
         for step in script {
-            happen(&mut world, &mut heard, step);
+            execute(&mut world, &mut received, step);
         }
-        happen(&mut world, &mut heard, Happening::Suspend(false));
-        happen(&mut world, &mut heard, Happening::Commit);
+        execute(&mut world, &mut received, ScriptStep::Suspend(false));
+        execute(&mut world, &mut received, ScriptStep::Commit);
         world.pass(600_000);
         prop_assert_eq!(world.engine.live_calls(), 0);
         prop_assert_eq!(world.engine.tombstones(), 0);

@@ -8,12 +8,12 @@ use crate::{DropReason, Event, Input};
 fn a_new_owner_retransmits_identical_bytes() {
     let mut world = World::new();
     world.receive(caller(), invite("1"));
-    let invite = world.the("INVITE > target0");
+    let invite = world.expect_sent("INVITE > target0");
     world.take_over();
     world.pass(5);
     assert_eq!(world.sent(), std::slice::from_ref(&invite));
     world.receive(target(0), response(&invite.message(), 183, SDP));
-    let early = world.the("183 INVITE > caller");
+    let early = world.expect_sent("183 INVITE > caller");
     world.take_over();
     world.pass(5);
     assert_eq!(world.sent(), [early]);
@@ -27,7 +27,7 @@ fn a_new_owner_retransmits_identical_bytes() {
     let ok = answered[0].message();
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
-    let bye = world.the("BYE > target0");
+    let bye = world.expect_sent("BYE > target0");
     world.take_over();
     world.pass(5);
     assert_eq!(world.sent(), [bye]);
@@ -109,7 +109,7 @@ fn a_new_owner_retransmits_a_failure_response_until_acknowledged() {
     let mut world = World::new();
     let invite = world.inviting();
     world.receive(target(0), response(&invite, 486, ""));
-    let busy = world.the("486 INVITE > caller");
+    let busy = world.expect_sent("486 INVITE > caller");
     world.take_over();
     world.pass(600);
     assert_eq!(world.sent(), [busy.clone(), busy.clone()]);
@@ -124,9 +124,9 @@ fn a_new_owner_retransmits_for_recent_tombstones_first_and_delays_older_ones()
     let mut world = World::new();
     let busy = |world: &mut World, id: &str| {
         world.receive(caller(), invite(id));
-        let invite = world.the("INVITE > target0").message();
+        let invite = world.expect_sent("INVITE > target0").message();
         world.receive(target(0), response(&invite, 486, ""));
-        let busy = world.the("486 INVITE > caller");
+        let busy = world.expect_sent("486 INVITE > caller");
         world.summaries();
         busy
     };
@@ -162,7 +162,7 @@ fn a_new_owner_fails_a_call_that_has_no_route() {
     let mut world = World::new();
     world.decide = Decide::Withhold;
     world.receive(caller(), invite_to("1", "+7000", SDP));
-    world.commit_held_in_silence();
+    world.commit_held_unnotified();
     world.take_over();
     assert_eq!(world.summaries(), ["404 INVITE > caller"]);
 }
@@ -172,7 +172,7 @@ fn tombstones_respond_after_takeover_until_they_expire() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
-    let bye = world.the("BYE > target0").message();
+    let bye = world.expect_sent("BYE > target0").message();
     world.pass(10_000);
     world.take_over();
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));

@@ -31,8 +31,8 @@ fn world() -> World {
 
 fn limit(world: &mut World, prefix: &str, calls: u32) {
     let matches = Match { called: vec![prefix.into()], ..Match::default() };
-    let cap = ConcurrentConfig { name: "premium".into(), matches, by: None, calls, status: None };
-    let config = LimitConfig { concurrent: vec![cap], ..LimitConfig::default() };
+    let concurrent_limit = ConcurrentConfig { name: "premium".into(), matches, by: None, calls, status: None };
+    let config = LimitConfig { concurrent: vec![concurrent_limit], ..LimitConfig::default() };
     world.state.limits.set(&config, START).unwrap();
 }
 
@@ -50,16 +50,16 @@ fn redirected(world: &mut World, uri: &str) -> Vec<Sent> {
     world.sent()
 }
 
-fn said(sent: &[Sent]) -> Vec<String> {
+fn summaries(sent: &[Sent]) -> Vec<String> {
     sent.iter().map(Sent::summary).collect()
 }
 
 /// Returns the callee and outcome of each CDR.
-fn bills(world: &World) -> Vec<(String, Disposition, u16, HangupBy)> {
-    let bill = |cdr: &holdline_model::Cdr| {
+fn cdr_outcomes(world: &World) -> Vec<(String, Disposition, u16, HangupBy)> {
+    let outcome = |cdr: &holdline_model::Cdr| {
         (cdr.callee().to_owned(), cdr.disposition, cdr.cause.status, cdr.hangup_by)
     };
-    world.state.cdrs.iter().map(bill).collect()
+    world.state.cdrs.iter().map(outcome).collect()
 }
 
 #[test]
@@ -67,17 +67,17 @@ fn a_redirect_to_another_number_is_routed_and_billed_as_if_dialed() {
     for uri in ["tel:+1900", "sip:+1900@192.0.2.1", "sip:+1900@198.51.100.1:5060"] {
         let mut world = world();
         let sent = redirected(&mut world, uri);
-        assert_eq!(said(&sent), ["ACK > target0", "100 INVITE > caller", "INVITE > target1"]);
+        assert_eq!(summaries(&sent), ["ACK > target0", "100 INVITE > caller", "INVITE > target1"]);
         let invite = sent[2].message();
         assert_eq!(invite.request_uri(), Some("sip:+1900@198.51.100.2:5060"), "{uri}");
         world.receive(target(1), response(&invite, 200, SDP));
-        let ok = world.the("200 INVITE > caller").message();
+        let ok = world.expect_sent("200 INVITE > caller").message();
         world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
         world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
         assert_eq!(world.summaries(), ["200 BYE > caller", "BYE > target1"]);
         let redirection = ("+1555".to_owned(), Disposition::Failed, 302, HangupBy::Switch);
         let call = ("+1900".to_owned(), Disposition::Answered, 200, HangupBy::Caller);
-        assert_eq!(bills(&world), [redirection, call]);
+        assert_eq!(cdr_outcomes(&world), [redirection, call]);
         let first = &world.state.cdrs[0];
         assert_eq!(first.cause.text.as_str(), "redirected to +1900");
         assert_eq!(first.trunk_out.as_deref(), Some("carrier-a"));
@@ -94,17 +94,17 @@ fn the_next_contact_is_tried_when_the_first_one_fails() {
         assert!(invite.request_uri().unwrap().starts_with("sip:+1902@"), "q defaults to 1");
         world.receive(target(0), response(&invite, status, ""));
         if !goes_on {
-            world.the("603 INVITE > caller");
+            world.expect_sent("603 INVITE > caller");
             continue;
         }
-        let invite = world.the("INVITE > target1").message();
+        let invite = world.expect_sent("INVITE > target1").message();
         assert!(invite.request_uri().unwrap().starts_with("sip:+1900@"));
         world.receive(target(1), response(&invite, 480, ""));
-        let invite = world.the("INVITE > target0").message();
+        let invite = world.expect_sent("INVITE > target0").message();
         assert!(invite.request_uri().unwrap().starts_with("sip:+1901@"));
         world.receive(target(0), response(&invite, 486, ""));
-        world.the("486 INVITE > caller");
-        let called: Vec<_> = bills(&world).into_iter().map(|(to, ..)| to).collect();
+        world.expect_sent("486 INVITE > caller");
+        let called: Vec<_> = cdr_outcomes(&world).into_iter().map(|(to, ..)| to).collect();
         assert_eq!(called, ["+1555", "+1902", "+1900", "+1901"]);
     }
 }
@@ -121,10 +121,10 @@ fn a_new_owner_tries_the_next_contact() {
     world.pass(100);
     world.sent();
     world.receive(target(1), response(&invite, 486, ""));
-    let invite = world.the("INVITE > target0").message();
+    let invite = world.expect_sent("INVITE > target0").message();
     assert!(invite.request_uri().unwrap().starts_with("sip:+1901@"));
     world.receive(target(0), response(&invite, 486, ""));
-    world.the("486 INVITE > caller");
+    world.expect_sent("486 INVITE > caller");
 }
 
 #[test]
@@ -132,17 +132,17 @@ fn limits_apply_to_the_redirected_number_and_the_rejection_is_retransmitted_unti
     let mut world = world();
     limit(&mut world, "+1900", 0);
     let sent = redirected(&mut world, "tel:+1900");
-    assert_eq!(said(&sent), ["ACK > target0", "503 INVITE > caller"]);
-    let refusal = sent[1].message();
+    assert_eq!(summaries(&sent), ["ACK > target0", "503 INVITE > caller"]);
+    let rejection = sent[1].message();
     world.pass(500);
-    assert_eq!(world.the("503 INVITE > caller").bytes, sent[1].bytes, "the rejection is retransmitted");
+    assert_eq!(world.expect_sent("503 INVITE > caller").bytes, sent[1].bytes, "the rejection is retransmitted");
     // The new owner retransmits it too, using only the tombstone.
     world.take_over();
-    assert_eq!(world.the("503 INVITE > caller").bytes, sent[1].bytes);
-    world.receive(caller(), request_from_caller("ACK", 1, &refusal, ""));
+    assert_eq!(world.expect_sent("503 INVITE > caller").bytes, sent[1].bytes);
+    world.receive(caller(), request_from_caller("ACK", 1, &rejection, ""));
     world.pass(31_000);
     assert_eq!(world.summaries(), Vec::<String>::new());
-    assert_eq!(bills(&world).len(), 1);
+    assert_eq!(cdr_outcomes(&world).len(), 1);
     world.pass(40_000);
     assert_eq!((world.engine.live_calls(), world.engine.tombstones()), (0, 0));
 }
@@ -159,13 +159,13 @@ fn a_cancel_applies_to_the_redirected_call() {
     world.commit_held();
     assert_eq!(world.summaries(), ["ACK > target0"], "a 200 would stop retransmission of the CANCEL");
     world.commit_held();
-    let invite = world.the("INVITE > target1").message();
+    let invite = world.expect_sent("INVITE > target1").message();
     world.decide = Decide::Commit;
     world.receive(caller(), cancel("1"));
     assert_eq!(world.summaries(), ["200 CANCEL > caller", "487 INVITE > caller"]);
     world.receive(target(1), response(&invite, 180, ""));
     assert_eq!(world.summaries(), ["CANCEL > target1"]);
-    assert_eq!(bills(&world)[1].1, Disposition::Canceled);
+    assert_eq!(cdr_outcomes(&world)[1].1, Disposition::Canceled);
 }
 
 #[test]
@@ -174,16 +174,16 @@ fn a_new_owner_completes_an_interrupted_redirect() {
     let invite = world.inviting();
     world.decide = Decide::Withhold;
     world.receive(target(0), moved(&invite, "tel:+1900"));
-    world.commit_held_in_silence();
+    world.commit_held_unnotified();
     assert_eq!(world.state.cdrs.len(), 1);
     world.take_over_with(following());
-    let invite = world.the("INVITE > target1");
+    let invite = world.expect_sent("INVITE > target1");
     assert_eq!(world.state.calls.len(), 2);
     // A second takeover must not start the redirected call again.
     world.take_over_with(following());
     world.pass(1_000);
     let again = world.sent();
-    assert!(again.iter().any(|sent| sent.bytes == invite.bytes), "{:?}", said(&again));
+    assert!(again.iter().any(|sent| sent.bytes == invite.bytes), "{:?}", summaries(&again));
     assert_eq!((world.state.calls.len(), world.engine.live_calls()), (2, 1));
     world.receive(target(1), response(&invite.message(), 486, ""));
     assert_eq!(world.summaries(), ["ACK > target1", "486 INVITE > caller"]);
@@ -201,7 +201,7 @@ fn a_redirect_loop_is_bounded() {
         world.receive(target(1), moved(&next.message(), &uri));
         sent = world.sent();
     }
-    assert_eq!(said(&sent), ["ACK > target1", "302 INVITE > caller"]);
+    assert_eq!(summaries(&sent), ["ACK > target1", "302 INVITE > caller"]);
     assert_eq!(world.state.cdrs.len(), 6);
 }
 
@@ -209,7 +209,7 @@ fn a_redirect_loop_is_bounded() {
 fn a_redirect_with_the_same_number_is_tried_within_the_same_call() {
     let mut world = world();
     let sent = redirected(&mut world, "sip:+1555@198.51.100.2:5060");
-    assert_eq!(said(&sent), ["ACK > target0", "INVITE > target1"]);
+    assert_eq!(summaries(&sent), ["ACK > target0", "INVITE > target1"]);
     assert!(world.state.cdrs.is_empty());
     assert_eq!(world.record().phase, Phase::Inviting);
 }
@@ -225,6 +225,6 @@ fn a_redirect_cannot_reach_a_trunk_that_the_caller_may_not_use() {
     let routes = routes().into_iter().chain([premium]).collect();
     world.engine.set_routing(Arc::new(Routing::new(trunks, routes).unwrap()));
     let sent = redirected(&mut world, "sip:+1900@198.51.100.2:5060");
-    assert_eq!(said(&sent), ["ACK > target0", "302 INVITE > caller"]);
-    assert_eq!(bills(&world)[0].3, HangupBy::Callee);
+    assert_eq!(summaries(&sent), ["ACK > target0", "302 INVITE > caller"]);
+    assert_eq!(cdr_outcomes(&world)[0].3, HangupBy::Callee);
 }

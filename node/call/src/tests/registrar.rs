@@ -9,7 +9,7 @@ use holdline_sip::digest::Challenge;
 use holdline_sip::message::{HeaderName, Message};
 
 use super::registrar_world::*;
-use super::was_refused;
+use super::was_rejected;
 use crate::{Authentication, CallCapacity, Event, Input, RejectReason, Registration, CapacityOptions};
 
 fn contact_of(answer: &Message) -> Vec<&str> {
@@ -55,7 +55,7 @@ fn the_right_password_registers_and_the_200_comes_after_the_commit() {
 
 #[test]
 fn a_wrong_password_and_an_unknown_user_get_the_same_response() {
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for (user, password) in [("alice", "wrong password!"), ("carol", PASSWORD)] {
         let mut world = World::new();
         let mut device = Device { user, password, ..Device::new() };
@@ -68,9 +68,9 @@ fn a_wrong_password_and_an_unknown_user_get_the_same_response() {
         assert!(world.events.iter().any(wrong), "the failure is reported so that it can be counted per source");
         let text = String::from_utf8_lossy(answer.bytes()).replace("carol", "alice");
         let nonce = text.split("nonce=\"").nth(1).unwrap().split('"').next().unwrap().to_owned();
-        answers.push(text.replace(&nonce, "NONCE"));
+        responses.push(text.replace(&nonce, "NONCE"));
     }
-    assert_eq!(answers[0], answers[1]);
+    assert_eq!(responses[0], responses[1]);
 }
 
 #[test]
@@ -247,7 +247,7 @@ fn a_nonce_count_is_accepted_once() {
 /// fails.
 #[test]
 fn no_nonce_count_is_accepted_by_two_owners() {
-    for decide in [Decide::Commit, Decide::CommitInSilence, Decide::Lose] {
+    for decide in [Decide::Commit, Decide::CommitUnnotified, Decide::Lose] {
         for is_refresh in [false, true] {
             let mut world = World::new();
             let mut device = Device::new();
@@ -268,9 +268,9 @@ fn no_nonce_count_is_accepted_by_two_owners() {
             let stolen = thief.register();
             for node in [0, 1] {
                 let commits = world.commits;
-                let answers = world.receive_at(node, "203.0.113.66:5060", &stolen);
-                assert_eq!(answers.len(), 1, "node {node}");
-                assert_eq!(answers[0].status(), Some(401), "node {node}");
+                let responses = world.receive_at(node, "203.0.113.66:5060", &stolen);
+                assert_eq!(responses.len(), 1, "node {node}");
+                assert_eq!(responses[0].status(), Some(401), "node {node}");
                 assert_eq!(world.commits, commits);
             }
             // The real device either gets its lost response again or is challenged once with
@@ -294,7 +294,7 @@ fn a_new_owner_resends_a_lost_response() {
     let text = device.register();
     let challenge = world.answer(&text);
     device.challenged(&challenge);
-    world.decide = Decide::CommitInSilence;
+    world.decide = Decide::CommitUnnotified;
     let text = device.register();
     assert!(world.receive(&text).is_empty());
     world.take_over();
@@ -310,8 +310,8 @@ fn a_deposed_owner_neither_registers_nor_responds() {
     device.fields = "Contact: <sip:other@h>\r\n".to_owned();
     let text = device.register();
     world.take_over();
-    let answers = world.receive_at(0, PHONE, &text);
-    assert!(answers.is_empty(), "its proposal was rejected");
+    let responses = world.receive_at(0, PHONE, &text);
+    assert!(responses.is_empty(), "its proposal was rejected");
     assert_eq!(world.contacts(), ["sip:alice@203.0.113.5:5062"]);
     assert!(world.receive_at(0, PHONE, &text).is_empty(), "it has dropped the slot");
 }
@@ -369,7 +369,7 @@ fn calls_from_foreign_domains_or_with_another_users_identity_get_403() {
     let text = device.invite("sip:bob@example.com");
     let impostor = text.replace("From: <sip:alice@example.com>", "From: <sip:bob@example.com>");
     assert_eq!(world.answer(&impostor).status(), Some(403), "alice's password with bob's identity");
-    assert!(was_refused(&world.events, RejectReason::OtherUser));
+    assert!(was_rejected(&world.events, RejectReason::OtherUser));
 }
 
 #[test]
@@ -392,7 +392,7 @@ fn a_call_to_a_user_goes_to_the_registered_contact() {
     assert_eq!(sent[1].routes(), ["<sip:192.0.2.77:5070;lr>"]);
     let absent = world.receive_at(0, "198.51.100.1:5060", &call("bob", "c2"));
     assert_eq!(absent[0].status(), Some(480));
-    let unknown = world.receive_at(0, "198.51.100.1:5060", &call("nobody", "c3"));
+    let unknown = world.receive_at(0, "198.51.100.1:5060", &call("unknown", "c3"));
     assert_eq!(unknown[0].status(), Some(404));
 }
 
@@ -403,14 +403,14 @@ fn registration_outcomes_are_reported_as_events() {
     device.sign_in(&mut world);
     let text = device.register();
     world.answer(&text);
-    let mut told = BTreeMap::new();
+    let mut counts = BTreeMap::new();
     for event in &world.events {
         if let Event::Registered { outcome } = event {
-            *told.entry(outcome.as_str()).or_insert(0) += 1;
+            *counts.entry(outcome.as_str()).or_insert(0) += 1;
         }
     }
     let expected = [(Registration::Committed.as_str(), 1), (Registration::Refreshed.as_str(), 1)];
-    assert_eq!(told, BTreeMap::from(expected));
+    assert_eq!(counts, BTreeMap::from(expected));
 }
 
 /// The leader may reply to a proposal before this node has applied it.
@@ -482,7 +482,7 @@ fn a_users_call_is_attributed_to_its_tenant_before_the_password_is_checked() {
         let call = world.nodes[0].new_call(Millis(world.now), &input);
         call.map(|call| call.tenant.to_string())
     };
-    for (user, tenant) in [("alice", "acme"), ("nobody", "")] {
+    for (user, tenant) in [("alice", "acme"), ("unknown", "")] {
         let mut device = Device { user, password: "wrong", ..Device::new() };
         assert_eq!(
             tenant_of(&world, &mut device, PHONE),
@@ -504,27 +504,27 @@ fn a_users_call_is_attributed_to_its_tenant_before_the_password_is_checked() {
 /// password is correct.
 #[test]
 fn wrong_passwords_count_against_the_address_that_received_the_nonce() {
-    const STRANGER: &str = "203.0.113.66:5060";
+    const ATTACKER: &str = "203.0.113.66:5060";
     let mut world = World::new();
     let counted = |world: &mut World| {
-        let heard = world.events.drain(..).filter_map(|event| {
+        let addresses = world.events.drain(..).filter_map(|event| {
             let Event::Authenticated { outcome } = event else { return None };
             if let Authentication::Wrong { issued_to } = outcome { Some(issued_to) } else { None }
         });
-        heard.map(|address| address.to_string()).collect::<Vec<_>>()
+        addresses.map(|address| address.to_string()).collect::<Vec<_>>()
     };
     // The attacker uses its own nonce in datagrams with the phone's source address.
-    let mut stranger = Device { password: "guessed", ..Device::new() };
-    let text = stranger.register();
-    let challenge = world.receive_at(0, STRANGER, &text).remove(0);
-    stranger.challenged(&challenge);
-    let text = stranger.register();
-    assert!(!stranger.clone().challenged(&world.answer(&text)).stale);
+    let mut attacker = Device { password: "guessed", ..Device::new() };
+    let text = attacker.register();
+    let challenge = world.receive_at(0, ATTACKER, &text).remove(0);
+    attacker.challenged(&challenge);
+    let text = attacker.register();
+    assert!(!attacker.clone().challenged(&world.answer(&text)).stale);
     assert_eq!(counted(&mut world), ["203.0.113.66"], "the failure counts against the attacker");
     // With a forged or expired nonce, the response does not depend on the password.
     for password in ["guessed", PASSWORD] {
         for over in [false, true] {
-            let mut guesser = Device { password, ..stranger.clone() };
+            let mut guesser = Device { password, ..attacker.clone() };
             if over {
                 world.now += 200_000;
             } else {
@@ -561,11 +561,11 @@ fn concurrent_calls_and_message_size_are_limited_per_user() {
         let fields = format!("Contact: <sip:alice@203.0.113.5:5062>\r\n{more}");
         let mut device = Device { call_id, fields, ..Device::new() };
         let text = device.invite("sip:+4969@example.com");
-        let asked = world.receive(&text).remove(0);
-        if asked.status() != Some(407) {
-            return (asked.status(), text);
+        let first = world.receive(&text).remove(0);
+        if first.status() != Some(407) {
+            return (first.status(), text);
         }
-        device.challenged(&asked);
+        device.challenged(&first);
         let text = device.invite("sip:+4969@example.com");
         (world.receive(&text)[0].status(), text)
     };

@@ -59,7 +59,7 @@ impl Directory for Shared {
 pub(super) enum Decide {
     Commit,
     /// Commits them, but reports the outcome as unknown.
-    CommitInSilence,
+    CommitUnnotified,
     /// Discards them and reports the outcome as unknown.
     Lose,
     /// Holds proposals until [`World::decide_held`] and read barriers until [`World::catch_up`].
@@ -240,13 +240,13 @@ impl World {
         for (ticket, command) in std::mem::take(&mut self.held) {
             let outcome = match self.decide {
                 Decide::Lose => Err(Undecided),
-                Decide::Commit | Decide::CommitInSilence | Decide::Hold => {
+                Decide::Commit | Decide::CommitUnnotified | Decide::Hold => {
                     self.commits += 1;
                     Ok(self.apply(&Command::Register(Box::new(command))))
                 }
             };
             let outcome =
-                if self.decide == Decide::CommitInSilence { Err(Undecided) } else { outcome };
+                if self.decide == Decide::CommitUnnotified { Err(Undecided) } else { outcome };
             self.input_at(node, Input::Registered { ticket, outcome });
         }
     }
@@ -265,9 +265,9 @@ impl World {
 
     /// Delivers a request and returns its only response.
     pub(super) fn answer(&mut self, text: &str) -> Message {
-        let mut answers = self.receive(text);
-        assert_eq!(answers.len(), 1, "{answers:?}");
-        answers.remove(0)
+        let mut responses = self.receive(text);
+        assert_eq!(responses.len(), 1, "{responses:?}");
+        responses.remove(0)
     }
 
     pub(super) fn contacts(&self) -> Vec<String> {

@@ -82,7 +82,7 @@ fn dial(world: &mut World, from: &str, to: &str, fields: &str) {
 
 fn calling(world: &mut World) -> Message {
     dial(world, "030555", "069123", "P-Asserted-Identity: <tel:030556>\r\n");
-    world.the("INVITE > target0").message()
+    world.expect_sent("INVITE > target0").message()
 }
 
 fn uris(invite: &Message) -> [&str; 3] {
@@ -110,9 +110,9 @@ fn per_trunk_invites_survive_takeover_by_a_node_without_those_trunks() {
 
     world.take_over_with(Arc::new(Routing::default().with_version(2)));
     world.pass(400);
-    assert_eq!(world.the("INVITE > target0").bytes, first.bytes());
+    assert_eq!(world.expect_sent("INVITE > target0").bytes, first.bytes());
     world.receive(target(0), response(&first, 503, ""));
-    let second = world.the("INVITE > target1").message();
+    let second = world.expect_sent("INVITE > target1").message();
     assert_eq!(
         uris(&second),
         ["sip:069123@198.51.100.2:5060", "sip:030555@192.0.2.1", "sip:069123@192.0.2.1"]
@@ -122,13 +122,13 @@ fn per_trunk_invites_survive_takeover_by_a_node_without_those_trunks() {
 
     let answer = String::from_utf8(response(&second, 200, SDP).to_vec()).unwrap();
     world.receive(target(1), answer.replace("X-Callee: kept", "P-Asserted-Identity: <tel:1>"));
-    let ok = world.the("200 INVITE > caller").message();
+    let ok = world.expect_sent("200 INVITE > caller").message();
     assert_eq!(values(&ok, PAI), ["<tel:1>"], "the trunk keeps its original trust level");
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
     world.receive(target(0), response(&first, 503, ""));
-    assert_eq!(world.the("ACK > target0").message().from().raw, first.from().raw);
+    assert_eq!(world.expect_sent("ACK > target0").message().from().raw, first.from().raw);
     world.pass(60_000);
-    assert_eq!(world.the("BYE > target1").message().from().raw, second.from().raw);
+    assert_eq!(world.expect_sent("BYE > target1").message().from().raw, second.from().raw);
     let cdr = world.cdr();
     assert_eq!(
         (cdr.caller(), cdr.callee(), cdr.duration_ms, cdr.hangup_by),
@@ -152,9 +152,9 @@ fn a_rejected_call_keeps_its_status_and_cdr_reason_across_takeover() {
         let mut world = ruled(|_| {});
         world.decide = Decide::Withhold;
         dial(&mut world, from, to, fields);
-        world.commit_held_in_silence();
+        world.commit_held_unnotified();
         world.take_over();
-        world.the(&format!("{status} INVITE > caller"));
+        world.expect_sent(&format!("{status} INVITE > caller"));
         assert_eq!(world.cdr().cause.text.as_str(), why);
     }
 }
@@ -165,16 +165,16 @@ fn a_disallowed_caller_id_is_replaced_everywhere_or_excludes_the_trunk() {
         ruled(|trunks| trunks[0].policy.inbound.default_caller_id = Some("+49300".into()));
     let forged = "P-Asserted-Identity: <tel:+1911>, <tel:030556>\r\nRemote-Party-ID: \"Bank\" <sip:+1911@h>;screen=yes\r\n";
     dial(&mut world, "+1911", "069123", forged);
-    let invite = world.the("INVITE > target0").message();
+    let invite = world.expect_sent("INVITE > target0").message();
     assert!(!String::from_utf8_lossy(invite.bytes()).contains("+1911"));
     assert_eq!(
         values(&invite, "Remote-Party-ID"),
         ["\"Bank\" <sip:+49300@sbc.example>;screen=yes"]
     );
-    for (to, said) in [("069123", "INVITE > target1"), ("001555", "403 INVITE > caller")] {
+    for (to, expected) in [("069123", "INVITE > target1"), ("001555", "403 INVITE > caller")] {
         let mut world = ruled(|trunks| trunks[1].policy.outbound.caller_ids = numbers("+1*"));
         dial(&mut world, "030555", to, "");
-        world.the(said);
+        world.expect_sent(expected);
     }
 }
 
@@ -186,7 +186,7 @@ fn rules_never_block_an_emergency_call() {
             trunks[1].policy.outbound.caller_ids = numbers("+1*");
         });
         dial(&mut world, from, "110", "");
-        assert_eq!(uris(&world.the("INVITE > target0").message())[0], "sip:110@198.51.100.1:5060");
+        assert_eq!(uris(&world.expect_sent("INVITE > target0").message())[0], "sip:110@198.51.100.1:5060");
         assert_eq!(
             world.record().terms().unwrap().max_duration,
             CallOptions::default().max_call_duration
@@ -200,15 +200,15 @@ fn caller_id_rules_exclude_no_trunk_for_112_even_if_it_is_not_configured() {
         trunks[1].policy.outbound = Rules { caller_ids: numbers("+1*"), ..Rules::default() };
     });
     dial(&mut world, "030555", "112", "");
-    assert_eq!(uris(&world.the("INVITE > target0").message())[0], "sip:112@198.51.100.1:5060");
+    assert_eq!(uris(&world.expect_sent("INVITE > target0").message())[0], "sip:112@198.51.100.1:5060");
 }
 
 #[test]
 fn a_long_number_with_an_emergency_prefix_is_still_barred() {
-    for (to, said) in [("1100", "INVITE > target0"), ("110123456789", "607 INVITE > caller")] {
+    for (to, expected) in [("1100", "INVITE > target0"), ("110123456789", "607 INVITE > caller")] {
         let mut world = ruled(|_| {});
         dial(&mut world, "030666", to, "");
-        world.the(said);
+        world.expect_sent(expected);
     }
 }
 
@@ -217,7 +217,7 @@ fn a_long_number_with_an_emergency_prefix_is_still_translated() {
     let edit = NumberEdit::Splice { strip: 3, prepend: "+49".into() };
     let mut world = ruled(|trunks| trunks[0].policy.inbound.callee[0].edit = edit);
     dial(&mut world, "030555", "110900123", "");
-    world.the("603 INVITE > caller");
+    world.expect_sent("603 INVITE > caller");
 }
 
 #[test]
@@ -261,7 +261,7 @@ fn a_redirect_cannot_bypass_barring() {
         let invite = calling(&mut world);
         world.receive(target(0), moved(&invite, &format!("{contact}>, <tel:040123")));
         assert_eq!(
-            uris(&world.the("INVITE > target0").message())[0],
+            uris(&world.expect_sent("INVITE > target0").message())[0],
             "sip:774940123@198.51.100.1:5060"
         );
     }
@@ -272,10 +272,10 @@ fn a_redirect_after_a_configuration_change_starts_a_new_call() {
     for (then, versions) in [(1, vec![1]), (2, vec![1, 2])] {
         let mut world = ruled(|_| {});
         dial(&mut world, "030555", "001555", "");
-        let invite = world.the("INVITE > target0").message();
+        let invite = world.expect_sent("INVITE > target0").message();
         world.engine.set_routing(version(then, |_| {}));
         world.receive(target(0), moved(&invite, "sip:771555@198.51.100.2"));
-        let invite = world.the("INVITE > target1").message();
+        let invite = world.expect_sent("INVITE > target1").message();
         assert_eq!(
             uris(&invite),
             ["sip:001555@198.51.100.2", "sip:030555@192.0.2.1", "sip:001555@192.0.2.1"]

@@ -4,7 +4,7 @@ use holdline_model::{CallChange, HangupBy, Side};
 use holdline_sip::message::Message;
 
 use super::driver::*;
-use super::was_refused;
+use super::was_rejected;
 use crate::RejectReason;
 
 #[test]
@@ -66,7 +66,7 @@ fn a_late_copy_of_a_completed_reinvite_is_absorbed_before_its_ack_is_committed()
     assert_eq!(world.summaries(), Vec::<String>::new());
     // The next re-INVITE is relayed, and a copy of the first is still recognized.
     world.receive(caller(), request_from_caller("INVITE", 3, &ok, SDP));
-    world.the("INVITE > target0");
+    world.expect_sent("INVITE > target0");
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
     assert_eq!(world.summaries(), Vec::<String>::new());
 }
@@ -92,13 +92,13 @@ fn a_late_offer_is_answered_by_the_senders_ack() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, ""));
-    let passed = world.the("INVITE > target0").message();
+    let passed = world.expect_sent("INVITE > target0").message();
     world.receive(target(0), response(&passed, 200, SDP));
     assert_eq!(world.summaries(), ["200 INVITE > caller"]);
     world.receive(target(0), response(&passed, 200, SDP));
     assert_eq!(world.summaries(), Vec::<String>::new(), "no ACK without the SDP");
     world.receive(caller(), request_from_caller("ACK", 2, &ok, SDP));
-    let ack = world.the("ACK > target0").message();
+    let ack = world.expect_sent("ACK > target0").message();
     assert_eq!((ack.body(), ack.cseq().number), (SDP.as_bytes(), 2));
 }
 
@@ -107,13 +107,13 @@ fn a_crossing_reinvite_gets_491_and_an_overlapping_one_gets_500_with_retry_after
     let mut world = World::new();
     let (invite, ok) = world.up();
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
-    world.the("INVITE > target0");
+    world.expect_sent("INVITE > target0");
     world.receive(target(0), request_from_callee("INVITE", 1, &invite));
     assert_eq!(world.summaries(), ["491 INVITE > target0"]);
-    assert!(was_refused(&world.events, RejectReason::Glare));
+    assert!(was_rejected(&world.events, RejectReason::Glare));
     world.receive(caller(), request_from_caller("INVITE", 3, &ok, SDP));
-    let refusal = world.the("500 INVITE > caller").message();
-    assert_eq!(values(&refusal, "Retry-After"), ["1"]);
+    let rejection = world.expect_sent("500 INVITE > caller").message();
+    assert_eq!(values(&rejection, "Retry-After"), ["1"]);
 }
 
 #[test]
@@ -121,18 +121,18 @@ fn a_retransmission_of_a_rejected_reinvite_is_rejected_again() {
     let mut world = World::new();
     let (invite, ok) = world.up();
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
-    let passed = world.the("INVITE > target0").message();
+    let passed = world.expect_sent("INVITE > target0").message();
     let crossing = request_from_callee("INVITE", 1, &invite);
     world.receive(target(0), crossing.clone());
-    let refusal = world.the("491 INVITE > target0").bytes;
+    let rejection = world.expect_sent("491 INVITE > target0").bytes;
     world.receive(target(0), response(&passed, 200, SDP));
     world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
     world.sent();
     // The glare is over, but the sender may already have received the 491.
     world.receive(target(0), crossing);
-    assert_eq!(world.the("491 INVITE > target0").bytes, refusal);
+    assert_eq!(world.expect_sent("491 INVITE > target0").bytes, rejection);
     world.receive(target(0), request_from_callee("INVITE", 2, &invite));
-    world.the("INVITE > caller");
+    world.expect_sent("INVITE > caller");
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn a_new_owner_retransmits_a_committed_reinvite_byte_for_byte() {
     world.sent();
     world.take_over();
     world.pass(10);
-    assert_eq!(world.the("INVITE > target0").message(), passed);
+    assert_eq!(world.expect_sent("INVITE > target0").message(), passed);
     world.receive(target(0), response(&passed, 200, SDP));
     assert_eq!(world.summaries(), ["200 INVITE > caller", "ACK > target0"]);
     world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
@@ -170,11 +170,11 @@ fn a_new_owner_relays_a_retransmitted_request_with_identical_bytes() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("INFO", 5, &ok, ""));
-    let first = world.the("INFO > target0").message();
+    let first = world.expect_sent("INFO > target0").message();
     let proposed = world.proposed;
     world.take_over();
     world.receive(caller(), request_from_caller("INFO", 5, &ok, ""));
-    assert_eq!(world.the("INFO > target0").message(), first);
+    assert_eq!(world.expect_sent("INFO > target0").message(), first);
     world.receive(target(0), response(&first, 200, ""));
     assert_eq!(world.summaries(), ["200 INFO > caller"]);
     assert_eq!(world.proposed, proposed, "no commit is needed");
@@ -185,7 +185,7 @@ fn a_retransmitted_request_is_absorbed_while_pending_and_then_gets_the_same_resp
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("INFO", 2, &ok, ""));
-    let passed = world.the("INFO > target0").message();
+    let passed = world.expect_sent("INFO > target0").message();
     world.receive(caller(), request_from_caller("INFO", 2, &ok, ""));
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.receive(target(0), response(&passed, 415, ""));
@@ -199,8 +199,8 @@ fn a_481_to_a_reinvite_ends_the_call_with_a_bye_to_its_sender() {
     let mut world = World::new();
     let (ok, passed) = reinviting(&mut world);
     world.receive(target(0), response(&passed, 481, ""));
-    let said = world.summaries();
-    assert_eq!(said, ["481 INVITE > caller", "ACK > target0", "BYE > caller"]);
+    let summaries = world.summaries();
+    assert_eq!(summaries, ["481 INVITE > caller", "ACK > target0", "BYE > caller"]);
     assert_eq!(world.cdr().cause.status, 481);
     assert_eq!(world.cdr().hangup_by, HangupBy::Switch);
     world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
@@ -211,10 +211,10 @@ fn our_bye_uses_a_cseq_above_all_relayed_requests() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("INFO", 40, &ok, ""));
-    assert_eq!(world.the("INFO > target0").message().cseq().number, 40);
+    assert_eq!(world.expect_sent("INFO > target0").message().cseq().number, 40);
     let call = world.call();
     world.input(crate::Input::HangUp { call });
-    assert_eq!(world.the("BYE > target0").message().cseq().number, 41);
+    assert_eq!(world.expect_sent("BYE > target0").message().cseq().number, 41);
 }
 
 #[test]
@@ -222,11 +222,11 @@ fn a_new_owners_bye_uses_a_cseq_above_uncommitted_requests() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("INFO", 900, &ok, ""));
-    let info = world.the("INFO > target0").message();
+    let info = world.expect_sent("INFO > target0").message();
     world.take_over();
     let call = world.call();
     world.input(crate::Input::HangUp { call });
-    let bye = world.the("BYE > target0").message();
+    let bye = world.expect_sent("BYE > target0").message();
     assert!(bye.cseq().number > info.cseq().number, "{:?}", bye.cseq());
 }
 
@@ -242,7 +242,7 @@ fn a_large_cseq_jump_is_committed_before_the_request_is_relayed() {
         CallChange::CseqAdvanced(holdline_model::CseqAdvanced { from: Side::Callee, cseq: 31_415 })
     ));
     world.commit_held();
-    assert_eq!(world.the("INFO > caller").message().cseq().number, 31_415);
+    assert_eq!(world.expect_sent("INFO > caller").message().cseq().number, 31_415);
 }
 
 #[test]
@@ -251,11 +251,11 @@ fn pending_relayed_requests_are_bounded() {
     let (_, ok) = world.up();
     for cseq in 2..10 {
         world.receive(caller(), request_from_caller("INFO", cseq, &ok, ""));
-        world.the("INFO > target0");
+        world.expect_sent("INFO > target0");
     }
     world.receive(caller(), request_from_caller("INFO", 10, &ok, ""));
     assert_eq!(world.summaries(), ["500 INFO > caller"]);
-    assert!(was_refused(&world.events, RejectReason::TooManyRequests));
+    assert!(was_rejected(&world.events, RejectReason::TooManyRequests));
 }
 
 #[test]
@@ -277,12 +277,12 @@ fn an_update_is_relayed_when_its_2xx_is_committed() {
     let mut world = World::new();
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("UPDATE", 2, &ok, SDP));
-    let passed = world.the("UPDATE > target0").message();
+    let passed = world.expect_sent("UPDATE > target0").message();
     world.decide = Decide::Withhold;
     world.receive(target(0), response(&passed, 200, SDP));
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.commit_held();
-    assert_eq!(world.the("200 UPDATE > caller").message().body(), SDP.as_bytes());
+    assert_eq!(world.expect_sent("200 UPDATE > caller").message().body(), SDP.as_bytes());
 }
 
 /// Returns a reliable 183 with SDP from the callee.
@@ -302,13 +302,13 @@ fn rseq_and_rack_are_renumbered_between_legs() {
     let mut world = World::new();
     let invite = world.inviting();
     world.receive(target(0), reliable(&invite, 77));
-    let early = world.the("183 INVITE > caller").message();
+    let early = world.expect_sent("183 INVITE > caller").message();
     assert_eq!((early.rseq(), early.require()), (Some(1), vec!["100rel"]));
     assert!(values(&early, "Server").is_empty(), "the callee's Server header is removed");
     world.receive(target(0), reliable(&invite, 77));
     assert_eq!(world.summaries(), ["183 INVITE > caller"], "the callee's retransmissions drive ours");
     world.receive(caller(), prack(&early, "1 1 INVITE"));
-    let passed = world.the("PRACK > target0").message();
+    let passed = world.expect_sent("PRACK > target0").message();
     assert_eq!(values(&passed, "RAck"), ["77 1 INVITE"]);
     assert_eq!(passed.cseq().number, 2);
     world.decide = Decide::Withhold;
@@ -326,7 +326,7 @@ fn an_unmatched_prack_gets_481() {
     let mut world = World::new();
     let invite = world.inviting();
     world.receive(target(0), reliable(&invite, 77));
-    let early = world.the("183 INVITE > caller").message();
+    let early = world.expect_sent("183 INVITE > caller").message();
     for rack in ["2 1 INVITE", "0 1 INVITE", "1 9 INVITE", "1 1 UPDATE"] {
         let text = prack(&early, rack).replace("z9hG4bKPRACK2", &format!("z9hG4bK{}", rack.len()));
         world.receive(caller(), text);
@@ -338,9 +338,9 @@ fn an_unmatched_prack_gets_481() {
 fn a_reliable_response_is_relayed_unreliably_to_a_caller_without_100rel() {
     let mut world = World::new();
     world.receive(caller(), super::driver::invite("1").replace("100rel, ", ""));
-    let invite = world.the("INVITE > target0").message();
+    let invite = world.expect_sent("INVITE > target0").message();
     world.receive(target(0), reliable(&invite, 77));
-    let early = world.the("183 INVITE > caller").message();
+    let early = world.expect_sent("183 INVITE > caller").message();
     assert_eq!((early.rseq(), early.require().len()), (None, 0));
 }
 
@@ -359,7 +359,7 @@ fn a_refresh_extends_the_session_and_an_unrefreshed_session_expires() {
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
     world.pass(80_000);
     world.receive(caller(), request_from_caller("UPDATE", 2, &ok, ""));
-    let update = world.the("UPDATE > target0").message();
+    let update = world.expect_sent("UPDATE > target0").message();
     world.receive(target(0), timed(response(&update, 200, "")));
     assert_eq!(world.summaries(), ["200 UPDATE > caller"]);
     world.take_over();

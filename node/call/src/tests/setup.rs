@@ -19,7 +19,7 @@ fn a_retransmitted_invite_gets_the_last_response_again() {
     world.receive(caller(), invite("1"));
     assert_eq!(world.summaries(), ["100 INVITE > caller"]);
     world.receive(target(0), response(&invite_out, 180, ""));
-    let ringing = world.the("180 INVITE > caller");
+    let ringing = world.expect_sent("180 INVITE > caller");
     world.receive(caller(), invite("1"));
     assert_eq!(world.sent(), [ringing]);
     assert_eq!(world.state.calls.len(), 1);
@@ -29,7 +29,7 @@ fn a_retransmitted_invite_gets_the_last_response_again() {
 fn timer_a_retransmits_our_invite_until_a_provisional_response() {
     let mut world = World::new();
     world.receive(caller(), invite("1"));
-    let first = world.the("INVITE > target0");
+    let first = world.expect_sent("INVITE > target0");
     world.pass(1_500);
     assert_eq!(world.sent(), [first.clone(), first.clone()]);
     world.receive(target(0), response(&first.message(), 100, ""));
@@ -61,7 +61,7 @@ fn early_media_is_relayed_after_its_commit_and_retransmitted_without_another() {
     world.receive(target(0), response(&invite, 183, SDP));
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.commit_held();
-    let relayed = world.the("183 INVITE > caller");
+    let relayed = world.expect_sent("183 INVITE > caller");
     assert_eq!(relayed.message().body(), SDP.as_bytes());
     world.receive(target(0), response(&invite, 183, SDP));
     assert_eq!(world.sent(), [relayed]);
@@ -106,7 +106,7 @@ fn the_answer_timeout_cancels_the_call_with_408() {
     world.pass(39_999);
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.pass(1);
-    let cancel = world.the("CANCEL > target0").message();
+    let cancel = world.expect_sent("CANCEL > target0").message();
     world.receive(target(0), response(&cancel, 200, ""));
     world.receive(target(0), response(&invite, 487, ""));
     assert_eq!(world.summaries(), ["ACK > target0", "408 INVITE > caller"]);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::driver::*;
-use super::was_refused;
+use super::was_rejected;
 use crate::RejectReason;
 use crate::rejected_invites::MAX_REJECTED;
 
@@ -13,9 +13,9 @@ const LATER: Duration = Duration::from_secs(7);
 fn a_new_call_gets_503_with_retry_after_and_creates_no_state() {
     let mut world = World::new();
     world.shed(caller(), invite("1"), LATER);
-    let refusal = world.the("503 INVITE > caller").message();
-    assert_eq!(values(&refusal, "Retry-After"), ["7"]);
-    assert!(was_refused(&world.events, RejectReason::Overload));
+    let rejection = world.expect_sent("503 INVITE > caller").message();
+    assert_eq!(values(&rejection, "Retry-After"), ["7"]);
+    assert!(was_rejected(&world.events, RejectReason::Overload));
     assert_eq!((world.proposed, world.engine.live_calls()), (0, 0));
 }
 
@@ -28,7 +28,7 @@ fn a_retransmitted_invite_gets_the_same_503_after_the_overload_ends() {
     world.receive(caller(), invite("1"));
     assert_eq!(world.sent(), first, "not admitted while its rejection may be in transit");
     world.receive(caller(), invite("2"));
-    world.the("INVITE > target0");
+    world.expect_sent("INVITE > target0");
     world.pass(33_000);
     world.shed(caller(), invite("3"), LATER);
     world.sent();
@@ -62,10 +62,10 @@ fn requests_for_existing_calls_are_never_shed() {
 #[test]
 fn an_invite_from_an_unknown_source_does_not_count_as_a_new_call() {
     let world = World::new();
-    let stranger = "203.0.113.9:5060".parse().unwrap();
-    assert!(!world.begins_call(stranger, invite("1")), "it belongs to no trunk or user");
+    let unknown = "203.0.113.9:5060".parse().unwrap();
+    assert!(!world.begins_call(unknown, invite("1")), "it belongs to no trunk or user");
     let with = invite("1").replace("X-Custom: ", "Proxy-Authorization: Digest x=y\r\nX-Custom: ");
-    assert!(!world.begins_call(stranger, with), "its credentials match no challenge");
+    assert!(!world.begins_call(unknown, with), "its credentials match no challenge");
 }
 
 #[test]

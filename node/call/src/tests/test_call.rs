@@ -31,12 +31,12 @@ fn a_test_call_ends_if_its_owner_crashes_in_any_phase() {
     for steps in 0..=3 {
         let mut world = World::new();
         place(&mut world);
-        let ours = world.the("INVITE > target0").message();
+        let ours = world.expect_sent("INVITE > target0").message();
         for status in [180, 200].into_iter().take(steps) {
             world.receive(target(0), response(&ours, status, SDP));
         }
         if steps == 3 {
-            let answer = world.the("200 INVITE > caller").message();
+            let answer = world.expect_sent("200 INVITE > caller").message();
             world.receive(caller(), request_from_caller("ACK", 1, &answer, ""));
             world.pass(1_000);
         }

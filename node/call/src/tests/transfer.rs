@@ -33,9 +33,9 @@ fn routing_of_three() -> Arc<Routing> {
 /// sent to alice.
 fn call(world: &mut World, id: &str, number: &str, at: u8) -> (Message, Message) {
     world.receive(caller(), invite_to(id, number, SDP));
-    let invite = world.the(&format!("INVITE > target{at}")).message();
+    let invite = world.expect_sent(&format!("INVITE > target{at}")).message();
     world.receive(target(at), ok_of(at, &invite, &format!("tag{at}")));
-    let ok = world.the("200 INVITE > caller").message();
+    let ok = world.expect_sent("200 INVITE > caller").message();
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
     world.sent();
     (invite, ok)
@@ -86,7 +86,7 @@ fn an_attended_transfer_completes() {
     let (with_bob, to_bob) = call(&mut world, "1", "+1", 0);
     let (with_carol, to_carol) = call(&mut world, "2", "+44", 1);
     world.receive(caller(), refer(&to_bob, &replaces(&to_carol)));
-    let refer = world.the("REFER > target0").message();
+    let refer = world.expect_sent("REFER > target0").message();
     let seen = String::from_utf8_lossy(refer.bytes()).into_owned();
     for secret in ["from2", "call2", "tag1"] {
         assert!(!seen.contains(secret), "{secret} leaked to bob: {seen}");
@@ -99,7 +99,7 @@ fn an_attended_transfer_completes() {
     world.pass(100);
     world.sent();
     world.receive(target(0), referred("198.51.100.1:5060", &refer));
-    let invite = world.the("INVITE > target1").message();
+    let invite = world.expect_sent("INVITE > target1").message();
     let carols =
         format!("{};to-tag=tag1;from-tag={}", with_carol.call_id(), with_carol.from().tag.unwrap());
     assert_eq!(values(&invite, "Replaces"), [carols]);
@@ -124,10 +124,10 @@ fn a_blind_transfer_is_a_new_call_from_the_transferee() {
     let mut world = world();
     let (_, to_bob) = call(&mut world, "1", "+1", 0);
     world.receive(caller(), refer(&to_bob, "<sip:+44@192.0.2.1>"));
-    let refer = world.the("REFER > target0").message();
+    let refer = world.expect_sent("REFER > target0").message();
     assert_eq!(values(&refer, "Refer-To"), ["<sip:+44@192.0.2.1:5060>"]);
     world.receive(target(0), referred("198.51.100.1:5060", &refer));
-    let invite = world.the("INVITE > target1").message();
+    let invite = world.expect_sent("INVITE > target1").message();
     assert_eq!(values(&invite, "Replaces"), Vec::<String>::new());
 }
 
@@ -167,9 +167,9 @@ fn the_replaced_call_may_be_owned_by_another_node() {
     world.engine.calls.forget(record.call);
     world.engine.registrar.directory = Arc::new(Others(record));
     world.receive(caller(), refer(&to_bob, &replaces(&to_carol)));
-    let refer = world.the("REFER > target0").message();
+    let refer = world.expect_sent("REFER > target0").message();
     world.receive(target(0), referred("198.51.100.1:5060", &refer));
-    let invite = world.the("INVITE > target1").message();
+    let invite = world.expect_sent("INVITE > target1").message();
     assert!(values(&invite, "Replaces")[0].contains("to-tag=tag1"));
 }
 
@@ -179,10 +179,10 @@ fn the_transfer_target_may_be_the_caller_of_the_replaced_call() {
     // Bob calls alice. Carol then replaces alice, using the dialog identifiers that alice knows.
     let invite = invite_to("1", "+7", SDP).replace("192.0.2.10", "198.51.100.1");
     world.receive(target(0), invite);
-    let at_alice = world.the("INVITE > caller").message();
+    let at_alice = world.expect_sent("INVITE > caller").message();
     let ok = String::from_utf8(response_tagged(&at_alice, 200, SDP, "alices").to_vec()).unwrap();
     world.receive(caller(), ok.replace(&target(0).to_string(), &caller().to_string()));
-    let ok = world.the("200 INVITE > target0").message();
+    let ok = world.expect_sent("200 INVITE > target0").message();
     world.receive(
         target(0),
         request_from_caller("ACK", 1, &ok, "").replace("192.0.2.10", "198.51.100.1"),
@@ -192,7 +192,7 @@ fn the_transfer_target_may_be_the_caller_of_the_replaced_call() {
     let invite =
         invite_to("2", "+9", SDP).replace("X-Custom", &format!("Replaces: {name}\r\nX-Custom"));
     world.receive(target(1), invite.replace("192.0.2.10", "198.51.100.2"));
-    let replacing = world.the("INVITE > target0").message();
+    let replacing = world.expect_sent("INVITE > target0").message();
     assert_eq!(
         values(&replacing, "Replaces"),
         [format!("call1@198.51.100.1;to-tag=from1;from-tag={}", ok.to().tag.unwrap())]
@@ -231,7 +231,7 @@ fn target_dialog_is_translated_to_the_callees_identifiers() {
     let name = format!("call1@192.0.2.10;local-tag={ours};remote-tag={theirs}");
     let field = format!("Target-Dialog: {name}\r\nX-Custom");
     world.receive(caller(), invite_to("2", "+44", SDP).replace("X-Custom", &field));
-    let invite = world.the("INVITE > target1").message();
+    let invite = world.expect_sent("INVITE > target1").message();
     let carols = format!(
         "{};local-tag=tag1;remote-tag={}",
         at_carol.call_id(),
@@ -243,7 +243,7 @@ fn target_dialog_is_translated_to_the_callees_identifiers() {
         invite_to("3", "+44", SDP)
             .replace("X-Custom", "Target-Dialog: x;local-tag=1;remote-tag=2\r\nX-Custom"),
     );
-    let invite = world.the("INVITE > target1").message();
+    let invite = world.expect_sent("INVITE > target1").message();
     assert_eq!(values(&invite, "Target-Dialog"), Vec::<String>::new());
     assert_eq!(invite.header(HeaderName::Replaces), None);
 }

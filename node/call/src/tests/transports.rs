@@ -98,7 +98,7 @@ fn a_2xx_is_retransmitted_until_acknowledged_even_over_a_connection() {
 fn a_connection_failure_causes_immediate_failover() {
     let mut world = World::to_targets_over(Transport::Tcp);
     world.receive(caller(), invite_to("1", "+4969", SDP));
-    let first = world.the("INVITE > target0").message();
+    let first = world.expect_sent("INVITE > target0").message();
     world.input(crate::Input::Unsent { message: first });
     assert_eq!(world.summaries(), ["INVITE > target1"]);
     assert_eq!(world.record().attempt, 1);
@@ -132,17 +132,17 @@ fn our_bye_is_retried_after_a_connection_failure_until_it_gets_a_response() {
     world.input(crate::Input::HangUp { call: world.call() });
     let sent = world.sent();
     let bye = sent.iter().find(|sent| sent.flow.transport == Transport::Tcp).unwrap().clone();
-    let said_within = |world: &mut World, ms| {
+    let sent_within = |world: &mut World, ms| {
         world.pass(ms);
         world.sent().iter().filter(|sent| **sent == bye).count()
     };
-    assert_eq!(said_within(&mut world, 5_000), 0, "no retransmission over a working connection");
+    assert_eq!(sent_within(&mut world, 5_000), 0, "no retransmission over a working connection");
     world.input(crate::Input::Unsent { message: bye.message() });
-    assert_eq!(said_within(&mut world, 1_500), 2);
+    assert_eq!(sent_within(&mut world, 1_500), 2);
     world.input(crate::Input::Unsent { message: bye.message() });
-    assert_eq!(said_within(&mut world, 2_000), 1, "the backoff continues");
+    assert_eq!(sent_within(&mut world, 2_000), 1, "the backoff continues");
     world.receive_over(bye.flow, response(&bye.message(), 200, ""));
-    assert_eq!(said_within(&mut world, 20_000), 0);
+    assert_eq!(sent_within(&mut world, 20_000), 0);
 }
 
 /// Most stacks start a new transaction and ignore responses to the first one.
@@ -150,45 +150,45 @@ fn our_bye_is_retried_after_a_connection_failure_until_it_gets_a_response() {
 fn a_caller_may_restart_its_invite_on_a_new_connection_in_any_phase() {
     let anew = Flow { peer: "192.0.2.10:50001".parse().unwrap(), ..flow_over(Transport::Tcp) };
     let again = over(Transport::Tcp, &invite("1")).replace("z9hG4bKcaller1", "z9hG4bKanew");
-    let hears = |world: &mut World, statuses: &[&str]| {
+    let assert_responses = |world: &mut World, statuses: &[&str]| {
         let sent = world.sent();
         let sent: Vec<_> = sent.into_iter().filter(|sent| sent.flow == anew).collect();
         assert!(sent.iter().all(|it| it.message().top_via().branch == Some("z9hG4bKanew")));
-        let said: Vec<_> = sent.iter().map(|sent| sent.message().status().unwrap()).collect();
-        assert_eq!(said.iter().map(u16::to_string).collect::<Vec<_>>(), statuses);
+        let received: Vec<_> = sent.iter().map(|sent| sent.message().status().unwrap()).collect();
+        assert_eq!(received.iter().map(u16::to_string).collect::<Vec<_>>(), statuses);
     };
     // While ringing, followed by the answer.
     let (mut world, out) = inviting(Transport::Tcp, Transport::Udp);
     world.receive(target(0), response(&out, 180, ""));
     world.sent();
     world.receive_over(anew, again.clone());
-    hears(&mut world, &["100", "180"]);
+    assert_responses(&mut world, &["100", "180"]);
     world.receive(target(0), response(&out, 200, SDP));
-    hears(&mut world, &["200"]);
+    assert_responses(&mut world, &["200"]);
     // After the answer.
     let (mut world, out) = inviting(Transport::Tcp, Transport::Udp);
     world.receive(target(0), response(&out, 200, SDP));
     world.take_over();
     world.receive_over(anew, again.clone());
-    hears(&mut world, &["200"]);
+    assert_responses(&mut world, &["200"]);
     // After a rejection.
     let (mut world, out) = inviting(Transport::Tcp, Transport::Udp);
     world.receive(target(0), response(&out, 486, ""));
     world.sent();
     world.receive_over(anew, again.clone());
-    hears(&mut world, &["486"]);
+    assert_responses(&mut world, &["486"]);
     // Followed by a CANCEL.
     let (mut world, _) = inviting(Transport::Tcp, Transport::Udp);
     world.receive_over(anew, again.clone());
     world.sent();
     let cancel = cancel("1").replace("z9hG4bKcaller1", "z9hG4bKanew");
     world.receive_over(anew, over(Transport::Tcp, &cancel));
-    hears(&mut world, &["200", "487"]);
+    assert_responses(&mut world, &["200", "487"]);
     // On the same connection or over another transport, it is a merged request.
     for flow in [flow_over(Transport::Tcp), Flow::udp(switch(), caller())] {
         let (mut world, _) = inviting(Transport::Tcp, Transport::Udp);
         world.receive_over(flow, again.clone());
-        let said = world.sent();
-        assert_eq!(said.iter().map(|it| it.message().status()).collect::<Vec<_>>(), [Some(482)]);
+        let received = world.sent();
+        assert_eq!(received.iter().map(|it| it.message().status()).collect::<Vec<_>>(), [Some(482)]);
     }
 }

@@ -44,7 +44,7 @@ fn challenge(request: &Message, status: u16, values: &[&str]) -> String {
     text.replacen("\r\n", &format!("{fields}\r\n"), 1)
 }
 
-fn proves(request: &Message, name: HeaderName, ha1: &Ha1) -> Credentials {
+fn valid_credentials(request: &Message, name: HeaderName, ha1: &Ha1) -> Credentials {
     let value = request.header(name).unwrap_or_else(|| panic!("no credentials"));
     let credentials = Credentials::parse(value).unwrap();
     let uri = request.request_uri().unwrap();
@@ -74,7 +74,7 @@ fn an_invite_is_retried_with_credentials_after_the_commit_and_identically_after_
     assert_eq!([sent[0].summary(), sent[1].summary()], ["ACK > target0", "INVITE > target0"]);
     let second = sent[1].message();
     assert_eq!((second.cseq().number, second.call_id()), (2, first.call_id()));
-    let credentials = proves(&second, HeaderName::Authorization, &ours());
+    let credentials = valid_credentials(&second, HeaderName::Authorization, &ours());
     assert_eq!((credentials.nc, credentials.algorithm.as_str()), (1, "SHA-256"));
     world.take_over();
     world.pass(5);
@@ -91,8 +91,8 @@ fn a_407_is_retried_with_proxy_authorization() {
     let mut world = world();
     let first = world.inviting();
     world.receive(target(0), challenge(&first, 407, &[MD5]));
-    let second = world.the("INVITE > target0").message();
-    let credentials = proves(&second, HeaderName::ProxyAuthorization, &ours());
+    let second = world.expect_sent("INVITE > target0").message();
+    let credentials = valid_credentials(&second, HeaderName::ProxyAuthorization, &ours());
     assert_eq!(credentials.algorithm.as_str(), "MD5");
     assert_eq!(values(&second, "Authorization"), Vec::<String>::new());
 }
@@ -101,9 +101,9 @@ fn a_407_is_retried_with_proxy_authorization() {
 fn rejected_credentials_cause_failover_to_the_next_trunk() {
     let mut world = world();
     world.receive(caller(), invite_to("1", "+49", SDP));
-    let first = world.the("INVITE > target0").message();
+    let first = world.expect_sent("INVITE > target0").message();
     world.receive(target(0), challenge(&first, 401, &[MD5]));
-    let second = world.the("INVITE > target0").message();
+    let second = world.expect_sent("INVITE > target0").message();
     world.receive(target(0), challenge(&second, 401, &[MD5]));
     assert_eq!(world.summaries(), ["ACK > target0", "INVITE > target1"]);
 }
@@ -116,8 +116,8 @@ fn a_stale_nonce_is_retried_a_limited_number_of_times() {
         let stale = MD5.replace("n1", &format!("n{number}"));
         let stale = if number == 1 { stale } else { stale + ", stale=true" };
         world.receive(target(0), challenge(&last, 401, &[&stale]));
-        last = world.the("INVITE > target0").message();
-        let credentials = proves(&last, HeaderName::Authorization, &ours());
+        last = world.expect_sent("INVITE > target0").message();
+        let credentials = valid_credentials(&last, HeaderName::Authorization, &ours());
         assert_eq!(credentials.nonce, format!("n{number}"));
         assert_eq!(values(&last, "Authorization").len(), 1);
     }
@@ -143,8 +143,8 @@ fn an_ha1_secret_is_used_only_for_its_own_algorithm() {
     world.engine.set_routing(with_credentials(&secret));
     let first = world.inviting();
     world.receive(target(0), challenge(&first, 401, &[SHA, MD5]));
-    let second = world.the("INVITE > target0").message();
-    let credentials = proves(&second, HeaderName::Authorization, &ours());
+    let second = world.expect_sent("INVITE > target0").message();
+    let credentials = valid_credentials(&second, HeaderName::Authorization, &ours());
     assert_eq!(credentials.algorithm.as_str(), "MD5");
 }
 
@@ -154,34 +154,34 @@ fn bye_and_ack_to_an_extra_fork_carry_credentials() {
     let mut world = world();
     let first = world.inviting();
     world.receive(target(0), challenge(&first, 407, &[MD5]));
-    let second = world.the("INVITE > target0").message();
+    let second = world.expect_sent("INVITE > target0").message();
     world.receive(target(0), response(&second, 200, SDP));
     world.sent();
     let other = response_tagged(&second, 200, SDP, "other");
     world.receive(target(0), other);
-    let bye = world.the("BYE > target0").message();
-    assert_eq!(proves(&bye, HeaderName::ProxyAuthorization, &ours()).nc, 2);
+    let bye = world.expect_sent("BYE > target0").message();
+    assert_eq!(valid_credentials(&bye, HeaderName::ProxyAuthorization, &ours()).nc, 2);
     world.receive(target(0), response(&bye, 200, ""));
-    let ack = world.the("ACK > target0").message();
+    let ack = world.expect_sent("ACK > target0").message();
     let name = "Proxy-Authorization";
     assert_eq!(values(&ack, name), values(&second, name));
 }
 
 #[test]
 fn a_rejected_bye_is_reported_once() {
-    for (status, is_told) in [(200, false), (481, false), (408, false), (403, true), (500, true)] {
+    for (status, is_reported) in [(200, false), (481, false), (408, false), (403, true), (500, true)] {
         let mut world = World::new();
         let (_, ok) = world.up();
         world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
-        let bye = world.the("BYE > target0").message();
+        let bye = world.expect_sent("BYE > target0").message();
         world.receive(target(0), response(&bye, status, ""));
         world.receive(target(0), response(&bye, status, ""));
         let what = Unconfirmed::Bye;
-        let told = world
+        let reports = world
             .events
             .iter()
             .filter(|event| matches!(event, Event::GaveUp { what: it, .. } if *it == what));
-        assert_eq!(told.count(), usize::from(is_told), "{status}");
+        assert_eq!(reports.count(), usize::from(is_reported), "{status}");
     }
 }
 
@@ -191,9 +191,9 @@ fn up() -> (World, Message, Message) {
     let mut world = world();
     let first = world.inviting();
     world.receive(target(0), challenge(&first, 401, &[MD5]));
-    let second = world.the("INVITE > target0").message();
+    let second = world.expect_sent("INVITE > target0").message();
     world.receive(target(0), response(&second, 200, SDP));
-    let ok = world.the("200 INVITE > caller").message();
+    let ok = world.expect_sent("200 INVITE > caller").message();
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
     (world, second, ok)
 }
@@ -202,11 +202,11 @@ fn up() -> (World, Message, Message) {
 fn in_dialog_requests_carry_credentials_with_increasing_nonce_counts() {
     let (mut world, invite, ok) = up();
     world.receive(caller(), request_from_caller("INFO", 2, &ok, ""));
-    let info = world.the("INFO > target0").message();
-    let first = proves(&info, HeaderName::Authorization, &ours());
+    let info = world.expect_sent("INFO > target0").message();
+    let first = valid_credentials(&info, HeaderName::Authorization, &ours());
     world.receive(caller(), request_from_caller("BYE", 3, &ok, ""));
-    let bye = world.the("BYE > target0").message();
-    let second = proves(&bye, HeaderName::Authorization, &ours());
+    let bye = world.expect_sent("BYE > target0").message();
+    let second = valid_credentials(&bye, HeaderName::Authorization, &ours());
     assert_eq!((first.nc, second.nc), (2, 3));
     assert_eq!((info.cseq().number, bye.cseq().number), (3, 4));
     assert_eq!(invite.cseq().number, 2);
@@ -216,11 +216,11 @@ fn in_dialog_requests_carry_credentials_with_increasing_nonce_counts() {
 fn a_challenged_bye_is_retried_even_after_takeover() {
     let (mut world, _, ok) = up();
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
-    let bye = world.the("BYE > target0").message();
+    let bye = world.expect_sent("BYE > target0").message();
     let stale = MD5.replace("n1", "n2");
     world.receive(target(0), challenge(&bye, 401, &[&stale]));
-    let again = world.the("BYE > target0");
-    let credentials = proves(&again.message(), HeaderName::Authorization, &ours());
+    let again = world.expect_sent("BYE > target0");
+    let credentials = valid_credentials(&again.message(), HeaderName::Authorization, &ours());
     assert_eq!((&*credentials.nonce, credentials.nc), ("n2", 1));
     assert_eq!(again.message().cseq().number, bye.cseq().number + 1);
     world.receive(target(0), challenge(&bye, 401, &[&stale]));
@@ -230,7 +230,7 @@ fn a_challenged_bye_is_retried_even_after_takeover() {
     world.pass(5);
     world.sent();
     world.receive(target(0), challenge(&bye, 401, &[&stale]));
-    assert_eq!(world.the("BYE > target0"), again);
+    assert_eq!(world.expect_sent("BYE > target0"), again);
     world.receive(target(0), response(&again.message(), 200, ""));
     world.pass(5_000);
     assert_eq!(world.summaries(), Vec::<String>::new());
@@ -258,8 +258,8 @@ fn a_challenged_in_dialog_request_is_retried_with_the_next_cseq() {
             let mut last = found(&mut world, &to_target);
             for stale in 1..=2 {
                 world.decide = Decide::Withhold;
-                let asked = challenge(&last, status, &[&nonce(10 * number + stale)]);
-                world.receive(target(0), asked.clone());
+                let challenged = challenge(&last, status, &[&nonce(10 * number + stale)]);
+                world.receive(target(0), challenged.clone());
                 assert_eq!(world.summaries(), Vec::<String>::new(), "nothing is sent before the commit");
                 world.commit_held();
                 world.decide = Decide::Commit;
@@ -274,13 +274,13 @@ fn a_challenged_in_dialog_request_is_retried_with_the_next_cseq() {
                     401 => HeaderName::Authorization,
                     _ => HeaderName::ProxyAuthorization,
                 };
-                let proof = proves(&again, field, &ours());
+                let proof = valid_credentials(&again, field, &ours());
                 assert_eq!(proof.nonce, format!("n{}", 10 * number + stale));
                 assert!(again.cseq().number > last.cseq().number);
                 assert_ne!(again.top_via().branch, last.top_via().branch);
                 assert_eq!(again.body(), last.body());
                 // A retransmitted challenge changes nothing, but gets its ACK again.
-                world.receive(target(0), asked);
+                world.receive(target(0), challenged);
                 let expected = if method == "INVITE" { vec!["ACK > target0"] } else { vec![] };
                 let mut sent = world.summaries();
                 sent.retain(|sent| sent != "100 INVITE > caller");
@@ -374,22 +374,22 @@ fn answered(id: &str, challenge: &Message, password: &str, nc: u32) -> String {
 fn a_trunk_can_be_authenticated_by_both_source_address_and_password() {
     let mut world = peer(true);
     world.receive(caller(), invite("1"));
-    let asked = world.the("407 INVITE > caller").message();
+    let challenged = world.expect_sent("407 INVITE > caller").message();
     assert_eq!((world.proposed, world.engine.live_calls()), (0, 0), "no state is created");
-    world.receive(caller(), answered("2", &asked, "wrong", 1));
-    world.the("407 INVITE > caller");
-    world.receive(target(7), answered("3", &asked, "theirs", 1));
+    world.receive(caller(), answered("2", &challenged, "wrong", 1));
+    world.expect_sent("407 INVITE > caller");
+    world.receive(target(7), answered("3", &challenged, "theirs", 1));
     assert_eq!(world.sent()[0].message().status(), Some(403), "wrong source address");
-    world.receive(caller(), answered("4", &asked, "theirs", 1));
-    let invite = world.the("INVITE > target0").message();
+    world.receive(caller(), answered("4", &challenged, "theirs", 1));
+    let invite = world.expect_sent("INVITE > target0").message();
     assert_eq!(values(&invite, "Proxy-Authorization"), Vec::<String>::new());
     assert_eq!(&*world.record().admission.trunk, "pbx");
     // Reusing the nonce count for another call gets a new challenge.
-    world.receive(caller(), answered("5", &asked, "theirs", 1));
-    let again = world.the("407 INVITE > caller").message();
+    world.receive(caller(), answered("5", &challenged, "theirs", 1));
+    let again = world.expect_sent("407 INVITE > caller").message();
     assert!(values(&again, "Proxy-Authenticate")[0].contains("stale=true"));
     world.receive(caller(), answered("6", &again, "theirs", 1));
-    world.the("INVITE > target0");
+    world.expect_sent("INVITE > target0");
 }
 
 #[test]
@@ -397,9 +397,9 @@ fn a_trunk_can_be_authenticated_by_password_alone_from_any_address() {
     let mut world = peer(false);
     world.receive(target(7), invite("1"));
     let sent = world.sent();
-    let asked = sent[0].message();
-    assert_eq!(asked.status(), Some(407));
-    world.receive(target(7), answered("2", &asked, "theirs", 1));
-    world.the("INVITE > target0");
+    let challenged = sent[0].message();
+    assert_eq!(challenged.status(), Some(407));
+    world.receive(target(7), answered("2", &challenged, "theirs", 1));
+    world.expect_sent("INVITE > target0");
     assert_eq!(&*world.record().admission.trunk, "pbx");
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdline_model::{Millis, Name};
 
 use super::driver::*;
-use super::was_refused;
+use super::was_rejected;
 use crate::{Emergency, Event, Input, RejectReason};
 use holdline_routing::{
     GroupMember, InviteOutcome, Policy, TrunkState, TrunkHealth, CallOutcome, Reachability,
@@ -13,7 +13,7 @@ use holdline_routing::{
 };
 use holdline_routing::{Route, Routing, TrunkGroup, WhenDown};
 
-fn view(gates: [(&str, TrunkState); 2]) -> Input {
+fn view(states: [(&str, TrunkState); 2]) -> Input {
     let health = |state| TrunkHealth {
         state,
         reachability: Reachability::Reachable,
@@ -22,18 +22,18 @@ fn view(gates: [(&str, TrunkState); 2]) -> Input {
         quality: None,
         calls: 0,
     };
-    let trunks = gates.into_iter().map(|(name, state)| (Name::from(name), health(state)));
+    let trunks = states.into_iter().map(|(name, state)| (Name::from(name), health(state)));
     Input::Trunks(Arc::new(TrunksView { trunks: trunks.collect(), ..TrunksView::default() }))
 }
 
 const DOWN: TrunkState = TrunkState::Down { until: Some(Millis(u64::MAX)) };
 
-fn news(world: &World) -> Vec<(String, InviteOutcome)> {
-    let told = world.events.iter().filter_map(|event| {
+fn outcomes(world: &World) -> Vec<(String, InviteOutcome)> {
+    let reported = world.events.iter().filter_map(|event| {
         let Event::Trunk(CallOutcome { trunk, result, .. }) = event else { return None };
         Some((trunk.to_string(), *result))
     });
-    told.collect()
+    reported.collect()
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn the_order_of_targets_is_written_into_the_admission() {
     let mut world = World::new();
     world.input(view([("carrier-a", DOWN), ("carrier-b", TrunkState::Up)]));
     world.receive(caller(), invite_to("1", "+49", SDP));
-    world.the("INVITE > target1");
+    world.expect_sent("INVITE > target1");
     let targets: Vec<_> = world.record().targets.iter().map(|t| t.trunk.to_string()).collect();
     assert_eq!(targets, ["carrier-b"]);
 }
@@ -50,7 +50,7 @@ fn the_order_of_targets_is_written_into_the_admission() {
 fn a_new_owner_keeps_the_committed_target_order_regardless_of_trunk_health() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+49", SDP));
-    let first = world.the("INVITE > target0").message();
+    let first = world.expect_sent("INVITE > target0").message();
     world.take_over();
     world.input(view([("carrier-a", TrunkState::Up), ("carrier-b", DOWN)]));
     world.pass(1_000);
@@ -61,7 +61,7 @@ fn a_new_owner_keeps_the_committed_target_order_regardless_of_trunk_health() {
 
 /// Routes calls to a group that rejects calls when no member is usable, and marks both members
 /// down.
-fn shut_group(world: &mut World) {
+fn down_group(world: &mut World) {
     let trunks = world.engine.env.routing.trunks().to_vec();
     let members = ["carrier-a", "carrier-b"].map(|trunk| GroupMember {
         cost: None,
@@ -85,11 +85,11 @@ fn shut_group(world: &mut World) {
 #[test]
 fn a_call_is_rejected_with_retry_after_when_all_trunks_are_down() {
     let mut world = World::new();
-    shut_group(&mut world);
+    down_group(&mut world);
     world.receive(caller(), invite_to("1", "+49", SDP));
-    let answer = world.the("503 INVITE > caller").message();
+    let answer = world.expect_sent("503 INVITE > caller").message();
     assert_eq!(values(&answer, "Retry-After"), ["7"]);
-    assert!(was_refused(&world.events, RejectReason::TrunksDown));
+    assert!(was_rejected(&world.events, RejectReason::TrunksDown));
     assert_eq!((world.proposed, world.engine.live_calls()), (0, 0), "no state is created");
 }
 
@@ -111,7 +111,7 @@ impl Emergency for Numbers {
 fn an_emergency_call_tries_trunks_that_are_down_but_not_disabled_ones() {
     let mut world = World::new();
     world.engine.env.emergency = Arc::new(Numbers("sip:112@"));
-    shut_group(&mut world);
+    down_group(&mut world);
     world.receive(caller(), invite_to("1", "113", SDP));
     assert_eq!(world.summaries(), ["503 INVITE > caller"]);
     world.receive(caller(), invite_to("2", "112", SDP));
@@ -142,11 +142,11 @@ fn the_first_response_reports_latency_and_the_first_non_100_reports_progress() {
     let invite = world.inviting();
     world.pass(40);
     world.receive(target(0), response(&invite, 100, ""));
-    assert_eq!(news(&world), [("carrier-a".to_owned(), InviteOutcome::First { after_ms: 40 })]);
+    assert_eq!(outcomes(&world), [("carrier-a".to_owned(), InviteOutcome::First { after_ms: 40 })]);
     world.receive(target(0), response(&invite, 180, ""));
     world.receive(target(0), response(&invite, 180, ""));
     world.receive(target(0), response(&invite, 200, SDP));
-    assert_eq!(news(&world)[1..], [("carrier-a".to_owned(), InviteOutcome::Progress)]);
+    assert_eq!(outcomes(&world)[1..], [("carrier-a".to_owned(), InviteOutcome::Progress)]);
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn a_503_reports_its_retry_after_even_after_ringing() {
     let text = text.replacen("\r\n", "\r\nRetry-After: 18 (overloaded);duration=60\r\n", 1);
     world.receive(target(0), text);
     let failed = InviteOutcome::Failed { status: 503, retry_after_s: Some(18) };
-    assert_eq!(news(&world).last(), Some(&("carrier-a".to_owned(), failed)));
+    assert_eq!(outcomes(&world).last(), Some(&("carrier-a".to_owned(), failed)));
 }
 
 #[test]
@@ -167,12 +167,12 @@ fn timeouts_are_reported_and_latency_is_not_measured_after_takeover() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+49", SDP));
     world.pass(4_000);
-    assert_eq!(news(&world), [("carrier-a".to_owned(), InviteOutcome::TimedOut)]);
-    let second = world.the("INVITE > target1").message();
+    assert_eq!(outcomes(&world), [("carrier-a".to_owned(), InviteOutcome::TimedOut)]);
+    let second = world.expect_sent("INVITE > target1").message();
     world.take_over();
     world.events.clear();
     world.receive(target(1), response(&second, 180, ""));
-    assert_eq!(news(&world), [("carrier-b".to_owned(), InviteOutcome::Progress)]);
+    assert_eq!(outcomes(&world), [("carrier-b".to_owned(), InviteOutcome::Progress)]);
 }
 
 #[test]
@@ -185,10 +185,10 @@ fn calls_are_counted_per_current_trunk_and_counts_survive_takeover() {
     };
     assert_eq!(counts(&mut world), Some(vec![("carrier-a".to_owned(), 1)]));
     assert_eq!(counts(&mut world), None, "the counts are unchanged");
-    let first = world.the("INVITE > target0").message();
+    let first = world.expect_sent("INVITE > target0").message();
     world.receive(target(0), response(&first, 503, ""));
     assert_eq!(counts(&mut world), Some(vec![("carrier-b".to_owned(), 1)]));
-    let second = world.the("INVITE > target1").message();
+    let second = world.expect_sent("INVITE > target1").message();
     world.take_over();
     assert_eq!(counts(&mut world), Some(vec![("carrier-b".to_owned(), 1)]));
     world.receive(target(1), response(&second, 486, ""));

@@ -146,18 +146,18 @@ fn a_carrier_cannot_control_a_phone_and_privacy_lasts_for_the_whole_call() {
         let ok = sent.iter().find(|(flow, _)| flow.peer == addr(CARRIER)).unwrap().1.clone();
         let (from, to) = (values(&ok, "From")[0].clone(), values(&ok, "To")[0].clone());
         let names = [from.as_str(), to.as_str(), "c1"];
-        let mut hears = |cseq: &str, fields: &str| {
+        let mut phone_receives = |cseq: &str, fields: &str| {
             let sent = receive(&mut world, CARRIER, &within(CARRIER, cseq, names, fields));
             sent.into_iter().find(|(flow, _)| flow.peer == addr(PHONE)).map(|(_, message)| message)
         };
-        assert_eq!(hears("2 REFER", "Refer-To: <sip:+1900@example.com>\r\n").is_some(), passed);
-        assert_eq!(hears("3 NOTIFY", "Event: talk\r\n").is_some(), passed);
-        assert!(hears("4 NOTIFY", "Event: refer;id=2\r\n").is_some());
+        assert_eq!(phone_receives("2 REFER", "Refer-To: <sip:+1900@example.com>\r\n").is_some(), passed);
+        assert_eq!(phone_receives("3 NOTIFY", "Event: talk\r\n").is_some(), passed);
+        assert!(phone_receives("4 NOTIFY", "Event: refer;id=2\r\n").is_some());
         let identity = format!("P-Asserted-Identity: <tel:+{NUMBER}>\r\n");
-        let update = hears("5 UPDATE", &identity).unwrap();
+        let update = phone_receives("5 UPDATE", &identity).unwrap();
         assert!(values(&update, "P-Asserted-Identity").is_empty(), "the INVITE requested privacy");
-        assert!(hears("4294967295 INFO", "").is_none(), "no CSeq would be left for a BYE");
-        assert!(hears("6 INFO", "").is_some());
+        assert!(phone_receives("4294967295 INFO", "").is_none(), "no CSeq would be left for a BYE");
+        assert!(phone_receives("6 INFO", "").is_some());
     }
 }
 
@@ -170,11 +170,11 @@ fn directed(trust: Trust) -> [Option<String>; 3] {
     let invite = receive(&mut world, CARRIER, &call("alice", "c1", ""))[1].1.clone();
     let moved = answer(&invite, "302 Moved", "").replace("sip:alice@", "sip:+1900@");
     let sent = receive(&mut world, PHONE, &moved);
-    let told = |sent: &[(Flow, Message)], name: &str| {
+    let at_carrier = |sent: &[(Flow, Message)], name: &str| {
         let (_, message) = sent.iter().find(|(flow, _)| flow.peer == addr(CARRIER))?;
         values(message, name).pop()
     };
-    let moved = told(&sent, "Contact");
+    let moved = at_carrier(&sent, "Contact");
     let invite = receive(&mut world, CARRIER, &call("alice", "c2", ""))[1].1.clone();
     receive(&mut world, PHONE, &answer(&invite, "200 OK", ""));
     let field = |name: &str| values(&invite, name)[0].clone();
@@ -188,7 +188,7 @@ fn directed(trust: Trust) -> [Option<String>; 3] {
             [&from, &ours, &call_id],
             &format!("Refer-To: {uri}\r\n"),
         );
-        told(&receive(&mut world, PHONE, &text), "Refer-To")
+        at_carrier(&receive(&mut world, PHONE, &text), "Refer-To")
     };
     let blind = refer(1, "<sip:+1900@example.com>");
     let name = format!("{call_id}%3Bto-tag%3D{tag}%3Bfrom-tag%3D2");
@@ -201,8 +201,8 @@ fn a_phone_can_redirect_or_refer_only_internal_trunks_to_a_number() {
     assert_eq!([moved, blind], [None, None]);
     let attended = attended.unwrap();
     assert!(attended.starts_with(&format!("<sip:{OURS}?Replaces=")), "{attended}");
-    for told in directed(Trust::Internal) {
-        assert!(told.as_ref().is_some_and(|told| told.contains("sip:+1900@")), "{told:?}");
+    for at_carrier in directed(Trust::Internal) {
+        assert!(at_carrier.as_ref().is_some_and(|at_carrier| at_carrier.contains("sip:+1900@")), "{at_carrier:?}");
     }
 }
 
@@ -227,9 +227,9 @@ fn network_asserted_headers_from_a_phone_are_removed() {
     let invite = &sent[1].1;
     assert!(values(invite, "From")[0].starts_with("<sip:alice@"), "{invite:?}");
     assert_eq!(invite.request_uri(), Some("sip:+4930@198.51.100.1:5060"));
-    let said =
+    let received =
         String::from_utf8_lossy(invite.bytes()).replace("<sip:+4930;rn=+1900@example.com>", "");
-    assert!(!said.contains("1900") && !said.contains("psap"), "{said}");
+    assert!(!received.contains("1900") && !received.contains("psap"), "{received}");
     assert_eq!(values(invite, "X-Own"), ["kept"]);
     // The switch asserts the authenticated identity to trunks in the trust domain.
     assert_eq!(values(invite, "P-Asserted-Identity"), ["<sip:alice@example.com>"]);
@@ -295,7 +295,7 @@ fn a_trunk_cannot_call_another_tenants_users_without_transit() {
 
 /// Alice calls bob, who belongs to `tenant`. Returns whether the target of his 302 and of his REFER
 /// reaches her phone.
-fn told_by_bob(tenant: &str) -> [bool; 2] {
+fn bob_can_redirect(tenant: &str) -> [bool; 2] {
     let mut world = World::new();
     let user = UserRecord {
         aor: aor("bob"),
@@ -340,6 +340,6 @@ fn told_by_bob(tenant: &str) -> [bool; 2] {
 /// The phone that follows a redirect or REFER pays for the new call.
 #[test]
 fn a_phone_cannot_redirect_or_refer_another_tenants_phone() {
-    assert_eq!(told_by_bob("acme"), [true, true]);
-    assert_eq!(told_by_bob("other"), [false, false]);
+    assert_eq!(bob_can_redirect("acme"), [true, true]);
+    assert_eq!(bob_can_redirect("other"), [false, false]);
 }

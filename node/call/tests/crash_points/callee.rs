@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 
 use super::caller::{Ended, OFFER};
-use super::dialog::{FarDialog, Path};
-use super::resends::{Resends, SentDatagram, What, Wish};
-use super::script::{CalleePlan, Flavour, Ring};
+use super::dialog::{PeerDialog, Path};
+use super::retransmit::{Retransmitter, SentDatagram, MessageKind, PeerOutput};
+use super::script::{CalleePlan, Flavor, Ring};
 use super::text::{self, Text};
-use super::within::{Within, hang_up_now};
+use super::in_dialog::{InDialog, hang_up_now};
 
 pub(crate) const ANSWER: &str = "v=0\r\no=callee 1 1 IN IP4 10.3.0.1\r\ns=-\r\n";
 pub(crate) const EARLY: &str = "v=0\r\no=early 1 1 IN IP4 10.3.0.1\r\ns=-\r\n";
@@ -22,7 +22,7 @@ pub(crate) struct ScriptedCallee {
     tag: String,
     call: Option<CalleeCall>,
     challenged: Option<Challenged>,
-    pub(crate) within: Within,
+    pub(crate) in_dialog: InDialog,
     prack: Option<(String, String)>,
     /// Whether the first INVITE carried SDP, in which case the ACK needs none.
     offered: bool,
@@ -32,7 +32,7 @@ pub(crate) struct ScriptedCallee {
     /// Whether the callee made the offer and received an ACK without an SDP answer.
     pub(crate) bare_ack: bool,
     /// Whether the current owner has received a response from this callee.
-    pub(crate) heard: bool,
+    pub(crate) reached_owner: bool,
 }
 
 /// An INVITE that the callee has challenged.
@@ -41,7 +41,7 @@ struct Challenged {
     branch: String,
     bytes: String,
     answer: SentDatagram,
-    resends: Resends,
+    retransmit: Retransmitter,
 }
 
 #[derive(Debug)]
@@ -49,9 +49,9 @@ struct CalleeCall {
     from: SocketAddr,
     bytes: String,
     invite: Text,
-    dialog: FarDialog,
+    dialog: PeerDialog,
     last: Option<String>,
-    resends: Resends,
+    retransmit: Retransmitter,
     ring_at: Option<u64>,
     answer_at: Option<(u16, u64)>,
     hang_up_at: Option<u64>,
@@ -59,22 +59,22 @@ struct CalleeCall {
 }
 
 impl ScriptedCallee {
-    pub(crate) fn new(plan: CalleePlan, flavour: Flavour, index: usize) -> Self {
+    pub(crate) fn new(plan: CalleePlan, flavor: Flavor, index: usize) -> Self {
         Self {
             who: format!("callee {index}"),
             plan,
-            path: Path::callee(flavour, index),
+            path: Path::callee(flavor, index),
             tag: format!("callee{index}"),
             call: None,
             challenged: None,
             prack: None,
-            within: Within::new(&format!("callee {index}"), &format!("callee{index}"), plan.habit),
+            in_dialog: InDialog::new(&format!("callee {index}"), &format!("callee{index}"), plan.response_plan),
             offered: true,
             status: None,
             acked: false,
             ended: None,
             bare_ack: false,
-            heard: false,
+            reached_owner: false,
         }
     }
 
@@ -96,9 +96,9 @@ impl ScriptedCallee {
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.within.is_idle()
-            && self.call.as_ref().is_none_or(|call| call.resends.is_empty())
-            && self.challenged.as_ref().is_none_or(|challenged| challenged.resends.is_empty())
+        self.in_dialog.is_idle()
+            && self.call.as_ref().is_none_or(|call| call.retransmit.is_empty())
+            && self.challenged.as_ref().is_none_or(|challenged| challenged.retransmit.is_empty())
     }
 
     pub(crate) fn receive(
@@ -108,43 +108,43 @@ impl ScriptedCallee {
         at: SocketAddr,
         message: &Text,
         bytes: &str,
-        wish: &mut Wish,
+        out: &mut PeerOutput,
     ) {
         if self.plan.ring == Ring::Dead {
             return;
         }
         let mut challenged = self.challenged.iter_mut().filter(|_| message.method() == "ACK");
         if let Some(known) = challenged.find(|known| known.branch == message.branch()) {
-            known.resends.stop(What::Failure);
+            known.retransmit.stop(MessageKind::Failure);
             return;
         }
-        if self.is_within(message) {
-            self.hear_within(now, (from, at), message, bytes, wish);
+        if self.is_in_dialog(message) {
+            self.on_in_dialog(now, (from, at), message, bytes, out);
             return;
         }
         match (message.status(), message.method()) {
-            (None, "INVITE") => self.on_invite(now, from, message, bytes, wish),
-            (None, "ACK") => self.on_ack(now, at, message, wish),
-            (None, "PRACK") => self.on_prack(from, at, message, bytes, wish),
-            (None, "CANCEL") => self.on_cancel(now, from, message, wish),
-            (None, "BYE") => self.on_bye(from, at, message, wish),
+            (None, "INVITE") => self.on_invite(now, from, message, bytes, out),
+            (None, "ACK") => self.on_ack(now, at, message, out),
+            (None, "PRACK") => self.on_prack(from, at, message, bytes, out),
+            (None, "CANCEL") => self.on_cancel(now, from, message, out),
+            (None, "BYE") => self.on_bye(from, at, message, out),
             (Some(200), "BYE") => {
                 self.ended.get_or_insert(Ended::Here);
                 if let Some(call) = &mut self.call {
-                    call.resends.stop(What::Bye);
+                    call.retransmit.stop(MessageKind::Bye);
                 }
             }
             (Some(_) | None, _) => {
-                wish.complain(&self.who, format!("unexpected {}", message.brief()));
+                out.flag(&self.who, format!("unexpected {}", message.brief()));
             }
         }
     }
 
     /// Returns whether the message belongs to an in-dialog transaction other than BYE or PRACK.
-    fn is_within(&self, message: &Text) -> bool {
+    fn is_in_dialog(&self, message: &Text) -> bool {
         let Some(call) = &self.call else { return false };
         if message.status().is_some() {
-            return message.branch().contains("-ask");
+            return message.branch().contains("-req");
         }
         let tagged = !message.tag("To").is_empty();
         match message.method() {
@@ -155,41 +155,41 @@ impl ScriptedCallee {
         }
     }
 
-    fn hear_within(
+    fn on_in_dialog(
         &mut self,
         now: u64,
         from_at: (SocketAddr, SocketAddr),
         message: &Text,
         bytes: &str,
-        wish: &mut Wish,
+        out: &mut PeerOutput,
     ) {
         let Some(call) = &mut self.call else { return };
         match message.status() {
             Some(status) => {
                 let dialog = &mut call.dialog;
-                self.within.on_answer(now, status, message, dialog, &self.path, wish);
+                self.in_dialog.on_response(now, status, message, dialog, &self.path, out);
             }
             None => {
                 let ends = (&mut call.dialog, &self.path);
-                self.within.on_request(now, from_at, message, bytes, ends, wish);
+                self.in_dialog.on_request(now, from_at, message, bytes, ends, out);
             }
         }
     }
 
-    pub(crate) fn tick(&mut self, now: u64, wish: &mut Wish) {
+    pub(crate) fn tick(&mut self, now: u64, out: &mut PeerOutput) {
         if let Some(challenged) = &mut self.challenged {
-            for what in challenged.resends.tick(now, wish) {
-                wish.complain(&self.who, format!("challenge was never acknowledged: {what:?}"));
+            for what in challenged.retransmit.tick(now, out) {
+                out.flag(&self.who, format!("challenge was never acknowledged: {what:?}"));
             }
         }
         let Some(call) = &mut self.call else { return };
-        for what in call.resends.tick(now, wish) {
-            wish.complain(&self.who, format!("{what:?} timed out"));
+        for what in call.retransmit.tick(now, out) {
+            out.flag(&self.who, format!("{what:?} timed out"));
         }
         if call.ring_at.is_some_and(|at| at <= now) {
             call.ring_at = None;
             if self.status.is_none() {
-                self.ring(now, wish);
+                self.ring(now, out);
             }
         }
         let due = self.call.as_ref().and_then(|call| call.answer_at).filter(|(_, at)| *at <= now);
@@ -197,26 +197,26 @@ impl ScriptedCallee {
         if let (Some(_), true, Some(call)) = (due, waits, &mut self.call) {
             call.answer_at = call.answer_at.map(|(status, _)| (status, now + 100));
         } else if let (Some((status, _)), None) = (due, self.status) {
-            self.answer(now, status, wish);
+            self.answer(now, status, out);
         }
         let Some(call) = &mut self.call else { return };
-        self.within.tick(now, &mut call.dialog, &self.path, wish);
-        if hang_up_now(&self.within, now, &mut call.hang_up_at, &mut call.was_busy)
+        self.in_dialog.tick(now, &mut call.dialog, &self.path, out);
+        if hang_up_now(&self.in_dialog, now, &mut call.hang_up_at, &mut call.was_busy)
             && self.ended.is_none()
         {
             let branch = format!("z9hG4bK{}-bye", self.tag);
             let bye = call.dialog.request("BYE", &branch, None, &self.path);
-            call.resends.start(now, What::Bye, bye, wish);
+            call.retransmit.start(now, MessageKind::Bye, bye, out);
         }
     }
 
     pub(crate) fn next(&self) -> Option<u64> {
-        let challenge = self.challenged.as_ref().and_then(|challenged| challenged.resends.next());
+        let challenge = self.challenged.as_ref().and_then(|challenged| challenged.retransmit.next());
         let Some(call) = self.call.as_ref() else { return challenge };
         let answer_at = call.answer_at.map(|(_, at)| at);
-        let within = self.within.next();
+        let in_dialog = self.in_dialog.next();
         let times =
-            [call.resends.next(), call.ring_at, answer_at, call.hang_up_at, within, challenge];
+            [call.retransmit.next(), call.ring_at, answer_at, call.hang_up_at, in_dialog, challenge];
         times.into_iter().flatten().min()
     }
 
@@ -226,36 +226,36 @@ impl ScriptedCallee {
         from: SocketAddr,
         invite: &Text,
         bytes: &str,
-        wish: &mut Wish,
+        out: &mut PeerOutput,
     ) {
         if self.plan.challenges && invite.get("Authorization").is_empty() {
-            self.challenge(now, from, invite, bytes, wish);
+            self.challenge(now, from, invite, bytes, out);
             return;
         }
         if let Some(call) = &self.call {
             if invite.branch() != call.invite.branch() {
-                wish.complain(&self.who, format!("a second INVITE: {}", invite.brief()));
+                out.flag(&self.who, format!("a second INVITE: {}", invite.brief()));
             } else if bytes != call.bytes {
-                wish.complain(&self.who, "the INVITE was not retransmitted byte for byte");
+                out.flag(&self.who, "the INVITE was not retransmitted byte for byte");
             } else if let Some(last) = &call.last {
-                wish.sends.push(self.datagram(from, last.clone()));
+                out.sends.push(self.datagram(from, last.clone()));
             }
             return;
         }
         if invite.get("X-Passed-Through") != "yes, and twice" {
-            wish.complain(&self.who, "an unknown header was not relayed");
+            out.flag(&self.who, "an unknown header was not relayed");
         }
         self.offered = invite.has_sdp();
         if self.offered && invite.body != OFFER {
-            wish.complain(&self.who, "the offer was changed");
+            out.flag(&self.who, "the offer was changed");
         }
         self.call = Some(CalleeCall {
             from,
             bytes: bytes.to_owned(),
             invite: invite.clone(),
-            dialog: FarDialog::of_invite(invite, from, &self.tag, &self.path),
+            dialog: PeerDialog::of_invite(invite, from, &self.tag, &self.path),
             last: None,
-            resends: Resends::default(),
+            retransmit: Retransmitter::default(),
             ring_at: (self.plan.ring != Ring::Not).then_some(now + RING_AFTER_MS),
             answer_at: self.plan.answer.map(|(status, wait_ms)| (status, now + wait_ms)),
             hang_up_at: None,
@@ -270,23 +270,23 @@ impl ScriptedCallee {
         from: SocketAddr,
         invite: &Text,
         bytes: &str,
-        wish: &mut Wish,
+        out: &mut PeerOutput,
     ) {
         if let Some(known) = &self.challenged {
             if bytes != known.bytes {
-                wish.complain(&self.who, "the first INVITE was not retransmitted byte for byte");
+                out.flag(&self.who, "the first INVITE was not retransmitted byte for byte");
             }
-            wish.sends.push(known.answer.clone());
+            out.sends.push(known.answer.clone());
             return;
         }
-        let ask = r#"Digest realm="carrier", nonce="n1", algorithm=MD5, qop="auth""#;
-        let more = [("WWW-Authenticate", ask.to_owned())];
+        let digest = r#"Digest realm="carrier", nonce="n1", algorithm=MD5, qop="auth""#;
+        let more = [("WWW-Authenticate", digest.to_owned())];
         let text = text::respond(invite, 401, &self.tag, &more, None);
         let answer = self.datagram(from, text);
-        let mut resends = Resends::default();
-        resends.start(now, What::Failure, answer.clone(), wish);
+        let mut retransmit = Retransmitter::default();
+        retransmit.start(now, MessageKind::Failure, answer.clone(), out);
         let (branch, bytes) = (invite.branch().to_owned(), bytes.to_owned());
-        self.challenged = Some(Challenged { branch, bytes, answer, resends });
+        self.challenged = Some(Challenged { branch, bytes, answer, retransmit });
     }
 
     fn on_prack(
@@ -295,34 +295,34 @@ impl ScriptedCallee {
         at: SocketAddr,
         prack: &Text,
         bytes: &str,
-        wish: &mut Wish,
+        out: &mut PeerOutput,
     ) {
         let who = self.who.clone();
         let Some(call) = &mut self.call else {
-            wish.complain(&who, "a PRACK without a call");
+            out.flag(&who, "a PRACK without a call");
             return;
         };
-        call.resends.stop(What::Reliable);
+        call.retransmit.stop(MessageKind::Reliable);
         if prack.get("RAck") != "7 1 INVITE" {
-            wish.complain(&who, format!("RAck is {:?}", prack.get("RAck")));
+            out.flag(&who, format!("RAck is {:?}", prack.get("RAck")));
         }
         let answer = text::respond(prack, 200, "", &[], None);
         match &self.prack {
             Some((first, _)) if first != bytes => {
-                wish.complain(&who, "the PRACK was not retransmitted byte for byte");
+                out.flag(&who, "the PRACK was not retransmitted byte for byte");
             }
             Some(_) => {}
             None => {
-                if let Some(fault) = call.dialog.fault_in_request(at, prack, &self.path) {
-                    wish.complain(&who, fault);
+                if let Some(violation) = call.dialog.check_request(at, prack, &self.path) {
+                    out.flag(&who, violation);
                 }
                 self.prack = Some((bytes.to_owned(), answer.clone()));
             }
         }
-        wish.sends.push(self.datagram(from, answer));
+        out.sends.push(self.datagram(from, answer));
     }
 
-    fn ring(&mut self, now: u64, wish: &mut Wish) {
+    fn ring(&mut self, now: u64, out: &mut PeerOutput) {
         match self.plan.ring {
             Ring::Reliable => {
                 let reliable = [("Require", "100rel".to_owned()), ("RSeq", "7".to_owned())];
@@ -330,34 +330,34 @@ impl ScriptedCallee {
                 let Some(call) = &mut self.call else { return };
                 call.last = Some(text.clone());
                 let datagram = SentDatagram { from: self.path.source(), to: call.from, text };
-                call.resends.start(now, What::Reliable, datagram, wish);
+                call.retransmit.start(now, MessageKind::Reliable, datagram, out);
             }
-            Ring::WithSdp => self.say(183, Some(EARLY), wish),
-            Ring::Plain | Ring::Not | Ring::Dead => self.say(180, None, wish),
+            Ring::WithSdp => self.send_provisional(183, Some(EARLY), out),
+            Ring::Plain | Ring::Not | Ring::Dead => self.send_provisional(180, None, out),
         }
     }
 
     /// Sends the final response and retransmits it until acknowledged.
-    fn answer(&mut self, now: u64, status: u16, wish: &mut Wish) {
+    fn answer(&mut self, now: u64, status: u16, out: &mut PeerOutput) {
         self.status = Some(status);
         if let Some(call) = &mut self.call {
-            call.resends.stop(What::Reliable);
+            call.retransmit.stop(MessageKind::Reliable);
         }
         let (what, sdp) =
-            if status < 300 { (What::Success, Some(ANSWER)) } else { (What::Failure, None) };
+            if status < 300 { (MessageKind::Success, Some(ANSWER)) } else { (MessageKind::Failure, None) };
         let text = self.response(status, sdp);
         let Some(call) = &mut self.call else { return };
         (call.ring_at, call.answer_at) = (None, None);
         call.last = Some(text.clone());
         let datagram = SentDatagram { from: self.path.source(), to: call.from, text };
-        call.resends.start(now, what, datagram, wish);
+        call.retransmit.start(now, what, datagram, out);
     }
 
-    fn say(&mut self, status: u16, sdp: Option<&str>, wish: &mut Wish) {
+    fn send_provisional(&mut self, status: u16, sdp: Option<&str>, out: &mut PeerOutput) {
         let text = self.response(status, sdp);
         let Some(call) = &mut self.call else { return };
         call.last = Some(text.clone());
-        wish.sends.push(SentDatagram { from: self.path.source(), to: call.from, text });
+        out.sends.push(SentDatagram { from: self.path.source(), to: call.from, text });
     }
 
     fn response(&self, status: u16, sdp: Option<&str>) -> String {
@@ -382,79 +382,79 @@ impl ScriptedCallee {
 
     /// Returns the Contact value of a 302: a different number at each redirect target.
     fn other_contacts(&self) -> String {
-        let source = |index: &usize| Path::callee(self.path.flavour(), *index).source();
+        let source = |index: &usize| Path::callee(self.path.flavor(), *index).source();
         let contact = |index: &usize| format!("<sip:+4977{index}@{}>", source(index));
         self.plan.redirects_to.iter().map(contact).collect::<Vec<_>>().join(", ")
     }
 
-    fn on_ack(&mut self, now: u64, at: SocketAddr, ack: &Text, wish: &mut Wish) {
+    fn on_ack(&mut self, now: u64, at: SocketAddr, ack: &Text, out: &mut PeerOutput) {
         let who = self.who.clone();
         let (Some(call), Some(status)) = (&mut self.call, self.status) else {
-            wish.complain(&who, format!("unmatched ACK: {}", ack.brief()));
+            out.flag(&who, format!("unmatched ACK: {}", ack.brief()));
             return;
         };
         if status >= 300 {
             if ack.branch() != call.invite.branch() {
-                wish.complain(&who, "the ACK for a failure does not use the branch of its INVITE");
+                out.flag(&who, "the ACK for a failure does not use the branch of its INVITE");
             }
-            call.resends.stop(What::Failure);
+            call.retransmit.stop(MessageKind::Failure);
             self.acked = true;
             return;
         }
-        if let Some(fault) = call.dialog.fault_in_request(at, ack, &self.path) {
-            wish.complain(&who, fault);
+        if let Some(violation) = call.dialog.check_request(at, ack, &self.path) {
+            out.flag(&who, violation);
         }
         if ack.has_sdp() && (self.offered || ack.body != OFFER) {
-            wish.complain(&who, "the ACK's SDP is not the caller's");
+            out.flag(&who, "the ACK's SDP is not the caller's");
         }
         self.bare_ack |= !ack.has_sdp() && !self.offered && self.ended.is_none();
-        call.resends.stop(What::Success);
+        call.retransmit.stop(MessageKind::Success);
         if !self.acked {
             self.acked = true;
             call.hang_up_at = self.plan.hang_up_after_ms.map(|wait_ms| now + wait_ms);
-            self.within.start(now, self.plan.asks);
+            self.in_dialog.start(now, self.plan.requests);
         }
     }
 
-    fn on_cancel(&mut self, now: u64, from: SocketAddr, cancel: &Text, wish: &mut Wish) {
-        let matches = |call: &CalleeCall| match self.path.flavour() {
-            Flavour::Sipp => call.invite.call_id() == cancel.call_id(),
-            Flavour::Rfc | Flavour::Proxied => call.invite.branch() == cancel.branch(),
+    fn on_cancel(&mut self, now: u64, from: SocketAddr, cancel: &Text, out: &mut PeerOutput) {
+        let matches = |call: &CalleeCall| match self.path.flavor() {
+            Flavor::Sipp => call.invite.call_id() == cancel.call_id(),
+            Flavor::Rfc | Flavor::Proxied => call.invite.branch() == cancel.branch(),
         };
         if self.call.is_none() {
             // The INVITE was lost. A new owner cannot know whether a losing branch received it.
             let text = text::respond(cancel, 481, &self.tag, &[], None);
-            wish.sends.push(self.datagram(from, text));
+            out.sends.push(self.datagram(from, text));
             return;
         }
         if !self.call.as_ref().is_some_and(matches) {
-            wish.complain(&self.who, format!("unmatched CANCEL: {}", cancel.brief()));
+            out.flag(&self.who, format!("unmatched CANCEL: {}", cancel.brief()));
             return;
         }
-        wish.sends.push(self.datagram(from, text::respond(cancel, 200, &self.tag, &[], None)));
+        out.sends.push(self.datagram(from, text::respond(cancel, 200, &self.tag, &[], None)));
         if self.status.is_none() && !self.plan.ignores_cancel {
-            self.answer(now, 487, wish);
+            self.answer(now, 487, out);
         }
     }
 
-    fn on_bye(&mut self, from: SocketAddr, at: SocketAddr, bye: &Text, wish: &mut Wish) {
+    fn on_bye(&mut self, from: SocketAddr, at: SocketAddr, bye: &Text, out: &mut PeerOutput) {
         let who = self.who.clone();
         let (Some(call), Some(200)) = (&mut self.call, self.status) else {
-            wish.complain(&who, format!("a BYE without a dialog: {}", bye.brief()));
+            out.flag(&who, format!("a BYE without a dialog: {}", bye.brief()));
             return;
         };
-        if let Some(fault) = call.dialog.fault_in_request(at, bye, &self.path) {
-            wish.complain(&who, fault);
+        if let Some(violation) = call.dialog.check_request(at, bye, &self.path) {
+            out.flag(&who, violation);
         }
         call.hang_up_at = None;
-        self.within.stop();
-        if self.path.flavour() == Flavour::Sipp {
+        self.in_dialog.stop();
+        if self.path.flavor() == Flavor::Sipp {
             // SIPp's scenario ends here. Other stacks retransmit the 2xx until its ACK, even after
             // a BYE (RFC 3261 section 13.3.1.4).
-            call.resends.stop(What::Success);
+            call.retransmit.stop(MessageKind::Success);
         }
         self.ended.get_or_insert(Ended::There);
-        wish.sends.push(self.datagram(from, text::respond(bye, 200, "", &[], None)));
+        out.sends.push(self.datagram(from, text::respond(bye, 200, "", &[], None)));
     }
 
     fn datagram(&self, to: SocketAddr, text: String) -> SentDatagram {

@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 
-use super::dialog::{FarDialog, Path};
-use super::resends::{Resends, SentDatagram, What, Wish};
-use super::script::{CallerPlan, Flavour};
+use super::dialog::{PeerDialog, Path};
+use super::retransmit::{Retransmitter, SentDatagram, MessageKind, PeerOutput};
+use super::script::{CallerPlan, Flavor};
 use super::text::{self, Text};
-use super::within::{Within, hang_up_now};
+use super::in_dialog::{InDialog, hang_up_now};
 
 /// Which side ended an answered call, from a peer's point of view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,16 +26,16 @@ pub(crate) struct ScriptedCaller {
     path: Path,
     switch: SocketAddr,
     invite: String,
-    resends: Resends,
+    retransmit: Retransmitter,
     cancel_at: Option<u64>,
     hang_up_at: Option<u64>,
     was_busy: bool,
-    cancelled: bool,
-    dialog: Option<FarDialog>,
-    early: Option<FarDialog>,
+    canceled: bool,
+    dialog: Option<PeerDialog>,
+    early: Option<PeerDialog>,
     rseq: u32,
     pub(crate) pracked: bool,
-    pub(crate) within: Within,
+    pub(crate) in_dialog: InDialog,
     /// This and the following fields record the caller's view of the call.
     pub(crate) provisional: bool,
     pub(crate) early_sdp: bool,
@@ -44,22 +44,22 @@ pub(crate) struct ScriptedCaller {
 }
 
 impl ScriptedCaller {
-    pub(crate) fn new(plan: CallerPlan, flavour: Flavour, switch: SocketAddr) -> Self {
+    pub(crate) fn new(plan: CallerPlan, flavor: Flavor, switch: SocketAddr) -> Self {
         Self {
             plan,
-            path: Path::caller(flavour),
+            path: Path::caller(flavor),
             switch,
             invite: String::new(),
-            resends: Resends::default(),
+            retransmit: Retransmitter::default(),
             cancel_at: None,
             hang_up_at: None,
             was_busy: false,
-            cancelled: false,
+            canceled: false,
             dialog: None,
             early: None,
             rseq: 0,
             pracked: false,
-            within: Within::new(WHO, "alice", plan.habit),
+            in_dialog: InDialog::new(WHO, "alice", plan.response_plan),
             provisional: false,
             early_sdp: false,
             status: None,
@@ -73,7 +73,7 @@ impl ScriptedCaller {
     }
 
     /// Sends the INVITE.
-    pub(crate) fn call(&mut self, now: u64, wish: &mut Wish) {
+    pub(crate) fn call(&mut self, now: u64, out: &mut PeerOutput) {
         let mut headers = self.path.vias("z9hG4bKcaller-invite");
         headers.extend(self.path.record_route());
         headers.extend([
@@ -91,7 +91,7 @@ impl ScriptedCaller {
         let sdp = self.plan.offers.then_some(OFFER);
         self.invite = text::write(&format!("INVITE {uri} SIP/2.0"), &headers, sdp);
         let invite = self.datagram(self.switch, self.invite.clone());
-        self.resends.start(now, What::Invite, invite, wish);
+        self.retransmit.start(now, MessageKind::Invite, invite, out);
     }
 
     pub(crate) fn receive(
@@ -100,161 +100,161 @@ impl ScriptedCaller {
         (from, at): (SocketAddr, SocketAddr),
         message: &Text,
         bytes: &str,
-        wish: &mut Wish,
+        out: &mut PeerOutput,
     ) {
         if message.call_id() != CALL_ID {
-            wish.complain(WHO, format!("wrong Call-ID: {}", message.brief()));
+            out.flag(WHO, format!("wrong Call-ID: {}", message.brief()));
             return;
         }
         match (message.status(), message.method()) {
-            (Some(status), _) if message.branch().contains("-ask") => {
+            (Some(status), _) if message.branch().contains("-req") => {
                 let Some(dialog) = &mut self.dialog else { return };
-                self.within.on_answer(now, status, message, dialog, &self.path, wish);
+                self.in_dialog.on_response(now, status, message, dialog, &self.path, out);
             }
             (None, method) if method != "BYE" => match &mut self.dialog {
                 Some(dialog) => {
                     let ends = (dialog, &self.path);
-                    self.within.on_request(now, (from, at), message, bytes, ends, wish);
+                    self.in_dialog.on_request(now, (from, at), message, bytes, ends, out);
                 }
-                None => wish.complain(WHO, format!("no dialog for {}", message.brief())),
+                None => out.flag(WHO, format!("no dialog for {}", message.brief())),
             },
-            (Some(status), "INVITE") => self.on_invite_answer(now, status, message, wish),
+            (Some(status), "INVITE") => self.on_invite_response(now, status, message, out),
             (Some(200), "PRACK") => {
                 self.pracked = true;
-                self.resends.stop(What::Prack);
+                self.retransmit.stop(MessageKind::Prack);
             }
-            (Some(200), "CANCEL") => self.resends.stop(What::Cancel),
+            (Some(200), "CANCEL") => self.retransmit.stop(MessageKind::Cancel),
             (Some(200), "BYE") => {
-                self.resends.stop(What::Bye);
+                self.retransmit.stop(MessageKind::Bye);
                 self.ended.get_or_insert(Ended::Here);
             }
-            (None, "BYE") => self.on_bye(at, message, wish),
-            (Some(_) | None, _) => wish.complain(WHO, format!("unexpected {}", message.brief())),
+            (None, "BYE") => self.on_bye(at, message, out),
+            (Some(_) | None, _) => out.flag(WHO, format!("unexpected {}", message.brief())),
         }
     }
 
-    pub(crate) fn tick(&mut self, now: u64, wish: &mut Wish) {
-        for what in self.resends.tick(now, wish) {
-            wish.complain(WHO, format!("{what:?} timed out"));
+    pub(crate) fn tick(&mut self, now: u64, out: &mut PeerOutput) {
+        for what in self.retransmit.tick(now, out) {
+            out.flag(WHO, format!("{what:?} timed out"));
         }
         if let Some(dialog) = &mut self.dialog {
-            self.within.tick(now, dialog, &self.path, wish);
+            self.in_dialog.tick(now, dialog, &self.path, out);
         }
         if self.cancel_at.is_some_and(|at| at <= now) {
             self.cancel_at = None;
             if self.status.is_none() {
-                self.cancelled = true;
+                self.canceled = true;
                 let cancel = self.datagram(self.switch, self.sibling_of_invite("CANCEL", None));
-                self.resends.start(now, What::Cancel, cancel, wish);
+                self.retransmit.start(now, MessageKind::Cancel, cancel, out);
             }
         }
-        if hang_up_now(&self.within, now, &mut self.hang_up_at, &mut self.was_busy)
+        if hang_up_now(&self.in_dialog, now, &mut self.hang_up_at, &mut self.was_busy)
             && let (Some(dialog), None) = (&mut self.dialog, self.ended)
         {
             let bye = dialog.request("BYE", "z9hG4bKcaller-bye", None, &self.path);
-            self.resends.start(now, What::Bye, bye, wish);
+            self.retransmit.start(now, MessageKind::Bye, bye, out);
         }
     }
 
     pub(crate) fn next(&self) -> Option<u64> {
-        let own = [self.resends.next(), self.cancel_at, self.hang_up_at, self.within.next()];
+        let own = [self.retransmit.next(), self.cancel_at, self.hang_up_at, self.in_dialog.next()];
         own.into_iter().flatten().min()
     }
 
     /// Returns whether the INVITE has completed and no transaction is pending.
     pub(crate) fn is_idle(&self) -> bool {
-        self.resends.is_empty() && self.status.is_some() && self.within.is_idle()
+        self.retransmit.is_empty() && self.status.is_some() && self.in_dialog.is_idle()
     }
 
-    fn on_invite_answer(&mut self, now: u64, status: u16, answer: &Text, wish: &mut Wish) {
+    fn on_invite_response(&mut self, now: u64, status: u16, answer: &Text, out: &mut PeerOutput) {
         if answer.branch() != "z9hG4bKcaller-invite" {
-            wish.complain(WHO, format!("a response to another INVITE: {}", answer.brief()));
+            out.flag(WHO, format!("a response to another INVITE: {}", answer.brief()));
         }
-        self.resends.stop(What::Invite);
+        self.retransmit.stop(MessageKind::Invite);
         match status {
             100..=199 => {
                 self.early_sdp |= answer.has_sdp();
-                self.acknowledge(now, answer, wish);
+                self.acknowledge(now, answer, out);
                 if !self.provisional {
                     self.provisional = true;
                     self.cancel_at = self.plan.cancel_after_ms.map(|wait_ms| now + wait_ms);
                 }
             }
-            200..=299 => self.on_success(now, status, answer, wish),
+            200..=299 => self.on_success(now, status, answer, out),
             _ => {
                 if self.status.is_some_and(|before| before != status) {
-                    wish.complain(WHO, format!("a second final response: {}", answer.brief()));
+                    out.flag(WHO, format!("a second final response: {}", answer.brief()));
                 }
                 self.status.get_or_insert(status);
                 let to = answer.get("To").to_owned();
                 let ack = self.datagram(self.switch, self.sibling_of_invite("ACK", Some(to)));
-                wish.sends.push(ack);
+                out.sends.push(ack);
             }
         }
     }
 
     /// Sends a PRACK if the response is the next reliable provisional response (RFC 3262 section
     /// 4).
-    fn acknowledge(&mut self, now: u64, answer: &Text, wish: &mut Wish) {
+    fn acknowledge(&mut self, now: u64, answer: &Text, out: &mut PeerOutput) {
         let Ok(rseq) = answer.get("RSeq").parse::<u32>() else { return };
         if answer.get("Require") != "100rel" {
-            wish.complain(WHO, "RSeq without Require");
+            out.flag(WHO, "RSeq without Require");
         }
         if rseq != self.rseq + 1 {
             return;
         }
         self.rseq = rseq;
         let (switch, path) = (self.switch, &self.path);
-        let dialog = self.early.get_or_insert_with(|| FarDialog::of_answer(answer, switch, path));
+        let dialog = self.early.get_or_insert_with(|| PeerDialog::of_answer(answer, switch, path));
         let mut prack = dialog.request("PRACK", "z9hG4bKcaller-prack", None, path);
         let rack = format!("RAck: {rseq} 1 INVITE\r\nMax-Forwards: 70\r\n");
         prack.text = prack.text.replacen("Max-Forwards: 70\r\n", &rack, 1);
-        self.resends.start(now, What::Prack, prack, wish);
+        self.retransmit.start(now, MessageKind::Prack, prack, out);
     }
 
-    fn on_success(&mut self, now: u64, status: u16, answer: &Text, wish: &mut Wish) {
+    fn on_success(&mut self, now: u64, status: u16, answer: &Text, out: &mut PeerOutput) {
         if self.status.is_some_and(|before| before != status) {
-            wish.complain(WHO, format!("a 2xx after a failure: {}", answer.brief()));
+            out.flag(WHO, format!("a 2xx after a failure: {}", answer.brief()));
             return;
         }
         if !answer.has_sdp() {
-            wish.complain(WHO, "a 2xx without SDP");
+            out.flag(WHO, "a 2xx without SDP");
         }
         let first = self.status.replace(status).is_none();
         if first {
-            let mut dialog = FarDialog::of_answer(answer, self.switch, &self.path);
+            let mut dialog = PeerDialog::of_answer(answer, self.switch, &self.path);
             if let Some(early) = &self.early {
-                dialog.go_on_from(early);
+                dialog.continue_from(early);
             }
             self.dialog = Some(dialog);
-            let wait_ms = if self.cancelled { Some(20) } else { self.plan.hang_up_after_ms };
+            let wait_ms = if self.canceled { Some(20) } else { self.plan.hang_up_after_ms };
             self.hang_up_at = wait_ms.map(|wait_ms| now + wait_ms);
-            self.within.start(now, self.plan.asks);
+            self.in_dialog.start(now, self.plan.requests);
         }
         let Some(dialog) = &self.dialog else { return };
         if dialog.remote_tag() != answer.tag("To") {
-            wish.complain(WHO, format!("a second dialog: {}", answer.brief()));
+            out.flag(WHO, format!("a second dialog: {}", answer.brief()));
         }
         if !self.plan.acks {
             return;
         }
         let sdp = (!self.plan.offers).then_some(OFFER);
-        wish.sends.push(dialog.ack("z9hG4bKcaller-ack", sdp, &self.path));
+        out.sends.push(dialog.ack("z9hG4bKcaller-ack", sdp, &self.path));
     }
 
-    fn on_bye(&mut self, at: SocketAddr, bye: &Text, wish: &mut Wish) {
+    fn on_bye(&mut self, at: SocketAddr, bye: &Text, out: &mut PeerOutput) {
         let Some(dialog) = &mut self.dialog else {
-            wish.complain(WHO, "a BYE without a dialog");
+            out.flag(WHO, "a BYE without a dialog");
             return;
         };
-        if let Some(fault) = dialog.fault_in_request(at, bye, &self.path) {
-            wish.complain(WHO, fault);
+        if let Some(violation) = dialog.check_request(at, bye, &self.path) {
+            out.flag(WHO, violation);
         }
         self.hang_up_at = None;
-        self.within.stop();
+        self.in_dialog.stop();
         self.ended.get_or_insert(Ended::There);
         let to = self.switch;
-        wish.sends.push(self.datagram(to, text::respond(bye, 200, "", &[], None)));
+        out.sends.push(self.datagram(to, text::respond(bye, 200, "", &[], None)));
     }
 
     /// Builds the INVITE's CANCEL, or the ACK for its failure response. Both reuse the INVITE's top

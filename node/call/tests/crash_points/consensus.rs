@@ -59,7 +59,7 @@ impl Consensus {
             command.epoch = slot.epoch;
         }
         let reply = self.run(&Command::Call(command));
-        if let (Mutant::BillsTwice, Reply::Ended(_)) = (self.mutant, &reply) {
+        if let (Mutant::DuplicateCdr, Reply::Ended(_)) = (self.mutant, &reply) {
             let again = self.tables.cdrs.last().cloned();
             self.tables.cdrs.extend(again);
         }
@@ -78,11 +78,11 @@ impl Consensus {
         let moves: Vec<SlotMove> =
             owned.map(|slot| SlotMove { slot: slot.slot, expected: slot.epoch, to }).collect();
         self.run(&Command::TransferSlots(TransferSlots { moves: moves.clone(), reason, at: now }));
-        moves.iter().map(|moved| self.licence(moved.slot)).collect()
+        moves.iter().map(|moved| self.ownership(moved.slot)).collect()
     }
 
     /// Returns the slot, epoch and calls that a new owner receives.
-    pub(crate) fn licence(&self, slot: SlotId) -> (SlotId, Epoch, Vec<CallRecord>) {
+    pub(crate) fn ownership(&self, slot: SlotId) -> (SlotId, Epoch, Vec<CallRecord>) {
         let epoch = self.tables.slots.get(&slot).expect("the slot exists").epoch;
         let calls = self.tables.calls.values().filter(|call| call.call.slot == slot);
         (slot, epoch, calls.cloned().collect())

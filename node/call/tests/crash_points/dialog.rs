@@ -2,47 +2,47 @@
 
 use std::net::SocketAddr;
 
-use super::resends::SentDatagram;
-use super::script::Flavour;
+use super::retransmit::SentDatagram;
+use super::script::Flavor;
 use super::text::{self, Text, address_in, uri_in};
 
 /// A peer's source address, Contact address and optional proxy.
 #[derive(Clone, Debug)]
 pub(crate) struct Path {
     user: &'static str,
-    flavour: Flavour,
+    flavor: Flavor,
     host: SocketAddr,
     contact: SocketAddr,
     proxy: Option<SocketAddr>,
 }
 
 impl Path {
-    pub(crate) fn caller(flavour: Flavour) -> Self {
-        Self::new("alice", flavour, "10.2.0.1", "10.2.0.9")
+    pub(crate) fn caller(flavor: Flavor) -> Self {
+        Self::new("alice", flavor, "10.2.0.1", "10.2.0.9")
     }
 
     /// Returns the addresses of the callee at target `index`.
-    pub(crate) fn callee(flavour: Flavour, index: usize) -> Self {
+    pub(crate) fn callee(flavor: Flavor, index: usize) -> Self {
         match index {
-            0 => Self::new("bob", flavour, "10.3.0.1", "10.3.0.91"),
-            1 => Self::new("bea", flavour, "10.3.0.2", "10.3.0.92"),
-            _ => Self::new("ben", flavour, "10.3.0.3", "10.3.0.93"),
+            0 => Self::new("bob", flavor, "10.3.0.1", "10.3.0.91"),
+            1 => Self::new("bea", flavor, "10.3.0.2", "10.3.0.92"),
+            _ => Self::new("ben", flavor, "10.3.0.3", "10.3.0.93"),
         }
     }
 
-    fn new(user: &'static str, flavour: Flavour, host: &str, proxy: &str) -> Self {
+    fn new(user: &'static str, flavor: Flavor, host: &str, proxy: &str) -> Self {
         let address = |host: &str, port: u16| format!("{host}:{port}").parse().expect("constant");
         Self {
             user,
-            flavour,
+            flavor,
             host: address(host, 5060),
-            contact: address(host, if flavour == Flavour::Sipp { 5060 } else { 5062 }),
-            proxy: (flavour == Flavour::Proxied).then(|| address(proxy, 5060)),
+            contact: address(host, if flavor == Flavor::Sipp { 5060 } else { 5062 }),
+            proxy: (flavor == Flavor::Proxied).then(|| address(proxy, 5060)),
         }
     }
 
-    pub(crate) fn flavour(&self) -> Flavour {
-        self.flavour
+    pub(crate) fn flavor(&self) -> Flavor {
+        self.flavor
     }
 
     /// Returns the address that the peer sends from and receives new calls at.
@@ -82,7 +82,7 @@ impl Path {
 
 /// A peer's view of its dialog.
 #[derive(Debug)]
-pub(crate) struct FarDialog {
+pub(crate) struct PeerDialog {
     call_id: String,
     local: String,
     remote: String,
@@ -93,7 +93,7 @@ pub(crate) struct FarDialog {
     remote_cseq: u32,
 }
 
-impl FarDialog {
+impl PeerDialog {
     /// Creates the caller's dialog from a 2xx or a reliable provisional response.
     pub(crate) fn of_answer(answer: &Text, switch: SocketAddr, path: &Path) -> Self {
         let invite_cseq = answer.cseq().0;
@@ -134,7 +134,7 @@ impl FarDialog {
         peer: SocketAddr,
         path: &Path,
     ) -> (String, SocketAddr) {
-        if path.flavour == Flavour::Sipp {
+        if path.flavor == Flavor::Sipp {
             return (first, peer);
         }
         let target = message.contact().to_owned();
@@ -175,7 +175,7 @@ impl FarDialog {
     }
 
     /// Continues the CSeq numbering of the early dialog.
-    pub(crate) fn go_on_from(&mut self, early: &Self) {
+    pub(crate) fn continue_from(&mut self, early: &Self) {
         self.local_cseq = self.local_cseq.max(early.local_cseq);
     }
 
@@ -219,46 +219,46 @@ impl FarDialog {
     }
 
     /// Validates an in-dialog request and returns the first violation, if any.
-    pub(crate) fn fault_in_request(
+    pub(crate) fn check_request(
         &mut self,
         at: SocketAddr,
         request: &Text,
         path: &Path,
     ) -> Option<String> {
         let (cseq, method) = request.cseq();
-        let fault = |what: String| Some(format!("{what}: {}", request.brief()));
+        let violation = |what: String| Some(format!("{what}: {}", request.brief()));
         if request.call_id() != self.call_id {
-            return fault("wrong Call-ID".to_owned());
+            return violation("wrong Call-ID".to_owned());
         }
         if method == "ACK" {
             // An ACK has the CSeq of its INVITE and may be retransmitted after a BYE.
             if cseq != self.invite_cseq {
-                return fault("the ACK's CSeq differs from the INVITE's".to_owned());
+                return violation("the ACK's CSeq differs from the INVITE's".to_owned());
             }
         } else if cseq < self.remote_cseq {
-            return fault(format!("CSeq is lower than {}", self.remote_cseq));
+            return violation(format!("CSeq is lower than {}", self.remote_cseq));
         } else {
             self.remote_cseq = cseq;
         }
-        if path.flavour == Flavour::Sipp {
+        if path.flavor == Flavor::Sipp {
             return None;
         }
         let own_tag = self.local.rsplit_once("tag=").map_or("", |(_, tag)| tag);
         if request.tag("To") != own_tag || request.tag("From") != self.remote_tag() {
-            return fault("the tags belong to another dialog".to_owned());
+            return violation("the tags belong to another dialog".to_owned());
         }
         if request.uri() != path.contact_uri() {
-            return fault(format!("the Request-URI is not the Contact {}", path.contact_uri()));
+            return violation(format!("the Request-URI is not the Contact {}", path.contact_uri()));
         }
         if at != path.expected_at() {
-            return fault(format!("received at {at} instead of {}", path.expected_at()));
+            return violation(format!("received at {at} instead of {}", path.expected_at()));
         }
         let route = request.get("Route");
         match path.record_route() {
             Some((_, expected)) if uri_in(route) != uri_in(&expected) => {
-                fault(format!("Route is {route:?} instead of {expected}"))
+                violation(format!("Route is {route:?} instead of {expected}"))
             }
-            None if !route.is_empty() => fault(format!("Route is {route:?} without a route set")),
+            None if !route.is_empty() => violation(format!("Route is {route:?} without a route set")),
             Some(_) | None => None,
         }
     }

@@ -25,7 +25,7 @@ pub(crate) enum Limit {
 
 impl Limit {
     /// Returns whether the call may be rejected, which leaves neither a record nor a CDR.
-    pub(crate) const fn may_refuse(self) -> bool {
+    pub(crate) const fn may_reject(self) -> bool {
         matches!(self, Self::NoCalls | Self::NoToken)
     }
 
@@ -33,9 +33,9 @@ impl Limit {
     pub(crate) fn set(self, tables: &mut MapState, now: Millis) {
         let config = match self {
             Self::Free => return,
-            Self::NoCalls => LimitConfig { concurrent: vec![cap(None)], ..LimitConfig::default() },
+            Self::NoCalls => LimitConfig { concurrent: vec![concurrent_limit(None)], ..LimitConfig::default() },
             Self::FullTarget(target) => {
-                LimitConfig { concurrent: vec![cap(Some(target))], ..LimitConfig::default() }
+                LimitConfig { concurrent: vec![concurrent_limit(Some(target))], ..LimitConfig::default() }
             }
             Self::NoToken => {
                 LimitConfig { class: vec![class(LimitAction::Reject)], ..LimitConfig::default() }
@@ -51,7 +51,7 @@ impl Limit {
             tenant: "acme",
             trunk: "in",
             source: [10, 9, 9, 9].into(),
-            caller: "somebody",
+            caller: "other",
             called: "else",
         };
         for node in (1..=3).map(NodeId) {
@@ -63,7 +63,7 @@ impl Limit {
     }
 }
 
-fn cap(target: Option<u8>) -> ConcurrentConfig {
+fn concurrent_limit(target: Option<u8>) -> ConcurrentConfig {
     let trunk_out = target.map(|target| format!("out-{target}").into());
     let matches = Match { trunk_out: trunk_out.into_iter().collect(), ..Match::default() };
     ConcurrentConfig { name: "full".into(), matches, by: None, calls: 0, status: None }

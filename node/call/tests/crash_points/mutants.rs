@@ -2,48 +2,48 @@
 //! expected violation.
 
 use super::point::{Fault, InFlight, Mutant, Point};
-use super::script::{Flavour, script};
+use super::script::{Flavor, script};
 use super::verdict::{Run, against, run};
 
 /// Runs a script with a mutant at each of the given fault points and returns all violations.
-fn complaints(
+fn violations(
     name: &str,
     mutant: Mutant,
     in_flight: InFlight,
     faults: impl Fn(&Run) -> Vec<Fault>,
 ) -> Vec<String> {
-    let point = Point::new(script(name), Flavour::Rfc);
-    let undisturbed = run(&point);
-    assert_eq!(undisturbed.faults, Vec::<String>::new());
-    let mut complaints = Vec::new();
-    for fault in faults(&undisturbed) {
-        let struck = Point { faults: vec![fault], mutant, in_flight, ..point.clone() };
-        complaints.extend(against(&run(&struck), &undisturbed));
+    let point = Point::new(script(name), Flavor::Rfc);
+    let baseline = run(&point);
+    assert_eq!(baseline.violations, Vec::<String>::new());
+    let mut violations = Vec::new();
+    for fault in faults(&baseline) {
+        let faulted = Point { faults: vec![fault], mutant, in_flight, ..point.clone() };
+        violations.extend(against(&run(&faulted), &baseline));
     }
-    complaints
+    violations
 }
 
-fn after_each_send(undisturbed: &Run) -> Vec<Fault> {
-    (1..=undisturbed.counts.sends).map(Fault::AfterSend).collect()
+fn after_each_send(baseline: &Run) -> Vec<Fault> {
+    (1..=baseline.counts.sends).map(Fault::AfterSend).collect()
 }
 
-fn before_each_decision(undisturbed: &Run) -> Vec<Fault> {
-    (1..=undisturbed.counts.decisions).map(Fault::BeforeDecision).collect()
+fn before_each_decision(baseline: &Run) -> Vec<Fault> {
+    (1..=baseline.counts.decisions).map(Fault::BeforeDecision).collect()
 }
 
-fn at_each_input(undisturbed: &Run) -> Vec<Fault> {
-    (1..=undisturbed.counts.inputs).map(Fault::Handover).collect()
+fn at_each_input(baseline: &Run) -> Vec<Fault> {
+    (1..=baseline.counts.inputs).map(Fault::Handover).collect()
 }
 
 #[track_caller]
-fn assert_found(complaints: &[String], what: &str) {
-    let found = complaints.iter().any(|complaint| complaint.contains(what));
-    assert!(found, "{what:?} not found in {complaints:#?}");
+fn assert_found(violations: &[String], what: &str) {
+    let found = violations.iter().any(|violation| violation.contains(what));
+    assert!(found, "{what:?} not found in {violations:#?}");
 }
 
 #[test]
 fn sending_before_the_commit_is_detected_on_the_wire_and_by_the_peers() {
-    let found = complaints("caller_hangs_up", Mutant::SpeaksEarly, InFlight::Lost, after_each_send);
+    let found = violations("caller_hangs_up", Mutant::SendsEarly, InFlight::Lost, after_each_send);
     assert_found(&found, "sent before committing the admission");
     assert_found(&found, "sent before committing the answer");
     assert_found(&found, "sent before committing the end of the call");
@@ -53,7 +53,7 @@ fn sending_before_the_commit_is_detected_on_the_wire_and_by_the_peers() {
 
 #[test]
 fn dropped_tombstones_are_detected() {
-    let found = complaints(
+    let found = violations(
         "caller_hangs_up",
         Mutant::DropsTombstones,
         InFlight::Lost,
@@ -66,27 +66,27 @@ fn dropped_tombstones_are_detected() {
 #[test]
 fn a_lost_cancel_that_the_new_owner_does_not_retransmit_is_detected() {
     let lost = |run: &Run| (1..=run.counts.sends).map(Fault::LostSend).collect();
-    let found = complaints("cancel", Mutant::DropsTombstones, InFlight::Lost, lost);
+    let found = violations("cancel", Mutant::DropsTombstones, InFlight::Lost, lost);
     assert_found(&found, "a callee is left ringing");
 }
 
 #[test]
 fn lost_calls_are_detected() {
     let found =
-        complaints("callee_hangs_up", Mutant::ForgetsCalls, InFlight::Lost, before_each_decision);
+        violations("callee_hangs_up", Mutant::ForgetsCalls, InFlight::Lost, before_each_decision);
     assert_found(&found, "481");
 }
 
 #[test]
 fn a_changed_branch_after_takeover_is_detected() {
-    let found = complaints("no_answer", Mutant::NewBranches, InFlight::Lost, after_each_send);
+    let found = violations("no_answer", Mutant::NewBranches, InFlight::Lost, after_each_send);
     assert_found(&found, "a second INVITE");
     assert_found(&found, "INVITEs with two different branches");
 }
 
 #[test]
 fn changed_bytes_after_takeover_are_detected() {
-    let found = complaints("no_answer", Mutant::NewBytes, InFlight::Lost, after_each_send);
+    let found = violations("no_answer", Mutant::NewBytes, InFlight::Lost, after_each_send);
     assert_found(&found, "retransmitted different bytes");
     assert_found(&found, "the INVITE was not retransmitted byte for byte");
 }
@@ -117,20 +117,20 @@ fn every_commit_dependency_is_checked() {
         ("fork_first_answers", "the answer"),
         ("fork_early_media", "the provisional response"),
     ] {
-        let mutant = Mutant::SpeaksEarly;
-        let early = run(&Point { mutant, ..Point::new(script(name), Flavour::Rfc) });
-        assert_found(&early.faults, &format!("sent before committing {entry}: "));
+        let mutant = Mutant::SendsEarly;
+        let early = run(&Point { mutant, ..Point::new(script(name), Flavor::Rfc) });
+        assert_found(&early.violations, &format!("sent before committing {entry}: "));
     }
 }
 
 #[test]
 fn a_missing_fence_is_detected() {
-    let found = complaints("caller_hangs_up", Mutant::NoFence, InFlight::Kept, at_each_input);
+    let found = violations("caller_hangs_up", Mutant::NoFence, InFlight::Kept, at_each_input);
     assert!(!found.is_empty(), "a deposed owner changed the state undetected");
 }
 
 #[test]
 fn a_duplicate_cdr_is_detected() {
-    let found = complaints("busy", Mutant::BillsTwice, InFlight::Lost, after_each_send);
+    let found = violations("busy", Mutant::DuplicateCdr, InFlight::Lost, after_each_send);
     assert_found(&found, "2 CDRs instead of one");
 }

@@ -16,7 +16,7 @@ use holdline_sip::digest::NonceKey;
 use super::directory::{Bindings, identifier_key};
 use super::point::Fault;
 use super::script::{
-    ALIVE_MS, ANSWER_TIMEOUT_MS, MAX_ALIVE_MS, MAX_DURATION_MS, Own, Script, TARGET_TIMEOUT_MS,
+    ALIVE_MS, ANSWER_TIMEOUT_MS, MAX_ALIVE_MS, MAX_DURATION_MS, Originates, Script, TARGET_TIMEOUT_MS,
 };
 
 /// A simulated node. Its counters start when it becomes the owner of the call's slot.
@@ -57,8 +57,8 @@ impl ModelNode {
         engine = match users {
             Some(users) => engine.with_registrar(users.registrar(), key, users.of(id)),
             None => {
-                let nobody = NoUsers { identifier_key: identifier_key(id) };
-                engine.with_registrar(RegistrarOptions::default(), key, Arc::new(nobody))
+                let no_users = NoUsers { identifier_key: identifier_key(id) };
+                engine.with_registrar(RegistrarOptions::default(), key, Arc::new(no_users))
             }
         };
         engine.handle(Millis(0), Input::Trunks(trunks_seen_by(id, routing)));
@@ -97,9 +97,9 @@ pub(crate) fn address(node: NodeId) -> SocketAddr {
 }
 
 fn options(script: &Script) -> CallOptions {
-    let asks = script.own != Own::Nothing;
-    let max_ms = if asks { MAX_ALIVE_MS } else { MAX_DURATION_MS };
-    let refreshes = script.own == Own::Refresh;
+    let sends_requests = script.originates != Originates::Nothing;
+    let max_ms = if sends_requests { MAX_ALIVE_MS } else { MAX_DURATION_MS };
+    let refreshes = script.originates == Originates::Refresh;
     let expires = Duration::from_millis(2 * ALIVE_MS);
     let options = CallOptions {
         answer_timeout: Duration::from_millis(ANSWER_TIMEOUT_MS),
@@ -136,7 +136,7 @@ pub(crate) fn routing(script: &Script, caller: SocketAddr, callees: &[SocketAddr
         policy: TrunkPolicy {
             credentials: Some(credentials()),
             redirect: RedirectPolicy::Follow,
-            alive: (script.own == Own::Alive && name != "in").then_some(alive),
+            alive: (script.originates == Originates::Alive && name != "in").then_some(alive),
             ..TrunkPolicy::default()
         },
     };

@@ -1,7 +1,7 @@
 //! One point of the sweep, which holds all inputs of a run. A failing run prints the point's text
 //! form, which replays it exactly.
 
-use super::script::{FLAVOURS, Flavour, Script, script};
+use super::script::{FLAVORS, Flavor, Script, script};
 
 /// The environment variable that selects the point for the `replay` test.
 pub(crate) const REPLAY: &str = "HOLDLINE_CRASH_POINT";
@@ -45,7 +45,7 @@ pub(crate) enum InFlight {
 pub(crate) enum Mutant {
     None,
     /// Proposals are reported as committed before they are, which releases outputs early.
-    SpeaksEarly,
+    SendsEarly,
     /// The new owner receives no finished calls.
     DropsTombstones,
     /// The new owner receives no calls.
@@ -57,14 +57,14 @@ pub(crate) enum Mutant {
     /// Apply does not check epochs.
     NoFence,
     /// The CDR is written twice.
-    BillsTwice,
+    DuplicateCdr,
 }
 
 /// All inputs of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Point {
     pub(crate) script: &'static Script,
-    pub(crate) flavour: Flavour,
+    pub(crate) flavor: Flavor,
     /// One fault per successive owner.
     pub(crate) faults: Vec<Fault>,
     pub(crate) in_flight: InFlight,
@@ -80,10 +80,10 @@ pub(crate) struct Point {
 }
 
 impl Point {
-    pub(crate) fn new(script: &'static Script, flavour: Flavour) -> Self {
+    pub(crate) fn new(script: &'static Script, flavor: Flavor) -> Self {
         Self {
             script,
-            flavour,
+            flavor,
             faults: Vec::new(),
             in_flight: InFlight::Lost,
             commit_ms: 3,
@@ -95,7 +95,7 @@ impl Point {
     }
 
     /// Returns the same point without faults, loss or mutant.
-    pub(crate) fn undisturbed(&self) -> Self {
+    pub(crate) fn baseline(&self) -> Self {
         Self { faults: Vec::new(), loss: 0, seed: 0, mutant: Mutant::None, ..self.clone() }
     }
 
@@ -105,7 +105,7 @@ impl Point {
         format!(
             "{},{:?},{},{:?},{},{},{},{},{:?}",
             self.script.name,
-            self.flavour,
+            self.flavor,
             if faults.is_empty() { "None".to_owned() } else { faults.join("+") },
             self.in_flight,
             self.commit_ms,
@@ -121,8 +121,8 @@ impl Point {
         let mut parts = text.split(',');
         let mut next = || parts.next();
         let script = script(next()?);
-        let flavour_text = next()?;
-        let flavour = FLAVOURS.into_iter().find(|f| format!("{f:?}") == flavour_text)?;
+        let flavor_text = next()?;
+        let flavor = FLAVORS.into_iter().find(|f| format!("{f:?}") == flavor_text)?;
         let faults = match next()? {
             "None" => Vec::new(),
             faults => faults.split('+').map(parse_fault).collect::<Option<Vec<Fault>>>()?,
@@ -136,7 +136,7 @@ impl Point {
         let mutant = MUTANTS.into_iter().find(|m| format!("{m:?}") == mutant_text)?;
         Some(Self {
             script,
-            flavour,
+            flavor,
             faults,
             in_flight,
             commit_ms,
@@ -158,13 +158,13 @@ impl Point {
 
 const MUTANTS: [Mutant; 8] = [
     Mutant::None,
-    Mutant::SpeaksEarly,
+    Mutant::SendsEarly,
     Mutant::DropsTombstones,
     Mutant::ForgetsCalls,
     Mutant::NewBranches,
     Mutant::NewBytes,
     Mutant::NoFence,
-    Mutant::BillsTwice,
+    Mutant::DuplicateCdr,
 ];
 
 fn fault_text(fault: Fault) -> String {

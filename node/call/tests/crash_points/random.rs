@@ -6,8 +6,8 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
 
 use super::point::{Fault, InFlight, Point};
-use super::script::{FLAVOURS, SCRIPTS};
-use super::sweep::Found;
+use super::script::{FLAVORS, SCRIPTS};
+use super::sweep::SweepResults;
 use super::verdict::run;
 
 /// The environment variable that overrides [`SEEDS`] for a soak test.
@@ -17,11 +17,11 @@ const SEEDS: u64 = 3_000;
 #[test]
 fn random_faults_give_a_consistent_result() {
     let seeds = std::env::var(MORE).map_or(SEEDS, |text| text.parse().expect("the seed count is a number"));
-    let mut found = Found::default();
+    let mut found = SweepResults::default();
     for seed in 1..=seeds {
         let point = point(seed);
         let run = run(&point);
-        found.note(&run, &run.faults);
+        found.note(&run, &run.violations);
     }
     found.report("random points");
 }
@@ -30,7 +30,7 @@ fn random_faults_give_a_consistent_result() {
 fn point(seed: u64) -> Point {
     let mut rng = SplitMix64::seed_from_u64(seed);
     let script = &SCRIPTS[rng.random_range(0..SCRIPTS.len())];
-    let mut point = Point::new(script, FLAVOURS[rng.random_range(0..FLAVOURS.len())]);
+    let mut point = Point::new(script, FLAVORS[rng.random_range(0..FLAVORS.len())]);
     point.faults = (0..rng.random_range(0..3_usize)).map(|_| fault(&mut rng)).collect();
     point.in_flight = if rng.random_range(0..2_usize) == 0 { InFlight::Kept } else { InFlight::Lost };
     point.commit_ms = [1, 3, 20, 150, 700][rng.random_range(0..5_usize)];

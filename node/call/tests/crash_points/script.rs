@@ -2,11 +2,11 @@
 //! them.
 
 use super::limit::Limit;
-use super::within::{AGREES, Ask, Body, Habit};
+use super::in_dialog::{ACCEPTS, PlannedRequest, Body, ResponsePlan};
 
 /// How the peers behave on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Flavour {
+pub(crate) enum Flavor {
     /// RFC 3261: in-dialog requests go to the Contact, which uses a different port than the initial
     /// request.
     Rfc,
@@ -17,7 +17,7 @@ pub(crate) enum Flavour {
     Sipp,
 }
 
-pub(crate) const FLAVOURS: [Flavour; 3] = [Flavour::Rfc, Flavour::Proxied, Flavour::Sipp];
+pub(crate) const FLAVORS: [Flavor; 3] = [Flavor::Rfc, Flavor::Proxied, Flavor::Sipp];
 
 /// The caller's behavior.
 #[derive(Clone, Copy, Debug)]
@@ -31,9 +31,9 @@ pub(crate) struct CallerPlan {
     /// Whether the caller acknowledges the 2xx.
     pub(crate) acks: bool,
     /// In-dialog requests to send.
-    pub(crate) asks: &'static [Ask],
+    pub(crate) requests: &'static [PlannedRequest],
     /// How the caller responds to in-dialog requests.
-    pub(crate) habit: Habit,
+    pub(crate) response_plan: ResponsePlan,
 }
 
 /// A callee's behavior.
@@ -54,9 +54,9 @@ pub(crate) struct CalleePlan {
     /// Whether the callee accepts a CANCEL but keeps ringing.
     pub(crate) ignores_cancel: bool,
     /// In-dialog requests to send after the ACK.
-    pub(crate) asks: &'static [Ask],
+    pub(crate) requests: &'static [PlannedRequest],
     /// How the callee responds to in-dialog requests.
-    pub(crate) habit: Habit,
+    pub(crate) response_plan: ResponsePlan,
 }
 
 /// How a callee rings.
@@ -73,7 +73,7 @@ pub(crate) enum Ring {
 
 /// Requests that the switch originates during a confirmed call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Own {
+pub(crate) enum Originates {
     Nothing,
     /// OPTIONS keepalives to the callees.
     Alive,
@@ -92,7 +92,7 @@ pub(crate) struct Script {
     /// are their q-values. Bindings with equal q-values ring in parallel.
     pub(crate) bindings: &'static [u16],
     /// Requests that the switch originates during the call.
-    pub(crate) own: Own,
+    pub(crate) originates: Originates,
     /// Delay from the INVITE to an administrative hang-up, which is retried every second until the
     /// call ends.
     pub(crate) admin_after_ms: Option<u64>,
@@ -120,8 +120,8 @@ const CALLER: CallerPlan = CallerPlan {
     cancel_after_ms: None,
     hang_up_after_ms: None,
     acks: true,
-    asks: &[],
-    habit: AGREES,
+    requests: &[],
+    response_plan: ACCEPTS,
 };
 const ANSWERS: CalleePlan = CalleePlan {
     ring: Ring::Plain,
@@ -131,18 +131,18 @@ const ANSWERS: CalleePlan = CalleePlan {
     challenges: false,
     expires_s: None,
     ignores_cancel: false,
-    asks: &[],
-    habit: AGREES,
+    requests: &[],
+    response_plan: ACCEPTS,
 };
-const INFO: Ask = Ask { after_ms: 500, method: "INFO", body: Body::Offer, cancel_after_ms: None };
-const UPDATE: Ask = Ask { method: "UPDATE", ..INFO };
-const HOLD: Ask = Ask { method: "INVITE", ..INFO };
-const LATE_HOLD: Ask = Ask { body: Body::Bare, ..HOLD };
-const SLOW: Habit = Habit { status: 200, wait_ms: 1_500 };
+const INFO: PlannedRequest = PlannedRequest { after_ms: 500, method: "INFO", body: Body::Offer, cancel_after_ms: None };
+const UPDATE: PlannedRequest = PlannedRequest { method: "UPDATE", ..INFO };
+const HOLD: PlannedRequest = PlannedRequest { method: "INVITE", ..INFO };
+const LATE_HOLD: PlannedRequest = PlannedRequest { body: Body::Bare, ..HOLD };
+const SLOW: ResponsePlan = ResponsePlan { status: 200, wait_ms: 1_500 };
 /// A caller that hangs up after its in-dialog requests have completed.
-const ASKS: CallerPlan = CallerPlan { hang_up_after_ms: Some(4_000), ..CALLER };
+const CALLER_WITH_REQUESTS: CallerPlan = CallerPlan { hang_up_after_ms: Some(4_000), ..CALLER };
 /// A callee that hangs up after its in-dialog requests have completed.
-const CALLEE_ASKS: CalleePlan = CalleePlan { hang_up_after_ms: Some(4_000), ..ANSWERS };
+const CALLEE_WITH_REQUESTS: CalleePlan = CalleePlan { hang_up_after_ms: Some(4_000), ..ANSWERS };
 const RINGS: CalleePlan = CalleePlan { answer: None, ..ANSWERS };
 const BUSY: CalleePlan = CalleePlan { answer: Some((486, 300)), ..ANSWERS };
 const MOVED: CalleePlan = CalleePlan { answer: Some((302, 200)), redirects_to: &[1], ..ANSWERS };
@@ -154,7 +154,7 @@ const PLAIN: Script = Script {
     caller: CallerPlan { hang_up_after_ms: Some(3_000), ..CALLER },
     callees: &[ANSWERS],
     bindings: &[],
-    own: Own::Nothing,
+    originates: Originates::Nothing,
     admin_after_ms: None,
     race: false,
     limit: Limit::Free,
@@ -251,11 +251,11 @@ pub(crate) const SCRIPTS: [Script; 63] = [
         ..PLAIN
     },
     Script { name: "no_route", caller: CALLER, callees: &[], ..PLAIN },
-    // No owner may bill this call. `Own::Alive` raises the maximum duration above the ACK timeout.
+    // No owner may bill this call. `Originates::Alive` raises the maximum duration above the ACK timeout.
     Script {
         name: "never_acknowledged",
         caller: CallerPlan { acks: false, ..CALLER },
-        own: Own::Alive,
+        originates: Originates::Alive,
         ..PLAIN
     },
     // The first target answers after failover to the second.
@@ -285,53 +285,53 @@ pub(crate) const SCRIPTS: [Script; 63] = [
     },
     Script {
         name: "reinvite_by_caller",
-        caller: CallerPlan { asks: &[HOLD, Ask { after_ms: 2_000, ..HOLD }], ..ASKS },
+        caller: CallerPlan { requests: &[HOLD, PlannedRequest { after_ms: 2_000, ..HOLD }], ..CALLER_WITH_REQUESTS },
         ..PLAIN
     },
     Script {
         name: "reinvite_by_callee",
         caller: CALLER,
-        callees: &[CalleePlan { asks: &[HOLD], ..CALLEE_ASKS }],
+        callees: &[CalleePlan { requests: &[HOLD], ..CALLEE_WITH_REQUESTS }],
         ..PLAIN
     },
     Script {
         name: "reinvite_late_offer",
-        caller: CallerPlan { asks: &[LATE_HOLD], ..ASKS },
+        caller: CallerPlan { requests: &[LATE_HOLD], ..CALLER_WITH_REQUESTS },
         ..PLAIN
     },
     Script {
         name: "reinvite_late_offer_by_callee",
         caller: CALLER,
-        callees: &[CalleePlan { asks: &[LATE_HOLD], ..CALLEE_ASKS }],
+        callees: &[CalleePlan { requests: &[LATE_HOLD], ..CALLEE_WITH_REQUESTS }],
         ..PLAIN
     },
     Script {
         name: "reinvite_slow",
-        caller: CallerPlan { asks: &[HOLD], ..ASKS },
-        callees: &[CalleePlan { habit: SLOW, ..ANSWERS }],
+        caller: CallerPlan { requests: &[HOLD], ..CALLER_WITH_REQUESTS },
+        callees: &[CalleePlan { response_plan: SLOW, ..ANSWERS }],
         ..PLAIN
     },
     Script {
-        name: "reinvite_refused",
-        caller: CallerPlan { asks: &[HOLD, Ask { after_ms: 1_500, ..INFO }], ..ASKS },
-        callees: &[CalleePlan { habit: Habit { status: 488, wait_ms: 0 }, ..ANSWERS }],
+        name: "reinvite_rejected",
+        caller: CallerPlan { requests: &[HOLD, PlannedRequest { after_ms: 1_500, ..INFO }], ..CALLER_WITH_REQUESTS },
+        callees: &[CalleePlan { response_plan: ResponsePlan { status: 488, wait_ms: 0 }, ..ANSWERS }],
         ..PLAIN
     },
     Script {
         name: "update_both_ways",
-        caller: CallerPlan { asks: &[UPDATE], hang_up_after_ms: Some(20_000), ..CALLER },
-        callees: &[CalleePlan { asks: &[Ask { after_ms: 8_000, ..UPDATE }], ..ANSWERS }],
+        caller: CallerPlan { requests: &[UPDATE], hang_up_after_ms: Some(20_000), ..CALLER },
+        callees: &[CalleePlan { requests: &[PlannedRequest { after_ms: 8_000, ..UPDATE }], ..ANSWERS }],
         ..PLAIN
     },
     Script {
         name: "info_refer_notify",
         caller: CallerPlan {
-            asks: &[INFO, Ask { after_ms: 900, method: "REFER", ..INFO }],
+            requests: &[INFO, PlannedRequest { after_ms: 900, method: "REFER", ..INFO }],
             hang_up_after_ms: Some(20_000),
             ..CALLER
         },
         callees: &[CalleePlan {
-            asks: &[Ask { after_ms: 1_200, method: "NOTIFY", ..INFO }],
+            requests: &[PlannedRequest { after_ms: 1_200, method: "NOTIFY", ..INFO }],
             ..ANSWERS
         }],
         ..PLAIN
@@ -344,25 +344,25 @@ pub(crate) const SCRIPTS: [Script; 63] = [
     // Both sides send a re-INVITE at the same time, then each retries.
     Script {
         name: "race_reinvite_glare",
-        caller: CallerPlan { asks: &[HOLD], hang_up_after_ms: Some(12_000), ..CALLER },
-        callees: &[CalleePlan { asks: &[Ask { after_ms: 505, ..HOLD }], habit: SLOW, ..ANSWERS }],
+        caller: CallerPlan { requests: &[HOLD], hang_up_after_ms: Some(12_000), ..CALLER },
+        callees: &[CalleePlan { requests: &[PlannedRequest { after_ms: 505, ..HOLD }], response_plan: SLOW, ..ANSWERS }],
         race: true,
         ..PLAIN
     },
     // The re-INVITE may complete before its CANCEL arrives.
     Script {
-        name: "race_reinvite_cancelled",
-        caller: CallerPlan { asks: &[Ask { cancel_after_ms: Some(700), ..HOLD }], ..ASKS },
-        callees: &[CalleePlan { habit: SLOW, ..ANSWERS }],
+        name: "race_reinvite_canceled",
+        caller: CallerPlan { requests: &[PlannedRequest { cancel_after_ms: Some(700), ..HOLD }], ..CALLER_WITH_REQUESTS },
+        callees: &[CalleePlan { response_plan: SLOW, ..ANSWERS }],
         race: true,
         ..PLAIN
     },
-    Script { name: "limit_refuses", limit: Limit::NoCalls, ..PLAIN },
+    Script { name: "limit_rejects", limit: Limit::NoCalls, ..PLAIN },
     // A token may be available again by the time the new owner proposes the admission.
-    Script { name: "race_limit_refuses", limit: Limit::NoToken, race: true, ..PLAIN },
+    Script { name: "race_limit_rejects", limit: Limit::NoToken, race: true, ..PLAIN },
     Script { name: "limit_holds", limit: Limit::Holds, ..PLAIN },
     Script {
-        name: "limit_holds_cancelled",
+        name: "limit_holds_canceled",
         caller: CallerPlan { cancel_after_ms: Some(200), ..CALLER },
         limit: Limit::Holds,
         // The call may have been released by the time the CANCEL commits.
@@ -472,29 +472,29 @@ pub(crate) const SCRIPTS: [Script; 63] = [
     Script {
         name: "alive",
         caller: CallerPlan {
-            asks: &[INFO, Ask { after_ms: 50_000, ..INFO }, Ask { after_ms: 70_000, ..UPDATE }],
+            requests: &[INFO, PlannedRequest { after_ms: 50_000, ..INFO }, PlannedRequest { after_ms: 70_000, ..UPDATE }],
             hang_up_after_ms: Some(75_000),
             ..CALLER
         },
-        own: Own::Alive,
+        originates: Originates::Alive,
         ..PLAIN
     },
     // Neither side supports session timers, and each sends its own requests between refreshes.
     Script {
         name: "refreshed",
         caller: CallerPlan {
-            asks: &[INFO, Ask { after_ms: 50_000, ..HOLD }],
+            requests: &[INFO, PlannedRequest { after_ms: 50_000, ..HOLD }],
             hang_up_after_ms: Some(75_000),
             ..CALLER
         },
-        callees: &[CalleePlan { asks: &[Ask { after_ms: 61_000, ..UPDATE }], ..ANSWERS }],
-        own: Own::Refresh,
+        callees: &[CalleePlan { requests: &[PlannedRequest { after_ms: 61_000, ..UPDATE }], ..ANSWERS }],
+        originates: Originates::Refresh,
         ..PLAIN
     },
     Script {
         name: "reconfigured_failover",
         // Hang up late enough for the callee to retransmit its 2xx after a lost ACK.
-        caller: CallerPlan { asks: &[HOLD], hang_up_after_ms: Some(20_000), ..CALLER },
+        caller: CallerPlan { requests: &[HOLD], hang_up_after_ms: Some(20_000), ..CALLER },
         callees: &[UNAVAILABLE, CalleePlan { challenges: true, ..ANSWERS }],
         reconfigured: true,
         ..PLAIN

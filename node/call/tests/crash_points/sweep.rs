@@ -1,7 +1,7 @@
 //! Enumerates and runs the crash points of each script.
 
 use super::point::{Fault, InFlight, Point, REPLAY};
-use super::script::{FLAVOURS, Flavour, SCRIPTS, Script, script};
+use super::script::{FLAVORS, Flavor, SCRIPTS, Script, script};
 use super::verdict::{Run, against, run};
 use super::world::START;
 
@@ -30,14 +30,14 @@ macro_rules! sweeps {
         mod slow_takeover {
             $(#[test]
             fn $name() {
-                super::wait_long(super::script(stringify!($name)));
+                super::delay_takeover(super::script(stringify!($name)));
             })+
         }
 
         mod two_owners_die {
             $(#[test]
             fn $name() {
-                super::strike_twice(super::script(stringify!($name)));
+                super::crash_twice(super::script(stringify!($name)));
             })+
         }
     };
@@ -73,16 +73,16 @@ sweeps!(
     reinvite_late_offer,
     reinvite_late_offer_by_callee,
     reinvite_slow,
-    reinvite_refused,
+    reinvite_rejected,
     update_both_ways,
     info_refer_notify,
     reliable_early_media,
     race_reinvite_glare,
-    race_reinvite_cancelled,
-    limit_refuses,
-    race_limit_refuses,
+    race_reinvite_canceled,
+    limit_rejects,
+    race_limit_rejects,
     limit_holds,
-    limit_holds_cancelled,
+    limit_holds_canceled,
     limit_first_target_full,
     limit_second_target_full,
     fork_first_answers,
@@ -121,35 +121,35 @@ fn every_script_is_swept() {
 fn replay() {
     if let Ok(text) = std::env::var(REPLAY) {
         let point = Point::parse(&text).unwrap_or_else(|| panic!("{REPLAY}={text}: no such point"));
-        let (struck, undisturbed) = (run(&point), run(&point.undisturbed()));
-        for seen in &struck.trace {
-            println!("{}", seen.line(START));
+        let (faulted, baseline) = (run(&point), run(&point.baseline()));
+        for traced in &faulted.trace {
+            println!("{}", traced.line(START));
         }
-        println!("{:?}", struck.outcome);
-        let faults = against(&struck, &undisturbed);
-        assert!(faults.is_empty(), "{}", faults.join("\n"));
+        println!("{:?}", faulted.outcome);
+        let violations = against(&faulted, &baseline);
+        assert!(violations.is_empty(), "{}", violations.join("\n"));
         return;
     }
-    let mut point = Point::new(script("early_media"), Flavour::Proxied);
+    let mut point = Point::new(script("early_media"), Flavor::Proxied);
     point.faults = vec![Fault::AfterSend(3), Fault::BeforeInput(2)];
     (point.loss, point.seed) = (100, 7);
     let again = Point::parse(&point.text()).expect("a point's text form parses");
-    let lines = |run: &Run| run.trace.iter().map(|seen| seen.line(START)).collect::<Vec<_>>();
+    let lines = |run: &Run| run.trace.iter().map(|traced| traced.line(START)).collect::<Vec<_>>();
     assert_eq!(lines(&run(&point)), lines(&run(&again)));
 }
 
 /// Runs the script with every possible single fault.
 fn sweep(script: &'static Script) {
-    let mut found = Found::default();
-    for flavour in FLAVOURS {
+    let mut found = SweepResults::default();
+    for flavor in FLAVORS {
         for commit_ms in [3, 700] {
-            let mut point = Point::new(script, flavour);
+            let mut point = Point::new(script, flavor);
             point.commit_ms = commit_ms;
-            let undisturbed = run(&point);
-            found.judge(&undisturbed, &undisturbed);
-            for (fault, in_flight) in single_faults(&undisturbed) {
-                let struck = Point { faults: vec![fault], in_flight, ..point.clone() };
-                found.judge(&run(&struck), &undisturbed);
+            let baseline = run(&point);
+            found.compare(&baseline, &baseline);
+            for (fault, in_flight) in single_faults(&baseline) {
+                let faulted = Point { faults: vec![fault], in_flight, ..point.clone() };
+                found.compare(&run(&faulted), &baseline);
             }
         }
     }
@@ -157,8 +157,8 @@ fn sweep(script: &'static Script) {
 }
 
 /// Returns every single fault that can occur in the baseline run.
-fn single_faults(undisturbed: &Run) -> Vec<(Fault, InFlight)> {
-    let counts = undisturbed.counts;
+fn single_faults(baseline: &Run) -> Vec<(Fault, InFlight)> {
+    let counts = baseline.counts;
     let mut faults = Vec::new();
     for k in 1..=counts.inputs {
         faults.push((Fault::BeforeInput(k), InFlight::Lost));
@@ -181,33 +181,33 @@ fn single_faults(undisturbed: &Run) -> Vec<(Fault, InFlight)> {
 
 /// Crashes the owner and delays the takeover by 5 s, so that only the peers' retransmissions keep
 /// the call alive. To a peer, a restart of the whole cluster looks the same.
-fn wait_long(script: &'static Script) {
-    let mut found = Found::default();
-    for flavour in FLAVOURS {
-        let point = Point { takeover_ms: 5_000, ..Point::new(script, flavour) };
-        let undisturbed = run(&point);
-        let counts = undisturbed.counts;
+fn delay_takeover(script: &'static Script) {
+    let mut found = SweepResults::default();
+    for flavor in FLAVORS {
+        let point = Point { takeover_ms: 5_000, ..Point::new(script, flavor) };
+        let baseline = run(&point);
+        let counts = baseline.counts;
         let sends = (1..=counts.sends).map(Fault::AfterSend);
         let inputs = (1..=counts.inputs).map(Fault::BeforeInput);
         let decisions = (1..=counts.decisions).map(Fault::BeforeDecision);
         for fault in sends.chain(inputs).chain(decisions) {
-            found.judge(&run(&Point { faults: vec![fault], ..point.clone() }), &undisturbed);
+            found.compare(&run(&Point { faults: vec![fault], ..point.clone() }), &baseline);
         }
     }
     found.report(script.name);
 }
 
 /// Crashes the first owner and then the second.
-fn strike_twice(script: &'static Script) {
-    let mut found = Found::default();
-    for flavour in [Flavour::Rfc, Flavour::Sipp] {
-        let point = Point::new(script, flavour);
-        let undisturbed = run(&point);
+fn crash_twice(script: &'static Script) {
+    let mut found = SweepResults::default();
+    for flavor in [Flavor::Rfc, Flavor::Sipp] {
+        let point = Point::new(script, flavor);
+        let baseline = run(&point);
         // After a rejection is sent, a second owner has nothing to do, so crash before the
         // decision.
-        let firsts: Vec<Fault> = match script.limit.may_refuse() {
-            true => (1..=undisturbed.counts.decisions).map(Fault::BeforeDecision).collect(),
-            false => (1..=undisturbed.counts.sends).map(Fault::AfterSend).collect(),
+        let firsts: Vec<Fault> = match script.limit.may_reject() {
+            true => (1..=baseline.counts.decisions).map(Fault::BeforeDecision).collect(),
+            false => (1..=baseline.counts.sends).map(Fault::AfterSend).collect(),
         };
         for first in firsts {
             let once = run(&Point { faults: vec![first], ..point.clone() });
@@ -217,7 +217,7 @@ fn strike_twice(script: &'static Script) {
             let inputs = (1..=counts.inputs).step_by(2).map(Fault::BeforeInput);
             for second in sends.chain(decisions).chain(inputs) {
                 let twice = Point { faults: vec![first, second], ..point.clone() };
-                found.judge(&run(&twice), &undisturbed);
+                found.compare(&run(&twice), &baseline);
             }
         }
     }
@@ -227,24 +227,24 @@ fn strike_twice(script: &'static Script) {
 /// Runs the script with 10% loss, 5% duplication and reordering, with and without a crash. Also
 /// drops each of the owner's datagrams once and crashes the owner before it retransmits.
 fn lose(script: &'static Script) {
-    let mut found = Found::default();
-    for flavour in FLAVOURS {
-        let point = Point::new(script, flavour);
-        let undisturbed = run(&point);
-        for k in 1..=undisturbed.counts.sends {
+    let mut found = SweepResults::default();
+    for flavor in FLAVORS {
+        let point = Point::new(script, flavor);
+        let baseline = run(&point);
+        for k in 1..=baseline.counts.sends {
             let run = run(&Point { faults: vec![Fault::LostSend(k)], ..point.clone() });
-            found.note(&run, &run.faults);
+            found.note(&run, &run.violations);
         }
         for seed in 1..=12 {
             let k = usize::try_from(seed).expect("small");
             let lossy = Point { loss: 100, seed, ..point.clone() };
             let faults = [
                 vec![],
-                vec![Fault::AfterSend(k % undisturbed.counts.sends + 1)],
-                vec![Fault::BeforeInput(k % undisturbed.counts.inputs + 1)],
+                vec![Fault::AfterSend(k % baseline.counts.sends + 1)],
+                vec![Fault::BeforeInput(k % baseline.counts.inputs + 1)],
             ];
             for faults in faults {
-                found.judge(&run(&Point { faults, ..lossy.clone() }), &undisturbed);
+                found.compare(&run(&Point { faults, ..lossy.clone() }), &baseline);
             }
         }
     }
@@ -253,31 +253,31 @@ fn lose(script: &'static Script) {
 
 /// The accumulated results of a sweep.
 #[derive(Debug, Default)]
-pub(crate) struct Found {
+pub(crate) struct SweepResults {
     runs: usize,
-    struck: usize,
+    faulted: usize,
     failing: Vec<String>,
 }
 
-impl Found {
-    fn judge(&mut self, run: &Run, undisturbed: &Run) {
-        self.note(run, &against(run, undisturbed));
+impl SweepResults {
+    fn compare(&mut self, run: &Run, baseline: &Run) {
+        self.note(run, &against(run, baseline));
     }
 
     /// Records a run and its violations.
-    pub(crate) fn note(&mut self, run: &Run, faults: &[String]) {
+    pub(crate) fn note(&mut self, run: &Run, violations: &[String]) {
         self.runs += 1;
-        self.struck += usize::from(run.takeovers > 0);
-        if !faults.is_empty() {
-            let faults = faults.join("\n    ");
-            self.failing.push(format!("{}\n    {faults}", run.point.replay()));
+        self.faulted += usize::from(run.takeovers > 0);
+        if !violations.is_empty() {
+            let violations = violations.join("\n    ");
+            self.failing.push(format!("{}\n    {violations}", run.point.replay()));
         }
     }
 
     /// Prints the run counts and fails if any run had a violation.
     pub(crate) fn report(&self, name: &str) {
-        println!("{name}: {} runs, {} with a takeover", self.runs, self.struck);
-        assert!(self.struck > 0, "no run had a takeover, so the sweep tested nothing");
+        println!("{name}: {} runs, {} with a takeover", self.runs, self.faulted);
+        assert!(self.faulted > 0, "no run had a takeover, so the sweep tested nothing");
         let printed: Vec<&str> =
             self.failing.iter().take(MAX_PRINTED).map(String::as_str).collect();
         assert!(

@@ -24,10 +24,10 @@ struct Secret {
 }
 
 /// Minimum length of a tracked value. Shorter values would match by accident.
-const LEAST: usize = 5;
+const MIN_LENGTH: usize = 5;
 /// Prefixes of our branches, and of our tags and Call-IDs.
 const OUR_BRANCH: &str = "z9hG4bKhl";
-const OUR_TOKEN: &str = "hl";
+const OUR_PREFIX: &str = "hl";
 /// Headers that identify the caller or callee.
 const IDENTITIES: [&str; 6] =
     ["From", "To", "P-Asserted-Identity", "P-Preferred-Identity", "Diversion", "History-Info"];
@@ -36,12 +36,12 @@ const REFERENCES: [&str; 2] = ["Refer-To", "Referred-By"];
 
 impl Topology {
     /// Records a message received from party `whose`. `ours` is our address as that party sees it.
-    pub(crate) fn heard(&mut self, whose: &str, ours: &str, bytes: &[u8]) {
+    pub(crate) fn record_received(&mut self, whose: &str, ours: &str, bytes: &[u8]) {
         let Some(message) = Head::parse(bytes) else { return };
         let is_request = !message.start.starts_with("SIP/2.0 ");
         let is_redirection = message.is_redirection();
         let mut learn = |what: &'static str, secret: &str| {
-            if secret.len() >= LEAST && !ours.contains(secret) && !secret.contains(ours) {
+            if secret.len() >= MIN_LENGTH && !ours.contains(secret) && !secret.contains(ours) {
                 let secret = self.secrets.entry(secret.to_owned());
                 let secret = secret.or_insert(Secret { whose: BTreeSet::new(), what });
                 secret.whose.insert(whose.to_owned());
@@ -66,7 +66,7 @@ impl Topology {
                         learn("address (Contact or Record-Route)", host_of(host));
                     }
                 }
-                "Call-ID" if !value.starts_with(OUR_TOKEN) => learn("Call-ID", value),
+                "Call-ID" if !value.starts_with(OUR_PREFIX) => learn("Call-ID", value),
                 "From" if is_request => learn("tag", own_tag(value)),
                 "To" if !is_request => learn("tag", own_tag(value)),
                 "User-Agent" | "Server" => learn("agent", value),
@@ -76,7 +76,7 @@ impl Topology {
     }
 
     /// Checks a message sent to party `to` and describes the first leak, if any.
-    pub(crate) fn said(&self, to: &str, bytes: &[u8]) -> Option<String> {
+    pub(crate) fn find_leak(&self, to: &str, bytes: &[u8]) -> Option<String> {
         let message = Head::parse(bytes)?;
         let is_redirection = message.is_redirection();
         for (secret, Secret { whose, what }) in &self.secrets {
@@ -155,7 +155,7 @@ fn parameter<'a>(value: &'a str, name: &str) -> &'a str {
 
 fn own_tag(value: &str) -> &str {
     let tag = parameter(value, "tag");
-    if tag.starts_with(OUR_TOKEN) { "" } else { tag }
+    if tag.starts_with(OUR_PREFIX) { "" } else { tag }
 }
 
 /// Strips the port and parameters.
@@ -167,7 +167,7 @@ fn host_of(text: &str) -> &str {
 mod tests {
     use super::*;
 
-    const HEARD: &str = "INVITE sip:+49@10.1.0.1 SIP/2.0\r\n\
+    const CALLER_INVITE: &str = "INVITE sip:+49@10.1.0.1 SIP/2.0\r\n\
         Via: SIP/2.0/UDP 10.2.0.9;branch=z9hG4bKproxy\r\n\
         Via: SIP/2.0/UDP 10.2.0.1:5060;branch=z9hG4bKcaller\r\n\
         Record-Route: <sip:10.2.0.9:5060;lr>\r\nFrom: \"A\" <sip:alice@10.2.0.1>;tag=callers\r\n\
@@ -177,14 +177,14 @@ mod tests {
     /// Checks an INVITE to the callee that contains the extra header `field`.
     fn leak(field: &str) -> Option<String> {
         let mut topology = Topology::default();
-        topology.heard("caller", "10.1.0.1", HEARD.as_bytes());
-        let said = format!(
+        topology.record_received("caller", "10.1.0.1", CALLER_INVITE.as_bytes());
+        let invite = format!(
             "INVITE sip:+49@10.3.0.1 SIP/2.0\r\nVia: SIP/2.0/UDP 10.1.0.1;branch=z9hG4bKhl0.i0\r\n\
              From: \"A\" <sip:alice@10.2.0.1>;tag=hl0b\r\nTo: <sip:+49@10.1.0.1>\r\n\
              Call-ID: hl0c\r\n{field}\r\n\r\no=- 1 1 IN IP4 10.2.0.1"
         );
-        assert_eq!(topology.said("caller", said.as_bytes()), None, "a party may see its own values");
-        topology.said("callee", said.as_bytes())
+        assert_eq!(topology.find_leak("caller", invite.as_bytes()), None, "a party may see its own values");
+        topology.find_leak("callee", invite.as_bytes())
     }
 
     #[test]

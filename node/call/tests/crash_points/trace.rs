@@ -9,7 +9,7 @@ use super::text::Text;
 
 /// One entry of the trace.
 #[derive(Clone, Debug)]
-pub(crate) enum Seen {
+pub(crate) enum TraceEntry {
     /// A node sent a datagram.
     Sent { at: u64, node: NodeId, from: SocketAddr, to: SocketAddr, bytes: Bytes },
     /// A peer sent a datagram, which may have been lost.
@@ -20,7 +20,7 @@ pub(crate) enum Seen {
     Note { at: u64, what: String },
 }
 
-impl Seen {
+impl TraceEntry {
     /// Formats the entry, with its time relative to `start`.
     pub(crate) fn line(&self, start: u64) -> String {
         match self {

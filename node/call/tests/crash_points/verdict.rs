@@ -6,9 +6,9 @@ use super::caller::Ended;
 use super::limit::Limit;
 use super::node::Counts;
 use super::point::Point;
-use super::rule_one;
-use super::trace::Seen;
-use super::within::WithinOutcome;
+use super::commit_before_send;
+use super::trace::TraceEntry;
+use super::in_dialog::InDialogOutcome;
 use super::world::{START, World};
 
 /// The final state of the peers and the CDRs.
@@ -17,13 +17,13 @@ pub(crate) struct Outcome {
     pub(crate) caller: (Option<u16>, Option<Ended>),
     pub(crate) early_sdp: bool,
     pub(crate) pracked: bool,
-    pub(crate) within: WithinOutcome,
+    pub(crate) in_dialog: InDialogOutcome,
     pub(crate) callees: Vec<CalleeOutcome>,
-    pub(crate) bills: Vec<Bill>,
+    pub(crate) cdrs: Vec<CdrOutcome>,
 }
 
 /// The disposition, status and hang-up party of a CDR.
-type Bill = (Disposition, u16, HangupBy);
+type CdrOutcome = (Disposition, u16, HangupBy);
 
 /// The final state of one callee.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,10 +32,10 @@ pub(crate) struct CalleeOutcome {
     pub(crate) status: Option<u16>,
     pub(crate) acked: bool,
     pub(crate) ended: Option<Ended>,
-    pub(crate) within: WithinOutcome,
+    pub(crate) in_dialog: InDialogOutcome,
     /// The callee is ringing, but none of its responses reached the owner. It must not be canceled
     /// (RFC 3261 section 9.1) and is left to time out.
-    pub(crate) unheard: bool,
+    pub(crate) never_reached_owner: bool,
 }
 
 impl Outcome {
@@ -66,8 +66,8 @@ pub(crate) struct Run {
     pub(crate) counts: Counts,
     pub(crate) second_counts: Counts,
     pub(crate) takeovers: u32,
-    pub(crate) faults: Vec<String>,
-    pub(crate) trace: Vec<Seen>,
+    pub(crate) violations: Vec<String>,
+    pub(crate) trace: Vec<TraceEntry>,
 }
 
 /// Runs a point and applies all checks that need no baseline.
@@ -75,31 +75,31 @@ pub(crate) fn run(point: &Point) -> Run {
     let mut world = World::new(point);
     world.run();
     let outcome = outcome(&world);
-    let mut faults = std::mem::take(&mut world.complaints);
-    faults.extend(rule_one::faults(&world.trace));
-    faults.extend(contradictions(&outcome, point.script.limit));
-    faults.extend(bad_bills(&world));
+    let mut violations = std::mem::take(&mut world.violations);
+    violations.extend(commit_before_send::violations(&world.trace));
+    violations.extend(contradictions(&outcome, point.script.limit));
+    violations.extend(cdr_violations(&world));
     if point.script.reconfigured {
-        faults.extend(super::versions::faults(&world));
+        violations.extend(super::versions::violations(&world));
     }
     // If all of the caller's ACKs are lost before its BYE, the switch never gets the SDP.
     if !world.is_lossy() && world.callees.iter().any(|callee| callee.bare_ack) {
-        faults.push("the ACK for a late offer had no SDP".to_owned());
+        violations.push("the ACK for a late offer had no SDP".to_owned());
     }
-    let mut within = world.callees.iter().map(|callee| &callee.within);
+    let mut in_dialog = world.callees.iter().map(|callee| &callee.in_dialog);
     if !world.is_lossy()
-        && (world.caller.within.bare_ack() || within.any(|within| within.bare_ack()))
+        && (world.caller.in_dialog.bare_ack() || in_dialog.any(|in_dialog| in_dialog.bare_ack()))
     {
-        faults.push("the ACK for a re-INVITE with a late offer had no SDP".to_owned());
+        violations.push("the ACK for a re-INVITE with a late offer had no SDP".to_owned());
     }
-    let mut within = world.callees.iter().map(|callee| &callee.within);
+    let mut in_dialog = world.callees.iter().map(|callee| &callee.in_dialog);
     // A nonzero seed adds jitter, which may reorder datagrams.
     let in_order = !world.is_lossy() && point.seed == 0;
-    if in_order && (world.caller.within.overtaken() || within.any(|within| within.overtaken())) {
-        faults.push("a request originated by the switch had too low a CSeq".to_owned());
+    if in_order && (world.caller.in_dialog.overtaken() || in_dialog.any(|in_dialog| in_dialog.overtaken())) {
+        violations.push("a request originated by the switch had too low a CSeq".to_owned());
     }
     if !world.consensus.tables.expiry.is_empty() || !world.consensus.tables.calls.is_empty() {
-        faults.push("calls remain in the replicated tables".to_owned());
+        violations.push("calls remain in the replicated tables".to_owned());
     }
     Run {
         point: point.clone(),
@@ -108,32 +108,32 @@ pub(crate) fn run(point: &Point) -> Run {
         counts: world.counts(),
         second_counts: world.second_counts(),
         takeovers: world.takeovers,
-        faults,
+        violations,
         trace: std::mem::take(&mut world.trace),
     }
 }
 
 /// Returns the run's violations, including differences from the baseline. In a race script, any
 /// consistent result is valid.
-pub(crate) fn against(run: &Run, undisturbed: &Run) -> Vec<String> {
-    let mut faults = run.faults.clone();
+pub(crate) fn against(run: &Run, baseline: &Run) -> Vec<String> {
+    let mut violations = run.violations.clone();
     if run.point.script.race {
-        return faults;
+        return violations;
     }
-    let (got, expected) = (&run.outcome, &undisturbed.outcome);
+    let (got, expected) = (&run.outcome, &baseline.outcome);
     let lossy = run.point.loss > 0 || run.point.takeover_ms > 600;
     if !got.agrees_with(expected, lossy) {
-        faults.push(format!("{got:?}\n      instead of {expected:?}"));
+        violations.push(format!("{got:?}\n      instead of {expected:?}"));
     }
-    let error_ms = run.duration_ms.abs_diff(undisturbed.duration_ms);
+    let error_ms = run.duration_ms.abs_diff(baseline.duration_ms);
     let allowed_ms = allowed_duration_error_ms(run);
     if error_ms > allowed_ms {
-        faults.push(format!(
+        violations.push(format!(
             "{} ms billed instead of {}: error {error_ms} ms, tolerance {allowed_ms} ms",
-            run.duration_ms, undisturbed.duration_ms
+            run.duration_ms, baseline.duration_ms
         ));
     }
-    faults
+    violations
 }
 
 /// Returns the tolerance for the billed duration.
@@ -156,70 +156,70 @@ fn outcome(world: &World) -> Outcome {
         status: callee.status,
         acked: callee.acked,
         ended: callee.ended,
-        within: callee.within.outcome(),
-        unheard: world.is_lossy() && callee.invited() && callee.status.is_none() && !callee.heard,
+        in_dialog: callee.in_dialog.outcome(),
+        never_reached_owner: world.is_lossy() && callee.invited() && callee.status.is_none() && !callee.reached_owner,
     });
     let cdrs = world.consensus.tables.cdrs.iter();
     Outcome {
         caller: (world.caller.status, world.caller.ended),
         early_sdp: world.caller.early_sdp,
         pracked: world.caller.pracked,
-        within: world.caller.within.outcome(),
+        in_dialog: world.caller.in_dialog.outcome(),
         callees: callees.collect(),
-        bills: cdrs.map(|cdr| (cdr.disposition, cdr.cause.status, cdr.hangup_by)).collect(),
+        cdrs: cdrs.map(|cdr| (cdr.disposition, cdr.cause.status, cdr.hangup_by)).collect(),
     }
 }
 
 /// Returns inconsistencies between the caller, the callees and the CDR that no script allows.
 fn contradictions(outcome: &Outcome, limit: Limit) -> Vec<String> {
-    let mut faults = Vec::new();
-    if limit.may_refuse() && outcome.bills.is_empty() {
+    let mut violations = Vec::new();
+    if limit.may_reject() && outcome.cdrs.is_empty() {
         if outcome.caller != (Some(503), None) {
-            faults.push(format!("rejected, but the caller saw {:?}", outcome.caller));
+            violations.push(format!("rejected, but the caller saw {:?}", outcome.caller));
         }
         if outcome.callees.iter().any(|callee| callee.invited) {
-            faults.push("rejected, but a callee was invited".to_owned());
+            violations.push("rejected, but a callee was invited".to_owned());
         }
-        return faults;
+        return violations;
     }
     // A redirect to another number ends the call with its own CDR and starts a new call.
-    let went_on = |bill: &&Bill| matches!(bill, (_, 300..=302, HangupBy::Switch));
-    let bills: Vec<&Bill> = outcome.bills.iter().filter(|bill| !went_on(bill)).collect();
-    let [(disposition, status, _)] = bills.as_slice() else {
-        return vec![format!("{} CDRs instead of one", bills.len())];
+    let went_on = |cdr: &&CdrOutcome| matches!(cdr, (_, 300..=302, HangupBy::Switch));
+    let cdrs: Vec<&CdrOutcome> = outcome.cdrs.iter().filter(|cdr| !went_on(cdr)).collect();
+    let [(disposition, status, _)] = cdrs.as_slice() else {
+        return vec![format!("{} CDRs instead of one", cdrs.len())];
     };
-    let (told, ended) = outcome.caller;
+    let (caller_status, ended) = outcome.caller;
     let up = outcome.callees.iter().filter(|callee| callee.status == Some(200));
     for callee in up.clone() {
         if callee.ended.is_none() {
-            faults.push(format!("a callee is left connected: {callee:?}"));
+            violations.push(format!("a callee is left connected: {callee:?}"));
         }
     }
     if *disposition == Disposition::Answered {
-        if told != Some(200) || ended.is_none() {
-            faults.push(format!("billed as answered, but the caller saw {:?}", outcome.caller));
+        if caller_status != Some(200) || ended.is_none() {
+            violations.push(format!("billed as answered, but the caller saw {:?}", outcome.caller));
         }
         if up.count() == 0 {
-            faults.push("billed as answered, but no callee answered".to_owned());
+            violations.push("billed as answered, but no callee answered".to_owned());
         }
-    } else if told != Some(*status) || ended.is_some() {
-        faults.push(format!("billed with {status}, but the caller saw {:?}", outcome.caller));
+    } else if caller_status != Some(*status) || ended.is_some() {
+        violations.push(format!("billed with {status}, but the caller saw {:?}", outcome.caller));
     }
     for callee in &outcome.callees {
         let silenced = callee.acked || callee.ended.is_some();
-        let is_settled = callee.unheard || (callee.status.is_some() && silenced);
+        let is_settled = callee.never_reached_owner || (callee.status.is_some() && silenced);
         if callee.invited && !is_settled {
-            faults.push(format!("a callee is left ringing: {callee:?}"));
+            violations.push(format!("a callee is left ringing: {callee:?}"));
         }
     }
-    faults
+    violations
 }
 
-fn bad_bills(world: &World) -> Vec<String> {
-    let mut faults = Vec::new();
+fn cdr_violations(world: &World) -> Vec<String> {
+    let mut violations = Vec::new();
     for cdr in &world.consensus.tables.cdrs {
         if cdr.owners.len() != cdr.takeovers as usize + 1 || cdr.takeovers > world.takeovers {
-            faults.push(format!("{} takeovers, owners {:?}", cdr.takeovers, cdr.owners));
+            violations.push(format!("{} takeovers, owners {:?}", cdr.takeovers, cdr.owners));
         }
         if cdr.caller_call_id != "first-leg@10.2.0.1"
             || !cdr.callee_call_id.starts_with(&format!("hl{}", cdr.call))
@@ -227,11 +227,11 @@ fn bad_bills(world: &World) -> Vec<String> {
             || cdr.tenant.as_str() != "acme"
             || cdr.started_at.0 < START
         {
-            faults.push(format!("the CDR is wrong: {cdr:?}"));
+            violations.push(format!("the CDR is wrong: {cdr:?}"));
         }
         if cdr.cause == holdline_model::EndReason::AckTimeout.cause(408) && cdr.duration_ms > 0 {
-            faults.push(format!("{} ms billed for a call that was never acknowledged", cdr.duration_ms));
+            violations.push(format!("{} ms billed for a call that was never acknowledged", cdr.duration_ms));
         }
     }
-    faults
+    violations
 }

@@ -30,21 +30,21 @@ pub(crate) fn routing(plain: &Routing, version: u64) -> Arc<Routing> {
 }
 
 /// Checks that every callee's INVITE was built from the version recorded in the CDR.
-pub(crate) fn faults(world: &World) -> Vec<String> {
+pub(crate) fn violations(world: &World) -> Vec<String> {
     let Some(decision) = world.consensus.tables.cdrs.last().and_then(|cdr| cdr.decision.as_ref())
     else {
         return vec!["the CDR has no configuration version".to_owned()];
     };
-    let mut faults = Vec::new();
+    let mut violations = Vec::new();
     for (index, callee) in world.callees.iter().enumerate() {
         let Some(invite) = callee.its_invite() else { continue };
         let values = ["From", "To", "X-Version"].map(|name| invite.get(name));
         if !values.iter().all(|value| value.contains(&mark(decision.version, index))) {
-            faults
+            violations
                 .push(format!("the CDR has version {}, but a callee received {values:?}", decision.version));
         }
     }
-    faults
+    violations
 }
 
 fn mark(version: u64, callee: usize) -> String {

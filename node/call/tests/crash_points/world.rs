@@ -1,7 +1,7 @@
 //! Three nodes, the peers and a network on virtual time. A run is fully determined by its
 //! [`Point`].
 
-mod strike;
+mod faults;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,10 +21,10 @@ use super::limit::Limit;
 use super::network::LossyNetwork;
 use super::node::{self, Counts, ModelNode, address};
 use super::point::{Fault, Mutant, Point};
-use super::resends::{SentDatagram, Wish};
+use super::retransmit::{SentDatagram, PeerOutput};
 use super::text::Text;
 use super::topology::Topology;
-use super::trace::Seen;
+use super::trace::TraceEntry;
 
 /// Start time of every run.
 pub(crate) const START: u64 = 1_000_000;
@@ -45,7 +45,7 @@ enum Due {
     Decided(NodeId, CallId, Step, Result<Reply, Undecided>),
     Kill(NodeId),
     Takeover(NodeId),
-    Licence(NodeId, SlotId, Epoch, Vec<CallRecord>),
+    Gained(NodeId, SlotId, Epoch, Vec<CallRecord>),
     Deposed(NodeId, SlotId),
     Lease(NodeId),
     Admin,
@@ -67,8 +67,8 @@ pub(crate) struct World {
     network: LossyNetwork,
     pub(crate) caller: ScriptedCaller,
     pub(crate) callees: Vec<ScriptedCallee>,
-    pub(crate) trace: Vec<Seen>,
-    pub(crate) complaints: Vec<String>,
+    pub(crate) trace: Vec<TraceEntry>,
+    pub(crate) violations: Vec<String>,
     topology: Topology,
     pub(crate) takeovers: u32,
 }
@@ -76,15 +76,15 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(point: &Point) -> Self {
         let switch = address(NodeId(1));
-        let caller = ScriptedCaller::new(point.script.caller, point.flavour, switch);
+        let caller = ScriptedCaller::new(point.script.caller, point.flavor, switch);
         let plans = point.script.callees.iter().enumerate();
         let callees: Vec<ScriptedCallee> =
-            plans.map(|(index, plan)| ScriptedCallee::new(*plan, point.flavour, index)).collect();
+            plans.map(|(index, plan)| ScriptedCallee::new(*plan, point.flavor, index)).collect();
         let targets: Vec<SocketAddr> = callees.iter().map(ScriptedCallee::address).collect();
         let bindings = point.script.bindings;
         let users = (!bindings.is_empty()).then(|| Bindings::new(&targets, bindings));
         let trunks = if users.is_some() { &[][..] } else { &targets[..] };
-        let caller_at = super::dialog::Path::caller(point.flavour).source();
+        let caller_at = super::dialog::Path::caller(point.flavor).source();
         let routing = node::routing(point.script, caller_at, trunks);
         let node = |id| ModelNode::new(NodeId(id), point.script, &routing, users.as_ref());
         let mut nodes: Vec<ModelNode> = (1..=3).map(node).collect();
@@ -103,7 +103,7 @@ impl World {
             caller,
             callees,
             trace: Vec::new(),
-            complaints: Vec::new(),
+            violations: Vec::new(),
             topology: Topology::default(),
             takeovers: 0,
         }
@@ -113,7 +113,7 @@ impl World {
     pub(crate) fn run(&mut self) {
         for id in (1..=3).map(NodeId) {
             for slot in self.consensus.slots_of(id) {
-                let (slot, epoch, calls) = self.consensus.licence(slot);
+                let (slot, epoch, calls) = self.consensus.ownership(slot);
                 self.feed(id, Input::Gained { slot, epoch, calls });
             }
         }
@@ -124,12 +124,12 @@ impl World {
         if let Some(wait_ms) = self.point.script.admin_after_ms {
             self.at(wait_ms, Due::Admin);
         }
-        let mut wish = Wish::default();
-        self.caller.call(self.now, &mut wish);
-        self.carry_out(wish);
+        let mut out = PeerOutput::default();
+        self.caller.call(self.now, &mut out);
+        self.carry_out(out);
         while !self.is_over() {
             if !self.step() || self.now > START + HORIZON_MS {
-                self.complain("the run did not terminate");
+                self.flag("the run did not terminate");
                 return;
             }
         }
@@ -151,8 +151,8 @@ impl World {
     }
 
     fn is_over(&self) -> bool {
-        let refused = self.point.script.limit.may_refuse() && self.caller.status.is_some();
-        (refused || !self.consensus.tables.cdrs.is_empty())
+        let rejected = self.point.script.limit.may_reject() && self.caller.status.is_some();
+        (rejected || !self.consensus.tables.cdrs.is_empty())
             && self.consensus.tables.calls.is_empty()
             && self.caller.is_idle()
             && self.callees.iter().all(ScriptedCallee::is_idle)
@@ -180,12 +180,12 @@ impl World {
             }
             return true;
         }
-        let mut wish = Wish::default();
-        self.caller.tick(self.now, &mut wish);
+        let mut out = PeerOutput::default();
+        self.caller.tick(self.now, &mut out);
         for callee in &mut self.callees {
-            callee.tick(self.now, &mut wish);
+            callee.tick(self.now, &mut out);
         }
-        self.carry_out(wish);
+        self.carry_out(out);
         for index in 0..self.nodes.len() {
             self.tick_node(index);
         }
@@ -202,7 +202,7 @@ impl World {
         node.spinning = if at == self.now { (at, times + 1) } else { (self.now, 1) };
         if node.spinning.1 > MAX_TICKS_AT_ONCE {
             node.alive = false;
-            self.complain(format!("timer busy loop on node {id}"));
+            self.flag(format!("timer busy loop on node {id}"));
             return;
         }
         self.stimulate(id, Input::Tick);
@@ -217,10 +217,10 @@ impl World {
             }
             Due::Kill(node) => self.kill(node),
             Due::Takeover(dead) => self.take_over(dead),
-            Due::Licence(node, slot, epoch, calls) => {
+            Due::Gained(node, slot, epoch, calls) => {
                 self.holder = Some(node);
                 for callee in &mut self.callees {
-                    callee.heard = false;
+                    callee.reached_owner = false;
                 }
                 self.feed(node, Input::Gained { slot, epoch, calls });
             }
@@ -252,46 +252,46 @@ impl World {
     fn arrive(&mut self, from: SocketAddr, to: SocketAddr, bytes: Bytes) {
         if to == address(NodeId(1)) {
             let ours = to.ip().to_string();
-            self.topology.heard(&self.party(from), &ours, &bytes);
+            self.topology.record_received(&self.party(from), &ours, &bytes);
             let Some(node) = self.holder else { return };
             match Message::parse(bytes) {
                 Ok(message) => {
                     let (slot, answers) = (slot_of(&message), !message.is_request());
                     self.stimulate(node, Input::Sip { flow: Flow::udp(to, from), message, slot });
                     if answers {
-                        self.hear(node, from);
+                        self.record_response(node, from);
                     }
                 }
-                Err(error) => self.complain(format!("the switch cannot parse a peer's message: {error}")),
+                Err(error) => self.flag(format!("the switch cannot parse a peer's message: {error}")),
             }
             return;
         }
         let Some(text) = Text::parse(&bytes) else {
-            self.complain(format!("unparsable message: {}", String::from_utf8_lossy(&bytes)));
+            self.flag(format!("unparsable message: {}", String::from_utf8_lossy(&bytes)));
             return;
         };
-        let mut wish = Wish::default();
+        let mut out = PeerOutput::default();
         if text.status() == Some(481) {
-            wish.complain("wire", format!("481 to {to}: {}", text.brief()));
+            out.flag("wire", format!("481 to {to}: {}", text.brief()));
         }
         if self.caller.owns(to) {
             let whole = String::from_utf8_lossy(&bytes);
-            self.caller.receive(self.now, (from, to), &text, &whole, &mut wish);
+            self.caller.receive(self.now, (from, to), &text, &whole, &mut out);
         } else if let Some(callee) = self.callees.iter_mut().find(|callee| callee.owns(to)) {
             let whole = String::from_utf8_lossy(&bytes);
-            callee.receive(self.now, from, to, &text, &whole, &mut wish);
+            callee.receive(self.now, from, to, &text, &whole, &mut out);
         } else {
-            self.complain(format!("message sent to unknown address {to}: {}", text.brief()));
+            self.flag(format!("message sent to unknown address {to}: {}", text.brief()));
         }
-        self.carry_out(wish);
+        self.carry_out(out);
     }
 
     /// Records that the owner received a callee's response, unless that input triggered a crash or
     /// suspension.
-    fn hear(&mut self, node: NodeId, from: SocketAddr) {
-        let hears = self.node(node).is_some_and(|node| node.alive && !node.suspended);
-        if hears && let Some(callee) = self.callees.iter_mut().find(|callee| callee.owns(from)) {
-            callee.heard = true;
+    fn record_response(&mut self, node: NodeId, from: SocketAddr) {
+        let is_active = self.node(node).is_some_and(|node| node.alive && !node.suspended);
+        if is_active && let Some(callee) = self.callees.iter_mut().find(|callee| callee.owns(from)) {
+            callee.reached_owner = true;
         }
     }
 
@@ -312,7 +312,7 @@ impl World {
                 Output::Propose(command) => self.propose(id, command),
                 Output::Event(event) => self.notice(id, &event),
                 Output::Register { .. } | Output::CatchUp { .. } => {
-                    self.complaints.push("unexpected registrar output".to_owned())
+                    self.violations.push("unexpected registrar output".to_owned())
                 }
             }
         }
@@ -320,10 +320,10 @@ impl World {
 
     fn send(&mut self, id: NodeId, from: SocketAddr, to: SocketAddr, bytes: Bytes) {
         let bytes = self.mutate(id, bytes);
-        let seen = Seen::Sent { at: self.now, node: id, from, to, bytes: bytes.clone() };
-        self.trace.push(seen);
-        if let Some(leak) = self.topology.said(&self.party(to), &bytes) {
-            self.complain(leak);
+        let traced = TraceEntry::Sent { at: self.now, node: id, from, to, bytes: bytes.clone() };
+        self.trace.push(traced);
+        if let Some(leak) = self.topology.find_leak(&self.party(to), &bytes) {
+            self.flag(leak);
         }
         let Some(node) = self.node(id) else { return };
         node.counts.sends += 1;
@@ -354,7 +354,7 @@ impl World {
         });
         let (call, step) = (command.call, command.step);
         self.at(self.point.commit_ms, Due::Apply(id, Box::new(command), fault));
-        if mutant == Mutant::SpeaksEarly {
+        if mutant == Mutant::SendsEarly {
             self.at(0, Due::Decided(id, call, step, Ok(Reply::Done)));
         }
     }
@@ -367,13 +367,13 @@ impl World {
         }
         let reply = self.consensus.call(command);
         let command = Box::new(command.clone());
-        self.trace.push(Seen::Applied { at: self.now, node: id, command, reply: reply.clone() });
+        self.trace.push(TraceEntry::Applied { at: self.now, node: id, command, reply: reply.clone() });
         match fault {
             Some(Fault::BeforeDecision(_)) => self.kill(id),
             Some(Fault::UnknownCommitted(_)) => {
                 self.at(REPLY_MS, Due::Decided(id, call, step, Err(Undecided)));
             }
-            Some(_) | None if self.point.mutant == Mutant::SpeaksEarly => {}
+            Some(_) | None if self.point.mutant == Mutant::SendsEarly => {}
             Some(_) | None => self.at(REPLY_MS, Due::Decided(id, call, step, Ok(reply))),
         }
     }
@@ -381,19 +381,19 @@ impl World {
     fn notice(&mut self, id: NodeId, event: &EngineEvent) {
         let mutated = self.point.mutant != Mutant::None;
         if let (EngineEvent::Rejected { call, reason }, false) = (event, mutated) {
-            self.complain(format!("node {id}: call {call}: rejected: {reason}"));
+            self.flag(format!("node {id}: call {call}: rejected: {reason}"));
         }
         if let EngineEvent::Recovered { .. } | EngineEvent::Dropped { .. } = event {
             self.note(format!("node {id}: {event:?}"));
         }
     }
 
-    fn carry_out(&mut self, wish: Wish) {
-        self.complaints.extend(wish.complaints);
-        for SentDatagram { from, to, text } in wish.sends {
+    fn carry_out(&mut self, out: PeerOutput) {
+        self.violations.extend(out.violations);
+        for SentDatagram { from, to, text } in out.sends {
             let brief = Text::parse(text.as_bytes()).map_or_else(String::new, |text| text.brief());
             let arrives = self.transmit(from, to, text.into());
-            self.trace.push(Seen::Peer { at: self.now, from, to, brief, arrives });
+            self.trace.push(TraceEntry::Peer { at: self.now, from, to, brief, arrives });
         }
     }
 
@@ -415,11 +415,11 @@ impl World {
     }
 
     fn note(&mut self, what: String) {
-        self.trace.push(Seen::Note { at: self.now, what });
+        self.trace.push(TraceEntry::Note { at: self.now, what });
     }
 
-    fn complain(&mut self, what: impl Into<String>) {
-        self.complaints.push(what.into());
+    fn flag(&mut self, what: impl Into<String>) {
+        self.violations.push(what.into());
     }
 }
 
@@ -429,9 +429,9 @@ fn slot_of(message: &Message) -> SlotId {
     let by_tag = || message.to().tag.and_then(|tag| CallIdentifier::from_tag(tag.as_bytes()));
     let by_call_id = || CallIdentifier::from_tag(message.call_id().as_bytes());
     let by_branch = || message.top_via().branch.and_then(|b| CallIdentifier::from_branch(b.as_bytes()));
-    let token = if message.is_request() { by_tag().or_else(by_call_id) } else { by_branch() };
-    if let Some(token) = token {
-        return token.call.slot;
+    let identifier = if message.is_request() { by_tag().or_else(by_call_id) } else { by_branch() };
+    if let Some(identifier) = identifier {
+        return identifier.call.slot;
     }
     let hash = message
         .call_id()

@@ -22,17 +22,17 @@ use rng::{Case, FuzzRng, first_seed, seeds};
 use world::World;
 
 /// Number of random steps per run.
-const HAPPENINGS: usize = 60;
+const STEPS: usize = 60;
 
 #[test]
 fn random_input_keeps_the_engine_bounded_and_leaves_no_state() {
     for seed in seeds(400) {
         let _case = Case { seed, bytes: b"" };
         let mut world = World::new(seed);
-        for _ in 0..HAPPENINGS {
-            world.happen();
+        for _ in 0..STEPS {
+            world.step();
         }
-        world.come_to_rest();
+        world.drain();
     }
 }
 
@@ -44,5 +44,5 @@ fn a_call_flood_stops_at_the_call_limit() {
         world.invite(&mut rng);
     }
     assert_eq!(world.live_calls(), world::MAX_CALLS);
-    world.come_to_rest();
+    world.drain();
 }

@@ -43,7 +43,7 @@ pub(crate) struct World {
     /// Proposals to decide later.
     held: Vec<CallCommand>,
     /// Messages that the engine sent recently, with their destinations.
-    said: Vec<(SocketAddr, Bytes)>,
+    sent: Vec<(SocketAddr, Bytes)>,
 }
 
 fn local() -> SocketAddr {
@@ -106,7 +106,7 @@ impl World {
             now: Millis(1_000_000),
             rng: FuzzRng::new(seed),
             held: Vec::new(),
-            said: Vec::new(),
+            sent: Vec::new(),
         };
         for node in [NodeId(1), NodeId(2)] {
             world.run(&Command::NodeUp(Box::new(NodeUp {
@@ -181,10 +181,10 @@ impl World {
     }
 
     fn remember(&mut self, to: SocketAddr, bytes: Bytes) {
-        if self.said.len() == REMEMBERED {
-            self.said.remove(0);
+        if self.sent.len() == REMEMBERED {
+            self.sent.remove(0);
         }
-        self.said.push((to, bytes));
+        self.sent.push((to, bytes));
     }
 
     /// Delivers a datagram.
@@ -208,7 +208,7 @@ impl World {
     }
 
     /// Performs one random step.
-    pub(crate) fn happen(&mut self) {
+    pub(crate) fn step(&mut self) {
         let mut rng = self.rng.clone();
         match rng.below(12) {
             0 | 1 => self.invite(&mut rng),
@@ -233,7 +233,7 @@ impl World {
 
     /// Sends a possibly mutated response to one of the engine's requests.
     fn answer(&mut self, rng: &mut FuzzRng) {
-        let Some((to, request)) = self.heard(rng, Message::is_request) else { return };
+        let Some((to, request)) = self.pick_sent(rng, Message::is_request) else { return };
         let status = [100, 180, 183, 200, 202, 302, 404, 486, 487, 491, 503, 603][rng.below(12)];
         let mut answer = Builder::response_to(&request, status, "").to_tag("far");
         if rng.once_in(2) {
@@ -253,14 +253,14 @@ impl World {
 
     /// Sends a possibly mutated request in a dialog taken from the engine's output.
     fn request(&mut self, rng: &mut FuzzRng) {
-        let Some((from, heard)) = self.heard(rng, |_| true) else { return };
+        let Some((from, message)) = self.pick_sent(rng, |_| true) else { return };
         let methods = grammar::METHODS;
         let method = Method::from_bytes(methods[rng.below(methods.len())].as_bytes()).unwrap();
         // Our side is the From of a request that the engine sent, and the To of a response.
-        let (ours, theirs) = if heard.is_request() {
-            (heard.from().text().into_owned(), heard.to().text().into_owned())
+        let (ours, theirs) = if message.is_request() {
+            (message.from().text().into_owned(), message.to().text().into_owned())
         } else {
-            (heard.to().text().into_owned(), heard.from().text().into_owned())
+            (message.to().text().into_owned(), message.from().text().into_owned())
         };
         let theirs = if theirs.contains("tag=") { theirs } else { format!("{theirs};tag=far") };
         let branch = rng.text("abc", 1, 4);
@@ -268,7 +268,7 @@ impl World {
             .header_named("Via", format!("SIP/2.0/UDP {from};branch=z9hG4bK{branch}"))
             .header_named("From", theirs)
             .header_named("To", ours)
-            .header_named("Call-ID", heard.call_id())
+            .header_named("Call-ID", message.call_id())
             .header_named("CSeq", format!("{} {method}", rng.below(6)))
             .header_named("Max-Forwards", rng.below(80).to_string())
             .header_named("Contact", "<sip:x@10.2.0.1>")
@@ -278,7 +278,7 @@ impl World {
 
     /// Sends one of the engine's messages back to it.
     fn echo(&mut self, rng: &mut FuzzRng) {
-        let Some((to, message)) = self.heard(rng, |_| true) else { return };
+        let Some((to, message)) = self.pick_sent(rng, |_| true) else { return };
         self.send(rng, to, message.bytes().to_vec());
     }
 
@@ -290,17 +290,17 @@ impl World {
         self.receive(from, bytes);
     }
 
-    fn heard(
+    fn pick_sent(
         &self,
         rng: &mut FuzzRng,
         of: impl Fn(&Message) -> bool,
     ) -> Option<(SocketAddr, Message)> {
-        let said = self
-            .said
+        let sent = self
+            .sent
             .iter()
             .filter_map(|(to, bytes)| Some((*to, Message::parse(bytes.clone()).ok().filter(&of)?)));
-        let said: Vec<_> = said.collect();
-        said.get(rng.below(said.len())).cloned()
+        let sent: Vec<_> = sent.collect();
+        sent.get(rng.below(sent.len())).cloned()
     }
 
     fn decide_held(&mut self, rng: &mut FuzzRng) {
@@ -346,7 +346,7 @@ impl World {
     }
 
     /// Decides all proposals, lets all calls end and asserts that no state remains.
-    pub(crate) fn come_to_rest(&mut self) {
+    pub(crate) fn drain(&mut self) {
         let mut rng = FuzzRng::new(0);
         for _ in 0..20 {
             while !self.held.is_empty() {

@@ -11,12 +11,12 @@ const SECONDS: u64 = 10;
 const PER_SECOND: u64 = 40;
 
 /// Maximum log entries: a burst of 30, then two per second, plus call setup.
-const MOST: usize = 30 + 2 * 10 + 5;
+const MAX_ENTRIES: usize = 30 + 2 * 10 + 5;
 
-fn entries(world: &mut World, mut say: impl FnMut(&mut World, u32)) -> usize {
+fn entries(world: &mut World, mut send: impl FnMut(&mut World, u32)) -> usize {
     let before = world.proposed;
     for n in 0..u32::try_from(SECONDS * PER_SECOND).unwrap() {
-        say(world, n);
+        send(world, n);
         world.pass(1_000 / PER_SECOND);
         world.sent();
     }
@@ -48,7 +48,7 @@ fn a_flood_of_in_dialog_requests_causes_few_log_entries() {
             }
         });
         // The ACK of a re-INVITE is committed too.
-        let most = if method == "INVITE" { 3 * MOST } else { MOST };
+        let most = if method == "INVITE" { 3 * MAX_ENTRIES } else { MAX_ENTRIES };
         assert!((10..=most).contains(&count), "{method} {status}: {count}");
     }
 }
@@ -60,14 +60,14 @@ fn a_flood_of_provisional_responses_or_pracks_causes_few_log_entries() {
     let count = entries(&mut world, |world, n| {
         world.receive(target(0), response(&invite, 183, &format!("{SDP}a={n}\r\n")));
     });
-    assert!((10..=MOST).contains(&count), "183: {count}");
+    assert!((10..=MAX_ENTRIES).contains(&count), "183: {count}");
 
     let mut world = World::new();
     let invite = world.inviting();
     let reliable = String::from_utf8(response(&invite, 183, SDP).to_vec()).unwrap();
     let more = "Require: 100rel\r\nRSeq: 7\r\nX-Callee: ";
     world.receive(target(0), reliable.replacen("X-Callee: ", more, 1));
-    let early: Message = world.the("183 INVITE > caller").message();
+    let early: Message = world.expect_sent("183 INVITE > caller").message();
     let count = entries(&mut world, |world, n| {
         let prack = request_from_caller("PRACK", 2 + n % 900, &early, "");
         let branch = format!("z9hG4bKPRACK{n}x");
@@ -85,16 +85,16 @@ fn a_register_flood_causes_few_log_entries_and_does_not_block_other_users() {
     let mut phone = Device::new();
     assert_eq!(phone.sign_in(&mut world).status(), Some(200));
     let before = world.commits;
-    let mut refused = 0;
+    let mut rejected = 0;
     for n in 0..SECONDS * PER_SECOND {
         world.now += 1_000 / PER_SECOND;
         phone.fields = format!("Contact: <sip:alice{n}@203.0.113.5:5062>\r\nExpires: 600\r\n");
         let text = phone.register();
-        refused += usize::from(world.answer(&text).status() == Some(503));
+        rejected += usize::from(world.answer(&text).status() == Some(503));
     }
     let count = world.commits - before;
-    assert!((10..=MOST).contains(&count) && refused > 300, "{count} commits, {refused} rejected");
-    assert!(super::was_refused(&world.events, RejectReason::TooManyRequests));
+    assert!((10..=MAX_ENTRIES).contains(&count) && rejected > 300, "{count} commits, {rejected} rejected");
+    assert!(super::was_rejected(&world.events, RejectReason::TooManyRequests));
     let mut other = Device { user: "bob", call_id: "reg-2", ..Device::new() };
     let text = other.register().replace("sip:alice@", "sip:bob@");
     let challenge = world.answer(&text);

@@ -12,20 +12,20 @@ pub(crate) struct SentDatagram {
 
 /// The outputs of a peer: datagrams to send and violations found.
 #[derive(Debug, Default)]
-pub(crate) struct Wish {
+pub(crate) struct PeerOutput {
     pub(crate) sends: Vec<SentDatagram>,
-    pub(crate) complaints: Vec<String>,
+    pub(crate) violations: Vec<String>,
 }
 
-impl Wish {
-    pub(crate) fn complain(&mut self, who: &str, what: impl Into<String>) {
-        self.complaints.push(format!("{who}: {}", what.into()));
+impl PeerOutput {
+    pub(crate) fn flag(&mut self, who: &str, what: impl Into<String>) {
+        self.violations.push(format!("{who}: {}", what.into()));
     }
 }
 
 /// The kind of message being retransmitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum What {
+pub(crate) enum MessageKind {
     Invite,
     Cancel,
     Bye,
@@ -35,18 +35,18 @@ pub(crate) enum What {
     Reliable,
     Prack,
     /// The in-dialog non-INVITE request with this index.
-    Ask(usize),
+    PlannedRequest(usize),
     /// The re-INVITE with this index.
     Reinvite(usize),
     /// The CANCEL for the re-INVITE with this index.
-    CancelAsk(usize),
+    CancelReinvite(usize),
     /// The final response to the received re-INVITE with this index.
-    Reanswer(usize),
+    ReinviteResponse(usize),
 }
 
 #[derive(Debug)]
-struct SeenResend {
-    what: What,
+struct Retransmission {
+    what: MessageKind,
     datagram: SentDatagram,
     at: u64,
     wait_ms: u64,
@@ -55,35 +55,35 @@ struct SeenResend {
 
 /// The pending retransmissions of one peer.
 #[derive(Debug, Default)]
-pub(crate) struct Resends {
-    all: Vec<SeenResend>,
+pub(crate) struct Retransmitter {
+    all: Vec<Retransmission>,
 }
 
 const T1_MS: u64 = 500;
 const T2_MS: u64 = 4_000;
 
-impl Resends {
+impl Retransmitter {
     /// Sends a datagram and schedules retransmissions at doubling intervals, up to T2 except for
     /// INVITEs.
-    pub(crate) fn start(&mut self, now: u64, what: What, datagram: SentDatagram, wish: &mut Wish) {
-        wish.sends.push(datagram.clone());
+    pub(crate) fn start(&mut self, now: u64, what: MessageKind, datagram: SentDatagram, out: &mut PeerOutput) {
+        out.sends.push(datagram.clone());
         let give_up_at = now + 64 * T1_MS;
-        let resend = SeenResend { what, datagram, at: now + T1_MS, wait_ms: 2 * T1_MS, give_up_at };
+        let resend = Retransmission { what, datagram, at: now + T1_MS, wait_ms: 2 * T1_MS, give_up_at };
         self.all.push(resend);
     }
 
-    pub(crate) fn stop(&mut self, what: What) {
+    pub(crate) fn stop(&mut self, what: MessageKind) {
         self.all.retain(|resend| resend.what != what);
     }
 
     /// Returns the datagram being retransmitted for `what`.
-    pub(crate) fn of(&self, what: What) -> Option<SentDatagram> {
+    pub(crate) fn of(&self, what: MessageKind) -> Option<SentDatagram> {
         let resend = self.all.iter().find(|resend| resend.what == what)?;
         Some(resend.datagram.clone())
     }
 
     /// Sends the retransmissions that are due. Returns the messages that timed out after 64×T1.
-    pub(crate) fn tick(&mut self, now: u64, wish: &mut Wish) -> Vec<What> {
+    pub(crate) fn tick(&mut self, now: u64, out: &mut PeerOutput) -> Vec<MessageKind> {
         let mut given_up = Vec::new();
         self.all.retain_mut(|resend| {
             if resend.give_up_at <= now {
@@ -91,10 +91,10 @@ impl Resends {
                 return false;
             }
             if resend.at <= now {
-                wish.sends.push(resend.datagram.clone());
+                out.sends.push(resend.datagram.clone());
                 resend.at = now + resend.wait_ms;
                 resend.wait_ms *= 2;
-                if !matches!(resend.what, What::Invite | What::Reinvite(_)) {
+                if !matches!(resend.what, MessageKind::Invite | MessageKind::Reinvite(_)) {
                     resend.wait_ms = resend.wait_ms.min(T2_MS);
                 }
             }

@@ -23,7 +23,7 @@ fn nothing_is_sent_for_an_invite_before_its_admission_commits() {
     world.pass(5_000);
     assert_eq!(world.summaries(), SILENCE);
     assert_eq!(world.held.len(), 1, "retransmissions are absorbed");
-    world.commit_held_in_silence();
+    world.commit_held_unnotified();
     world.take_over();
     assert_eq!(settle(&mut world), ["INVITE > target0"]);
     world.receive(caller(), invite("1"));
@@ -56,12 +56,12 @@ fn an_uncommitted_invite_is_a_new_call_for_the_new_owner() {
 fn a_new_owner_tries_the_next_target() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+49", SDP));
-    let first = world.the("INVITE > target0").message();
+    let first = world.expect_sent("INVITE > target0").message();
     world.decide = Decide::Withhold;
     world.receive(target(0), response(&first, 503, ""));
     world.pass(400);
     assert_eq!(world.summaries(), SILENCE);
-    world.commit_held_in_silence();
+    world.commit_held_unnotified();
     world.take_over();
     assert_eq!(settle(&mut world), ["INVITE > target1"]);
     world.receive(target(0), response(&first, 503, ""));
@@ -76,7 +76,7 @@ fn a_new_owner_relays_early_media() {
     world.receive(target(0), response(&invite, 183, SDP));
     world.pass(5_000);
     assert_eq!(world.summaries(), SILENCE);
-    world.commit_held_in_silence();
+    world.commit_held_unnotified();
     world.take_over();
     assert_eq!(settle(&mut world), ["183 INVITE > caller"]);
 }
@@ -90,7 +90,7 @@ fn a_new_owner_completes_a_cancel() {
     world.receive(caller(), cancel("1"));
     world.pass(5_000);
     assert_eq!(world.summaries(), SILENCE);
-    world.commit_held_in_silence();
+    world.commit_held_unnotified();
     world.take_over();
     assert_eq!(settle(&mut world), ["CANCEL > target0"]);
     world.receive(caller(), cancel("1"));
@@ -105,7 +105,7 @@ fn a_new_owner_relays_the_answer() {
     world.receive(target(0), response(&invite, 200, SDP));
     world.pass(5_000);
     assert_eq!(world.summaries(), SILENCE);
-    world.commit_held_in_silence();
+    world.commit_held_unnotified();
     world.take_over();
     assert_eq!(settle(&mut world), ["ACK > target0", "200 INVITE > caller"]);
 }
@@ -114,17 +114,17 @@ fn a_new_owner_relays_the_answer() {
 fn a_new_owner_relays_a_late_offer_ack_when_the_callee_retransmits() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+1555", ""));
-    let invite = world.the("INVITE > target0").message();
+    let invite = world.expect_sent("INVITE > target0").message();
     world.receive(target(0), response(&invite, 200, SDP));
-    let ok = world.the("200 INVITE > caller").message();
+    let ok = world.expect_sent("200 INVITE > caller").message();
     world.decide = Decide::Withhold;
     world.receive(caller(), request_from_caller("ACK", 1, &ok, "v=0 answer"));
     assert_eq!(world.summaries(), SILENCE);
-    world.commit_held_in_silence();
+    world.commit_held_unnotified();
     world.take_over();
     world.sent();
     world.receive(target(0), response(&invite, 200, SDP));
-    assert_eq!(world.the("ACK > target0").message().body(), b"v=0 answer");
+    assert_eq!(world.expect_sent("ACK > target0").message().body(), b"v=0 answer");
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn a_new_owner_relays_a_failure() {
     world.receive(target(0), response(&invite, 486, ""));
     world.pass(5_000);
     assert_eq!(world.summaries(), SILENCE);
-    world.commit_held_in_silence();
+    world.commit_held_unnotified();
     world.take_over();
     assert_eq!(settle(&mut world), ["486 INVITE > caller"]);
     world.receive(target(0), response(&invite, 486, ""));
@@ -151,7 +151,7 @@ fn a_new_owner_completes_a_bye() {
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
     world.pass(5_000);
     assert_eq!(world.summaries(), SILENCE);
-    world.commit_held_in_silence();
+    world.commit_held_unnotified();
     world.take_over();
     assert_eq!(settle(&mut world), ["BYE > target0"]);
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
@@ -182,7 +182,7 @@ fn an_undecided_proposal_that_was_committed_takes_effect_once() {
     world.decide = Decide::Withhold;
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
     let held = world.held.clone();
-    world.commit_held_in_silence();
+    world.commit_held_unnotified();
     world.held = held;
     world.leave_held_undecided();
     world.decide = Decide::Commit;

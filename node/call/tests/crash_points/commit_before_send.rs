@@ -9,7 +9,7 @@ use bytes::Bytes;
 use holdline_model::{CallChange, CallCommand, Reply, Side};
 
 use super::text::Text;
-use super::trace::Seen;
+use super::trace::TraceEntry;
 
 /// The committed state of one call.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ struct Committed {
     /// Provisional responses with SDP.
     early: Vec<Bytes>,
     pracked: bool,
-    cancelled: bool,
+    canceled: bool,
     answered: bool,
     ack_seen: bool,
     failed: bool,
@@ -44,9 +44,9 @@ struct Committed {
     late_reinvite: bool,
     updated: BTreeSet<(Side, u32)>,
     /// Requests that the switch originated, by recipient and CSeq number.
-    asked: BTreeSet<(Side, u32)>,
+    local_requests: BTreeSet<(Side, u32)>,
     /// Re-INVITEs that were rejected with 491 or 500.
-    refused: BTreeSet<(Side, u32)>,
+    rejected: BTreeSet<(Side, u32)>,
 }
 
 impl Committed {
@@ -59,31 +59,31 @@ impl Committed {
 }
 
 /// Returns all violations in a trace.
-pub(crate) fn faults(trace: &[Seen]) -> Vec<String> {
+pub(crate) fn violations(trace: &[TraceEntry]) -> Vec<String> {
     let mut calls: BTreeMap<String, Committed> = BTreeMap::new();
     let mut sent: BTreeMap<String, Bytes> = BTreeMap::new();
-    let mut faults = Vec::new();
-    for seen in trace {
-        match seen {
-            Seen::Applied { command, reply, .. } => commit(&mut calls, command, reply),
-            Seen::Sent { bytes, node, .. } => {
+    let mut violations = Vec::new();
+    for traced in trace {
+        match traced {
+            TraceEntry::Applied { command, reply, .. } => commit(&mut calls, command, reply),
+            TraceEntry::Sent { bytes, node, .. } => {
                 let Some(text) = Text::parse(bytes) else {
-                    faults.push(format!("node {node} sent an unparsable message"));
+                    violations.push(format!("node {node} sent an unparsable message"));
                     continue;
                 };
                 if let Some(missing) = missing(&mut calls, &text) {
-                    faults.push(format!("node {node} sent before committing {missing}: {}", text.brief()));
+                    violations.push(format!("node {node} sent before committing {missing}: {}", text.brief()));
                 }
                 let first = sent.entry(identity(&text)).or_insert_with(|| bytes.clone());
                 if first != bytes {
-                    faults.push(format!("node {node} retransmitted different bytes: {}", text.brief()));
+                    violations.push(format!("node {node} retransmitted different bytes: {}", text.brief()));
                 }
             }
-            Seen::Peer { .. } | Seen::Note { .. } => {}
+            TraceEntry::Peer { .. } | TraceEntry::Note { .. } => {}
         }
     }
-    faults.extend(branches(trace));
-    faults
+    violations.extend(branches(trace));
+    violations
 }
 
 fn commit(calls: &mut BTreeMap<String, Committed>, command: &CallCommand, reply: &Reply) {
@@ -114,11 +114,11 @@ fn commit(calls: &mut BTreeMap<String, Committed>, command: &CallCommand, reply:
             call.declined |= over.best.as_ref().is_some_and(|best| best.status >= 600);
         }
         CallChange::BranchesCanceled => {}
-        CallChange::LocalRequest(asked) => {
-            call.asked.insert((asked.to, asked.cseq));
+        CallChange::LocalRequest(request) => {
+            call.local_requests.insert((request.to, request.cseq));
         }
         CallChange::Early(early) => call.early.push(early.response.clone()),
-        CallChange::Cancel(_) => call.cancelled = true,
+        CallChange::Cancel(_) => call.canceled = true,
         CallChange::Answer(_) => call.answered = true,
         CallChange::AckSeen(_) => call.ack_seen = true,
         CallChange::Fail(fail) => {
@@ -161,12 +161,12 @@ fn missing_for_response(call: &mut Committed, status: u16, text: &Text) -> Optio
     let over = call.answered || call.failed;
     let from = if text.call_id() == call.caller_call_id { Side::Caller } else { Side::Callee };
     let key = (from, text.cseq().0);
-    let is_within = from == Side::Callee || text.cseq().0 != call.cseq;
-    if is_within && text.method() == "INVITE" {
+    let is_in_dialog = from == Side::Callee || text.cseq().0 != call.cseq;
+    if is_in_dialog && text.method() == "INVITE" {
         let (allowed, entry) = match status {
             // These rejections change no state.
             491 | 500 => {
-                call.refused.insert(key);
+                call.rejected.insert(key);
                 (true, "")
             }
             100..=199 => (call.reinviting.contains(&key), "the pending re-INVITE"),
@@ -183,13 +183,13 @@ fn missing_for_response(call: &mut Committed, status: u16, text: &Text) -> Optio
         (100..=199, "INVITE") => (true, ""),
         (200..=299, "INVITE") => (call.answered, "the answer"),
         (300..=699, "INVITE") => (call.failed || call.limited, "the failure or rejection"),
-        (200, "CANCEL") if is_within => (true, ""),
+        (200, "CANCEL") if is_in_dialog => (true, ""),
         (200..=299, "UPDATE") => (call.updated.contains(&key), "the UPDATE"),
         (200..=299, "PRACK") => (call.pracked, "the PRACK"),
         (_, "INFO" | "REFER" | "NOTIFY" | "UPDATE") => (over, "the answer"),
-        (200, "CANCEL") => (call.cancelled || over, "the cancellation"),
-        (200, "BYE") => (call.ended || call.cancelled || call.failed, "the end of the call"),
-        _ => (false, "anything (a refusal)"),
+        (200, "CANCEL") => (call.canceled || over, "the cancellation"),
+        (200, "BYE") => (call.ended || call.canceled || call.failed, "the end of the call"),
+        _ => (false, "anything (unexpected rejection)"),
     };
     (!allowed).then_some(entry)
 }
@@ -212,7 +212,7 @@ fn missing_for_request(call: &Committed, text: &Text) -> Option<&'static str> {
     let has_lost = call.answered && call.is_tried(target);
     let (allowed, entry) = match (text.method(), kind) {
         ("INVITE", 'i') => (call.is_tried(target), "the attempt"),
-        ("CANCEL", 'i') => (call.cancelled || given_up || has_lost, "the cancellation"),
+        ("CANCEL", 'i') => (call.canceled || given_up || has_lost, "the cancellation"),
         ("ACK", 'i') => (given_up || has_lost, "the outcome of the failed attempt"),
         ("ACK" | "BYE", 'a' | 'y') if is_fork => {
             (given_up || call.answered, "the reason for ending the fork")
@@ -223,7 +223,7 @@ fn missing_for_request(call: &Committed, text: &Text) -> Option<&'static str> {
         }
         ("OPTIONS" | "UPDATE", 'q') => {
             let to = if suffix.get(1..2) == Some("a") { Side::Caller } else { Side::Callee };
-            (call.asked.contains(&(to, text.cseq().0)), "the CSeq of the local request")
+            (call.local_requests.contains(&(to, text.cseq().0)), "the CSeq of the local request")
         }
         ("BYE", 'y') => (call.ended || call.late_answer, "the end of the call"),
         _ => (false, "anything (unknown request)"),
@@ -241,8 +241,8 @@ fn missing_for_passed(call: &Committed, text: &Text, suffix: &str) -> Option<&'s
     let (allowed, entry) = match (text.method(), kind) {
         // The ACK is also allowed if the sender already got a rejection and will not retransmit.
         ("ACK", 'p') => {
-            let refused = call.refused.contains(&(from, number));
-            (status >= 300 || refused, "the re-INVITE's final response")
+            let rejected = call.rejected.contains(&(from, number));
+            (status >= 300 || rejected, "the re-INVITE's final response")
         }
         ("ACK", 'k') => {
             let offered = !call.late_reinvite || call.reinvite_acked || call.ended;
@@ -260,10 +260,10 @@ fn missing_for_passed(call: &Committed, text: &Text, suffix: &str) -> Option<&'s
 /// Returns the call ID from the first of our call identifiers in the message.
 fn call_of(text: &Text) -> Option<String> {
     let tags = [text.tag("To"), text.tag("From"), text.call_id()];
-    let tagged = tags.iter().filter_map(|token| token.strip_prefix("hl"));
+    let tagged = tags.iter().filter_map(|identifier| identifier.strip_prefix("hl"));
     let branch = text.branch().strip_prefix("z9hG4bKhl");
-    let mut tokens = tagged.chain(branch).filter_map(|token| token.get(..20));
-    tokens.find(|id| id.bytes().all(|b| b.is_ascii_hexdigit())).map(str::to_owned)
+    let mut identifiers = tagged.chain(branch).filter_map(|identifier| identifier.get(..20));
+    identifiers.find(|id| id.bytes().all(|b| b.is_ascii_hexdigit())).map(str::to_owned)
 }
 
 /// Returns a key that is equal for retransmissions of the same message.
@@ -282,24 +282,24 @@ fn identity(text: &Text) -> String {
 }
 
 /// Checks that all initial INVITEs to one target use the same branch.
-fn branches(trace: &[Seen]) -> Vec<String> {
+fn branches(trace: &[TraceEntry]) -> Vec<String> {
     let mut by_target: BTreeMap<String, String> = BTreeMap::new();
-    let mut faults = Vec::new();
-    for seen in trace {
-        let Seen::Sent { to, bytes, .. } = seen else { continue };
+    let mut violations = Vec::new();
+    for traced in trace {
+        let TraceEntry::Sent { to, bytes, .. } = traced else { continue };
         let Some(text) = Text::parse(bytes) else { continue };
-        let is_within = !text.tag("To").is_empty();
-        if text.status().is_some() || text.method() != "INVITE" || is_within {
+        let is_in_dialog = !text.tag("To").is_empty();
+        if text.status().is_some() || text.method() != "INVITE" || is_in_dialog {
             continue;
         }
         // A retry with credentials is a new transaction.
         let target = format!("{to} {}", text.get("Authorization"));
         let first = by_target.entry(target).or_insert_with(|| text.branch().to_owned());
         if first != text.branch() {
-            faults.push(format!("{to} received INVITEs with two different branches: {first}, {}", text.branch()));
+            violations.push(format!("{to} received INVITEs with two different branches: {first}, {}", text.branch()));
         }
     }
-    faults
+    violations
 }
 
 #[cfg(test)]
@@ -307,10 +307,10 @@ mod tests {
     use super::*;
     use holdline_model::NodeId;
 
-    fn sent(text: &str) -> Seen {
+    fn sent(text: &str) -> TraceEntry {
         let address = "10.1.0.1:5060".parse().expect("constant");
         let bytes = Bytes::from(text.to_owned());
-        Seen::Sent { at: 0, node: NodeId(1), from: address, to: address, bytes }
+        TraceEntry::Sent { at: 0, node: NodeId(1), from: address, to: address, bytes }
     }
 
     #[test]
@@ -318,7 +318,7 @@ mod tests {
         let trying = "SIP/2.0 100 Trying\r\nVia: SIP/2.0/UDP a;branch=z9hG4bKx\r\n\
             From: <sip:a@a>;tag=1\r\nTo: <sip:b@b>\r\nCall-ID: c\r\nCSeq: 1 INVITE\r\n\
             Content-Length: 0\r\n\r\n";
-        assert_eq!(faults(&[sent(trying)]).len(), 1);
+        assert_eq!(violations(&[sent(trying)]).len(), 1);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use super::{Due, World};
 use crate::point::{Fault, InFlight, Mutant};
 
 /// Delay before nodes are notified of a handover.
-const NEWS_MS: u64 = 40;
+const NOTIFY_DELAY_MS: u64 = 40;
 /// Duration of a lease loss that causes no takeover.
 const SUSPENDED_MS: u64 = 400;
 /// Time that a partitioned owner stays partitioned after the takeover.
@@ -64,9 +64,9 @@ impl World {
         let now = Millis(self.now);
         for (slot, epoch, calls) in self.consensus.transfer(now, dead, to, TransferReason::Failure)
         {
-            let calls = self.mutilate(calls);
+            let calls = self.mutate_calls(calls);
             self.at(CUT_OFF_MS - 1, Due::Deposed(dead, slot));
-            self.at(0, Due::Licence(to, slot, epoch, calls));
+            self.at(0, Due::Gained(to, slot, epoch, calls));
         }
     }
 
@@ -77,23 +77,23 @@ impl World {
         self.note(format!("node {from} is deposed"));
         let now = Millis(self.now);
         for (slot, _, _) in self.consensus.transfer(now, from, to, TransferReason::Drain) {
-            let (slot, epoch, calls) = self.consensus.licence(slot);
-            let calls = self.mutilate(calls);
-            self.at(NEWS_MS, Due::Deposed(from, slot));
-            self.at(NEWS_MS, Due::Licence(to, slot, epoch, calls));
+            let (slot, epoch, calls) = self.consensus.ownership(slot);
+            let calls = self.mutate_calls(calls);
+            self.at(NOTIFY_DELAY_MS, Due::Deposed(from, slot));
+            self.at(NOTIFY_DELAY_MS, Due::Gained(to, slot, epoch, calls));
         }
     }
 
-    pub(super) fn mutilate(&self, mut calls: Vec<CallRecord>) -> Vec<CallRecord> {
+    pub(super) fn mutate_calls(&self, mut calls: Vec<CallRecord>) -> Vec<CallRecord> {
         match self.point.mutant {
             Mutant::DropsTombstones => calls.retain(|call| call.phase != Phase::Finished),
             Mutant::ForgetsCalls => calls.clear(),
             Mutant::None
-            | Mutant::SpeaksEarly
+            | Mutant::SendsEarly
             | Mutant::NewBranches
             | Mutant::NewBytes
             | Mutant::NoFence
-            | Mutant::BillsTwice => {}
+            | Mutant::DuplicateCdr => {}
         }
         calls
     }
@@ -103,11 +103,11 @@ impl World {
             Mutant::NewBranches => (".i0", ".i7"),
             Mutant::NewBytes => ("Max-Forwards: 69", "Max-Forwards: 68"),
             Mutant::None
-            | Mutant::SpeaksEarly
+            | Mutant::SendsEarly
             | Mutant::DropsTombstones
             | Mutant::ForgetsCalls
             | Mutant::NoFence
-            | Mutant::BillsTwice => return bytes,
+            | Mutant::DuplicateCdr => return bytes,
         };
         if id == NodeId(1) {
             return bytes;

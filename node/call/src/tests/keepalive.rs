@@ -11,14 +11,14 @@ use super::driver::*;
 use holdline_routing::{DialogKeepalive, Routing, Trunk, TrunkPolicy};
 
 /// Returns routing that pings carriers every 60 s and ends the call after two missed responses.
-fn asking() -> Arc<Routing> {
-    asking_as(DialogKeepalive {
+fn keepalive_routing() -> Arc<Routing> {
+    routing_with_keepalive(DialogKeepalive {
         interval: Duration::from_secs(60),
         failures: NonZeroU16::new(2).unwrap(),
     })
 }
 
-fn asking_as(alive: DialogKeepalive) -> Arc<Routing> {
+fn routing_with_keepalive(alive: DialogKeepalive) -> Arc<Routing> {
     let plain = routing_over(Transport::Udp);
     let trunks = plain.trunks().iter().cloned().map(|trunk| {
         let alive = (&*trunk.name != "pbx").then_some(alive);
@@ -29,7 +29,7 @@ fn asking_as(alive: DialogKeepalive) -> Arc<Routing> {
 
 fn up() -> (World, Message, Message) {
     let mut world = World::new();
-    world.engine.set_routing(asking());
+    world.engine.set_routing(keepalive_routing());
     let (invite, ok) = world.up();
     (world, invite, ok)
 }
@@ -37,16 +37,16 @@ fn up() -> (World, Message, Message) {
 #[test]
 fn keepalive_is_sent_early_after_an_outage_longer_than_the_bye_timeout() {
     let alive = DialogKeepalive { interval: Duration::from_secs(900), failures: NonZeroU16::MIN };
-    for (outage_ms, asked) in [(31_000, 0), (33_000, 1)] {
+    for (outage_ms, pings) in [(31_000, 0), (33_000, 1)] {
         let mut world = World::new();
-        world.engine.set_routing(asking_as(alive));
+        world.engine.set_routing(routing_with_keepalive(alive));
         world.up();
         world.input(crate::Input::Suspended(true));
         world.pass(outage_ms);
         world.input(crate::Input::Suspended(false));
         world.pass(30_001);
         let sent = world.summaries();
-        assert_eq!(sent.iter().filter(|sent| *sent == "OPTIONS > target0").count().min(1), asked);
+        assert_eq!(sent.iter().filter(|sent| *sent == "OPTIONS > target0").count().min(1), pings);
     }
 }
 
@@ -57,7 +57,7 @@ fn keepalive_repeats_every_interval_on_200_405_and_501() {
         world.pass(59_999);
         assert_eq!(world.summaries(), Vec::<String>::new());
         world.pass(1);
-        let options = world.the("OPTIONS > target0").message();
+        let options = world.expect_sent("OPTIONS > target0").message();
         assert_eq!(options.cseq().number, number);
         assert_eq!((options.call_id(), options.to().tag), (invite.call_id(), Some("callee")));
         world.receive(target(0), response(&options, status, ""));
@@ -69,20 +69,20 @@ fn keepalive_repeats_every_interval_on_200_405_and_501() {
 fn keepalive_waits_for_its_cseq_to_commit_and_later_requests_use_higher_numbers() {
     let (mut world, _, ok) = up();
     world.receive(caller(), request_from_caller("INFO", 2, &ok, ""));
-    let first = world.the("INFO > target0").message();
+    let first = world.expect_sent("INFO > target0").message();
     world.receive(target(0), response(&first, 200, ""));
     world.sent();
     world.decide = Decide::Withhold;
     world.pass(60_000);
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.commit_held();
-    let options = world.the("OPTIONS > target0").message();
+    let options = world.expect_sent("OPTIONS > target0").message();
     assert_eq!((first.cseq().number, options.cseq().number), (2, 3));
     world.decide = Decide::Commit;
     world.receive(target(0), response(&options, 200, ""));
     world.take_over();
     world.receive(caller(), request_from_caller("INFO", 3, &ok, ""));
-    assert_eq!(world.the("INFO > target0").message().cseq().number, 4);
+    assert_eq!(world.expect_sent("INFO > target0").message().cseq().number, 4);
     world.receive(caller(), request_from_caller("BYE", 4, &ok, ""));
     let sent = world.sent();
     let bye = sent.iter().find(|sent| sent.summary() == "BYE > target0").unwrap();
@@ -110,7 +110,7 @@ fn a_481_or_408_to_a_keepalive_ends_the_call_immediately() {
     for status in [481, 408] {
         let (mut world, _, _) = up();
         world.pass(60_000);
-        let options = world.the("OPTIONS > target0").message();
+        let options = world.expect_sent("OPTIONS > target0").message();
         world.receive(target(0), response(&options, status, ""));
         let sent = world.summaries();
         assert!(sent.contains(&"BYE > caller".to_owned()), "{sent:?}");
@@ -139,7 +139,7 @@ fn consecutive_keepalive_timeouts_end_the_call() {
 #[test]
 fn a_new_owner_resumes_keepalives_within_an_interval_after_64_t1() {
     let (mut world, _, _) = up();
-    world.take_over_with(asking());
+    world.take_over_with(keepalive_routing());
     world.pass(32_000);
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.pass(60_000);

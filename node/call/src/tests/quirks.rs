@@ -7,7 +7,7 @@ use super::driver::*;
 
 /// Runs a complete call through target 0, editing the caller's requests and the callee's responses
 /// with the given functions.
-fn call(ask: impl Fn(String) -> String, answer: impl Fn(String) -> String) -> Result<(), String> {
+fn call(edit_request: impl Fn(String) -> String, edit_response: impl Fn(String) -> String) -> Result<(), String> {
     let mut world = World::new();
     let step = |world: &mut World, wanted: &str| {
         let sent = world.sent();
@@ -16,21 +16,21 @@ fn call(ask: impl Fn(String) -> String, answer: impl Fn(String) -> String) -> Re
             format!("{:?} does not contain {wanted}", sent.iter().map(Sent::summary).collect::<Vec<_>>())
         })
     };
-    let said = |text: String| {
+    let parsed = |text: String| {
         Message::parse(text.clone().into()).map(|_| text).map_err(|error| error.to_string())
     };
-    world.receive(caller(), said(ask(invite("1")))?);
+    world.receive(caller(), parsed(edit_request(invite("1")))?);
     let out = step(&mut world, "INVITE > target0")?;
     for (status, sdp) in [(183, SDP), (200, SDP)] {
         let text = String::from_utf8(response(&out, status, sdp).to_vec()).unwrap();
-        world.receive(target(0), said(answer(text))?);
+        world.receive(target(0), parsed(edit_response(text))?);
     }
     let ok = step(&mut world, "200 INVITE > caller")?;
-    world.receive(caller(), said(ask(request_from_caller("ACK", 1, &ok, "")))?);
-    world.receive(caller(), said(ask(request_from_caller("BYE", 2, &ok, "")))?);
+    world.receive(caller(), parsed(edit_request(request_from_caller("ACK", 1, &ok, "")))?);
+    world.receive(caller(), parsed(edit_request(request_from_caller("BYE", 2, &ok, "")))?);
     let bye = step(&mut world, "BYE > target0")?;
     let text = String::from_utf8(response(&bye, 200, "").to_vec()).unwrap();
-    world.receive(target(0), said(answer(text))?);
+    world.receive(target(0), parsed(edit_response(text))?);
     world.pass(3_000);
     match (world.summaries().as_slice(), world.cdr().disposition) {
         ([], Disposition::Answered) => Ok(()),
@@ -124,16 +124,16 @@ fn responses_with_unusual_syntax_are_accepted() {
 /// tag.
 #[test]
 fn an_overlap_invite_starts_a_new_call_whether_or_not_the_first_was_rejected() {
-    for is_refused in [true, false] {
+    for is_rejected in [true, false] {
         let mut world = World::new();
         let few = world.inviting();
-        if is_refused {
+        if is_rejected {
             world.receive(target(0), response(&few, 484, ""));
-            world.the("484 INVITE > caller");
+            world.expect_sent("484 INVITE > caller");
         }
         let more = invite("1").replace("+1555", "+15556").replace("CSeq: 1", "CSeq: 2");
         world.receive(caller(), more.replace("z9hG4bKcaller1", "z9hG4bKcaller2"));
-        let out = world.the("INVITE > target0").message();
+        let out = world.expect_sent("INVITE > target0").message();
         assert!(out.request_uri().unwrap().contains("+15556"));
         assert_ne!(out.call_id(), few.call_id());
     }
@@ -150,7 +150,7 @@ fn sdp_in_a_multipart_body_counts_as_an_offer() {
     let text = invite_to("1", "+1555", &body);
     let mut world = World::new();
     world.receive(caller(), text.replace("application/sdp", "multipart/mixed;boundary=b"));
-    let out = world.the("INVITE > target0").message();
+    let out = world.expect_sent("INVITE > target0").message();
     assert_eq!(out.body(), body.as_bytes());
     assert_eq!(values(&out, "Content-Type"), ["multipart/mixed;boundary=b"]);
     world.receive(target(0), response(&out, 200, SDP));
@@ -164,8 +164,8 @@ fn the_caller_gets_one_487_for_any_failure_response_after_cancel() {
         let mut world = World::new();
         let out = world.ringing();
         world.receive(caller(), cancel("1"));
-        let asked = world.the("CANCEL > target0").message();
-        world.receive(target(0), response(&asked, 200, ""));
+        let sent_cancel = world.expect_sent("CANCEL > target0").message();
+        world.receive(target(0), response(&sent_cancel, 200, ""));
         world.receive(target(0), response(&out, status, ""));
         assert_eq!(world.summaries(), ["ACK > target0", "487 INVITE > caller"], "{status}");
         assert_eq!(world.cdr().disposition, Disposition::Canceled);
@@ -180,11 +180,11 @@ fn a_199_ends_only_its_own_early_dialog() {
     world.receive(target(0), response_tagged(&out, 183, SDP, "one"));
     world.receive(target(0), response_tagged(&out, 199, "", "one"));
     world.receive(target(0), response_tagged(&out, 180, "", "two"));
-    let told: Vec<_> =
+    let tags: Vec<_> =
         world.sent().iter().map(|sent| sent.message().to().tag.map(str::to_owned)).collect();
-    assert_eq!(told[0], told[1]);
-    assert_ne!(told[1], told[2]);
+    assert_eq!(tags[0], tags[1]);
+    assert_ne!(tags[1], tags[2]);
     world.receive(target(0), response_tagged(&out, 200, SDP, "two"));
-    let ok = world.the("200 INVITE > caller").message();
-    assert_eq!(ok.to().tag.map(str::to_owned), told[2]);
+    let ok = world.expect_sent("200 INVITE > caller").message();
+    assert_eq!(ok.to().tag.map(str::to_owned), tags[2]);
 }

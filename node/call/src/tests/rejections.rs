@@ -2,13 +2,13 @@ use holdline_model::Flow;
 use holdline_sip::message::Message;
 
 use super::driver::*;
-use super::was_refused;
+use super::was_rejected;
 use crate::{DropReason, Event, Input, RejectReason};
 
-fn refused(world: &mut World, text: String, line: &str, reason: RejectReason) -> Message {
+fn rejected(world: &mut World, text: String, line: &str, reason: RejectReason) -> Message {
     world.receive(caller(), text);
-    let answer = world.the(line).message();
-    assert!(was_refused(&world.events, reason));
+    let answer = world.expect_sent(line).message();
+    assert!(was_rejected(&world.events, reason));
     assert_eq!(world.proposed, 0, "no state is created");
     assert_eq!(world.engine.live_calls(), 0);
     answer
@@ -17,10 +17,10 @@ fn refused(world: &mut World, text: String, line: &str, reason: RejectReason) ->
 #[test]
 fn an_unknown_source_gets_403_without_creating_state() {
     let mut world = World::new();
-    let stranger = "203.0.113.9:5060".parse().unwrap();
-    world.receive(stranger, invite("1"));
+    let unknown = "203.0.113.9:5060".parse().unwrap();
+    world.receive(unknown, invite("1"));
     assert_eq!(world.summaries(), ["403 INVITE > 203.0.113.9:5060"]);
-    assert!(was_refused(&world.events, RejectReason::UnknownSource));
+    assert!(was_rejected(&world.events, RejectReason::UnknownSource));
     assert_eq!((world.proposed, world.engine.live_calls()), (0, 0));
 }
 
@@ -28,14 +28,14 @@ fn an_unknown_source_gets_403_without_creating_state() {
 fn max_forwards_of_zero_gets_483() {
     let mut world = World::new();
     let text = invite("1").replace("Max-Forwards: 70", "Max-Forwards: 0");
-    refused(&mut world, text, "483 INVITE > caller", RejectReason::TooManyHops);
+    rejected(&mut world, text, "483 INVITE > caller", RejectReason::TooManyHops);
 }
 
 #[test]
 fn an_unsupported_required_extension_gets_420_with_unsupported() {
     let mut world = World::new();
     let text = invite("1").replace("Supported: ", "Require: histinfo, eventlist, ");
-    let answer = refused(&mut world, text, "420 INVITE > caller", RejectReason::BadExtension);
+    let answer = rejected(&mut world, text, "420 INVITE > caller", RejectReason::BadExtension);
     assert_eq!(values(&answer, "Unsupported"), ["eventlist"]);
 }
 
@@ -43,7 +43,7 @@ fn an_unsupported_required_extension_gets_420_with_unsupported() {
 fn an_invite_without_contact_gets_400() {
     let mut world = World::new();
     let text = invite("1").replace("Contact: ", "X-Contact: ");
-    refused(&mut world, text, "400 INVITE > caller", RejectReason::BadRequest);
+    rejected(&mut world, text, "400 INVITE > caller", RejectReason::BadRequest);
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn other_out_of_dialog_methods_get_405_501_or_481() {
     ] {
         let mut world = World::new();
         let text = invite("1").replace("INVITE", method);
-        refused(&mut world, text, &format!("{status} {method} > caller"), reason);
+        rejected(&mut world, text, &format!("{status} {method} > caller"), reason);
     }
 }
 
@@ -65,7 +65,7 @@ fn options_lists_capabilities_only_to_known_sources() {
     let mut world = World::new();
     let text = invite("1").replace("INVITE", "OPTIONS");
     world.receive(caller(), text.clone());
-    let answer = world.the("200 OPTIONS > caller").message();
+    let answer = world.expect_sent("200 OPTIONS > caller").message();
     assert_eq!(values(&answer, "Allow"), [super::ALLOW]);
     assert_eq!(values(&answer, "Accept"), ["application/sdp"]);
     world.receive("203.0.113.9:5060".parse().unwrap(), text);
@@ -90,7 +90,7 @@ fn a_request_for_an_unknown_dialog_gets_481_and_an_ack_is_dropped() {
     world.receive(caller(), wrong("ACK"));
     assert_eq!(world.summaries(), Vec::<String>::new());
     assert!(world.events.contains(&Event::Dropped { reason: DropReason::StrayAck }));
-    let foreign = request_from_caller("BYE", 2, &ok, "").replace(";tag=from1", ";tag=nobody");
+    let foreign = request_from_caller("BYE", 2, &ok, "").replace(";tag=from1", ";tag=unknown");
     world.receive(caller(), foreign);
     assert_eq!(world.summaries(), ["481 BYE > caller"]);
 }
@@ -100,9 +100,9 @@ fn the_ack_for_a_stateless_rejection_is_absorbed() {
     let mut world = World::new();
     let text = invite("1").replace("Max-Forwards: 70", "Max-Forwards: 0");
     world.receive(caller(), text);
-    let refusal = world.the("483 INVITE > caller").message();
+    let rejection = world.expect_sent("483 INVITE > caller").message();
     world.events.clear();
-    world.receive(caller(), request_from_caller("ACK", 1, &refusal, ""));
+    world.receive(caller(), request_from_caller("ACK", 1, &rejection, ""));
     assert_eq!(world.summaries(), Vec::<String>::new());
     assert_eq!(world.events, [Event::Request { method: "ACK" }]);
 }
@@ -137,7 +137,7 @@ fn a_malformed_request_gets_400_when_possible() {
     let error = parse(invite("1").replace("Max-Forwards: 70", "Max-Forwards: many"));
     world.input(Input::Malformed { flow, error });
     assert_eq!(world.summaries(), ["400 INVITE > caller"]);
-    assert!(was_refused(&world.events, RejectReason::Malformed));
+    assert!(was_rejected(&world.events, RejectReason::Malformed));
     let error = parse("noise".to_owned());
     world.input(Input::Malformed { flow, error });
     assert_eq!(world.summaries(), Vec::<String>::new());
@@ -190,11 +190,11 @@ fn relayed_420_and_405_responses_include_unsupported_and_allow() {
         let invite = world.inviting();
         let text = String::from_utf8(response(&invite, status, "").to_vec()).unwrap();
         world.receive(target(0), text.replace("X-Callee", &format!("{name}: {value}\r\nX-Callee")));
-        let refused = world.the(&format!("{status} INVITE > caller")).message();
-        let said = values(&refused, name);
+        let rejected = world.expect_sent(&format!("{status} INVITE > caller")).message();
+        let received = values(&rejected, name);
         assert!(
-            said.len() == 1 && said[0].contains("100rel") || said[0].contains("BYE"),
-            "{said:?}"
+            received.len() == 1 && received[0].contains("100rel") || received[0].contains("BYE"),
+            "{received:?}"
         );
     }
 }

@@ -6,7 +6,7 @@ use holdline_sip::digest::ha1;
 use holdline_sip::message::{HeaderName, Message};
 
 use super::registrar_world::{DOMAIN, Decide, Device, SLOT, START, World, aor};
-use super::was_refused;
+use super::was_rejected;
 use crate::await_apply::MAX_WAITING;
 use crate::{Authentication, DropReason, Event, Input, RejectReason};
 
@@ -58,7 +58,7 @@ fn a_call_waits_for_a_registration_committed_on_another_node() {
 fn rejections_are_sent_after_the_node_has_caught_up() {
     let mut world = behind();
     assert!(call(&mut world, "bob", "c1").is_empty());
-    assert!(call(&mut world, "nobody", "c2").is_empty());
+    assert!(call(&mut world, "unknown", "c2").is_empty());
     let sent = caught_up(&mut world, true);
     let statuses: Vec<Option<u16>> = sent.iter().map(Message::status).collect();
     assert_eq!(statuses, [Some(480), Some(404)]);
@@ -73,8 +73,8 @@ fn retransmissions_and_cancel_are_dropped_during_the_read_barrier() {
     let waits = |event: &&Event| **event == Event::Dropped { reason: DropReason::Waiting };
     assert_eq!(world.events.iter().filter(waits).count(), 2);
     assert_eq!(world.behind.len(), 1, "only one read barrier is requested");
-    let stranger = world.receive_at(0, TRUNK, &request("CANCEL", "bob", "c2"));
-    assert_eq!(stranger[0].status(), Some(481));
+    let unknown = world.receive_at(0, TRUNK, &request("CANCEL", "bob", "c2"));
+    assert_eq!(unknown[0].status(), Some(481));
 }
 
 #[test]
@@ -84,17 +84,17 @@ fn without_quorum_an_unregistered_user_gets_503_rather_than_480() {
     let sent = caught_up(&mut world, false);
     assert_eq!(sent[0].status(), Some(503));
     assert!(sent[0].header(HeaderName::RetryAfter).is_some());
-    assert!(was_refused(&world.events, RejectReason::NotCurrent));
+    assert!(was_rejected(&world.events, RejectReason::NotCurrent));
     let again = call(&mut world, "bob", "c1");
     assert_eq!(again[0].status(), Some(503), "a retransmission gets the same response");
 }
 
 #[test]
 fn waiting_calls_are_dropped_when_their_slot_is_lost() {
-    for told in [Input::Lost { slot: SLOT }, gained_anew()] {
+    for input in [Input::Lost { slot: SLOT }, gained_anew()] {
         let mut world = behind();
         assert!(call(&mut world, "bob", "c1").is_empty());
-        world.input(told);
+        world.input(input);
         assert!(caught_up(&mut world, true).is_empty());
         let stray = Event::Dropped { reason: DropReason::StrayDecision };
         assert!(world.events.contains(&stray), "{:?}", world.events);
@@ -192,7 +192,7 @@ fn a_call_waits_for_a_user_added_on_another_node() {
 
 #[test]
 fn a_wrong_password_and_an_unknown_user_get_401_after_catching_up() {
-    for user in ["alice", "nobody"] {
+    for user in ["alice", "unknown"] {
         let mut world = behind();
         let mut device = early(&mut world, user);
         let register = device.register();

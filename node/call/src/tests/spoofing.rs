@@ -8,7 +8,7 @@ use holdline_sip::message::Message;
 use super::driver::*;
 use crate::{DropReason, Event};
 
-fn stranger() -> SocketAddr {
+fn attacker() -> SocketAddr {
     "203.0.113.66:5060".parse().unwrap()
 }
 
@@ -34,7 +34,7 @@ fn a_response_is_accepted_only_from_the_peer_that_got_the_request() {
     let invite = world.inviting();
     for status in [180, 183, 200, 302, 401, 486, 503, 603] {
         let answer = text(&response(&invite, status, SDP));
-        world.ignores(stranger(), &answer, DropReason::UnexpectedSource);
+        world.ignores(attacker(), &answer, DropReason::UnexpectedSource);
         // The other carrier is a known peer, but is not part of this call.
         world.ignores(target(1), &answer, DropReason::UnexpectedSource);
     }
@@ -87,11 +87,11 @@ fn one_call_identifier_cannot_be_derived_from_another() {
 fn cancel_and_invite_retransmissions_must_come_from_the_original_source() {
     let mut world = World::new();
     world.inviting();
-    world.receive(stranger(), cancel("1"));
-    assert_eq!(world.the("481 CANCEL > 203.0.113.66:5060").to, stranger());
+    world.receive(attacker(), cancel("1"));
+    assert_eq!(world.expect_sent("481 CANCEL > 203.0.113.66:5060").to, attacker());
     // If this were accepted as a retransmission, the attacker would receive the response on its
     // connection.
-    let over = Flow { transport: Transport::Tcp, local: switch(), peer: stranger() };
+    let over = Flow { transport: Transport::Tcp, local: switch(), peer: attacker() };
     world.receive_over(over, invite("1"));
     assert_eq!(world.summaries(), ["482 INVITE > 203.0.113.66:5060"]);
     assert_eq!(world.record().cancel, None);
@@ -130,7 +130,7 @@ fn a_udp_response_to_a_request_sent_over_a_connection_is_dropped() {
 fn a_failed_target_cannot_send_requests_in_the_next_targets_early_dialog() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+4930", SDP));
-    let first = world.the("INVITE > target0").message();
+    let first = world.expect_sent("INVITE > target0").message();
     world.receive(target(0), response(&first, 503, ""));
     let second = world.sent().last().unwrap().message();
     let reliable = "Require: 100rel\r\nRSeq: 7\r\nX-Callee";

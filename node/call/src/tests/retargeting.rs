@@ -8,7 +8,7 @@ use holdline_routing::{RedirectPolicy, Routing};
 use holdline_sip::message::Message;
 
 use super::driver::*;
-use super::was_refused;
+use super::was_rejected;
 use crate::RejectReason;
 
 /// Returns a peer's response with `fields` in place of its Contact.
@@ -27,7 +27,7 @@ fn followed(fields: &str) -> Message {
     world.engine.set_routing(Arc::new(Routing::new(trunks, routes()).unwrap()));
     let invite = world.inviting();
     world.receive(target(0), answer(&invite, 302, fields));
-    world.the("INVITE > target0").message()
+    world.expect_sent("INVITE > target0").message()
 }
 
 #[test]
@@ -52,12 +52,12 @@ fn a_call_to_a_sips_uri_requires_tls() {
     let text = invite("1").replacen("sip:", "sips:", 1);
     let mut world = World::new();
     world.receive(caller(), text.clone());
-    let refused = world.the("480 INVITE > caller").message();
-    assert_eq!(values(&refused, "Warning"), ["380 holdline \"SIPS Not Allowed\""]);
-    assert!(was_refused(&world.events, RejectReason::NotSecure));
+    let rejected = world.expect_sent("480 INVITE > caller").message();
+    assert_eq!(values(&rejected, "Warning"), ["380 holdline \"SIPS Not Allowed\""]);
+    assert!(was_rejected(&world.events, RejectReason::NotSecure));
     let mut world = World::to_targets_over(Transport::Tls);
     world.receive(caller(), text);
-    let out = world.the("INVITE > target0").message();
+    let out = world.expect_sent("INVITE > target0").message();
     assert_eq!(out.request_uri(), Some("sips:+1555@198.51.100.1:5060"));
     assert_eq!(values(&out, "Contact"), ["<sips:192.0.2.1:5060>"]);
 }
@@ -80,9 +80,9 @@ fn ack_and_bye_traverse_both_calls_of_a_spiral() {
     let text = |message: &Message| String::from_utf8(message.bytes().to_vec()).unwrap();
     let back = text(&first).replacen("Via: ", &format!("{via}\r\nVia: "), 1);
     world.receive(target(0), back.replacen("sip:+1555@", "sip:+49@", 1));
-    let second = world.the("INVITE > target0").message();
+    let second = world.expect_sent("INVITE > target0").message();
     world.receive(target(0), response(&second, 200, SDP));
-    let ok = text(&world.the("200 INVITE > target0").message());
+    let ok = text(&world.expect_sent("200 INVITE > target0").message());
     let top = ok.lines().find(|line| line.starts_with("Via: ")).unwrap();
     world.receive(target(0), ok.replacen(&format!("{top}\r\n"), "", 1));
     let sent = world.sent();
@@ -93,7 +93,7 @@ fn ack_and_bye_traverse_both_calls_of_a_spiral() {
     assert!(world.summaries().is_empty(), "the second callee already has its ACK");
     world.receive(caller(), request_from_caller("ACK", 1, &answered, ""));
     world.receive(caller(), request_from_caller("BYE", 2, &answered, ""));
-    let bye = world.the(&format!("BYE > {}", switch()));
+    let bye = world.expect_sent(&format!("BYE > {}", switch()));
     world.receive(switch(), bye.bytes);
     let sent = world.summaries();
     assert_eq!(sent, [format!("200 BYE > {}", switch()), "BYE > target0".to_owned()]);
@@ -104,7 +104,7 @@ fn ack_and_bye_traverse_both_calls_of_a_spiral() {
 fn calls_work_without_tags_or_a_contact_in_responses() {
     let mut world = World::new();
     world.receive(caller(), invite("1").replace(";tag=from1", ""));
-    let out = world.the("INVITE > target0").message();
+    let out = world.expect_sent("INVITE > target0").message();
     let plain = |status: u16| {
         let text = answer(&out, status, "");
         text.replace(";tag=callee", "")
@@ -131,7 +131,7 @@ fn an_emergency_call_to_a_sips_uri_does_not_require_tls() {
     routes[0].emergency = true;
     world.engine.set_routing(Arc::new(Routing::new(trunks, routes).unwrap()));
     world.receive(caller(), invite("1").replacen("sip:", "sips:", 1));
-    world.the("INVITE > target0");
+    world.expect_sent("INVITE > target0");
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn a_bye_to_a_late_fork_is_retried_after_a_connection_failure() {
     world.receive_over(flow, response_tagged(&out, 200, SDP, "one"));
     world.sent();
     world.receive_over(flow, response_tagged(&out, 200, SDP, "two"));
-    let bye = world.the("BYE > target0");
+    let bye = world.expect_sent("BYE > target0");
     world.input(crate::Input::Unsent { message: bye.message() });
     world.pass(600);
     assert!(world.sent().contains(&bye), "the BYE must be retried");

@@ -71,9 +71,9 @@ fn a_session_update_preserves_a_pending_lazy_commit() {
     let (_, ok) = world.up();
     world.pass(EVERY);
     world.receive(caller(), request_from_caller("UPDATE", 2, &ok, SDP));
-    let passed = world.the("UPDATE > target0").message();
+    let passed = world.expect_sent("UPDATE > target0").message();
     world.receive(target(0), response(&passed, 200, SDP));
-    world.the("200 UPDATE > caller");
+    world.expect_sent("200 UPDATE > caller");
     world.pass(EVERY);
     assert_eq!(
         world.record().phase,
@@ -103,7 +103,7 @@ fn a_new_owner_does_not_resend_a_committed_ack() {
     world.receive(caller(), request_from_caller("ACK", 2, &ok, ""));
     world.pass(EVERY);
     world.receive(caller(), request_from_caller("UPDATE", 3, &ok, SDP));
-    let update = world.the("UPDATE > target0").message();
+    let update = world.expect_sent("UPDATE > target0").message();
     world.receive(target(0), response(&update, 200, SDP));
     world.pass(EVERY);
     world.sent();
@@ -137,7 +137,7 @@ fn a_reinvite_implies_that_the_caller_received_the_initial_200() {
     world.pass(100);
     assert!(world.summaries().contains(&"200 INVITE > caller".to_owned()));
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
-    let passed = world.the("INVITE > target0").message();
+    let passed = world.expect_sent("INVITE > target0").message();
     world.pass(1_000);
     let sent = world.summaries();
     assert!(!sent.contains(&"200 INVITE > caller".to_owned()), "{sent:?}");
