@@ -1,6 +1,7 @@
-//! Call admission: where a new call goes, and the entry that says so.
+//! Call admission: routes a new call and proposes the log entry that admits it.
 //!
-//! Invariant: one version of the configuration decides all of it, and what it decides is in that entry.
+//! Invariant: a single configuration version makes all routing decisions, and the entry records
+//! them.
 
 use std::time::Duration;
 
@@ -24,23 +25,23 @@ use crate::out_of_dialog::Caller;
 use crate::registrar::{LocatedUri, USERS};
 use crate::{CallEngine, DropReason, RejectReason, rewrite, session_timer};
 
-/// How many numbers are drawn for a new call before it is refused. One is enough but for a chance
-/// of one in 2^64 times the number of calls.
+/// How many random call ids are tried before a new call is rejected. A draw collides with a
+/// probability of (number of calls) / 2^64.
 const NONCE_DRAWS: usize = 8;
 
-/// Where a new call goes.
+/// The routing result for a new call.
 #[derive(Debug)]
 pub(crate) struct Destinations<'a> {
-    /// The number that it counts as a call to, if that is not the dialled one.
+    /// The number to bill and limit, if it differs from the dialed number.
     pub(crate) reached: Option<&'a str>,
-    /// The targets, in order.
+    /// The targets, in the order in which they are tried.
     pub(crate) targets: Vec<Target>,
-    /// The redirection that is followed if nobody takes the call there.
+    /// The 3xx response with the remaining contacts, followed if all targets fail.
     pub(crate) otherwise: Option<Bytes>,
     pub(crate) numbers: CallNumbers,
 }
 
-/// The numbers of a call as routes see them.
+/// The numbers of a call after inbound rules, as used for routing.
 #[derive(Debug)]
 pub(crate) struct CallNumbers {
     /// The calling number.
@@ -49,7 +50,7 @@ pub(crate) struct CallNumbers {
 }
 
 impl Caller {
-    /// What routes ask of its call from this number.
+    /// Returns the attributes that routes match on, for a call from the number `caller`.
     pub(crate) fn origin<'a>(
         &'a self,
         now: Millis,
@@ -61,10 +62,10 @@ impl Caller {
 }
 
 impl CallEngine {
-    /// Finds out where a call goes, and admits it. `is_current`: what this node knows of registrations is
-    /// everything that was committed when the call came.
+    /// Routes a call and admits it. `is_current` means that this node has applied every entry that
+    /// was committed when the INVITE arrived.
     pub(crate) fn route_call(&mut self, now: Millis, mut call: IdentifiedCall, is_current: bool) {
-        // It may have waited, and the configuration changed meanwhile.
+        // The configuration may have changed while the request waited for the read barrier.
         let Some(caller) = self.caller_now(&call.caller.trunk, &call.caller.tenant) else {
             self.reject(&call.request, ErrorResponse::Forbidden, RejectReason::UnknownSource);
             return;
@@ -95,7 +96,7 @@ impl CallEngine {
                     }
                     Some(one_by_one_if_reliable(&request.message, targets))
                 }
-                // A number, dialled at our domain.
+                // Not a user, but a phone number dialed at one of our domains.
                 LocatedUri::Unknown if is_number(dialled) => {
                     self.by_trunks(now, request, &call.caller, &mut numbers)
                 }
@@ -125,15 +126,15 @@ impl CallEngine {
         }
     }
 
-    /// Whose calls from a trunk, or from a tenant's users, are by the configuration in force; `None` if that has no such
-    /// trunk any more.
+    /// Resolves the caller against the active configuration. Returns `None` if the trunk has been
+    /// removed.
     pub(crate) fn caller_now(&self, trunk: &Name, tenant: &Name) -> Option<Caller> {
         let tenant =
             if trunk.as_str() == USERS { tenant } else { &self.env.routing.trunk(trunk)?.tenant };
         Some(Caller { tenant: tenant.clone(), trunk: trunk.clone() })
     }
 
-    /// Applies inbound rules and barrings to a call to `uri`. `dialled_by`: as in [`InboundCall`].
+    /// Applies inbound rules and barrings to a call to `uri`. See [`InboundCall`] for `dialled_by`.
     pub(crate) fn screen(
         &mut self,
         now: Millis,
@@ -145,7 +146,7 @@ impl CallEngine {
         let (routing, number) = (&self.env.routing, Routing::number(invite.from().uri));
         let asserted =
             if routing.has_rules() { rewrite::asserted_numbers(invite) } else { Vec::new() };
-        // A user's name is no number to translate, though it may look like one.
+        // A user name may look like a number, but number translation must not touch it.
         let is_user = routing.has_rules() && self.registrar.tenant_of(uri).is_some();
         let dialled_by = if is_user { Some(Rules::NONE) } else { dialled_by };
         let origin = caller.origin(now, &self.env.options.pop, &number);
@@ -155,8 +156,11 @@ impl CallEngine {
         CallNumbers { caller: screened.caller.clone().unwrap_or(number), screened }
     }
 
-    /// The trunks for a call, in order; none if no route leads to the number, for which a call is
-    /// admitted all the same and billed as failed. `None`: it was answered.
+    /// Selects the trunks for a call, in order. Returns `None` if the INVITE was rejected
+    /// statelessly.
+    ///
+    /// An empty list means that no route matches or a rule rejects the call. Such a call is still
+    /// admitted, so that it gets a CDR.
     fn by_trunks(
         &mut self,
         now: Millis,
@@ -199,7 +203,8 @@ impl CallEngine {
         }
     }
 
-    /// Whether calls that come from a trunk, or from users, reach a user of ours.
+    /// Returns whether calls from `from` (a trunk or [`USERS`]) may reach the registered user
+    /// `uri`.
     pub(crate) fn reaches_user(&self, from: &Name, uri: &str) -> bool {
         let tenant = || self.registrar.tenant_of(uri).unwrap_or_default();
         self.env.routing.trunk(from).is_none_or(|trunk| trunk.reaches(&tenant()))
@@ -226,7 +231,7 @@ impl CallEngine {
         }
     }
 
-    /// A call whose admission is proposed.
+    /// Creates the state machine of a call and proposes its admission.
     pub(crate) fn admission(
         &mut self,
         now: Millis,
@@ -260,7 +265,7 @@ impl CallEngine {
         let mut admit = Admit {
             tenant: caller.tenant,
             trunk: caller.trunk,
-            // One spelling, by which records can be searched and rated.
+            // Normalized, so that CDRs can be searched and rated by number.
             from: plain(message.from().uri).into_owned(),
             to: plain(dialled).into_owned(),
             call_id: message.call_id().to_owned(),
@@ -301,13 +306,13 @@ impl CallEngine {
         is_emergency && !self.env.emergency.passes_limits(flow.peer.ip())
     }
 
-    /// What Retry-After says when no trunk is usable: until one is, if that is known.
+    /// Returns the Retry-After value when no trunk is usable: the time until one is, if known.
     fn try_again_after(&self, now: Millis, until: Option<Millis>) -> Duration {
         until.map_or(self.env.options.retry_after, |until| Duration::from_millis(until.since(now)))
     }
 
-    /// The epoch goes into the number, so that even owners that were given the same seed do not draw
-    /// each other's numbers: no two of them own the slot in the same epoch.
+    /// Generates an unused call id. The epoch is mixed in so that two owners of a slot generate
+    /// different ids even from the same seed: they never own it in the same epoch.
     fn new_call_id(&mut self, slot: SlotId, epoch: Epoch) -> Option<CallId> {
         (0..NONCE_DRAWS)
             .map(|_| CallId { slot, nonce: self.rng.next_u64() ^ mix(epoch.0) })
@@ -315,8 +320,8 @@ impl CallEngine {
     }
 }
 
-/// Reliable provisional answers are not offered to targets that are tried together (RFC 3262): for a
-/// caller that insists on them they are tried one after the other.
+/// Disables parallel forking if the caller requires `100rel` (RFC 3262), which is not offered to
+/// parallel targets.
 fn one_by_one_if_reliable(invite: &Message, mut targets: Vec<Target>) -> Vec<Target> {
     if invite.require().iter().any(|option| option.eq_ignore_ascii_case("100rel")) {
         for target in &mut targets {

@@ -1,41 +1,44 @@
-//! What is let in although it rides on no admission: REGISTER, OPTIONS, MESSAGE, SUBSCRIBE. It spends
-//! tokens that the node has leased from the cluster's limits; whoever runs the engine knows of them.
+//! Rate limiting for requests that do not create a call: REGISTER, OPTIONS, MESSAGE and SUBSCRIBE.
+//!
+//! Such requests have no log entry in which limits could be checked, so they spend tokens that this
+//! node has leased from the cluster-wide limits.
 
 use std::fmt;
 
 use holdline_model::Name;
 use holdline_model::limit::LimitRequest;
 
-/// The tokens that this node has leased.
+/// The rate-limit tokens that this node has leased.
 pub trait Allowance: fmt::Debug + Send + Sync {
-    /// Spends what a request costs, if it is there. At once: nothing is asked for and waited for.
-    /// `again`: the request was told to wait before, and is no new demand.
+    /// Spends the tokens for a request if they are available. Never blocks.
+    ///
+    /// `again` is set if the request got [`Allowed::Wait`] before and must not count as new demand.
     fn take(&self, request: &LimitRequest<'_>, again: bool) -> Allowed;
 }
 
-/// Whether a request is let in.
+/// The rate limiter's decision on a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Allowed {
-    /// It is.
+    /// The request may proceed.
     Pass,
-    /// There may be tokens in a moment: they are being asked for.
+    /// A lease is being requested, so tokens may be available shortly.
     Wait(Throttled),
-    /// It is not: the cluster has no tokens for it.
+    /// The cluster has no tokens for the request.
     Rejected(Throttled),
 }
 
-/// Who has no tokens, and what that is answered with.
+/// The limit that throttles a request, and the response to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Throttled {
-    /// The class.
+    /// The name of the limit class.
     pub class: Name,
-    /// 429 or 503.
+    /// The response status: 429 or 503.
     pub status: u16,
-    /// When there will be some, in milliseconds; at least 1.
+    /// Milliseconds until tokens are available, at least 1.
     pub retry_after_ms: u64,
 }
 
-/// An allowance without end.
+/// An allowance that passes every request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Unlimited;
 

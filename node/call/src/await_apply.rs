@@ -1,17 +1,18 @@
-//! Requests that this node would refuse by what it does not know: calls to users who are nowhere or unknown,
-//! and credentials that prove nothing, as far as it has applied.
+//! A read barrier for requests that this node is about to reject based on possibly stale state:
+//! calls to unknown or unregistered users, and invalid credentials.
 //!
-//! A REGISTER is answered when its own node has applied it, and a user is said to be written when a majority
-//! has it; the other nodes follow within milliseconds. What comes to one of them meanwhile is not refused by
-//! what that node does not know yet: it waits until the node has applied everything that was committed when
-//! it came, and is looked at once more. Only then is nobody there, or the password wrong.
+//! A REGISTER gets its 200 when the slot's owner has applied it, and a user is reported as created
+//! when a quorum has stored it. Other nodes may lag by milliseconds. Before such a node rejects a
+//! request, it waits until it has applied everything that was committed when the request arrived,
+//! and then evaluates the request again.
 //!
-//! Users who are unknown and passwords that are wrong wait alike, so that the time until the answer does not
-//! tell who exists.
+//! Unknown users and wrong passwords both wait, so that response time does not reveal which users
+//! exist.
 //!
-//! Nothing is said meanwhile, so the sender repeats its request, and a CANCEL; both are passed over.
+//! No response is sent in the meantime. Retransmissions and CANCELs are dropped, and the sender
+//! retransmits them.
 //!
-//! Bounded: at most [`MAX_WAITING`] wait; further ones are refused by what is known.
+//! At most [`MAX_WAITING`] requests wait. Further ones are rejected based on the local state.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -24,26 +25,26 @@ use crate::out_of_dialog::Caller;
 use crate::transfer::NamedDialogs;
 use crate::{CallEngine, DropReason, Output, RejectReason, rejected_invites};
 
-/// The requests that wait.
+/// The requests that wait for this node to catch up with the log.
 #[derive(Debug, Default)]
 pub(crate) struct ReadBarrier {
-    /// By ticket.
+    /// Keyed by ticket.
     waiting: BTreeMap<u64, AwaitingApply>,
-    /// Their transactions.
+    /// The transaction keys of the waiting requests.
     keys: HashSet<u64>,
     last_ticket: u64,
 }
 
-/// A request that waits.
+/// A request held at the read barrier.
 #[derive(Debug)]
 pub(crate) enum AwaitingApply {
-    /// A call to nobody.
+    /// A call to an unknown or unregistered user.
     Call(Box<IdentifiedCall>),
-    /// An INVITE or REGISTER whose credentials prove nothing.
+    /// An INVITE or REGISTER whose credentials failed verification.
     Unverified { request: Box<ReceivedRequest>, slot: SlotId },
 }
 
-/// A call whose caller is known, and that may come from there.
+/// A new call whose caller is identified and authorized.
 #[derive(Debug)]
 pub(crate) struct IdentifiedCall {
     pub(crate) request: ReceivedRequest,
@@ -73,17 +74,16 @@ impl AwaitingApply {
 }
 
 impl ReadBarrier {
-    /// Whether this transaction's request waits (RFC 3261 section 17.2.3; 9.1 for CANCEL).
+    /// Returns whether a request matches a waiting transaction (RFC 3261 sections 17.2.3 and 9.1).
     pub(crate) fn holds(&self, request: &Message) -> bool {
         !self.keys.is_empty() && self.keys.contains(&rejected_invites::key(request))
     }
 
-    /// Whether one more may wait.
     pub(crate) fn has_capacity(&self) -> bool {
         self.waiting.len() < MAX_WAITING
     }
 
-    /// The slot is not ours any more: the repetition of the request goes to its next owner.
+    /// Drops the requests of a lost slot. Their retransmissions reach the new owner.
     pub(crate) fn lost(&mut self, slot: SlotId) {
         let keys = &mut self.keys;
         self.waiting.retain(|_, waiting| {
@@ -114,8 +114,8 @@ impl ReadBarrier {
 }
 
 impl CallEngine {
-    /// Nobody is there, as far as is known. `is_current`: what is known is everything that was committed when
-    /// the call came.
+    /// Rejects a call to an unknown or unregistered user, after catching up with the log unless
+    /// `is_current` is set or the barrier is full.
     pub(crate) fn reject_or_catch_up(
         &mut self,
         placing: IdentifiedCall,
@@ -129,13 +129,14 @@ impl CallEngine {
         }
     }
 
-    /// Looks at a request once more when this node has applied what is committed by now. There has to be room.
+    /// Holds a request until this node has applied everything committed so far. The caller must
+    /// have checked [`ReadBarrier::has_capacity`].
     pub(crate) fn catch_up_before(&mut self, waiting: AwaitingApply) {
         let ticket = self.read_barrier.put(waiting);
         self.out.push_back(Output::CatchUp { ticket });
     }
 
-    /// This node has applied what was committed when the request came, or does not get to it.
+    /// Resumes a held request, or rejects it with 503 if this node failed to catch up.
     pub(crate) fn caught_up(&mut self, now: Millis, ticket: u64, is_current: bool) {
         let Some(waiting) = self.read_barrier.take(ticket) else {
             self.dropped(DropReason::StrayDecision);
@@ -158,12 +159,12 @@ impl CallEngine {
         }
     }
 
-    /// It was told while nothing may be said: the sender repeats its request.
+    /// Drops a request that was released while the engine is suspended. The sender retransmits it.
     pub(crate) fn caught_up_while_suspended(&mut self, ticket: u64) {
         self.read_barrier.take(ticket);
         self.dropped(DropReason::Suspended);
     }
 }
 
-/// Requests that wait at the same time, at most.
+/// The maximum number of requests held at the read barrier.
 pub(crate) const MAX_WAITING: usize = 256;

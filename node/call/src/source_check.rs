@@ -1,11 +1,12 @@
-//! Who messages come from: answers from whom our request went to, what belongs to an INVITE from where that
-//! came from.
+//! Source validation: a response must come from the peer that our request went to, and a
+//! retransmission, CANCEL or ACK from the sender of the INVITE.
 //!
-//! A peer may answer from another port, over a new connection if the old one broke (RFC 3261 section 18.2.2), or,
-//! if it is a trunk, from any address that is its own. What went over a connection is not answered by a datagram,
-//! whose source anybody can write; nor is what went encrypted answered in clear.
+//! A peer may respond from another port, over a new connection if the old one broke (RFC 3261
+//! section 18.2.2) or, if it is a trunk, from any of its addresses. The transport must not be
+//! weaker: a request sent over a connection cannot get a response over UDP, where the source can be
+//! spoofed, and an encrypted request cannot get a plaintext response.
 //!
-//! All of it follows from the call's record, so it is the same for whoever owns the call.
+//! The checks derive from the call record, so every owner of the call applies the same ones.
 
 use holdline_model::{CallId, CallIdentifier, Flow, Name, Side};
 use holdline_sip::message::Message;
@@ -14,7 +15,7 @@ use crate::call::{CallPeer, ReceivedRequest};
 use crate::{CallEngine, DropReason};
 
 impl CallEngine {
-    /// The call that an answer is for; why it is none.
+    /// Returns the call that a response belongs to, or the reason to drop it.
     pub(crate) fn match_response(
         &self,
         flow: Flow,
@@ -34,8 +35,8 @@ impl CallEngine {
         if self.is_from(flow, sent.to) { Ok(token.call) } else { Err(DropReason::UnexpectedSource) }
     }
 
-    /// The call whose INVITE has the same Call-ID, From tag, CSeq number and branch (section 17.2.3; 9.1 for
-    /// CANCEL), and the same sender: all that belongs to it comes the same way (section 9.2).
+    /// Returns the call whose INVITE transaction a request matches: same Call-ID, From tag, CSeq
+    /// number and branch (RFC 3261 sections 17.2.3 and 9.1), from the same sender (section 9.2).
     pub(crate) fn transaction_of(&self, request: &ReceivedRequest) -> Option<CallId> {
         let id = self.calls.find(&request.message)?;
         let branch = request.message.top_via().branch.unwrap_or_default();
@@ -44,24 +45,26 @@ impl CallEngine {
             .then_some(id)
     }
 
-    /// Whether a call's INVITE comes again as another transaction, because the caller's connection broke.
+    /// Returns whether an INVITE restarts a known one as a new transaction after a connection
+    /// failure.
     pub(crate) fn is_restarted(&self, id: CallId, request: &ReceivedRequest) -> bool {
         self.calls.get(id).is_some_and(|call| {
             call.may_restart(request) && self.is_from(request.flow, call.caller_peer())
         })
     }
 
-    /// The call and the side of it that a request within a dialog comes from.
+    /// Returns the call and the side that an in-dialog request comes from.
     pub(crate) fn party(&self, id: CallId, request: &ReceivedRequest) -> Option<(CallId, Side)> {
         let call = self.calls.get(id)?;
         let side = call.side_of(&request.message)?;
-        // Until one has answered, all targets that were tried know the same tokens.
+        // Until the call is answered, all targets share our Call-ID and tag, so check the source
+        // too.
         let is_known = side == Side::Caller || call.has_callee();
         let is_tried = || call.pending_peers().any(|peer| self.is_from(request.flow, peer));
         (is_known || is_tried()).then_some((id, side))
     }
 
-    /// Whether what came over a hop is a peer's.
+    /// Returns whether a message received on the flow `came` is from `peer`.
     fn is_from(&self, came: Flow, peer: CallPeer<'_>) -> bool {
         let is_host = |flow: &Flow| flow.peer.ip().to_canonical() == came.peer.ip().to_canonical();
         is_as_safe(peer.flow, came)
@@ -75,7 +78,7 @@ impl CallEngine {
     }
 }
 
-/// Whether the source of what came is proved as well as that of what went is.
+/// Returns whether the transport of `came` is at least as hard to spoof as that of `went`.
 fn is_as_safe(went: Flow, came: Flow) -> bool {
     let (went, came) = (went.transport, came.transport);
     (!went.is_reliable() || came.is_reliable()) && (!went.is_secure() || came.is_secure())

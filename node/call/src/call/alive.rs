@@ -1,10 +1,12 @@
-//! Whether the far end of a call that is up is still there: it is asked within the dialog, now and then, where
-//! a trunk's policy says so (by OPTIONS, RFC 3261 section 11), or where nobody else refreshes the session (by
-//! UPDATE, RFC 4028 sections 7.4 and 9; by OPTIONS where that is not known).
+//! In-dialog liveness probes for confirmed calls.
 //!
-//! A final answer of any kind says that it is there, but 481 and 408, which end the call at once; so do several
-//! in a row that nothing answers. What was missed is not replicated: a new owner counts anew, each call
-//! from a time of its own on.
+//! A side is probed periodically with OPTIONS (RFC 3261 section 11) if its trunk's policy requires
+//! it. If the switch is the session refresher, the probe is an UPDATE (RFC 4028 sections 7.4 and
+//! 9), or OPTIONS for a peer that does not support UPDATE.
+//!
+//! A 481 or 408 ends the call at once, and so does a configured number of consecutive timeouts. Any
+//! other final response shows that the peer is alive. The timeout count is not replicated: a new
+//! owner starts from zero and staggers the probes of its calls.
 
 use std::time::Duration;
 
@@ -19,45 +21,45 @@ use super::{Call, Ctx};
 use crate::messages::{self, Probe, status_of};
 use crate::{DropReason, dialogs, session_timer};
 
-/// How a side is asked.
+/// The probing parameters for one side.
 #[derive(Clone, Copy, Debug)]
 struct ProbeSchedule {
     interval: Duration,
-    /// So many in a row without an answer end the call.
+    /// The number of consecutive timeouts that ends the call.
     failures: u16,
-    /// It is told that the session goes on: its length, in seconds.
+    /// The session interval in seconds, if the probe also refreshes the session.
     refresh_s: Option<u64>,
 }
 
-/// What is known of whether one side is there.
+/// The probing state of one side.
 #[derive(Debug, Default)]
 pub(crate) struct SideWatch {
-    /// When it is asked next.
+    /// When the next probe is due.
     probe_at: Option<Millis>,
-    /// How many in a row it did not answer.
+    /// Consecutive probes that timed out.
     missed: u16,
-    /// It does not know UPDATE.
+    /// The peer responded to UPDATE with 405 or 501.
     no_update: bool,
-    /// Ours, while it is waited for.
+    /// The CSeq number and client transaction of the outstanding probe.
     client: Option<(u32, NonInviteClient)>,
 }
 
 impl SideWatch {
-    /// The earliest time at which its transaction wants to be looked at.
+    /// Returns the next timer of the outstanding probe.
     pub(crate) fn next_timer(&self) -> Option<Millis> {
         self.client.as_ref().and_then(|(_, client)| client.next_timer())
     }
 }
 
 impl Call {
-    /// How a side is asked, if it is.
+    /// Returns the probing parameters for a side, or `None` if it is not probed.
     fn probe_schedule(&self, ctx: &Ctx<'_>, side: Side) -> Option<ProbeSchedule> {
         let trunk =
             self.record.trunk(side).and_then(|trunk| ctx.routing.terms_in(&self.record, trunk));
         let alive = trunk.and_then(|trunk| trunk.alive);
         let expires = session_timer::is_ours(&self.record).then_some(ctx.options.session_expires);
         let refresh_s = expires.map(|expires| expires.as_secs());
-        // RFC 4028 section 7.4: when half of it has passed.
+        // Refresh at half the session interval (RFC 4028 section 7.4).
         match (alive, expires.map(|expires| expires / 2)) {
             (Some(alive), half) => Some(ProbeSchedule {
                 interval: half.map_or(alive.interval, |half| half.min(alive.interval)),
@@ -73,8 +75,8 @@ impl Call {
         side.of_mut(&mut self.transactions.watches)
     }
 
-    /// The call is up, was taken over while it is, or its session has changed: each side that is to be asked
-    /// is, from an interval on.
+    /// Starts probing each side that needs it. Called on confirmation, takeover and session
+    /// changes.
     pub(super) fn watch_both(&mut self, ctx: &Ctx<'_>) {
         for side in [Side::Caller, Side::Callee] {
             let Some(probe_schedule) = self.probe_schedule(ctx, side) else { continue };
@@ -82,8 +84,8 @@ impl Call {
                 continue;
             }
             let interval_ms = Millis::from(probe_schedule.interval).0;
-            // Calls that are taken over together are not to be asked together.
-            // And a request that a predecessor passed on may still be repeated, with the number it had.
+            // After a takeover, spread the probes over one interval. Wait 64 × T1 first: a request
+            // that the previous owner relayed may still be retransmitted with its old CSeq number.
             let timeout_ms = ctx.options.timers.transaction_timeout_ms();
             let spread_ms = timeout_ms + mix(self.record.call.nonce) % interval_ms.max(1);
             let is_recovered = self.parties.iter().any(|party| party.is_recovered);
@@ -93,7 +95,7 @@ impl Call {
         }
     }
 
-    /// Both sides may have hung up unheard: those that are asked at all are asked soon, not all calls at once.
+    /// Brings probes forward, staggered, after an outage in which a BYE may have been missed.
     pub(crate) fn probe_soon(&mut self, ctx: &Ctx<'_>) {
         let soon = ctx.now.plus_ms(1 + mix(self.record.call.nonce) % SOON_MS);
         for watch in self.transactions.watches.iter_mut().flatten() {
@@ -101,12 +103,12 @@ impl Call {
         }
     }
 
-    /// When a side is asked next.
+    /// Returns when the next probe is due.
     pub(super) fn next_probe(&self) -> Option<Millis> {
         self.transactions.watches.iter().flatten().filter_map(|watch| watch.probe_at).min()
     }
 
-    /// Proposes to ask a side whose time has come; false if there is none.
+    /// Proposes the CSeq number for a probe that is due. Returns `false` if none is due.
     pub(super) fn probe_if_due(&mut self, ctx: &mut Ctx<'_>) -> bool {
         if self.record.phase != Phase::Confirmed {
             return false;
@@ -118,7 +120,7 @@ impl Call {
                 continue;
             }
             if self.probe_schedule(ctx, to).is_none() {
-                // Another configuration, or another one refreshes the session now.
+                // The configuration changed, or a peer has become the refresher.
                 *self.watch(to) = None;
                 continue;
             }
@@ -137,9 +139,12 @@ impl Call {
         false
     }
 
-    /// Whether a request of the other side waits for a side's answer, which will tell as much. One of ours
-    /// that overtook it would have the higher number, and the other side's be refused for that (RFC 3261
-    /// section 12.2.2). The other way round it is ours that is refused, which is an answer, too.
+    /// Returns whether a relayed request awaits a response from `side`, which makes a probe
+    /// redundant.
+    ///
+    /// A probe that overtook that request would have a higher CSeq number and cause the peer to
+    /// reject the request (RFC 3261 section 12.2.2). In the opposite order only the probe is
+    /// rejected, which still shows liveness.
     fn has_relayed_request_pending(&self, side: Side) -> bool {
         let is_to = |from: Side| from.other() == side;
         let reinvite = self.transactions.reinvite.as_deref();
@@ -147,13 +152,13 @@ impl Call {
             || self.transactions.relayed.iter().any(|known| known.is_pending() && is_to(known.from))
     }
 
-    /// Whether the number of a request of our own to a side is being committed.
+    /// Returns whether a proposal in flight reserves a CSeq number for a request of ours to `side`.
     pub(super) fn is_reserving_cseq(&self, side: Side) -> bool {
         let change = self.proposal.as_ref().map(|proposal| &proposal.command.change);
         matches!(change, Some(CallChange::LocalRequest(local)) if local.to == side)
     }
 
-    /// Committed: the number is ours.
+    /// Sends a probe whose CSeq number is now committed.
     pub(super) fn send_probe(&mut self, ctx: &mut Ctx<'_>, local: LocalRequest) {
         let LocalRequest { to, cseq, .. } = local;
         self.used(to, cseq);
@@ -177,13 +182,13 @@ impl Call {
         self.drain_watch(ctx, to);
     }
 
-    /// The transaction by which a side is asked.
+    /// Returns the client transaction of the probe with this CSeq number.
     pub(super) fn probe_client(&mut self, side: Side, number: u32) -> Option<&mut NonInviteClient> {
         let local = self.watch(side).as_deref_mut()?.client.as_mut();
         local.filter(|(cseq, _)| *cseq == number).map(|(_, client)| client)
     }
 
-    /// A side has answered.
+    /// Handles a response to a probe.
     pub(super) fn on_probe_response(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -218,7 +223,8 @@ impl Call {
         }
     }
 
-    /// A side has answered our refresh: perhaps with another Contact (RFC 3311 section 5.1).
+    /// Handles a 2xx to our session refresh, which may change the remote target (RFC 3311 section
+    /// 5.1).
     pub(super) fn refreshed(&mut self, ctx: &mut Ctx<'_>, side: Side, message: &Message) {
         let (Some(dialog), Some(answer)) = (self.dialog(side), &self.record.answer) else { return };
         let reach = self.reach(ctx, side);
@@ -229,7 +235,7 @@ impl Call {
             Side::Caller => (Some(target), None),
             Side::Callee => (None, Some(target)),
         };
-        // No request of its own was passed on: the highest number that came stays.
+        // The peer sent no request, so the remote CSeq number is unchanged.
         let cseq = dialog.remote_cseq;
         let updated = Updated { from: side, cseq, caller_target, callee_target, session_by };
         self.propose(ctx, CallChange::Updated(Box::new(updated)), None);
@@ -253,7 +259,7 @@ impl Call {
             return;
         };
         let Some(probe_schedule) = self.probe_schedule(ctx, side) else {
-            // Another configuration: nobody is asked any more.
+            // The configuration changed, and this side is no longer probed.
             *self.watch(side) = None;
             return;
         };
@@ -282,5 +288,5 @@ impl Call {
     }
 }
 
-/// Within so long all calls are asked after an outage.
+/// The window over which probes are spread after an outage.
 const SOON_MS: u64 = 30_000;

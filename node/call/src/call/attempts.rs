@@ -1,12 +1,14 @@
-//! The attempts of a call as its owner observes them, for post-dial delay (RFC 6076 section 4.3) and each trunk's
-//! figures. They ride on the next proposal; a new owner goes on from those that were committed.
+//! Per-target timings, for post-dial delay (RFC 6076 section 4.3) and trunk statistics.
+//!
+//! They are piggybacked on the next proposal. A new owner continues from the committed ones.
 
 use holdline_model::{Millis, Phase, TrunkAttempt, TrunkAttempts};
 
 use super::Call;
 
 impl Call {
-    /// A target is sent its INVITE. `None`: a predecessor has sent it, as soon as it could.
+    /// Records that a target was sent its INVITE. `now` is `None` if a previous owner sent it; the
+    /// earliest possible time is then assumed.
     pub(super) fn attempt_sent(&mut self, now: Option<Millis>, target: u16) {
         let Some(to) = self.record.targets.get(usize::from(target)) else { return };
         let known = &self.set_up.attempts;
@@ -29,7 +31,7 @@ impl Call {
         });
     }
 
-    /// A target has answered with this status, or is given up for its silence.
+    /// Records a target's response status, or `None` for a timeout.
     pub(super) fn record_attempt_result(&mut self, now: Millis, target: u16, status: Option<u16>) {
         let age_ms = Some(self.age_ms(now));
         let mut open = self.set_up.attempts.iter_mut().filter(|it| it.over_ms.is_none());
@@ -41,7 +43,7 @@ impl Call {
         }
     }
 
-    /// What the next proposal takes along: all of them, if the record knows less.
+    /// Returns the attempts to attach to the next proposal, if they differ from the committed ones.
     pub(super) fn new_attempts(&self) -> Option<TrunkAttempts> {
         let committed = &*self.record.attempts;
         let observed = self.set_up.attempts.as_slice();

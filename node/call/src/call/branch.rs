@@ -1,10 +1,11 @@
-//! The targets that are tried at the same time (RFC 3261 sections 16.6 and 16.7): one client
-//! transaction for each, what becomes of those that fail, and of those that lose.
+//! Forking (RFC 3261 sections 16.6 and 16.7): one INVITE client transaction per target, failover,
+//! and cancellation of the losing branches.
 //!
-//! All of a round are sent the INVITE at once. A failure is committed before it is acknowledged, so
-//! that no later owner rings that target again; the first 2xx is the answer, and the others are sent
-//! CANCEL as soon as anything is heard of them. The record names the losers until all of them are known
-//! to be over. The best failure is the caller's, if all fail; a 6xx ends the search for all.
+//! All targets of a round are sent the INVITE at once. A failure is committed before it is
+//! acknowledged, so that no later owner rings that target again. The first 2xx answers the call,
+//! and each other branch is canceled as soon as it has sent a provisional response. The record
+//! lists the losing branches until all have terminated. If every target fails, the caller gets the
+//! best failure. A 6xx stops the search.
 
 use holdline_model::{
     EndReason, Attempt, BranchFailure, BranchFailed, CallChange, Cause, Disposition, Fail, HangupBy, Millis,
@@ -25,20 +26,18 @@ use crate::messages::{self, status_of};
 use crate::registrar::USERS;
 use crate::{Event, Unconfirmed};
 
-/// A target that is tried, or was and is to be told that it lost.
+/// A target that is being tried, or that has lost and must be canceled.
 #[derive(Debug)]
 pub(crate) struct Branch {
-    /// Which target.
+    /// The index of the target in the record.
     pub(crate) attempt: u16,
-    /// Our INVITE.
     pub(crate) client: InviteClient,
-    /// Our CANCEL.
     pub(crate) cancel: Option<NonInviteClient>,
-    /// When it is given up if it has said nothing.
+    /// When to fail over if the target has not responded at all.
     pub(crate) silent_at: Option<Millis>,
-    /// Another one has won.
+    /// Another branch has won, or the call has ended.
     pub(crate) has_lost: bool,
-    /// What is still to be told of its trunk.
+    /// Which outcomes have been reported for trunk health.
     pub(super) report: TrunkReport,
 }
 
@@ -54,7 +53,7 @@ impl Branch {
         }
     }
 
-    /// The earliest time at which one of its transactions wants to be looked at.
+    /// Returns the earliest timer of the INVITE and CANCEL transactions.
     pub(crate) fn next_timer(&self) -> Option<Millis> {
         let cancel = self.cancel.as_ref().and_then(NonInviteClient::next_timer);
         self.client.next_timer().into_iter().chain(cancel).min()
@@ -62,7 +61,7 @@ impl Branch {
 }
 
 impl Call {
-    /// Sends the INVITEs of the present round.
+    /// Sends the INVITEs of the current round.
     pub(super) fn start_round(&mut self, ctx: &mut Ctx<'_>) {
         let pending: Vec<u16> = self.record.pending().collect();
         for attempt in pending {
@@ -78,8 +77,8 @@ impl Call {
         self.drain_branches(ctx);
     }
 
-    /// When targets that are asked now have been silent for too long. The last ones may be for as long as their
-    /// transactions last (timer B): nobody else would take the call.
+    /// Returns the failover deadline for INVITEs sent at `from`. The last round has none and waits
+    /// for Timer B, because no other target could take the call.
     fn silent_at(&self, ctx: &Ctx<'_>, from: Millis) -> Option<Millis> {
         let has_next = usize::from(self.record.round().end) < self.record.targets.len();
         has_next.then(|| from + ctx.options.target_timeout)
@@ -93,17 +92,18 @@ impl Call {
         self.transactions.branches.iter_mut().find(|branch| branch.attempt == attempt)
     }
 
-    /// Whether a target may still answer the call.
+    /// Returns whether a target may still answer the call.
     pub(super) fn is_pending(&self, attempt: u16) -> bool {
         self.record.phase == Phase::Inviting && self.record.pending().any(|other| other == attempt)
     }
 
-    /// Whether nobody is to answer any more.
+    /// Returns whether the call was canceled or declined with a 6xx.
     pub(super) fn is_given_up(&self) -> bool {
         self.record.cancel.is_some() || self.record.is_declined()
     }
 
-    /// A target has failed, or has been silent for too long.
+    /// Handles the failure or timeout of a target: proposes the end of the branch, the next round,
+    /// or the failure of the call.
     pub(super) fn branch_failed(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -145,30 +145,33 @@ impl Call {
         self.propose(ctx, change, Some(trigger));
     }
 
-    /// The redirection that has led to this call, with the contacts that are left.
+    /// Returns the 3xx that created this call, reduced to its untried contacts.
     fn contacts_left(&self) -> Option<Message> {
         let left = self.record.admission.redirect.clone()?;
         Message::parse(left).ok()
     }
 
-    /// The round to try after a failure, if one is left. After a trunk's failure only if it is of the
-    /// kind that another trunk may not have; a user's bindings are all tried, unless one of them
-    /// refuses for all (RFC 3261 section 16.7). `is_heard`: the last one has answered.
+    /// Returns the index of the round to try after a failure, if any.
+    ///
+    /// Trunks fail over only on `failover_statuses`. A user's bindings are all tried unless one
+    /// responds with a 6xx (RFC 3261 section 16.7). `has_responded` is false if the target timed
+    /// out.
     fn next_round(&self, ctx: &Ctx<'_>, status: u16, best: u16, has_responded: bool) -> Option<u16> {
         let index = self.record.round().end;
         let next = self.record.targets.get(usize::from(index))?;
-        // Section 8.1.3.4: the contacts of a redirection are tried in turn, too. One that had led to this call before it
-        // was admitted does not count.
+        // The contacts of a 3xx are also tried in turn (section 8.1.3.4). A redirect that preceded
+        // the admission of this call does not count.
         let redirects = self.record.targets.first().map_or(0, |target| target.redirects);
         let (is_to_user, is_contact) = (self.is_to_user(), next.redirects > redirects);
         let may_fail_over = is_to_user || is_contact || ctx.options.failover_statuses.contains(&status);
         if best >= 600 || !may_fail_over {
             return None;
         }
-        // RFC 3263 section 4.3: another address of the same name may help against silence and 503.
+        // Try another address of the same host name only after a timeout or 503 (RFC 3263 section
+        // 4.3).
         let allows_same_uri = is_to_user || matches!(status, REQUEST_TIMEOUT | UNAVAILABLE);
         let failed = self.record.targets.get(usize::from(self.record.attempt))?;
-        // Over UDP, because it might not have answered over TCP ([`crate::udp_mtu`]).
+        // The UDP fallback of a TCP target (`udp_mtu`) is tried only if TCP got no response.
         let is_again = |target: &Target| {
             let ways = (failed.flow.transport, target.flow.transport);
             ways == (Transport::Tcp, Transport::Udp)
@@ -182,7 +185,7 @@ impl Call {
         u16::try_from(later.find(|(_, target)| is_other(target))?.0).ok()
     }
 
-    /// Whether the call goes on to another address of the trunk that is tried.
+    /// Returns whether the next target is another address of the same trunk.
     pub(super) fn has_other_address(&self, attempt: u16) -> bool {
         let index = usize::from(attempt);
         let target = |index: usize| self.record.targets.get(index);
@@ -192,13 +195,13 @@ impl Call {
         })
     }
 
-    /// Whether the call is to a user of ours, whose bindings the targets are.
+    /// Returns whether the targets are the bindings of a registered user.
     fn is_to_user(&self) -> bool {
         let target = self.record.targets.get(usize::from(self.record.attempt));
         target.is_some_and(|target| target.trunk.as_str() == USERS)
     }
 
-    /// Committed: one of several is over.
+    /// Acts on the committed failure of one of several parallel branches.
     pub(super) fn on_branch_over(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -213,8 +216,9 @@ impl Call {
         }
     }
 
-    /// Nobody is to answer any more: the caller gets its final answer as soon as the targets have theirs (one of them
-    /// may have answered in the same moment), and does not wait for those that say nothing (RFC 3261 section 9.2).
+    /// Starts the grace period of a canceled or declined call. The caller's final response waits
+    /// briefly for proceeding targets, one of which may have just answered, but not for targets
+    /// that never responded (RFC 3261 section 9.2).
     pub(super) fn wait_for_losers(&mut self, now: Millis) {
         let proceeding = InviteClientState::Proceeding;
         let mut branches = self.transactions.branches.iter();
@@ -223,7 +227,8 @@ impl Call {
         self.set_up.over_at.get_or_insert(now.plus_ms(timeout_ms));
     }
 
-    /// Ends a call that was given up, and whose targets say nothing; false if it is not time yet.
+    /// Proposes the failure of a canceled or declined call once its grace period is over. Returns
+    /// whether it did.
     pub(super) fn end_given_up(&mut self, ctx: &mut Ctx<'_>) -> bool {
         if self.set_up.over_at.is_none_or(|at| ctx.now < at) {
             return false;
@@ -237,8 +242,8 @@ impl Call {
         true
     }
 
-    /// What a target that is left behind gets: the ACK of its failure, or, if it said something
-    /// while it was being given up for its silence, a CANCEL.
+    /// Finishes with an abandoned target: acknowledges its failure, or cancels it if a provisional
+    /// response arrived while its timeout was being committed.
     pub(super) fn settle_target(&mut self, ctx: &mut Ctx<'_>, trigger: Option<&CallEvent>) {
         match trigger {
             Some(CallEvent::Failure { attempt, message }) => {
@@ -254,9 +259,9 @@ impl Call {
         }
     }
 
-    /// Committed: one has won, or the call is over by one that answered too late.
+    /// Cancels the remaining branches once the answer or the failure of the call is committed.
     pub(super) fn cancel_losers(&mut self, ctx: &mut Ctx<'_>) {
-        // Of a call that was given up, those that have not said a last word go on being told.
+        // A canceled or declined call keeps canceling the branches that have no final response yet.
         let is_given_up = self.is_finished() && self.is_given_up();
         let record = &self.record;
         let is_open = |branch: &Branch| {
@@ -274,8 +279,8 @@ impl Call {
         self.cancel_unwanted(ctx);
     }
 
-    /// The CANCEL of each INVITE that nobody needs an answer to, if anything has answered it: before
-    /// that it must not be sent (section 9.1), and the INVITE goes on being resent until something does.
+    /// Cancels every unwanted INVITE that has a provisional response. A CANCEL must not be sent
+    /// earlier (section 9.1), so the INVITE is retransmitted until one arrives.
     pub(super) fn cancel_unwanted(&mut self, ctx: &mut Ctx<'_>) {
         let all = self.record.phase == Phase::Inviting && self.is_given_up();
         let mut attempts = Vec::new();
@@ -291,13 +296,13 @@ impl Call {
         self.drain_branches(ctx);
     }
 
-    /// The CANCEL of one INVITE.
+    /// Builds the CANCEL for a target.
     pub(super) fn cancel_of(&self, attempt: u16) -> Option<bytes::Bytes> {
         let (invite, terminating_request) = (&self.set_up.invite, &self.transactions.terminating_request);
         messages::cancel(&self.record, invite.as_deref(), attempt, terminating_request.as_deref())
     }
 
-    /// Sends the CANCEL of one INVITE, at once or, after a takeover, at `resend_at`.
+    /// Starts the CANCEL transaction for a target: immediately, or at `resend_at` after a takeover.
     pub(super) fn cancel_branch(&mut self, ctx: &Ctx<'_>, attempt: u16, resend_at: Option<Millis>) {
         let Some(cancel) = self.cancel_of(attempt) else { return };
         let (now, timers) = (ctx.now, ctx.options.timers);
@@ -311,7 +316,7 @@ impl Call {
         });
     }
 
-    /// A target that lost is over.
+    /// Removes a losing branch that has terminated.
     pub(super) fn loser_over(&mut self, ctx: &Ctx<'_>, attempt: u16) {
         self.transactions.branches.retain(|branch| branch.attempt != attempt);
         if self.lazy_losers_change().is_some() {
@@ -319,14 +324,15 @@ impl Call {
         }
     }
 
-    /// What may be lost, and is proposed when there is nothing else: that all losers are over.
+    /// Returns the lazily committed change that marks all losing branches as terminated.
     pub(super) fn lazy_losers_change(&self) -> Option<CallChange> {
         let is_up = matches!(self.record.phase, Phase::Answered | Phase::Confirmed);
         let is_settled = !self.record.losers().is_empty() && self.transactions.branches.is_empty();
         (is_up && is_settled).then_some(CallChange::BranchesCanceled)
     }
 
-    /// Sends what the INVITEs and CANCELs to targets want to send, and takes up what they tell.
+    /// Drains the INVITE and CANCEL transactions of all branches: sends their messages and queues
+    /// their timeouts.
     pub(super) fn drain_branches(&mut self, ctx: &mut Ctx<'_>) {
         let (record, call) = (&self.record, self.record.call);
         let mut silent = Vec::new();
@@ -349,7 +355,7 @@ impl Call {
                         }
                     }
                     InviteClientOutput::Event(InviteClientEvent::Terminated) => over = true,
-                    // Answers become work where they arrive, with their text.
+                    // Responses are queued where they are received, together with the message.
                     InviteClientOutput::Event(
                         InviteClientEvent::Provisional
                         | InviteClientEvent::Success
@@ -358,7 +364,8 @@ impl Call {
                 }
             }
             if let Some(cancel) = &mut branch.cancel {
-                // It stays until the INVITE has its final answer, so that no second one is sent.
+                // Keep the CANCEL until the INVITE has its final response, so that no second one
+                // starts.
                 if drain_request(cancel, |bytes| ctx.send(flow, bytes)).gave_up {
                     ctx.event(Event::GaveUp { call, what: Unconfirmed::Cancel });
                 }
@@ -395,12 +402,13 @@ impl Call {
         }
     }
 
-    /// When the next target is given up for its silence.
+    /// Returns the earliest failover deadline.
     pub(super) fn next_silence(&self) -> Option<Millis> {
         self.transactions.branches.iter().filter_map(|branch| branch.silent_at).min()
     }
 
-    /// Gives up targets that have been silent for too long; false if there is none.
+    /// Queues a timeout for each target that has not responded by its deadline. Returns `false` if
+    /// no deadline was due.
     pub(super) fn give_up_silent(&mut self, ctx: &mut Ctx<'_>) -> bool {
         let mut silent = Vec::new();
         let mut any = false;
@@ -419,7 +427,7 @@ impl Call {
         any
     }
 
-    /// Goes on with what a predecessor has tried; the flag tells whether there is something to send.
+    /// Resumes the branches of a previous owner. Returns whether anything must be retransmitted.
     pub(super) fn recover_branches(&mut self, ctx: &mut Ctx<'_>, resend_at: Millis) -> bool {
         let pending: Vec<u16> = self.record.pending().collect();
         let (now, timers) = (ctx.now, ctx.options.timers);
@@ -447,7 +455,8 @@ impl Call {
         resends
     }
 
-    /// Tells those that have lost once more, because what they were told is not replicated.
+    /// Cancels the losing branches again after a takeover, because the progress of a CANCEL is not
+    /// replicated. Returns whether there are any.
     pub(super) fn recover_losers(&mut self, ctx: &mut Ctx<'_>, resend_at: Millis) -> bool {
         let losers = self.may_still_ring().unwrap_or_else(|| self.record.losers().to_vec());
         for attempt in &losers {
@@ -462,26 +471,27 @@ impl Call {
         !losers.is_empty()
     }
 
-    /// The last round's targets, if the call was given up and has ended: that does not wait for their final answers,
-    /// and the record does not say which have come.
+    /// Returns the targets that may still be ringing after a canceled or declined call has ended.
+    /// The end does not wait for their final responses, and the record does not show which arrived.
     fn may_still_ring(&self) -> Option<Vec<u16>> {
         let (record, end) = (&self.record, self.record.end.as_ref()?);
         let is_answered = record.answer.is_some() || end.late_answer.is_some();
         if !self.is_given_up() || is_answered || self.held_until(end.at).is_some() {
             return None;
         }
-        // It names the one that has declined, which may be any of its round.
+        // `record.attempt` is the target that declined, which can be anywhere in its round.
         let begins = |at: &u16| record.targets.get(usize::from(*at)).is_some_and(|it| !it.parallel);
         let first = (0..=record.attempt).rev().find(begins).unwrap_or(0);
         Some(record.round_from(first).filter(|attempt| !record.has_branch_ended(*attempt)).collect())
     }
 
-    /// The dialog that requests to a target go over is not known while several are tried.
+    /// Returns whether several targets are ringing, so that the callee's dialog is not yet
+    /// determined.
     pub(super) fn is_forking(&self) -> bool {
         self.record.phase == Phase::Inviting && self.record.round().len() > 1
     }
 
-    /// A target's message came over a connection. Of several, only the winner's counts.
+    /// Records the flow of a target's response, unless several targets are ringing.
     pub(super) fn record_branch_flow(&mut self, attempt: u16, flow: holdline_model::Flow) {
         if !self.is_forking() && attempt == self.record.attempt {
             self.record_flow(Side::Callee, flow);
@@ -491,10 +501,10 @@ impl Call {
 
 const UNAVAILABLE: u16 = 503;
 
-/// For how long the caller of a call that was given up waits for targets that have rung.
+/// How long a canceled or declined call waits for the final responses of proceeding targets.
 pub(super) const CANCEL_GRACE_MS: u64 = 1_000;
 
-/// How a call ends that goes on to the next contact of the redirection that had made it.
+/// Builds the failure of a call that continues with the next contact of the 3xx that created it.
 fn redirected_after(best: &BranchFailure, redirection: &Message) -> Fail {
     let BranchFailure { attempt, status, .. } = *best;
     Fail {
@@ -507,7 +517,7 @@ fn redirected_after(best: &BranchFailure, redirection: &Message) -> Fail {
     }
 }
 
-/// How a call ends whose best failure this is.
+/// Builds the failure of a call from its best branch failure.
 fn failed_with(best: BranchFailure) -> Fail {
     let BranchFailure { attempt, status, response } = best;
     match Message::parse(response.clone()) {
@@ -519,7 +529,7 @@ fn failed_with(best: BranchFailure) -> Fail {
             response,
             late_answer: None,
         },
-        // It said nothing.
+        // The target timed out, so no response is stored.
         Err(_) => Fail {
             attempt,
             by: HangupBy::Timer,
@@ -531,15 +541,15 @@ fn failed_with(best: BranchFailure) -> Fail {
     }
 }
 
-/// What the bill says of a failure.
+/// Returns the cause text for the CDR.
 fn reason(status: u16, message: &Message) -> &str {
     let is_as_received = message.status() == Some(status);
     if is_as_received { messages::reason_of(message) } else { EndReason::CredentialsRejected.text() }
 }
 
-/// The lower, the better for the caller (RFC 3261 section 16.7, step 6): a 6xx, then the lowest class, and
-/// within it what tells the caller how to go on, then what says most. The same whatever the order in which
-/// failures come.
+/// Ranks a failure, lowest first (RFC 3261 section 16.7, step 6): 6xx, then the lowest class.
+/// Within a class, responses that let the caller retry come first, then the most specific. The
+/// result does not depend on the order of arrival.
 fn rank(failure: &BranchFailure) -> (u8, u8, u16) {
     let status = failure.status;
     let class = if status >= 600 { 0 } else { u8::try_from(status / 100).unwrap_or(u8::MAX) };
@@ -559,7 +569,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_best_failure_is_a_6xx_then_of_the_lowest_class_then_the_one_that_says_most() {
+    fn best_failure_is_6xx_then_lowest_class_then_most_specific() {
         let best_of =
             |statuses: &[u16]| {
                 let failures = statuses.iter().zip(0_u16..).map(|(status, attempt)| {

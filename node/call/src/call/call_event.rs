@@ -1,118 +1,97 @@
-//! What happened to a call and may need a proposal. One proposal is in flight per call; what happens
-//! meanwhile waits here, in order, so that the order of proposals is the order of events.
+//! Events that may require a proposal.
+//!
+//! A call has at most one proposal in flight. Events that occur meanwhile are queued here, so that
+//! proposals follow the order of events.
 
 use std::collections::VecDeque;
 
 use holdline_model::{Flow, Side};
 use holdline_sip::message::Message;
 
-/// A request that waits for its answer.
+/// A received request that awaits a response.
 #[derive(Clone, Debug)]
 pub(crate) struct ReceivedRequest {
-    /// How it came, and how its answer goes.
+    /// The flow on which it arrived, from which the response flow is derived.
     pub(crate) flow: Flow,
-    /// The request.
     pub(crate) message: Message,
 }
 
-/// One thing that happened.
+/// An input to the state machine of a call.
+///
+/// `attempt` is the index of a target in the record. `from` and `number` identify a relayed request
+/// by its sender and its original CSeq number.
 #[derive(Clone, Debug)]
 pub(crate) enum CallEvent {
-    /// A provisional answer with SDP to the INVITE to a target.
+    /// A provisional response from a target that has SDP or is reliable.
     Provisional {
-        /// Which target.
         attempt: u16,
-        /// The answer.
         message: Message,
     },
-    /// A 2xx to the INVITE to a target.
+    /// A 2xx from a target.
     Success {
-        /// Which target.
         attempt: u16,
-        /// The answer.
         message: Message,
     },
-    /// A failure of the INVITE to a target.
+    /// A final non-2xx response from a target.
     Failure {
-        /// Which target.
         attempt: u16,
-        /// The answer.
         message: Message,
     },
-    /// A target said nothing in time, or nothing final after a CANCEL.
+    /// A target did not respond in time, or sent no final response after a CANCEL.
     Silent {
-        /// Which target.
         attempt: u16,
     },
     /// The caller's CANCEL.
     Cancel(ReceivedRequest),
     /// The caller's ACK of the 2xx.
     Ack(ReceivedRequest),
-    /// The caller's ACK never came.
+    /// The caller's ACK timed out.
     NoAck,
-    /// A BYE.
     Bye(Side, ReceivedRequest),
     /// An administrator hangs up.
     HangUp,
-    /// A request to be passed on once its number is committed.
+    /// A request to relay once its CSeq number or early dialog is committed.
     Relay(Side, ReceivedRequest),
-    /// A 2xx to an UPDATE that was passed on.
+    /// A 2xx to a relayed UPDATE.
     Updated {
-        /// Who sent the UPDATE.
         from: Side,
-        /// Its CSeq number.
         number: u32,
-        /// The answer.
         message: Message,
     },
-    /// A request that was passed on, and is no INVITE, was challenged.
+    /// A 401 or 407 to a relayed non-INVITE request.
     Challenged {
-        /// Who sent it.
         from: Side,
-        /// Its CSeq number.
         number: u32,
-        /// The challenge.
         message: Message,
     },
-    /// A 2xx to a PRACK that was passed on.
+    /// A 2xx to a relayed PRACK.
     Pracked {
-        /// The PRACK's CSeq number.
         number: u32,
-        /// The answer.
         message: Message,
     },
-    /// A provisional answer to an INVITE that was passed on.
+    /// A provisional response to a relayed re-INVITE.
     ReinviteProgress {
-        /// Who sent the INVITE.
         from: Side,
-        /// Its CSeq number.
         number: u32,
-        /// The answer.
         message: Message,
     },
-    /// A final answer to an INVITE that was passed on.
+    /// A final response to a relayed re-INVITE.
     Reinvited {
-        /// Who sent the INVITE.
         from: Side,
-        /// Its CSeq number.
         number: u32,
-        /// The answer.
         message: Message,
     },
-    /// The ACK of a 2xx that carried the offer.
+    /// The ACK of a re-INVITE whose 2xx carried the SDP offer.
     ReinviteAck(ReceivedRequest),
-    /// The ACK of the answer to an INVITE that was passed on never came.
+    /// The ACK of a relayed re-INVITE timed out.
     ReinviteNoAck,
-    /// A side has answered our refresh of the session.
+    /// A 2xx to our session refresh.
     Refreshed {
-        /// Which.
         side: Side,
-        /// The answer.
         message: Message,
     },
-    /// A side knows the dialog no longer, or does not answer.
+    /// A side no longer has the dialog, or has stopped responding.
     Gone {
-        /// Which.
         side: Side,
         /// 481 or 408.
         status: u16,
@@ -120,7 +99,7 @@ pub(crate) enum CallEvent {
 }
 
 impl CallEvent {
-    /// Whether this is the same thing again, as far as a proposal is concerned: a retransmission.
+    /// Returns whether both events would cause the same proposal, as a retransmission does.
     fn is_duplicate_of(&self, other: &Self) -> bool {
         match (self, other) {
             (
@@ -189,7 +168,8 @@ impl CallEvent {
         }
     }
 
-    /// Whether it comes from the call itself, once at most, rather than from a peer.
+    /// Returns whether the event is generated locally. Such events are not retransmitted, so they
+    /// bypass the queue limit.
     const fn is_internal(&self) -> bool {
         matches!(
             self,
@@ -202,18 +182,18 @@ impl CallEvent {
     }
 }
 
-/// What became of something put into the queue.
+/// The result of [`EventQueue::push`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EnqueueOutcome {
-    /// It waits its turn.
+    /// The event was queued.
     Waiting,
-    /// It waits already.
+    /// The event duplicates one that is queued or being committed.
     Repeated,
-    /// There is no room for it.
+    /// The queue is full, and the event was dropped.
     Full,
 }
 
-/// Work in order of arrival.
+/// A FIFO queue of events.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EventQueue {
     work: VecDeque<CallEvent>,
@@ -224,7 +204,8 @@ impl EventQueue {
         self.work.len()
     }
 
-    /// Adds work, unless it is there already, is what is being decided, or there is no room.
+    /// Appends an event, unless the queue is full or the event duplicates a queued one or
+    /// `deciding`, the trigger of the proposal in flight.
     pub(crate) fn push(
         &mut self,
         work: CallEvent,
@@ -241,11 +222,11 @@ impl EventQueue {
         EnqueueOutcome::Waiting
     }
 
-    /// The work that has waited longest.
+    /// Removes and returns the oldest event.
     pub(crate) fn pop(&mut self) -> Option<CallEvent> {
         let work = self.work.pop_front();
         if self.work.is_empty() {
-            // An idle call keeps no buffer.
+            // Free the buffer, since most calls are idle most of the time.
             self.work = VecDeque::new();
         }
         work

@@ -1,14 +1,15 @@
-//! A trunk that asks for credentials (RFC 3261 section 22.2): the same call once more, with them.
+//! Digest authentication as a UAC, towards trunks that challenge our requests (RFC 3261 section
+//! 22.2).
 //!
-//! The retry is a target of its own, the same but for the header field that answers the challenge; the
-//! `Attempt` that adds it holds that field, so that whoever owns the call resends the same bytes, and no secret
-//! is in the log. A challenge is answered once; another one only if it says that nothing but the nonce was
-//! wrong (`stale=true`).
+//! A challenged INVITE is retried as a new target that differs only in its credentials header. The
+//! `Attempt` entry stores that header, so every owner retransmits the same bytes and the password
+//! stays out of the log. A second challenge is accepted only with `stale=true`.
 //!
-//! Requests within the dialog carry credentials without being asked: made of the same challenge, which the
-//! target's header field tells, with a count that follows from the CSeq number. One that is challenged all the same,
-//! because nonces live briefly, is sent once more: as a function of the challenge, which the trunk repeats to
-//! whoever sends it. Its new number is committed before, and moves those of all that follow ([`LocalRequest`]).
+//! In-dialog requests carry credentials preemptively. They reuse the challenge, recovered from the
+//! target's header, with a nonce count derived from the CSeq number. If the nonce has expired and
+//! the request is challenged anyway, it is retried. The retry is a function of the challenge, which
+//! the trunk repeats to any owner. Its new CSeq number is committed first and shifts all later
+//! numbers ([`LocalRequest`]).
 
 use holdline_model::{LocalRequest, CallChange, Dialog, Side, Target, limits};
 use holdline_sip::digest::{Challenge, ClientCredentials};
@@ -19,16 +20,16 @@ use super::{Call, Ctx};
 use crate::messages::{self, status_of};
 use holdline_routing::TrunkCredentials;
 
-/// Challenges that one target may make for a call.
+/// The maximum number of challenges accepted from one target in one call.
 const MAX_CHALLENGES: usize = 3;
 
-/// Whether an answer asks for credentials.
 pub(super) const fn is_challenge(status: u16) -> bool {
     matches!(status, 401 | 407)
 }
 
 impl Call {
-    /// A target once more with the credentials that it asks for; `None` if there are none, or if it had them.
+    /// Returns a copy of the target with credentials for the challenge. Returns `None` if the trunk
+    /// has no credentials, they were rejected, or a limit is reached.
     pub(super) fn challenged(
         &self,
         ctx: &Ctx<'_>,
@@ -57,8 +58,8 @@ impl Call {
         Some(Target { fields, parallel: false, ..target.clone() })
     }
 
-    /// The header field with which a request within the callee's dialog answers the challenge that the
-    /// INVITE was answered with. The ACK of the INVITE repeats the INVITE's.
+    /// Returns the preemptive credentials header for an in-dialog request to the callee, based on
+    /// the challenge to the INVITE. The ACK instead repeats the INVITE's header.
     pub(super) fn credentials_within(
         &self,
         ctx: &Ctx<'_>,
@@ -73,7 +74,7 @@ impl Call {
         }
     }
 
-    /// The same for a dialog with any target.
+    /// Like [`Call::credentials_within`], for a dialog with any target.
     pub(super) fn credentials_at(
         &self,
         ctx: &Ctx<'_>,
@@ -92,8 +93,8 @@ impl Call {
         Some(format!("{name}: {value}"))
     }
 
-    /// Whether an answer is one to the last try of a request that went through to `to`; `None` if there is no such
-    /// request.
+    /// Returns whether a response matches the latest try of a request relayed to `to`, or `None` if
+    /// there is no dialog with that side.
     pub(super) fn matches_last_try(
         &self,
         to: Side,
@@ -104,7 +105,8 @@ impl Call {
         Some(response.top_via().branch == Some(branch.as_str()))
     }
 
-    /// A request that went through, and is no INVITE, was challenged.
+    /// Handles a challenge to a relayed non-INVITE request: retries the request or relays the
+    /// failure.
     pub(super) fn challenged_within(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -118,8 +120,9 @@ impl Call {
         }
     }
 
-    /// Proposes the number with which a challenged request goes out once more; false if that cannot help: there are
-    /// no credentials, or they were refused, or a later request has gone through since.
+    /// Proposes the CSeq number for retrying a challenged request. Returns `false` if there are no
+    /// credentials, they were rejected, a later request has been relayed since, or the peer exceeds
+    /// its change rate.
     pub(super) fn propose_auth_retry(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -136,13 +139,14 @@ impl Call {
         {
             return false;
         }
-        // What comes after the one before it goes on from here: this one, too.
+        // Shift the numbering after the preceding request, so that the challenged one also gets a
+        // new number.
         let (cseq, seen) = (self.own_cseq(to).saturating_sub(1), number.saturating_sub(1));
         self.propose(ctx, CallChange::LocalRequest(LocalRequest { to, cseq, seen }), Some(trigger));
         true
     }
 
-    /// Committed: the challenged request has its new number.
+    /// Retries a challenged request whose new CSeq number is now committed.
     pub(super) fn retry_with_credentials(&mut self, ctx: &mut Ctx<'_>, trigger: CallEvent) {
         let (CallEvent::Reinvited { from, number, message }
         | CallEvent::Challenged { from, number, message }) = trigger
@@ -170,8 +174,8 @@ impl Call {
         self.send_relayed(ctx, to, &dialog, index);
     }
 
-    /// The header field that answers the challenge of a request that went through; `None` if there are no
-    /// credentials, or if they were refused.
+    /// Returns the credentials header for a challenge to a relayed request, or `None` if there are
+    /// no credentials or they were rejected.
     fn authorization_for(
         &self,
         ctx: &Ctx<'_>,
@@ -202,12 +206,12 @@ impl Call {
         Some(field_for(message, &value))
     }
 
-    /// The header field with which the INVITE to a target proves who we are.
+    /// Returns the credentials header of the INVITE to a target.
     pub(super) fn credentials_of(&self, attempt: u16) -> Option<&str> {
         credentials_in(self.record.targets.get(usize::from(attempt))?)
     }
 
-    /// A BYE of ours was challenged: it is sent once more, with credentials.
+    /// Retries our BYE once with credentials if the response is a challenge.
     pub(super) fn bye_challenged(&mut self, ctx: &mut Ctx<'_>, side: Side, message: &Message) {
         if !is_challenge(status_of(message)) || self.is_bye_repeated(side) {
             return;
@@ -234,7 +238,7 @@ impl Call {
         request: &ChallengedRequest<'_>,
     ) -> String {
         let ha1 = credentials.ha1(&challenge.realm);
-        // The same whoever owns the call.
+        // Deterministic, so that every owner of the call builds the same request.
         let cnonce = format!("{}{:x}", self.record.call, request.nc);
         let response = ClientCredentials {
             username: &credentials.username,
@@ -248,7 +252,7 @@ impl Call {
     }
 }
 
-/// What is asked for with credentials.
+/// The request attributes that enter the digest.
 struct ChallengedRequest<'a> {
     method: &'a str,
     uri: &'a str,
@@ -263,7 +267,7 @@ fn challenge_in(message: &Message, credentials: &TrunkCredentials) -> Option<Cha
     Challenge::best_of(message.header_values(name), |algorithm| credentials.knows(algorithm))
 }
 
-/// The header field that answers a challenge.
+/// Formats the Authorization or Proxy-Authorization header that matches the challenge.
 fn field_for(challenge: &Message, value: &str) -> String {
     let name = if status_of(challenge) == 407 { PROXY_AUTHORIZATION } else { AUTHORIZATION };
     format!("{name}: {value}")
@@ -275,12 +279,12 @@ fn is_credentials(field: &str) -> bool {
         .any(|name| field.strip_prefix(name).is_some_and(|rest| rest.starts_with(": ")))
 }
 
-/// The header field that has a target's credentials.
+/// Returns the credentials header of a target.
 fn credentials_in(target: &Target) -> Option<&str> {
     target.fields.iter().map(String::as_str).find(|field| is_credentials(field))
 }
 
-/// The challenge that credentials answer, read back from them.
+/// Reconstructs the challenge from a credentials header.
 fn answered_by(field: &str) -> Option<Challenge> {
     let (_, value) = field.split_once(": ")?;
     Challenge::best(std::iter::once(value.as_bytes()))

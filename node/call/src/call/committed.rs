@@ -1,4 +1,5 @@
-//! What follows from a commit: the messages that rule one held back, sent at last, in order.
+//! Acts on a committed change: sends, in order, the messages that "commit before you speak" held
+//! back.
 
 use holdline_model::{
     CallChange, CallCommand, CancelCause, CdrId, Disposition, HangupBy, Phase, Side,
@@ -81,7 +82,8 @@ impl Call {
             CallChange::End(end) => {
                 self.ended(ctx, Disposition::Answered, end.by, cdr);
                 if before == Phase::Answered && was_late_offer {
-                    // The callee still waits for an ACK; without one it cannot be sent a BYE.
+                    // With a late offer the callee's 2xx is still unacknowledged. The ACK must
+                    // precede the BYE.
                     self.ack_callee(ctx);
                 }
                 self.on_end(ctx, trigger);
@@ -104,7 +106,8 @@ impl Call {
         }
         let timeout_ms = ctx.options.timers.transaction_timeout_ms();
         if ctx.now.since(self.record.admission.at) >= timeout_ms {
-            // Nothing was said for as long as a client waits (timer B): nobody is to be rung for it any more.
+            // The commit took longer than the caller's Timer B, so the caller has given up. Do not
+            // ring.
             self.given_up_while_held(ctx, CancelCause::Caller);
             return;
         }
@@ -115,7 +118,7 @@ impl Call {
         }
     }
 
-    /// Another one may have to refresh the session now.
+    /// Re-evaluates probing, because a session change can change the refresher.
     fn session_changed(&mut self, ctx: &Ctx<'_>) {
         if self.record.phase == Phase::Confirmed {
             self.watch_both(ctx);
@@ -136,7 +139,8 @@ impl Call {
         self.start_round(ctx);
     }
 
-    /// Confirms the BYE or CANCEL that ends a call, and keeps what it says for the other side.
+    /// Sends the 200 to the BYE or CANCEL that ends the call, and keeps the request so that its
+    /// Reason and body can be relayed.
     fn confirm_termination(&mut self, ctx: &mut Ctx<'_>, trigger: Option<CallEvent>) {
         let Some(trigger) = trigger else { return };
         self.confirm_request(ctx, &trigger);
@@ -173,7 +177,7 @@ impl Call {
         self.cancel_losers(ctx);
     }
 
-    /// The callee's answer goes to the caller, until that acknowledges it.
+    /// Relays the callee's 2xx to the caller and retransmits it until the ACK arrives.
     pub(super) fn relay_answer(&mut self, ctx: &mut Ctx<'_>, message: &Message) {
         let Some(invite) = self.set_up.current_invite() else { return };
         let response = messages::answer(&self.record, invite, message);
@@ -198,7 +202,7 @@ impl Call {
             self.start_bye(ctx, Side::Callee, None);
         }
         if superseded(&self.record) {
-            // The caller's transaction is that of the call that it went on as.
+            // The successor call has taken over the caller's INVITE transaction.
             self.transactions.caller = None;
         } else if let Some(failure) = self.failure_to_caller() {
             self.respond_to_caller(ctx, InviteServerInput::Failure(failure));
@@ -207,7 +211,8 @@ impl Call {
         self.cancel_losers(ctx);
     }
 
-    /// The final failure that a failed call's record holds for the caller; `None` if it went on as another call.
+    /// Builds the caller's final response from the record of a failed call. Returns `None` if a
+    /// redirect superseded the call.
     pub(super) fn failure_to_caller(&self) -> Option<bytes::Bytes> {
         let end = self.record.end.as_ref().filter(|_| !superseded(&self.record))?;
         let invite = self.set_up.current_invite()?;
@@ -224,14 +229,14 @@ impl Call {
             None => (false, false, 200),
         };
         self.end_reinvite(ctx, if status == 200 { 487 } else { status });
-        // A side that still waits for an ACK cannot be sent a BYE.
+        // The 2xx of a late-offer re-INVITE must be acknowledged before the BYE.
         if self.is_late_reinvite() {
             self.ack_reinvite(ctx);
         }
         if to_callee {
             self.start_bye(ctx, Side::Callee, None);
         }
-        // Section 15: no BYE to the caller before its ACK came or is given up for lost.
+        // The BYE to the caller waits until its ACK arrives or times out (RFC 3261 section 15).
         let awaits_ack =
             self.transactions.caller.as_ref().is_some_and(|server| server.awaits_ack());
         if to_caller && !awaits_ack {

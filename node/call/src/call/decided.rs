@@ -1,4 +1,4 @@
-//! The outcome of a proposal.
+//! Handles the outcome of a proposal.
 
 use holdline_model::{CallChange, CdrId, Millis, Phase, Rejection, Reply, Step};
 
@@ -6,21 +6,20 @@ use super::{Call, Ctx};
 use crate::messages::{self, ErrorResponse};
 use crate::{DropReason, Event, RejectReason, Undecided};
 
-/// How often the time is doubled after which an undecided proposal is made again: who cannot keep up is
-/// not asked more often.
+/// The maximum exponent of the backoff between retries of an undecided proposal. Backing off avoids
+/// adding load to a cluster that is already slow.
 const MAX_DOUBLINGS: u32 = 4;
 
-/// Whether a call's machine stays.
+/// Whether the engine keeps the state machine of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallFate {
-    /// It stays.
     Keep,
-    /// It is to be dropped; nothing more is said for the call.
+    /// Drop the state machine and send nothing more for the call.
     Forget,
 }
 
 impl Call {
-    /// The replicated state has decided a step, or it is not known whether it has.
+    /// Handles the outcome of the proposal for `step`, which may be unknown.
     pub(crate) fn decided(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -33,7 +32,8 @@ impl Call {
         };
         match outcome {
             Err(Undecided) => {
-                // It may have been committed: nothing else may be proposed before this is known.
+                // The proposal may have been committed, so retry it and propose nothing else until
+                // that is known.
                 let doubled = proposal.retries.min(MAX_DOUBLINGS);
                 let pause_ms =
                     Millis::from(ctx.options.propose_retry).0.saturating_mul(1 << doubled);
@@ -68,7 +68,7 @@ impl Call {
 
     fn rejected(&mut self, ctx: &mut Ctx<'_>, rejection: &Rejection) -> CallFate {
         match rejection {
-            // Somebody else owns the call, or has gone on with it: whatever we know is out of date.
+            // Another node owns the call or has advanced it, so our state is stale.
             Rejection::StaleEpoch { .. }
             | Rejection::UnknownSlot { .. }
             | Rejection::UnknownCall { .. }
@@ -102,8 +102,8 @@ impl Call {
         }
     }
 
-    /// No correct owner gets here. The call goes on without the change, and deadlines hold off for
-    /// a while, so that a fault of ours cannot become a storm of proposals.
+    /// Handles a rejection that indicates a bug. The call continues without the change, and its
+    /// deadlines are paused briefly so that the bug cannot cause a storm of proposals.
     fn rejected_unexpectedly(&mut self, ctx: &mut Ctx<'_>, rejection: &Rejection) -> CallFate {
         let reason = rejection.to_string();
         ctx.event(Event::ProposalRejected { call: self.record.call, reason });

@@ -1,8 +1,8 @@
-//! The early dialogs of a call that is not answered (RFC 3261 section 12.1): a provisional answer with a tag makes one,
-//! with SDP or without, and each side may send requests in it.
+//! Early dialogs (RFC 3261 section 12.1). A provisional response with a To tag creates one, with or
+//! without SDP, and either side may send requests in it.
 //!
-//! What goes through in it is a function of that answer, which is therefore committed before: one with SDP always
-//! is, one without when the first request comes.
+//! Relayed requests are a function of that response, so it must be committed first. A response with
+//! SDP is always committed; one without SDP is committed when the first request arrives.
 
 use std::borrow::Cow;
 
@@ -15,14 +15,15 @@ use crate::dialogs;
 use crate::messages::{self, ErrorResponse, status_of};
 
 impl Call {
-    /// The early dialog is over before the call is answered: what was passed on in it gets its answer from
-    /// us, since the callee's can no longer be told from a stranger's.
+    /// Responds locally to the pending relayed requests of an early dialog that has ended. The
+    /// callee's responses can no longer be validated.
     pub(super) fn leave_early_dialog(&mut self, ctx: &mut Ctx<'_>) {
         let error = if self.is_finished() { ErrorResponse::NoDialog } else { ErrorResponse::Overlapping };
         for exchange in self.transactions.relayed.iter_mut().filter(|known| known.is_pending()) {
             let ReceivedRequest { flow, message } = exchange.request.as_ref();
             let (status, answer) = if *message.method() == Method::Prack {
-                // RFC 3262 section 3: it acknowledges an answer of ours.
+                // The PRACK acknowledges a response that we sent, so it gets a 2xx (RFC 3262
+                // section 3).
                 (200, messages::relayed::own_response(message, *flow, 200))
             } else {
                 (error.status(), messages::reject(message, *flow, error))
@@ -30,19 +31,22 @@ impl Call {
             let to = messages::reply_flow(message, *flow);
             ctx.respond(to, messages::label(message.method()), status, answer.clone());
             exchange.answer = answer;
-            // Nobody is there any more who could answer; that is not to be taken for silence of the callee that does.
+            // Complete the transaction, so that its timeout is not blamed on the target that
+            // answers the call.
             let over = NonInviteClientInput::Response(ResponseClass::Failure);
             exchange.client.handle(ctx.now, over);
         }
     }
 
-    /// The provisional answer that made the early dialog in which requests are passed on.
+    /// Returns the provisional response that created the early dialog in which requests are
+    /// relayed.
     pub(super) fn early_response(&self) -> Option<Message> {
         let early = self.record.early_of(self.record.attempt)?;
         Message::parse(early.response.clone()).ok()
     }
 
-    /// Whether a side sent a request in the dialog that the callee's answer made.
+    /// Returns whether a request from `side` belongs to the dialog created by the callee's
+    /// response.
     pub(super) fn is_within(&self, side: Side, request: &Message, answer: &Message) -> bool {
         match side {
             Side::Caller => {
@@ -53,8 +57,8 @@ impl Call {
         }
     }
 
-    /// The early dialog of a request, if the record does not know it yet: a next owner must, before
-    /// anything is passed on in it.
+    /// Returns the early dialog of a request if it is not yet in the record. It must be committed
+    /// before the request is relayed, so that a new owner can continue.
     pub(super) fn early_to_commit(&self, side: Side, request: &Message) -> Option<Early> {
         if self.record.phase != Phase::Inviting || self.is_forking() || self.is_given_up() {
             return None;
@@ -71,7 +75,7 @@ impl Call {
         })
     }
 
-    /// A dialog in which requests can be passed on: of an answered call, or an early one.
+    /// Returns the confirmed or early dialog in which requests to `side` are relayed.
     pub(super) fn dialog_within(&self, side: Side) -> Option<Cow<'_, Dialog>> {
         if let Some(answer) = &self.record.answer {
             return Some(Cow::Borrowed(match side {

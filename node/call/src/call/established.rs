@@ -1,4 +1,4 @@
-//! An answered call, before and after the caller's ACK: what each event leads to (RFC 3261 sections
+//! Event handling for an answered call, before and after the caller's ACK (RFC 3261 sections
 //! 13.2.2.4, 13.3.1.4 and 15).
 
 use bytes::Bytes;
@@ -12,14 +12,14 @@ impl Call {
     pub(super) fn work_established(&mut self, ctx: &mut Ctx<'_>, work: CallEvent) {
         match work {
             CallEvent::Success { attempt, message } => self.answered_again(ctx, attempt, &message),
-            // A fork's failure, or a late repetition; what followed from it is committed.
+            // A losing branch failed, or a late retransmission. The outcome is already committed.
             CallEvent::Failure { attempt, message } => {
                 self.ack_failure(ctx, attempt, &message);
                 self.loser_over(ctx, attempt);
             }
             CallEvent::Ack(request) => self.ack_came(ctx, request),
             CallEvent::NoAck => self.ack_missing(ctx),
-            // Section 9.2: a CANCEL has no effect on an INVITE that has its final answer.
+            // A CANCEL has no effect after the final response (section 9.2).
             CallEvent::Cancel(request) => self.reply_ok(ctx, &request),
             CallEvent::Bye(side, request) => self.hung_up(ctx, side, CallEvent::Bye(side, request)),
             CallEvent::HangUp => {
@@ -43,13 +43,13 @@ impl Call {
             CallEvent::ReinviteNoAck => self.reinvite_ack_missing(ctx),
             CallEvent::Refreshed { side, message } => self.refreshed(ctx, side, &message),
             CallEvent::Gone { side, status } => self.side_gone(ctx, side, status),
-            // Section 13.2.2.4: provisional answers after the 2xx mean nothing any more.
+            // Provisional responses after the 2xx are ignored (section 13.2.2.4).
             CallEvent::Provisional { .. } => {}
             CallEvent::Silent { attempt } => self.loser_over(ctx, attempt),
         }
     }
 
-    /// A 2xx after the answer: a repetition, or another fork's.
+    /// Handles a further 2xx: a retransmission, or the response of another fork.
     fn answered_again(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: &Message) {
         if self.is_recorded_answer(attempt, message) {
             if self.may_ack_callee() {
@@ -61,8 +61,8 @@ impl Call {
         }
     }
 
-    /// The callee is acknowledged as soon as the answer is committed; with a late offer, when the
-    /// caller's ACK is, which carries the SDP that the callee waits for.
+    /// Returns whether the callee's 2xx may be acknowledged. That requires the committed answer
+    /// and, with a late offer, the caller's committed ACK, which carries the SDP answer.
     fn may_ack_callee(&self) -> bool {
         self.record.phase == Phase::Confirmed || !self.is_late_offer()
     }
@@ -77,12 +77,12 @@ impl Call {
             self.propose(ctx, CallChange::AckSeen(AckSeen { ack }), Some(CallEvent::Ack(request)));
             return;
         }
-        // Nothing hangs on it: a new owner that does not know repeats the answer, and is ACKed.
+        // Safe to commit lazily: a new owner retransmits the 2xx and receives another ACK.
         self.mark_answer_received();
         self.schedule_lazy_commit(ctx);
     }
 
-    /// The caller has the answer to its INVITE: it has acknowledged it, or begun the next.
+    /// Records that the caller has received the 2xx, as shown by its ACK or by a later request.
     pub(super) fn mark_answer_received(&mut self) {
         if self.record.phase == Phase::Answered {
             self.ack.has_come = true;
@@ -91,18 +91,18 @@ impl Call {
         }
     }
 
-    /// That the caller has acknowledged the answer, if the record does not know it yet.
+    /// Returns the change that records the caller's ACK, if it is not yet committed.
     fn lazy_ack_change(&self) -> Option<CallChange> {
         let is_new = self.ack.has_come && self.record.phase == Phase::Answered;
         is_new.then(|| CallChange::AckSeen(AckSeen { ack: Bytes::new() }))
     }
 
-    /// What is to be noted next.
+    /// Returns the next change to commit lazily.
     pub(super) fn next_lazy_change(&self) -> Option<CallChange> {
         self.lazy_ack_change().or_else(|| self.lazy_reinvite_change()).or_else(|| self.lazy_losers_change())
     }
 
-    /// Proposes what is due in an answered call; false if there is nothing.
+    /// Proposes the next due change of an answered call. Returns `false` if nothing is due.
     pub(super) fn due_established(&mut self, ctx: &mut Ctx<'_>) -> bool {
         let end_by = self.record.answer.as_ref().and_then(|answer| answer.end_by);
         if end_by.is_some_and(|at| at <= ctx.now) {
@@ -111,7 +111,7 @@ impl Call {
         }
         let session_by = self.record.answer.as_ref().and_then(|answer| answer.session_by);
         if session_by.is_some_and(|at| at <= ctx.now) {
-            // RFC 4028 section 10: nobody has refreshed it.
+            // The session was not refreshed in time (RFC 4028 section 10).
             let cause = EndReason::SessionExpired.cause(408);
             let end = self.end(HangupBy::Timer, cause);
             self.propose(ctx, CallChange::End(end), None);
@@ -132,7 +132,8 @@ impl Call {
             return;
         }
         if self.party(Side::Caller).has_sent_request && !self.is_late_offer() {
-            // It speaks within the dialog, so it has the answer: its ACKs are lost, or only a former owner saw one.
+            // An in-dialog request shows that the caller has the 2xx. Its ACKs were lost or reached
+            // only a previous owner.
             self.mark_answer_received();
             self.schedule_lazy_commit(ctx);
             return;
@@ -152,7 +153,7 @@ impl Call {
         let cause = reason.cause(200);
         let mut end = self.end(by, cause);
         end.bye_cseq = Some(number);
-        // The BYE goes on with the number that it has in the other dialog.
+        // The relayed BYE takes its translated CSeq number in the other dialog.
         let passed = self.dialog(side.other()).map_or(0, |dialog| dialog.passed_cseq(number));
         match side {
             Side::Caller => {
@@ -167,7 +168,7 @@ impl Call {
         self.propose(ctx, CallChange::End(end), Some(trigger));
     }
 
-    /// How the call ends: with a BYE to both.
+    /// Builds an `End` that sends a BYE to both sides.
     fn end(&self, by: HangupBy, cause: Cause) -> End {
         End {
             by,
@@ -181,7 +182,7 @@ impl Call {
         }
     }
 
-    /// The call has lasted as long as it may.
+    /// Ends a call that has reached its maximum duration.
     fn end_by_duration(&mut self, ctx: &mut Ctx<'_>) {
         let cause = EndReason::MaxDuration.cause(200);
         let end = self.end(HangupBy::Timer, cause);
@@ -199,7 +200,7 @@ impl Call {
         let cause = reason.cause(status);
         let mut end = self.end(by, cause);
         if let CallEvent::Gone { side, status: 481 } = &trigger {
-            // It has no dialog that a BYE could end.
+            // A 481 means that this side has no dialog, so it needs no BYE.
             match side {
                 Side::Caller => end.bye_caller = false,
                 Side::Callee => end.bye_callee = false,

@@ -1,5 +1,5 @@
-//! A finished call: a tombstone that gives late messages their old answer (RFC 3261 timers H to J).
-//! Nothing is proposed any more.
+//! Event handling for a finished call. The tombstone repeats earlier responses to late messages
+//! (RFC 3261 Timers H to J) and proposes nothing.
 
 use holdline_model::Side;
 use holdline_sip::message::Message;
@@ -19,12 +19,12 @@ impl Call {
                 self.ack_failure(ctx, attempt, &message);
                 self.loser_over(ctx, attempt);
             }
-            // The caller says it again, to the call that this one went on as.
+            // The caller retransmits the CANCEL, which then reaches the successor call.
             CallEvent::Cancel(_) if superseded(&self.record) => ctx.dropped(DropReason::Absorbed),
-            // The same answer as the first time; with BYEs from both sides, the second one's.
+            // A retransmission, or a BYE that crossed the other side's BYE.
             CallEvent::Bye(_, request) | CallEvent::Cancel(request) => self.reply_ok(ctx, &request),
             CallEvent::HangUp => ctx.dropped(DropReason::UnknownCall),
-            // It waited for an ACK when the call ended, or did not hear it.
+            // The re-INVITE was unacknowledged when the call ended, or our ACK was lost.
             CallEvent::Reinvited { .. } => self.ack_reinvite(ctx),
             CallEvent::Relay(side, request) => self.commit_then_relay(ctx, side, request),
             CallEvent::Updated { from, number, message }
@@ -46,7 +46,7 @@ impl Call {
         }
     }
 
-    /// A 2xx for a call that is over. If it is the one that the record knows, only its ACK was lost.
+    /// Handles a 2xx for a finished call. If it is the recorded one, our ACK was lost.
     fn answered_too_late(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: &Message) {
         if self.is_recorded_answer(attempt, message) {
             self.ack_callee(ctx);

@@ -1,10 +1,9 @@
-//! 2xx answers that are not the call's: of another fork, or of a target that was given up. Each is
-//! hung up at once and then acknowledged (RFC 3261 section 13.2.2.4); the record knows nothing of
-//! them.
+//! Surplus 2xx responses, from another fork or an abandoned target. Each gets a BYE immediately and
+//! then an ACK (RFC 3261 section 13.2.2.4). They are not stored in the record.
 //!
-//! Invariant: a fork is not acknowledged before it has answered our BYE (which section 15 allows a
-//! caller to send without an ACK). Its 2xx, repeated for want of an ACK, is all that the next owner
-//! would know it by.
+//! Invariant: a fork is not acknowledged until it has responded to our BYE (section 15 lets a
+//! caller send the BYE first). Without the ACK it keeps retransmitting its 2xx, which is the only
+//! way that a new owner can learn of it.
 
 use holdline_model::Dialog;
 use holdline_sip::message::Message;
@@ -18,13 +17,14 @@ use crate::messages;
 use crate::{DropReason, Event};
 
 impl Call {
-    /// The dialog with the callee that the record knows: of the answer, or of one that came late.
+    /// Returns the recorded dialog with the callee: that of the answer, or of a 2xx that crossed a
+    /// CANCEL.
     pub(super) fn callee_dialog(&self) -> Option<&Dialog> {
         let late = || self.record.end.as_ref().and_then(|end| end.late_answer.as_deref());
         self.record.answer.as_ref().map(|answer| &answer.callee).or_else(late)
     }
 
-    /// Whether a 2xx is the one that the record knows.
+    /// Returns whether a 2xx belongs to the recorded dialog.
     pub(super) fn is_recorded_answer(&self, attempt: u16, message: &Message) -> bool {
         attempt == self.record.attempt
             && self
@@ -42,12 +42,13 @@ impl Call {
         ) {
             self.hang_up_fork(ctx, attempt, dialog);
         } else {
-            // It names nobody to whom a BYE could go.
+            // No dialog can be built from the response, so there is nowhere to send a BYE.
             ctx.dropped(DropReason::StrayResponse);
         }
     }
 
-    /// BYE for a dialog that is not the call's. A repeated 2xx gets its ACK once the BYE is answered.
+    /// Sends a BYE in a surplus dialog. A retransmitted 2xx is acknowledged once the BYE has its
+    /// response.
     pub(super) fn hang_up_fork(&mut self, ctx: &mut Ctx<'_>, attempt: u16, dialog: Dialog) {
         let mut forks = self.transactions.forks.iter();
         if let Some(known) = forks.position(|fork| fork.dialog.remote == dialog.remote) {
@@ -71,19 +72,19 @@ impl Call {
         self.drain_forks(ctx);
     }
 
-    /// The fork whose BYE has this branch.
+    /// Returns the index of the fork whose BYE has this branch.
     pub(super) fn fork_at(&self, branch: &str) -> Option<usize> {
         self.transactions.forks.iter().position(|fork| {
             messages::fork_branch(&self.record, 'y', fork.attempt, &fork.dialog) == branch
         })
     }
 
-    /// Its dialog.
+    /// Returns the dialog of the fork whose BYE has this branch.
     pub(super) fn fork(&self, branch: &str) -> Option<&Dialog> {
         Some(&self.transactions.forks.get(self.fork_at(branch)?)?.dialog)
     }
 
-    /// A fork has answered our BYE.
+    /// Handles a fork's response to our BYE.
     pub(super) fn on_fork_response(&mut self, ctx: &mut Ctx<'_>, message: &Message) {
         let branch = message.top_via().branch.unwrap_or_default();
         let Some(index) = self.fork_at(branch) else {
@@ -106,7 +107,7 @@ impl Call {
         }
     }
 
-    /// Drops forks whose BYE is over.
+    /// Drains the BYE transactions of all forks and removes the terminated ones.
     pub(super) fn drain_forks(&mut self, ctx: &mut Ctx<'_>) {
         let call = self.record.call;
         self.transactions.forks.retain_mut(|fork| {

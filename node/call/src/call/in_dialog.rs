@@ -1,4 +1,4 @@
-//! Requests with a To tag of ours (RFC 3261 section 12.2.2).
+//! In-dialog requests, which carry one of our To tags (RFC 3261 section 12.2.2).
 
 use std::cmp::Ordering;
 
@@ -12,8 +12,8 @@ use crate::messages::{self, ErrorResponse};
 use crate::{DropReason, RejectReason, dialogs};
 
 impl Call {
-    /// Which dialog a request belongs to, by Call-ID and both tags; the Request-URI does not
-    /// matter, because some callers ignore our Contact.
+    /// Matches a request to a dialog by Call-ID and tags. The Request-URI is not checked, because
+    /// some callers ignore our Contact.
     pub(crate) fn side_of(&self, request: &Message) -> Option<Side> {
         let token = CallIdentifier::from_tag(request.to().tag?.as_bytes())?;
         if !self.record.identifiers().has(&token) {
@@ -25,7 +25,7 @@ impl Call {
             IdentifierKind::CallerTag => {
                 let dialog = self.record.answer.as_ref().map(|answer| &answer.caller);
                 let ours = dialog.and_then(|dialog| dialogs::tag_of(&dialog.local));
-                // Before the answer each target that is tried may have an early dialog.
+                // Before the answer, the caller may have one early dialog per target.
                 (request.call_id() == admission.call_id
                     && from_tag.unwrap_or_default() == admission.from_tag
                     && (ours.is_none() || request.to().tag == ours))
@@ -45,13 +45,13 @@ impl Call {
         }
     }
 
-    /// A request within one of the call's dialogs.
+    /// Handles an in-dialog request.
     pub(crate) fn request(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         self.record_flow(side, request.flow);
         self.party_mut(side).is_withheld |= messages::is_withheld(&request.message);
         let method = request.message.method();
         if !self.is_admitted() && !self.is_finished() {
-            // Nobody can know a tag of ours before the admission is committed, or refused.
+            // Our tags are not disclosed until the admission is committed or rejected.
             if *method == Method::Ack {
                 ctx.dropped(DropReason::StrayAck);
             } else {
@@ -86,7 +86,8 @@ impl Call {
         }
     }
 
-    /// Whether a request would leave none of the numbers of the other side's dialog to our BYE.
+    /// Returns whether relaying a request would use the CSeq numbers reserved for our BYE in the
+    /// other dialog.
     fn exhausts_cseq(&self, side: Side, number: u32) -> bool {
         if number <= self.party(side).seen_cseq {
             return false;
@@ -95,7 +96,8 @@ impl Call {
         passed.is_some_and(|passed| passed > Dialog::MAX_CSEQ - RESERVED_CSEQS)
     }
 
-    /// How a request's CSeq compares with the highest one seen from that side. It is remembered.
+    /// Compares a request's CSeq number with the highest seen from that side, and updates the
+    /// latter.
     fn order(&mut self, side: Side, request: &Message) -> Ordering {
         let number = request.cseq().number;
         let seen = &mut self.party_mut(side).seen_cseq;
@@ -105,7 +107,7 @@ impl Call {
     }
 
     fn in_order(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
-        // A PRACK belongs to what came before the answer.
+        // A PRACK refers to a provisional response, so it does not show that the 2xx arrived.
         if self.record.phase == Phase::Answered && *request.message.method() != Method::Prack {
             self.party_mut(side).has_sent_request = true;
         }
@@ -120,7 +122,7 @@ impl Call {
                 ctx.respond(to, "OPTIONS", 200, bytes);
                 return;
             }
-            // RFC 5057: a subscription made by REFER outlives the call in its dialog.
+            // A subscription created by REFER outlives the call in the same dialog (RFC 5057).
             method
                 if Self::is_relayed_method(method)
                     && (!self.is_finished() || *method == Method::Notify) =>
@@ -153,7 +155,7 @@ impl Call {
         ctx.reject(&request, error, reason);
     }
 
-    /// An ACK: of our 2xx, of our failure, or of the answer to a change of the session.
+    /// Handles the ACK of the initial INVITE or of a re-INVITE.
     fn ack(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         let is_of_the_invite =
             side == Side::Caller && request.message.cseq().number == self.record.admission.cseq;
@@ -164,7 +166,8 @@ impl Call {
         self.ack_of_invite(ctx, Some(request));
     }
 
-    /// The caller has our final answer. `request` is the ACK if it came within the dialog.
+    /// Handles the caller's ACK of our final response. `request` is set if the ACK arrived in the
+    /// dialog.
     pub(crate) fn ack_of_invite(&mut self, ctx: &mut Ctx<'_>, request: Option<ReceivedRequest>) {
         let mut is_2xx_ack = false;
         if let Some(server) = &mut self.transactions.caller {
@@ -179,12 +182,12 @@ impl Call {
                 }
             }
             Phase::Finished if is_2xx_ack => self.release_bye_to_caller(ctx),
-            // A repeated ACK, or the ACK of a failure.
+            // A retransmitted ACK, or the ACK of a failure.
             Phase::Confirmed | Phase::Finished => {}
             Phase::Inviting => ctx.dropped(DropReason::StrayAck),
         }
     }
 }
 
-/// The highest numbers of each dialog, which are for requests of our own.
+/// How many CSeq numbers at the top of each dialog's range are reserved for our own requests.
 const RESERVED_CSEQS: u32 = 1 << 16;

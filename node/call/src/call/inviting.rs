@@ -1,5 +1,4 @@
-//! A call that the callee has not answered yet: what each event leads to (RFC 3261 section 13, and
-//! section 9 for CANCEL). Every branch either proposes or needs no proposal.
+//! Event handling for a call that is not yet answered (RFC 3261 sections 13 and 9).
 
 use bytes::Bytes;
 use holdline_model::{
@@ -25,34 +24,34 @@ impl Call {
             CallEvent::Failure { attempt, message } => self.target_failed(ctx, attempt, message),
             CallEvent::Silent { attempt } => self.target_silent(ctx, attempt),
             CallEvent::Cancel(request) => self.given_up_by_caller(ctx, CallEvent::Cancel(request)),
-            // Section 15: the caller may end an early dialog with BYE; it is a CANCEL with a 200.
+            // The caller may end an early dialog with BYE (section 15). Treat it like a CANCEL.
             CallEvent::Bye(Side::Caller, request) => {
                 self.given_up_by_caller(ctx, CallEvent::Bye(Side::Caller, request));
             }
-            // Section 15: the callee cannot; an early dialog is ended with a failure.
+            // The callee must not send BYE in an early dialog (section 15).
             CallEvent::Bye(Side::Callee, request) => {
                 ctx.reject(&request, ErrorResponse::NoDialog, RejectReason::NoDialog);
             }
             CallEvent::HangUp => self.give_up(ctx, CancelCause::Admin, None),
-            // Section 13.2.2.4: there is no 2xx yet that it could be for.
+            // There is no 2xx to acknowledge yet (section 13.2.2.4).
             CallEvent::Ack(_) => ctx.dropped(DropReason::StrayAck),
             CallEvent::Relay(side, request) => self.commit_then_relay(ctx, side, request),
             CallEvent::Updated { from, number, message } => {
                 self.on_update_success(ctx, from, number, message);
             }
-            // An early dialog has no numbers for a second try.
+            // An early dialog has no spare CSeq numbers for a retry with credentials.
             CallEvent::Challenged { from, number, message } => {
                 self.relay_response(ctx, from, number, &message);
             }
             CallEvent::Pracked { number, message } => self.on_prack_success(ctx, number, message),
-            // Within an answered call only.
+            // These occur only after the answer.
             CallEvent::NoAck
             | CallEvent::ReinviteProgress { .. }
             | CallEvent::Reinvited { .. }
             | CallEvent::ReinviteAck(_)
             | CallEvent::ReinviteNoAck
             | CallEvent::Refreshed { .. }
-            // Section 12.2.1.2 is about confirmed dialogs; the INVITE tells what becomes of this.
+            // Section 12.2.1.2 covers confirmed dialogs. The INVITE transaction decides this one.
             | CallEvent::Gone { .. } => {}
         }
     }
@@ -63,14 +62,15 @@ impl Call {
         }
         let response = message.bytes().clone();
         if let Some((_, reliable)) = self.record.reliable(&response) {
-            // The callee repeats it until the caller's PRACK comes through.
+            // The callee retransmits it until the caller's PRACK has been relayed.
             if !reliable.acked {
                 self.relay_provisional(ctx, attempt, &message);
             }
             return;
         }
         if self.record.early_of(attempt).is_some_and(|early| early.response == response) {
-            // Committed before; the callee repeats it to keep the call from timing out (13.3.1.1).
+            // Already committed. The callee repeats it to keep the call from timing out (section
+            // 13.3.1.1).
             self.relay_provisional(ctx, attempt, &message);
             return;
         }
@@ -94,7 +94,7 @@ impl Call {
             return;
         };
         if !self.is_pending(attempt) {
-            // This target was given up for the next one.
+            // We have already failed over from this target.
             self.hang_up_fork(ctx, attempt, callee);
             return;
         }
@@ -128,11 +128,11 @@ impl Call {
         Some(CalleeAnswer { attempt, response, caller, callee, end_by, session_by })
     }
 
-    /// A target has refused the call, with a 486, say: the next one is tried, or the failure is relayed to the caller once
-    /// that is committed.
+    /// Handles a target's failure response: proposes a redirect, a retry, failover, or the failure
+    /// of the call.
     fn target_failed(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: Message) {
         if !self.is_pending(attempt) {
-            // What followed from it is committed: it may be acknowledged.
+            // The consequences are already committed, so the ACK may be sent.
             self.ack_failure(ctx, attempt, &message);
             return;
         }
@@ -149,7 +149,7 @@ impl Call {
             return;
         }
         let status = match status_of(&message) {
-            // The caller has nothing to do with who we are to a trunk.
+            // The challenge concerns our credentials with the trunk. The caller cannot satisfy it.
             status if is_challenge(status) => 500,
             300..=399 | 485 if !self.may_redirect(ctx, attempt) => 480,
             status => status,
@@ -158,8 +158,8 @@ impl Call {
         self.branch_failed(ctx, failure, CallEvent::Failure { attempt, message });
     }
 
-    /// The targets that a failure itself leads to: those of a redirection, or the same once more with what
-    /// it asks for.
+    /// Returns the targets that a failure produces: the contacts of a 3xx, or the same target with
+    /// credentials (401, 407) or a longer session interval (422).
     fn follow_up_targets(&mut self, ctx: &Ctx<'_>, attempt: u16, message: &Message) -> Vec<Target> {
         if self.is_forking() || self.is_given_up() {
             return Vec::new();
@@ -178,7 +178,8 @@ impl Call {
         again.into_iter().collect()
     }
 
-    /// How the call ends that is redirected to another number: it goes on as a call to that.
+    /// Returns the failure that ends a call redirected to another number. A successor call takes
+    /// over the INVITE.
     fn superseded_by_redirect(&self, attempt: u16, message: &Message) -> Option<Fail> {
         let (by, to) = self.set_up.redirected.as_ref()?;
         let Redirected::Number(uri, _) = to else { return None };
@@ -194,7 +195,7 @@ impl Call {
         })
     }
 
-    /// Whether the caller may be told other places to call by a target.
+    /// Returns whether a target's redirect may be relayed to the caller.
     fn may_redirect(&self, ctx: &Ctx<'_>, attempt: u16) -> bool {
         let target = self.record.targets.get(usize::from(attempt));
         !self.has_two_tenants
@@ -203,7 +204,8 @@ impl Call {
             })
     }
 
-    /// A target with the session timer that it wants; `None` if it was not ours that it refused.
+    /// Returns a copy of the target with the session interval required by a 422, or `None` if the
+    /// rejected interval was not ours.
     fn with_longer_timer(&self, attempt: u16, message: &Message) -> Option<Target> {
         if self.record.targets.len() >= limits::MAX_TARGETS {
             return None;
@@ -217,7 +219,8 @@ impl Call {
         if !self.is_pending(attempt) {
             return;
         }
-        // Also if the caller gave up before: that is what callers do at a trunk that is silent.
+        // Report the timeout even if the caller has canceled, since that is how callers react to a
+        // dead trunk.
         self.trunk_silent(ctx, attempt);
         self.record_attempt_result(ctx.now, attempt, None);
         let failure = BranchFailure { attempt, status: REQUEST_TIMEOUT, response: Bytes::new() };
@@ -226,7 +229,8 @@ impl Call {
 
     fn given_up_by_caller(&mut self, ctx: &mut Ctx<'_>, trigger: CallEvent) {
         if self.record.cancel.is_some() {
-            // Committed before: a retransmission, or the caller gives up what we gave up already.
+            // The cancellation is already committed: this is a retransmission, or we canceled the
+            // call first.
             self.confirm_request(ctx, &trigger);
             return;
         }
@@ -248,7 +252,7 @@ impl Call {
         }
     }
 
-    /// No route leads to the dialled number, or a rule refuses the call.
+    /// Proposes the failure of a call that has no route or is rejected by a rule.
     pub(super) fn fail_without_route(&mut self, ctx: &mut Ctx<'_>) {
         let (cause, reason) = crate::terms::rejection(&self.record);
         self.report_rejection(ctx, reason);
@@ -263,8 +267,8 @@ impl Call {
         self.propose(ctx, CallChange::Fail(Box::new(fail)), None);
     }
 
-    /// Tells the record that a provisional answer came: asynchronously, when there is nothing else
-    /// to propose, so that it never holds up anything that matters more.
+    /// Lazily commits that a provisional response arrived. This runs only when nothing else is due,
+    /// so that it does not get ahead of a more important proposal.
     pub(super) fn propose_ringing(&mut self, ctx: &mut Ctx<'_>) -> bool {
         if !self.is_lazy_commit_due(ctx.now) {
             return false;
@@ -280,7 +284,7 @@ impl Call {
         true
     }
 
-    /// The 200 to a CANCEL or BYE whose effect is committed.
+    /// Sends the 200 to a CANCEL or BYE whose effect is committed.
     pub(super) fn confirm_request(&self, ctx: &mut Ctx<'_>, trigger: &CallEvent) {
         match trigger {
             CallEvent::Cancel(request) | CallEvent::Bye(_, request) => self.reply_ok(ctx, request),
@@ -312,18 +316,18 @@ impl Call {
         ctx.respond(to, method, 200, bytes);
     }
 
-    /// The To tag of an answer to a request that may have none: a CANCEL's answer carries the same
-    /// tag as the answers to its INVITE (section 9.2).
+    /// Returns the To tag for a response to a request without one. The response to a CANCEL should
+    /// carry the same tag as the response to the INVITE (section 9.2).
     fn tag_for(&self, request: &Message) -> String {
         debug_assert!(
             request.to().tag.is_some() || *request.cseq().method == Method::Cancel,
-            "only a CANCEL comes without our tag"
+            "only a CANCEL can lack our To tag"
         );
         self.record.identifiers().caller_tag()
     }
 }
 
-/// How a call ends that was given up before an answer. The final answer is ours.
+/// Builds the failure of a canceled call, for which we generate the final response.
 pub(super) fn given_up(cause: CancelCause, attempt: u16) -> Fail {
     let (by, status, reason, disposition) = match cause {
         CancelCause::Caller => (HangupBy::Caller, 487, EndReason::Canceled, Disposition::Canceled),
@@ -344,7 +348,7 @@ pub(super) fn given_up(cause: CancelCause, attempt: u16) -> Fail {
     }
 }
 
-/// How a failure of the callee's is billed.
+/// Maps a callee's failure status to the CDR disposition.
 pub(super) const fn disposition(status: u16) -> Disposition {
     match status {
         486 | 600 | 603 => Disposition::Busy,

@@ -1,4 +1,4 @@
-//! What the limits have said: a call that is refused, held back, or may not go to a target.
+//! Applies the decisions of limits: rejected calls, delayed calls, and targets that are full.
 
 use bytes::Bytes;
 use holdline_model::limit::LimitRejection;
@@ -11,8 +11,8 @@ use crate::messages::{self, ErrorResponse};
 use crate::{Event, RejectReason};
 
 impl Call {
-    /// A limit refuses the call, or its next target. That is committed: nobody else will answer
-    /// otherwise.
+    /// Handles a limit's rejection of the call or of its next target. The decision is committed, so
+    /// no other owner can respond differently.
     pub(super) fn limited(&mut self, ctx: &mut Ctx<'_>, rejection: LimitRejection) -> CallFate {
         let Some(proposal) = self.proposal.take() else { return CallFate::Keep };
         if let CallChange::Attempt(attempt) = &proposal.command.change {
@@ -22,7 +22,8 @@ impl Call {
             return CallFate::Keep;
         }
         if self.set_up.has_responded {
-            // The caller was told to wait, and repeats nothing: the refusal is repeated until it is acknowledged.
+            // The caller has a provisional response and no longer retransmits, so the rejection
+            // needs a transaction that retransmits it until the ACK.
             ctx.event(limit_event(&rejection));
             self.record.failed(&rejected_by_limit(&rejection), ctx.now, CdrId::default());
             self.on_fail(ctx, None);
@@ -39,14 +40,15 @@ impl Call {
         CallFate::Forget
     }
 
-    /// The caller's INVITE is refused.
+    /// Emits the event for a rejected INVITE.
     pub(super) fn report_rejection(&self, ctx: &mut Ctx<'_>, reason: RejectReason) {
         ctx.event(Event::RequestRejected { reason, method: "INVITE", flow: self.record.admission.flow });
     }
 
-    /// The target's trunk has too many calls: the one after it is tried, or the call has failed.
+    /// Returns the change to propose when a target's trunk is at its concurrent call limit: the
+    /// next round, or the failure of the call.
     fn after_full_target(&self, full: &Attempt) -> CallChange {
-        // Targets that it would have added are not there.
+        // The rejected change did not add its new targets, so the index stays the same.
         let is_added = !full.targets.is_empty();
         let index = if is_added { full.index } else { self.record.round_from(full.index).end };
         if usize::from(index) < self.record.targets.len() {
@@ -63,7 +65,8 @@ impl Call {
         }))
     }
 
-    /// Until when the INVITE to the first target is held back; `None` if it is not.
+    /// Returns the time until which a limit delays the first INVITE, or `None` if it is not
+    /// delayed.
     pub(super) fn held_until(&self, now: Millis) -> Option<Millis> {
         let admission = &self.record.admission;
         let until = admission.at.plus_ms(admission.permit.hold_ms);
@@ -72,7 +75,7 @@ impl Call {
         (is_first && is_silent && until > now).then_some(until)
     }
 
-    /// The call was given up while it was held back: its target has heard nothing of it.
+    /// Fails a call that was canceled before any INVITE was sent.
     pub(super) fn given_up_while_held(&mut self, ctx: &mut Ctx<'_>, cause: CancelCause) {
         self.set_up.release_at = None;
         self.propose(
@@ -83,7 +86,7 @@ impl Call {
     }
 }
 
-/// How a call ends that is refused after its caller was told to wait.
+/// Builds the failure of a call that a limit rejects after the caller got a provisional response.
 fn rejected_by_limit(rejection: &LimitRejection) -> Fail {
     Fail {
         attempt: 0,

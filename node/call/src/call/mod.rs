@@ -1,13 +1,19 @@
-//! The machine of one call: two dialogs, back to back (RFC 3261 sections 12 to 15).
+//! The state machine of one call: two dialogs, back to back (RFC 3261 sections 12 to 15).
 //!
-//! Its state is the committed record plus the transactions that run; every change of the record is proposed first, and
-//! what may be said only after it is said when it is decided. By state: [`inviting`], [`established`] (answered or
-//! confirmed), [`finished`]. By input: `in_dialog`, `responses`, `tick`. What goes through from one dialog to the
-//! other: `relay`, `reinvite`. What follows from a commit: `committed`. It does not find calls for messages (the engine
-//! does) and does not build messages ([`crate::messages`] does).
+//! Its state is the committed record plus the running transactions. Every change to the record is
+//! proposed first, and messages that depend on the change are sent only after it is committed.
+//!
+//! - By phase: [`inviting`], [`established`] (answered or confirmed), [`finished`].
+//! - By input: `in_dialog`, `responses`, `tick`.
+//! - Relaying between the dialogs: `relay`, `reinvite`.
+//! - Actions after a commit: `committed`.
+//!
+//! The engine matches messages to calls, and [`crate::messages`] builds the messages.
 //!
 //! Invariant: at most one proposal is in flight.
-//! Invariant: everything sent is a function of the committed record and of the message answered.
+//!
+//! Invariant: every message sent is a function of the committed record and of the message that
+//! triggered it.
 
 mod alive;
 mod attempts;
@@ -68,30 +74,27 @@ use relay::RejectedRequest;
 use set_up::{LateAck, SetUp};
 use transactions::Transactions;
 
-/// What a call needs from outside while it handles something.
+/// The environment of a call while it handles one input.
 #[derive(Debug)]
 pub(crate) struct Ctx<'a> {
-    /// The time.
     pub(crate) now: Millis,
-    /// Limits and times.
     pub(crate) options: &'a CallOptions,
-    /// Where names lead.
+    /// DNS results.
     pub(crate) names: &'a dyn Names,
-    /// The trunks.
     pub(crate) routing: &'a Routing,
-    /// What is too large for UDP.
+    /// The policy for requests that are too large for UDP.
     pub(crate) large: LargeRequests<'a>,
-    /// Where outputs go, in order.
+    /// The engine's output queue.
     pub(crate) out: &'a mut VecDeque<Output>,
 }
 
 impl<'a> Ctx<'a> {
-    /// Whose hosts are whose.
+    /// Returns the lookup of trunk hosts, for validating next hops.
     pub(crate) const fn hosts(&self) -> Option<TrunkHosts<'a>> {
         Some(TrunkHosts { routing: self.routing, names: self.names })
     }
 
-    /// Who we are to a trunk.
+    /// Returns our credentials for a trunk.
     pub(crate) fn credentials(&self, trunk: &Name) -> Option<&'a TrunkCredentials> {
         self.routing.trunk(trunk)?.policy.credentials.as_ref()
     }
@@ -109,53 +112,53 @@ impl<'a> Ctx<'a> {
     }
 }
 
-/// A proposal whose outcome is awaited.
+/// The proposal in flight.
 #[derive(Debug)]
 struct PendingChange {
     command: CallCommand,
-    /// What it was made for; answered once it is decided.
+    /// The event that caused the proposal, acted on after the commit.
     trigger: Option<CallEvent>,
-    /// When it is made again, its outcome being unknown.
+    /// When to retry the proposal, if its outcome is unknown.
     retry_at: Option<Millis>,
-    /// How often it has been made again.
     retries: u32,
 }
 
-/// One call.
+/// The state machine of one call.
 #[derive(Debug)]
 pub(crate) struct Call {
-    /// As committed; before the admission is, as it will be.
+    /// The committed record or, until the admission is committed, the proposed one.
     record: CallRecord,
     /// The epoch in which we own the slot.
     epoch: Epoch,
-    /// Where answers to the caller's INVITE go.
+    /// The flow for responses to the caller's INVITE.
     reply_to: Flow,
     proposal: Option<Box<PendingChange>>,
     waiting: EventQueue,
-    /// What this owner knows of the caller and of the callee.
+    /// Unreplicated state of the caller and the callee.
     parties: [Party; 2],
     set_up: SetUp,
-    /// The caller's ACK for the callee's 2xx.
+    /// The ACK state of the initial INVITE.
     ack: LateAck,
-    /// The ACK for the answer to the last re-INVITE.
+    /// The ACK state of the latest re-INVITE.
     reinvite_ack: LateAck,
-    /// When what may be lost (`ringing`, an ACK that came) is proposed, unless something else is before.
+    /// When to propose changes that a takeover may safely lose, such as ringing or a received ACK.
     lazy_commit_at: Option<Millis>,
-    /// No deadline proposes anything before: the last proposal was refused.
+    /// Deadlines are paused until this time, because the last proposal was rejected unexpectedly.
     hold_until: Option<Millis>,
     transactions: Transactions,
-    /// Until when numbers may come out of order, because a predecessor passed some on.
+    /// Until this time CSeq numbers may arrive out of order, because a previous owner may have
+    /// relayed them.
     tolerate_reordering_until: Option<Millis>,
-    /// Requests that were to be passed on and were refused, the last one first.
+    /// Recent requests that were rejected instead of relayed, newest first.
     rejected: Vec<RejectedRequest>,
-    /// Its sides are users of two tenants, as far as that matters yet.
+    /// The sides are users of different tenants. Evaluated only when a REFER or a redirect arrives.
     pub(crate) has_two_tenants: bool,
-    /// What it takes of the node's room; `None` until the engine knows it.
+    /// The call's share of the node's capacity. `None` until the call is in the call table.
     pub(crate) capacity: Option<CapacityGuard>,
 }
 
 impl Call {
-    /// Proposes the admission of a call.
+    /// Creates a call and proposes its admission.
     pub(crate) fn admit(
         ctx: &mut Ctx<'_>,
         call: CallId,
@@ -205,7 +208,7 @@ impl Call {
         }
     }
 
-    /// What is known of a side beside the record.
+    /// Returns the unreplicated state of a side.
     pub(crate) fn party(&self, side: Side) -> &Party {
         side.of(&self.parties)
     }
@@ -214,7 +217,7 @@ impl Call {
         side.of_mut(&mut self.parties)
     }
 
-    /// Takes as much room as it needs now.
+    /// Updates the memory charged to this call.
     pub(crate) fn update_usage(&mut self) {
         let exchanges = self.transactions.relayed.iter();
         let passing = exchanges.map(|it| it.request.message.bytes().len() + it.answer.len()).sum();
@@ -223,36 +226,38 @@ impl Call {
         }
     }
 
-    /// The record as last committed.
+    /// Returns the record as last committed.
     pub(crate) const fn record(&self) -> &CallRecord {
         &self.record
     }
 
-    /// What waits in it.
+    /// Returns the queue depths of this call.
     pub(crate) fn waits(&self) -> CallWaits {
         let limit = usize::from(self.set_up.release_at.is_some());
         CallWaits { proposal: self.waiting.len(), limit }
     }
 
-    /// Whether the admission is committed.
+    /// Returns whether the admission is committed.
     pub(crate) fn is_admitted(&self) -> bool {
         self.record.step > Step(0)
     }
 
-    /// Whether the call is over and only answers retransmissions.
+    /// Returns whether the call is a tombstone.
     pub(crate) fn is_finished(&self) -> bool {
         self.record.phase == Phase::Finished
     }
 
-    /// The call's INVITE came again (same branch).
+    /// Handles a retransmission of the initial INVITE.
     pub(crate) fn invite_retransmitted(&mut self, ctx: &mut Ctx<'_>, flow: Flow) {
         if flow.transport.is_reliable() {
-            // It comes again because its connection broke: what answers it goes over the new one.
+            // A retransmission over a connection means that the old one broke. Respond on the new
+            // one.
             self.reply_to = flow;
             self.record_flow(Side::Caller, flow);
         }
         if !self.is_admitted() {
-            // Rule one: the caller keeps repeating its INVITE until the admission is committed.
+            // Commit before you speak: without a 100 the caller keeps retransmitting, so a new
+            // owner would still receive the INVITE.
             ctx.dropped(DropReason::Absorbed);
             return;
         }
@@ -266,49 +271,50 @@ impl Call {
         }
     }
 
-    /// The caller's CANCEL of its INVITE.
+    /// Handles the caller's CANCEL of the initial INVITE.
     pub(crate) fn cancel(&mut self, ctx: &mut Ctx<'_>, request: ReceivedRequest) {
         self.push(ctx, CallEvent::Cancel(request));
     }
 
-    /// Where a target redirects the call, if that is to be followed.
+    /// Stores the resolved destination of a target's redirect, if it is to be followed.
     pub(crate) fn redirected(&mut self, to: Option<(u16, Redirected)>) {
         self.set_up.redirected = to.or(self.set_up.redirected.take());
     }
 
-    /// The same as a call that another one goes on as: its caller was told to wait.
+    /// Marks this call as the successor of a redirected one, whose caller already has a provisional
+    /// response.
     pub(crate) const fn into_successor(mut self) -> Self {
         self.set_up.has_responded = true;
         self
     }
 
-    /// How the caller's INVITE came, the last time over a connection.
+    /// Returns the flow of the caller's INVITE: the latest connection if the transport is reliable.
     pub(crate) const fn caller_flow(&self) -> Flow {
         let flow = self.record.admission.flow;
         if flow.transport.is_reliable() { self.reply_to } else { flow }
     }
 
-    /// Where a side may have its requests sent.
+    /// Returns the policy that restricts a side's next hop.
     fn reach<'s>(&'s self, ctx: &Ctx<'s>, side: Side) -> PeerReach<'s> {
         let party = self.record.trunk(side).map_or(USERS, Name::as_str);
         PeerReach { party, hosts: ctx.hosts() }
     }
 
-    /// Whether a side may change something, which takes a commit: whoever does so without end would otherwise take the
-    /// cluster's time.
+    /// Charges one change against a side's rate limit and returns whether it is allowed. Each
+    /// change costs a commit, so a single peer could otherwise saturate the cluster.
     fn may_change(&mut self, ctx: &Ctx<'_>, side: Side) -> bool {
         self.party_mut(side).changes.take(ctx.now.0.saturating_mul(1_000_000), CHANGES)
     }
 
-    /// A side's message came over a connection: requests to it go over the same.
+    /// Remembers the connection on which a side's message arrived, to reuse it for requests.
     fn record_flow(&mut self, side: Side, flow: Flow) {
         if flow.transport.is_reliable() {
             self.party_mut(side).last_flow = Some(flow);
         }
     }
 
-    /// How a request within a dialog goes: over the connection that its peer was last heard over, if
-    /// the record would use one of the same kind from the same host, else as the record says.
+    /// Returns the flow for an in-dialog request: the side's latest connection if it has the
+    /// recorded transport and host, otherwise the recorded flow.
     fn flow_to(&self, side: Side, recorded: Flow) -> Flow {
         let is_same_peer = |last_flow: &Flow| {
             last_flow.transport == recorded.transport && last_flow.peer.ip() == recorded.peer.ip()
@@ -316,12 +322,12 @@ impl Call {
         self.party(side).last_flow.filter(is_same_peer).unwrap_or(recorded)
     }
 
-    /// An administrator hangs up.
+    /// Ends the call at an administrator's request.
     pub(crate) fn hang_up(&mut self, ctx: &mut Ctx<'_>) {
         self.push(ctx, CallEvent::HangUp);
     }
 
-    /// Puts work into the queue and does what can be done.
+    /// Queues an event and runs the state machine.
     fn push(&mut self, ctx: &mut Ctx<'_>, work: CallEvent) {
         self.enqueue(ctx, work);
         self.run(ctx);
@@ -335,7 +341,7 @@ impl Call {
         }
     }
 
-    /// Works until a proposal is in flight or nothing is left to do.
+    /// Processes events and deadlines until a proposal is in flight or nothing is left.
     pub(crate) fn run(&mut self, ctx: &mut Ctx<'_>) {
         while self.proposal.is_none() {
             if let Some(work) = self.waiting.pop() {
@@ -350,9 +356,9 @@ impl Call {
         }
     }
 
-    /// Something happened that may be lost: it is proposed later, with that of other calls, unless
-    /// the call has gone on by then. All calls share the same moments, so that one entry carries
-    /// them all.
+    /// Schedules a lazy commit for a change that a takeover may safely lose. It is skipped if the
+    /// call has moved on by then. The time is aligned across all calls, so that their changes share
+    /// one log entry.
     fn schedule_lazy_commit(&mut self, ctx: &Ctx<'_>) {
         let every = Millis::from(ctx.options.lazy_commit_interval).0;
         let due = match ctx.now.0.checked_div(every) {
@@ -381,5 +387,6 @@ impl Call {
     }
 }
 
-/// How often each side may change a call, and each user its bindings: 30 times at once, then twice a second.
+/// The rate at which a side may change a call, or a user its bindings: 2 per second with a burst of
+/// 30.
 pub(crate) const CHANGES: MeterRate = MeterRate::new(2, 30);

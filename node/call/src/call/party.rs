@@ -1,25 +1,26 @@
-//! What the present owner of a call knows of one of its sides, beside the call's record.
+//! Per-side state that only the current owner of a call holds.
 
 use holdline_guard::Meter;
 use holdline_model::Flow;
 
-/// The caller, or the callee.
+/// The unreplicated state of the caller or the callee.
 #[derive(Debug, Default)]
 pub(crate) struct Party {
-    /// It has withheld who it is.
+    /// The side has requested privacy (RFC 3323).
     pub(crate) is_withheld: bool,
-    /// What it changes in the call.
+    /// Limits the rate of commits that this side causes.
     pub(super) changes: Meter,
-    /// The connection that it was last heard over. Not in the record: who takes the call over hears it over another.
+    /// The connection on which its latest message arrived. Not replicated, because connections do
+    /// not survive a takeover.
     pub(super) last_flow: Option<Flow>,
-    /// The highest CSeq number seen from it.
+    /// The highest CSeq number received from this side.
     pub(super) seen_cseq: u32,
-    /// The highest CSeq number used by this owner towards it.
+    /// The highest CSeq number that this owner has sent to this side.
     pub(super) used_cseq: u32,
-    /// Somebody else owned the call before, and may have used more numbers towards it than are committed.
+    /// A previous owner may have used higher CSeq numbers towards this side than are committed.
     pub(super) is_recovered: bool,
-    /// It has sent a request since the callee has answered.
+    /// The side has sent a request since the call was answered.
     pub(super) has_sent_request: bool,
-    /// Our BYE to it was sent once more, with credentials.
+    /// Our BYE to this side was retried with credentials.
     pub(super) has_bye_again: bool,
 }

@@ -1,8 +1,9 @@
-//! Reliable provisional answers (RFC 3262), from the callee through us to the caller.
+//! Reliable provisional responses (RFC 3262), relayed from the callee to the caller.
 //!
-//! The callee repeats one until it is acknowledged, and each repetition is relayed: no timer of ours is
-//! needed, and none could be lost. Its number for the caller is ours, because the answers of all
-//! targets and forks are one sequence there. A PRACK goes through to the fork that the answer came from.
+//! The callee retransmits such a response until it is acknowledged, and we relay each
+//! retransmission, so there is no timer that a takeover could lose. We assign the RSeq towards the
+//! caller, where the responses of all targets and forks form one sequence. A PRACK is relayed to
+//! the fork that sent the response.
 
 use holdline_model::{CallChange, Dialog, Pracked, Side};
 use holdline_sip::message::{HeaderName, Message, Method};
@@ -13,8 +14,9 @@ use crate::messages::ErrorResponse;
 use crate::{DropReason, RejectReason, dialogs};
 
 impl Call {
-    /// The RSeq of a provisional answer, if it is to be relayed reliably: the caller must have said
-    /// that it can, and only one target is tried, since those tried together are not offered it.
+    /// Returns the RSeq of a provisional response that is to be relayed reliably. The caller must
+    /// support `100rel`, and the target must not be one of several parallel ones, which are not
+    /// offered it.
     pub(super) fn rseq_of(&self, attempt: u16, response: &Message) -> Option<u32> {
         if self.record.is_branch(attempt) {
             return None;
@@ -27,17 +29,17 @@ impl Call {
         (can && lists(response, HeaderName::Require)).then(|| response.rseq()).flatten()
     }
 
-    /// A PRACK of the caller's.
+    /// Handles a PRACK from the caller.
     pub(super) fn prack(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         let Some((dialog, rack)) = self.pracked_dialog(side, &request.message) else {
-            // Section 3: it matches no provisional answer.
+            // It matches no reliable provisional response (RFC 3262 section 3).
             ctx.reject(&request, ErrorResponse::NoDialog, RejectReason::NoDialog);
             return;
         };
         let (_, attempt) = rack;
         let has_answered = self.record.answer.is_some() && self.record.attempt == attempt;
         if !self.is_pending(attempt) && !has_answered {
-            // The callee is gone, and repeats nothing; the caller is not to repeat this.
+            // That target is gone. Respond locally to stop the caller's retransmissions.
             self.reply_ok(ctx, &request);
             return;
         }
@@ -51,7 +53,7 @@ impl Call {
         self.relay_in(ctx, side, request, &dialog, Some(rack));
     }
 
-    /// The early dialog that a PRACK goes to, and what it acknowledges there.
+    /// Returns the callee's early dialog for a PRACK, with the callee's RSeq and the target index.
     fn pracked_dialog(&self, side: Side, prack: &Message) -> Option<(Dialog, (u32, u16))> {
         let rack = prack.rack().filter(|rack| rack.method == Method::Invite)?;
         if side != Side::Caller || rack.cseq != self.record.admission.cseq {
@@ -65,7 +67,7 @@ impl Call {
         Some((dialog, (reliable.rseq, reliable.attempt)))
     }
 
-    /// A PRACK has its 2xx: committed before that is relayed.
+    /// Handles a 2xx to a relayed PRACK. The acknowledgment is committed before the 2xx is relayed.
     pub(super) fn on_prack_success(&mut self, ctx: &mut Ctx<'_>, number: u32, message: Message) {
         let mut known = self.transactions.relayed.iter();
         let Some(exchange) = known.find(|exchange| exchange.is(Side::Caller, number)) else {
@@ -80,7 +82,7 @@ impl Call {
         let index = usize::try_from(rack.rseq).ok().and_then(|rseq| rseq.checked_sub(1));
         let known = reliable.zip(index).and_then(|(reliable, index)| reliable.get(index));
         if known.is_some_and(|known| known.acked) {
-            // Acknowledged once more, which changes nothing.
+            // Already acknowledged, so there is nothing to commit.
             self.relay_response(ctx, Side::Caller, number, &message);
             return;
         }

@@ -1,5 +1,7 @@
-//! A call rebuilt from its record alone, by a new owner. What was committed but perhaps not sent is
-//! sent again at `resend_at`; until then, and afterwards, the call takes part in everything.
+//! Rebuilds a call from its record after a takeover.
+//!
+//! Messages that were committed but possibly not sent are retransmitted at `resend_at`. The call
+//! handles all other input normally in the meantime.
 
 use bytes::Bytes;
 use holdline_model::{CallRecord, Epoch, Millis, Phase, Side};
@@ -10,13 +12,13 @@ use super::branch::CANCEL_GRACE_MS;
 use super::{Call, Ctx};
 use crate::messages;
 
-/// A stored message cannot be read, although it could when it was received.
+/// A message stored in the record no longer parses, although it did when it was received.
 #[derive(Debug, thiserror::Error)]
 #[error("a SIP message stored with the call cannot be parsed: {0}")]
 pub(crate) struct BadRecord(#[from] ParseError);
 
 impl Call {
-    /// Rebuilds a call; the flag tells whether there is something to send again.
+    /// Rebuilds a call. The flag is set if anything must be retransmitted.
     pub(crate) fn recover(
         ctx: &mut Ctx<'_>,
         record: CallRecord,
@@ -59,7 +61,7 @@ impl Call {
         }
         let resends = self.recover_branches(ctx, resend_at);
         if self.is_given_up() {
-            // A target may have answered in that moment, which it repeats after T2 at the latest.
+            // A target may have just answered. It retransmits its 2xx within T2, so wait that long.
             let timeout_ms =
                 u64::from(ctx.options.timers.t2_ms()).saturating_add(CANCEL_GRACE_MS);
             self.set_up.over_at = Some(resend_at.plus_ms(timeout_ms));
@@ -95,7 +97,7 @@ impl Call {
         Ok(true)
     }
 
-    /// Relays once more what the targets that are tried together have said.
+    /// Relays the committed provisional responses of all targets again.
     pub(super) fn relay_early_again(&mut self, ctx: &mut Ctx<'_>) {
         if self.record.phase != Phase::Inviting || self.is_given_up() {
             return;
@@ -119,7 +121,8 @@ impl Call {
         Ok(self.recover_losers(ctx, resend_at) || resends)
     }
 
-    /// Resends the 2xx to the caller until its ACK comes; false if it is known to have come.
+    /// Retransmits the 2xx to the caller until the ACK arrives. Returns `false` if the ACK is
+    /// already committed.
     fn retransmit_answer(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -146,8 +149,8 @@ impl Call {
         Ok(true)
     }
 
-    /// With a late offer the callee's ACK carries SDP and follows from the caller's. It goes at once,
-    /// so that a BYE does not come before it.
+    /// Recovers a confirmed call. With a late offer, our ACK to the callee is built from the
+    /// caller's committed ACK and is sent again, ahead of any BYE.
     fn recover_confirmed(&mut self, ctx: &mut Ctx<'_>, resend_at: Millis) -> bool {
         let holds_ack = self.record.answer.as_ref().is_some_and(|answer| !answer.ack.is_empty());
         if holds_ack {
@@ -156,10 +159,11 @@ impl Call {
         self.recover_losers(ctx, resend_at) || holds_ack
     }
 
-    /// Whether what a tombstone owes was heard is not replicated: it is said again.
+    /// Recovers a tombstone. Delivery of its final messages is not replicated, so they are sent
+    /// again.
     ///
-    /// A call that ended before the caller's ACK came still owes it the answer, and its BYE only after
-    /// the ACK (section 15): then the record holds the INVITE and the answer.
+    /// If the call ended before the caller's ACK arrived, the record still holds the INVITE and the
+    /// 2xx. The 2xx is retransmitted, and the BYE waits for the ACK (RFC 3261 section 15).
     fn recover_finished(
         &mut self,
         ctx: &mut Ctx<'_>,

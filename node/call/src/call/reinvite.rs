@@ -1,10 +1,9 @@
-//! An INVITE within the dialogs (RFC 3261 section 14): from one side through us to the other, one at a
-//! time.
+//! Relays re-INVITEs (RFC 3261 section 14), one at a time.
 //!
-//! It is passed on at once, and nothing is said to its sender: that repeats it, and whoever owns the
-//! call then passes on the very same INVITE. When it takes long, it is committed, and its sender is
-//! told to wait. Its final answer is committed before it is relayed and acknowledged; a failure
-//! leaves the session as it was.
+//! A re-INVITE is relayed immediately, without a commit and without a 100. Its sender therefore
+//! keeps retransmitting it, and any owner of the call relays an identical INVITE. If it stays
+//! pending, it is committed and the sender gets a 100. The final response is committed before it is
+//! relayed and acknowledged. A failure leaves the session unchanged.
 
 use bytes::Bytes;
 use holdline_model::{CallChange, Flow, Millis, Phase, Reinvite, Reinviting, Side};
@@ -22,24 +21,22 @@ use super::{Call, Ctx};
 use crate::messages::{self, ErrorResponse, status_of};
 use crate::{Event, RejectReason, Unconfirmed};
 
-/// The INVITE that goes through, while it is not answered and acknowledged.
+/// A relayed re-INVITE, kept until its final response is acknowledged.
 #[derive(Debug)]
 pub(crate) struct RelayedInvite {
-    /// Who sent it.
     pub(crate) from: Side,
-    /// As it came.
+    /// The request as received.
     pub(crate) request: Box<ReceivedRequest>,
-    /// How it went on, if not as the dialog says.
+    /// The outgoing flow, if the request was too large for the dialog's UDP flow.
     pub(crate) over: Option<Flow>,
-    /// The header field that answers a challenge of its own.
+    /// The credentials header for a challenge to this request.
     pub(super) authorization: Option<String>,
-    /// Ours; gone when its answer is committed.
+    /// The outgoing transaction. `None` once the final response is committed.
     pub(crate) client: Option<InviteClient>,
-    /// Theirs.
+    /// The incoming transaction.
     pub(crate) server: InviteServer,
-    /// Its sender has given it up.
+    /// The sender has canceled it.
     pub(crate) cancelled: bool,
-    /// Our CANCEL.
     pub(crate) cancel: Option<NonInviteClient>,
 }
 
@@ -48,12 +45,12 @@ impl RelayedInvite {
         self.request.message.cseq().number
     }
 
-    /// Whether its final answer is not committed yet.
+    /// Returns whether the final response is not yet committed.
     pub(crate) fn is_pending(&self) -> bool {
         self.client.is_some()
     }
 
-    /// The earliest time at which it wants to be looked at.
+    /// Returns the earliest timer of its transactions.
     pub(crate) fn next_timer(&self) -> Option<Millis> {
         let client = self.client.as_ref().and_then(InviteClient::next_timer);
         let cancel = self.cancel.as_ref().and_then(NonInviteClient::next_timer);
@@ -62,7 +59,7 @@ impl RelayedInvite {
 }
 
 impl Call {
-    /// An INVITE to `to` did not leave over TCP, to which it had grown: it goes over UDP.
+    /// Falls back to UDP for a large re-INVITE that could not be sent over TCP.
     pub(super) fn reinvite_over_udp(&mut self, ctx: &mut Ctx<'_>, to: Side, number: u32) {
         let Some(invite) = self.transactions.reinvite.as_deref() else { return };
         if !self.is_current(to.other(), number) || invite.over.is_none() || !invite.is_pending() {
@@ -71,7 +68,8 @@ impl Call {
         self.send_reinvite(ctx, to);
     }
 
-    /// Sends the INVITE that goes through once more, as the dialog and its proof say now.
+    /// Rebuilds the re-INVITE from the current dialog and credentials, and sends it in a new
+    /// transaction.
     pub(super) fn send_reinvite(&mut self, ctx: &mut Ctx<'_>, to: Side) {
         let Some(invite) = self.transactions.reinvite.as_deref() else { return };
         let Some(dialog) = self.dialog(to) else { return };
@@ -86,12 +84,12 @@ impl Call {
         self.drain_reinvite(ctx);
     }
 
-    /// What the record knows of an INVITE within the dialogs.
+    /// Returns the latest committed re-INVITE.
     pub(super) fn reinvite_state(&self) -> Option<&Reinvite> {
         self.record.session.as_ref()?.reinvite.as_ref()
     }
 
-    /// Whether the record knows that one, by sender and number.
+    /// Returns whether the latest committed re-INVITE has this sender and CSeq number.
     pub(super) fn is_known_reinvite(&self, from: Side, number: u32) -> bool {
         self.reinvite_state().is_some_and(|known| known.from == from && known.cseq == number)
     }
@@ -101,7 +99,7 @@ impl Call {
         current.is_some_and(|invite| invite.from == from && invite.number() == number)
     }
 
-    /// Whether an INVITE came before; then it was dealt with.
+    /// Handles a retransmitted re-INVITE. Returns `false` if the request is new.
     pub(super) fn handle_reinvite_retransmission(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -110,7 +108,8 @@ impl Call {
     ) -> bool {
         let number = request.message.cseq().number;
         if !self.is_current(side, number) {
-            // A late copy of one that is answered: its sender has the answer, or is told it again.
+            // Absorb a late copy of a completed re-INVITE. Its final response has arrived or is
+            // being retransmitted.
             let is = |known: &Reinvite| {
                 known.from == side && known.cseq == number && !known.is_pending()
             };
@@ -130,7 +129,7 @@ impl Call {
         true
     }
 
-    /// An INVITE within a dialog.
+    /// Handles a new re-INVITE.
     pub(super) fn reinvite(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         let number = request.message.cseq().number;
         if let Some((error, reason)) = self.check_reinvite(side, &request.message) {
@@ -181,9 +180,10 @@ impl Call {
         let overlapping = Some((ErrorResponse::Overlapping, RejectReason::Overlapping));
         let glare = Some((ErrorResponse::Pending, RejectReason::Glare));
         match self.record.phase {
-            // Section 14.1: no INVITE while another one is in progress.
+            // No INVITE may start while another is in progress (section 14.1).
             Phase::Inviting => return overlapping,
-            // The caller has not the answer yet, or the callee not the caller's SDP.
+            // The initial INVITE is incomplete: the caller may lack the 2xx, or the callee the SDP
+            // answer.
             Phase::Answered if side == Side::Callee && !self.ack.has_come => return glare,
             Phase::Answered if self.is_late_offer() => return overlapping,
             Phase::Answered | Phase::Confirmed | Phase::Finished => {}
@@ -191,12 +191,12 @@ impl Call {
         match self.transactions.reinvite.as_deref() {
             Some(known) if known.from != side => glare,
             Some(known) if known.is_pending() => overlapping,
-            // That it sends another one says that it has the answer to the last.
+            // A new re-INVITE implies that the sender has the final response to the previous one.
             Some(_) | None => None,
         }
     }
 
-    /// An answer to an INVITE that was passed on to `to`.
+    /// Handles a response to a re-INVITE that was relayed to `to`.
     pub(super) fn on_reinvite_response(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -207,7 +207,7 @@ impl Call {
         let from = to.other();
         let class = ResponseClass::of(status_of(&message));
         if self.matches_last_try(to, number, &message) == Some(false) {
-            // A challenge that was answered, whose ACK was lost.
+            // A retransmitted challenge to an earlier try, whose ACK was lost.
             if class == ResponseClass::Failure {
                 self.ack_reinvite_failure(ctx, to, &message);
             }
@@ -233,7 +233,7 @@ impl Call {
         }
     }
 
-    /// A provisional answer to an INVITE within the dialogs: relayed once the INVITE is committed.
+    /// Relays a provisional response to a re-INVITE, after committing the re-INVITE if necessary.
     pub(super) fn reinvite_progress(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -282,7 +282,7 @@ impl Call {
         Some(messages::relayed::answer(&self.record, dialog, request, *flow, message))
     }
 
-    /// Committed: it takes long.
+    /// Sends a provisional response now that the pending re-INVITE is committed.
     pub(super) fn on_reinviting(&mut self, ctx: &mut Ctx<'_>, trigger: Option<CallEvent>) {
         if let Some(CallEvent::ReinviteProgress { message, .. }) = trigger {
             self.relay_reinvite_progress(ctx, &message);
@@ -295,8 +295,8 @@ impl Call {
         self.drain_reinvite(ctx);
     }
 
-    /// A CANCEL of an INVITE within a dialog (section 9.2). Nothing hangs on it: that the INVITE is
-    /// answered in spite of it is always possible.
+    /// Handles the CANCEL of a re-INVITE (section 9.2). It needs no commit, because a re-INVITE can
+    /// always succeed despite a CANCEL.
     pub(super) fn cancel_within(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -308,7 +308,7 @@ impl Call {
         let same = |invite: &RelayedInvite| invite.request.message.top_via().branch == branch;
         let is_ours = self.is_current(side, number)
             && self.transactions.reinvite.as_deref().is_some_and(same);
-        // Section 9.2: it has no effect on an INVITE that has its final answer.
+        // A CANCEL after the final response has no effect, but still gets a 200 (section 9.2).
         if !is_ours && !self.is_known_reinvite(side, number) {
             ctx.reject(request, ErrorResponse::NoDialog, RejectReason::NoDialog);
             return;
@@ -345,7 +345,7 @@ impl Call {
         self.drain_reinvite(ctx);
     }
 
-    /// An answer to our CANCEL of an INVITE that was passed on.
+    /// Handles the response to our CANCEL of a relayed re-INVITE.
     pub(super) fn on_reinvite_cancel_response(&mut self, ctx: &mut Ctx<'_>, message: &Message) {
         let class = ResponseClass::of(status_of(message));
         if let Some(cancel) =
@@ -356,7 +356,7 @@ impl Call {
         self.drain_reinvite(ctx);
     }
 
-    /// The call ends while an INVITE within it is pending (section 15.1.2: 487).
+    /// Terminates a pending re-INVITE when the call ends, normally with 487 (section 15.1.2).
     pub(super) fn end_reinvite(&mut self, ctx: &mut Ctx<'_>, status: u16) {
         let Some(invite) = &mut self.transactions.reinvite else { return };
         let Some(_client) = invite.client.take() else {
@@ -366,7 +366,7 @@ impl Call {
                 Side::Callee => end.bye_callee,
             });
             if !awaits_bye {
-                // Who has hung up wants no answer any more.
+                // The sender has hung up and no longer needs the response.
                 self.transactions.reinvite = None;
             }
             return;
@@ -378,7 +378,7 @@ impl Call {
         self.drain_reinvite(ctx);
     }
 
-    /// Sends what its transactions want to send, and takes up what they tell.
+    /// Drains the transactions of the re-INVITE: sends their messages and queues their timeouts.
     pub(super) fn drain_reinvite(&mut self, ctx: &mut Ctx<'_>) {
         let Some(invite) = &self.transactions.reinvite else { return };
         let from = invite.from;
@@ -394,7 +394,7 @@ impl Call {
                 InviteClientOutput::Event(
                     InviteClientEvent::Timeout | InviteClientEvent::TransportError,
                 ) => silent = true,
-                // Answers become work where they arrive, with their text.
+                // Responses are queued where they are received, together with the message.
                 InviteClientOutput::Event(
                     InviteClientEvent::Provisional
                     | InviteClientEvent::Success
@@ -451,7 +451,7 @@ impl Call {
         self.drain_reinvite(ctx);
     }
 
-    /// Whether a method's requests go through.
+    /// Returns whether in-dialog requests with this method are relayed by the `relay` module.
     pub(super) const fn is_relayed_method(method: &Method) -> bool {
         matches!(
             method,

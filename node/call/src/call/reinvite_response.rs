@@ -1,4 +1,4 @@
-//! The final answer to an INVITE within the dialogs, its acknowledgement, and a takeover in between (RFC
+//! The final response to a re-INVITE, its ACK, and recovery from a takeover between the two (RFC
 //! 3261 sections 13.2.2.4, 13.3.1.4 and 14).
 
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use crate::messages::{self, status_of};
 use crate::session_timer;
 
 impl Call {
-    /// The final answer to an INVITE within the dialogs.
+    /// Handles the final response to a relayed re-INVITE.
     pub(super) fn reinvite_final(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -43,11 +43,12 @@ impl Call {
             self.transactions.reinvite.as_ref().filter(|_| self.is_current(from, number))
         else {
             if status_of(&message) >= 300 && self.previous_rejection(from, number).is_some() {
-                // A predecessor passed it on; its sender has heard our refusal, and repeats nothing.
+                // A previous owner relayed it and we rejected it since, so the sender will not
+                // retransmit it.
                 self.ack_reinvite_failure(ctx, from.other(), &message);
                 return;
             }
-            // A predecessor passed it on; its sender repeats it until it hears an answer.
+            // A previous owner relayed it. The sender retransmits it, and we then relay it again.
             ctx.dropped(DropReason::StrayResponse);
             return;
         };
@@ -77,7 +78,7 @@ impl Call {
         self.propose(ctx, change, Some(CallEvent::Reinvited { from, number, message }));
     }
 
-    /// Committed: it has its final answer.
+    /// Relays and acknowledges the final response, which is now committed.
     pub(super) fn on_reinvited(&mut self, ctx: &mut Ctx<'_>, trigger: Option<CallEvent>) {
         let Some(CallEvent::Reinvited { from, message, .. }) = trigger else { return };
         let status = status_of(&message);
@@ -98,26 +99,29 @@ impl Call {
         self.drain_reinvite(ctx);
         self.ack_reinvite(ctx);
         if matches!(status, 481 | 408) {
-            // Section 12.2.1.2: that dialog is gone.
+            // A 481 or 408 terminates the dialog (section 12.2.1.2).
             self.enqueue(ctx, CallEvent::Gone { side: from.other(), status });
         }
     }
 
-    /// Whether the offer came with the 2xx, so that the answer comes with the sender's ACK.
+    /// Returns whether the 2xx carried the SDP offer, and the sender's ACK with the SDP answer is
+    /// not yet committed.
     pub(super) fn is_late_reinvite(&self) -> bool {
         let offered = |invite: &RelayedInvite| invite.request.message.has_sdp();
         self.transactions.reinvite.as_deref().is_some_and(|invite| !offered(invite))
             && self.reinvite_state().is_some_and(|known| known.is_success() && !known.acked)
     }
 
-    /// The ACK of the final answer that is committed; with a late offer not before its sender's.
+    /// Acknowledges the committed final response. With a late offer this waits for the sender's
+    /// ACK.
     pub(super) fn ack_reinvite(&mut self, ctx: &mut Ctx<'_>) {
         if !self.is_late_reinvite() || self.is_finished() {
             self.ack_reinvite_now(ctx);
         }
     }
 
-    /// RFC 3261 section 17.1.1.3: the ACK of a failure goes as its INVITE went, which the failure tells.
+    /// Acknowledges a failure over the transport that the INVITE used, as shown by the response's
+    /// Via (RFC 3261 section 17.1.1.3).
     pub(super) fn ack_reinvite_failure(&self, ctx: &mut Ctx<'_>, to: Side, failure: &Message) {
         let Some(dialog) = self.dialog(to) else { return };
         let over = upgraded_flow(ctx, dialog, failure);
@@ -146,11 +150,11 @@ impl Call {
         }
     }
 
-    /// An ACK within a dialog that is not of the call's first INVITE.
+    /// Handles the ACK of a re-INVITE.
     pub(super) fn ack_within(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         let number = request.message.cseq().number;
         if !self.is_current(side, number) || !self.is_known_reinvite(side, number) {
-            // Of a refusal, or a repeated one.
+            // The ACK of a local rejection, or a retransmission.
             ctx.dropped(DropReason::StrayAck);
             return;
         }
@@ -179,7 +183,7 @@ impl Call {
         }
     }
 
-    /// Committed: its sender has the answer.
+    /// Acts on the committed ACK of a re-INVITE. With a late offer it relays the ACK.
     pub(super) fn on_reinvite_acked(&mut self, ctx: &mut Ctx<'_>, trigger: Option<CallEvent>) {
         self.reinvite_ack.has_come = false;
         if let Some(CallEvent::ReinviteAck(_)) = trigger {
@@ -188,8 +192,8 @@ impl Call {
         }
     }
 
-    /// What may be lost, and is proposed when there is nothing else: that an INVITE takes long, and
-    /// that its answer was acknowledged.
+    /// Returns the re-INVITE change to commit lazily: that it was acknowledged, or that it is still
+    /// pending.
     pub(super) fn lazy_reinvite_change(&self) -> Option<CallChange> {
         if self.reinvite_ack.has_come && self.reinvite_state().is_some_and(|known| !known.acked) {
             return Some(CallChange::ReinviteAcked(AckSeen { ack: Bytes::new() }));
@@ -199,8 +203,8 @@ impl Call {
         if is_committed { None } else { self.reinviting() }
     }
 
-    /// The ACK of the answer to an INVITE within the dialogs never came. Without that of a 2xx the
-    /// dialog is to be ended (section 13.3.1.4).
+    /// Handles the timeout of a re-INVITE's ACK. An unacknowledged 2xx ends the call (section
+    /// 13.3.1.4).
     pub(super) fn reinvite_ack_missing(&mut self, ctx: &mut Ctx<'_>) {
         let unacked = |known: &Reinvite| known.is_success() && !known.acked;
         if self.reinvite_state().is_some_and(unacked) && !self.reinvite_ack.has_come {
@@ -209,7 +213,7 @@ impl Call {
         }
     }
 
-    /// A side's dialog is gone, or it does not answer any more: the call is over.
+    /// Ends the call because a side has lost its dialog or stopped responding.
     pub(super) fn side_gone(&mut self, ctx: &mut Ctx<'_>, side: Side, status: u16) {
         let reason = match side {
             Side::Caller => EndReason::CallerGone,
@@ -218,8 +222,8 @@ impl Call {
         self.end_both(ctx, HangupBy::Switch, status, reason, CallEvent::Gone { side, status });
     }
 
-    /// Goes on with the INVITE within the dialogs that a predecessor has committed something of;
-    /// the flag tells whether there is something to send.
+    /// Resumes a re-INVITE that a previous owner committed. Returns whether anything must be
+    /// retransmitted.
     pub(super) fn recover_reinvite(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -275,7 +279,8 @@ impl Call {
     }
 }
 
-/// How a request of ours went that this is the answer to, if not as the dialog says.
+/// Returns the TCP flow of our request if the response's Via shows that it was moved from UDP to
+/// TCP.
 fn upgraded_flow(ctx: &Ctx<'_>, dialog: &Dialog, answer: &Message) -> Option<Flow> {
     let went_over_tcp = answer.top_via().transport.eq_ignore_ascii_case("TCP");
     if went_over_tcp { ctx.large.known_over_tcp(dialog.flow) } else { None }

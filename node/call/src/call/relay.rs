@@ -1,16 +1,16 @@
-//! Requests within a dialog that go through to the other side, other than INVITE, and their answers:
-//! UPDATE, INFO, REFER, NOTIFY, SUBSCRIBE and MESSAGE.
+//! Relays in-dialog UPDATE, INFO, REFER, NOTIFY, SUBSCRIBE and MESSAGE requests and their
+//! responses.
 //!
-//! A request that is passed on is a function of the committed dialogs and of the request itself
-//! ([`messages::through`]). So nothing is committed for it: its sender repeats it until it hears
-//! the answer, and whoever owns the call then passes on the very same request. Committed is what an
-//! answer changes (the 2xx of an UPDATE), and the numbers when they run ahead (`CseqAdvanced`).
+//! A relayed request is a function of the committed dialogs and the received request
+//! ([`messages::relayed`]), so it needs no commit. Its sender retransmits until it gets a response,
+//! and any owner of the call relays an identical request. Only two things are committed: the effect
+//! of a 2xx to an UPDATE, and CSeq numbers that run too far ahead (`CseqAdvanced`).
 //!
-//! Offers that cross (RFC 3311 section 5.2) are the far ends' to judge: each knows its own, also when the
-//! call has changed its owner in between.
+//! Crossing offers (RFC 3311 section 5.2) are left to the endpoints, which know their own offer
+//! state even across a takeover.
 //!
-//! Invariant: the CSeq number of a request that was passed on is at most
-//! [`limits::CSEQ_AHEAD`] above what is committed.
+//! Invariant: the CSeq number of a relayed request is at most [`limits::CSEQ_AHEAD`] above the
+//! committed one.
 
 use std::borrow::Cow;
 
@@ -31,43 +31,39 @@ use crate::capacity::CapacityGuard;
 use crate::{DropReason, Event, RejectReason, Unconfirmed, dialogs, session_timer};
 use holdline_routing::Trust;
 
-/// Refused requests that may be repeated, or that a predecessor passed on, of which the last are
-/// remembered.
+/// How many rejected requests a call remembers, to handle their retransmissions and responses to
+/// copies that a previous owner relayed.
 const MAX_REJECTED: usize = 8;
 
-/// Events that tell something and command nothing (RFC 3515, RFC 4235, RFC 4575, RFC 4730, RFC 3842, RFC 3856).
+/// Event packages that only report state and do not control the device (RFC 3515, RFC 4235, RFC
+/// 4575, RFC 4730, RFC 3842, RFC 3856).
 const INFORMING: [&str; 7] =
     ["refer", "dialog", "conference", "kpml", "message-summary", "presence", "telephone-event"];
 
-/// A request that was to be passed on and was refused.
+/// An in-dialog request that was rejected instead of relayed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RejectedRequest {
-    /// Who sent it.
     from: Side,
-    /// Its CSeq number.
     cseq: u32,
-    /// Why.
     error: ErrorResponse,
 }
 
-/// A request that went through and may be repeated, or answered.
+/// A relayed non-INVITE request, kept while responses or retransmissions can arrive.
 #[derive(Debug)]
 pub(crate) struct RelayedRequest {
-    /// Who sent it.
     pub(crate) from: Side,
-    /// As it came.
+    /// The request as received.
     pub(crate) request: Box<ReceivedRequest>,
-    /// How it goes on.
+    /// The outgoing flow.
     pub(crate) flow: Flow,
-    /// Of a PRACK, what it acknowledges.
+    /// For a PRACK, the callee's RSeq and the target index.
     pub(crate) rack: Option<(u32, u16)>,
-    /// The header field that answers a challenge of its own.
+    /// The credentials header for a challenge to this request.
     pub(super) authorization: Option<String>,
-    /// Ours.
     pub(crate) client: NonInviteClient,
-    /// The answer that its sender got; empty before.
+    /// The final response sent to the sender. Empty while the request is pending.
     pub(crate) answer: Bytes,
-    /// When its sender repeats it no longer.
+    /// When the sender stops retransmitting.
     pub(crate) over_at: Millis,
 }
 
@@ -80,14 +76,14 @@ impl RelayedRequest {
         self.answer.is_empty()
     }
 
-    /// The earliest time at which it wants to be looked at.
+    /// Returns the earlier of the transaction's next timer and the expiry of this entry.
     pub(crate) fn next_timer(&self) -> Option<Millis> {
         self.client.next_timer().into_iter().chain([self.over_at]).min()
     }
 }
 
 impl Call {
-    /// Whether a request came before; then it was dealt with.
+    /// Handles a retransmitted request. Returns `false` if the request is new.
     pub(super) fn handle_retransmission(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -96,7 +92,8 @@ impl Call {
     ) -> bool {
         let cseq = request.message.cseq().number;
         if let Some(error) = self.previous_rejection(side, cseq) {
-            // Whatever spoke against it is perhaps over; but its sender may have heard the answer.
+            // Repeat the rejection even if its cause is gone, because the sender may have received
+            // it.
             let bytes = messages::reject(&request.message, request.flow, error);
             let to = messages::reply_flow(&request.message, request.flow);
             let method = messages::label(request.message.method());
@@ -121,7 +118,7 @@ impl Call {
         true
     }
 
-    /// A request to be passed on.
+    /// Relays a request, queues it behind a commit, or rejects it.
     pub(super) fn relay(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         if self.early_to_commit(side, &request.message).is_some() {
             self.push(ctx, CallEvent::Relay(side, request));
@@ -136,7 +133,7 @@ impl Call {
         }
     }
 
-    /// Refuses a request that would have to be passed on, and keeps to that when it is repeated.
+    /// Rejects a request instead of relaying it, and remembers the response for retransmissions.
     pub(super) fn reject_relay(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -151,19 +148,19 @@ impl Call {
         ctx.reject(request, error, reason);
     }
 
-    /// How a request that would have to be passed on was refused, if it was.
+    /// Returns the response with which this request was rejected earlier, if any.
     pub(super) fn previous_rejection(&self, from: Side, cseq: u32) -> Option<ErrorResponse> {
         let mut rejected = self.rejected.iter();
         rejected.find(|known| (known.from, known.cseq) == (from, cseq)).map(|known| known.error)
     }
 
-    /// Whether a request cannot be passed on at once: its number must be committed, or that of a request of
-    /// our own is about to be, which it is to come after.
+    /// Returns whether a request must be queued: its CSeq number needs a commit, or it must follow
+    /// a request of ours whose number is being committed.
     pub(super) fn must_wait(&self, from: Side, number: u32) -> bool {
         self.must_commit_cseq(from, number) || self.is_reserving_cseq(from.other())
     }
 
-    /// Whether a request's number must be committed before it is passed on.
+    /// Returns whether a request's CSeq number must be committed before the request is relayed.
     pub(super) fn must_commit_cseq(&self, from: Side, number: u32) -> bool {
         let Some(answer) = &self.record.answer else { return false };
         let dialog = match from.other() {
@@ -174,7 +171,8 @@ impl Call {
         dialog.passed_cseq(number) > limit && !self.is_finished()
     }
 
-    /// A request that waited for its number to be committed.
+    /// Handles a queued request: commits its early dialog or CSeq number if necessary, then relays
+    /// it.
     pub(super) fn commit_then_relay(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         let cseq = request.message.cseq().number;
         if let Some(early) = self.early_to_commit(side, &request.message) {
@@ -202,7 +200,7 @@ impl Call {
         request: &Message,
     ) -> Option<(ErrorResponse, RejectReason)> {
         if self.is_forking() {
-            // Which of several early dialogs goes on is not known yet.
+            // It is not yet known which of the early dialogs will be confirmed.
             return Some((ErrorResponse::Overlapping, RejectReason::Overlapping));
         }
         if let Some(rejection) = self.check_in_dialog(side, request) {
@@ -228,8 +226,8 @@ impl Call {
         self.reserve_relay(ctx)
     }
 
-    /// Whether a side may tell the other one of an event: phones take others than these for commands (to answer by
-    /// themselves, to restart), which are for those inside the trust domain to give.
+    /// Returns whether a side may send this NOTIFY. Phones treat some events as commands, such as
+    /// auto-answer or reboot, so only trusted trunks may send events outside [`INFORMING`].
     fn may_notify(&self, ctx: &Ctx<'_>, side: Side, request: &Message) -> bool {
         let event = request.header(HeaderName::Event).unwrap_or_default();
         let event = event.split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii();
@@ -240,7 +238,7 @@ impl Call {
                 .is_some_and(|it| ctx.routing.trust_in(&self.record, it) == Trust::Internal)
     }
 
-    /// Whether a side may have the other one call somebody.
+    /// Returns whether a side may make the other side call a third party.
     pub(super) fn may_direct(&self, ctx: &Ctx<'_>, side: Side) -> bool {
         let party = |side| self.record.trunk(side);
         let sides = party(side).zip(party(side.other()));
@@ -248,7 +246,8 @@ impl Call {
             && sides.is_none_or(|(from, to)| ctx.routing.may_direct(&self.record, from, to))
     }
 
-    /// Whether a number is too far above that of the INVITE to be passed on in an early dialog.
+    /// Returns whether a CSeq number is too far above the INVITE's to be relayed in an early
+    /// dialog.
     pub(super) fn runs_ahead(&self, side: Side, number: u32) -> bool {
         let above = match side {
             Side::Caller => number.saturating_sub(self.record.admission.cseq),
@@ -257,20 +256,21 @@ impl Call {
         above > limits::CSEQ_AHEAD
     }
 
-    /// Makes room for one more request that goes through.
+    /// Frees an entry for one more relayed request, or returns the rejection if none can be freed.
     pub(super) fn reserve_relay(&mut self, ctx: &Ctx<'_>) -> Option<(ErrorResponse, RejectReason)> {
         self.transactions
             .relayed
             .retain(|exchange| exchange.is_pending() || ctx.now < exchange.over_at);
         if self.capacity.as_ref().is_some_and(CapacityGuard::is_full) {
-            // One at a time, and none is kept for repetitions: a call that is up goes on.
+            // Out of memory: keep the call working, but relay one request at a time and drop
+            // completed ones.
             self.transactions.relayed.retain(RelayedRequest::is_pending);
             if !self.transactions.relayed.is_empty() {
                 return Some((ErrorResponse::Overlapping, RejectReason::NoCapacity));
             }
         }
         if self.transactions.relayed.len() >= ctx.options.max_relayed.get() {
-            // Those that are answered are kept for repetitions only.
+            // Evict a completed request, which is kept only for retransmissions.
             let Some(oldest) =
                 self.transactions.relayed.iter().position(|known| !known.is_pending())
             else {
@@ -281,7 +281,7 @@ impl Call {
         None
     }
 
-    /// What speaks against passing on any request within a dialog.
+    /// Runs the checks common to all relayed requests, and returns the rejection if one fails.
     pub(super) fn check_in_dialog(
         &self,
         side: Side,
@@ -294,8 +294,9 @@ impl Call {
             return Some((ErrorResponse::BadExtension, RejectReason::BadExtension));
         }
         if self.record.phase == Phase::Inviting {
-            // The tag has made a dialog (section 12.1), but perhaps one that only a predecessor knows, or one of
-            // several of which another goes on: that will be known in a moment.
+            // The tag created an early dialog (section 12.1), but it may be one that only a
+            // previous owner saw, or a losing fork. That is resolved soon, so have the sender
+            // retry.
             let early = self.early_response();
             let is_its = early.is_some_and(|early| self.is_within(side, request, &early));
             return (!is_its).then_some((ErrorResponse::Overlapping, RejectReason::Overlapping));
@@ -307,14 +308,14 @@ impl Call {
     fn relay_now(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         match self.dialog_within(side.other()).map(Cow::into_owned) {
             Some(dialog) => self.relay_in(ctx, side, request, &dialog, None),
-            // The dialog has gone while the request waited for a commit.
+            // The dialog ended while the request waited for a commit.
             None => {
                 self.reject_relay(ctx, side, &request, ErrorResponse::NoDialog, RejectReason::NoDialog);
             }
         }
     }
 
-    /// Passes a request on within a dialog of the other side.
+    /// Relays a request in the given dialog of the other side.
     pub(super) fn relay_in(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -341,7 +342,7 @@ impl Call {
         self.drain_relayed(ctx);
     }
 
-    /// A request as it goes on, and how.
+    /// Builds the relayed request and chooses its flow.
     pub(super) fn build_relayed(
         &self,
         ctx: &Ctx<'_>,
@@ -372,7 +373,7 @@ impl Call {
         (messages::relayed::request(&self.record, to, dialog, request, with), flow)
     }
 
-    /// A request to `to` did not leave over TCP, to which it had grown: it goes over UDP.
+    /// Falls back to UDP for a large request that could not be sent over TCP.
     pub(super) fn relay_over_udp(&mut self, ctx: &mut Ctx<'_>, to: Side, number: u32) {
         let Some(dialog) = self.dialog_within(to).map(Cow::into_owned) else { return };
         let mut known = self.transactions.relayed.iter();
@@ -385,7 +386,8 @@ impl Call {
         }
     }
 
-    /// Sends a request that goes through once more, as the dialog and its proof say now.
+    /// Rebuilds a relayed request from the current dialog and credentials, and sends it in a new
+    /// transaction.
     pub(super) fn send_relayed(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -404,7 +406,7 @@ impl Call {
         self.drain_relayed(ctx);
     }
 
-    /// An answer to a request that was passed on to `to`.
+    /// Handles a response to a request that was relayed to `to`.
     pub(super) fn on_relayed_response(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -414,12 +416,12 @@ impl Call {
     ) {
         let from = to.other();
         if self.matches_last_try(to, number, &message) == Some(false) {
-            // A challenge that was answered.
+            // A response to an earlier try, which was challenged.
             return;
         }
         let mut known = self.transactions.relayed.iter_mut();
         let Some(exchange) = known.find(|exchange| exchange.is(from, number)) else {
-            // A predecessor passed it on; its sender repeats it until it hears an answer.
+            // A previous owner relayed it. The sender retransmits it, and we then relay it again.
             ctx.dropped(DropReason::StrayResponse);
             return;
         };
@@ -428,7 +430,8 @@ impl Call {
         let (pending, method) = (exchange.is_pending(), exchange.request.message.method().clone());
         self.drain_relayed(ctx);
         if !pending || class == ResponseClass::Provisional {
-            // Section 17.2.2 and RFC 4320: of provisional answers only the next hop is told.
+            // Provisional responses to non-INVITE requests are not relayed (section 17.2.2, RFC
+            // 4320).
             return;
         }
         if method == Method::Update && class == ResponseClass::Success {
@@ -450,7 +453,7 @@ impl Call {
         }
     }
 
-    /// An UPDATE has its 2xx.
+    /// Proposes the effect of a 2xx to a relayed UPDATE.
     pub(super) fn on_update_success(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -472,7 +475,7 @@ impl Call {
         self.propose(ctx, CallChange::Updated(Box::new(updated)), Some(trigger));
     }
 
-    /// The targets of caller and callee after a request and its 2xx (section 12.2).
+    /// Returns the new remote targets of caller and callee after a target refresh (section 12.2).
     pub(super) fn new_targets(
         &self,
         ctx: &Ctx<'_>,
@@ -492,7 +495,7 @@ impl Call {
         (new(Side::Caller), new(Side::Callee))
     }
 
-    /// Gives the sender of a request its answer.
+    /// Relays a final response to the sender of the request.
     pub(super) fn relay_response(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -516,7 +519,7 @@ impl Call {
         ctx.respond(to, method, status_of(message), answer);
     }
 
-    /// Sends what requests that went through want to send, and drops those that are over.
+    /// Drains the transactions of relayed requests and removes the expired ones.
     pub(super) fn drain_relayed(&mut self, ctx: &mut Ctx<'_>) {
         let mut gone = None;
         let call = self.record.call;
@@ -529,7 +532,7 @@ impl Call {
                 if *exchange.request.message.method() == Method::Update {
                     gone = Some(exchange.from.other());
                 }
-                // RFC 4320 section 4.2: its sender has given it up, too; nobody waits for a 408.
+                // The sender has timed out too, so no 408 is sent (RFC 4320 section 4.2).
                 return false;
             }
             exchange.is_pending() || now < exchange.over_at
@@ -556,14 +559,14 @@ impl Call {
         }
     }
 
-    /// A number was used in the dialog with a side.
+    /// Records a CSeq number sent to `side`.
     pub(super) fn used(&mut self, side: Side, cseq: u32) {
         let used = &mut self.party_mut(side).used_cseq;
         *used = (*used).max(cseq);
     }
 
-    /// The number of a request of our own in the dialog with a side: above all that were used, also by
-    /// predecessors, of whom only what is committed is known.
+    /// Returns the CSeq number for a request of our own. After a takeover it skips
+    /// [`limits::CSEQ_AHEAD`] numbers, which previous owners may have used without a commit.
     pub(super) fn own_cseq(&self, side: Side) -> u32 {
         let Some(dialog) = self.dialog(side) else { return 0 };
         let ahead = if self.party(side).is_recovered { limits::CSEQ_AHEAD } else { 0 };
@@ -572,21 +575,21 @@ impl Call {
         next.min(Dialog::MAX_CSEQ)
     }
 
-    /// Whether a number below the highest one seen may have been passed on by a predecessor, whose
-    /// repetition it is.
+    /// Returns whether an out-of-order request may be a retransmission of one that a previous owner
+    /// relayed.
     pub(super) fn may_predate_takeover(&self, ctx: &Ctx<'_>, side: Side, number: u32) -> bool {
         let committed = self.dialog(side).map_or(0, |dialog| dialog.remote_cseq);
         self.tolerate_reordering_until.is_some_and(|until| ctx.now < until) && number > committed
     }
 
-    /// For how long after a takeover numbers may come out of order.
+    /// Accepts out-of-order CSeq numbers for 64 × T1 after a takeover.
     pub(super) fn tolerate_reordering(&mut self, ctx: &Ctx<'_>) {
         let timeout_ms = ctx.options.timers.transaction_timeout_ms();
         self.tolerate_reordering_until = Some(ctx.now.plus_ms(timeout_ms));
     }
 }
 
-/// The status of an answer that we made.
+/// Reads the status code of a response that we built.
 pub(super) fn status_in(bytes: &[u8]) -> u16 {
     let digits = bytes.get(8..11).and_then(|digits| std::str::from_utf8(digits).ok());
     digits.and_then(|digits| digits.parse().ok()).unwrap_or(0)

@@ -1,4 +1,4 @@
-//! Answers of peers to our requests, by the branch that they bring back.
+//! Dispatches responses to our requests by their Via branch.
 
 use std::net::SocketAddr;
 
@@ -15,7 +15,7 @@ use crate::messages::{self, RequestKind, status_of};
 use crate::{DropReason, Event, Unconfirmed};
 
 impl Call {
-    /// An answer whose branch names this call.
+    /// Handles a response whose branch identifies this call.
     pub(crate) fn response(&mut self, ctx: &mut Ctx<'_>, flow: Flow, message: Message, suffix: &str) {
         let kind = RequestKind::from_suffix(suffix);
         let side = match kind {
@@ -53,7 +53,7 @@ impl Call {
             (Some(RequestKind::Relay(to, number)), _) => {
                 self.on_relayed_response(ctx, to, number, message);
             }
-            // RFC 3261 section 17.1.3: branch and method must both match.
+            // Both the branch and the method must match (RFC 3261 section 17.1.3).
             (
                 Some(RequestKind::Invite(_) | RequestKind::Bye(_) | RequestKind::Fork | RequestKind::Own(..))
                 | None,
@@ -64,7 +64,8 @@ impl Call {
         }
     }
 
-    /// Who was tried over TCP because a request was too large for UDP, if that one was.
+    /// Returns the peer's address if this request was moved to TCP because it was too large for
+    /// UDP.
     pub(crate) fn tried_over_tcp(&self, suffix: &str) -> Option<SocketAddr> {
         let (tried, otherwise) = match RequestKind::from_suffix(suffix)? {
             RequestKind::Invite(attempt) => {
@@ -88,7 +89,8 @@ impl Call {
         is_other_way.then_some(tried.peer)
     }
 
-    /// A request of ours did not leave: its transaction need not wait for an answer (section 8.1.3.1).
+    /// Handles a transport error for a request of ours, without waiting for a timeout (section
+    /// 8.1.3.1).
     pub(crate) fn unsent(&mut self, ctx: &mut Ctx<'_>, method: &Method, suffix: &str) {
         let attempt = match (RequestKind::from_suffix(suffix), method) {
             (Some(RequestKind::Invite(attempt)), Method::Invite) => attempt,
@@ -100,10 +102,11 @@ impl Call {
                 self.relay_over_udp(ctx, to, number);
                 return;
             }
-            // Its peer repeats what it is for.
+            // The peer retransmits its response, which triggers another ACK.
             (_, Method::Ack) => return,
             (Some(kind), _) => {
-                // Whoever does not hear a BYE stays in the call, and whoever is not asked seems to be gone.
+                // Keep retrying: a lost BYE leaves the peer in the call, and a lost probe makes it
+                // look dead.
                 if let Some(client) = self.client_of(kind, suffix) {
                     client.handle(ctx.now, NonInviteClientInput::Retransmit);
                 }
@@ -120,8 +123,8 @@ impl Call {
         }
     }
 
-    /// Nobody listens where an INVITE went, as the network says. Anybody can say so, so it only shortens how long silence
-    /// is borne: of a target that has said nothing, while there is another one.
+    /// Handles an ICMP error for an INVITE. ICMP can be spoofed, so it only brings the failover
+    /// forward, for a target that has not responded and is not the last.
     pub(crate) fn unreachable(&mut self, ctx: &mut Ctx<'_>, suffix: &str) {
         let Some(RequestKind::Invite(attempt)) = RequestKind::from_suffix(suffix) else { return };
         if let Some(branch) = self.branch(attempt) {
@@ -132,7 +135,7 @@ impl Call {
         }
     }
 
-    /// The transaction of a request of our own, other than an INVITE.
+    /// Returns the client transaction of a non-INVITE request that we originated.
     fn client_of(&mut self, kind: RequestKind, suffix: &str) -> Option<&mut NonInviteClient> {
         match kind {
             RequestKind::Bye(Side::Caller) => self.transactions.bye_caller.as_deref_mut(),
@@ -178,13 +181,14 @@ impl Call {
 
     fn provisional(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: Message) {
         if self.is_given_up() {
-            // Now the CANCEL may be sent; the caller has given up and need not know of ringing.
+            // The CANCEL may now be sent. The response is not relayed, since the call is being
+            // abandoned.
             self.cancel_unwanted(ctx);
             return;
         }
         let status = status_of(&message);
         if status == 100 {
-            // Section 16.7 step 5 for proxies; here too, it says nothing beyond the next hop.
+            // 100 Trying is hop-by-hop (section 16.7, step 5).
             return;
         }
         if message.has_sdp() || self.rseq_of(attempt, &message).is_some() {
@@ -200,10 +204,10 @@ impl Call {
         }
     }
 
-    /// A target that was given up for its silence rings after all: it is told to stop.
+    /// Cancels a target that starts ringing after we failed over from it.
     pub(super) fn late_provisional(&self, ctx: &mut Ctx<'_>, attempt: u16) {
         if self.record.answer.is_some() && attempt == self.record.attempt {
-            // Overtaken by its own 2xx.
+            // The provisional response was overtaken by its own 2xx.
             return;
         }
         let Some(target) = self.record.targets.get(usize::from(attempt)) else { return };
@@ -215,14 +219,15 @@ impl Call {
     fn on_cancel_response(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: &Message) {
         let status = status_of(message);
         let is_up = self.record.phase != Phase::Inviting;
-        // The answer to a CANCEL that was sent once, or by a predecessor, or is over, means nothing.
+        // Ignore it if the CANCEL has no transaction: it was sent statelessly or by a previous
+        // owner, or has terminated.
         let Some(branch) = self.branch(attempt) else { return };
         let Some(cancel) = &mut branch.cancel else { return };
         cancel.handle(ctx.now, NonInviteClientInput::Response(ResponseClass::of(status)));
         let is_unknown = branch.has_lost && status == 481;
         self.drain_branches(ctx);
         if is_unknown && is_up {
-            // It has no such INVITE any more, or never had.
+            // The target has no such INVITE transaction, so no final response will follow.
             self.loser_over(ctx, attempt);
         }
     }
@@ -230,7 +235,7 @@ impl Call {
     fn on_bye_response(&mut self, ctx: &mut Ctx<'_>, side: Side, message: &Message) {
         let is_of_second = message.top_via().branch.is_some_and(|branch| branch.ends_with('1'));
         if self.is_bye_repeated(side) != is_of_second {
-            // A late answer to the first one, which was sent once more with credentials.
+            // A late response to the first BYE, which has been retried with credentials.
             return;
         }
         self.bye_challenged(ctx, side, message);
@@ -245,7 +250,8 @@ impl Call {
             let is_first_final = client.state() != NonInviteClientState::Completed;
             deliver_response(client, ctx, message);
             if is_first_final && matches!(status_of(message), 300..=407 | 409..=480 | 482..) {
-                // Section 15.1.1: the call is over here all the same; a carrier may bill it on.
+                // The call has ended for us regardless (section 15.1.1), but the carrier may keep
+                // billing it.
                 let (call, what) = (self.record.call, Unconfirmed::Bye);
                 ctx.event(Event::GaveUp { call, what });
             }
@@ -256,7 +262,7 @@ impl Call {
     }
 }
 
-/// Tells the transaction of a request of ours that an answer came.
+/// Feeds a response to a non-INVITE client transaction.
 pub(super) fn deliver_response(client: &mut NonInviteClient, ctx: &Ctx<'_>, message: &Message) {
     let class = ResponseClass::of(status_of(message));
     client.handle(ctx.now, NonInviteClientInput::Response(class));

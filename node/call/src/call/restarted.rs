@@ -1,7 +1,8 @@
-//! A caller whose connection broke before the answer, and that says its INVITE once more over another one.
+//! Handles a caller that loses its connection before the answer and resends the INVITE over a new
+//! one.
 //!
-//! To most stacks that is another transaction (RFC 3263 section 4.3): the same Call-ID, From tag and CSeq number, but
-//! another branch. They no longer listen for answers to the first.
+//! Most stacks treat this as a new transaction (RFC 3263 section 4.3): the same Call-ID, From tag
+//! and CSeq number, but a different branch. They ignore responses to the first transaction.
 
 use holdline_model::{Phase, Side};
 use holdline_sip::message::{HeaderName, Message};
@@ -11,15 +12,15 @@ use super::{Call, Ctx, ReceivedRequest};
 use crate::DropReason;
 
 impl Call {
-    /// Whether a branch is that of the caller's INVITE.
+    /// Returns whether `branch` identifies the caller's INVITE, original or restarted.
     pub(crate) fn is_invite_branch(&self, branch: &str) -> bool {
         let anew = self.set_up.restarted.as_deref();
         self.record.admission.branch == branch
             || anew.is_some_and(|invite| invite.top_via().branch == Some(branch))
     }
 
-    /// Whether the caller may have begun its INVITE anew, as another transaction (RFC 3263 section 4.3), with what
-    /// came: over a connection, as the first one, but another.
+    /// Returns whether `request` can be a restart of the caller's INVITE (RFC 3263 section 4.3):
+    /// both use connections, the connections differ, and the number of Vias is the same.
     pub(crate) fn may_restart(&self, request: &ReceivedRequest) -> bool {
         let is_over_another =
             request.flow.transport.is_reliable() && request.flow != self.caller_flow();
@@ -30,8 +31,7 @@ impl Call {
             && invite.is_some_and(|invite| vias(invite) == vias(&request.message))
     }
 
-    /// The caller's connection broke, and it says its INVITE in another transaction: that is told all that the first
-    /// one was.
+    /// Switches to the caller's new INVITE transaction and repeats the responses sent on the first.
     pub(crate) fn restart_invite(&mut self, ctx: &mut Ctx<'_>, request: ReceivedRequest) {
         self.reply_to = request.flow;
         self.record_flow(Side::Caller, request.flow);
@@ -55,7 +55,7 @@ impl Call {
                     self.relay_answer(ctx, &answer);
                 }
             }
-            // It has acknowledged the answer.
+            // The caller has already acknowledged the 2xx.
             Phase::Confirmed => {}
             Phase::Finished => {
                 if let Some(failure) = self.failure_to_caller() {

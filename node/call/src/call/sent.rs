@@ -1,5 +1,5 @@
-//! The requests of ours that a call is waiting to have answered, as their answers have to name them: by Call-ID,
-//! tags and CSeq (RFC 3261 sections 8.1.3 and 12.2.1).
+//! Reconstructs our outstanding requests, so that responses can be validated by Call-ID, tags and
+//! CSeq (RFC 3261 sections 8.1.3 and 12.2.1).
 
 use std::borrow::Cow;
 
@@ -10,27 +10,26 @@ use super::Call;
 use crate::dialogs;
 use crate::messages::{self, RequestKind};
 
-/// A request of ours.
+/// The identifiers and destination of a request that we sent.
 #[derive(Debug)]
 pub(crate) struct SentRequest<'a> {
     call_id: Cow<'a, str>,
     from_tag: String,
-    /// `None`: the answer makes the dialog.
+    /// `None` accepts any tag, as for a response that creates the dialog.
     to_tag: Option<String>,
-    /// `None`: it follows from more than the record.
+    /// `None` if the number cannot be derived from the record.
     cseq: Option<u32>,
-    /// Whom it went to.
     pub(crate) to: CallPeer<'a>,
 }
 
-/// Somebody whom a call is with.
+/// The addresses from which a peer of a call may send.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CallPeer<'a> {
-    /// How it is reached.
+    /// The flow on which we send to it.
     pub(crate) flow: Flow,
-    /// How it was reached or heard before.
+    /// Other flows that it has used.
     pub(crate) others: [Option<Flow>; 2],
-    /// The trunk that it is.
+    /// Its trunk, all of whose source addresses are accepted.
     pub(crate) trunk: Option<&'a Name>,
 }
 
@@ -45,7 +44,7 @@ impl<'a> SentRequest<'a> {
         Self { call_id, from_tag, to_tag, cseq, to }
     }
 
-    /// Whether an answer is one to it.
+    /// Returns whether a response matches this request.
     pub(crate) fn is_named_by(&self, response: &Message) -> bool {
         let to_tag = response.to().tag.unwrap_or_default();
         response.call_id() == self.call_id
@@ -56,7 +55,7 @@ impl<'a> SentRequest<'a> {
 }
 
 impl Call {
-    /// The request of ours that a branch names.
+    /// Returns the request that a branch identifies.
     pub(crate) fn sent(&self, branch: &str, method: &Method) -> Option<SentRequest<'_>> {
         let (_, suffix) = branch.split_once('.')?;
         let within = |side, dialog: &'_ Dialog| self.peer(side, dialog.flow);
@@ -84,19 +83,20 @@ impl Call {
             }
             RequestKind::Relay(side, number) => {
                 let dialog = self.dialog_within(side)?;
-                // Unless it is of an earlier try, which was challenged.
+                // An earlier, challenged try had a different CSeq number.
                 let is_last =
                     messages::relayed::branch(&self.record, side, &dialog, number) == branch;
                 let (cseq, to) = (dialog.passed_cseq(number), within(side, &dialog));
                 let sent = SentRequest::within(dialog, is_last.then_some(cseq), to);
-                // A PRACK goes to the fork whose answer it acknowledges, in its dialog.
+                // A PRACK goes to the fork that sent the provisional response, which may be another
+                // dialog.
                 let is_prack = *method == Method::Prack;
                 Some(if is_prack { SentRequest { to_tag: None, cseq: None, ..sent } } else { sent })
             }
         }
     }
 
-    /// A side, whose requests go over `flow`.
+    /// Describes a side to which requests are sent on `flow`.
     fn peer(&self, side: Side, flow: Flow) -> CallPeer<'_> {
         let target = self.record.targets.get(usize::from(self.record.attempt));
         let first = match side {
@@ -106,13 +106,13 @@ impl Call {
         CallPeer { flow, others: [first, self.party(side).last_flow], trunk: self.record.trunk(side) }
     }
 
-    /// The caller, as its INVITE came.
+    /// Describes the caller by the flow of its INVITE.
     pub(crate) fn caller_peer(&self) -> CallPeer<'_> {
         let admission = &self.record.admission;
         CallPeer { flow: admission.flow, others: [None; 2], trunk: Some(&admission.trunk) }
     }
 
-    /// Those who may answer the call.
+    /// Returns the targets that may still answer the call.
     pub(crate) fn pending_peers(&self) -> impl Iterator<Item = CallPeer<'_>> {
         self.record.pending().filter_map(|attempt| self.target_peer(attempt))
     }
@@ -122,7 +122,7 @@ impl Call {
         Some(CallPeer { flow: target.flow, others: [None; 2], trunk: Some(&target.trunk) })
     }
 
-    /// Whether it is known who the callee is.
+    /// Returns whether the callee's dialog is committed.
     pub(crate) fn has_callee(&self) -> bool {
         self.callee_dialog().is_some()
     }

@@ -1,55 +1,56 @@
-//! What the present owner of a call knows beside its record: until it is answered, and of ACKs.
+//! Unreplicated state for call setup and ACK handling.
 
 use holdline_model::{Millis, TrunkAttempt};
 use holdline_sip::message::Message;
 
 use crate::redirect::Redirected;
 
-/// A call that is being set up.
+/// The unreplicated state of a call during setup.
 #[derive(Debug, Default)]
 pub(super) struct SetUp {
-    /// The caller's INVITE, taken apart; `None` when it is not needed any more.
+    /// The caller's parsed INVITE. `None` once it is no longer needed.
     pub(super) invite: Option<Box<Message>>,
-    /// The same as another transaction, which the caller has begun because its connection broke: it waits for answers
-    /// to that one. A later owner need not know: the connection ends with this one's time.
+    /// The INVITE that the caller restarted on a new connection, to which responses now refer. Not
+    /// replicated, because the connection does not survive a takeover.
     pub(super) restarted: Option<Box<Message>>,
-    /// The caller was told something about its INVITE in this owner's time.
+    /// This owner has sent the caller a response to its INVITE.
     pub(super) has_responded: bool,
-    /// A provisional answer was relayed that the record does not know of yet: whose, and its status.
+    /// The target index and status of a provisional response that was relayed but is not yet
+    /// committed.
     pub(super) ringing: Option<(u16, u16)>,
-    /// The last provisional answer without SDP, and whose: it has made an early dialog, which is committed when a
-    /// request is to go through in it.
+    /// The latest provisional response without SDP, with its target index. Its early dialog is
+    /// committed when a request must be relayed in it.
     pub(super) last_provisional: Option<(u16, Message)>,
-    /// When the caller of a call that was given up no longer waits for its targets.
+    /// When a canceled or declined call stops waiting for its targets.
     pub(super) over_at: Option<Millis>,
-    /// When the INVITE that a limit holds back may go to the first target.
+    /// When to send the first INVITE, if a limit delays it.
     pub(super) release_at: Option<Millis>,
-    /// When provisional answers that a predecessor committed are relayed once more.
+    /// When to relay the provisional responses that a previous owner committed.
     pub(super) early_again_at: Option<Millis>,
-    /// Where a target has redirected the call to.
+    /// The index of a redirecting target and the resolved destination.
     pub(super) redirected: Option<(u16, Redirected)>,
-    /// The targets that were tried.
+    /// The timings of the targets tried so far.
     pub(super) attempts: Vec<TrunkAttempt>,
 }
 
 impl SetUp {
-    /// The caller's INVITE as it is to be answered.
+    /// Returns the INVITE to respond to: the restarted one, if any.
     pub(super) fn current_invite(&self) -> Option<&Message> {
         let invite = self.invite.as_deref()?;
         Some(self.restarted.as_deref().unwrap_or(invite))
     }
 
-    /// The targets that rang do not matter any more.
+    /// Discards the uncommitted provisional responses.
     pub(super) fn forget_ringing(&mut self) {
         (self.ringing, self.last_provisional) = (None, None);
     }
 }
 
-/// An ACK of which the record does not know.
+/// ACK state that is not in the record.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LateAck {
-    /// It came, which is still to be noted.
+    /// The peer's ACK has arrived and awaits a lazy commit.
     pub(super) has_come: bool,
-    /// When ours is sent that a predecessor perhaps did not send.
+    /// When to send our ACK, which a previous owner may not have sent.
     pub(super) again_at: Option<Millis>,
 }

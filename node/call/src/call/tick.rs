@@ -1,6 +1,7 @@
-//! Time. Deadlines are absolute, come from the record and are looked at whenever the call is free to
-//! propose: they have no state of their own that a takeover could lose. Retransmissions are the
-//! transactions' business.
+//! Timers and deadlines of a call.
+//!
+//! Deadlines are absolute, derive from the record, and are checked whenever no proposal is in
+//! flight, so a takeover cannot lose them. Retransmission timers belong to the transactions.
 
 use holdline_model::{CancelCause, Millis, Phase, Side, limits};
 use holdline_sip::transaction::{InviteServerInput, NonInviteClientInput};
@@ -9,11 +10,11 @@ use super::{Call, CallFate, Ctx};
 use crate::Output;
 
 impl Call {
-    /// Looks at everything that may be due.
+    /// Runs all timers and deadlines that are due.
     pub(crate) fn tick(&mut self, ctx: &mut Ctx<'_>) -> CallFate {
         self.propose_again_if_due(ctx);
         if self.ack.again_at.is_some_and(|at| at <= ctx.now) {
-            // Before any BYE: the callee takes none before its ACK (section 15).
+            // The ACK must precede any BYE to the callee (RFC 3261 section 15).
             self.ack.again_at = None;
             self.ack_callee(ctx);
         }
@@ -33,12 +34,12 @@ impl Call {
         if self.is_forgettable(ctx.now) { CallFate::Forget } else { CallFate::Keep }
     }
 
-    /// When [`Call::tick`] is to be called next.
+    /// Returns when [`Call::tick`] must be called next.
     pub(crate) fn next_timer(&self) -> Option<Millis> {
         let retry = self.proposal.as_ref().and_then(|proposal| proposal.retry_at);
         let deadline = match (&self.proposal, self.hold_until) {
-            // A deadline that is due while a proposal is in flight is looked at when that is
-            // decided; a timer would only spin.
+            // Deadlines are checked when the proposal in flight is decided. A timer would only
+            // spin.
             (Some(_), _) => None,
             (None, Some(hold)) => Some(hold),
             (None, None) => self.next_deadline(),
@@ -67,7 +68,7 @@ impl Call {
         }
     }
 
-    /// Proposes what a deadline asks for, or what is left over; false if there is nothing.
+    /// Acts on the next due deadline or lazy change. Returns `false` if there is none.
     pub(super) fn propose_what_is_due(&mut self, ctx: &mut Ctx<'_>) -> bool {
         if !self.is_admitted() || self.hold_until.is_some_and(|at| ctx.now < at) {
             return false;
@@ -151,13 +152,13 @@ impl Call {
         self.record.end.as_ref().map(|end| end.at.plus_ms(limits::TOMBSTONE_MS))
     }
 
-    /// A request of ours still waits for its answer, or a BYE for the caller's ACK (section 15).
+    /// Returns whether a BYE awaits its response, or is waiting for the caller's ACK (section 15).
     fn has_pending_work(&self) -> bool {
         let owed = self.record.end.as_ref().is_some_and(|end| end.bye_caller);
         self.transactions.has_pending_requests() || (owed && self.transactions.caller.is_some())
     }
 
-    /// Its time as a tombstone is over, and nothing is left to be sent.
+    /// Returns whether the tombstone has expired and nothing is left to send.
     fn is_forgettable(&self, now: Millis) -> bool {
         let over = self.tombstone_end().is_some_and(|end| end <= now);
         over && self.proposal.is_none() && !self.has_pending_work()

@@ -1,5 +1,5 @@
-//! Between the call and its transactions: what they want to send is sent to the right place, what
-//! they tell becomes work, and those that are over are dropped.
+//! Connects a call to its SIP transactions: sends their messages on the right flow, turns their
+//! events into call events, and drops them when they terminate.
 
 use bytes::Bytes;
 use holdline_model::{Dialog, Flow, Millis, Phase, Side};
@@ -15,16 +15,16 @@ use super::{Call, Ctx, ReceivedRequest};
 use crate::messages::{self, ErrorResponse, status_of};
 use crate::{Event, RejectReason, Unconfirmed};
 
-/// What became of a request of ours.
+/// The result of draining a non-INVITE client transaction.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RequestOutcome {
-    /// The transaction is over.
+    /// The transaction has terminated.
     pub(super) over: bool,
-    /// No final answer came.
+    /// It ended with a timeout or a transport error.
     pub(super) gave_up: bool,
 }
 
-/// Sends what a request's transaction wants to send.
+/// Sends the pending messages of a non-INVITE client transaction and reports its state.
 pub(super) fn drain_request(
     client: &mut NonInviteClient,
     mut send: impl FnMut(Bytes),
@@ -52,14 +52,14 @@ impl Call {
         self.respond_to_caller(ctx, InviteServerInput::Provisional(trying));
     }
 
-    /// A provisional answer of the callee's goes to the caller.
+    /// Relays a provisional response to the caller.
     pub(super) fn relay_provisional(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: &Message) {
         let Some(invite) = self.set_up.current_invite() else { return };
         let response = messages::provisional(&self.record, invite, attempt, message);
         self.respond_to_caller(ctx, InviteServerInput::Provisional(response));
     }
 
-    /// Says something about the caller's INVITE.
+    /// Sends a response to the caller's INVITE, creating the server transaction if necessary.
     pub(super) fn respond_to_caller(&mut self, ctx: &mut Ctx<'_>, input: InviteServerInput) {
         self.set_up.has_responded = true;
         let reliable = self.caller_is_reliable();
@@ -84,7 +84,8 @@ impl Call {
                 }
                 InviteServerOutput::Event(InviteServerEvent::AckMissing) => ack_missing = true,
                 InviteServerOutput::Event(InviteServerEvent::Terminated) => over = true,
-                // The ACK itself is handled where it arrives; an answer is resent anyway.
+                // The ACK is handled where it is received. After a transport error the response is
+                // retransmitted anyway.
                 InviteServerOutput::Event(
                     InviteServerEvent::Ack | InviteServerEvent::TransportError,
                 ) => {}
@@ -124,7 +125,7 @@ impl Call {
         }
     }
 
-    /// One of the two dialogs, as the record knows it.
+    /// Returns the committed dialog with a side.
     pub(super) fn dialog(&self, side: Side) -> Option<&Dialog> {
         match side {
             Side::Caller => self.record.answer.as_ref().map(|answer| &answer.caller),
@@ -132,7 +133,7 @@ impl Call {
         }
     }
 
-    /// Sends our BYE, at once or, after a takeover, at `resend_at`.
+    /// Starts our BYE transaction: immediately, or at `resend_at` after a takeover.
     pub(super) fn start_bye(&mut self, ctx: &mut Ctx<'_>, side: Side, resend_at: Option<Millis>) {
         let Some(dialog) = self.dialog(side) else { return };
         let cseq = messages::bye_cseq(dialog);
@@ -151,13 +152,13 @@ impl Call {
         self.drain_bye(ctx, side);
     }
 
-    /// The BYE of the other side.
+    /// Returns the BYE received from the side opposite `to`.
     fn terminating_request(&self, to: Side) -> Option<&Message> {
         let terminating_request = self.transactions.terminating_request.as_deref();
         terminating_request.filter(|bye| *bye.method() == Method::Bye && self.side_of(bye) == Some(to.other()))
     }
 
-    /// Sends our BYE once more, with credentials.
+    /// Retries our BYE with credentials.
     pub(super) fn repeat_bye(&mut self, ctx: &mut Ctx<'_>, side: Side, credentials: &str) {
         let Some(dialog) = self.dialog(side) else { return };
         let bye = messages::bye_again(&self.record, side, dialog, credentials, self.terminating_request(side));
@@ -175,7 +176,8 @@ impl Call {
         self.party(side).has_bye_again
     }
 
-    /// A known bug (`holdline_model::mutant`): a call that has lasted too long is hung up at once.
+    /// A deliberate bug for mutation tests (`holdline_model::mutant`): sends the BYEs for an
+    /// expired call without committing first.
     pub(crate) fn hang_up_without_commit(&mut self, ctx: &mut Ctx<'_>) {
         let end_by = self.record.answer.as_ref().and_then(|answer| answer.end_by);
         if !self.is_finished() && end_by.is_some_and(|at| at <= ctx.now) {
@@ -184,7 +186,7 @@ impl Call {
         }
     }
 
-    /// The caller's ACK came or was given up for lost: a BYE that waited for it may go.
+    /// Sends the BYE that was waiting for the caller's ACK or its timeout.
     pub(super) fn release_bye_to_caller(&mut self, ctx: &mut Ctx<'_>) {
         let owed = self.record.end.as_ref().is_some_and(|end| end.bye_caller);
         if self.record.answer.is_some() && owed && self.transactions.caller.is_some() {
@@ -194,7 +196,7 @@ impl Call {
         }
     }
 
-    /// The ACK of the callee's 2xx, of the answer or of one that came late.
+    /// Acknowledges the callee's recorded 2xx.
     pub(super) fn ack_callee(&mut self, ctx: &mut Ctx<'_>) {
         let Some(dialog) = self.callee_dialog() else { return };
         let offer = self.record.answer.as_ref().filter(|answer| !answer.ack.is_empty());
@@ -207,7 +209,7 @@ impl Call {
         ctx.send(flow, bytes);
     }
 
-    /// The ACK of a target's failure, what follows from which is committed.
+    /// Acknowledges a target's failure. Its consequences must already be committed.
     pub(super) fn ack_failure(&self, ctx: &mut Ctx<'_>, attempt: u16, failure: &Message) {
         let Some(target) = self.record.targets.get(usize::from(attempt)) else { return };
         let invite = self.set_up.invite.as_deref();
@@ -216,18 +218,19 @@ impl Call {
         }
     }
 
-    /// Whether nothing is retransmitted between the caller and us.
+    /// Returns whether the caller uses a reliable transport.
     pub(super) const fn caller_is_reliable(&self) -> bool {
         self.record.admission.flow.transport.is_reliable()
     }
 
-    /// Whether nothing is retransmitted between us and a target.
+    /// Returns whether a target uses a reliable transport.
     pub(super) fn is_target_reliable(&self, attempt: u16) -> bool {
         let target = self.record.targets.get(usize::from(attempt));
         target.is_some_and(|target| target.flow.transport.is_reliable())
     }
 
-    /// Whether the offer comes with the callee's 2xx and its answer with the caller's ACK.
+    /// Returns whether the SDP offer comes in the callee's 2xx and the SDP answer in the caller's
+    /// ACK.
     pub(super) fn is_late_offer(&self) -> bool {
         match self.record.phase {
             Phase::Inviting | Phase::Answered => {
@@ -239,13 +242,13 @@ impl Call {
 }
 
 impl Ctx<'_> {
-    /// Sends an answer and counts it.
+    /// Sends a response and counts it.
     pub(crate) fn respond(&mut self, to: Flow, method: &'static str, status: u16, bytes: Bytes) {
         self.send(to, bytes);
         self.event(Event::ResponseSent { method, class: status / 100 });
     }
 
-    /// Refuses a request without state.
+    /// Rejects a request statelessly.
     pub(crate) fn reject(&mut self, request: &ReceivedRequest, error: ErrorResponse, reason: RejectReason) {
         let bytes = messages::reject(&request.message, request.flow, error);
         let to = messages::reply_flow(&request.message, request.flow);
@@ -254,7 +257,7 @@ impl Ctx<'_> {
         self.respond(to, method, error.status(), bytes);
     }
 
-    /// Counts an answer that a peer sent.
+    /// Counts a received response.
     pub(crate) fn count_response(&mut self, message: &Message) {
         let method = messages::label(message.method());
         self.event(Event::ResponseReceived { method, class: status_of(message) / 100 });

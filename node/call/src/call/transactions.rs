@@ -1,5 +1,5 @@
-//! The transactions that a call runs. Each is there only while it has something to send or to wait
-//! for, so that a confirmed call keeps none.
+//! The SIP transactions of a call. Each exists only while it has work, so an idle confirmed call
+//! has none.
 
 use holdline_model::{Dialog, Millis};
 use holdline_sip::message::Message;
@@ -13,40 +13,35 @@ use super::relay::RelayedRequest;
 /// The running transactions of one call.
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
-    /// The caller's INVITE.
+    /// The server transaction of the caller's INVITE.
     pub(crate) caller: Option<Box<InviteServer>>,
-    /// The targets that are tried, and those that are to be told that they have lost.
+    /// The targets that are being tried or canceled.
     pub(crate) branches: Vec<Branch>,
-    /// Our BYE to the caller.
     pub(crate) bye_caller: Option<Box<NonInviteClient>>,
-    /// Our BYE to the callee.
     pub(crate) bye_callee: Option<Box<NonInviteClient>>,
-    /// The BYE that ended the call, or the CANCEL: what it says besides goes on with ours. Nothing hangs on it: a new
-    /// owner's BYE is the same transaction without it.
+    /// The BYE or CANCEL that ended the call, whose Reason and other content we relay. Not
+    /// replicated: a new owner sends the same transaction without that content.
     pub(crate) terminating_request: Option<Box<Message>>,
-    /// Answers of other forks that are being hung up.
+    /// Surplus dialogs that are being hung up.
     pub(crate) forks: Vec<Fork>,
-    /// An INVITE that goes through from one side to the other.
     pub(crate) reinvite: Option<Box<RelayedInvite>>,
-    /// Whether the caller and the callee are still there.
+    /// The liveness probes of the caller and the callee.
     pub(crate) watches: [Option<Box<SideWatch>>; 2],
-    /// Other requests that go through.
+    /// Relayed non-INVITE requests.
     pub(crate) relayed: Vec<RelayedRequest>,
 }
 
-/// A 2xx that came after the call was decided otherwise: it is acknowledged and hung up.
+/// A surplus dialog, created by a 2xx that did not answer the call. It gets a BYE and an ACK.
 #[derive(Debug)]
 pub(crate) struct Fork {
-    /// The dialog that it made.
     pub(crate) dialog: Box<Dialog>,
-    /// The target that it came from.
+    /// The index of the target that sent the 2xx.
     pub(crate) attempt: u16,
-    /// Our BYE.
     pub(crate) bye: NonInviteClient,
 }
 
 impl Transactions {
-    /// The earliest time at which one of them wants to be looked at.
+    /// Returns the earliest timer of all transactions.
     pub(crate) fn next_timer(&self) -> Option<Millis> {
         let byes = [&self.bye_caller, &self.bye_callee].into_iter().flatten();
         let invites = [
@@ -63,7 +58,7 @@ impl Transactions {
             .min()
     }
 
-    /// Whether a request of ours still waits for its answer.
+    /// Returns whether any BYE transaction is still running.
     pub(crate) fn has_pending_requests(&self) -> bool {
         self.bye_caller.is_some() || self.bye_callee.is_some() || !self.forks.is_empty()
     }

@@ -1,7 +1,7 @@
-//! What a call tells of the trunk that it tries, each thing once per attempt.
+//! Reports the outcome of each attempt for trunk health tracking.
 //!
-//! Nothing of it is replicated: a new owner resends the INVITE and tells what comes of that. It
-//! does not know when its predecessor sent it first, so it measures no latency.
+//! Nothing here is replicated. A new owner retransmits the INVITE and reports the result, but no
+//! latency, because it does not know when the INVITE was first sent.
 
 use holdline_model::Millis;
 use holdline_model::hash::fnv1a;
@@ -13,19 +13,19 @@ use crate::messages::status_of;
 use crate::{Event, USERS};
 use holdline_routing::{InviteOutcome, CallOutcome};
 
-/// What is still to be told.
+/// Tracks which reports have been made for one attempt.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TrunkReport {
-    /// When the INVITE was sent by this owner.
+    /// When this owner sent the INVITE.
     since: Option<Millis>,
-    /// The first answer was told.
+    /// The latency of the first response has been reported.
     is_latency_reported: bool,
-    /// Whether it works was told.
+    /// Success or failure has been reported.
     is_outcome_reported: bool,
 }
 
 impl TrunkReport {
-    /// Of a target that a predecessor has tried.
+    /// Creates the state for an attempt that a previous owner started.
     pub(super) const fn none() -> Self {
         Self { since: None, is_latency_reported: false, is_outcome_reported: false }
     }
@@ -36,7 +36,7 @@ impl TrunkReport {
 }
 
 impl Call {
-    /// The trunk of a target that is tried has answered our INVITE.
+    /// Reports a trunk's response to our INVITE.
     pub(super) fn on_trunk_response(&mut self, ctx: &mut Ctx<'_>, attempt: u16, message: &Message) {
         let Some(mut report) = self.branch(attempt).map(|branch| branch.report) else { return };
         if let Some(since) = report.since.filter(|_| !report.is_latency_reported) {
@@ -49,7 +49,7 @@ impl Call {
             );
         }
         let result = match status_of(message) {
-            // The next hop has it; that says nothing of the trunk beyond.
+            // A 100 comes from the next hop and does not show that the trunk can complete calls.
             100 => None,
             101..=299 => Some(InviteOutcome::Progress),
             503 if self.has_other_address(attempt) => Some(InviteOutcome::AddressFailed),
@@ -70,7 +70,7 @@ impl Call {
         }
     }
 
-    /// The trunk of a target that is tried said nothing in time.
+    /// Reports that a trunk did not respond in time.
     pub(super) fn trunk_silent(&mut self, ctx: &mut Ctx<'_>, attempt: u16) {
         let report = self.branch(attempt).map_or_else(TrunkReport::none, |branch| branch.report);
         if !report.is_latency_reported && !report.is_outcome_reported {
@@ -95,7 +95,7 @@ impl Call {
     }
 }
 
-/// The seconds of a Retry-After; a comment or parameters may follow them (RFC 3261 section 20.33).
+/// Parses the seconds of Retry-After, ignoring any comment or parameters (RFC 3261 section 20.33).
 fn retry_after(message: &Message) -> Option<u32> {
     let value = std::str::from_utf8(message.header(HeaderName::RetryAfter)?).ok()?;
     let digits = value.trim_start().split(|c: char| !c.is_ascii_digit()).next()?;
