@@ -1,4 +1,4 @@
-//! The calls that an engine knows, found by id, by message and by time, and what they add up to.
+//! The calls of an engine, indexed by id, by INVITE and by timer, with aggregate counts.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -16,9 +16,9 @@ use crate::capacity::{Originator, CallCapacity};
 use crate::timers::Timers;
 use crate::trunk_calls::TrunkCalls;
 
-/// All calls of the slots that are ours.
+/// All calls in the slots that this engine owns.
 ///
-/// Invariant: index, timers and counts are those of `calls`.
+/// Invariant: the index, timers and counts are consistent with `calls`.
 #[derive(Debug, Default)]
 pub(crate) struct CallTable {
     calls: BTreeMap<CallId, Box<Call>>,
@@ -28,7 +28,7 @@ pub(crate) struct CallTable {
     timers: Timers,
     trunk_calls: TrunkCalls,
     waits: CallWaits,
-    /// Calls that have ended because they go on as others, which is to be seen to.
+    /// Calls that ended by a redirect and whose successor call must still be started.
     pub(crate) superseded: Vec<CallId>,
     pub(crate) capacity: Arc<CallCapacity>,
 }
@@ -42,48 +42,48 @@ impl CallTable {
         self.calls.contains_key(&id)
     }
 
-    /// The call whose INVITE a request repeats, cancels or acknowledges.
+    /// Returns the call whose INVITE a request retransmits, cancels or acknowledges.
     pub(crate) fn find(&self, request: &Message) -> Option<CallId> {
         self.index.find(request)
     }
 
-    /// The calls of a slot.
     pub(crate) fn of_slot(&self, slot: SlotId) -> Vec<CallId> {
         self.calls.range(range_of(slot)).map(|(id, _)| *id).collect()
     }
 
-    /// How many calls are up or being set up.
+    /// Returns the number of active calls, including those being set up.
     pub(crate) fn live(&self) -> usize {
         self.calls.len().saturating_sub(self.tombstones)
     }
 
-    /// How many finished calls are kept for late retransmissions.
+    /// Returns the number of finished calls kept for late retransmissions.
     pub(crate) const fn tombstones(&self) -> usize {
         self.tombstones
     }
 
-    /// The counts by trunk, if they have changed since they were asked for last.
+    /// Returns the active calls per trunk, if they have changed since the last call of this method.
     pub(crate) fn take_trunk_calls(&mut self) -> Option<&BTreeMap<Name, u64>> {
         self.trunk_calls.take_changed()
     }
 
-    /// What waits in all calls together.
+    /// Returns the queue depths summed over all calls.
     pub(crate) const fn waits(&self) -> CallWaits {
         self.waits
     }
 
-    /// When a call is due next.
+    /// Returns the earliest timer of any call.
     pub(crate) fn next_timer(&self) -> Option<Millis> {
         self.timers.next()
     }
 
-    /// The calls whose time has come.
+    /// Removes the due timers and returns their calls.
     pub(crate) fn take_due(&mut self, now: Millis) -> Vec<CallId> {
-        // Collected first, so that a call that wants to be asked again at once cannot keep us here.
+        // Collect first, so that a call that sets an immediate timer cannot cause an endless loop.
         std::iter::from_fn(|| self.timers.pop_due(now)).collect()
     }
 
-    /// Lets a call handle something, and keeps the books; false if the call is not known.
+    /// Runs `handle` on a call and updates the timers and counts. Returns `false` if the call is
+    /// unknown.
     pub(crate) fn with(
         &mut self,
         (env, out): (&Environment, &mut VecDeque<Output>),
@@ -110,7 +110,7 @@ impl CallTable {
         true
     }
 
-    /// Adds a call, whose room `placer` takes.
+    /// Adds a call and charges its capacity to `originator`.
     pub(crate) fn insert(&mut self, mut call: Call, originator: Originator) {
         let id = call.record().call;
         call.capacity = Some(self.capacity.take(originator, call.record()));
@@ -137,7 +137,7 @@ impl CallTable {
         }
     }
 
-    /// Forgets the calls of a slot that is not ours.
+    /// Drops all calls of a slot.
     pub(crate) fn forget_slot(&mut self, slot: SlotId) {
         for call in self.of_slot(slot) {
             self.forget(call);
@@ -145,12 +145,12 @@ impl CallTable {
     }
 }
 
-/// What waits in a call, or in several.
+/// The queue depths of one or more calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CallWaits {
-    /// Events, for the decision on a proposal.
+    /// Events queued behind a proposal.
     pub(crate) proposal: usize,
-    /// INVITEs, for the time at which a limit lets them go on.
+    /// INVITEs delayed by a limit.
     pub(crate) limit: usize,
 }
 
@@ -166,7 +166,7 @@ impl CallWaits {
     }
 }
 
-/// All calls that a slot can have.
+/// Returns the range of all call ids in a slot.
 const fn range_of(slot: SlotId) -> RangeInclusive<CallId> {
     CallId { slot, nonce: 0 }..=CallId { slot, nonce: u64::MAX }
 }

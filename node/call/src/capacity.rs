@@ -1,10 +1,10 @@
-//! Room for calls on a node, whichever of its engines owns them: how much memory they take in all, how many
-//! calls and how much memory each user has, and how much memory each trunk.
+//! Call capacity, shared by all engines of a node: total memory, calls and memory per user, and a
+//! fair share of memory per trunk.
 //!
-//! What counts are the messages that a call keeps: each is there about three times, in the record, in a transaction
-//! and in what went out. Not replicated: each node guards itself.
+//! Memory is estimated from the messages that a call stores. Each exists about three times: in the
+//! record, in a transaction and as sent. The accounting is local to the node and not replicated.
 //!
-//! Invariant: what a call takes is given back when its machine is dropped, however that comes.
+//! Invariant: a call's capacity is released whenever its state machine is dropped.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -14,14 +14,15 @@ use std::sync::Arc;
 use holdline_model::{CallRecord, Name, Phase};
 use parking_lot::Mutex;
 
-/// How much room there is. [`RoomOptions::default`] is the one set of defaults.
+/// The capacity limits of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CapacityOptions {
-    /// Memory of all calls, in bytes; when it is full, new calls get 503.
+    /// The memory for all calls, in bytes. At the limit new calls get 503.
     pub bytes: NonZeroUsize,
-    /// Calls that one user has placed and that are up or being set up; more get 503, but for emergencies.
+    /// The maximum number of active calls placed by one user. Further calls get 503, except
+    /// emergency calls.
     pub user_calls: NonZeroUsize,
-    /// Memory of one user's calls, in bytes; the same.
+    /// The memory for one user's calls, in bytes. Enforced like `user_calls`.
     pub user_bytes: NonZeroUsize,
 }
 
@@ -32,19 +33,19 @@ impl Default for CapacityOptions {
     }
 }
 
-/// The room of a node, shared by its engines.
+/// The capacity accounting of a node, shared by its engines.
 #[derive(Debug, Default)]
 pub struct CallCapacity {
     options: CapacityOptions,
     bytes: AtomicUsize,
-    /// Without those that have no calls.
+    /// Usage per originator. Originators without calls have no entry.
     originators: Mutex<BTreeMap<Originator, Usage>>,
 }
 
-/// Who has placed a call.
+/// The user or trunk that placed a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Originator {
-    /// By address of record.
+    /// Identified by address of record.
     User(Arc<str>),
     Trunk(Name),
 }
@@ -55,7 +56,7 @@ struct Usage {
     bytes: usize,
 }
 
-/// What one call takes.
+/// The capacity charged to one call, released on drop.
 #[derive(Debug)]
 pub(crate) struct CapacityGuard {
     capacity: Arc<CallCapacity>,
@@ -64,23 +65,22 @@ pub(crate) struct CapacityGuard {
 }
 
 impl CallCapacity {
-    /// Nothing is taken.
     #[must_use]
     pub fn new(options: CapacityOptions) -> Self {
         Self { options, ..Self::default() }
     }
 
-    /// Memory that calls take, in bytes.
+    /// Returns the estimated memory of all calls, in bytes.
     fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether another call of somebody fits in.
+    /// Returns whether there is capacity for another call from `originator`.
     pub(crate) fn has_capacity(&self, originator: &Originator) -> bool {
         let all = self.bytes();
         let is_fair = match originator {
             Originator::User(_) => true,
-            // The last quarter is for the others, if there are any.
+            // Reserve the last quarter for others if this trunk holds half of the used memory.
             Originator::Trunk(_) => {
                 let originators = self.originators.lock();
                 let used = originators.get(originator).map_or(0, |used| used.bytes);
@@ -90,7 +90,8 @@ impl CallCapacity {
         is_fair && self.fits(originator, self.options)
     }
 
-    /// The same for a call for help, which finds room when others do not: up to a reserve.
+    /// Like [`CallCapacity::has_capacity`], for emergency calls: they may use an extra eighth of
+    /// the memory and twice the per-user limits.
     pub(crate) fn has_reserve(&self, originator: &Originator) -> bool {
         let CapacityOptions { bytes, user_calls, user_bytes } = self.options;
         let twice = |capacity: NonZeroUsize| capacity.saturating_add(capacity.get());
@@ -110,7 +111,7 @@ impl CallCapacity {
             && (!is_user || (used.calls < user_calls.get() && used.bytes < user_bytes.get()))
     }
 
-    /// Notes a call.
+    /// Charges a call to `originator`.
     pub(crate) fn take(self: &Arc<Self>, originator: Originator, record: &CallRecord) -> CapacityGuard {
         let mut taken = CapacityGuard { capacity: Arc::clone(self), originator, used: Usage::default() };
         taken.follow(record, 0);
@@ -119,13 +120,14 @@ impl CallCapacity {
 }
 
 impl CapacityGuard {
-    /// The call has gone on; `passing`: bytes of what goes through it.
+    /// Updates the charge from the record. `passing` is the size of the call's relayed messages in
+    /// bytes.
     pub(crate) fn follow(&mut self, record: &CallRecord, passing: usize) {
         let calls = usize::from(record.phase != Phase::Finished);
         self.set(Usage { calls, bytes: bytes_of(record) + COPIES * passing });
     }
 
-    /// Whether more may go through.
+    /// Returns whether the node's call memory is exhausted.
     pub(crate) fn is_full(&self) -> bool {
         self.capacity.bytes() >= self.capacity.options.bytes.get()
     }
@@ -170,10 +172,10 @@ fn bytes_of(record: &CallRecord) -> usize {
         + COPIES * (record.invite.len() + early + answer + end + session + otherwise)
 }
 
-/// What a call takes besides its messages, about.
+/// The approximate memory of a call without its messages.
 const CALL_BYTES: usize = 2_048;
 
-/// How often each message is kept.
+/// The approximate number of copies of each stored message.
 const COPIES: usize = 3;
 
 #[cfg(test)]
@@ -181,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn calls_for_help_find_room_when_others_do_not_but_not_without_end() {
+    fn emergency_calls_get_a_bounded_reserve() {
         let size = |bytes| NonZeroUsize::new(bytes).unwrap();
         let options = CapacityOptions { bytes: size(800), user_calls: size(2), user_bytes: size(100) };
         let capacity = CallCapacity::new(options);
@@ -199,7 +201,7 @@ mod tests {
         assert_eq!((capacity.has_capacity(&other), capacity.has_reserve(&other)), (false, true));
         capacity.bytes.store(900, Ordering::Relaxed);
         assert!(!capacity.has_reserve(&other));
-        // One that has taken most of it leaves the rest to the others.
+        // A trunk that holds most of the memory must leave the rest to others.
         let has_capacity = |bytes| {
             capacity.bytes.store(bytes, Ordering::Relaxed);
             capacity.originators.lock().insert(one.clone(), Usage { calls: 1, bytes });
@@ -208,6 +210,6 @@ mod tests {
         assert_eq!(has_capacity(599), [true, true]);
         assert_eq!(has_capacity(600), [false, true]);
         capacity.originators.lock().remove(&alice);
-        assert_eq!(has_capacity(600), [true, true], "there are no others");
+        assert_eq!(has_capacity(600), [true, true], "there are no other originators");
     }
 }

@@ -1,10 +1,10 @@
-//! The two dialogs of a call (RFC 3261 section 12.1), and how a request within one is addressed
+//! Builds the two dialogs of a call (RFC 3261 section 12.1) and addresses in-dialog requests
 //! (section 12.2.1.1).
 //!
-//! Pure functions of messages and of the call's record. A dialog's peer is the first route if there
-//! is one, else the remote target; if that is a name, where that leads, as far as that is known where a dialog
-//! is about to be committed. If it is not the peer's to name ([`crate::reach`]), it is where the leg's
-//! messages came from.
+//! These are pure functions of messages and the call record. The next hop is the first entry of the
+//! route set, or else the remote target. A host name is resolved from the DNS results available
+//! when the dialog is committed. If the peer may not use that next hop ([`crate::reach`]), requests
+//! go to the source of its messages.
 
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
@@ -18,17 +18,18 @@ use crate::reach::{PeerReach, TrunkHosts, is_private};
 use crate::{USERS, messages};
 use holdline_routing::Names;
 
-/// Our tag in the dialog with the caller that a target's answer makes. Each callee that answers, also one of several
-/// behind the same target, makes one of its own: within one dialog the caller would keep to the first SDP (RFC 3261
-/// section 13.2.1).
+/// Returns our tag for the caller's dialog that corresponds to a target's response.
+///
+/// Each responding UAS gets its own dialog, even behind the same target, because within one dialog
+/// the caller would keep the first SDP answer (RFC 3261 section 13.2.1).
 pub(crate) fn caller_tag(record: &CallRecord, attempt: u16, answer: &Message) -> String {
     let theirs = answer.to().tag.unwrap_or_default();
     let hash = fnv1a_extend(fnv1a(&attempt.to_be_bytes()), theirs.as_bytes());
-    // Half of it tells the few callees of a call apart.
+    // 32 bits are enough to distinguish the few callees of one call.
     record.identifiers().dialog_tag(hash >> 32)
 }
 
-/// The dialog with the caller that a target's answer makes: we are its UAS (section 12.1.1).
+/// Builds the dialog with the caller, in which we are the UAS (section 12.1.1).
 pub(crate) fn caller(
     record: &CallRecord,
     invite: &Message,
@@ -56,8 +57,8 @@ pub(crate) fn caller(
     }
 }
 
-/// The dialog that a 2xx from a target makes: we are its UAC (section 12.1.2). `None` if the target
-/// is not one of the call's, or if what the dialog needs is not known any more.
+/// Builds the dialog with a target, in which we are the UAC (section 12.1.2). Returns `None` if the
+/// target does not exist or our From is no longer known.
 pub(crate) fn callee(
     record: &CallRecord,
     invite: Option<&Message>,
@@ -74,7 +75,7 @@ pub(crate) fn callee(
     let reach = PeerReach::of(&target.trunk, hosts);
     let flow = request_flow(&route_set, &remote_target, target.flow, reach);
     let cseq = messages::invite_cseq(attempt);
-    // Requests may have gone through in the early dialog; those of our own come after them.
+    // Skip the CSeq numbers that requests relayed in the early dialog may have used.
     let had_dialog = record.early_of(attempt).is_some_and(|early| !early.response.is_empty());
     let ahead = if had_dialog || record.session.is_some() { limits::CSEQ_AHEAD } else { 0 };
     Some(Dialog {
@@ -90,8 +91,8 @@ pub(crate) fn callee(
     })
 }
 
-/// Where a peer wants its requests from now on, as its Contact in a message that came over `flow` says;
-/// `None` if nothing changes.
+/// Returns the remote target set by the Contact of a message received on `flow`, or `None` if it is
+/// unchanged.
 pub(crate) fn new_target(
     dialog: &Dialog,
     message: &Message,
@@ -105,8 +106,9 @@ pub(crate) fn new_target(
     changes.then(|| NewTarget { uri: uri.to_owned(), flow })
 }
 
-/// Our From towards a target, with our tag: what rules have made for it, else the usual one. Once the call is confirmed
-/// that is in the dialog only; `None` if it is not known at all.
+/// Returns our From for a target, with our tag: as rewritten by rules, or else the default. Once
+/// the INVITE is discarded, the default is taken from the dialog; `None` if there is no dialog
+/// either.
 pub(crate) fn callee_from(
     record: &CallRecord,
     invite: Option<&Message>,
@@ -120,7 +122,8 @@ pub(crate) fn callee_from(
     Some(from + ";tag=" + &record.identifiers().callee_tag())
 }
 
-/// The caller's identity without a tag, unless the caller withholds it from a user of ours.
+/// Returns the default From, without a tag: the caller's identity, or anonymous if it is withheld
+/// from a registered user.
 pub(crate) fn usual_from(record: &CallRecord, invite: &Message) -> String {
     let shown = shown(record, invite);
     let uri = at_ours(record, shown.uri);
@@ -128,21 +131,21 @@ pub(crate) fn usual_from(record: &CallRecord, invite: &Message) -> String {
     if record.admission.trunk.as_str() != USERS {
         return name_addr(&shown);
     }
-    // What networks say of a caller in parameters (`cpc`, `isup-oli`) is nothing that a phone may say.
+    // Parameters such as `cpc` and `isup-oli` are asserted by networks. A phone must not set them.
     let is_phone = Uri::parse(shown.uri).is_ok_and(|uri| uri.param("user") == Some("phone"));
     let user = if is_phone { ";user=phone" } else { "" };
     let uri = without_parameters(shown.uri) + user;
-    // A name that is a number would be taken for the number that calls.
+    // A numeric display name could be mistaken for the calling number.
     let raw = if is_number_named(shown.raw) { &[][..] } else { shown.raw };
     name_addr(&Identity { raw, uri: &uri, ..shown })
 }
 
-/// A URI at the address of ours that the callee knows, if it names an address: the callee is to know who calls, not
-/// from where. A domain says who it is, and stays.
+/// Replaces an IP address in a URI with our own, to hide the caller's topology. A domain is part of
+/// the identity and is kept.
 fn at_ours<'a>(record: &CallRecord, uri: &'a str) -> Cow<'a, str> {
     let parsed = Uri::parse(uri).ok().filter(|uri| uri.host_ip().is_some());
     let Some(Uri { scheme, user, params, .. }) = parsed else { return Cow::Borrowed(uri) };
-    // The first target's for all, so that nothing depends on how far the call has come.
+    // Use the first target's flow for all targets, so that From does not change on failover.
     let flow = record.targets.first().map_or(record.admission.flow, |target| target.flow);
     let ours = match record.as_advertised(flow).local.ip().to_canonical() {
         IpAddr::V4(ip) => ip.to_string(),
@@ -152,7 +155,7 @@ fn at_ours<'a>(record: &CallRecord, uri: &'a str) -> Cow<'a, str> {
     Cow::Owned(format!("{scheme}:{user}{ours}{params}"))
 }
 
-/// A URI without parameters, of the user and of its own.
+/// Strips the user parameters and URI parameters from a URI.
 pub(crate) fn without_parameters(uri: &str) -> String {
     let plain = |part: &str| part.split(';').next().unwrap_or_default().to_owned();
     match uri.split_once('@') {
@@ -161,8 +164,8 @@ pub(crate) fn without_parameters(uri: &str) -> String {
     }
 }
 
-/// Who calls, as the callee sees it (RFC 3323 section 4.1.1.3). A trunk gets the identity along with the wish
-/// that it goes no further.
+/// Returns the caller identity shown to the callee (RFC 3323 section 4.1.1.3). A trunk gets the
+/// real identity together with the privacy request.
 fn shown<'a>(record: &CallRecord, invite: &'a Message) -> Identity<'a> {
     let is_to_user = record.targets.iter().any(|target| target.trunk.as_str() == USERS);
     let anonymous = Identity::parse(ANONYMOUS.as_bytes());
@@ -170,28 +173,28 @@ fn shown<'a>(record: &CallRecord, invite: &'a Message) -> Identity<'a> {
     anonymous.ok().filter(|_| is_hidden).unwrap_or_else(|| invite.from())
 }
 
-/// Whether an identity is that of nobody.
+/// Returns whether an identity uses the `anonymous.invalid` domain.
 pub(crate) fn is_anonymous(identity: &str) -> bool {
     identity.to_ascii_lowercase().contains("@anonymous.invalid")
 }
 
 const ANONYMOUS: &str = "\"Anonymous\" <sip:anonymous@anonymous.invalid>";
 
-/// Whether the display name of an identity is a number, however it is written.
+/// Returns whether the display name is a number, in any script or formatting.
 pub(crate) fn is_number_named(identity: &[u8]) -> bool {
     let display = Address::parse(identity).map(|address| address.display).unwrap_or_default();
     let name = String::from_utf8_lossy(display);
     name.chars().any(char::is_numeric) && !name.chars().any(char::is_alphabetic)
 }
 
-/// An identity without its parameters, but with our tag.
+/// Formats an identity with our tag in place of its parameters.
 fn with_tag(identity: &Identity<'_>, tag: &str) -> String {
     name_addr(identity) + ";tag=" + tag
 }
 
-/// An identity without its parameters, with room for a tag.
+/// Formats an identity as a name-addr without parameters, reserving space for a tag.
 fn name_addr(identity: &Identity<'_>) -> String {
-    // Identities were checked when the message was parsed, so this reads back.
+    // The identity was validated when the message was parsed.
     let display = Address::parse(identity.raw).map(|address| address.display).unwrap_or_default();
     let mut text = String::with_capacity(display.len() + identity.uri.len() + TAG_BYTES);
     match std::str::from_utf8(display) {
@@ -202,26 +205,25 @@ fn name_addr(identity: &Identity<'_>) -> String {
     text
 }
 
-/// What brackets and a tag of ours take, about.
+/// The approximate length of the brackets and our tag.
 const TAG_BYTES: usize = 64;
 
-/// The tag in a stored identity.
+/// Returns the tag of a stored From or To value.
 pub(crate) fn tag_of(identity: &str) -> Option<&str> {
     Identity::parse(identity.as_bytes()).ok()?.tag
 }
 
-/// How a request within a dialog is addressed.
+/// The Request-URI and Route headers of an in-dialog request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Addressing<'a> {
-    /// Its Request-URI.
     pub(crate) uri: &'a str,
-    /// Its Route values, each a name-addr.
+    /// Each value is a name-addr.
     pub(crate) routes: Vec<String>,
 }
 
-/// Addresses a request by the dialog's route set: loose routers get the remote target in the
-/// Request-URI; if the first route is a strict router, it gets its own URI there, and the remote
-/// target goes to the end of the routes.
+/// Addresses a request by the route set. With loose routing the Request-URI is the remote target.
+/// If the first route is a strict router, its URI becomes the Request-URI and the remote target is
+/// appended to the routes.
 pub(crate) fn address(dialog: &Dialog) -> Addressing<'_> {
     let target = as_request_uri(&dialog.remote_target);
     let Some((first, rest)) = dialog.route_set.split_first() else {
@@ -237,21 +239,21 @@ pub(crate) fn address(dialog: &Dialog) -> Addressing<'_> {
     }
 }
 
-/// A URI as it may stand in a start line: without the header fields that a Contact or a route may carry
-/// (RFC 3261 section 19.1.1). With them the peer would refuse our ACK and our BYE.
+/// Strips the headers that a Contact or route URI may carry. They are not allowed in a Request-URI
+/// (RFC 3261 section 19.1.1), and the peer would reject our ACK and BYE.
 pub(crate) fn as_request_uri(uri: &str) -> &str {
     let headers = Uri::parse(uri).ok().and_then(|uri| uri.headers);
     let without = headers.and_then(|headers| uri.strip_suffix(headers)?.strip_suffix('?'));
     without.unwrap_or(uri)
 }
 
-/// How requests within a dialog go, whose messages come over `flow`: to the first route, or to the
-/// remote target if there are no routes. If that is a name, to where it leads over the leg's transport, as far
-/// as that is known (RFC 3263); the first address is taken, so that whoever owns the call then goes by the same.
+/// Returns the flow for in-dialog requests to a peer whose messages arrive on `flow`.
 ///
-/// Where it came from is used instead if the next hop is not known, or not the peer's to name ([`PeerReach`]), if it
-/// lies behind the address translator that the messages come through, and if messages come over a connection
-/// from the same host: that connection is used again (RFC 5923 in spirit).
+/// The next hop is the first route, or else the remote target. A host name resolves to its first
+/// known address for the leg's transport (RFC 3263), so that every owner uses the same one.
+///
+/// `flow` itself is returned if the next hop is unresolved, is not allowed ([`PeerReach`]), is
+/// behind a NAT, or is the host to which `flow` is already connected (compare RFC 5923).
 pub(crate) fn request_flow(
     route_set: &[String],
     remote_target: &str,
@@ -267,7 +269,7 @@ pub(crate) fn request_flow(
     if is_translated || is_connected || !reach.allows(next, flow) { flow } else { flow.to(next) }
 }
 
-/// The address of the first route, or of the remote target if there are no routes.
+/// Returns the next hop if it is an IP address.
 fn next_hop(route_set: &[String], remote_target: &str, flow: Flow) -> Option<SocketAddr> {
     let uri = match route_set.first() {
         Some(route) => route_uri(route)?,
@@ -276,7 +278,7 @@ fn next_hop(route_set: &[String], remote_target: &str, flow: Flow) -> Option<Soc
     Some(SocketAddr::new(uri.host_ip()?, uri.port.unwrap_or(flow.transport.default_port())))
 }
 
-/// Where it leads if it is a name.
+/// Returns the next hop if it is a host name that has been resolved.
 fn located(
     route_set: &[String],
     remote_target: &str,
@@ -292,8 +294,8 @@ fn located(
     place.map(|place| place.address)
 }
 
-/// The name that requests within a dialog go to, if they go to one: what has to be found out before.
-/// Browsers behind WebSockets are reached over their own connection only.
+/// Returns the DNS lookup needed for the next hop, if it is a host name. WebSocket clients are
+/// reachable only over their own connection and need none.
 pub(crate) fn lookup(
     route_set: &[String],
     remote_target: &str,
@@ -308,7 +310,7 @@ pub(crate) fn lookup(
     };
     let lookup = LocateRequest::of(&uri)?;
     let is_name = lookup.ip().is_none() && lookup.is_resolvable();
-    // The leg keeps its transport: what is open is used on.
+    // The leg keeps its transport, so that an open connection is reused.
     is_name.then_some(LocateRequest { transport: Some(transport), secure: false, ..lookup })
 }
 
@@ -343,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn no_header_fields_get_into_a_start_line() {
+    fn uri_headers_are_stripped_from_the_request_uri() {
         let plain = dialog("sip:a;x=y@h?Subject=x&a=b", &[]);
         assert_eq!(address(&plain).uri, "sip:a;x=y@h");
         let strict = dialog("sip:a?b@h?c=d", &["<sip:p?Subject=x>"]);
@@ -390,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contact_behind_an_address_translator_is_reached_where_its_messages_come_from() {
+    fn a_contact_behind_nat_is_reached_at_its_source_address() {
         for (transport, source, target, peer) in [
             (Transport::Udp, "192.0.2.1:999", "sip:a@10.0.0.7:5060", "192.0.2.1:999"),
             (Transport::Udp, "10.0.0.1:999", "sip:a@10.0.0.1", "10.0.0.1:5060"),
@@ -403,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_is_used_again_for_the_host_that_it_comes_from_and_for_no_other() {
+    fn a_connection_is_reused_only_for_the_same_host() {
         let next = |target: &str| {
             let flow = over(Transport::Tcp, "192.0.2.1:999");
             request_flow(&[], target, flow, TRUNK).peer.to_string()
@@ -422,14 +424,14 @@ mod tests {
             &self,
             lookup: &LocateRequest,
         ) -> Option<std::sync::Arc<holdline_sip::locate::Location>> {
-            assert_eq!(lookup.transport, Some(Transport::Udp), "the leg's");
+            assert_eq!(lookup.transport, Some(Transport::Udp), "the lookup uses the leg's transport");
             let at = holdline_sip::locate::Location::at(Transport::Udp, self.0.parse().ok()?);
             (lookup.host == "a.test").then(|| at.into())
         }
     }
 
     #[test]
-    fn a_name_leads_where_it_is_known_to_lead_else_back() {
+    fn a_resolved_host_name_is_used_and_otherwise_the_source() {
         let flow = over(Transport::Udp, "192.0.2.1:999");
         let next = |routes: &[&str], target: &str, leads| {
             let routes: Vec<String> = routes.iter().map(|route| (*route).to_owned()).collect();
@@ -440,12 +442,12 @@ mod tests {
         assert_eq!(next(&["<sip:a.test;lr>"], "sip:b@h", "192.0.2.9:5062"), "192.0.2.9:5062");
         assert_eq!(next(&[], "sip:b@b.test", "192.0.2.9:5060"), "192.0.2.1:999");
         assert_eq!(next(&[], "sip:b@a.test", "[2001:db8::1]:5060"), "192.0.2.1:999");
-        // Behind the translator that its messages come through.
+        // A private address behind a NAT.
         assert_eq!(next(&[], "sip:b@a.test", "10.0.0.1:5060"), "192.0.2.1:999");
     }
 
     #[test]
-    fn only_names_are_asked_for() {
+    fn only_host_names_need_a_lookup() {
         let needs_lookup = |target: &str, transport| lookup(&[], target, transport).is_some();
         assert!(needs_lookup("sip:b@a.test", Transport::Udp) && needs_lookup("sip:b@a.test", Transport::Tls));
         assert!(!needs_lookup("sip:b@192.0.2.1", Transport::Udp) && !needs_lookup("tel:+49", Transport::Udp));
@@ -454,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_a_number_is_told_from_others() {
+    fn numeric_display_names_are_detected() {
         for (identity, is_number) in [
             ("\"+49 (110)\" <sip:a@h>", true),
             ("110 <sip:a@h>", true),

@@ -1,21 +1,22 @@
-//! Which dialled URIs are calls of emergency: those must be tried whatever is known of the trunks.
+//! Recognizes emergency calls, which are attempted regardless of trunk health.
 //!
-//! The engine has no list of its own: the numbers are those of the limits in force, which change while
-//! it runs.
+//! The engine has no list of its own. The numbers come from the active limits configuration and can
+//! change at run time.
 
 use std::fmt;
 use std::net::IpAddr;
 
-/// The numbers of emergency.
+/// The configured emergency numbers.
 pub trait Emergency: fmt::Debug + Send + Sync {
-    /// Whether a Request-URI is one of them.
+    /// Returns whether a Request-URI is an emergency number.
     fn matches(&self, request_uri: &str) -> bool;
 
-    /// Whether one more emergency call from there is beyond all limits. Each answer counts.
+    /// Returns whether another emergency call from `source` may bypass limits. Each invocation
+    /// counts towards the bypass rate.
     fn passes_limits(&self, source: IpAddr) -> bool;
 }
 
-/// Nothing is an emergency.
+/// Matches no number.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoEmergency;
 

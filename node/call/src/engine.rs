@@ -1,12 +1,13 @@
-//! The engine: all calls of the slots we own, found by message, by call id or by time.
+//! The call engine: dispatches messages, decisions and timers to the calls of the slots that it
+//! owns.
 //!
-//! A value: `handle(now, input)`, then `poll()` until there is nothing, then wait for the next input
-//! or for `next_timer()`. It knows which calls there are and which slots are ours; what happens in a
-//! call is its machine's business (`call`), what happens to a request outside any call is in
+//! The engine is sans-IO. Call `handle(now, input)`, drain `poll()`, then wait for the next input
+//! or for `next_timer()`. Per-call logic is in `call`, and requests outside a call are handled in
 //! `out_of_dialog`.
 //!
-//! Invariant: while suspended, nothing is sent and nothing is proposed.
-//! Invariant: every call of a slot that is not ours has been forgotten.
+//! Invariant: while suspended, the engine sends nothing and proposes nothing.
+//!
+//! Invariant: the engine holds no calls of a slot that it does not own.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -37,51 +38,53 @@ use holdline_routing::{Selector, Steps};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha20Rng;
 
-/// All calls of the slots that this shard of this node owns.
+/// The B2BUA and registrar for the slots that one shard of a node owns.
 #[derive(Debug)]
 pub struct CallEngine {
     pub(crate) env: Environment,
     pub(crate) calls: CallTable,
     pub(crate) registrar: Registrar,
-    /// The slots we own, with the epoch in which we do.
+    /// The owned slots and their ownership epochs.
     pub(crate) slots: BTreeMap<SlotId, Epoch>,
     pub(crate) selector: Selector,
-    /// What is decided about a new call; kept in a route test only.
+    /// Explains routing decisions. Recorded only in a route test.
     pub(crate) steps: Steps,
     pub(crate) allowance: Arc<dyn Allowance>,
-    /// Requests that wait for tokens.
+    /// Requests waiting for rate-limit tokens.
     pub(crate) held: HeldRequests,
-    /// Requests that wait until this node has caught up.
+    /// Requests waiting for this node to catch up with the log.
     pub(crate) read_barrier: ReadBarrier,
     pub(crate) rejected: RejectedInvites,
-    /// New calls are refused, and this is what Retry-After says; only while one input is handled.
+    /// Set during [`CallEngine::shed`]: new calls are rejected with this Retry-After.
     pub(crate) shedding: Option<Duration>,
     /// Generates call identifiers and challenge salts, which a peer must not be able to guess.
     pub(crate) rng: ChaCha20Rng,
-    /// Trunks' messages that could not be read, and were told of.
+    /// Limits the rate of [`Event::Unreadable`].
     unreadable: Meter,
-    /// While nothing may be said.
+    /// Set while the node has no lease.
     pub(crate) suspension: Option<Suspension>,
     pub(crate) out: VecDeque<Output>,
 }
 
-/// Of so many unreadable messages the log tells: 10 at once, then one a second.
+/// The rate at which malformed messages from trunks are logged: 1 per second with a burst of 10.
 const UNREADABLE: MeterRate = MeterRate::new(1, 10);
 
-/// What is to be seen to when the engine may speak again.
+/// Work deferred until the engine resumes.
 #[derive(Debug)]
 pub(crate) struct Suspension {
     since: Millis,
-    /// What was decided meanwhile.
+    /// Proposal outcomes received while suspended.
     missed: Vec<(CallId, Step, Result<Reply, Undecided>)>,
-    /// Slots that were gained meanwhile.
+    /// Slots gained while suspended.
     to_run: Vec<SlotId>,
 }
 
 impl CallEngine {
-    /// An engine that owns nothing yet. `options` are taken as they are: check them with
-    /// [`CallOptions::validate`] where they are read. `seed` makes what nobody may guess: it comes from
-    /// the system's randomness, anew for each engine and each run.
+    /// Creates an engine that owns no slots.
+    ///
+    /// `options` must have passed [`CallOptions::validate`]. `seed` must come from the operating
+    /// system's CSPRNG and be unique to this engine and run, because call identifiers derive from
+    /// it.
     #[must_use]
     pub fn new(options: CallOptions, routing: Arc<Routing>, seed: [u8; 32]) -> Self {
         let mut rng = ChaCha20Rng::from_seed(seed);
@@ -104,7 +107,7 @@ impl CallEngine {
         }
     }
 
-    /// Makes it a registrar, too. `key` signs nonces and is the same on all nodes.
+    /// Enables the registrar. `key` signs nonces and must be the same on all nodes.
     #[must_use]
     pub fn with_registrar(
         mut self,
@@ -116,54 +119,55 @@ impl CallEngine {
         self
     }
 
-    /// Has requests that are no calls spend tokens that this node has leased.
+    /// Sets the rate limiter for requests that do not create a call.
     #[must_use]
     pub fn with_allowance(mut self, allowance: Arc<dyn Allowance>) -> Self {
         self.allowance = allowance;
         self
     }
 
-    /// Shares room for calls with other engines.
+    /// Shares the node's call capacity with its other engines.
     #[must_use]
     pub fn with_shared_capacity(mut self, capacity: Arc<CallCapacity>) -> Self {
         self.calls.capacity = capacity;
         self
     }
 
-    /// Lets it know where names lead.
+    /// Sets the source of DNS results.
     #[must_use]
     pub fn with_names(mut self, names: Arc<dyn Names>) -> Self {
         self.env.names = names;
         self
     }
 
-    /// Lets it know the certificates that peers have shown.
+    /// Sets the source of the peers' TLS certificate identities.
     #[must_use]
     pub fn with_certificates(mut self, certificates: Arc<dyn Certificates>) -> Self {
         self.env.certificates = certificates;
         self
     }
 
-    /// Tells it which numbers are of emergency.
+    /// Sets the emergency numbers.
     #[must_use]
     pub fn with_emergency(mut self, emergency: Arc<dyn Emergency>) -> Self {
         self.env.emergency = emergency;
         self
     }
 
-    /// Uses another routing for calls that come from now on.
+    /// Replaces the routing configuration for new calls.
     pub fn set_routing(&mut self, routing: Arc<Routing>) {
         self.env.routing = routing;
         self.selector.forget_turns();
     }
 
-    /// Uses other listeners for calls that come from now on.
+    /// Replaces the listeners for new calls.
     pub fn set_listeners(&mut self, listeners: Arc<Listeners>) {
         self.env.listeners = listeners;
     }
 
-    /// Handles one input; drain [`CallEngine::poll`] afterwards. Never fails: what cannot be acted
-    /// upon is dropped and told as an [`Event`].
+    /// Handles one input. Drain [`CallEngine::poll`] afterwards.
+    ///
+    /// This never fails: unusable input is dropped and reported as an [`Event`].
     pub fn handle(&mut self, now: Millis, input: Input) {
         match input {
             Input::Gained { slot, epoch, calls } => self.gained(now, slot, epoch, calls),
@@ -191,7 +195,8 @@ impl CallEngine {
             Input::Unsent { message } => self.unsent(now, &message),
             Input::Unreachable { branch } => self.unreachable(now, &branch),
             Input::Decided { call, step, outcome } => match &mut self.suspension {
-                // Nothing may follow from it yet. At most one per call, because that has no other proposal.
+                // Defer it until the engine resumes. Bounded, since a call has one proposal in
+                // flight.
                 Some(suspension) => suspension.missed.push((call, step, outcome)),
                 None => self.decided(now, call, step, outcome),
             },
@@ -202,31 +207,32 @@ impl CallEngine {
         }
     }
 
-    /// The next output, in the order in which they are to be carried out.
+    /// Returns the next output. Outputs must be executed in this order.
     pub fn poll(&mut self) -> Option<Output> {
         self.out.pop_front()
     }
 
-    /// When [`Input::Tick`] is to be given next; `None` if nothing will be due.
+    /// Returns when to send the next [`Input::Tick`], or `None` if no timer is set or the engine is
+    /// suspended.
     #[must_use]
     pub fn next_timer(&self) -> Option<Millis> {
         let timers = [self.calls.next_timer(), self.registrar.next_timer(), self.held.next_timer()];
         if self.suspension.is_some() { None } else { timers.into_iter().flatten().min() }
     }
 
-    /// The trunk whose is what comes over a connection.
+    /// Returns the trunk to which traffic on `flow` belongs.
     #[must_use]
     pub fn trunk(&self, flow: Flow) -> Option<&Name> {
         self.env.source(flow).map(|trunk| &trunk.name)
     }
 
-    /// The record of a call as last committed, if the call is known here.
+    /// Returns the committed record of a call that this engine owns.
     #[must_use]
     pub fn record(&self, call: CallId) -> Option<&CallRecord> {
         self.calls.get(call).filter(|call| call.is_admitted()).map(|call| call.record())
     }
 
-    /// Whether an answer belongs to a call that is known here.
+    /// Returns whether a response's branch identifies a call that this engine owns.
     #[must_use]
     pub fn expects(&self, answer: &Message) -> bool {
         let branch = answer.top_via().branch.unwrap_or_default();
@@ -234,19 +240,19 @@ impl CallEngine {
         token.is_some_and(|token| self.calls.contains(token.call))
     }
 
-    /// How many calls are up or being set up.
+    /// Returns the number of active calls, including those being set up.
     #[must_use]
     pub fn live_calls(&self) -> usize {
         self.calls.live()
     }
 
-    /// How many finished calls are kept for late retransmissions.
+    /// Returns the number of finished calls kept for late retransmissions.
     #[must_use]
     pub const fn tombstones(&self) -> usize {
         self.calls.tombstones()
     }
 
-    /// How many messages wait here, by what they wait for: docs/architecture/messages.md has the table.
+    /// Returns the depth of each queue, labeled by the condition that it waits for.
     #[must_use]
     pub fn waiting(&self) -> [(&'static str, usize); 6] {
         let calls = self.calls.waits();
@@ -260,8 +266,8 @@ impl CallEngine {
         ]
     }
 
-    /// How many calls are up or being set up to each trunk, if that has changed since it was asked
-    /// last. Exact: it is counted from the records of the calls that we own.
+    /// Returns the exact number of active calls to each trunk, if it has changed since the last
+    /// call of this method.
     pub fn take_trunk_calls(&mut self) -> Option<&BTreeMap<Name, u64>> {
         self.calls.take_trunk_calls()
     }
@@ -273,7 +279,8 @@ impl CallEngine {
             return;
         }
         let Some(Suspension { since, mut missed, to_run }) = self.suspension.take() else { return };
-        // A slot that has another owner is not spoken for, whatever was decided before that.
+        // Handle lost ownership first, so that earlier commits send nothing for a slot that has a
+        // new owner.
         let is_deposed = |outcome: &Result<Reply, Undecided>| {
             matches!(outcome, Ok(Reply::Rejected(Rejection::StaleEpoch { .. })))
         };
@@ -285,7 +292,7 @@ impl CallEngine {
             self.run_slot(now, slot);
         }
         if now.since(since) >= self.env.options.timers.transaction_timeout_ms() {
-            // Whoever hung up meanwhile has given its BYE up.
+            // A BYE sent during the suspension may have timed out, so probe the peers.
             let slots = self.slots.keys();
             let calls: Vec<CallId> = slots.flat_map(|slot| self.calls.of_slot(*slot)).collect();
             for call in calls {
@@ -298,7 +305,7 @@ impl CallEngine {
         self.tick(now);
     }
 
-    /// Lets the calls of a slot do what is to be done.
+    /// Runs the state machines of all calls in a slot.
     fn run_slot(&mut self, now: Millis, slot: SlotId) {
         for call in self.calls.of_slot(slot) {
             self.with_call(now, call, |call, ctx| {
@@ -314,7 +321,7 @@ impl CallEngine {
                 self.dropped(DropReason::OldEpoch);
                 return;
             }
-            // The same news again: the machines we have are further than the records given.
+            // A duplicate notification. Our state machines are at least as recent as these records.
             Some(known) if *known == epoch => {}
             Some(_) | None => {
                 self.registrar.lost(slot);
@@ -355,16 +362,17 @@ impl CallEngine {
         }
     }
 
-    /// We own the slot no longer, and learn it from a rejection before [`Input::Lost`] comes. From now
-    /// on nothing is said for any of its calls: to a request for a call that we have forgotten, a
-    /// 481 would end it at the far end, though the new owner has it.
+    /// Gives up a slot after a stale-epoch rejection, which can precede [`Input::Lost`].
+    ///
+    /// The whole slot must go silent. If only the one call were dropped, its next request would get
+    /// a 481, and the peer would end a call that the new owner is still serving.
     pub(crate) fn deposed(&mut self, slot: SlotId, proposed: Epoch) {
         match self.slots.get(&slot) {
             Some(ours) if *ours == proposed => {
                 self.dropped(DropReason::Deposed);
                 self.lost(slot);
             }
-            // We became owner again since; the call was rebuilt and knows nothing of that proposal.
+            // The rejection is for an earlier epoch. The calls have been rebuilt or dropped since.
             Some(_) | None => self.dropped(DropReason::StrayDecision),
         }
     }
@@ -423,7 +431,7 @@ impl CallEngine {
                 Some(CallIdentifier { kind: IdentifierKind::Stateless, .. })
                     if *request.message.method() == Method::Ack =>
                 {
-                    // The ACK of a refusal that kept no state (RFC 3261 section 8.2.7).
+                    // The ACK of a stateless rejection is ignored (RFC 3261 section 8.2.7).
                 }
                 token => {
                     let call = token.map(|token| token.call);
@@ -475,7 +483,7 @@ impl CallEngine {
         });
     }
 
-    /// Of a request of ours it is known that it did not leave.
+    /// Handles a request that the transport could not send.
     fn unsent(&mut self, now: Millis, message: &Message) {
         let branch = message.top_via().branch.map(str::to_owned).unwrap_or_default();
         let token = CallIdentifier::from_branch(branch.as_bytes()).filter(|_| message.is_request());
@@ -543,12 +551,13 @@ impl CallEngine {
         self.ctx(Millis::default()).respond(to, method, status, bytes);
     }
 
-    /// Refuses a request without state.
+    /// Rejects a request statelessly.
     pub(crate) fn reject(&mut self, request: &ReceivedRequest, error: ErrorResponse, reason: RejectReason) {
         self.ctx(Millis::default()).reject(request, error, reason);
     }
 
-    /// Lets a call handle something, and keeps the books; false if the call is not known.
+    /// Runs `handle` on a call, then starts the successors of redirected calls. Returns `false` if
+    /// the call is unknown.
     pub(crate) fn with_call(
         &mut self,
         now: Millis,
@@ -562,7 +571,7 @@ impl CallEngine {
         is_known
     }
 
-    /// Adds a call's machine to the books.
+    /// Adds a call to the call table.
     pub(crate) fn insert(&mut self, call: Call) {
         let admission = &call.record().admission;
         let originator = self.originator(&admission.trunk, &admission.from);

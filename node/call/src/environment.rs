@@ -1,4 +1,4 @@
-//! What the engine is told of its surroundings, and no call changes: options, trunks, names, listeners.
+//! The read-only environment of an engine: options, routing, DNS results and listeners.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::call::Ctx;
 use crate::udp_mtu::{LargeRequests, WithoutTcp};
 use crate::{CallOptions, Emergency, NoEmergency, Output};
 
-/// The surroundings of an engine.
+/// The configuration and lookups that all calls of an engine share.
 #[derive(Debug)]
 pub(crate) struct Environment {
     pub(crate) options: CallOptions,
@@ -25,7 +25,7 @@ pub(crate) struct Environment {
 }
 
 impl Environment {
-    /// Without names, certificates, numbers of emergency and listeners.
+    /// Creates an environment without DNS results, certificates, emergency numbers or listeners.
     pub(crate) fn new(options: CallOptions, routing: Arc<Routing>) -> Self {
         Self {
             options,
@@ -38,23 +38,23 @@ impl Environment {
         }
     }
 
-    /// What a call needs while it handles something.
+    /// Creates the context in which a call handles one input.
     pub(crate) fn ctx<'a>(&'a self, now: Millis, out: &'a mut VecDeque<Output>) -> Ctx<'a> {
         let (options, routing, names) = (&self.options, &*self.routing, &*self.names);
         Ctx { now, options, routing, names, large: self.large(), out }
     }
 
-    /// What goes over TCP because it is too large for UDP.
+    /// Returns the policy for requests that are too large for UDP.
     pub(crate) fn large(&self) -> LargeRequests<'_> {
         LargeRequests::new(&self.options, &self.listeners, &self.without_tcp)
     }
 
-    /// The trunk that what comes over a connection belongs to.
+    /// Returns the trunk to which traffic on `flow` belongs.
     pub(crate) fn source(&self, flow: Flow) -> Option<&Trunk> {
         self.routing.source(&self.sender(flow), &*self.names)
     }
 
-    /// Who sends what comes over a connection.
+    /// Describes the sender on `flow`, for matching against trunks.
     pub(crate) fn sender(&self, flow: Flow) -> Sender {
         let secure = flow.transport.is_secure();
         let identities = if secure { self.certificates.identities(flow) } else { None };
@@ -62,8 +62,7 @@ impl Environment {
         Sender { address: flow.peer.ip(), identities, is_browser }
     }
 
-    /// The targets with the addresses of ours that they are reached from; without one a target is
-    /// passed over.
+    /// Assigns a local address to each target, and drops targets that no listener can reach.
     pub(crate) fn reached_from(&self, flow: Flow, targets: Vec<Target>) -> Vec<Target> {
         let reached = targets.into_iter().filter_map(|target| {
             let Flow { transport, peer, .. } = target.flow;

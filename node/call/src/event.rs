@@ -1,5 +1,5 @@
-//! What an engine tells the node for logs, metrics and tests. No personal data: no numbers, no
-//! addresses, no Call-IDs of peers.
+//! Events that the engine emits for logs, metrics and tests. They contain no phone numbers and no
+//! peer Call-IDs.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -9,276 +9,259 @@ use holdline_model::{CallId, CdrId, Disposition, HangupBy, Flow, Name};
 
 use holdline_routing::CallOutcome;
 
-/// Something worth counting or logging.
+/// An occurrence to count or log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A request was received.
     Request {
-        /// Its method; `OTHER` for one that we do not know.
+        /// The method, or `OTHER` if it is unknown.
         method: &'static str,
     },
-    /// An answer was received from a peer.
+    /// A response was received.
     ResponseReceived {
-        /// The method it answers; `OTHER` for one that we do not know.
+        /// The CSeq method, or `OTHER` if it is unknown.
         method: &'static str,
-        /// The first digit of its status.
+        /// The first digit of the status code.
         class: u16,
     },
-    /// An answer was sent to a peer for the first time or again.
+    /// A response was sent or retransmitted.
     ResponseSent {
-        /// The method it answers; `OTHER` for one that we do not know.
+        /// The CSeq method, or `OTHER` if it is unknown.
         method: &'static str,
-        /// The first digit of its status.
+        /// The first digit of the status code.
         class: u16,
     },
-    /// A call was admitted, and that is committed.
+    /// The admission of a call was committed.
     Admitted {
-        /// Which.
         call: CallId,
-        /// The trunk it came from.
+        /// The inbound trunk.
         trunk: Name,
     },
-    /// A limit refused a call, or its next target, and that is committed.
+    /// A limit rejected a call or its next target. The decision is committed.
     Limited {
-        /// The class, set of buckets or cap.
+        /// The name of the class, per-key limit or concurrent call limit.
         class: Name,
-        /// What it is short of.
         shortage: LimitReason,
-        /// The status of the answer.
+        /// The response status.
         status: u16,
     },
-    /// A request that is no call was refused, because the cluster has no tokens for it.
+    /// A request that does not create a call was rejected by a rate limit.
     Throttled {
-        /// The class.
+        /// The name of the limit class.
         class: Name,
-        /// What was asked for.
         operation: Operation,
-        /// The status of the answer.
+        /// The response status.
         status: u16,
     },
-    /// A call was admitted over a limit that marks.
+    /// A call exceeded a limit whose action is to mark it, and was admitted.
     Marked {
-        /// Which.
         call: CallId,
     },
-    /// The next target of a call is tried, and that is committed.
+    /// The attempt on a further target was committed.
     Attempted {
-        /// Which call.
         call: CallId,
-        /// The trunk that is tried.
+        /// The outbound trunk.
         trunk: Name,
     },
-    /// A call was answered, and that is committed.
+    /// The answer of a call was committed.
     Answered {
-        /// Which.
         call: CallId,
-        /// From admission to answer, in milliseconds.
+        /// Milliseconds from admission to answer.
         setup_ms: u64,
     },
-    /// A call ended, and that is committed.
+    /// The end of a call was committed.
     Ended {
-        /// Which.
         call: CallId,
-        /// How it is billed.
         disposition: Disposition,
-        /// Who ended it.
         by: HangupBy,
-        /// Its call detail record; `None` if the reply did not name it.
+        /// `None` if the commit reply did not include the CDR id.
         cdr: Option<CdrId>,
     },
-    /// A call was taken over from another owner, rebuilt, and is in our hands.
+    /// A call was rebuilt after a takeover.
     Recovered {
-        /// Which.
         call: CallId,
-        /// Whether something committed had to be sent again.
+        /// Whether any message must be retransmitted.
         resent: bool,
     },
-    /// The sender of a request was asked who it is, or said so.
+    /// A request was challenged, or its credentials were checked.
     Authenticated {
-        /// What came of it.
         outcome: Authentication,
     },
-    /// A REGISTER with the right password was handled.
+    /// An authenticated REGISTER was handled.
     Registered {
-        /// What came of it.
         outcome: Registration,
     },
-    /// A request was answered with a refusal, without state.
+    /// The switch rejected a request.
     RequestRejected {
-        /// Why.
         reason: RejectReason,
-        /// Its method; `OTHER` for one that we do not know.
+        /// The method, or `OTHER` if it is unknown.
         method: &'static str,
-        /// Over what it came, for whoever tells the operator who is refused.
+        /// The flow on which it arrived, so that the source can be reported.
         flow: Flow,
     },
-    /// A trunk's message could not be read: a call may hang on it.
+    /// A message from a trunk could not be parsed, which may stall a call.
     Unreadable {
-        /// Whose.
         trunk: Name,
-        /// What is wrong, naming the header field; nothing of the message.
+        /// The parse error. It names the header but quotes nothing from the message.
         why: String,
     },
-    /// Something was not acted upon.
+    /// An input was dropped.
     Dropped {
-        /// Why.
         reason: DropReason,
     },
-    /// The outcome of a proposal is unknown; it will be made again.
+    /// The outcome of a proposal is unknown, and it will be retried.
     Undecided {
-        /// Which call.
         call: CallId,
     },
-    /// A proposal was refused for a reason that no correct owner meets. A human must look.
+    /// The state machine rejected a proposal for a reason that indicates a bug.
     ProposalRejected {
-        /// Which call.
         call: CallId,
-        /// Why, as the replicated state says.
         reason: String,
     },
-    /// A peer never confirmed a message of ours, and it was given up.
+    /// A peer never confirmed a message, and retransmission stopped.
     GaveUp {
-        /// Which call.
         call: CallId,
-        /// What was sent in vain.
         what: Unconfirmed,
     },
-    /// A call found out something about a trunk.
+    /// The outcome of an attempt, for trunk health tracking.
     Trunk(CallOutcome),
 }
 
-/// Why a request was refused without state.
+/// Why a request was rejected, with the status code that is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RejectReason {
-    /// No route leads to the number that it calls: 404.
+    /// No route matches the called number: 404.
     NoRoute,
-    /// Its source belongs to no trunk: 403.
+    /// The source matches no trunk: 403.
     UnknownSource,
-    /// Too many calls, or too many finished ones: 503.
+    /// The engine has too many active calls or tombstones: 503.
     TooManyCalls,
-    /// Too many calls of one user, or too much memory in them: 503.
+    /// The per-user call limit or a call memory limit is reached: 503.
     NoCapacity,
-    /// Longer than anybody but a trunk may be: 513.
+    /// The message exceeds the size limit for non-trunk sources, or header rules made it too large:
+    /// 513.
     TooLong,
-    /// Max-Forwards is used up: 483.
+    /// Max-Forwards is 0: 483.
     TooManyHops,
-    /// It requires an extension that we do not have: 420.
+    /// The request requires an unsupported extension: 420.
     BadExtension,
-    /// A header that this method needs is missing or wrong: 400.
+    /// A required header is missing or invalid: 400.
     BadRequest,
-    /// It could not be parsed: 400 or 505.
+    /// The request could not be parsed: 400 or 505.
     Malformed,
-    /// It names a dialog or transaction that is not there: 481.
+    /// The dialog or transaction does not exist: 481.
     NoDialog,
-    /// The same INVITE came another way, or one of ours came back: 482.
+    /// A merged request, or a loop of our own INVITE: 482.
     Merged,
-    /// Its method is not allowed: 405, or 501 if it is not known.
+    /// The method is not allowed (405) or unknown (501).
     Method,
-    /// A change of the session that crosses one of the other side's: 491.
+    /// A re-INVITE crossed one from the other side: 491.
     Glare,
-    /// A change of the session before the last one was answered: 500 with Retry-After.
+    /// The request overlaps a pending INVITE: 500 with Retry-After.
     Overlapping,
-    /// More requests go through a call than it may have at a time: 500 with Retry-After.
+    /// A call has too many pending requests or changes (500), or a user too many binding changes
+    /// (503). Both carry Retry-After.
     TooManyRequests,
-    /// Its CSeq is lower than one seen before: 500.
+    /// The CSeq number is out of order: 500.
     OldCSeq,
     /// The node is overloaded: 503.
     Overload,
-    /// The admission was rejected by the replicated state: 500.
+    /// The replicated state machine rejected the admission: 500.
     NotAdmitted,
-    /// A REGISTER for a domain that is not ours: 404.
+    /// A REGISTER for a domain that we do not serve: 404.
     UnknownDomain,
     /// A call to a user that does not exist: 404.
     UnknownUser,
     /// A call to a user who is not registered: 480.
     Absent,
-    /// It was dialled as `sips:`, and nothing that it could go to is reached over TLS: 480.
+    /// A `sips:` URI was dialed, but no target uses TLS: 480.
     NotSecure,
-    /// Whether the user it calls is there, or its password right, cannot be known now: 503.
+    /// This node could not catch up with the log to check the user or password: 503.
     NotCurrent,
-    /// The password is another user's: 403.
+    /// The credentials belong to a different user: 403.
     OtherUser,
-    /// A session timer that is too short: 422.
+    /// The session interval is too small: 422.
     SessionTimer,
-    /// A REGISTER for too short a time: 423.
+    /// The registration interval is too brief: 423.
     TooBrief,
-    /// More bindings than the address, or the cluster, may have: 403, 503.
+    /// The binding limit of the address of record (403) or of the cluster (503) is reached.
     TooManyBindings,
     /// A limit is reached: 429 or 503.
     Limited,
-    /// No trunk of its route is usable, and its group is not to be tried all the same: 503.
+    /// All trunks of the route are down, and the group is configured to reject: 503.
     TrunksDown,
-    /// It came from a trunk whose calls do not reach the tenant that it is for, or would have a trunk call somebody for
-    /// one who may not: 403.
+    /// The inbound trunk may not reach the destination's tenant, or a REFER to a number is not
+    /// permitted: 403.
     Transit,
-    /// A barring is for it, or its caller ID may not be shown: 403, or the barring's status.
+    /// A barring matches, or the caller ID is not allowed: 403 or the barring's status.
     Barred,
 }
 
-/// Why something was not acted upon.
+/// Why an input was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum DropReason {
-    /// The slot is not ours.
+    /// This engine does not own the slot.
     NotOwner,
-    /// No lease: whatever we did might be done twice.
+    /// The node has no lease, so another node may already own the slot.
     Suspended,
-    /// An answer that matches nothing of ours.
+    /// A response matches no request of ours.
     StrayResponse,
-    /// It has a tag or branch that looks like one of a call's, and is not.
+    /// A tag or branch names a call, but is not one of that call's signed identifiers.
     Forged,
-    /// An answer from somebody to whom the request did not go.
+    /// A response came from a source that the request was not sent to.
     UnexpectedSource,
-    /// A message longer than anybody but a trunk may send.
+    /// A message exceeds the size limit for non-trunk sources.
     TooLong,
-    /// An ACK that matches nothing of ours.
+    /// An ACK matches no response of ours.
     StrayAck,
-    /// A message that could not be parsed, and cannot be answered.
+    /// A message is too malformed for a response.
     Unanswerable,
-    /// The call's queue is full; the peer sends it again.
+    /// A queue is full. The peer retransmits.
     QueueFull,
-    /// A call that somebody else owns now: our machine for it is gone.
+    /// Another node owns the call now, so its state machine was dropped.
     Deposed,
-    /// The call is not known here.
+    /// The call is unknown or already finished.
     UnknownCall,
-    /// A decision that no proposal of ours waits for.
+    /// An outcome matches no proposal in flight.
     StrayDecision,
-    /// The admission is already being committed.
+    /// A retransmission arrived while the original is being committed.
     Absorbed,
-    /// A record that should be rebuilt cannot be: a stored message does not parse.
+    /// A call could not be recovered, because a stored message does not parse.
     BadRecord,
-    /// Slots gained in an epoch older than the one we know.
+    /// A slot was gained in an epoch older than the current one.
     OldEpoch,
-    /// More forks answered than one call hangs up.
+    /// The call already has the maximum number of surplus dialogs to hang up.
     TooManyForks,
     /// The replicated state could not be read.
     Unreadable,
-    /// A contact of a redirection that no route leads to.
+    /// A contact of a 3xx cannot be routed.
     Redirection,
-    /// The request waits until this node has caught up; the peer sends it again.
+    /// The original request is held at the read barrier. The peer retransmits.
     Waiting,
 }
 
-/// What came of asking who sent a request.
+/// The result of digest authentication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Authentication {
-    /// It brought no credentials, and was challenged.
+    /// The request had no credentials and was challenged.
     Challenged,
-    /// It proved that it knows the password.
+    /// The credentials are valid.
     Verified,
-    /// It did not: a wrong password, or no such user.
+    /// The password is wrong, or the user does not exist.
     Wrong {
-        /// Where the nonce was heard that it used, wherever its request says it comes from: for whoever counts
-        /// failures by source, not for logs.
+        /// The address that the nonce was issued to. Unlike the request's source it cannot be
+        /// spoofed, so failures are counted against it.
         issued_to: IpAddr,
     },
-    /// The nonce is over, or none of ours: challenged again, whatever the password.
+    /// The nonce has expired or is not ours. The request was challenged again, regardless of the
+    /// password.
     Stale,
-    /// The nonce was used with this count before: challenged again.
+    /// The nonce count was already used. The request was challenged again.
     Replayed,
 }
 
 impl Authentication {
-    /// The word used as a metric label.
+    /// Returns the metric label value.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -291,23 +274,23 @@ impl Authentication {
     }
 }
 
-/// What came of a REGISTER with the right password.
+/// The result of an authenticated REGISTER.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Registration {
-    /// Bindings changed, and that is committed.
+    /// A change to the bindings was committed.
     Committed,
-    /// What is committed covers it.
+    /// The committed bindings already cover the refresh.
     Refreshed,
-    /// It only asked.
+    /// The request only queried the bindings.
     Queried,
-    /// It was answered before.
+    /// The request is a retransmission.
     Repeated,
-    /// It is not known whether it was committed; the device says it again.
+    /// The outcome of the commit is unknown. The device retransmits.
     Undecided,
 }
 
 impl Registration {
-    /// The word used as a metric label.
+    /// Returns the metric label value.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -320,23 +303,21 @@ impl Registration {
     }
 }
 
-/// A message that was never confirmed.
+/// The kind of message that a peer never confirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Unconfirmed {
-    /// A BYE.
     Bye,
-    /// A CANCEL.
     Cancel,
-    /// A final failure to the caller, whose ACK never came.
+    /// A failure response to the caller, never acknowledged.
     Failure,
-    /// An answer, whose ACK never came.
+    /// A 2xx, or the final response to a re-INVITE, never acknowledged.
     Answer,
-    /// A request of one side that went through to the other.
+    /// A relayed request.
     Request,
 }
 
 impl RejectReason {
-    /// The word used as a metric label.
+    /// Returns the metric label value.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -376,7 +357,7 @@ impl RejectReason {
 }
 
 impl DropReason {
-    /// The word used as a metric label.
+    /// Returns the metric label value.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -404,7 +385,7 @@ impl DropReason {
 }
 
 impl Unconfirmed {
-    /// The word used as a metric label.
+    /// Returns the metric label value.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -1,8 +1,9 @@
-//! Finds the call of a repeated INVITE, of its CANCEL and of its ACK, whose texts do not carry our
-//! call id: by Call-ID, From tag and CSeq number (RFC 3261 sections 8.2.2.2 and 17.2.3).
+//! Maps Call-ID, From tag and CSeq number to a call (RFC 3261 sections 8.2.2.2 and 17.2.3). A
+//! retransmitted INVITE, its CANCEL and its ACK need this, because they may not carry our call
+//! identifier.
 //!
-//! Covers tombstones too. The branch is compared by the user: an INVITE that has the key but another
-//! branch came over another path.
+//! Tombstones are included. The branch is compared separately: an INVITE with the same key and a
+//! different branch is a merged request.
 
 use std::collections::HashMap;
 
@@ -21,7 +22,7 @@ impl CallIndex {
     pub(crate) fn insert(&mut self, record: &CallRecord) {
         let entry = self.calls.entry(key_of(&record.admission));
         if superseded(record) {
-            // The INVITE is that of the call that it went on as.
+            // A successor call shares this key and takes precedence.
             entry.or_insert(record.call);
         } else {
             entry.insert_entry(record.call);
@@ -36,7 +37,7 @@ impl CallIndex {
         }
     }
 
-    /// The call whose INVITE a request repeats, cancels or acknowledges.
+    /// Returns the call whose INVITE a request retransmits, cancels or acknowledges.
     pub(crate) fn find(&self, request: &Message) -> Option<CallId> {
         let tag = request.from().tag.unwrap_or_default();
         self.calls.get(&key(request.call_id(), tag, request.cseq().number)).copied()
@@ -47,7 +48,7 @@ fn key_of(admission: &Admission) -> Box<str> {
     key(&admission.call_id, &admission.from_tag, admission.cseq)
 }
 
-/// Call-IDs and tags hold no space, so the parts cannot run into each other.
+/// Call-IDs and tags cannot contain spaces, so the key is unambiguous.
 fn key(call_id: &str, tag: &str, cseq: u32) -> Box<str> {
     format!("{call_id} {tag} {cseq}").into()
 }

@@ -1,4 +1,4 @@
-//! What an engine is fed with.
+//! The inputs of the engine.
 
 use std::sync::Arc;
 
@@ -14,84 +14,70 @@ use holdline_routing::TrunksView;
     reason = "one input at a time, consumed at once: a box would cost an allocation per message"
 )]
 pub enum Input {
-    /// A message arrived.
+    /// A SIP message was received.
     Sip {
-        /// How it came.
         flow: Flow,
-        /// The message.
         message: Message,
-        /// The slot that the dispatcher found for it.
+        /// The slot to which the dispatcher mapped it.
         slot: SlotId,
     },
-    /// Bytes arrived that are not a message we can act on.
+    /// Received bytes could not be parsed.
     Malformed {
-        /// How it came.
         flow: Flow,
-        /// What is wrong with it.
         error: ParseError,
     },
-    /// A request of ours could not be sent: its connection cannot be opened.
+    /// A request could not be sent, because its connection could not be opened.
     Unsent {
-        /// The request.
         message: Message,
     },
-    /// The network says that nobody listens where an INVITE of ours went.
+    /// An ICMP error reported that the destination of an INVITE is unreachable.
     Unreachable {
-        /// The INVITE's branch.
+        /// The Via branch of the INVITE.
         branch: String,
     },
-    /// A proposal was decided, or will not be by this attempt.
+    /// The outcome of an [`crate::Output::Propose`].
     Decided {
-        /// The call.
         call: CallId,
-        /// The step that was proposed.
         step: Step,
-        /// What became of it.
         outcome: Result<Reply, Undecided>,
     },
-    /// The commit of a REGISTER was decided, or will not be by this attempt.
+    /// The outcome of an [`crate::Output::Register`].
     Registered {
-        /// Which, as it was asked for.
         ticket: u64,
-        /// What became of it.
         outcome: Result<Reply, Undecided>,
     },
-    /// This node has caught up with what was committed when a request came, or does not get to it.
+    /// The outcome of an [`crate::Output::CatchUp`].
     CaughtUp {
-        /// Which, as it was asked for.
         ticket: u64,
-        /// Its state holds all of it.
+        /// `false` if this node failed to catch up.
         is_current: bool,
     },
-    /// We own a slot, with these calls: everything committed in it by the moment we became owner.
+    /// This engine has become the owner of a slot.
     Gained {
-        /// Which slot.
         slot: SlotId,
-        /// In which epoch; it goes into every proposal.
+        /// The ownership epoch, which fences every proposal.
         epoch: Epoch,
-        /// Its calls, tombstones included.
+        /// All calls committed in the slot when ownership began, including tombstones.
         calls: Vec<CallRecord>,
     },
-    /// We no longer own a slot.
+    /// This engine no longer owns a slot.
     Lost {
-        /// Which slot.
         slot: SlotId,
     },
-    /// An administrator wants a call ended.
+    /// An administrator ends a call.
     HangUp {
-        /// Which call.
         call: CallId,
     },
-    /// What is known of the trunks now, for calls that come from now on.
+    /// The current trunk health, used for new calls.
     Trunks(Arc<TrunksView>),
-    /// Time has passed: look at what is due.
+    /// Runs the timers that are due.
     Tick,
-    /// The lease was lost (`true`) or is held again (`false`). Without a lease the engine sends
-    /// nothing, proposes nothing and drops what arrives.
+    /// The lease was lost (`true`) or regained (`false`). Without a lease the engine sends nothing,
+    /// proposes nothing and drops incoming messages.
     Suspended(bool),
 }
 
-/// The outcome of a proposal is not known: it may have been committed or not.
+/// The outcome of a proposal is unknown: it may or may not have been committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[error("the outcome of the proposal is not known")]
 pub struct Undecided;

@@ -1,14 +1,17 @@
-//! The back-to-back user agent (B2BUA): two dialogs per call, routing, and recovery of calls by another node.
+//! The back-to-back user agent (B2BUA) and registrar: two dialogs per call, routing, and recovery
+//! of calls after a takeover.
 //!
-//! PURE: no clock, no randomness, no IO. [`CallEngine`] is a value that is fed with [`Input`]s and
-//! asks for [`Output`]s; it proposes changes of calls as commands of `holdline-model` and sends
-//! nothing that depends on them before they are decided (rule one: commit before you speak, see
-//! docs/architecture.md). It does not find slots for messages, does not know nodes, does not open
-//! sockets and reads no configuration: that is `node`.
+//! The crate is sans-IO: it has no clock, sockets or entropy source. [`CallEngine`] consumes
+//! [`Input`]s and produces [`Output`]s. It proposes each change to a call as a `holdline-model`
+//! command, and sends nothing that depends on the change until it is committed ("commit before you
+//! speak", see docs/concepts/architecture.md). Mapping messages to slots, networking and loading
+//! the configuration are left to the server.
 //!
-//! Invariant: no message that stops a peer's retransmission, or creates state in a peer, is output
-//! before the command that lets another node continue was answered with success.
-//! Invariant: every message that may have to be sent again is a function of the call's record.
+//! Invariant: a message that stops a peer's retransmissions or creates state in a peer is output
+//! only after the command that lets another node continue has been committed.
+//!
+//! Invariant: every message that a new owner may have to retransmit is a function of the call
+//! record.
 
 #![warn(
     clippy::wildcard_enum_match_arm,

@@ -1,5 +1,5 @@
-//! New calls, as the node looks at them before it lets them in: whose they are, and how they are
-//! refused while it is overloaded. The engine has no opinion on whether it is.
+//! Load shedding: lets the node classify a new call before handling it, and reject it when
+//! overloaded. The node decides whether it is overloaded.
 
 use std::time::Duration;
 
@@ -8,23 +8,25 @@ use holdline_sip::message::Method;
 
 use crate::{CallEngine, Input};
 
-/// A call that an input asks for and that this engine does not know yet.
+/// An INVITE that would create a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewCall<'a> {
-    /// Whose it would be; of a user, whose it says it is: the password is not looked at yet. Empty if
-    /// there is no such user.
+    /// The tenant. For a user it derives from From and is not yet authenticated; it is empty if the
+    /// user does not exist.
     pub tenant: Name,
     /// The caller's URI.
     pub from: &'a str,
-    /// The dialled URI.
+    /// The dialed URI.
     pub to: &'a str,
 }
 
 impl CallEngine {
-    /// The new call that an input asks for, if it asks for one: an INVITE outside of a dialog, from
-    /// a trunk, or with an answer to a challenge that its source has heard, that neither repeats that of a
-    /// known call nor one that was refused lately. An INVITE from elsewhere is at most asked for
-    /// credentials; were it counted, whoever forges sources would have everybody's calls refused.
+    /// Returns the new call that an input would create, if any.
+    ///
+    /// That is an out-of-dialog INVITE from a trunk, or with a nonce that was issued to its source
+    /// address, and not a retransmission of a known or recently rejected INVITE. Other INVITEs get
+    /// at most a challenge. Counting them would let an attacker with spoofed sources cause
+    /// legitimate calls to be shed.
     #[must_use]
     pub fn new_call<'a>(&'a self, now: Millis, input: &'a Input) -> Option<NewCall<'a>> {
         let Input::Sip { flow, message, .. } = input else { return None };
@@ -46,8 +48,8 @@ impl CallEngine {
         Some(NewCall { tenant, from: message.from().uri, to })
     }
 
-    /// Handles one input as [`CallEngine::handle`] does, but a new call is refused with 503, and a
-    /// repetition of its INVITE gets the same answer, whatever is given then.
+    /// Like [`CallEngine::handle`], but rejects a new call with 503. Retransmissions of that INVITE
+    /// get the same response, even after shedding has stopped.
     pub fn shed(&mut self, now: Millis, input: Input, retry_after: Duration) {
         self.shedding = Some(retry_after);
         self.handle(now, input);

@@ -1,4 +1,4 @@
-//! The name to which requests within a dialog will go.
+//! Finds the host name to resolve for the next hop of a dialog.
 
 use holdline_model::Flow;
 use holdline_sip::locate::LocateRequest;
@@ -6,9 +6,9 @@ use holdline_sip::message::{Message, Method};
 
 use crate::dialogs;
 
-/// The name that requests to the sender of a message will go to, if it makes or changes a dialog and
-/// does so by a name: it is to be found out before the 2xx is handled, with which the dialog is
-/// committed.
+/// Returns the DNS lookup for the next hop if a message creates or refreshes a dialog and that hop
+/// is a host name. It must be resolved before the 2xx is handled, because the dialog is committed
+/// then.
 #[must_use]
 pub fn next_hop_name(message: &Message, flow: Flow) -> Option<LocateRequest> {
     let method = if message.is_request() { message.method() } else { message.cseq().method };
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_makes_a_dialog_says_where_requests_will_go() {
+    fn a_dialog_forming_message_yields_the_next_hop_name() {
         let flow = Flow::udp("192.0.2.1:5060".parse().unwrap(), "192.0.2.7:5060".parse().unwrap());
         let name = |start: &str, cseq: &str, more: &str| {
             let text = format!(

@@ -1,4 +1,4 @@
-//! What an engine is told about limits and times.
+//! The limits and timeouts of an engine.
 
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::time::Duration;
@@ -6,58 +6,58 @@ use std::time::Duration;
 use holdline_model::{Name, SessionTimer};
 use holdline_sip::transaction::TimerConfig;
 
-/// Limits and times of a [`crate::CallEngine`]. Every table and queue of the engine is bounded here
-/// or in [`holdline_model::limits`].
+/// The limits and timeouts of a [`crate::CallEngine`]. Fixed bounds are in
+/// [`holdline_model::limits`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallOptions {
-    /// The site that calls come in at: limits may be set by it.
+    /// The PoP of this node, which limits and routes can match on.
     pub pop: Name,
-    /// An INVITE that is too large for UDP is tried over TCP first.
+    /// Try TCP first for a request that is too large for UDP.
     pub large_over_tcp: bool,
-    /// Calls that are up or being set up at most; more get 503 with Retry-After, without state.
+    /// The maximum number of active calls. Further calls get a stateless 503 with Retry-After.
     pub max_calls: NonZeroUsize,
-    /// The longest message of anybody but a trunk, in bytes: requests that are longer get 513, answers are dropped.
-    /// What a trunk sends is as long as the parser takes it.
+    /// The maximum size in bytes of a message from a non-trunk source. Larger requests get 513, and
+    /// larger responses are dropped. Trunks are bound only by the parser's limit.
     pub max_user_message_bytes: usize,
-    /// Finished calls kept for late retransmissions at most; when there are more, new calls get 503
-    /// with Retry-After, because each would end up as one more.
+    /// The maximum number of finished calls kept for late retransmissions. At the limit new calls
+    /// get 503 with Retry-After, because each would become another tombstone.
     pub max_tombstones: NonZeroUsize,
-    /// What may wait in one call while a proposal of it is in flight; more is dropped and counted,
-    /// and the peer sends it again.
+    /// The maximum number of events queued per call while a proposal is in flight. Further events
+    /// are dropped and counted, and the peer retransmits.
     pub max_waiting: NonZeroUsize,
-    /// Answers of other forks that one call hangs up at the same time; more are left unanswered,
-    /// and the fork's own time-out ends them.
+    /// The maximum number of surplus dialogs that a call hangs up concurrently. Further 2xx
+    /// responses are dropped and time out at their sender.
     pub max_forks: usize,
-    /// Requests within its dialogs that go through one call at the same time; more get 500 with
+    /// The maximum number of pending relayed requests per call. Further requests get 500 with
     /// Retry-After.
     pub max_relayed: NonZeroUsize,
     /// RFC 3261's T1, T2 and T4.
     pub timers: TimerConfig,
-    /// How long a call may ring, over all targets.
+    /// How long a call may ring, across all targets.
     pub answer_timeout: Duration,
-    /// How long an answered call may last; `None` without a limit.
+    /// The maximum duration of an answered call, or `None` for no limit.
     pub max_call_duration: Option<Duration>,
-    /// How long a target may stay silent before the next one is tried; the last one may until RFC 3261's
-    /// timer B ends the attempt, after 64 × T1.
+    /// How long to wait for a target's first response before failing over. The last target is given
+    /// until Timer B (64 × T1).
     pub target_timeout: Duration,
-    /// Final answers after which the next target is tried. A 6xx never leads to another target.
+    /// The final statuses that trigger failover to the next target. A 6xx never does.
     pub failover_statuses: Vec<u16>,
-    /// How the session timers of new calls are dealt with.
+    /// The session timer mode for new calls.
     pub session_timer: SessionTimer,
-    /// What the switch asks for where it asks for a session timer itself.
+    /// The Session-Expires value when the switch inserts a session timer.
     pub session_expires: Duration,
-    /// The shortest session timer that it accepts then; shorter ones are refused with 422.
+    /// The smallest session interval accepted in that mode. Smaller ones are rejected with 422.
     pub min_se: Duration,
-    /// What Retry-After says in a 503 of ours.
+    /// The Retry-After value in our 503 responses.
     pub retry_after: Duration,
-    /// What may be lost in a takeover (that the callee rings, that the caller acknowledged the answer)
-    /// is committed after one to two of these, together with that of all other calls; not at all
-    /// if the call has gone on by then. Zero: at once.
+    /// The batching interval for changes that a takeover may safely lose, such as ringing or the
+    /// caller's ACK. They are committed after one to two intervals, unless the call has moved on.
+    /// Zero commits them immediately.
     pub lazy_commit_interval: Duration,
-    /// How long a proposal of unknown outcome waits until it is made again.
+    /// The initial delay before a proposal with an unknown outcome is retried.
     pub propose_retry: Duration,
-    /// Calls of a slot whose messages are resent per second, at most, after a takeover. As a rule they
-    /// are fewer: half as many as the slot's calls have caused messages lately.
+    /// The maximum number of calls per second and slot that retransmit after a takeover. The actual
+    /// rate is usually lower: half the slot's recent message rate.
     pub recovery_rate: NonZeroU32,
 }
 
@@ -88,57 +88,50 @@ impl Default for CallOptions {
     }
 }
 
-/// Two options contradict each other, or one cannot work.
+/// An option is out of range or conflicts with another.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidOptions {
-    /// A target may not be waited for longer than its transaction lives.
+    /// `target_timeout` exceeds Timer B.
     #[error(
         "target_timeout is {target_timeout:?}, but an INVITE without a response times out \
          after {timer_b:?} (64 × t1)"
     )]
     TargetTimeout {
-        /// As given.
         target_timeout: Duration,
         /// 64 × T1.
         timer_b: Duration,
     },
-    /// A call would be given up before its first target is.
+    /// The call would time out before its first target does.
     #[error(
         "answer_timeout is {answer_timeout:?}, shorter than target_timeout, which is {target_timeout:?}"
     )]
     AnswerTimeout {
-        /// As given.
         answer_timeout: Duration,
-        /// As given.
         target_timeout: Duration,
     },
-    /// Only failures of the target lead to another one.
+    /// A failover status is not in the range 300 to 599.
     #[error("failover_statuses contains {status}: only 300 to 599 can trigger failover")]
     FailoverStatus {
-        /// The status out of range.
         status: u16,
     },
-    /// A session timer would be shorter than the shortest.
+    /// The session interval is below Min-SE.
     #[error("session_timer.expires is {expires:?}, shorter than min_se, which is {min_se:?}")]
     SessionTimer {
-        /// As given.
         expires: Duration,
-        /// As given.
         min_se: Duration,
     },
-    /// Undecided proposals would be made again without a pause.
+    /// Undecided proposals would be retried without a delay.
     #[error("propose_retry is {propose_retry:?}: it must be at least 1 ms")]
     ProposeRetry {
-        /// As given.
         propose_retry: Duration,
     },
 }
 
 impl CallOptions {
-    /// Checks the options against each other.
+    /// Validates the options.
     ///
     /// # Errors
-    /// The first fault found, with the values that contradict each other.
+    /// Returns the first error found, with the offending values.
     pub fn validate(&self) -> Result<(), InvalidOptions> {
         let Self { target_timeout, answer_timeout, propose_retry, .. } = *self;
         let timer_b = Duration::from_millis(self.timers.transaction_timeout_ms());
@@ -172,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_carry_the_values() {
+    fn errors_include_the_offending_values() {
         let error = |change: fn(&mut CallOptions)| {
             let mut options = CallOptions::default();
             change(&mut options);

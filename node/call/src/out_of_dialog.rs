@@ -1,5 +1,5 @@
-//! Out-of-dialog requests: new calls, their CANCEL, and the rest (RFC 3261
-//! section 8.2). What is refused here leaves no state.
+//! Out-of-dialog requests: new calls, their CANCEL, and all other methods (RFC 3261 section 8.2).
+//! Rejections here create no transaction.
 
 use std::sync::Arc;
 
@@ -17,28 +17,27 @@ use crate::session_timer;
 use crate::{Authentication, CallEngine, DropReason, Event, RejectReason};
 use holdline_routing::{PeerSecret, Routing, Trunk};
 
-/// Whose a new call is.
+/// The origin of a new call.
 #[derive(Debug)]
 pub(crate) struct Caller {
     pub(crate) tenant: Name,
-    /// The trunk it came from, or [`USERS`].
+    /// The inbound trunk, or [`USERS`].
     pub(crate) trunk: Name,
 }
 
-/// What is known of who sent an INVITE.
+/// The result of identifying the sender of an INVITE.
 #[derive(Debug)]
 enum Identified {
-    /// Whose it is.
     Caller(Caller),
-    /// It was answered.
+    /// The INVITE was challenged, rejected or dropped.
     Answered,
-    /// Its credentials prove nothing, as far as this node has applied.
+    /// The credentials failed verification, but this node's state may be stale.
     Unverified,
 }
 
 impl CallEngine {
-    /// A request without a To tag, other than CANCEL. `is_current`: this node has applied everything that was
-    /// committed when it came.
+    /// Handles a request without a To tag, other than CANCEL. `is_current` means that this node has
+    /// applied every entry that was committed when the request arrived.
     pub(crate) fn out_of_dialog(
         &mut self,
         now: Millis,
@@ -48,11 +47,11 @@ impl CallEngine {
     ) {
         match request.message.method() {
             Method::Invite => self.invite(now, request, slot, is_current),
-            // An ACK of a failure without the tag that the failure had: taken by its transaction.
+            // The ACK of a failure that omits our To tag. Match it by its transaction.
             Method::Ack => self.ack_without_tag(now, &request),
             Method::Options => self.options(now, &request, slot),
             Method::Bye | Method::Prack | Method::Update | Method::Info | Method::Notify => {
-                // Section 12.2: these exist within a dialog only.
+                // These methods are valid only in a dialog (section 12.2).
                 self.reject(&request, ErrorResponse::NoDialog, RejectReason::NoDialog);
             }
             Method::Register => self.register(now, request, slot, is_current),
@@ -69,7 +68,7 @@ impl CallEngine {
         }
     }
 
-    /// A CANCEL of a call's INVITE: its transaction is found by its INVITE's branch.
+    /// Handles the CANCEL of an initial INVITE, matched by the INVITE's branch.
     pub(crate) fn cancel(&mut self, now: Millis, request: ReceivedRequest) {
         match self.transaction_of(&request) {
             Some(id) => {
@@ -96,8 +95,9 @@ impl CallEngine {
         }
     }
 
-    /// What we do not do, but is limited all the same: those who send it send much of it. Strangers spend nothing:
-    /// they would spend what others need.
+    /// Rejects an unsupported method, subject to rate limits because such requests tend to come in
+    /// floods. Unknown sources spend no tokens, so that they cannot exhaust those of legitimate
+    /// peers.
     fn not_allowed(
         &mut self,
         now: Millis,
@@ -124,7 +124,7 @@ impl CallEngine {
         self.ctx(Millis::default()).respond(to, "OPTIONS", 200, bytes);
     }
 
-    /// A new call, or the same once more.
+    /// Handles an initial INVITE or its retransmission.
     fn invite(&mut self, now: Millis, request: ReceivedRequest, slot: SlotId, is_current: bool) {
         if let Some(id) = self.calls.find(&request.message) {
             if self.transaction_of(&request).is_some() {
@@ -138,7 +138,7 @@ impl CallEngine {
                     CallFate::Keep
                 });
             } else {
-                // Section 8.2.2.2: the same request over two paths.
+                // A merged request (section 8.2.2.2).
                 self.reject(&request, ErrorResponse::Merged, RejectReason::Merged);
             }
             return;
@@ -152,7 +152,7 @@ impl CallEngine {
             return;
         }
         if let Some(retry_after) = self.shedding {
-            // Before the password is looked at, which costs more than a refusal.
+            // Shed before authentication, which costs more than the rejection.
             self.rejected.insert(now, &request.message, retry_after);
             self.reject(&request, ErrorResponse::Unavailable(retry_after), RejectReason::Overload);
             return;
@@ -185,12 +185,11 @@ impl CallEngine {
         self.route_call(now, IdentifiedCall { request, slot, caller, named }, is_current);
     }
 
-    /// Whose a new call is: the trunk's that it comes from; else the user's that its From names, if that
-    /// is one of our domains' and the password is right.
+    /// Identifies the caller: a trunk by its source or credentials, or a user in one of our domains
+    /// by From and digest authentication.
     ///
-    /// 407, not 401: a device keeps apart what it tells the registrar and what it tells whatever is on
-    /// the way of its calls, and sends the latter along in Proxy-Authorization, unasked, to be taken
-    /// off here (RFC 3261 section 22.3).
+    /// The challenge is 407 rather than 401. Devices keep registrar and proxy credentials apart,
+    /// and send the latter preemptively in Proxy-Authorization (RFC 3261 section 22.3).
     fn identify(
         &mut self,
         now: Millis,
@@ -240,7 +239,7 @@ impl CallEngine {
             Ok(CheckedRequest::Missing) => Authentication::Challenged,
             Ok(CheckedRequest::Unverified(issued_to)) => Authentication::Wrong { issued_to },
             Ok(CheckedRequest::Foreign | CheckedRequest::Stale(_)) => Authentication::Stale,
-            // The call that it started is over and forgotten: it must not start another.
+            // The call that used this nonce count has ended. A replay must not start another.
             Ok(
                 CheckedRequest::Replayed
                 | CheckedRequest::Verified(_, NonceUse::Retransmission | NonceUse::Replayed | NonceUse::Stale),
@@ -250,7 +249,8 @@ impl CallEngine {
         Identified::Answered
     }
 
-    /// The same of a call from one of these trunks, which have to know their passwords. `None`: it was answered.
+    /// Authenticates a call from one of the `known` trunks. Returns `None` unless it succeeds,
+    /// after sending a challenge.
     fn identify_trunk(
         &mut self,
         now: Millis,
@@ -277,10 +277,10 @@ impl CallEngine {
             }
             (None, _) => Authentication::Challenged,
             (Some(CredentialVerdict::Wrong(issued_to)), _) => Authentication::Wrong { issued_to },
-            // Nobody proves to be nobody.
+            // A valid digest that matches no trunk is treated as stale.
             (Some(CredentialVerdict::Foreign | CredentialVerdict::Stale), _)
             | (Some(CredentialVerdict::Verified(NonceUse::First)), None) => Authentication::Stale,
-            // The call that it started is over and forgotten: it must not start another.
+            // The call that used this nonce count has ended. A replay must not start another.
             (
                 Some(
                     CredentialVerdict::Replayed
@@ -295,7 +295,7 @@ impl CallEngine {
         None
     }
 
-    /// Whether the caller may have another call here.
+    /// Returns whether this node has capacity for another call from this caller.
     fn has_capacity(&self, invite: &Message, caller: &Caller) -> bool {
         let originator = self.originator(&caller.trunk, invite.from().uri);
         self.calls.capacity.has_capacity(&originator)
@@ -303,7 +303,7 @@ impl CallEngine {
                 && self.calls.capacity.has_reserve(&originator)
     }
 
-    /// Whose room a call takes that came from a trunk, or from users.
+    /// Returns the user or trunk that a call's capacity is charged to.
     pub(crate) fn originator(&self, trunk: &Name, from: &str) -> Originator {
         match self.registrar.placed_by(trunk, from) {
             Some(user) => Originator::User(user.as_str().into()),
@@ -311,7 +311,7 @@ impl CallEngine {
         }
     }
 
-    /// Why a new INVITE is refused, if it is.
+    /// Validates a new INVITE and returns the rejection, if any.
     fn check_invite(&self, request: &ReceivedRequest) -> Option<(ErrorResponse, RejectReason)> {
         let message = &request.message;
         if message.max_forwards() == Some(0) {
@@ -341,12 +341,13 @@ impl From<Option<Caller>> for Identified {
     }
 }
 
-/// Whether an INVITE is one of ours that comes back for the same number: it would go round until its hops are used up
-/// (RFC 3261 section 16.3, RFC 5393). For another number it is a new call (a spiral).
+/// Returns whether an INVITE is our own, returning for the same number. It would loop until
+/// Max-Forwards runs out (RFC 3261 section 16.3, RFC 5393). For a different number it is a spiral
+/// and counts as a new call.
 fn is_loop(invite: &Message) -> bool {
     let token = CallIdentifier::from_tag(invite.call_id().as_bytes());
     let is_ours = token.is_some_and(|token| token.kind == IdentifierKind::CalleeCallId);
     let dialled = invite.request_uri().map(Routing::number);
-    // Our To is what was dialled.
+    // The To header that we sent holds the originally dialed number.
     is_ours && dialled == Some(Routing::number(invite.to().uri))
 }

@@ -1,35 +1,33 @@
-//! What an engine asks for.
+//! The outputs of the engine.
 
 use bytes::Bytes;
 use holdline_model::{CallCommand, Flow, Register};
 
 use crate::Event;
 
-/// One output of a [`crate::CallEngine`], to be carried out in the order given.
+/// One output of a [`crate::CallEngine`]. Outputs must be executed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// A message to send.
     Send {
-        /// How it goes. If that is a connection and it is gone, the message says where else it goes.
+        /// The flow to send on. If its connection has closed, the destination is derived from the
+        /// message.
         flow: Flow,
-        /// The message.
         bytes: Bytes,
     },
-    /// A command to propose; its outcome comes back as [`crate::Input::Decided`].
+    /// A command to propose. Its outcome returns as [`crate::Input::Decided`].
     Propose(CallCommand),
-    /// A REGISTER to propose; its outcome comes back as [`crate::Input::Registered`].
+    /// A REGISTER to propose. Its outcome returns as [`crate::Input::Registered`].
     Register {
-        /// Tells it from others of this engine.
+        /// Correlates the outcome with this request. Unique within the engine.
         ticket: u64,
-        /// The command.
         command: Box<Register>,
     },
-    /// A request is about to be refused by what this node knows: it is to apply everything that is committed by
-    /// now, and tell so by [`crate::Input::CaughtUp`].
+    /// A read barrier: apply everything committed so far, then send [`crate::Input::CaughtUp`].
     CatchUp {
-        /// Tells it from others of this engine.
+        /// Correlates the outcome with this request. Unique within the engine.
         ticket: u64,
     },
-    /// Something worth counting or logging.
+    /// An occurrence to count or log.
     Event(Event),
 }

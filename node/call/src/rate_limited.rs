@@ -1,11 +1,12 @@
-//! Requests that spend leased tokens: those outside of dialogs that are no calls.
+//! Applies leased rate-limit tokens to out-of-dialog requests other than INVITE.
 //!
-//! One for which there is nothing yet, but may be in a moment, waits here for a short time: what is
-//! wanted for the first time, or again after a while, must be leased first, and that is a commit away.
-//! Nothing is said meanwhile, so its sender's repetitions go on (RFC 3261 section 17.1.2); they do no
-//! harm, since each kind of request is known again by what it is about, or has no effect.
+//! The first request of a class, or the first after a pause, has to wait for a lease, which takes
+//! one commit. It is held here briefly without a response. Retransmissions (RFC 3261 section
+//! 17.1.2) are harmless, because each such request is either recognized as a duplicate or has no
+//! effect.
 //!
-//! Bounded: at most [`MAX_HELD`] wait, each for at most [`HOLD_MS`]; then they are refused.
+//! At most [`MAX_HELD`] requests are held, each for at most [`HOLD_MS`]. Beyond that they are
+//! rejected.
 
 use holdline_model::limit::{self, Operation};
 use holdline_model::{Millis, SlotId};
@@ -15,7 +16,7 @@ use crate::messages::ErrorResponse;
 use crate::{Allowed, CallEngine, Event, RejectReason};
 use holdline_routing::Routing;
 
-/// A request that waits for tokens.
+/// A request waiting for tokens.
 #[derive(Debug)]
 pub(crate) struct HeldRequest {
     until: Millis,
@@ -23,12 +24,12 @@ pub(crate) struct HeldRequest {
     request: ReceivedRequest,
 }
 
-/// What waits, and when it is looked at next.
+/// The held requests and their next retry time.
 #[derive(Debug, Default)]
 pub(crate) struct HeldRequests {
     all: Vec<HeldRequest>,
     poll_at: Option<Millis>,
-    /// Until when the request that is being handled may go on waiting, if it has waited.
+    /// The deadline of the held request that is currently being retried.
     deadline: Option<Millis>,
 }
 
@@ -37,7 +38,7 @@ impl HeldRequests {
         self.poll_at
     }
 
-    /// The slot is not ours any more: its next owner will be asked again.
+    /// Drops the requests of a lost slot. Their retransmissions reach the new owner.
     pub(crate) fn lost(&mut self, slot: SlotId) {
         self.all.retain(|held| held.slot != slot);
     }
@@ -48,8 +49,8 @@ impl HeldRequests {
 }
 
 impl CallEngine {
-    /// Whether a request is let in. If it is not, it was answered, or waits and comes again by
-    /// [`CallEngine::out_of_dialog`].
+    /// Returns whether the rate limits allow a request. If not, it has been rejected, or is held
+    /// and later retried through [`CallEngine::out_of_dialog`].
     pub(crate) fn allows(
         &mut self,
         now: Millis,
@@ -92,7 +93,7 @@ impl CallEngine {
         false
     }
 
-    /// The same for a request whose sender is known by its address alone.
+    /// Like [`CallEngine::allows`], for a sender identified only by its source.
     pub(crate) fn allows_from(
         &mut self,
         now: Millis,
@@ -106,7 +107,7 @@ impl CallEngine {
         self.allows(now, slot, operation, (&tenant, &trunk), request)
     }
 
-    /// Looks again at what waits.
+    /// Retries the held requests when due.
     pub(crate) fn tick_held(&mut self, now: Millis) {
         if self.held.poll_at.is_none_or(|at| now < at) {
             return;
@@ -120,11 +121,12 @@ impl CallEngine {
     }
 }
 
-/// How long a request waits for tokens: less than what its sender waits before it repeats it.
+/// How long a request waits for tokens. This is less than T1, the sender's first retransmission
+/// interval.
 const HOLD_MS: u64 = 300;
 
-/// How often it is looked whether there are some.
+/// How often held requests are retried.
 const POLL_INTERVAL_MS: u64 = 10;
 
-/// Requests that wait at the same time, at most.
+/// The maximum number of held requests.
 const MAX_HELD: usize = 1_024;

@@ -1,10 +1,10 @@
-//! Where the far end of a dialog may have our requests sent.
+//! Restricts the next hops to which a peer can direct our in-dialog requests.
 //!
-//! Its Contact and its Record-Routes name a host, and what is sent there comes from an address that trunks and
-//! inside services trust. So they are a wish: a user's device is reached at the host that its messages come
-//! from. A trunk may name another host of its own, or one of the public network; that of another trunk only if its
-//! calls reach that one anyway, and ours, because a proxy may have sent the call back to us (a spiral).
-//! Whoever wishes for more gets its requests where its messages come from.
+//! A peer chooses the next hop with Contact and Record-Route, and our requests come from an address
+//! that trunks and internal services trust, so the choice must be validated. A user's device is
+//! reached only at its source host. A trunk may name its own hosts, public hosts, the hosts of
+//! trunks that its calls may reach anyway, and our own address (a proxy may spiral the call back to
+//! us). For any other next hop, requests go to the source of the peer's messages.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -14,30 +14,30 @@ use crate::CallEngine;
 use crate::registrar::{LocatedUri, USERS};
 use holdline_routing::{Names, Routing, Trunk};
 
-/// The trunks, and where their names lead.
+/// Maps IP addresses to trunks, using the configuration and DNS results.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TrunkHosts<'a> {
     pub(crate) routing: &'a Routing,
     pub(crate) names: &'a dyn Names,
 }
 
-/// The far end of a dialog.
+/// The next-hop policy for one peer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PeerReach<'a> {
-    /// Its trunk, or [`USERS`].
+    /// The peer's trunk, or [`USERS`].
     pub(crate) party: &'a str,
-    /// `None` where a dialog is worked out anew from a call's record alone: then only what nobody may ask
-    /// for is known.
+    /// `None` when a dialog is rebuilt from the record alone. Only the checks that need no
+    /// configuration apply then.
     pub(crate) hosts: Option<TrunkHosts<'a>>,
 }
 
 impl TrunkHosts<'_> {
-    /// Whether a host is one that calls to a trunk go to.
+    /// Returns whether `ip` is a destination address of any trunk.
     pub(crate) fn is_a_trunk(&self, ip: IpAddr) -> bool {
         self.routing.trunks().iter().any(|trunk| trunk.is_at(ip, self.names))
     }
 
-    /// Whether a host is one of another trunk, and not of this one.
+    /// Returns whether `ip` belongs to another trunk and not to `party`.
     fn is_other_trunk(&self, party: &str, ip: IpAddr) -> bool {
         let mut is_other_trunk = false;
         for trunk in self.routing.trunks() {
@@ -50,7 +50,7 @@ impl TrunkHosts<'_> {
         is_other_trunk
     }
 
-    /// Whether a host is a trunk's own, or that of one which its calls reach.
+    /// Returns whether `ip` belongs to `party` or to a trunk that its calls may reach.
     fn is_reached(&self, party: &str, ip: IpAddr) -> bool {
         let mut trunks = self.routing.trunks().iter();
         let Some(from) = trunks.find(|trunk| trunk.name.as_str() == party) else { return false };
@@ -67,7 +67,8 @@ impl<'a> PeerReach<'a> {
         Self { party: party.as_str(), hosts }
     }
 
-    /// Whether requests within a dialog, whose messages come over `flow`, may go to `next`.
+    /// Returns whether in-dialog requests may go to `next`, for a peer whose messages arrive on
+    /// `flow`.
     pub(crate) fn allows(&self, next: SocketAddr, flow: Flow) -> bool {
         let is_same_host = next.ip().to_canonical() == flow.peer.ip().to_canonical();
         if self.party == USERS {
@@ -82,8 +83,8 @@ impl<'a> PeerReach<'a> {
         is_public(next.ip()) && !self.hosts.is_some_and(is_other_trunk)
     }
 
-    /// Whether a message that moves its sender's end of a dialog from `before` to `now` comes from another
-    /// trunk's host: over UDP anybody can say so.
+    /// Returns whether a target refresh would move the dialog from `before` to another trunk's
+    /// host. Over UDP such a source can be spoofed.
     pub(crate) fn is_stolen(&self, before: Flow, now: Flow) -> bool {
         let ip = now.peer.ip();
         let is_other_trunk = |hosts: TrunkHosts<'_>| hosts.is_other_trunk(self.party, ip);
@@ -92,7 +93,7 @@ impl<'a> PeerReach<'a> {
 }
 
 impl CallEngine {
-    /// Where a call to a user of ours goes.
+    /// Looks up the bindings for a call to a registered user.
     pub(crate) fn locate(&self, now: Millis, uri: &str) -> LocatedUri {
         let hosts = TrunkHosts { routing: &self.env.routing, names: &*self.env.names };
         let is_taken = |ip: IpAddr| hosts.is_a_trunk(ip) || self.env.listeners.is_at(ip);
@@ -100,7 +101,8 @@ impl CallEngine {
     }
 }
 
-/// Whether an address means the same host everywhere: no private, local or group address.
+/// Returns whether an address is globally routable: not private, loopback, unspecified or
+/// multicast.
 fn is_public(ip: IpAddr) -> bool {
     match ip.to_canonical() {
         IpAddr::V4(ip) => {
@@ -113,7 +115,7 @@ fn is_public(ip: IpAddr) -> bool {
     }
 }
 
-/// Whether an address means something inside a private network only (RFC 1918, 6598, 3927, 4193).
+/// Returns whether an address is private or link-local (RFC 1918, 6598, 3927, 4193).
 pub(crate) fn is_private(ip: IpAddr) -> bool {
     match ip.to_canonical() {
         IpAddr::V4(ip) => {
@@ -148,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contact_leads_to_the_peer_and_to_nobody_else() {
+    fn a_contact_cannot_direct_requests_to_a_third_party() {
         let routing = routing();
         let hosts = Some(TrunkHosts { routing: &routing, names: &NoNames });
         let allows = |party: &str, from: &str, next: &str, hosts| {
@@ -172,7 +174,7 @@ mod tests {
         ] {
             assert_eq!(allows(party, from, next, hosts), is_allowed, "{party} {from} {next}");
         }
-        // From the record alone.
+        // Without the configuration, as when a dialog is rebuilt from the record.
         assert!(allows("carrier", "198.51.100.1:5060", "198.51.100.77:5070", None));
         assert!(!allows("carrier", "198.51.100.1:5060", "10.7.0.3:5060", None));
         assert!(!allows(USERS, "192.0.2.7:999", "192.0.2.8:5060", None));

@@ -1,12 +1,14 @@
-//! Taking calls over: their machines are rebuilt from their records, and what was committed but
-//! perhaps not sent is sent again, paced, so that a takeover of many calls is no storm.
+//! Takeover: rebuilds calls from their records and retransmits messages that were committed but
+//! possibly not sent. Retransmissions are paced to avoid a burst.
 //!
-//! The pace of a slot is half of what its calls have caused in messages lately, which its tombstones
-//! tell: so new calls and resends together stay below twice the usual rate. Calls in progress come
-//! first, and tombstones as young as the youngest, for which the last owner may have said nothing. The
-//! others come later, the youngest first: the older one is, the more often the last owner has said the
-//! same already, and at first the callers repeat what they said while there was no owner, which is
-//! as much again as they usually say. Slots resend side by side, so that none waits for another's tombstones.
+//! Each slot retransmits at half its recent message rate, estimated from its tombstones, so that
+//! new calls and retransmissions together stay below twice the usual rate. Slots are paced
+//! independently.
+//!
+//! Active calls and the newest tombstones go first, because the previous owner may have sent
+//! nothing for them. Older tombstones follow after a delay, newest first. The previous owner has
+//! already retransmitted their messages, and right after a takeover the callers' own
+//! retransmissions double the load.
 
 use std::cmp::Reverse;
 use std::num::NonZeroU32;
@@ -17,19 +19,19 @@ use holdline_model::{CallId, CallRecord, Epoch, Millis, Phase, SlotId, limits};
 use crate::call::Call;
 use crate::{CallEngine, DropReason, Event};
 
-/// Hands out times for the resends of one slot.
+/// Assigns retransmission times to the calls of one slot.
 #[derive(Clone, Debug)]
 pub(crate) struct ResendPacer {
     interval_us: u64,
-    /// When the next call may resend, in microseconds.
+    /// The next retransmission time, in microseconds.
     next_us: u64,
-    /// What is added once, after the first, because slots that are gained together are not to go on
-    /// together.
+    /// A one-time offset after the first call, so that slots gained together do not send in
+    /// lockstep.
     phase_us: u64,
 }
 
 impl ResendPacer {
-    /// For a slot whose calls have ended as `ended` says, gained at `now`. `most` is per second.
+    /// Creates a pacer for a slot gained at `now`. `max_rate` is in calls per second.
     pub(crate) fn new(now: Millis, slot: SlotId, ended: EndedCalls, max_rate: NonZeroU32) -> Self {
         let usual_per_s = ended.calls.saturating_mul(MESSAGES_PER_CALL * 1_000) / ended.within_ms();
         let per_s = (usual_per_s / 2).max(MIN_RESENDS_PER_S).min(u64::from(max_rate.get()));
@@ -38,7 +40,7 @@ impl ResendPacer {
         Self { interval_us, next_us: now.plus_ms(1).0.saturating_mul(1_000), phase_us }
     }
 
-    /// When the next call may resend.
+    /// Returns the retransmission time for the next call.
     pub(crate) fn next(&mut self) -> Millis {
         let at_us = self.next_us;
         let phase_us = std::mem::take(&mut self.phase_us);
@@ -47,7 +49,7 @@ impl ResendPacer {
     }
 }
 
-/// What a slot's tombstones tell.
+/// A summary of a slot's tombstones, for estimating its call rate.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct EndedCalls {
     calls: u64,
@@ -66,32 +68,33 @@ impl EndedCalls {
         all
     }
 
-    /// The time in which they ended. Tombstones do not say how long there have been calls at all.
+    /// Returns the period over which the calls ended, clamped to a range that gives a usable
+    /// estimate.
     fn within_ms(self) -> u64 {
         let span = self.oldest.zip(self.youngest).map(|(oldest, youngest)| youngest.since(oldest));
         span.unwrap_or_default().clamp(MIN_SPAN_MS, limits::TOMBSTONE_MS)
     }
 }
 
-/// Calls that ended within a shorter time say nothing about the usual rate.
+/// The shortest period over which a call rate is estimated.
 const MIN_SPAN_MS: u64 = 2_000;
 
-/// What an ordinary call has us send, answers included: 100, INVITE, 180, 200, ACK, BYE, 200.
+/// The messages that we send for a typical call: 100, INVITE, 180, 200, ACK, BYE, 200.
 const MESSAGES_PER_CALL: u64 = 7;
 
-/// A slot without tombstones may resend as much, per second.
+/// The minimum rate per slot, used when there are few or no tombstones.
 const MIN_RESENDS_PER_S: u64 = 25;
 
-/// Tombstones that are older than the youngest by more than this were seen to by the last owner: longer than
-/// it takes from the commit to the message, also on a busy node.
+/// A tombstone that is this much older than the newest was handled by the previous owner. The value
+/// exceeds the delay from commit to send, even on a busy node.
 const YOUNG_MS: u64 = 200;
 
-/// How long the resends of older tombstones wait: a message without an answer is repeated after 500 and
-/// 1,500 ms (RFC 3261, section 17.1.2.2).
+/// The delay for older tombstones. It lets the peers' retransmissions at 500 and 1,500 ms pass
+/// first (RFC 3261 section 17.1.2.2).
 const OLDER_AFTER_MS: u64 = 2_000;
 
 impl CallEngine {
-    /// Rebuilds those calls of a slot that are not known yet.
+    /// Rebuilds the calls of a slot that are not yet in the call table.
     pub(crate) fn recover(
         &mut self,
         now: Millis,
@@ -124,15 +127,15 @@ impl CallEngine {
     }
 }
 
-/// The order in which calls resend: those in progress, then tombstones from the youngest on. Within,
-/// an order of its own for each call, so that neighbours in the table do not resend together.
+/// Returns the sort key for retransmission: active calls, then tombstones from newest to oldest.
+/// Ties are broken by a hash, so that adjacent calls do not retransmit together.
 fn turn(record: &CallRecord) -> (Option<Reverse<Millis>>, u64, CallId) {
     let ended = record.end.as_ref().map(|end| Reverse(end.at));
     (ended, mix(record.call.nonce), record.call)
 }
 
-/// A confirmed call owes nobody anything, unless the callee's ACK carries the caller's SDP, or a
-/// change of the session is under way.
+/// Returns whether a confirmed call has nothing to retransmit: no losing branch, late-offer ACK or
+/// incomplete re-INVITE.
 fn has_nothing_to_resend(record: &CallRecord) -> bool {
     let reinvite = record.session.as_ref().and_then(|state| state.reinvite.as_ref());
     record.losers().is_empty()
@@ -140,13 +143,13 @@ fn has_nothing_to_resend(record: &CallRecord) -> bool {
         && reinvite.is_none_or(|reinvite| reinvite.acked && reinvite.ack.is_empty())
 }
 
-/// Whether a tombstone is clearly older than the youngest.
+/// Returns whether a tombstone is more than [`YOUNG_MS`] older than the newest.
 fn is_older(record: &CallRecord, youngest: Option<Millis>) -> bool {
     let ended = record.end.as_ref().map(|end| end.at.plus_ms(YOUNG_MS));
     ended.is_some_and(|ended| youngest.is_some_and(|youngest| ended < youngest))
 }
 
-/// Whether a tombstone's time is over.
+/// Returns whether a tombstone has expired.
 fn is_swept(record: &CallRecord, now: Millis) -> bool {
     record.end.as_ref().is_some_and(|end| end.at.plus_ms(limits::TOMBSTONE_MS) <= now)
 }
@@ -166,17 +169,17 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_resends_at_half_the_rate_of_messages_that_its_calls_have_caused() {
-        // 10 calls/s make 70 messages/s.
+    fn a_slot_retransmits_at_half_its_recent_message_rate() {
+        // 10 CPS produce 70 messages per second.
         for (calls, within_ms) in [(320, 32_000), (100, 10_000), (20, 500)] {
             let times = times(ended(calls, within_ms), 2_000, 37);
             assert_eq!(times[0], 1_001);
-            assert_eq!(times[36] - times[1], 1_000, "35 in a second");
+            assert_eq!(times[36] - times[1], 1_000, "35 per second");
         }
     }
 
     #[test]
-    fn a_slot_without_tombstones_may_resend_a_little_and_none_more_than_the_most() {
+    fn the_retransmission_rate_has_a_minimum_and_a_maximum() {
         let span = |times: Vec<u64>| times.last().unwrap() - times[1];
         assert_eq!(span(times(EndedCalls::default(), 2_000, 27)), 1_000);
         assert_eq!(span(times(ended(1_000_000, 32_000), 2_000, 2_002)), 1_000);

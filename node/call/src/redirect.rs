@@ -1,22 +1,25 @@
-//! Redirections that are followed (RFC 3261 section 8.1.3.4), where a trunk's policy says so.
+//! Follows 3xx redirects (RFC 3261 section 8.1.3.4) if the trunk's policy allows it.
 //!
-//! A contact is followed only to where routing leads: to the address of a trunk, to a user of ours, or to a
-//! number, in a `tel:` URI or at one of our addresses or domains, that the routes lead to. So who redirects
-//! calls chooses among peers that the operator has configured, and the switch is no open relay. Of the header
-//! fields that a contact's URI names only those are sent that say why the call comes.
+//! A contact is followed only to a destination that routing knows: a trunk's address, a registered
+//! user, or a routable number in a `tel:` URI or at one of our addresses or domains. A redirect can
+//! thus only choose among configured peers, and the switch is not an open relay. Of the headers
+//! embedded in a contact URI, only those in [`REASONS`] are sent.
 //!
-//! Other places for what was dialled are further targets of the call. Another number is another call: routes,
-//! limits and records know a call by its number. So the call ends, and its INVITE is admitted once more, to the new
-//! number. The caller notices a callee more, as with forks: both calls are one transaction to it.
+//! Contacts for the dialed number become further targets of the call. A different number needs a
+//! new call, because routes, limits and CDRs identify a call by its number. The first call ends,
+//! and its INVITE is admitted again as a *successor* call. The caller sees one transaction with an
+//! additional early dialog, as with forking.
 //!
-//! No call is decided by two versions of the configuration: if that has changed since its admission, the same number
-//! is another call, too. Number rules and barrings hold for contacts as for what is dialled.
+//! A call is never routed by two configuration versions. If the version has changed since
+//! admission, the same number also gets a successor call. Number rules and barrings apply to
+//! contacts as they do to dialed numbers.
 //!
-//! The first call's tombstone says all that the second is made of, and the second's id follows from the first's:
-//! whoever owns them goes on, and nobody goes on twice.
+//! The first call's tombstone holds everything needed to build the successor, whose id derives from
+//! the first call's. Any owner can therefore start it, and it is never started twice.
 //!
-//! Bounded: at most [`limits::MAX_REDIRECTS`] after one another, never to the same place twice, and at most
-//! [`limits::MAX_TARGETS`] targets of a call in all. Redirection by a user's device is not followed.
+//! At most [`limits::MAX_REDIRECTS`] consecutive redirects are followed, never to the same target
+//! twice, with at most [`limits::MAX_TARGETS`] targets per call. Redirects from users' devices are
+//! not followed.
 
 use std::sync::Arc;
 
@@ -38,37 +41,37 @@ use crate::rewrite::Rewriter;
 use crate::{CallEngine, DropReason, session_timer};
 use holdline_routing::{Routing, Rules, TrunkChoice, TrunkRequest, is_number, secured};
 
-/// Where a redirection that is followed leads.
+/// The resolved destination of a redirect.
 #[derive(Debug)]
 pub(crate) enum Redirected {
-    /// To these places for what was dialled, the preferred one first.
+    /// Further targets for the dialed number, in order of preference.
     Targets(Vec<Target>),
-    /// To this contact, as another call.
+    /// A contact that requires a successor call.
     Number(String, Box<NextCall>),
 }
 
-/// The call that a redirected one goes on as.
+/// The destination of a successor call.
 #[derive(Debug)]
 pub(crate) struct NextCall {
-    /// What it counts as having dialled.
+    /// The URI that counts as dialed.
     uri: String,
     targets: Vec<Target>,
 }
 
-/// Whether an answer is a redirection that may be followed.
+/// Returns whether a response is a 300, 301 or 302 to an INVITE.
 pub(crate) fn is_redirection(message: &Message) -> bool {
     matches!(message.status(), Some(300..=302)) && *message.method() == Method::Invite
 }
 
-/// Whether a call has ended because it went on as one to another number.
+/// Returns whether a call ended because a successor call follows its redirect.
 pub(crate) fn superseded(record: &CallRecord) -> bool {
     let end = record.end.as_ref();
     end.is_some_and(|end| end.by == HangupBy::Switch && (300..=302).contains(&end.cause.status))
 }
 
 impl CallEngine {
-    /// Where an answer to a call's INVITE redirects it, and which target has given it. `None` if it is not to be
-    /// followed.
+    /// Resolves a redirect and returns it with the index of the target that sent it. Returns `None`
+    /// if it must not be followed.
     pub(crate) fn redirected(
         &mut self,
         now: Millis,
@@ -79,7 +82,7 @@ impl CallEngine {
         let Some(RequestKind::Invite(attempt)) = RequestKind::from_suffix(suffix) else { return None };
         let record = self.record(call)?;
         if record.phase != Phase::Inviting || !record.pending().any(|pending| pending == attempt) {
-            // It is said again, and was seen to.
+            // A retransmission of a response that was already handled.
             return None;
         }
         let record = record.clone();
@@ -93,8 +96,9 @@ impl CallEngine {
         Some((attempt, self.contacts_of(now, &record, from, message, is_over)))
     }
 
-    /// Where the contacts of a redirection lead: all that are for what was dialled, or the first for something else if
-    /// that comes before them. `is_over`: the call takes no more targets, so each contact is another call.
+    /// Resolves the contacts of a redirect: all contacts for the dialed number, or the first
+    /// routable one for another number if it has higher preference. With `is_over` the call accepts
+    /// no more targets, so any contact needs a successor call.
     fn contacts_of(
         &mut self,
         now: Millis,
@@ -111,7 +115,8 @@ impl CallEngine {
             return Redirected::Targets(targets);
         };
         let routing = Arc::clone(&self.env.routing);
-        // A contact is written as its trunk writes numbers; if nothing is known of that, as the caller does.
+        // Interpret contacts in the number format of the redirecting trunk, or the caller's if it
+        // has no rules.
         let dialled_by = routing
             .trunk(&from.trunk)
             .map(|it| &it.policy.inbound)
@@ -154,7 +159,7 @@ impl CallEngine {
         Redirected::Targets(targets)
     }
 
-    /// A further target of a call, with the header fields that an admission gives its own.
+    /// Completes an additional target with the headers that admission adds to the initial ones.
     fn further(&mut self, rewriter: Rewriter<'_>, mut target: Target) -> Option<Target> {
         let Rewriter { record, invite, .. } = rewriter;
         target.parallel = false;
@@ -163,8 +168,8 @@ impl CallEngine {
         rewriter.target(target, &mut self.steps)
     }
 
-    /// Whether a contact is for what the caller has dialled; or, at another trunk, for what this one was asked for, which
-    /// routes may have shortened.
+    /// Returns whether a contact is for the dialed number. At a trunk's address, the number that we
+    /// sent to the redirecting target also counts, since the route may have stripped digits.
     fn is_same_number(&self, uri: &str, record: &CallRecord, from: &Target) -> bool {
         let [new, dialled, sent] = [uri, &record.admission.to, &from.uri].map(Routing::number);
         let Admission { flow, trunk, to, .. } = &record.admission;
@@ -174,8 +179,8 @@ impl CallEngine {
         (new == dialled || (new == sent && is_at_trunk())) && !names_user
     }
 
-    /// The header fields that say why the call comes to a contact: those of its URI, and who has redirected it as
-    /// the redirection itself says.
+    /// Returns the redirect headers for a contact: those embedded in its URI, with the response's
+    /// own Diversion as a fallback.
     fn reasons(&self, from: &Name, to: &Name, uri: &str, message: &Message) -> Vec<String> {
         let (from, to) = (self.env.routing.trust(from), self.env.routing.trust(to));
         let between = TrustBoundary { from, to, is_withheld: false };
@@ -184,7 +189,7 @@ impl CallEngine {
             let pairs = headers.split('&').filter_map(|field| field.split_once('='));
             let mut values = pairs.filter(|(other, _)| other.eq_ignore_ascii_case(name));
             let value = values.next().and_then(|(_, value)| unescaped(value));
-            // It ends with its line.
+            // Control characters would allow header injection.
             let value = value.filter(|value| !value.contains(char::is_control));
             let diversions = || message.list(HeaderName::Diversion).join(", ");
             value.or_else(|| (name == DIVERSION).then(diversions)).filter(|value| !value.is_empty())
@@ -194,7 +199,7 @@ impl CallEngine {
         allowed.map(|(name, value)| format!("{name}: {value}")).collect()
     }
 
-    /// Where routing lets a call go that is redirected to a URI.
+    /// Returns the targets that routing permits for a contact URI.
     fn allowed(
         &mut self,
         now: Millis,
@@ -238,7 +243,7 @@ impl CallEngine {
         }
         match self.selector.choose(&self.env.routing, &*self.env.names, &trunk_request) {
             TrunkChoice::Targets(mut targets) => {
-                // The one that the contact names comes first, if the routes lead there at all.
+                // Prefer the trunk that the contact names, if the route includes it.
                 let named = named.map(|target| target.trunk);
                 targets.sort_by_key(|target| named.as_ref() != Some(&target.trunk));
                 self.env.reached_from(flow, targets)
@@ -251,7 +256,7 @@ impl CallEngine {
         }
     }
 
-    /// Goes on with a call that has ended because it is redirected to another number, unless that was done.
+    /// Starts the successor of a redirected call, unless it already exists.
     pub(crate) fn follow(&mut self, now: Millis, ended: CallId) {
         let id = CallId { nonce: mix(ended.nonce.wrapping_add(1)), ..ended };
         let epoch = self.slots.get(&ended.slot).copied();
@@ -266,7 +271,7 @@ impl CallEngine {
         let found = from.map(|from| self.contacts_of(now, &record, from, &redirection, true));
         let (contact, NextCall { uri, targets }) = match found {
             Some(Redirected::Number(contact, next)) => (contact, *next),
-            // The routes have changed since: it fails as a call that none leads to.
+            // The routes have changed since. The successor fails with "no route".
             Some(Redirected::Targets(_)) | None => {
                 let uri = contacts(&redirection).into_iter().next().unwrap_or_default();
                 (uri.clone(), NextCall { uri, targets: Vec::new() })
@@ -292,7 +297,7 @@ impl CallEngine {
         }
     }
 
-    /// The trunk whose address a URI names, if calls that come from `from` reach it.
+    /// Returns a target for the trunk whose address a URI names, if calls from `from` may reach it.
     fn trunk_of(&self, flow: Flow, uri: &str, from: &Name) -> Option<Target> {
         let parsed = Uri::parse(uri).ok().filter(Uri::is_sip)?;
         let transport = match parsed.param("transport") {
@@ -313,13 +318,13 @@ impl CallEngine {
     }
 }
 
-/// The caller's INVITE and the redirection, as the tombstone has them.
+/// Parses the caller's INVITE and the 3xx from a tombstone.
 fn of_tombstone(record: &CallRecord) -> Option<(Message, Message)> {
     let redirection = record.end.as_ref()?.response.clone();
     Some((Message::parse(record.invite.clone()).ok()?, Message::parse(redirection).ok()?))
 }
 
-/// A redirection with the contacts that come after this one; `None` if there are none.
+/// Returns a copy of a 3xx with only the contacts after `uri`, or `None` if there are none.
 fn without(redirection: &Message, uri: &str) -> Option<Message> {
     let later = contacts(redirection).into_iter().skip_while(|other| other != uri).skip(1);
     let later: Vec<String> = later.map(|uri| format!("<{uri}>")).collect();
@@ -331,7 +336,7 @@ fn without(redirection: &Message, uri: &str) -> Option<Message> {
     Message::parse(rest.header(HeaderName::Contact, later.join(", ")).finish()).ok()
 }
 
-/// An INVITE as if its sender had dialled something else.
+/// Returns a copy of an INVITE with a different Request-URI.
 fn invite_to(uri: &str, invite: &Message) -> Option<Message> {
     let builder = Builder::request(&Method::Invite, as_request_uri(uri));
     let fields = invite.headers();
@@ -340,7 +345,7 @@ fn invite_to(uri: &str, invite: &Message) -> Option<Message> {
     Message::parse(builder.body(invite.body())).ok()
 }
 
-/// A number that is to be routed: in a `tel:` URI, or at our own address.
+/// Returns whether a URI is ours to route: a `tel:` URI, or a SIP URI at our address.
 fn is_ours(flow: Flow, uri: &str) -> bool {
     let Ok(parsed) = Uri::parse(uri) else { return false };
     let port = parsed.port.unwrap_or(flow.transport.default_port());
@@ -348,19 +353,19 @@ fn is_ours(flow: Flow, uri: &str) -> bool {
     parsed.scheme.eq_ignore_ascii_case("tel") || (parsed.is_sip() && is_here)
 }
 
-/// The contacts of a redirection by their preference; those of one preference as they were written.
+/// Returns the contacts of a 3xx by descending q-value, and in message order within one q-value.
 fn contacts(message: &Message) -> Vec<String> {
     let values = message.list(HeaderName::Contact);
     let addresses = values.iter().filter_map(|value| Address::parse(value.as_bytes()).ok());
     let mut contacts: Vec<(u16, String)> =
         addresses.map(|address| (preference(&address), address.uri.to_owned())).collect();
     contacts.sort_by_key(|(q, _)| std::cmp::Reverse(*q));
-    // Each is looked up, and a message has room for thousands.
+    // Each contact costs a route lookup, and a message can hold thousands.
     contacts.truncate(limits::MAX_TARGETS);
     contacts.into_iter().map(|(_, uri)| uri).collect()
 }
 
-/// The q of a contact in thousandths (section 20.10); one that is none comes last.
+/// Returns a contact's q-value in thousandths (section 20.10). An invalid value sorts last.
 fn preference(address: &Address<'_>) -> u16 {
     let Some(q) = address.param("q") else { return 1_000 };
     let q = std::str::from_utf8(q).ok().and_then(|q| thousandths(q.trim()));
@@ -369,7 +374,7 @@ fn preference(address: &Address<'_>) -> u16 {
 
 const DIVERSION: &str = "Diversion";
 
-/// Header fields that say why a call comes (RFC 5806, RFC 7044, RFC 7433).
+/// The headers that describe why a call was redirected (RFC 5806, RFC 7044, RFC 7433).
 const REASONS: [&str; 3] = [DIVERSION, "History-Info", "User-to-User"];
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
-//! New calls that were refused for the moment, so that a repeated INVITE gets the same answer.
+//! Remembers INVITEs that were rejected with a temporary 503, so that retransmissions get the same
+//! response.
 //!
-//! A refusal keeps no transaction. But its INVITE may come again before the answer arrives, and if it
-//! were admitted then, the caller would take the refusal for the outcome while the callee rings.
+//! A stateless rejection keeps no transaction, and a retransmission can cross it. If that copy were
+//! admitted, the caller would see a failure while the callee rings.
 //!
-//! Bounded: when there is no room, the oldest are forgotten; a repetition of one of those is looked
-//! at anew. Not replicated: a repetition that reaches the next owner is looked at anew, too.
+//! The table is bounded and evicts the oldest entries. It is not replicated. A retransmission that
+//! arrives after eviction or a takeover is treated as a new INVITE.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -13,22 +14,22 @@ use std::time::Duration;
 use holdline_model::{Millis, limits};
 use holdline_sip::message::Message;
 
-/// What was refused lately.
+/// Recently rejected INVITEs.
 #[derive(Debug, Default)]
 pub(crate) struct RejectedInvites {
-    /// By the INVITE's transaction: what Retry-After said.
+    /// The Retry-After value, by transaction key.
     answers: HashMap<u64, Duration>,
-    /// When each was refused, the oldest first.
+    /// Rejection times and keys, oldest first.
     order: VecDeque<(Millis, u64)>,
 }
 
 impl RejectedInvites {
-    /// What Retry-After said to this INVITE, if it was refused.
+    /// Returns the Retry-After value with which this INVITE was rejected, if it was.
     pub(crate) fn find(&self, invite: &Message) -> Option<Duration> {
         if self.answers.is_empty() { None } else { self.answers.get(&key(invite)).copied() }
     }
 
-    /// An INVITE is refused.
+    /// Records a rejection and evicts expired or excess entries.
     pub(crate) fn insert(&mut self, now: Millis, invite: &Message, retry_after: Duration) {
         while let Some((at, oldest)) = self.order.front().copied() {
             if self.order.len() < MAX_REJECTED && now.since(at) < limits::TOMBSTONE_MS {
@@ -49,8 +50,8 @@ impl RejectedInvites {
     }
 }
 
-/// Tells the transaction of an INVITE, or of its CANCEL, from others: RFC 3261 sections 17.2.3 and 9.1, and the
-/// Call-ID because peers choose their branches.
+/// Returns the transaction key of an INVITE or its CANCEL (RFC 3261 sections 17.2.3 and 9.1). It
+/// includes the Call-ID, because peers cannot be trusted to choose unique branches.
 pub(crate) fn key(invite: &Message) -> u64 {
     let mut hasher = DefaultHasher::new();
     let via = invite.top_via();
@@ -59,5 +60,5 @@ pub(crate) fn key(invite: &Message) -> u64 {
     hasher.finish()
 }
 
-/// About 1 MiB.
+/// The maximum number of entries, which take about 1 MiB.
 pub(crate) const MAX_REJECTED: usize = 32_768;

@@ -1,13 +1,13 @@
-//! Dialogs that a message names by Call-ID and tags: `Replaces` (RFC 3891), `Target-Dialog` (RFC 4538),
-//! and the `Replaces` within a `Refer-To` (RFC 3515).
+//! Translates dialog references: `Replaces` (RFC 3891), `Target-Dialog` (RFC 4538), and `Replaces`
+//! embedded in `Refer-To` (RFC 3515).
 //!
-//! A call has two dialogs, and each of its sides knows one. So a name that one side gives is of no use to
-//! another one. Within a `Refer-To` it becomes a name that means something to us only, whatever node: it tells the
-//! call and whose dialog was meant, and proves that whoever gave it knows that dialog. When an INVITE comes with
-//! that name, or with the one that a side knows itself, it becomes the name that the other side of that call
-//! knows. Who may use which is for [`crate::transfer`] to say.
+//! Each side of a call knows only its own dialog, so its reference is useless to any other party.
+//! In a `Refer-To` we replace it with an opaque *handed-over* reference that any node can resolve.
+//! That reference identifies the call and the side, and proves that its creator knew the dialog.
+//! When an INVITE arrives with either form, it is translated to the dialog of the call's other
+//! side. [`crate::transfer`] authorizes its use.
 //!
-//! Invariant: no Call-ID and no tag of a side's is seen by another side.
+//! Invariant: one side's Call-ID and tags are never disclosed to another side.
 
 use std::net::SocketAddr;
 
@@ -18,7 +18,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 
 use crate::dialogs;
 
-/// A dialog, by its three identifiers. `to_tag` is the tag of whom the message is for.
+/// A reference to a dialog. `to_tag` is the tag of the message's recipient.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DialogName<'a> {
     pub(crate) call_id: &'a str,
@@ -29,12 +29,12 @@ pub(crate) struct DialogName<'a> {
 }
 
 impl<'a> DialogName<'a> {
-    /// Reads the value of a Replaces.
+    /// Parses a Replaces value.
     pub(crate) fn of_replaces(value: &'a str) -> Option<Self> {
         Self::parse(value, ["to-tag", "from-tag"])
     }
 
-    /// Reads the value of a Target-Dialog: the local tag is that of whom the message is for.
+    /// Parses a Target-Dialog value. The local tag is treated as the recipient's.
     pub(crate) fn of_target_dialog(value: &'a str) -> Option<Self> {
         Self::parse(value, ["local-tag", "remote-tag"])
     }
@@ -58,8 +58,8 @@ impl<'a> DialogName<'a> {
         Some(Self { call_id, to_tag: to_tag?, from_tag: from_tag?, is_early_only })
     }
 
-    /// The call of ours that has the dialog, and whose dialog it is: the tag that is ours tells, or the Call-ID
-    /// of a name that was handed over.
+    /// Returns the call and side that the reference identifies, from our tag or from the Call-ID of
+    /// a handed-over reference.
     pub(crate) fn call(&self) -> Option<(CallId, Side)> {
         let of = |text: &str| {
             let token = CallIdentifier::from_tag(text.as_bytes())?;
@@ -76,15 +76,15 @@ impl<'a> DialogName<'a> {
         of(self.to_tag).or_else(|| of(self.from_tag))
     }
 
-    /// Whether the name was made here, of one that somebody with this dialog gave in a REFER.
+    /// Returns whether this is a handed-over reference, which we created when relaying a REFER.
     pub(crate) fn is_handed_over(&self) -> bool {
         let token = CallIdentifier::from_tag(self.call_id.as_bytes());
         token.is_some_and(|token| matches!(token.kind, IdentifierKind::HandedOver(_)))
     }
 
-    /// The name to hand over; `None` if it is no dialog of ours.
+    /// Builds the handed-over reference, or returns `None` if the dialog is not ours.
     ///
-    /// It gives none of the dialog's identifiers away, and can be made only by whoever knows all three.
+    /// It reveals none of the dialog's identifiers, and creating it requires all three.
     fn handed_over(&self) -> Option<String> {
         let (call, side) = self.call().filter(|_| !self.is_handed_over())?;
         let is_ours = CallIdentifier::from_tag(self.to_tag.as_bytes()).is_some();
@@ -96,8 +96,7 @@ impl<'a> DialogName<'a> {
         Some(format!("{call_id};to-tag={to_tag};from-tag={from_tag}{early}"))
     }
 
-    /// The side of a call whose dialog this names, if it does: by the name that the side knows, or by one that
-    /// was handed over.
+    /// Returns the side of `record` whose dialog matches this reference, in either form.
     pub(crate) fn side_in(&self, record: &CallRecord) -> Option<Side> {
         let (call, side) = self.call()?;
         let answer = record.answer.as_ref().filter(|_| call == record.call)?;
@@ -115,7 +114,7 @@ impl<'a> DialogName<'a> {
         is_it.then_some(side)
     }
 
-    /// The dialog of the other side of the call whose dialog this names, while that call is up.
+    /// Returns the dialog opposite the referenced one, if the call is answered and has not ended.
     pub(crate) fn other_dialog<'r>(&self, record: &'r CallRecord) -> Option<(Side, &'r Dialog)> {
         let is_up = matches!(record.phase, Phase::Answered | Phase::Confirmed);
         let other = self.side_in(record).filter(|_| is_up)?.other();
@@ -130,7 +129,7 @@ impl<'a> DialogName<'a> {
     }
 }
 
-/// What shows that somebody knows a dialog by all its identifiers, as two tags.
+/// Hashes a dialog's identifiers into two tags that prove knowledge of them.
 fn proof_of(call_id: &str, ours: &str, theirs: &str) -> [String; 2] {
     let print = fingerprint(&[call_id.as_bytes(), ours.as_bytes(), theirs.as_bytes()]);
     let text = format!("{print:032x}");
@@ -138,39 +137,39 @@ fn proof_of(call_id: &str, ours: &str, theirs: &str) -> [String; 2] {
     [to_tag.to_owned(), from_tag.to_owned()]
 }
 
-/// The name of a dialog for its peer, in a Replaces.
+/// Formats a Replaces value for the peer of a dialog.
 pub(crate) fn replaces(dialog: &Dialog, is_early_only: bool) -> Option<String> {
     let (ours, theirs) = (dialogs::tag_of(&dialog.local)?, dialogs::tag_of(&dialog.remote)?);
     let early = if is_early_only { ";early-only" } else { "" };
     Some(format!("{};to-tag={theirs};from-tag={ours}{early}", dialog.call_id))
 }
 
-/// The same in a Target-Dialog.
+/// Formats a Target-Dialog value for the peer of a dialog.
 pub(crate) fn target_dialog(dialog: &Dialog) -> Option<String> {
     let (ours, theirs) = (dialogs::tag_of(&dialog.local)?, dialogs::tag_of(&dialog.remote)?);
     Some(format!("{};local-tag={theirs};remote-tag={ours}", dialog.call_id))
 }
 
-/// A Refer-To as the other side is to see it: a dialog of ours has the name that is ours, and our address
-/// that the sender knows (`there`) is the one that the other side knows (`here`). A name of a dialog that is
-/// not ours passes as it is.
+/// Rewrites a Refer-To for the other side. A reference to one of our dialogs becomes a handed-over
+/// reference, and our address as the sender knows it (`there`) becomes the one that the recipient
+/// knows (`here`). References to foreign dialogs are unchanged.
 pub(crate) fn refer_to(value: &[u8], there: SocketAddr, here: SocketAddr) -> Vec<u8> {
     mapped(value, there, here).unwrap_or_else(|| value.to_vec())
 }
 
-/// What a Refer-To says of a dialog of ours, if it names one, as it is handed over: a header field in its URI.
+/// Returns the handed-over `Replaces` URI header if a Refer-To references one of our dialogs.
 pub(crate) fn dialog_in(refer_to: &[u8]) -> Option<String> {
     let uri = Uri::parse(Address::parse(refer_to).ok()?.uri).ok()?;
     uri.headers?.split('&').find_map(handed_over_in)
 }
 
-/// A header field in a URI, if it is a Replaces that names a dialog of ours, with the name to hand over.
+/// Converts a URI header to the handed-over form if it is a Replaces for one of our dialogs.
 fn handed_over_in(field: &str) -> Option<String> {
     let (name, value) = field.split_once('=')?;
     let value = name.eq_ignore_ascii_case("Replaces").then(|| unescaped(value))??;
     let dialog = DialogName::of_replaces(&value)?;
     if dialog.is_handed_over() {
-        // It came back by another switch.
+        // Already converted: it has come back through another switch.
         return Some(field.to_owned());
     }
     let name_of_it = dialog.handed_over()?;
@@ -193,7 +192,7 @@ fn mapped(value: &[u8], there: SocketAddr, here: SocketAddr) -> Option<Vec<u8>> 
             Some(port) => format!("{}:{port}", uri.host),
             None => uri.host.to_owned(),
         };
-        // The user part cannot hold it: what stands behind the last `@` is the host.
+        // Skip the user part, which could contain the same text as the host.
         let at = new.find('@').map_or(0, |at| at + 1);
         let (before, after) = new.split_at_checked(at)?;
         new = format!("{before}{}", after.replacen(&host, &here.to_string(), 1));
@@ -246,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_the_sender_knows_becomes_one_that_proves_it_and_tells_nothing_else() {
+    fn a_dialog_reference_is_replaced_by_an_opaque_proof() {
         let handed = |name: &str| map(&format!("<sip:carol@h?A=b&Replaces={name}>;a=b"));
         let one = handed(&format!("x%40phone%3Bto-tag%3D{OURS}a%3Bfrom-tag%3D77"));
         let start = format!("<sip:carol@h?A=b&Replaces={OURS}ra%3Bto-tag%3D");
@@ -259,11 +258,11 @@ mod tests {
             assert_ne!(one, handed(&other.replace("{}", OURS)));
         }
         let again = one.split_once("Replaces=").unwrap().1.trim_end_matches(">;a=b").to_owned();
-        assert_eq!(handed(&again), one, "it is handed on as it is");
+        assert_eq!(handed(&again), one, "a handed-over reference is unchanged");
     }
 
     #[test]
-    fn others_pass_as_they_are_and_our_address_becomes_the_one_known_there() {
+    fn foreign_references_are_unchanged_and_our_address_is_translated() {
         for value in
             ["<sip:carol@h?Replaces=x%3Bto-tag%3D1%3Bfrom-tag%3D2>", "sip:carol@h", "tel:+1"]
         {
@@ -278,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_tells_the_call_and_whose_dialog_it_is() {
+    fn a_reference_identifies_the_call_and_the_side() {
         let name = format!("x;to-tag={OURS}a3;from-tag=1;early-only");
         let name = DialogName::of_replaces(&name).unwrap();
         assert_eq!((name.call(), name.is_early_only), (Some((CALL, Side::Caller)), true));

@@ -1,9 +1,10 @@
-//! Header manipulation: what rules make of the INVITE to one target.
+//! Header manipulation: applies rules to the INVITE for one target.
 //!
-//! The caller's INVITE is kept as it is. The differences are written into the [`Target`] before it is
-//! committed: added fields, removed fields, and replacements for From and To.
+//! The caller's INVITE is stored unchanged. The differences are written into the [`Target`] before
+//! it is committed: added headers, removed headers, and replacements for From and To.
 //!
-//! Invariant: messages are made of these, never of rules. So a resend is the same under any configuration.
+//! Invariant: messages are built from these stored edits, never from the rules, so a retransmission
+//! is identical under any configuration.
 
 use std::time::Duration;
 
@@ -20,25 +21,27 @@ pub(crate) struct Rewriter<'a> {
     pub(crate) routing: &'a Routing,
     pub(crate) route: Option<&'a Route>,
     pub(crate) record: &'a CallRecord,
-    /// Without what its targets may not hear.
+    /// The INVITE after trust filtering.
     pub(crate) invite: &'a Message,
 }
 
-/// The INVITE to one target, while rules work on it.
+/// The INVITE for one target while rules are being applied.
 struct DraftInvite<'a> {
     invite: &'a Message,
     target: Target,
-    /// Both without a tag.
+    /// `from` and `to` have no tag.
     from: String,
     to: String,
 }
 
 impl Rewriter<'_> {
-    /// All targets of the call; `None` as for [`Rewriter::target`].
+    /// Rewrites all targets of the call. Returns `None` if [`Rewriter::target`] does for any of
+    /// them.
     pub(crate) fn all(&self, steps: &mut Steps) -> Option<Vec<Target>> {
         let targets = self.record.targets.iter().map(|target| self.target(target.clone(), steps));
         let mut targets = targets.collect::<Option<Vec<_>>>()?;
-        // Once the INVITE is forgotten, a target without a From of its own is taken to have had the winner's.
+        // Once the INVITE is discarded, a target without its own From falls back to the winner's.
+        // If any target has its own, store one for each.
         if targets.iter().any(|target| target.from.is_some()) {
             for target in &mut targets {
                 target.from.get_or_insert_with(|| dialogs::usual_from(self.record, self.invite));
@@ -47,7 +50,8 @@ impl Rewriter<'_> {
         Some(targets)
     }
 
-    /// A target with what the rules say; `None` if that is more than a record may hold.
+    /// Applies the rules to a target. Returns `None` if the edits exceed the size limits of a
+    /// record.
     pub(crate) fn target(&self, target: Target, steps: &mut Steps) -> Option<Target> {
         let (record, invite) = (self.record, self.invite);
         let stages = self.stages(&target);
@@ -56,12 +60,12 @@ impl Rewriter<'_> {
         }
         let (from, to) =
             (dialogs::usual_from(record, invite), format!("<{}>", record.admission.to));
-        // Nothing may tell a user who calls, then.
+        // The caller is withheld from this user, so Copy actions must not leak the identity.
         let is_hidden = target.trunk.as_str() == USERS && is_withheld(invite);
         let mut draft = DraftInvite { invite, target, from: from.clone(), to: to.clone() };
         for (stage, rules) in stages {
             let before = number_in(&draft.from);
-            // One that takes a dialog's place goes to a Contact, not to a number.
+            // An INVITE with Replaces has no route: it goes to a Contact rather than a number.
             draft.identities(stage, rules, self.route.is_some());
             let after = number_in(&draft.from);
             if after != before {
@@ -85,7 +89,7 @@ impl Rewriter<'_> {
         fits.then_some(target)
     }
 
-    /// The longest that the call may last by its source and its route.
+    /// Returns the smallest maximum duration set by the inbound, route and first outbound rules.
     pub(crate) fn max_duration(&self) -> Option<Duration> {
         let stages = self.stages(self.record.targets.first()?);
         stages.into_iter().filter_map(|(_, rules)| rules.max_duration).min()
@@ -103,7 +107,7 @@ impl Rewriter<'_> {
 }
 
 impl DraftInvite<'_> {
-    /// Numbers and hosts in From, in To, and in what asserts who calls.
+    /// Rewrites the numbers and hosts in From, To and the asserted identity headers.
     fn identities(&mut self, stage: RuleStage, rules: &Rules, is_routed: bool) {
         let calling = |identity: &str, host: &Option<String>| {
             let number = number_in(identity);
@@ -113,7 +117,7 @@ impl DraftInvite<'_> {
         let hosts = &rules.hosts;
         let is_anonymous = dialogs::is_anonymous(&self.from)
             && number_in(&self.from).eq_ignore_ascii_case("anonymous");
-        // One that may not be shown has come so far because it calls for help.
+        // A disallowed caller ID gets this far only on an emergency call, so keep the number.
         let as_it_is =
             || rewritten(&self.from, &number_in(&self.from), hosts.from.as_deref(), false);
         if let Some(from) =
@@ -121,7 +125,7 @@ impl DraftInvite<'_> {
         {
             self.from = from;
         }
-        // A service URN stays in To, whatever number stands for it (RFC 6881).
+        // A service URN stays in To even if it is routed as a number (RFC 6881).
         let is_urn = self.to.get(..5).is_some_and(|head| head.eq_ignore_ascii_case("<urn:"));
         let is_translated =
             is_routed && !is_urn && stage != RuleStage::Inbound && !rules.callee.is_empty();
@@ -163,7 +167,7 @@ impl DraftInvite<'_> {
         }
     }
 
-    /// The values of a field as they would leave now.
+    /// Returns the values of a header after the edits so far.
     fn values(&self, name: &str) -> Vec<String> {
         match [(FROM, &self.from), (TO, &self.to)]
             .into_iter()
@@ -204,12 +208,12 @@ impl DraftInvite<'_> {
     }
 }
 
-/// Whether a field of the caller's is kept from a target.
+/// Returns whether rules removed one of the caller's headers for this target.
 pub(crate) fn is_removed(target: &Target, name: &str) -> bool {
     target.removed_fields.iter().any(|pattern| is_named(name, pattern)) && is_editable(name)
 }
 
-/// The calling numbers that an INVITE names besides that in From.
+/// Returns the calling numbers in the asserted identity headers.
 pub(crate) fn asserted_numbers(invite: &Message) -> Vec<String> {
     let fields = invite
         .headers()
@@ -221,7 +225,8 @@ pub(crate) fn asserted_numbers(invite: &Message) -> Vec<String> {
         .collect()
 }
 
-/// Whether a field has this name in any spelling; or begins so, if `pattern` ends with `*`.
+/// Returns whether a header name matches `pattern`, ignoring case and compact forms. A trailing `*`
+/// matches a prefix.
 fn is_named(name: &str, pattern: &str) -> bool {
     let long = |name| match HeaderName::from_bytes(str::as_bytes(name)) {
         known if known != HeaderName::Other => known.as_str(),
@@ -246,8 +251,8 @@ fn number_in(identity: &str) -> String {
     Address::parse(identity.as_bytes()).map(|it| Routing::number(it.uri)).unwrap_or_default()
 }
 
-/// An identity with this number and host; `None` if it cannot be read. A display name that is a number goes if it
-/// could contradict: phones show it.
+/// Returns an identity with the given number and host, or `None` if it does not parse. A numeric
+/// display name that could contradict the number is removed, because phones show it.
 fn rewritten(
     identity: &str,
     number: &str,
@@ -258,7 +263,7 @@ fn rewritten(
     let is_other = number != Routing::number(address.uri);
     let mut uri = if is_other { with_number(address.uri, number) } else { address.uri.to_owned() };
     if is_other && uri == address.uri {
-        // Its scheme has no place for a number.
+        // The URI scheme cannot hold a number.
         uri = format!("tel:{number}");
     }
     if let Some(host) = host {
@@ -275,7 +280,8 @@ fn rewritten(
     Some(format!("{display} <{uri}>{parameters}").trim_start().to_owned())
 }
 
-/// A `tel:` URI becomes a SIP URI by that (RFC 3261 section 19.1.6); others have no host.
+/// Sets the host of a SIP URI, or converts a `tel:` URI to a SIP URI at that host (RFC 3261 section
+/// 19.1.6). Returns `None` for other schemes.
 fn at_host(uri: &str, host: &str) -> Option<String> {
     let parsed @ Uri { scheme, user, params, .. } = Uri::parse(uri).ok()?;
     if scheme.eq_ignore_ascii_case("tel") {
@@ -288,10 +294,10 @@ fn at_host(uri: &str, host: &str) -> Option<String> {
 const FROM: &str = "From";
 const TO: &str = "To";
 
-/// Fields by which a callee is shown a calling number, besides From.
+/// The headers besides From that can present a calling number.
 const ASSERTING: [&str; 3] = ["P-Asserted-Identity", "P-Preferred-Identity", "Remote-Party-ID"];
 const MAX_IDENTITIES: usize = 8;
 
-/// What rules may write for one target. Room is left for credentials and session timers.
+/// The maximum number of header edits per target, leaving space for credentials and session timers.
 const MAX_FIELDS: usize = limits::MAX_TARGET_FIELDS - 8;
 const MAX_BYTES: usize = 8 << 10;

@@ -1,6 +1,7 @@
-//! A route test: an engine that nobody listens to admits a made-up INVITE, and says what it decides.
+//! Route tests: a throwaway engine admits a synthetic INVITE and explains its decisions. Its
+//! outputs are never executed.
 //!
-//! So the test cannot differ from a call: there is no second routing for it.
+//! The test runs the same code as a real call, so the two cannot diverge.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,48 +16,50 @@ use crate::out_of_dialog::Caller;
 use crate::transfer::NamedDialogs;
 use crate::{CallEngine, Emergency, Event, Output, RejectReason, USERS, messages, terms};
 
-/// A call that nobody places.
+/// The hypothetical call of a route test.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TestedCall {
     /// The caller's URI.
     pub from: String,
     /// The Request-URI.
     pub to: String,
-    /// The trunk that it would come from; `None`: it is a user's.
+    /// The inbound trunk, or `None` for a call from a user.
     pub trunk: Option<Name>,
-    /// Whose it is, if `from` is no user that is known.
+    /// The tenant to assume if `from` is not a known user.
     pub tenant: Name,
-    /// Further header fields of its INVITE.
+    /// Additional headers for the INVITE.
     pub headers: Vec<(String, String)>,
-    /// The site that it would come in at; `None`: the engine's.
+    /// The ingress PoP, or `None` for the engine's own.
     pub pop: Option<Name>,
-    /// When it would come; `None`: now.
+    /// The time of the call, or `None` for now.
     pub at: Option<Millis>,
 }
 
-/// What would become of it.
+/// The result of a route test.
 #[derive(Clone, Debug, Default)]
 pub struct RouteExplanation {
-    /// The version of the configuration.
+    /// The configuration version used.
     pub version: u64,
-    /// What was decided, in order, a sentence each.
+    /// The routing decisions in order, one sentence each.
     pub steps: Vec<String>,
-    /// Why it would be refused.
+    /// Why the call would be rejected, if it would.
     pub rejection: Option<Cause>,
-    /// What would be proposed; `None` if it would be refused at once.
+    /// The record that would be proposed, or `None` if the call would be rejected statelessly.
     pub record: Option<CallRecord>,
-    /// Where it would be sent in the order of trying, with the header fields of each INVITE.
+    /// The targets in the order in which they would be tried, each with the headers of its INVITE.
     pub targets: Vec<(Target, Vec<String>)>,
-    /// The limits that would be asked. The engine knows none: whoever does adds them.
+    /// The limits that would apply. The engine does not know them and leaves this for its caller to
+    /// fill.
     pub limits: Vec<String>,
 }
 
-/// The same numbers of emergency, but no call is counted.
+/// Matches the same emergency numbers, without counting towards the bypass rate.
 #[derive(Debug)]
 struct Uncounted(Arc<dyn Emergency>);
 
 impl CallEngine {
-    /// Decides as for a call that came over `flow` and has proved whose it is. This uses the engine up: make one for it.
+    /// Routes `call` as if it had arrived on `flow` and been authenticated. This consumes the
+    /// engine, so create one for the purpose.
     #[must_use]
     pub fn test_route(
         mut self,
@@ -119,7 +122,7 @@ impl CallEngine {
         RouteExplanation { steps: self.steps.into_sentences(), ..found }
     }
 
-    /// The refusal among the outputs.
+    /// Extracts the cause of a stateless rejection from the outputs.
     fn rejection_in_outputs(&mut self) -> Cause {
         let mut cause = Cause { status: 500, text: "the replicated state cannot be read".into() };
         while let Some(output) = self.poll() {
@@ -135,7 +138,7 @@ impl CallEngine {
 }
 
 impl TestedCall {
-    /// At the end of a URI this stands for the address of ours that the call comes to.
+    /// A URI suffix that stands for the local address at which the call arrives.
     pub const HERE: &str = "@here.invalid";
 
     fn invite(&self, flow: Flow) -> Option<Message> {
@@ -164,7 +167,7 @@ impl Emergency for Uncounted {
     }
 }
 
-/// The header fields of the INVITE to a target, without what is another in each call.
+/// Returns the headers of the INVITE to a target, omitting values that differ for every call.
 fn headers(record: &CallRecord, attempt: u16) -> Option<Vec<String>> {
     use HeaderName as H;
     let received = Message::parse(record.invite.clone()).ok()?;

@@ -1,32 +1,34 @@
-//! Session timers (RFC 4028) where the switch takes part in them: it asks for one, and where one of the two peers
-//! does not know of timers, speaks for that peer to the other one.
+//! Session timers (RFC 4028) in which the switch takes part: it requests a timer, and stands in for
+//! a peer that does not support them.
 //!
-//! Who knows of timers is made the refresher: it sends the refreshes, which go through to the other peer as any
-//! change of the session does; the other peer's 2xx goes back with what it cannot say itself. A takeover has
-//! nothing to go on with but the committed end.
+//! A peer that supports timers is made the refresher. Its refreshes are relayed like any other
+//! session change, and the switch adds the timer headers to the other peer's 2xx if they are
+//! missing. A new owner needs only the committed expiry time.
 //!
-//! Where neither peer knows of timers there is no such end, and it is the switch that tells both sides now and
-//! then that the session goes on, and ends the call when one does not answer (`call::alive`).
+//! If neither peer supports timers, no expiry is committed. The switch refreshes both sides itself
+//! and ends the call when one stops responding (`call::alive`).
 //!
-//! All of it is a function of the messages and of what is committed of the call: whoever owns it says the same.
+//! Everything here is a function of the messages and the committed record, so every owner sends the
+//! same headers.
 
 use holdline_model::{CallRecord, SessionTimer, Target};
 use holdline_sip::message::{HeaderName, Message};
 
 use crate::CallOptions;
 
-/// What becomes of the timer in a message that goes through.
+/// How the session timer headers of a relayed message are treated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TimerRewrite {
-    /// It goes through as it is.
+    /// Relay them unchanged.
     Keep,
-    /// It is left out.
+    /// Remove them.
     Strip,
-    /// The 2xx of a peer that says nothing of it gets this one, in seconds; who asked refreshes.
+    /// Add this interval in seconds to a 2xx that has none, with the UAC as refresher.
     Add(u32),
 }
 
-/// The header fields that ask a target for a timer; none if the caller asks for one, or none is to be.
+/// Returns the headers that request a timer from a target. Empty unless the mode is `Insert` and
+/// the caller requested no timer.
 pub(crate) fn fields(options: &CallOptions, invite: &Message) -> Vec<String> {
     if options.session_timer != SessionTimer::Insert || expires(invite).is_some() {
         return Vec::new();
@@ -43,7 +45,8 @@ pub(crate) fn fields(options: &CallOptions, invite: &Message) -> Vec<String> {
     ]
 }
 
-/// What a caller's timer is refused for: it is shorter than this, in seconds.
+/// Returns our Min-SE in seconds if the caller's interval is below it and must be rejected with
+/// 422.
 pub(crate) fn too_small(options: &CallOptions, invite: &Message) -> Option<u32> {
     if options.session_timer != SessionTimer::Insert {
         return None;
@@ -52,8 +55,8 @@ pub(crate) fn too_small(options: &CallOptions, invite: &Message) -> Option<u32> 
     (supports_timers(invite) && expires(invite)? < min_se).then_some(min_se)
 }
 
-/// The timer that a target is to be asked for after it has refused ours as too short (422); `None` if it was
-/// not ours, or if it is no longer than before.
+/// Returns a target's headers with the interval raised to the Min-SE of its 422. Returns `None` if
+/// the timer was not ours, or the new interval is no longer or exceeds [`MAX_EXPIRES_S`].
 pub(crate) fn longer(target: &Target, rejection: &Message) -> Option<Vec<String>> {
     let ours = field(target, SESSION_EXPIRES)?;
     let (before, rest) = ours.split_once(';').unwrap_or((ours, ""));
@@ -73,14 +76,14 @@ pub(crate) fn longer(target: &Target, rejection: &Message) -> Option<Vec<String>
     Some(fields)
 }
 
-/// What becomes of the timer in an answer to the caller's INVITE.
+/// Returns the timer treatment for a response to the caller's INVITE.
 pub(crate) fn to_caller(record: &CallRecord, invite: &Message, response: &Message) -> TimerRewrite {
     let target = record.targets.get(usize::from(record.attempt));
     let ours = || seconds(target.and_then(|target| field(target, SESSION_EXPIRES))?.as_bytes());
     answered(record, invite, response, expires(invite).or_else(ours))
 }
 
-/// What becomes of the timer in an answer to a request within the dialogs.
+/// Returns the timer treatment for a response to an in-dialog request.
 pub(crate) fn within(record: &CallRecord, request: &Message, response: &Message) -> TimerRewrite {
     answered(record, request, response, expires(request))
 }
@@ -103,7 +106,7 @@ fn answered(
     }
 }
 
-/// The seconds that a 2xx has agreed upon, with what we say for a peer that says nothing.
+/// Returns the session interval in seconds that a 2xx establishes, including one that we add.
 pub(crate) fn agreed(record: &CallRecord, timer: TimerRewrite, response: &Message) -> Option<u32> {
     match (record.admission.timer, timer) {
         (SessionTimer::Off, _) => None,
@@ -114,19 +117,20 @@ pub(crate) fn agreed(record: &CallRecord, timer: TimerRewrite, response: &Messag
     }
 }
 
-/// Whether the switch refreshes the session of a call that is up: it is to see to it, and no peer does.
+/// Returns whether the switch must refresh the session: the mode is `Insert` and no peer is the
+/// refresher.
 pub(crate) fn is_ours(record: &CallRecord) -> bool {
     let is_timed = record.answer.as_ref().is_some_and(|response| response.session_by.is_some());
     record.admission.timer == SessionTimer::Insert && !is_timed
 }
 
-/// Whether a peer knows of timers.
+/// Returns whether the sender of a message supports session timers.
 fn supports_timers(message: &Message) -> bool {
     let lists = |name| message.list(name).iter().any(|option| option.eq_ignore_ascii_case("timer"));
     lists(HeaderName::Supported) || lists(HeaderName::Require) || expires(message).is_some()
 }
 
-/// The seconds of a Session-Expires.
+/// Returns the Session-Expires interval in seconds.
 pub(crate) fn expires(message: &Message) -> Option<u32> {
     seconds(message.header(HeaderName::SessionExpires)?)
 }
@@ -143,5 +147,5 @@ fn field<'a>(target: &'a Target, name: &str) -> Option<&'a str> {
 
 const SESSION_EXPIRES: &str = "Session-Expires";
 const MIN_SE: &str = "Min-SE";
-/// A day: a target that asks for more is left.
+/// The largest Min-SE that we accept from a target: one day.
 const MAX_EXPIRES_S: u32 = 86_400;

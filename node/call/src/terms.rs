@@ -1,4 +1,5 @@
-//! The terms of a new call: what the rules make of its admission, and what it keeps of the configuration.
+//! Applies rules to a new call and snapshots the configuration that the call keeps for its lifetime
+//! (its terms).
 
 use std::sync::Arc;
 
@@ -13,7 +14,8 @@ use crate::rewrite::Rewriter;
 use crate::{CallEngine, RejectReason, USERS};
 
 impl CallEngine {
-    /// Writes into an admission what the rules say. `replaces`: it takes a dialog's place, and has no route.
+    /// Writes the result of the rules into an admission. `replaces` is set for an INVITE with
+    /// Replaces, which has no route.
     pub(crate) fn apply_rules(
         &mut self,
         now: Millis,
@@ -38,7 +40,7 @@ impl CallEngine {
             longest = rewriter.max_duration().filter(|_| !screened.is_emergency);
             match rewriter.all(&mut self.steps) {
                 Some(targets) => admit.targets = targets,
-                // Better as it came than not at all.
+                // Send an emergency call without the edits rather than reject it.
                 None if screened.is_emergency => {}
                 None => {
                     admit.targets.clear();
@@ -55,7 +57,7 @@ impl CallEngine {
     }
 }
 
-/// Why a call was admitted without targets.
+/// Returns why a call was admitted without targets.
 pub(crate) fn rejection(record: &CallRecord) -> (Cause, RejectReason) {
     match record.terms().and_then(|terms| terms.rejection.clone()) {
         Some(cause) if cause.status == 513 => (cause, RejectReason::TooLong),
@@ -64,7 +66,8 @@ pub(crate) fn rejection(record: &CallRecord) -> (Cause, RejectReason) {
     }
 }
 
-/// What decided. The admission gets the calling number as routes know it, and the decision what came.
+/// Builds the routing decision. The admission gets the translated calling number, and the decision
+/// keeps the values as received.
 fn decision(
     routing: &Routing,
     route: Option<&Route>,
@@ -74,7 +77,7 @@ fn decision(
 ) -> RouteDecision {
     let caller = &mut admit.demand.caller;
     caller.truncate(caller.floor_char_boundary(limits::MAX_LIMIT_TEXT));
-    // A user stays known by its address of record.
+    // A user's call keeps the address of record as its From.
     let number = screened.caller.as_ref().filter(|_| admit.trunk.as_str() != USERS);
     let from = number.map(|number| with_number(&admit.from, number));
     RouteDecision {

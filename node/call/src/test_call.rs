@@ -1,8 +1,10 @@
-//! A test call (`holdline selftest`): an INVITE of the node's own user agent, admitted without credentials.
+//! Test calls (`holdline selftest`): an INVITE from the node's own user agent, admitted without
+//! authentication.
 //!
-//! From its admission on it is a call like any other: committed, limited, taken over, recorded.
+//! After admission it is an ordinary call: committed, limited, taken over and recorded.
 //!
-//! Invariant: its admission says when it ends, so it ends although its caller dies with its node.
+//! Invariant: the admission includes its deadlines, so the call ends even if the caller's node
+//! dies.
 
 use std::mem::replace;
 use std::sync::Arc;
@@ -21,27 +23,26 @@ use crate::{CallEngine, DropReason, USERS};
 /// The INVITE of a test call.
 #[derive(Clone, Debug)]
 pub struct TestInvite {
-    /// From the user agent to an address of ours.
+    /// The flow from the user agent to one of our listeners.
     pub flow: Flow,
-    /// The INVITE.
     pub message: Message,
-    /// The slot of its Call-ID at that address.
+    /// The slot to which its Call-ID maps at that listener.
     pub slot: SlotId,
-    /// By what it is routed, in place of the configuration in force.
+    /// The routing to use instead of the active configuration.
     pub routing: Routing,
-    /// It goes back to the user agent, and to no trunk.
+    /// Route the call back to the user agent instead of to a trunk.
     pub is_loopback: bool,
 }
 
 impl TestInvite {
-    /// Whose test calls are, in records and figures.
+    /// The tenant of test calls in CDRs and statistics.
     pub const TENANT: &str = "selftest";
-    /// How long one may ring, and how long it may then last.
+    /// The maximum ring time, and separately the maximum duration, of a test call.
     pub const LONGEST: Duration = Duration::from_secs(30);
 }
 
 impl CallEngine {
-    /// Admits a test call; drain [`CallEngine::poll`] afterwards.
+    /// Admits a test call. Drain [`CallEngine::poll`] afterwards.
     pub fn test_call(&mut self, now: Millis, invite: TestInvite) {
         if self.suspension.is_some() {
             self.dropped(DropReason::Suspended);

@@ -1,6 +1,5 @@
-//! When each call wants to be looked at next: one entry per call, ordered by time.
-//!
-//! Not a set of callbacks: a call's machine knows what is due, this only knows when to ask it.
+//! The next wake-up time of each call, ordered by time. The call itself knows which of its timers
+//! is due.
 //!
 //! Invariant: `by_time` and `by_call` hold the same entries.
 
@@ -33,12 +32,12 @@ impl Timers {
         }
     }
 
-    /// The earliest wake-up time.
+    /// Returns the earliest wake-up time.
     pub(crate) fn next(&self) -> Option<Millis> {
         self.by_time.first().map(|(at, _)| *at)
     }
 
-    /// A call whose time is `now` or before, the longest due first; its entry is removed.
+    /// Removes and returns the call with the earliest wake-up time at or before `now`.
     pub(crate) fn pop_due(&mut self, now: Millis) -> Option<CallId> {
         let (at, call) = *self.by_time.first()?;
         if at > now {

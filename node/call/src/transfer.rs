@@ -1,9 +1,9 @@
-//! New calls that name a dialog of another call: to take its place (`Replaces`, RFC 3891), as the last step of an
-//! attended transfer, or to show that its sender takes part in it (`Target-Dialog`, RFC 4538).
+//! New calls that reference a dialog of another call: to replace it as the last step of an attended
+//! transfer (`Replaces`, RFC 3891), or to prove participation in it (`Target-Dialog`, RFC 4538).
 //!
-//! The call that is named may be anybody's: its ids are looked up in the replicated state. Who replaces a dialog
-//! takes a party's place, so it must be allowed to (section 3 of RFC 3891): it is that party, or of the tenant whose
-//! call it is, or the party has referred it here.
+//! The referenced call may be in any slot and is looked up in the replicated state. The sender must
+//! be authorized (RFC 3891 section 3): it is the referenced party, belongs to the call's tenant, or
+//! was referred by that party.
 
 use holdline_model::{CallId, CallRecord, Side, Target};
 use holdline_sip::message::{HeaderName, Message};
@@ -15,19 +15,21 @@ use crate::registrar::USERS;
 use crate::replaces::{self, DialogName};
 use crate::{CallEngine, RejectReason};
 
-/// What the dialogs that an INVITE names lead to.
+/// The resolved dialog references of an INVITE.
 #[derive(Debug, Default)]
 pub(crate) struct NamedDialogs {
-    /// Whoever has the dialog that is to be replaced.
+    /// The peer whose dialog is to be replaced.
     pub(crate) target: Option<Target>,
-    /// By which number that was reached: what is billed and limited, whatever was dialled now.
+    /// The number at which that peer was reached. It is billed and limited instead of the dialed
+    /// one.
     pub(crate) number: Option<String>,
-    /// Header fields that name dialogs as the callee knows them.
+    /// Headers that reference dialogs as the callee knows them.
     pub(crate) fields: Vec<String>,
 }
 
 impl CallEngine {
-    /// Looks the dialogs up that the INVITE of this caller names; the refusal, if one is not there.
+    /// Resolves the dialog references of an INVITE. Fails with 481 if the dialog in Replaces does
+    /// not exist or the caller is not authorized.
     pub(crate) fn named_dialogs(
         &self,
         request: &ReceivedRequest,
@@ -41,7 +43,7 @@ impl CallEngine {
             && let Some((_, dialog)) = name.other_dialog(&record)
             && let Some(value) = replaces::target_dialog(dialog)
         {
-            // One that is unknown is left out: what it would have proved is not proved.
+            // An unresolvable Target-Dialog is omitted, so the callee grants nothing based on it.
             fields.push(format!("Target-Dialog: {value}"));
         }
         let Some(value) = message.header(HeaderName::Replaces) else {
@@ -54,12 +56,13 @@ impl CallEngine {
             Some((target, number)) => {
                 Ok(NamedDialogs { target: Some(target), number: Some(number), fields: Vec::new() })
             }
-            // RFC 3891 section 3. Who may not know it hears no more than who is wrong.
+            // RFC 3891 section 3. Unauthorized and unknown get the same response, which hides
+            // whether the dialog exists.
             None => Err((ErrorResponse::NoDialog, RejectReason::NoDialog)),
         }
     }
 
-    /// The call whose dialog is named, if this caller may name it.
+    /// Returns the referenced call, if this caller is authorized to reference it.
     fn named_call(
         &self,
         name: &DialogName<'_>,
@@ -74,7 +77,7 @@ impl CallEngine {
         is_allowed.then_some(record)
     }
 
-    /// Whether a caller is a side of a call.
+    /// Returns whether a caller is the given side of a call.
     fn is_party(&self, record: &CallRecord, side: Side, invite: &Message, caller: &Caller) -> bool {
         if record.trunk(side) != Some(&caller.trunk) {
             return false;
@@ -90,8 +93,8 @@ impl CallEngine {
         aor.is_some() && aor == self.registrar.local_aor(theirs)
     }
 
-    /// Whether a call is one between users of two tenants: neither has the other one call a number, because who obeys
-    /// pays.
+    /// Returns whether a call connects users of two different tenants. Neither may then transfer or
+    /// redirect the other to a number, because the other would pay for that call.
     pub(crate) fn has_two_tenants(&self, call: CallId) -> bool {
         let Some(record) = self.record(call) else { return false };
         let is_user = |side| record.trunk(side).is_some_and(|trunk| trunk.as_str() == USERS);
@@ -101,7 +104,7 @@ impl CallEngine {
             && callee().is_none_or(|tenant| tenant != record.admission.tenant)
     }
 
-    /// A call, whoever owns it: our own as we know it, others as this node has applied them.
+    /// Looks up a call in this engine, or else in the locally applied state.
     fn any_call(&self, call: CallId) -> Option<CallRecord> {
         match self.record(call) {
             Some(record) => Some(record.clone()),
@@ -110,7 +113,8 @@ impl CallEngine {
     }
 }
 
-/// Whom an INVITE that replaces this dialog goes to, wherever it was dialled; and by which number that was reached.
+/// Returns the target for an INVITE that replaces this dialog, regardless of its Request-URI, and
+/// the number at which that peer was reached.
 fn replaced(
     name: &DialogName<'_>,
     record: &CallRecord,
@@ -118,7 +122,7 @@ fn replaced(
 ) -> Option<(Target, String)> {
     let (side, dialog) = name.other_dialog(record)?;
     if name.is_early_only {
-        // It is up.
+        // The dialog is already confirmed.
         return None;
     }
     let trunk = record.trunk(side)?.clone();
@@ -133,7 +137,7 @@ fn replaced(
     Some((target, number.clone()))
 }
 
-/// The value of a header field that the lexer has no name for.
+/// Returns the value of a header that has no [`HeaderName`].
 fn field<'a>(message: &'a Message, name: &str) -> Option<&'a str> {
     let mut fields = message.headers();
     let found = fields.find(|header| header.raw_name.eq_ignore_ascii_case(name))?;

@@ -1,22 +1,21 @@
-//! How many calls each trunk has: of the calls that an engine owns, those that are up or being set
-//! up, by the trunk that is tried or that answered.
+//! Counts an engine's active calls by outbound trunk: the one being tried, or the one that
+//! answered.
 
 use std::collections::BTreeMap;
 
 use holdline_model::{CallRecord, Name, Phase};
 
-/// Calls by trunk.
+/// Active calls per trunk.
 ///
-/// Invariant: the sum of the counts is the number of known calls that are not finished and have a
-/// target.
+/// Invariant: the counts add up to the number of unfinished calls that have a target.
 #[derive(Debug, Default)]
 pub(crate) struct TrunkCalls {
-    /// Without trunks that have none; bounded by the trunks that calls name.
+    /// Trunks without calls have no entry.
     counts: BTreeMap<Name, u64>,
     has_changed: bool,
 }
 
-/// Where a call counts: at which of its targets, unless it is over.
+/// The target under which a call is counted, and whether it is active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CountedAt {
     attempt: u16,
@@ -36,7 +35,7 @@ impl TrunkCalls {
         self.count(record, Self::position(record), -1);
     }
 
-    /// A call may have gone on since it was at `before`.
+    /// Updates the counts if a call has changed its target or ended since `before`.
     pub(crate) fn moved(&mut self, before: CountedAt, record: &CallRecord) {
         let after = Self::position(record);
         if before != after {
@@ -45,7 +44,7 @@ impl TrunkCalls {
         }
     }
 
-    /// The counts, if they have changed since they were asked for last.
+    /// Returns the counts if they have changed since the last call of this method.
     pub(crate) fn take_changed(&mut self) -> Option<&BTreeMap<Name, u64>> {
         std::mem::take(&mut self.has_changed).then_some(&self.counts)
     }

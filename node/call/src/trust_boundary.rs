@@ -1,7 +1,8 @@
-//! What each side of a call hears of the other: every message that goes through is cleaned when it comes in, by
-//! who its sender is and who is to hear it (RFC 3325). The table of header fields is in [`crate::messages`].
+//! Enforces the trust boundary (RFC 3325). Every relayed message is filtered on arrival, according
+//! to the trust levels of its sender and its recipient. The header policy is in
+//! [`crate::messages`].
 //!
-//! Invariant: what is kept of a call is clean, so whoever owns it says nothing else.
+//! Invariant: stored messages are already filtered, so no later owner can disclose more.
 
 use holdline_model::{CallId, CallRecord, Name, Side, Target};
 use holdline_sip::message::Message;
@@ -13,8 +14,8 @@ use crate::{CallEngine, USERS};
 use holdline_routing::Trust;
 
 impl CallEngine {
-    /// The INVITE of a new call. It is kept once for all targets: as the least trusted of them may hear it.
-    /// `translated`: its Request-URI, if number rules have changed that.
+    /// Filters the INVITE of a new call. One copy is stored for all targets, so it is filtered for
+    /// the least trusted. `translated` is the Request-URI if number rules changed it.
     pub(crate) fn filter_invite(
         &self,
         from: &Name,
@@ -27,13 +28,14 @@ impl CallEngine {
         filter_headers(message, || {
             let trust_levels = targets.iter().map(|target| self.env.routing.trust(&target.trunk));
             let to = trust_levels.min().unwrap_or_default();
-            // Whoever comes to help has to know who calls.
+            // Emergency services need the caller's identity.
             let to = if is_emergency { Trust::Internal } else { to };
             TrustBoundary { from: self.env.routing.trust(from), to, is_withheld: false }
         })
     }
 
-    /// Whether a target that a redirection leads to may get the INVITE as it was kept for those before it.
+    /// Returns whether a redirect target may receive the INVITE as it was filtered for the earlier
+    /// targets.
     pub(crate) fn may_receive_invite(&self, record: &CallRecord, target: &Target) -> bool {
         let is_allowed =
             |target: &Target| self.env.routing.trust_in(record, &target.trunk) != Trust::Untrusted;
@@ -42,8 +44,8 @@ impl CallEngine {
             || Message::parse(record.invite.clone()).is_ok_and(|invite| !is_withheld(&invite))
     }
 
-    /// The header field that tells a target whose call this is, if that is a user's, who has proved it, and the
-    /// target is to know (RFC 3325 section 5).
+    /// Returns the P-Asserted-Identity header for a call from an authenticated user to a target in
+    /// the trust domain (RFC 3325 section 5).
     pub(crate) fn asserted(
         &self,
         from: &Name,
@@ -56,7 +58,7 @@ impl CallEngine {
         is_allowed.then(|| format!("P-Asserted-Identity: <sip:{}>", aor.as_str()))
     }
 
-    /// A request within a dialog.
+    /// Filters an in-dialog request.
     pub(crate) fn filter_in_dialog(
         &self,
         call: CallId,
@@ -68,7 +70,7 @@ impl CallEngine {
         Some(ReceivedRequest { flow, message })
     }
 
-    /// An answer to a request of ours; `suffix`: that of its branch.
+    /// Filters a response. `suffix` is the suffix of its Via branch.
     pub(crate) fn filter_response(
         &self,
         call: CallId,
@@ -79,7 +81,7 @@ impl CallEngine {
         let from = match RequestKind::from_suffix(suffix) {
             Some(RequestKind::Invite(_)) => Side::Callee,
             Some(RequestKind::Relay(side, _)) => side,
-            // Nobody hears these.
+            // These responses are not relayed.
             Some(RequestKind::Bye(_) | RequestKind::Fork | RequestKind::Own(..)) | None => {
                 return Some(message);
             }

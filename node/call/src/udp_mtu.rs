@@ -1,10 +1,12 @@
-//! Requests that are too large for UDP (RFC 3261 section 18.1.1): above 1,300 bytes they go over TCP,
-//! which is not known to be there; if no connection can be opened they go over UDP after all.
+//! Sends requests larger than 1,300 bytes over TCP instead of UDP (RFC 3261 section 18.1.1), and
+//! falls back to UDP if the connection fails.
 //!
-//! Of an INVITE that begins a call both are targets, one after the other, so that whoever owns it later goes
-//! on where it was. Those that ring together go over UDP all the same: nobody is to ring alone first, or
-//! twice. A request within a dialog that goes through differs by its Via alone: its Contact stays, and with
-//! it the way of the dialog. Its sender repeats it to whoever owns the call.
+//! For an initial INVITE, TCP and UDP are two consecutive targets, so a new owner resumes at the
+//! right one. Parallel targets stay on UDP, since a fallback would make one of them ring alone or
+//! twice.
+//!
+//! A relayed in-dialog request changes only its Via. Its Contact, and thus the dialog's transport,
+//! stays the same. After a takeover its sender retransmits it to the new owner.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,7 +19,8 @@ use holdline_sip::message::Message;
 use crate::{CallEngine, CallOptions, messages};
 use holdline_routing::Listeners;
 
-/// Peers that do not answer over TCP, for a while. Bounded; the one that is due first goes first.
+/// Peers to which TCP recently failed, with the expiry of each entry. When full, the entry that
+/// expires first is evicted.
 #[derive(Debug, Default)]
 pub(crate) struct WithoutTcp(BTreeMap<SocketAddr, Millis>);
 
@@ -37,7 +40,7 @@ impl WithoutTcp {
     }
 }
 
-/// What goes over TCP because it is too large for UDP.
+/// The policy for requests that are too large for UDP.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LargeRequests<'a> {
     is_on: bool,
@@ -54,8 +57,8 @@ impl<'a> LargeRequests<'a> {
         Self { is_on: options.large_over_tcp, listeners, without_tcp }
     }
 
-    /// The same hop over TCP for a request of so many bytes, if it is too large for this one, which is over
-    /// UDP, and TCP may be there at both ends.
+    /// Returns the TCP flow to use if `length` is too large for the UDP flow, we have a TCP
+    /// listener, and TCP to the peer has not recently failed.
     pub(crate) fn instead(&self, now: Millis, flow: Flow, length: usize) -> Option<Flow> {
         let is_too_large = self.is_on && length > MAX_DATAGRAM_BYTES;
         self.over_tcp(now, flow).filter(|_| is_too_large)
@@ -65,7 +68,7 @@ impl<'a> LargeRequests<'a> {
         if self.without_tcp.has(now, flow.peer) { None } else { self.known_over_tcp(flow) }
     }
 
-    /// The same hop over TCP, by which the peer was reached before, if this one is over UDP.
+    /// Returns the TCP equivalent of a UDP flow, ignoring recent TCP failures.
     pub(crate) fn known_over_tcp(&self, flow: Flow) -> Option<Flow> {
         if flow.transport != Transport::Udp {
             return None;
@@ -76,7 +79,7 @@ impl<'a> LargeRequests<'a> {
 }
 
 impl CallEngine {
-    /// Puts a target over TCP before each one over UDP for which our INVITE would be too large.
+    /// Inserts a TCP target before each UDP target for which our INVITE would be too large.
     pub(crate) fn avoid_large_datagrams(
         &self,
         now: Millis,
@@ -85,7 +88,7 @@ impl CallEngine {
         admit: &mut Admit,
         invite: &Message,
     ) {
-        // Ours differs from the caller's by its Via, Contact and Routes.
+        // Fast path: our INVITE differs from the caller's mainly in Via, Contact and Route.
         if !self.env.options.large_over_tcp || invite.bytes().len() < MAX_DATAGRAM_BYTES / 2 {
             return;
         }
@@ -107,7 +110,8 @@ impl CallEngine {
         admit.targets = targets;
     }
 
-    /// A request of a call could not be sent: if it went over TCP for its size, its peer has no TCP.
+    /// Records that a peer has no TCP, if the request that could not be sent was moved to TCP for
+    /// its size.
     pub(crate) fn remember_without_tcp(&mut self, now: Millis, call: CallId, suffix: &str) {
         let peer = self.calls.get(call).and_then(|call| call.tried_over_tcp(suffix));
         if let Some(peer) = peer {
@@ -116,11 +120,11 @@ impl CallEngine {
     }
 }
 
-/// Within 200 bytes of a path's usual MTU.
+/// The largest request sent over UDP: 200 bytes below a typical path MTU.
 const MAX_DATAGRAM_BYTES: usize = 1_300;
 
-/// How long a peer is not tried over TCP again, in milliseconds.
+/// How long TCP is not tried again after a failure.
 const FORGET_AFTER_MS: u64 = 600_000;
 
-/// Peers that are remembered.
+/// The maximum number of entries in [`WithoutTcp`].
 const MAX_PEERS: usize = 1_024;

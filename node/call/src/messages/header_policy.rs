@@ -1,55 +1,57 @@
-//! Which header fields go through the switch (RFC 3261 section 16 does not bind a back-to-back user
-//! agent; what it does not act on it passes on, byte for byte).
+//! The policy for relaying headers. A B2BUA is not bound by RFC 3261 section 16, but headers that
+//! the switch does not act on are relayed unchanged.
 //!
-//! Not passed: what belongs to one leg (Via, routes, identities, Contact, CSeq, credentials), and
-//! what says who or what the other side is (User-Agent, Server, the agent of a Warning), and what
-//! offers or asks for an extension that the switch would have to take part in and does not.
+//! The following are not relayed:
 //!
-//! What only some may say, or hear, is taken off each message when it comes in ([`cleaned`]). [`verdict`] is the
-//! one table for both.
+//! - headers specific to one leg: Via, routes, From, To, Contact, CSeq and credentials;
+//! - headers that reveal the other side's software: User-Agent, Server and the agent of a Warning;
+//! - option tags for extensions that the switch would have to implement and does not.
+//!
+//! Headers restricted by trust are removed when a message arrives ([`filter_headers`]). [`verdict`]
+//! classifies headers for both steps.
 
 use holdline_sip::message::{Builder, Header, HeaderName, Message, Start};
 
 use crate::session_timer::TimerRewrite;
 use holdline_routing::Trust;
 
-/// Methods that we take, for Allow: those that we act on, and those that go through.
+/// The methods that we handle or relay, for the Allow header.
 pub(super) const ALLOW: &str =
     "INVITE, ACK, CANCEL, BYE, OPTIONS, PRACK, UPDATE, INFO, REFER, NOTIFY, SUBSCRIBE, MESSAGE";
 
-/// Those of them that work whatever the other side can do.
+/// The methods that work regardless of the other side's capabilities.
 const ALWAYS: &[&str] = &["INVITE", "ACK", "CANCEL", "BYE", "OPTIONS"];
 
-/// Option tags that work through us because all they ask for is that header fields pass.
+/// Option tags that need nothing from us except relaying their headers.
 const TRANSPARENT_OPTIONS: &[&str] =
     &["histinfo", "resource-priority", "answermode", "norefersub", "timer", "replaces", "tdialog"];
 
-/// Those that work through us in the call's INVITE and its answers only.
+/// Option tags supported only in the initial INVITE and its responses.
 const INITIAL_OPTIONS: &[&str] = &["100rel"];
 
-/// What a message is, for what goes through.
+/// The kind of message, which determines the headers and option tags to relay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MessageKind {
-    /// The call's INVITE, or an answer to it.
+    /// The initial INVITE or a response to it.
     Initial,
-    /// An answer whose Contacts are what it is about.
+    /// A 3xx or 485, whose Contacts are relayed.
     Redirection,
-    /// A request within a dialog, or an answer to one.
+    /// An in-dialog request or a response to one.
     Within,
 }
 
-/// Whether an option tag that a peer insists on is one that works through us.
+/// Returns whether an option tag is supported across the switch in this kind of message.
 pub(crate) fn is_transparent(option: &str, kind: MessageKind) -> bool {
     let initial = if kind == MessageKind::Initial { INITIAL_OPTIONS } else { &[] };
     let mut options = TRANSPARENT_OPTIONS.iter().chain(initial);
     options.any(|known| known.eq_ignore_ascii_case(option))
 }
 
-/// The status of an answer that must have an Allow (RFC 3261 section 21.4.6).
+/// The status whose response must include Allow (RFC 3261 section 21.4.6).
 pub(super) const NOT_ALLOWED: u16 = 405;
 
-/// Adds Allow: what we take of that which the other side, which said `from`, takes. All that we take
-/// if it did not say.
+/// Adds Allow with the methods that both we and the sender of `from` support, or all of ours if
+/// `from` has no Allow.
 pub(super) fn with_allow(builder: Builder, from: &Message) -> Builder {
     if from.header(HeaderName::Allow).is_none() {
         return builder.header(HeaderName::Allow, ALLOW);
@@ -59,9 +61,7 @@ pub(super) fn with_allow(builder: Builder, from: &Message) -> Builder {
     builder.header(HeaderName::Allow, both.collect::<Vec<_>>().join(", "))
 }
 
-/// Adds the header fields of `from` that go through.
-///
-/// `timer`: what becomes of its session timer.
+/// Copies the relayable headers of `from`. `timer` selects how session timer headers are treated.
 pub(super) fn copy_headers(
     builder: Builder,
     from: &Message,
@@ -71,7 +71,7 @@ pub(super) fn copy_headers(
     copy_headers_except(builder, from, kind, timer, |_| false)
 }
 
-/// The same without those whose names are removed.
+/// Like [`copy_headers`], but skips the headers for which `is_removed` returns true.
 pub(super) fn copy_headers_except(
     mut builder: Builder,
     from: &Message,
@@ -85,9 +85,9 @@ pub(super) fn copy_headers_except(
             continue;
         }
         match verdict(&header) {
-            // What may not be told was taken off when it came in.
+            // Restricted headers that are not allowed were removed on arrival.
             HeaderRule::Pass | HeaderRule::Restricted(_) => {
-                // Names that have a compact form go out in the long one.
+                // Compact header names are sent in their long form.
                 builder = builder.header_named(header.raw_name, header.value);
             }
             HeaderRule::Contact if kind == MessageKind::Redirection => {
@@ -119,65 +119,65 @@ pub(super) fn copy_headers_except(
     builder
 }
 
-/// A Warning as if it were ours: who gave it is hidden (RFC 3261 section 20.43).
+/// Replaces the agent of a Warning with our name, to hide its origin (RFC 3261 section 20.43).
 fn with_our_agent(warning: &str) -> Option<String> {
     let (code, rest) = warning.split_once(' ')?;
     let (_agent, text) = rest.trim_start().split_once(' ')?;
     Some(format!("{code} {AGENT} {text}"))
 }
 
-/// Our name where one must be given.
+/// The warn-agent in our Warning headers.
 pub(super) const AGENT: &str = "holdline";
 
-/// What becomes of a header field.
+/// How a header is relayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HeaderRule {
-    /// Goes through as it is.
+    /// Relayed unchanged.
     Pass,
-    /// Goes through as it is, as far as its sender may say it and the other side hear it.
+    /// Relayed unchanged if the trust levels of sender and recipient allow it.
     Restricted(HeaderTrust),
-    /// Goes through in a redirection only.
+    /// Relayed only in a redirect.
     Contact,
-    /// Goes through with the option tags that work through us.
+    /// Relayed with only the supported option tags.
     Options,
-    /// Goes through in our name.
+    /// Relayed with our name as the agent.
     Warning,
-    /// Ends here.
+    /// Not relayed.
     Stop,
 }
 
-/// Who may say a header field, and who hears it (RFC 3323, RFC 3325).
+/// The trust required to send and to receive a header (RFC 3323, RFC 3325).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct HeaderTrust {
-    /// A party that is not believed ([`Trust::Untrusted`]: users' phones) may say it.
+    /// Accepted from an untrusted party ([`Trust::Untrusted`]), such as a user's phone.
     from_untrusted: bool,
-    /// A party that is not believed hears it.
+    /// Sent to an untrusted party.
     to_untrusted: bool,
-    /// A party that is not believed hears it although its sender withholds who it is.
+    /// Sent to an untrusted party even if the sender requested privacy.
     despite_privacy: bool,
 }
 
-/// Who somebody is, or was called as; with a picture to fetch.
+/// Asserted identity, call history and caller information.
 const IDENTITY: HeaderRule = restricted(false, true, false);
-/// What the far end's device is to do: ring like an alarm, answer by itself.
+/// Instructions to the receiving device, such as distinctive ringing or auto-answer.
 const COMMAND: HeaderRule = restricted(false, true, true);
-/// What networks tell each other: rank, charges, where a call came in.
+/// Information exchanged between networks: priority, charging and point of origin.
 const NETWORK: HeaderRule = restricted(false, false, true);
-/// What people say about themselves.
+/// Information that users provide about themselves.
 const PERSONAL: HeaderRule = restricted(true, true, false);
 
 const fn restricted(from_untrusted: bool, to_untrusted: bool, despite_privacy: bool) -> HeaderRule {
     HeaderRule::Restricted(HeaderTrust { from_untrusted, to_untrusted, despite_privacy })
 }
 
-/// The same for header fields that the lexer has no name for. All others that begin with `P-` are of a network
+/// The rules for headers without a [`HeaderName`]. Any other `P-` header is treated as [`NETWORK`]
 /// (RFC 5727 section 4).
 const OTHERS: &[(&str, HeaderRule)] = &[
-    // They name a dialog of one side (RFC 4538, RFC 3911).
+    // These identify a dialog of one leg (RFC 4538, RFC 3911).
     ("Target-Dialog", HeaderRule::Stop),
     ("Join", HeaderRule::Stop),
     ("Remote-Party-ID", IDENTITY),
-    // Where somebody is (RFC 6442).
+    // The sender's location (RFC 6442).
     ("Geolocation", PERSONAL),
     ("P-Charge-Info", IDENTITY),
     ("Identity-Info", IDENTITY),
@@ -215,13 +215,13 @@ fn of_known(name: HeaderName) -> HeaderRule {
         | H::Diversion
         | H::HistoryInfo
         | H::CallInfo => IDENTITY,
-        // `Priority: psap-callback` opens doors (RFC 7090).
+        // `Priority: psap-callback` can bypass call screening (RFC 7090).
         H::AlertInfo | H::ErrorInfo | H::Priority => COMMAND,
         H::Organization | H::Subject | H::ReplyTo | H::InReplyTo | H::ReferredBy => PERSONAL,
         H::Contact => HeaderRule::Contact,
         H::Warning => HeaderRule::Warning,
         H::Require | H::Supported => HeaderRule::Options,
-        // One leg's own, or written anew.
+        // Specific to one leg, or generated by us.
         H::Via
         | H::From
         | H::To
@@ -241,16 +241,16 @@ fn of_known(name: HeaderName) -> HeaderRule {
         | H::Timestamp
         | H::ProxyRequire
         | H::Allow
-        // What a side runs on is its own.
+        // These would reveal the peer's software.
         | H::UserAgent
         | H::Server
         | H::RSeq
         | H::RAck
-        // Named anew, because each side knows another dialog ([`crate::replaces`]).
+        // Rewritten, because each side has a different dialog (see `replaces`).
         | H::Replaces
         | H::ReferTo => HeaderRule::Stop,
         H::ContentType
-        // What the caller is to try again without (RFC 3261 section 8.2.2.3).
+        // Lists the extensions that the caller must omit on a retry (RFC 3261 section 8.2.2.3).
         | H::Unsupported
         | H::SessionExpires
         | H::MinSe
@@ -287,17 +287,18 @@ impl HeaderTrust {
     }
 }
 
-/// Who says something, and who is to hear it.
+/// The trust levels of a message's sender and recipient.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TrustBoundary {
     pub(crate) from: Trust,
     pub(crate) to: Trust,
-    /// Who says it has withheld who it is before.
+    /// The sender requested privacy in an earlier message.
     pub(crate) is_withheld: bool,
 }
 
-/// A message without what its sender may not say, or the other side not hear: what comes in is cleaned once, before
-/// it is kept, so all that is made of it is clean. `None` if nothing can be made of the rest.
+/// Removes the headers that may not cross the trust boundary. Messages are filtered once, before
+/// they are stored, so everything built from them is safe. Returns `None` if the result does not
+/// parse.
 pub(crate) fn filter_headers(
     message: Message,
     between: impl FnOnce() -> TrustBoundary,
@@ -328,7 +329,8 @@ pub(crate) fn filter_headers(
     Message::parse(builder.body(message.body())).ok()
 }
 
-/// Whether header rules may touch a field: not one that transactions, dialogs, session timers or the body depend on.
+/// Returns whether header rules may modify a header. Headers that transactions, dialogs, session
+/// timers or the body depend on are protected.
 #[must_use]
 pub fn is_editable(raw_name: &str) -> bool {
     use HeaderName as H;
@@ -342,7 +344,8 @@ pub fn is_editable(raw_name: &str) -> bool {
     (passes && !is_needed) || name == H::UserAgent
 }
 
-/// Whether a header field goes through that stands elsewhere than in a message's own.
+/// Returns whether a header from outside a message's header section, such as a URI header, may
+/// cross the trust boundary.
 pub(crate) fn may_disclose(name: &str, value: &str, between: TrustBoundary) -> bool {
     let (known, value) = (HeaderName::from_bytes(name.as_bytes()), value.as_bytes());
     match verdict(&Header { name: known, raw_name: name, value }) {
@@ -352,7 +355,8 @@ pub(crate) fn may_disclose(name: &str, value: &str, between: TrustBoundary) -> b
     }
 }
 
-/// Whether the sender of a message withholds who it is (RFC 3323 section 4.2, RFC 3325 section 9.3).
+/// Returns whether the sender requests privacy for its identity (RFC 3323 section 4.2, RFC 3325
+/// section 9.3).
 pub(crate) fn is_withheld(message: &Message) -> bool {
     let values = message.header_values(HeaderName::Privacy);
     let values = values.filter_map(|value| std::str::from_utf8(value).ok());
@@ -364,7 +368,8 @@ pub(crate) fn is_withheld(message: &Message) -> bool {
     })
 }
 
-/// Whether a value is withheld by itself: `privacy=full` of a Diversion, `Privacy=history` in a History-Info.
+/// Returns whether a header value has its own privacy marker, such as `privacy=full` in Diversion
+/// or `Privacy=history` in History-Info.
 fn withholds(value: &[u8]) -> bool {
     let value = String::from_utf8_lossy(value).to_ascii_lowercase();
     let mut parts = value.split("privacy=").skip(1);

@@ -1,4 +1,5 @@
-//! Requests within a dialog: the ACK of a 2xx (RFC 3261 section 13.2.2.4) and the BYE (section 15).
+//! In-dialog requests that we originate: the ACK of a 2xx (RFC 3261 section 13.2.2.4), BYE (section
+//! 15) and probes.
 
 use bytes::Bytes;
 use holdline_model::{CallRecord, Dialog, Flow, Side};
@@ -10,8 +11,8 @@ use crate::dialogs;
 use crate::session_timer::TimerRewrite;
 use holdline_routing::{OurContact, OurVia, is_sips};
 
-/// The ACK of the callee's 2xx; with a late offer it carries the SDP of the caller's ACK.
-/// `credentials`: those that the INVITE had.
+/// Builds the ACK of the callee's 2xx. With a late offer it carries the SDP of the caller's ACK.
+/// `credentials` is the header that the INVITE carried.
 pub(crate) fn ack(
     record: &CallRecord,
     attempt: u16,
@@ -29,7 +30,7 @@ pub(crate) fn ack(
     }
 }
 
-/// Ends a message with the body of another.
+/// Finishes a message with the body of another.
 pub(super) fn carry_body(builder: Builder, from: &Message) -> Bytes {
     let names = [HeaderName::ContentType, HeaderName::ContentDisposition];
     let builder = names.into_iter().fold(builder, |builder, name| match from.header(name) {
@@ -39,14 +40,14 @@ pub(super) fn carry_body(builder: Builder, from: &Message) -> Bytes {
     builder.body(from.body())
 }
 
-/// By what a side is asked whether it is there.
+/// The kind of liveness probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Probe {
-    /// OPTIONS.
+    /// An OPTIONS request.
     Alive,
-    /// UPDATE without an offer: the session goes on (RFC 4028 section 7.4).
+    /// An UPDATE without an offer, which refreshes the session (RFC 4028 section 7.4).
     Refresh {
-        /// For how long.
+        /// The session interval in seconds.
         expires_s: u64,
     },
 }
@@ -60,7 +61,7 @@ impl Probe {
     }
 }
 
-/// The request by which a side is asked whether it is there.
+/// Builds a liveness probe.
 pub(crate) fn probe(
     record: &CallRecord,
     to: Side,
@@ -89,7 +90,8 @@ pub(crate) fn probe(
     with_field(builder, credentials).finish()
 }
 
-/// Our BYE to one side. `parting`: the other side's, whose reason and body go on.
+/// Builds our BYE to one side. `terminating_request` is the other side's BYE, whose Reason and body
+/// are relayed.
 pub(crate) fn bye(
     record: &CallRecord,
     side: Side,
@@ -103,7 +105,7 @@ pub(crate) fn bye(
     finish_bye(with_field(builder, credentials), terminating_request)
 }
 
-/// Ends a BYE with what the other side's says.
+/// Finishes a BYE with the relayable headers and the body of the other side's BYE.
 fn finish_bye(builder: Builder, terminating_request: Option<&Message>) -> Bytes {
     match terminating_request {
         Some(bye) => header_policy::copy_headers(builder, bye, header_policy::MessageKind::Within, TimerRewrite::Strip)
@@ -112,7 +114,7 @@ fn finish_bye(builder: Builder, terminating_request: Option<&Message>) -> Bytes 
     }
 }
 
-/// The same once more, because it was asked for credentials.
+/// Builds the retry of a challenged BYE.
 pub(crate) fn bye_again(
     record: &CallRecord,
     side: Side,
@@ -126,7 +128,7 @@ pub(crate) fn bye_again(
     finish_bye(with_field(builder, Some(credentials)), terminating_request)
 }
 
-/// The CSeq number of our BYE.
+/// Returns the CSeq number of our BYE.
 pub(crate) const fn bye_cseq(dialog: &Dialog) -> u32 {
     dialog.local_cseq.saturating_add(1)
 }
@@ -139,7 +141,7 @@ pub(super) fn with_field(builder: Builder, field: Option<&str>) -> Builder {
     }
 }
 
-/// The ACK of a 2xx whose dialog is not the call's. `credentials`: those that the INVITE had.
+/// Builds the ACK for a surplus dialog. `credentials` is the header that the INVITE carried.
 pub(crate) fn fork_ack(
     record: &CallRecord,
     attempt: u16,
@@ -152,7 +154,7 @@ pub(crate) fn fork_ack(
     with_field(ack, credentials).finish()
 }
 
-/// The BYE in a dialog that is not the call's.
+/// Builds the BYE for a surplus dialog.
 pub(crate) fn fork_bye(
     record: &CallRecord,
     attempt: u16,
@@ -165,7 +167,7 @@ pub(crate) fn fork_bye(
     with_field(bye, credentials).finish()
 }
 
-/// The branch of a request to a fork.
+/// Returns the branch of a request in a surplus dialog.
 pub(crate) fn fork_branch(
     record: &CallRecord,
     kind: char,
@@ -176,7 +178,7 @@ pub(crate) fn fork_branch(
     record.identifiers().branch(&suffix::fork(kind, attempt, tag))
 }
 
-/// The header fields that every request within a dialog has.
+/// Starts an in-dialog request with its mandatory headers.
 pub(super) fn head(
     record: &CallRecord,
     dialog: &Dialog,
@@ -188,7 +190,7 @@ pub(super) fn head(
     head_over(record, dialog, dialog.flow, method, cseq, branch, max_forwards)
 }
 
-/// The same of one that goes over `via`.
+/// Like [`head`], for a request sent on the flow `via`.
 pub(super) fn head_over(
     record: &CallRecord,
     dialog: &Dialog,

@@ -1,5 +1,5 @@
-//! Our INVITE to a target, its CANCEL and the ACK of its failure: one client transaction, one branch
-//! (RFC 3261 sections 9.1 and 17.1.1.3).
+//! Our INVITE to a target, its CANCEL, and the ACK of its failure. All three share one branch (RFC
+//! 3261 sections 9.1 and 17.1.1.3).
 
 use bytes::Bytes;
 use holdline_model::{CallRecord, SessionTimer, Target};
@@ -11,10 +11,10 @@ use crate::rewrite;
 use crate::session_timer::TimerRewrite;
 use holdline_routing::{OurContact, OurVia, is_sips};
 
-/// What a request that names no Max-Forwards is taken to have.
+/// The Max-Forwards of our own requests, also assumed for a request without the header.
 pub(super) const DEFAULT_MAX_FORWARDS: u32 = 70;
 
-/// The INVITE to a target. `None` if the call has no such target.
+/// Builds the INVITE to a target. Returns `None` if the target does not exist.
 pub(crate) fn invite(record: &CallRecord, invite: &Message, attempt: u16) -> Option<Bytes> {
     let hops = invite.max_forwards().unwrap_or(DEFAULT_MAX_FORWARDS).saturating_sub(1);
     let target = record.targets.get(usize::from(attempt))?;
@@ -32,7 +32,7 @@ pub(crate) fn invite(record: &CallRecord, invite: &Message, attempt: u16) -> Opt
             builder = builder.header_named(name, value);
         }
     }
-    // Reliable provisional answers of several targets would be several sequences in one dialog.
+    // Parallel targets are not offered `100rel`, because their RSeq sequences would interleave.
     let is_branch = record.is_branch(attempt);
     let kind = if is_branch { header_policy::MessageKind::Within } else { header_policy::MessageKind::Initial };
     let timer = match record.admission.timer {
@@ -43,13 +43,15 @@ pub(crate) fn invite(record: &CallRecord, invite: &Message, attempt: u16) -> Opt
     Some(header_policy::copy_headers_except(builder, invite, kind, timer, is_removed).body(invite.body()))
 }
 
-/// CSeq number of the INVITE to a target.
+/// Returns the CSeq number of the INVITE to a target.
 pub(crate) fn invite_cseq(attempt: u16) -> u32 {
     u32::from(attempt).saturating_add(1)
 }
 
-/// The CANCEL of that INVITE. The caller's INVITE is not needed once the call is answered. It says why (RFC 3326): as
-/// the caller's `parting` does, or that another one has answered, so that no phone shows a call as missed.
+/// Builds the CANCEL to a target. `invite` may be `None` once the call is answered.
+///
+/// The Reason header (RFC 3326) is "Call completed elsewhere" if another target answered, so that
+/// the phone shows no missed call. Otherwise it is copied from the caller's `terminating_request`.
 pub(crate) fn cancel(
     record: &CallRecord,
     invite: Option<&Message>,
@@ -66,8 +68,8 @@ pub(crate) fn cancel(
     Some(head.finish())
 }
 
-/// The ACK of a failure of that INVITE; its To is the failure's. The caller's INVITE is not needed
-/// once the call is answered: a target that was given up may repeat its failure long after.
+/// Builds the ACK of a target's failure, with the To of that response. `invite` may be `None` once
+/// the call is answered, since an abandoned target may retransmit its failure much later.
 pub(crate) fn failure_ack(
     record: &CallRecord,
     invite: Option<&Message>,
@@ -78,7 +80,7 @@ pub(crate) fn failure_ack(
     Some(head(record, invite, attempt, &Method::Ack, to, DEFAULT_MAX_FORWARDS)?.finish())
 }
 
-/// The header fields that the requests of one transaction have in common.
+/// Starts a request with the headers that the INVITE, CANCEL and ACK share.
 fn head(
     record: &CallRecord,
     invite: Option<&Message>,

@@ -1,17 +1,20 @@
-//! The messages we send, one pure function each. What may have to be sent again by another owner is
-//! a function of the call's record alone; answers to single requests are functions of the request.
+//! Builds every message that we send, with one pure function each.
 //!
-//! | file | messages |
+//! A message that a new owner may have to retransmit is a function of the call record alone. A
+//! stateless response is a function of its request.
+//!
+//! | module | messages |
 //! |---|---|
-//! | `reply` | answers to a single request: 200, refusals |
-//! | `to_caller` | answers to the caller's INVITE: 100, 18x, 2xx, failures |
+//! | `reply` | stateless responses: 200 and rejections |
+//! | `to_caller` | responses to the caller's INVITE: 100, 18x, 2xx, failures |
 //! | `invite` | INVITE and CANCEL to a target, ACK of its failure |
-//! | `in_dialog` | ACK of a 2xx, BYE |
+//! | `in_dialog` | ACK of a 2xx, BYE, probes |
 //! | `registrar` | challenges, the 200 to a REGISTER |
-//! | `through` | requests within a dialog that go through, and their answers |
-//! | `pass` | which header fields go through, for whom, and which are ours |
+//! | `relayed` | relayed in-dialog requests and their responses |
+//! | `header_policy` | which headers are relayed, and to whom |
 //!
-//! Invariant: branch, tags, Call-ID and CSeq are derived as docs/architecture/commit.md says.
+//! Invariant: branches, tags, Call-IDs and CSeq numbers are deterministic, so that every owner
+//! builds the same transaction.
 
 mod in_dialog;
 mod invite;
@@ -37,7 +40,7 @@ pub(crate) use to_caller::{answer, failure, provisional, trying};
 
 use holdline_model::{Flow, Side};
 
-/// The branches of our requests, apart from the mark and the call.
+/// The suffixes that follow the call identifier in our Via branches.
 mod suffix {
     use super::Side;
     use holdline_model::hash::fnv1a;
@@ -50,17 +53,18 @@ mod suffix {
         format!("a{attempt}")
     }
 
-    /// Of a request that goes through to one side; `number` is the CSeq number that it came with.
+    /// For a relayed request. `number` is its original CSeq number.
     pub(super) fn relayed(to: Side, number: u32) -> String {
         format!("p{}{number}", side(to))
     }
 
-    /// Of one whose number follows on a request of our own, or on the same one that was challenged.
+    /// For a relayed request that directly follows a CSeq shift, caused by our own request or by a
+    /// challenge.
     pub(super) fn relayed_retry(to: Side, number: u32, passed: u32) -> String {
         format!("{}.{passed}", relayed(to, number))
     }
 
-    /// Of the ACK of the 2xx of an INVITE that goes through.
+    /// For the ACK of the 2xx to a relayed re-INVITE.
     pub(super) fn relayed_ack(to: Side, number: u32) -> String {
         format!("k{}{number}", side(to))
     }
@@ -79,41 +83,41 @@ mod suffix {
         }
     }
 
-    /// Of a request of our own.
+    /// For a probe.
     pub(super) fn own(to: Side, cseq: u32) -> String {
         format!("q{}{cseq}", side(to))
     }
 
-    /// Of a BYE that is sent once more, with credentials.
+    /// For a BYE retried with credentials.
     pub(super) fn bye_again(side: Side) -> String {
         format!("{}1", bye(side))
     }
 
-    /// Of requests to a fork that is not the call's: they differ by the fork's tag.
+    /// For a request in a surplus dialog, distinguished by the fork's tag.
     pub(super) fn fork(kind: char, attempt: u16, tag: &str) -> String {
-        // A SIP token whatever the tag is.
+        // Hashing yields a valid SIP token for any tag.
         let hash = fnv1a(tag.as_bytes());
         format!("{kind}{attempt}.{hash:016x}")
     }
 }
 
-/// What an answer of a peer's is for, by the branch that it brings back.
+/// The request that a response belongs to, as encoded in the branch suffix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequestKind {
     /// Our INVITE or CANCEL to a target.
     Invite(u16),
     /// Our BYE to one side.
     Bye(Side),
-    /// Our BYE to a fork; the branch tells which.
+    /// Our BYE in a surplus dialog, which the full branch identifies.
     Fork,
-    /// A request that went through to this side, by the CSeq number that it came with.
+    /// A request relayed to this side, with its original CSeq number.
     Relay(Side, u32),
-    /// A request of our own to this side, by its CSeq number.
+    /// A probe to this side, with its CSeq number.
     Own(Side, u32),
 }
 
 impl RequestKind {
-    /// Reads what follows the call in a branch of ours.
+    /// Parses a branch suffix.
     pub(crate) fn from_suffix(suffix: &str) -> Option<Self> {
         match suffix {
             "ya" | "ya1" => Some(Self::Bye(Side::Caller)),
@@ -133,7 +137,7 @@ impl RequestKind {
     }
 }
 
-/// The side and the number in a suffix, after its kind.
+/// Parses the side and number that follow the kind in a suffix.
 fn to_side(text: &str) -> Option<(Side, u32)> {
     let side = match text.get(..1)? {
         "a" => Side::Caller,
@@ -143,14 +147,14 @@ fn to_side(text: &str) -> Option<(Side, u32)> {
     Some((side, text.get(1..)?.parse().ok()?))
 }
 
-/// How answers to a request go (RFC 3261 section 18.2.2, RFC 3581 section 4): over the connection it
-/// came on; over UDP to the address it came from, at the port it came from if the sender asked for
-/// that, else at the port in its Via.
+/// Returns the flow for responses (RFC 3261 section 18.2.2, RFC 3581 section 4): the request's
+/// connection or, over UDP, its source address. The port is the source port with `rport`, and
+/// otherwise the Via port.
 pub(crate) fn reply_flow(request: &Message, flow: Flow) -> Flow {
     via_flow(&request.top_via(), flow)
 }
 
-/// The same, by the top Via.
+/// Like [`reply_flow`], given the top Via.
 pub(crate) fn via_flow(via: &Via<'_>, flow: Flow) -> Flow {
     match via.rport {
         _ if flow.transport.is_reliable() => flow,
@@ -162,12 +166,12 @@ pub(crate) fn via_flow(via: &Via<'_>, flow: Flow) -> Flow {
     }
 }
 
-/// The status of an answer; 0 for a request, which callers have ruled out.
+/// Returns the status code of a response, or 0 for a request.
 pub(crate) fn status_of(message: &Message) -> u16 {
     message.status().unwrap_or(0)
 }
 
-/// The reason phrase of an answer, or the usual one if it has none.
+/// Returns the reason phrase of a response, or the standard one if it is empty.
 pub(crate) fn reason_of(message: &Message) -> &str {
     match message.start() {
         Start::Response { status, reason: "" } => reason_phrase(status),
@@ -176,7 +180,8 @@ pub(crate) fn reason_of(message: &Message) -> &str {
     }
 }
 
-/// The name of a method for counters: never a text that a peer made up.
+/// Returns a metric label for a method. Unknown methods map to `OTHER`, so that peers cannot create
+/// labels.
 pub(crate) fn label(method: &Method) -> &'static str {
     Method::KNOWN.iter().find(|known| *known == method).map_or("OTHER", |known| known.as_str())
 }

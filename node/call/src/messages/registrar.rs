@@ -1,10 +1,10 @@
-//! Answers of the registrar: challenges, and what is registered.
+//! The registrar's responses: challenges and the list of bindings.
 
 use bytes::Bytes;
 use holdline_model::{Binding, CallIdentifier, Flow, Millis};
 use holdline_sip::message::{Builder, HeaderName, Message};
 
-/// A challenge, which keeps no state: 401 or 407.
+/// Builds a stateless 401 or 407 challenge.
 pub(crate) fn challenge(
     request: &Message,
     flow: Flow,
@@ -16,8 +16,8 @@ pub(crate) fn challenge(
     fields.iter().fold(builder, |builder, (name, value)| builder.header(*name, value)).finish()
 }
 
-/// The 200 to a REGISTER: all bindings, each with what is left of it (RFC 3261 section 10.3, step 8); `path`: that
-/// which was kept (RFC 3327 section 5.3).
+/// Builds the 200 to a REGISTER, with all bindings and their remaining lifetimes (RFC 3261 section
+/// 10.3, step 8). `path` is the accepted part of the Path (RFC 3327 section 5.3).
 pub(crate) fn registered(
     request: &Message,
     flow: Flow,
@@ -37,7 +37,7 @@ pub(crate) fn registered(
 }
 
 fn contact(binding: &Binding, now: Millis) -> String {
-    // What is committed lasts longer than what was promised; a device is told the promise.
+    // The committed lifetime exceeds the granted one. Never report more than was granted.
     let left = binding.until.since(now).div_ceil(1_000).min(u64::from(binding.granted_s));
     let mut text = format!("<{}>;expires={left}", binding.contact);
     if binding.q < 1_000 {
@@ -52,7 +52,7 @@ fn contact(binding: &Binding, now: Millis) -> String {
     text
 }
 
-/// Whether a REGISTER insists on an extension that we do not have.
+/// Returns whether a REGISTER requires an unsupported extension.
 pub(crate) fn has_bad_registration_extension(request: &Message) -> bool {
     request.require().iter().any(|option| !option.eq_ignore_ascii_case("path"))
 }

@@ -1,6 +1,5 @@
-//! Requests that one side sends within its dialog and that go on within the other's, and their
-//! answers (RFC 3261 section 12.2). Each is a function of the dialogs and of what was received, so that
-//! whoever passes a request on sends the same one.
+//! Relayed in-dialog requests and their responses (RFC 3261 section 12.2). Each is a function of
+//! the dialogs and the received message, so every owner builds the same one.
 
 use std::net::SocketAddr;
 
@@ -15,23 +14,24 @@ use crate::replaces::{dialog_in, refer_to};
 use crate::session_timer::{self, TimerRewrite};
 use holdline_routing::{OurContact, is_sips};
 
-/// What a request has that goes through, beside what it came with.
+/// Additional inputs for building a relayed request.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RelayExtras<'a> {
-    /// Of a PRACK, the RSeq that the provisional answer came with, and from which target.
+    /// For a PRACK, the callee's RSeq and the target index.
     pub(crate) rack: Option<(u32, u16)>,
-    /// The header field that proves who we are.
+    /// Our credentials header.
     pub(crate) credentials: Option<&'a str>,
-    /// The address of ours that its sender knows.
+    /// Our address as known to the sender.
     pub(crate) there: Option<SocketAddr>,
-    /// How it goes, if not as the dialog says.
+    /// The outgoing flow, if it differs from the dialog's.
     pub(crate) over: Option<Flow>,
-    /// Its sender may refer to dialogs of ours, and to no number ([`holdline_routing::Routing::may_direct`]).
+    /// The sender may refer only to our dialogs, not to a number
+    /// ([`holdline_routing::Routing::may_direct`]).
     pub(crate) names_dialogs_only: bool,
 }
 
-/// The branch of a request that is passed on to `to`. Behind a request of our own it has the number there, too:
-/// one that was challenged goes out once more, as another transaction ([`crate::call`]).
+/// Returns the branch of a request relayed to `to`. Directly after a CSeq shift it also includes
+/// the outgoing number, so that the retry of a challenged request is a new transaction.
 pub(crate) fn branch(record: &CallRecord, to: Side, dialog: &Dialog, number: u32) -> String {
     let CseqShift { before, pivot, after } = dialog.shift;
     let is_next = before != after && pivot.checked_add(1) == Some(number);
@@ -42,7 +42,7 @@ pub(crate) fn branch(record: &CallRecord, to: Side, dialog: &Dialog, number: u32
     })
 }
 
-/// A request, passed on to `to` within its dialog.
+/// Builds the request to relay to `to` in its dialog.
 pub(crate) fn request(
     record: &CallRecord,
     to: Side,
@@ -83,7 +83,7 @@ pub(crate) fn request(
     header_policy::copy_headers(builder, request, header_policy::MessageKind::Within, timer).body(request.body())
 }
 
-/// The CANCEL of an INVITE that was passed on over `via`.
+/// Builds the CANCEL of a re-INVITE that was relayed on `via`.
 pub(crate) fn cancel(
     record: &CallRecord,
     to: Side,
@@ -96,15 +96,15 @@ pub(crate) fn cancel(
     head_over(record, dialog, via, &Method::Cancel, cseq, &branch, DEFAULT_MAX_FORWARDS).finish()
 }
 
-/// The ACK of the failure of one, which tells its branch and its number.
+/// Builds the ACK of a re-INVITE's failure, with the branch and CSeq number of that response.
 pub(crate) fn failure_ack(record: &CallRecord, dialog: &Dialog, via: Flow, of: &Message) -> Bytes {
     let branch = of.top_via().branch.unwrap_or_default();
     let cseq = of.cseq().number;
     head_over(record, dialog, via, &Method::Ack, cseq, branch, DEFAULT_MAX_FORWARDS).finish()
 }
 
-/// The ACK of the 2xx of an INVITE that was passed on; with a late offer it carries the SDP of the
-/// ACK that came.
+/// Builds the ACK of the 2xx to a relayed re-INVITE. With a late offer it carries the SDP of the
+/// sender's ACK.
 pub(crate) fn success_ack(record: &CallRecord, dialog: &Dialog, invite: &Reinvite) -> Bytes {
     let to = invite.from.other();
     let branch = record.identifiers().branch(&suffix::relayed_ack(to, invite.cseq));
@@ -116,7 +116,7 @@ pub(crate) fn success_ack(record: &CallRecord, dialog: &Dialog, invite: &Reinvit
     }
 }
 
-/// The answer to a request that was passed on. `dialog`: that of the request's sender.
+/// Builds the response to relay to a request's sender. `dialog` is the sender's dialog.
 pub(crate) fn answer(
     record: &CallRecord,
     dialog: &Dialog,
@@ -124,7 +124,7 @@ pub(crate) fn answer(
     flow: Flow,
     response: &Message,
 ) -> Bytes {
-    // Who we are to a peer is nothing that the other one could prove.
+    // A challenge concerns our credentials with that peer. The sender cannot satisfy it.
     let (status, reason) = match status_of(response) {
         401 | 407 => (500, ""),
         status => (status, reason_of(response)),
@@ -135,12 +135,12 @@ pub(crate) fn answer(
     header_policy::copy_headers(builder, response, header_policy::MessageKind::Within, timer).body(response.body())
 }
 
-/// An answer of ours to a request within a dialog.
+/// Builds a locally generated response to an in-dialog request.
 pub(crate) fn own_response(request: &Message, flow: Flow, status: u16) -> Bytes {
     Builder::response_to(request, status, "").with_source(flow.peer).finish()
 }
 
-/// When a session expires that a 2xx to a request has agreed upon at `at` (RFC 4028 section 4).
+/// Returns when the session expires, given a 2xx received at `at` (RFC 4028 section 4).
 pub(crate) fn session_by(
     record: &CallRecord,
     at: Millis,
@@ -151,7 +151,7 @@ pub(crate) fn session_by(
     Some(at.plus_ms(u64::from(seconds.max(1)).saturating_mul(1_000)))
 }
 
-/// Our Contact where the message that goes through has one, and what both ends can do.
+/// Adds our Contact if the relayed message has one, and Allow where it applies.
 fn with_contact(
     builder: Builder,
     record: &CallRecord,

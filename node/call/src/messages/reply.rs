@@ -1,5 +1,5 @@
-//! Answers to a single request, that need nothing but the request: a repeated request gets the very
-//! same answer again, so no state is kept for it.
+//! Stateless responses. Each is a function of its request, so a retransmission gets an identical
+//! response.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use holdline_sip::message::{Builder, HeaderName, Message, ParseError};
 
 use super::header_policy;
 
-/// Why, and with what, a request is refused.
+/// An error response that the switch generates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ErrorResponse {
-    /// 400, with the reason phrase saying what is wrong.
+    /// 400 with this reason phrase.
     BadRequest(&'static str),
     /// 403.
     Forbidden,
@@ -20,7 +20,7 @@ pub(crate) enum ErrorResponse {
     NotFound,
     /// 405.
     NotAllowed,
-    /// 420: the options in Require that we do not have.
+    /// 420 with the unsupported option tags from Require.
     BadExtension,
     /// 422 with Min-SE, in seconds.
     TooSmall(u32),
@@ -28,21 +28,21 @@ pub(crate) enum ErrorResponse {
     TooBrief(u32),
     /// 480.
     Absent,
-    /// 480 with a Warning: it was to go over TLS only, which leads nowhere (RFC 5630 section 5.3).
+    /// 480 with a Warning: a `sips:` URI has no TLS target (RFC 5630 section 5.3).
     NotSecure,
     /// 481.
     NoDialog,
-    /// 482: the same request came another way.
+    /// 482: a merged request or a loop.
     Merged,
     /// 483.
     TooManyHops,
     /// 489.
     BadEvent,
-    /// 491: it crosses a change of the other side's.
+    /// 491: the request crossed one from the other side.
     Pending,
-    /// 500: out of order, or not admitted.
+    /// 500: the CSeq is out of order, or the admission failed.
     InternalError,
-    /// 500 with Retry-After: an earlier one of the same side is not answered yet.
+    /// 500 with Retry-After: an earlier request is still pending.
     Overlapping,
     /// 501.
     NotImplemented,
@@ -52,9 +52,8 @@ pub(crate) enum ErrorResponse {
     Unavailable(Duration),
     /// 429 or 503 with Retry-After: a limit is reached.
     Limited {
-        /// Which of the two.
         status: u16,
-        /// When the limit will allow it.
+        /// Milliseconds until the limit allows another request.
         retry_after_ms: u64,
     },
 }
@@ -84,7 +83,7 @@ impl ErrorResponse {
     }
 }
 
-/// A refusal. Its To tag is the stateless one, unless the request has a tag.
+/// Builds an error response. It gets the stateless To tag unless the request already has a tag.
 pub(crate) fn reject(request: &Message, flow: Flow, why: ErrorResponse) -> Bytes {
     let reason = match why {
         ErrorResponse::BadRequest(reason) => reason,
@@ -131,7 +130,7 @@ pub(crate) fn reject(request: &Message, flow: Flow, why: ErrorResponse) -> Bytes
             let warning = format!("380 {} \"SIPS Not Allowed\"", header_policy::AGENT);
             builder.header(HeaderName::Warning, warning)
         }
-        // RFC 3261 section 14.2: between 0 and 10 seconds.
+        // RFC 3261 section 14.2 requires a value between 0 and 10 seconds.
         ErrorResponse::Overlapping => builder.header(HeaderName::RetryAfter, "1"),
         ErrorResponse::Limited { retry_after_ms, .. } => {
             let seconds = retry_after_ms.div_ceil(1_000).max(1);
@@ -152,7 +151,7 @@ pub(crate) fn reject(request: &Message, flow: Flow, why: ErrorResponse) -> Bytes
     .finish()
 }
 
-/// Whether a request insists on an extension that does not work through us.
+/// Returns whether a request requires an extension that is not supported across the switch.
 pub(crate) fn has_bad_extension(request: &Message) -> bool {
     let kind = kind_of(request);
     request.require().iter().any(|option| !header_policy::is_transparent(option, kind))
@@ -165,12 +164,12 @@ fn kind_of(request: &Message) -> header_policy::MessageKind {
     }
 }
 
-/// The 200 to a BYE or CANCEL.
+/// Builds the 200 to a BYE or CANCEL.
 pub(crate) fn ok(request: &Message, flow: Flow, tag: &str) -> Bytes {
     Builder::response_to(request, 200, "").with_source(flow.peer).to_tag(tag).finish()
 }
 
-/// The 200 to an OPTIONS: what we can do.
+/// Builds the 200 to an OPTIONS, with our capabilities.
 pub(crate) fn options(request: &Message, flow: Flow) -> Bytes {
     Builder::response_to(request, 200, "")
         .with_source(flow.peer)
@@ -181,7 +180,7 @@ pub(crate) fn options(request: &Message, flow: Flow) -> Bytes {
         .finish()
 }
 
-/// The answer to a request that could not be read, where there may be one.
+/// Builds the response to a malformed request, if enough of it could be parsed.
 pub(crate) fn malformed(error: &ParseError, flow: Flow) -> Option<Bytes> {
     let answer = Builder::error_response(error)?;
     Some(answer.with_source(flow.peer).to_tag(&CallIdentifier::stateless_tag()).finish())

@@ -1,5 +1,5 @@
-//! Answers to the caller's INVITE. Each is a function of the call's id, the caller's INVITE and what
-//! the callee said, so that the next owner's resend is the very same bytes.
+//! Responses to the caller's INVITE. Each is a function of the call record, the INVITE and the
+//! callee's response, so a new owner retransmits identical bytes.
 
 use bytes::Bytes;
 use holdline_model::{CallRecord, Flow};
@@ -10,7 +10,8 @@ use crate::dialogs;
 use crate::session_timer::to_caller;
 use holdline_routing::{OurContact, is_sips};
 
-/// 100 Trying (RFC 3261 section 8.2.6.1). It has no tag, and says when the INVITE was sent.
+/// Builds a 100 Trying, without a To tag and with the request's Timestamp (RFC 3261 section
+/// 8.2.6.1).
 pub(crate) fn trying(invite: &Message, flow: Flow) -> Bytes {
     let builder = Builder::response_to(invite, 100, "").with_source(flow.peer);
     match invite.header(HeaderName::Timestamp) {
@@ -19,7 +20,7 @@ pub(crate) fn trying(invite: &Message, flow: Flow) -> Bytes {
     }
 }
 
-/// The callee's provisional answer, relayed.
+/// Builds the relayed copy of a provisional response.
 pub(crate) fn provisional(
     record: &CallRecord,
     invite: &Message,
@@ -29,12 +30,12 @@ pub(crate) fn provisional(
     in_dialog(record, invite, attempt, early)
 }
 
-/// The callee's 2xx, relayed.
+/// Builds the relayed copy of the callee's 2xx.
 pub(crate) fn answer(record: &CallRecord, invite: &Message, success: &Message) -> Bytes {
     in_dialog(record, invite, record.attempt, success)
 }
 
-/// The final failure (a 486, say): the callee's, relayed, if the record has it, else ours.
+/// Builds the final failure: a copy of the callee's response if there is one, otherwise our own.
 pub(crate) fn failure(
     record: &CallRecord,
     invite: &Message,
@@ -43,7 +44,7 @@ pub(crate) fn failure(
 ) -> Bytes {
     let is_as_received = |response: &&Message| response.status() == Some(status);
     let reason = response.filter(is_as_received).map_or("", reason_of);
-    // Section 8.2.6.2: the tag that this callee's provisional answers had.
+    // Use the same tag as in this callee's provisional responses (section 8.2.6.2).
     let tag = match response {
         Some(response) => dialogs::caller_tag(record, record.attempt, response),
         None => record.identifiers().caller_tag(),
@@ -54,7 +55,7 @@ pub(crate) fn failure(
     let Some(response) = response else { return builder.finish() };
     let builder =
         if status == header_policy::NOT_ALLOWED { header_policy::with_allow(builder, response) } else { builder };
-    // In a redirection, and in a 485, the Contacts are what the answer is about.
+    // The Contacts of a 3xx or 485 are alternative destinations, so they are relayed.
     let with_contact = (300..400).contains(&status) || status == 485;
     let kind =
         if with_contact { header_policy::MessageKind::Redirection } else { header_policy::MessageKind::Initial };
@@ -62,7 +63,7 @@ pub(crate) fn failure(
         .body(response.body())
 }
 
-/// An answer that makes a dialog, or an early one (RFC 3261 section 12.1.1).
+/// Builds a response that creates an early or confirmed dialog (RFC 3261 section 12.1.1).
 fn in_dialog(record: &CallRecord, invite: &Message, attempt: u16, answer: &Message) -> Bytes {
     let flow = record.as_advertised(record.admission.flow);
     let contact = OurContact { flow, secure: is_sips(&record.admission.to) };
@@ -78,7 +79,7 @@ fn in_dialog(record: &CallRecord, invite: &Message, attempt: u16, answer: &Messa
             let builder = builder.header_display(HeaderName::RSeq, rseq);
             header_policy::copy_headers(builder, answer, header_policy::MessageKind::Initial, timer).body(answer.body())
         }
-        // One that is not relayed reliably does not say that it is.
+        // A response that is not relayed reliably must not carry `100rel`.
         None => {
             header_policy::copy_headers(builder, answer, header_policy::MessageKind::Within, timer).body(answer.body())
         }

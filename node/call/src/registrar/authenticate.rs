@@ -1,12 +1,11 @@
-//! Who sent a request, by digest (RFC 3261 section 22).
+//! Digest authentication as a server (RFC 3261 section 22).
 //!
-//! A nonce is bound to the slot whose owner made it, and to its epoch: only that owner accepts it, and
-//! it remembers which counts were used. So no count is accepted twice, by no two nodes, across no
-//! takeover; what a takeover costs is a challenge with `stale=true`, which devices answer by
-//! themselves.
+//! A nonce is bound to a slot and an ownership epoch. Only that owner accepts it, and it tracks the
+//! nonce counts used. A count is therefore never accepted twice, even across nodes or takeovers. A
+//! takeover costs one challenge with `stale=true`, which devices handle automatically.
 //!
-//! A nonce also names the address that it was given to. A wrong answer counts against that address, not against
-//! the one that its request names as its source, which anybody can write.
+//! A nonce also records the address that it was issued to. A wrong password counts against that
+//! address rather than the request's source, which can be spoofed.
 
 use std::net::IpAddr;
 
@@ -17,49 +16,48 @@ use holdline_sip::message::{HeaderName, Message};
 use super::{Registrar, Unreadable};
 use crate::call::ReceivedRequest;
 
-/// In which capacity a request is challenged.
+/// The realm, slot and role for which a request is challenged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChallengeScope<'a> {
-    /// The realm.
     pub(crate) realm: &'a str,
-    /// The slot whose owner we are.
     pub(crate) slot: SlotId,
-    /// In which epoch.
+    /// The epoch in which we own `slot`.
     pub(crate) epoch: Epoch,
-    /// 401 and its header fields, as a registrar; else 407 and its own.
+    /// Challenge with 401 and WWW-Authenticate instead of 407 and Proxy-Authenticate.
     pub(crate) as_registrar: bool,
 }
 
-/// What the credentials of a request are worth.
+/// The result of checking a user's credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CheckedRequest {
-    /// There are none for the realm that can be read.
+    /// The request has no parsable credentials for the realm.
     Missing,
-    /// Their nonce is over, or none of ours. Nothing follows for the password, nor for whoever is named as
-    /// their sender.
+    /// The nonce has expired or is not ours. This does not count as a failed attempt against any
+    /// address.
     Foreign,
-    /// They prove nothing, as far as this node knows the users. Their nonce was given to this address.
+    /// The digest does not match any user known to this node. The nonce was issued to this address.
     Unverified(IpAddr),
-    /// The password is right, but the nonce is over, of another owner, or was given to another address.
+    /// The password is correct, but the nonce has expired or was issued by another owner or to
+    /// another address.
     Stale(Box<UserRecord>),
-    /// The password is right, but the nonce was used with this count by another request.
+    /// The password is correct, but another request has used this nonce count.
     Replayed,
-    /// The password is right and the nonce is good.
+    /// The password and the nonce are valid.
     Verified(Box<UserRecord>, NonceUse),
 }
 
-/// What credentials are worth.
+/// The result of checking credentials against an HA1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CredentialVerdict {
     /// See [`CheckedRequest::Foreign`].
     Foreign,
-    /// They prove nothing. Their nonce was given to this address.
+    /// The digest is wrong. The nonce was issued to this address.
     Wrong(IpAddr),
-    /// They are right, but the nonce is over, of another owner, or was given to another address.
+    /// See [`CheckedRequest::Stale`].
     Stale,
-    /// They are right, but the nonce was used with this count by another request.
+    /// See [`CheckedRequest::Replayed`].
     Replayed,
-    /// They are right and the nonce is good.
+    /// The digest and the nonce are valid.
     Verified(NonceUse),
 }
 
@@ -77,8 +75,7 @@ impl ChallengeScope<'_> {
     }
 }
 
-/// Tells a request from all others, and a retransmission from a replay: by where it came from, and by
-/// all its bytes.
+/// Hashes a request's source and bytes, which distinguishes a retransmission from a replay.
 pub(crate) fn hash_request(request: &ReceivedRequest) -> u128 {
     let peer = request.flow.peer.to_string();
     fingerprint(&[peer.as_bytes(), request.message.bytes()])
@@ -90,7 +87,7 @@ impl Registrar {
         self.key.verifies_source(now, address, message)
     }
 
-    /// The header fields of a challenge.
+    /// Builds the headers of a challenge.
     pub(crate) fn challenge(
         &self,
         now: Millis,
@@ -103,7 +100,8 @@ impl Registrar {
         challenges(realm, &nonce, stale).map(|value| (scope.challenge(), value))
     }
 
-    /// Checks the credentials of a request. The work is the same whether there is such a user or not.
+    /// Checks a user's credentials. An unknown user is checked against a dummy HA1, so that timing
+    /// does not reveal which users exist.
     pub(crate) fn check(
         &mut self,
         now: Millis,
@@ -129,13 +127,13 @@ impl Registrar {
             (CredentialVerdict::Verified(accepted), Some(user)) => {
                 CheckedRequest::Verified(user, accepted)
             }
-            // Nobody proves to be nobody.
+            // A valid digest that matches no user is treated as a foreign nonce.
             (CredentialVerdict::Foreign, _) | (_, None) => CheckedRequest::Foreign,
         })
     }
 
-    /// Checks the credentials of a request that a trunk may have sent: of one that has this secret, or, if
-    /// there is none by that name, of nobody.
+    /// Checks a trunk's credentials. `secret` returns the HA1 for a user name, and an unknown name
+    /// is checked against a dummy HA1. Returns `None` if the request has no credentials.
     pub(crate) fn check_peer(
         &mut self,
         now: Millis,
@@ -151,7 +149,7 @@ impl Registrar {
         Some(self.verify(now, scope, request, request_hash, (&credentials, ha1)))
     }
 
-    /// What credentials are worth to somebody with this HA1.
+    /// Verifies the nonce and the digest against an HA1.
     fn verify(
         &mut self,
         now: Millis,
@@ -163,7 +161,8 @@ impl Registrar {
         let message = &request.message;
         let uri = message.request_uri().unwrap_or_default();
         let nonce = self.key.read(&credentials.nonce, scope.realm);
-        // Whoever makes nonces up would guess for nothing, or at another's expense.
+        // Do not check the digest for a forged nonce: the guess could not be charged to a verified
+        // address.
         let Some(nonce) = nonce else { return CredentialVerdict::Foreign };
         if !credentials.verify(ha1, message.method().as_str(), uri) {
             let is_over = self.replays.is_expired(now, nonce.issued);
@@ -185,7 +184,7 @@ impl Registrar {
     }
 }
 
-/// The first credentials for the realm.
+/// Returns the first credentials for the realm.
 fn credentials_for(message: &Message, scope: &ChallengeScope<'_>) -> Option<Credentials> {
     let values = message.header_values(scope.credentials());
     let mut all = values.filter_map(|value| Credentials::parse(value).ok());

@@ -1,9 +1,7 @@
-//! How often each user may change where it is: each change is an entry of the log, and a phone that registers anew
-//! without end would take the cluster's time. Refreshes that change nothing are not counted.
+//! Limits the rate of binding changes per user. Each change is a log entry, so a misbehaving phone
+//! could otherwise saturate the cluster. Refreshes that need no commit are not counted.
 //!
-//! Not replicated: the next owner of a slot begins anew.
-//!
-//! Bounded: who has registered in the last moments is remembered, and nobody else.
+//! The state is not replicated, and idle users are evicted.
 
 use std::collections::HashMap;
 
@@ -12,16 +10,16 @@ use holdline_model::{Aor, Millis};
 
 use crate::call::CHANGES;
 
-/// Who has changed its bindings lately, and how often.
+/// The change rate meters of recently active users.
 #[derive(Debug, Default)]
 pub(super) struct RegisterChanges {
     users: HashMap<Aor, Meter>,
-    /// How many were left when it was last looked who has been quiet.
+    /// The number of users left after the last eviction sweep.
     busy: usize,
 }
 
 impl RegisterChanges {
-    /// Takes one change of a user's, if it may have one now.
+    /// Charges one change to a user and returns whether it is allowed.
     pub(super) fn take(&mut self, now: Millis, user: &Aor) -> bool {
         let now_ns = now.0.saturating_mul(1_000_000);
         if self.users.len() > MIN_SWEEP_SIZE.max(2 * self.busy) {
@@ -32,7 +30,7 @@ impl RegisterChanges {
     }
 }
 
-/// As many are not worth looking at.
+/// The table size up to which no sweep runs.
 const MIN_SWEEP_SIZE: usize = 1_024;
 
 #[cfg(test)]
@@ -40,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_user_has_its_pace_and_who_is_quiet_is_forgotten() {
+    fn changes_are_limited_per_user_and_idle_users_are_evicted() {
         let mut changes = RegisterChanges::default();
         let user = |name: usize| Aor::new(&format!("u{name}"), "example.com").unwrap();
         let mut take = |ms, name| changes.take(Millis(ms), &user(name));

@@ -1,46 +1,46 @@
-//! How the engine reads users, bindings and the calls of others: as this node has applied them.
+//! Read access to the users, bindings and calls that this node has applied.
 
 use std::fmt;
 
 use holdline_model::{Aor, CallId, CallRecord, LocationRecord, IdentifierKey, UserRecord};
 
-/// The replicated state cannot be read now.
+/// The replicated state is currently unreadable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the replicated state cannot be read")]
 pub struct Unreadable;
 
-/// Users and bindings as applied here. That may be some milliseconds behind what is committed, even for
-/// an address whose slot is ours: [`Directory::applied`] tells.
+/// The locally applied state. It may lag the committed state by milliseconds, even for a slot that
+/// we own; see [`Directory::applied`].
 pub trait Directory: fmt::Debug + Send + Sync {
-    /// Index of the last entry of the log that is applied here.
+    /// Returns the index of the last log entry applied on this node.
     fn applied(&self) -> u64;
 
-    /// One user.
+    /// Looks up a user.
     ///
     /// # Errors
-    /// The state cannot be read.
+    /// Fails if the state cannot be read.
     fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, Unreadable>;
 
-    /// The bindings of one address of record, those that have ended included.
+    /// Returns the bindings of an address of record, including expired ones.
     ///
     /// # Errors
-    /// The state cannot be read.
+    /// Fails if the state cannot be read.
     fn location(&self, aor: &Aor) -> Result<Option<LocationRecord>, Unreadable>;
 
-    /// A call, whoever owns it.
+    /// Looks up a call in any slot.
     ///
     /// # Errors
-    /// The state cannot be read.
+    /// Fails if the state cannot be read.
     fn call(&self, call: CallId) -> Result<Option<CallRecord>, Unreadable>;
 
     /// Returns the key that signs call identifiers, or `None` before the cluster is formed.
     fn identifier_key(&self) -> Option<IdentifierKey>;
 }
 
-/// A directory of nobody.
+/// An empty directory.
 #[derive(Clone, Copy, Debug)]
 pub struct NoUsers {
-    /// The key of the tokens of new calls.
+    /// The key that signs the identifiers of new calls.
     pub identifier_key: IdentifierKey,
 }
 

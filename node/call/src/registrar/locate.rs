@@ -1,8 +1,8 @@
-//! Where a call to a user of ours goes: to all its bindings of the highest preference at once, then to
-//! those of the next (RFC 3261 section 16.6, by section 10.2.1.2).
+//! The location service. Bindings are tried in descending q-value, and those with the same q-value
+//! in parallel (RFC 3261 sections 16.6 and 10.2.1.2).
 //!
-//! Invariant: a call to a user goes to the host that the REGISTER came from, or to a proxy that is configured;
-//! whatever Contact and Path say, it never goes to a trunk, to a node or into an inside network.
+//! Invariant: a call to a user goes to the source host of the REGISTER or to a configured edge
+//! proxy. Contact and Path cannot direct it to a trunk, a node or an internal network.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -11,23 +11,24 @@ use holdline_sip::message::{Address, Uri};
 
 use super::{Registrar, USERS, request};
 
-/// What is known of a Request-URI.
+/// The result of looking up a Request-URI.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LocatedUri {
-    /// It is none of our domains'.
+    /// The URI is not in one of our domains.
     Foreign,
-    /// There is no such user.
+    /// The user does not exist.
     Unknown,
-    /// The user is nowhere.
+    /// The user has no usable binding.
     Absent,
     /// The state cannot be read.
     Unreadable,
-    /// These, in order; those of one preference at once.
+    /// The user's bindings as targets, in the order in which they are tried.
     Targets(Vec<Target>),
 }
 
 impl Registrar {
-    /// Finds the bindings of a Request-URI. `is_taken`: whether a host is a trunk's or our own.
+    /// Looks up the bindings of a Request-URI. `is_taken` returns whether an address belongs to a
+    /// trunk or to this node.
     pub(crate) fn locate(
         &self,
         now: Millis,
@@ -58,15 +59,14 @@ impl Registrar {
         }
     }
 
-    /// `at_once`: so many are tried together at most; when there are more of one preference, the newest come
-    /// first.
+    /// Converts bindings to targets, with at most `at_once` in parallel.
     fn targets(
         &self,
         mut bindings: Vec<Binding>,
         at_once: usize,
         is_taken: &dyn Fn(IpAddr) -> bool,
     ) -> Vec<Target> {
-        // The newest first among those of one preference; stable otherwise.
+        // Highest q-value first, then newest first.
         bindings.sort_by(|a, b| b.q.cmp(&a.q).then(b.at.cmp(&a.at)));
         let (mut before, mut count) = (None, 0);
         let target = |binding: Binding| {
@@ -78,10 +78,11 @@ impl Registrar {
         bindings.into_iter().filter_map(target).take(limits::MAX_TARGETS).collect()
     }
 
-    /// The way to a binding, and its routes: by its Path if a proxy of ours has registered it; to the address in
-    /// its Contact if that is where the REGISTER came from; else, since the device is then behind a NAT or has a
-    /// name for an address, back the way that the REGISTER came. `None`: a proxy would pass the call on to
-    /// somebody who believes us.
+    /// Returns the flow and routes for a binding.
+    ///
+    /// A trusted Path is used if present. Otherwise the Contact is used if it names the REGISTER's
+    /// source host. In all other cases (NAT, a host name, a connection) the REGISTER's flow is
+    /// reused. Returns `None` if a proxy would forward the call to a trunk or to this node.
     fn flow_to(
         &self,
         binding: &Binding,
@@ -105,7 +106,7 @@ impl Registrar {
     }
 }
 
-/// The address that a URI names.
+/// Returns the socket address of a URI whose host is an IP address.
 fn address(uri: &str, flow: Flow) -> Option<SocketAddr> {
     let uri = Uri::parse(uri).ok()?;
     Some(SocketAddr::new(uri.host_ip()?, uri.port.unwrap_or(flow.transport.default_port())))

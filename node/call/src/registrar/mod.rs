@@ -1,22 +1,24 @@
-//! The registrar: who may register and call from our domains, and where they are (RFC 3261 section 10).
+//! The registrar (RFC 3261 section 10): authenticates the users of our domains and stores their
+//! bindings.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
-//! | `options` | domains, times and limits |
-//! | `directory` | how users and bindings are read |
-//! | `authenticate` | who sent a request, by digest |
-//! | `request` | what a REGISTER asks for |
-//! | `register` | what becomes of a REGISTER |
-//! | `changes` | how often each user may change its bindings |
-//! | `locate` | where a call to a user of ours goes |
+//! | `options` | domains, timeouts and limits |
+//! | `directory` | read access to users and bindings |
+//! | `authenticate` | digest authentication |
+//! | `request` | parsing a REGISTER |
+//! | `register` | executing a REGISTER |
+//! | `changes` | per-user rate limit on binding changes |
+//! | `locate` | the location service |
 //!
-//! An address of record belongs to a slot, found by its hash; only the owner of that slot answers its
-//! REGISTERs. What changes a binding is committed before the 200. A refresh that changes nothing is
-//! promised without a commit as long as the committed end covers the promise: what is committed ends
-//! half an expiry after what was promised then.
+//! An address of record hashes to a slot, and only that slot's owner handles its REGISTERs. A
+//! change to a binding is committed before the 200 is sent. A binding is committed for 1.5 times
+//! the granted interval, so a refresh that changes nothing and ends within that time needs no
+//! commit.
 //!
-//! Invariant: no 200 promises a binding for longer than is committed.
-//! Invariant: a request without the right password leaves no state.
+//! Invariant: a 200 never grants a binding beyond its committed lifetime.
+//!
+//! Invariant: an unauthenticated request leaves no state.
 
 mod authenticate;
 mod changes;
@@ -42,42 +44,42 @@ pub(crate) use locate::LocatedUri;
 pub use options::RegistrarOptions;
 pub(crate) use request::thousandths;
 
-/// The trunk's name in the records of calls from and to users of ours. No trunk may have it.
+/// The reserved trunk name that call records use for registered users.
 pub const USERS: &str = "users";
 
-/// The registrar's part of an engine.
+/// The registrar state of an engine.
 #[derive(Debug)]
 pub(crate) struct Registrar {
     pub(crate) options: RegistrarOptions,
     pub(crate) directory: Arc<dyn Directory>,
     key: NonceKey,
     replays: NonceReplays,
-    /// REGISTERs whose commit is awaited, by ticket. At most [`RegistrarOptions::max_pending`].
+    /// REGISTERs that await their commit, by ticket. At most [`RegistrarOptions::max_pending`].
     pending: BTreeMap<u64, PendingRegister>,
     last_ticket: u64,
-    /// REGISTERs that are committed, and answered as soon as this node has applied them, which may be a
-    /// moment later. At most [`RegistrarOptions::max_pending`].
+    /// Committed REGISTERs whose 200 waits until this node has applied them. At most
+    /// [`RegistrarOptions::max_pending`].
     waiting: Vec<CommittedRegister>,
-    /// When they are looked at next.
+    /// When `waiting` is checked next.
     poll_at: Option<Millis>,
-    /// The last entry that a REGISTER of ours is known to be.
+    /// The highest log index of a REGISTER that this engine committed.
     last_index: u64,
-    /// The highest CSeq that was answered without a commit, by address and Call-ID. At most
-    /// [`RegistrarOptions::max_nonces`]; when there are as many, refreshes are committed.
+    /// The highest CSeq number accepted without a commit, by address of record and Call-ID. At
+    /// [`RegistrarOptions::max_nonces`] entries, further refreshes are committed instead.
     refreshed: HashMap<u128, u32>,
     changes: changes::RegisterChanges,
 }
 
-/// A REGISTER whose commit is awaited.
+/// A REGISTER that awaits its commit.
 #[derive(Debug)]
 struct PendingRegister {
     request: ReceivedRequest,
-    /// Tells it from other requests.
+    /// Identifies retransmissions.
     request_hash: u128,
     command: holdline_model::Register,
 }
 
-/// A REGISTER that is committed, but not yet applied here.
+/// A REGISTER that is committed but not yet applied on this node.
 #[derive(Debug)]
 struct CommittedRegister {
     index: u64,
@@ -88,12 +90,13 @@ struct CommittedRegister {
     outcome: Registration,
 }
 
-/// How often it is looked whether this node has applied what it waits for, in milliseconds.
+/// How often the applied index is polled while responses wait for it.
 const POLL_INTERVAL_MS: u64 = 5;
 
 impl crate::CallEngine {
-    /// Uses other times, limits and domains from now on. Timers that run, and bindings, keep their ends. Its site and
-    /// how many calls it takes are this node's own, and stay.
+    /// Replaces the call and registrar options. Running timers and existing bindings keep their
+    /// deadlines. `pop`, `max_calls` and `max_tombstones` are specific to the node and stay
+    /// unchanged.
     pub fn set_options(&mut self, now: Millis, calls: &CallOptions, registrar: &RegistrarOptions) {
         let CallOptions { pop, max_calls, max_tombstones, .. } = self.env.options.clone();
         self.env.options = CallOptions { pop, max_calls, max_tombstones, ..calls.clone() };
@@ -125,57 +128,57 @@ impl Registrar {
         }
     }
 
-    /// How many answers wait until their entry is applied here.
+    /// Returns the number of responses that wait for their entry to be applied.
     pub(crate) const fn unapplied(&self) -> usize {
         self.waiting.len()
     }
 
-    /// When something waits to be answered.
+    /// Returns when the waiting responses are checked next.
     pub(crate) const fn next_timer(&self) -> Option<Millis> {
         self.poll_at
     }
 
-    /// Whether this node has applied all that it is known to have committed.
+    /// Returns whether this node has applied every REGISTER that this engine committed.
     fn is_current(&self) -> bool {
         self.directory.applied() >= self.last_index
     }
 
-    /// One that serves no domain.
+    /// Creates a registrar that serves no domain.
     pub(crate) fn none() -> Self {
         Self::new(RegistrarOptions::default(), NonceKey::new([0; 32]), Arc::new(NoUsers::default()))
     }
 
-    /// The address of record that a URI is, if it is one of our domains' users.
+    /// Returns the address of record for a URI in one of our domains.
     pub(crate) fn local_aor(&self, uri: &str) -> Option<holdline_model::Aor> {
         request::local_aor(uri, &self.options)
     }
 
-    /// The user who has placed a call that came from `trunk`, if it came from a user.
+    /// Returns the calling user, if the call came from a user rather than a trunk.
     pub(crate) fn placed_by(&self, trunk: &Name, from: &str) -> Option<holdline_model::Aor> {
         if trunk.as_str() == USERS { self.local_aor(from) } else { None }
     }
 
-    /// The tenant of the user that a URI names, if there is one.
+    /// Returns the tenant of the user that a URI names, if that user exists.
     pub(crate) fn tenant_of(&self, uri: &str) -> Option<Name> {
         let user = self.directory.user(&self.local_aor(uri)?);
-        // One that cannot be read was logged.
+        // The directory has already logged any read error.
         user.ok().flatten().map(|user| user.tenant)
     }
 
-    /// Forgets what waits for a slot that is not ours any more: its next owner answers.
+    /// Drops the REGISTERs of a lost slot. Their retransmissions reach the new owner.
     pub(crate) fn lost(&mut self, slot: holdline_model::SlotId) {
         self.pending.retain(|_, pending| pending.command.slot != slot);
         self.waiting.retain(|waiting| waiting.slot != slot);
     }
 
-    /// The outcome of a commit that came while nothing may be said. The device says its REGISTER again,
-    /// and then it must not be taken for one that is still waited for.
+    /// Handles the outcome of a commit while suspended. No response is sent, and the pending entry
+    /// is removed so that the device's retransmission is not absorbed.
     pub(crate) fn decided_while_suspended(&mut self, ticket: u64, outcome: &Result<Reply, Undecided>) {
         self.pending.remove(&ticket);
         self.track_index(outcome);
     }
 
-    /// Notes up to where this node must have applied the log before it is current.
+    /// Records the log index that this node must apply before it is current.
     fn track_index(&mut self, outcome: &Result<Reply, Undecided>) {
         if let Ok(Reply::At(index)) = outcome {
             self.last_index = self.last_index.max(*index);

@@ -1,4 +1,4 @@
-//! What the registrar is told.
+//! The registrar's options.
 
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
@@ -7,28 +7,31 @@ use std::time::Duration;
 use holdline_model::{Cidr, Flow, RegisterBounds, limits};
 use holdline_sip::message::{Address, Uri};
 
-/// Domains, times and limits of the registrar.
+/// The domains, timeouts and limits of the registrar.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegistrarOptions {
-    /// The domains whose users register here, in lower case. None: there is no registrar.
+    /// The served domains, in lower case. If empty, the registrar is disabled.
     pub domains: Vec<String>,
-    /// Proxies between devices and us, which may name each other in a Path.
+    /// Trusted proxies between devices and the switch, which may list each other in Path.
     pub edge_proxies: Vec<Cidr>,
-    /// Shorter expiries are refused with 423, except 0.
+    /// Shorter intervals, except 0, are rejected with 423.
     pub min_expires: Duration,
-    /// Longer ones are cut to this.
+    /// Longer intervals are reduced to this value.
     pub max_expires: Duration,
-    /// What a REGISTER gets that names none.
+    /// The interval granted to a REGISTER that requests none.
     pub default_expires: Duration,
-    /// How many bindings there may be.
+    /// The limits on the number of bindings.
     pub bounds: RegisterBounds,
-    /// How long a nonce may be used.
+    /// How long a nonce is valid.
     pub nonce_life: Duration,
-    /// Nonces in use that are remembered; when there are more, the oldest becomes stale.
+    /// The maximum number of nonces tracked for replay detection. Beyond it the oldest becomes
+    /// stale.
     pub max_nonces: NonZeroUsize,
-    /// Bindings of one user that ring at the same time, at most; the others are tried afterwards.
+    /// The maximum number of a user's bindings that ring in parallel. The rest are tried
+    /// afterwards.
     pub max_branches: NonZeroUsize,
-    /// REGISTERs that may wait for their commit; more are dropped and counted, and come again.
+    /// The maximum number of REGISTERs that await a commit. Further ones are dropped and counted,
+    /// and the device retransmits.
     pub max_pending: NonZeroUsize,
 }
 
@@ -54,9 +57,9 @@ impl Default for RegistrarOptions {
 }
 
 impl RegistrarOptions {
-    /// The part of a REGISTER's Path that is believed: what names the host that it came from, which gets the calls
-    /// anyway; and if that is a proxy between devices and us, what names such proxies by their addresses. With more a
-    /// phone would have us, or them, send calls wherever it likes.
+    /// Returns the trusted prefix of a Path: entries that name the sender's own address or, if the
+    /// sender is an edge proxy, the address of another edge proxy. Trusting more would let a phone
+    /// direct calls to any host.
     pub(crate) fn trusted_path<'a, T: AsRef<str>>(&self, path: &'a [T], flow: Flow) -> Vec<&'a str> {
         let sender = flow.peer.ip().to_canonical();
         let is_edge = |ip: IpAddr| self.edge_proxies.iter().any(|block| block.contains(ip));
@@ -69,7 +72,7 @@ impl RegistrarOptions {
         path.iter().map(AsRef::as_ref).take_while(is_trusted).collect()
     }
 
-    /// Whether a domain, in whatever case, is one of ours.
+    /// Returns whether we serve a domain, ignoring case.
     #[must_use]
     pub fn is_local(&self, domain: &str) -> bool {
         self.domains.iter().any(|local| local.eq_ignore_ascii_case(domain))

@@ -1,4 +1,4 @@
-//! What becomes of a REGISTER.
+//! Executes REGISTER requests.
 
 use holdline_model::limit::Operation;
 use holdline_model::{
@@ -21,20 +21,19 @@ use crate::event::{Authentication, Registration};
 use crate::messages::{self, ErrorResponse};
 use crate::{CallEngine, DropReason, Event, Output, RejectReason, Undecided};
 
-/// A REGISTER whose sender is who it says.
+/// An authenticated REGISTER.
 struct VerifiedRegister {
     aor: Aor,
-    /// Whose user it is.
     tenant: Name,
-    /// Tells the request from others.
+    /// Identifies retransmissions.
     request_hash: u128,
     slot: SlotId,
     epoch: Epoch,
 }
 
 impl CallEngine {
-    /// A REGISTER for an address of record whose slot is ours. `is_current`: this node has applied everything
-    /// that was committed when it came.
+    /// Handles a REGISTER for an address of record in one of our slots. `is_current` means that
+    /// this node has applied every entry that was committed when the request arrived.
     pub(crate) fn register(
         &mut self,
         now: Millis,
@@ -88,7 +87,7 @@ impl CallEngine {
             CheckedRequest::Stale(user)
                 if user.aor == aor && self.registrar.was_committed(&aor, request_hash) =>
             {
-                // Committed by the owner before us, whose answer was lost.
+                // The previous owner committed it, but its response was lost.
                 let mut ctx = self.env.ctx(now, &mut self.out);
                 self.registrar.registered(&mut ctx, slot, aor, request, Registration::Repeated);
             }
@@ -113,7 +112,7 @@ impl CallEngine {
         }
     }
 
-    /// Challenges a request, without state.
+    /// Sends a stateless challenge.
     pub(crate) fn send_challenge(
         &mut self,
         now: Millis,
@@ -131,8 +130,9 @@ impl CallEngine {
         self.ctx(now).respond(to, method, scope.status(), bytes);
     }
 
-    /// A retransmission. If the first copy is not waiting any more it was answered, or its outcome is
-    /// not known. Carrying it out again does no harm: apply knows it, and a refresh is one.
+    /// Handles a retransmission. If the original is no longer pending, it got a response or its
+    /// outcome is unknown. Executing it again is safe: the state machine deduplicates commits, and
+    /// a refresh is idempotent.
     fn register_retransmitted(&mut self, now: Millis, verified: VerifiedRegister, request: ReceivedRequest) {
         let registrar = &mut self.registrar;
         let waits = registrar.pending.values().any(|known| known.request_hash == verified.request_hash)
@@ -151,8 +151,9 @@ impl CallEngine {
         }
     }
 
-    /// Only now does a REGISTER spend tokens: it is known whose they are, and a challenge costs next to
-    /// nothing. One that is repeated because it waits, or waited, for them comes here once more.
+    /// Applies the rate limits and executes a REGISTER. Tokens are spent only after authentication,
+    /// when the tenant is known; a challenge is cheap. A request that was held for tokens passes
+    /// through here again.
     fn execute(&mut self, now: Millis, verified: VerifiedRegister, request: ReceivedRequest) {
         let whose = (verified.tenant.as_str(), USERS);
         if self.allows(now, verified.slot, Operation::Register, whose, &request) {
@@ -160,7 +161,7 @@ impl CallEngine {
         }
     }
 
-    /// The outcome of a REGISTER's commit.
+    /// Handles the outcome of a REGISTER's commit.
     pub(crate) fn register_decided(
         &mut self,
         now: Millis,
@@ -180,7 +181,7 @@ impl Registrar {
         location.is_ok_and(|known| known.is_some_and(|known| known.requests.contains(&request_hash)))
     }
 
-    /// Does what a REGISTER asks for that is let in.
+    /// Executes a REGISTER that is authenticated and within the rate limits.
     fn execute(&mut self, ctx: &mut Ctx<'_>, verified: VerifiedRegister, request: ReceivedRequest) {
         let VerifiedRegister { aor, request_hash, slot, epoch, .. } = verified;
         let changes = match request::read(ctx.now, &request, &self.options) {
@@ -209,7 +210,8 @@ impl Registrar {
             ctx.dropped(DropReason::Unreadable);
             return;
         };
-        // What is committed, but not applied here, might have ended a binding.
+        // A committed but unapplied entry might have removed a binding, so skip the commit only
+        // when current.
         let may_skip_commit = self.is_current()
             && (self.refreshed.len() < self.options.max_nonces.get()
                 || self.refreshed.contains_key(&key));
@@ -254,8 +256,8 @@ impl Registrar {
         self.pending.insert(ticket, PendingRegister { request, request_hash, command });
     }
 
-    /// Answers by the outcome of a REGISTER's commit. If that tells that the slot has another owner: the slot, and
-    /// the epoch in which it was ours.
+    /// Responds according to the outcome of a commit. Returns the slot and our stale epoch if the
+    /// slot has a new owner.
     fn decided(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -267,11 +269,12 @@ impl Registrar {
             return None;
         };
         match outcome.clone() {
-            // Nothing is said: the device says it again, and apply knows it if it was committed.
+            // Send nothing. The device retransmits, and the state machine deduplicates if it was
+            // committed.
             Err(Undecided) => ctx.event(Event::Registered { outcome: Registration::Undecided }),
             Ok(Reply::Rejected(rejection)) => return rejected(ctx, &request, &rejection),
             Ok(Reply::Admitted(_) | Reply::Limited(_) | Reply::Leased(_) | Reply::Node(_)) => {
-                // No REGISTER is answered so.
+                // The state machine never returns these for a REGISTER.
                 ctx.dropped(DropReason::StrayDecision);
             }
             Ok(Reply::Done | Reply::Count(_) | Reply::At(_) | Reply::Ended(_)) => {
@@ -284,7 +287,7 @@ impl Registrar {
         None
     }
 
-    /// The 200, once this node has applied what it is about.
+    /// Sends the 200, or queues it until this node has applied the committed REGISTERs.
     fn registered(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -305,7 +308,7 @@ impl Registrar {
         }
     }
 
-    /// Answers what waited for this node to apply it.
+    /// Sends the responses whose entries have now been applied.
     pub(crate) fn tick(&mut self, ctx: &mut Ctx<'_>) {
         if self.poll_at.is_none_or(|at| ctx.now < at) {
             return;
@@ -322,7 +325,7 @@ impl Registrar {
         }
     }
 
-    /// What is registered now.
+    /// Sends a 200 with the current bindings.
     fn send_bindings(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -345,7 +348,8 @@ impl Registrar {
     }
 }
 
-/// Answers a REGISTER whose commit took no effect; the slot and the epoch, if that is why.
+/// Responds to a REGISTER that the state machine rejected. For a stale epoch it sends nothing and
+/// returns the slot and that epoch.
 fn rejected(
     ctx: &mut Ctx<'_>,
     request: &ReceivedRequest,
@@ -353,7 +357,7 @@ fn rejected(
 ) -> Option<(SlotId, Epoch)> {
     let (error, reason) = match rejection {
         Rejection::StaleEpoch { slot, proposed, .. } => return Some((*slot, *proposed)),
-        // The user went while its REGISTER was on its way.
+        // The user was deleted while the REGISTER was being committed.
         Rejection::UnknownUser => (ErrorResponse::Forbidden, RejectReason::OtherUser),
         Rejection::OldCSeq { .. } => (ErrorResponse::InternalError, RejectReason::OldCSeq),
         Rejection::TooManyBindings { .. } => (ErrorResponse::Forbidden, RejectReason::TooManyBindings),
@@ -387,13 +391,14 @@ fn rejected(
     None
 }
 
-/// By what the CSeq numbers of REGISTERs are compared (RFC 3261 section 10.2.4).
+/// Returns the key within which CSeq numbers are compared: address of record and Call-ID (RFC 3261
+/// section 10.2.4).
 fn cseq_key(aor: &Aor, request: &ReceivedRequest) -> u128 {
     fingerprint(&[aor.as_str().as_bytes(), request.message.call_id().as_bytes()])
 }
 
-/// Whether changes are refreshes that what is committed covers already: the same bindings by the same
-/// device, none of them for longer than it lasts anyway.
+/// Returns whether all changes are refreshes of identical bindings that end within the committed
+/// lifetimes.
 fn changes_nothing(known: &LocationRecord, changes: &[BindingChange]) -> bool {
     changes.iter().all(|change| match change {
         BindingChange::Put(new) => known.bindings.iter().any(|old| {

@@ -1,4 +1,5 @@
-//! What a REGISTER asks for (RFC 3261 section 10.3, steps 6 and 7; RFC 3327; RFC 5626 section 6).
+//! Parses a REGISTER into binding changes (RFC 3261 section 10.3, steps 6 and 7; RFC 3327; RFC 5626
+//! section 6).
 
 use std::time::Duration;
 
@@ -8,30 +9,29 @@ use holdline_sip::message::{Address, HeaderName, Message, Uri};
 use super::RegistrarOptions;
 use crate::call::ReceivedRequest;
 
-/// What is asked for.
+/// The operation that a REGISTER requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RegisterRequest {
-    /// Only what there is.
+    /// A query: the request has no Contact.
     Nothing,
-    /// These changes.
     Changes(Vec<BindingChange>),
 }
 
-/// Why it cannot be done.
+/// Why a REGISTER is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RegisterError {
-    /// 400, with the reason.
+    /// 400 with this reason phrase.
     Bad(&'static str),
     /// 423.
     TooBrief,
 }
 
-/// The address of record of a REGISTER: its To. `None` if that is none of our domains' users.
+/// Returns the address of record in the To header, or `None` if it is not in one of our domains.
 pub(super) fn aor_of(message: &Message, options: &RegistrarOptions) -> Option<Aor> {
     local_aor(message.to().uri, options)
 }
 
-/// The address of record that a URI is, if it is one of our domains' users.
+/// Returns the address of record for a URI in one of our domains.
 pub(super) fn local_aor(uri: &str, options: &RegistrarOptions) -> Option<Aor> {
     let uri = Uri::parse(uri).ok().filter(Uri::is_sip)?;
     if !options.is_local(uri.host) {
@@ -40,7 +40,7 @@ pub(super) fn local_aor(uri: &str, options: &RegistrarOptions) -> Option<Aor> {
     Aor::new(uri.user?, uri.host).ok()
 }
 
-/// Reads a REGISTER.
+/// Parses the Contacts of a REGISTER.
 pub(super) fn read(
     now: Millis,
     request: &ReceivedRequest,
@@ -128,8 +128,8 @@ pub(super) fn seconds(duration: Duration) -> u32 {
     u32::try_from(duration.as_secs()).unwrap_or(u32::MAX)
 }
 
-/// The parts of a URI by which two contacts are told apart (a subset of RFC 3261 section 19.1.4 that
-/// takes two URIs for different when in doubt).
+/// Returns the key by which contacts are compared. It implements a subset of RFC 3261 section
+/// 19.1.4: scheme, user, host, port and transport.
 fn canonical(uri: &Uri<'_>) -> String {
     let mut text = format!("{}:", uri.scheme.to_ascii_lowercase());
     if let Some(user) = uri.user {
@@ -146,7 +146,7 @@ fn canonical(uri: &Uri<'_>) -> String {
     text
 }
 
-/// A preference from 0 to 1 with at most three decimals, in thousandths.
+/// Parses a q-value (0 to 1, at most three decimals) into thousandths.
 pub(crate) fn thousandths(q: &str) -> Option<u16> {
     let (whole, decimals) = q.split_once('.').unwrap_or((q, ""));
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
