@@ -1,7 +1,6 @@
 """A PBX sends a re-INVITE right after the ACK. The owner relays it and is killed, and the other side accepts it.
 
-Expected: That 200 is acknowledged, whichever response the sender gets. An unacknowledged 2xx ends the call after 32
-s.
+Expected: That 200 is acknowledged, whichever response the sender gets. Otherwise the call ends after 32 s.
 """
 import threading
 import time
