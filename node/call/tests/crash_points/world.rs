@@ -380,7 +380,7 @@ impl World {
 
     fn notice(&mut self, id: NodeId, event: &EngineEvent) {
         let mutated = self.point.mutant != Mutant::None;
-        if let (EngineEvent::Rejected { call, reason }, false) = (event, mutated) {
+        if let (EngineEvent::ProposalRejected { call, reason }, false) = (event, mutated) {
             self.flag(format!("node {id}: call {call}: rejected: {reason}"));
         }
         if let EngineEvent::Recovered { .. } | EngineEvent::Dropped { .. } = event {
