@@ -10,7 +10,7 @@ pub(super) struct LossesArgs {
     #[arg(required = true)]
     files: Vec<PathBuf>,
     /// Markdown file to write.
-    #[arg(long, default_value = "docs/losses.md")]
+    #[arg(long, default_value = "target/jepsen/losses.md")]
     out: PathBuf,
 }
 

@@ -10,7 +10,7 @@ use crate::history::History;
 /// Losses keyed by system, fault and phase.
 type LossTable = BTreeMap<(String, String, String), Losses>;
 
-/// Renders `docs/losses.md` from one or more histories.
+/// Renders the Markdown table of lost calls from one or more histories.
 #[must_use]
 pub fn losses(histories: &[&History]) -> String {
     let mut out = String::from(INTRODUCTION);

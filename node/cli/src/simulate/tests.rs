@@ -211,10 +211,10 @@ fn an_invalid_configuration_is_rejected() {
     assert!(simulate(&limits, 1_000, pattern.offers()).is_err());
 }
 
-/// The first block of TOML in docs/limits.md, and the file that ships.
+/// The first block of TOML in docs/concepts/limits.md, and the file that ships.
 #[test]
 fn the_examples_are_the_same_and_can_be_simulated() {
-    let document = include_str!("../../../../docs/limits.md");
+    let document = include_str!("../../../../docs/concepts/limits.md");
     let shipped = include_str!("../../../../deploy/limits.toml");
     let block = document.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());
     let example = config(block.unwrap());
