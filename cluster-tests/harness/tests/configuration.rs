@@ -91,6 +91,7 @@ async fn one_command_adds_a_carrier_on_all_nodes_and_can_be_rolled_back() {
     std::fs::write(&file, format!("{text}{more}")).unwrap();
     let planned = run_ok(&mut cluster.operator(&["config", "plan", &path]));
     assert!(planned.contains("added: route \"77\": trunks carrier-c\n"), "{planned}");
+    assert!(planned.ends_with("dry run, nothing was changed; version 1 is active\n"), "{planned}");
     assert!(!call(&cluster, 2, "771", "too-early").await, "a plan must not change anything");
     let applied =
         run_ok(&mut cluster.operator(&["config", "apply", &path, "--comment", "carrier C"]));

@@ -445,6 +445,22 @@ fn the_example_configuration_validates() {
 }
 
 #[test]
+fn a_joining_node_validates_without_an_id_or_members() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("node.toml");
+    let text = format!(
+        "[node]\ndata_dir = 'data'\n\
+         [cluster]\nkey = '{}'\njoin = '192.0.2.11:7060'\nrpc = '192.0.2.14:7060'\n\
+         [sip]\naddresses = ['192.0.2.24']\n",
+        "0".repeat(64)
+    );
+    std::fs::write(&file, text).unwrap();
+    let path = file.to_str().unwrap();
+    let expected = format!("{path}: valid configuration for a node that joins a cluster\n");
+    assert_eq!(holdline(&["config", "validate", path]).out, expected);
+}
+
+#[test]
 fn trunks_are_listed_shown_disabled_and_enabled() {
     let served = serve(Fake::populated());
     assert_eq!(

@@ -22,7 +22,7 @@ pub(crate) enum RateDeckCommand {
         #[command(flatten)]
         layout: LayoutArgs,
     },
-    /// Show field importing a CSV file would change
+    /// Show what importing a CSV file would change
     Plan(DeckFileArgs),
     /// Import a CSV file, atomically replacing the deck's rates
     ///

@@ -94,6 +94,10 @@ fn validate(file: &Path, output: &mut Console) -> Result<(), CliError> {
         None => {}
     }
     let (node, cluster) = (config.node.id, &config.cluster);
+    if !cluster.join.is_empty() {
+        output.line(&format!("{name}: valid configuration for a node that joins a cluster"))?;
+        return Ok(());
+    }
     output.line(&format!(
         "{name}: valid configuration for node {node} of {} in cluster \"{}\"",
         cluster.members.len(),
@@ -237,7 +241,7 @@ pub(super) fn print_change(
     let version = changed.version;
     output.line(&match (is_dry_run, changed.changes.is_empty()) {
         (true, true) => format!("no changes; version {version} is active"),
-        (true, false) => format!("no changes; version {version} is active"),
+        (true, false) => format!("dry run, nothing was changed; version {version} is active"),
         (false, _) => format!("version {version} is active"),
     })?;
     for node in changed.nodes_behind {
