@@ -51,6 +51,7 @@ mod traces;
 mod transfers;
 mod trunks;
 mod trust;
+mod tutorial;
 mod undecodable_entry;
 mod unknown_sources;
 mod unwanted;
