@@ -65,6 +65,10 @@ mod tests {
             0,
             "the third call may have been admitted at the end of its span"
         );
-        assert_eq!(excess(&[(0, 500), (100, 600), (50, 999)], 1, 2, 0), 1, "all three were admitted within one second");
+        assert_eq!(
+            excess(&[(0, 500), (100, 600), (50, 999)], 1, 2, 0),
+            1,
+            "all three were admitted within one second"
+        );
     }
 }

@@ -86,11 +86,7 @@ pub enum Loss {
     #[error("reached the callee {0} times")]
     ReachedAgain(usize),
     #[error("{side}: final response {found:?}, expected {expected}")]
-    WrongStatus {
-        side: LedgerSide,
-        found: Option<u16>,
-        expected: u16,
-    },
+    WrongStatus { side: LedgerSide, found: Option<u16>, expected: u16 },
     #[error("{0}: the call never ended")]
     NotEnded(LedgerSide),
     #[error("the callee received no ACK")]

@@ -79,15 +79,9 @@ pub enum SippError {
     #[error("sipp: {0}")]
     Process(io::Error),
     #[error("sipp did not exit within {limit:?}; its files are in {}", .dir.display())]
-    Late {
-        limit: Duration,
-        dir: PathBuf,
-    },
+    Late { limit: Duration, dir: PathBuf },
     #[error("sipp wrote no statistics to {}; output: {printed}", .dir.display())]
-    NoStatistics {
-        dir: PathBuf,
-        printed: String,
-    },
+    NoStatistics { dir: PathBuf, printed: String },
 }
 
 debug_as_display!(SippError);

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -145,7 +145,10 @@ impl AlarmLedger {
                 ((alarm["kind"].as_str(), alarm["subject"].as_str()), alarm["ended_at"].as_str());
             let earlier = lasting.insert(key, end);
             if earlier.is_some_and(|end| end.is_none() || end > alarm["started_at"].as_str()) {
-                faults.push(format!("alarm {} duplicates an alarm that was still active", alarm["id"]));
+                faults.push(format!(
+                    "alarm {} duplicates an alarm that was still active",
+                    alarm["id"]
+                ));
             }
         }
         let (mut first, mut taken, mut newest) = (BTreeMap::new(), BTreeSet::new(), 0);

@@ -73,7 +73,10 @@ async fn tokens_and_certificates_work_on_every_node_until_expired_or_revoked() {
         format!("login b --client-cert bob.pem --ca-file own/ca.pem --url {}", https(&cluster, 3));
     assert_rejected(&login, "the client certificate is unknown");
     root(&cluster, "token create bob --role admin --certificate bob.pem");
-    assert_rejected(&format!("{login} --client-key own/node-3.key"), "does not match the private key");
+    assert_rejected(
+        &format!("{login} --client-key own/node-3.key"),
+        "does not match the private key",
+    );
     as_user(&login).unwrap();
     fs::write(dir.join("c.toml"), cluster.initial_config() + "# edited\n").unwrap();
     as_user("config apply c.toml").unwrap();
@@ -85,8 +88,10 @@ async fn tokens_and_certificates_work_on_every_node_until_expired_or_revoked() {
 
     as_user("context use a").unwrap();
     cluster.admin(3).request("POST", "/v1/tokens/ann/renew?ttl_s=1").await.unwrap();
-    until("the token expires", async || as_user("whoami").is_err_and(|error| error.contains("expired at")))
-        .await;
+    until("the token expires", async || {
+        as_user("whoami").is_err_and(|error| error.contains("expired at"))
+    })
+    .await;
     as_user("token renew ann --context b").unwrap();
     assert!(as_user("whoami").unwrap().starts_with("ann: viewer for all tenants, expires"));
     as_user("token revoke ann --context b").unwrap();

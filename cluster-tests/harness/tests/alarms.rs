@@ -41,7 +41,8 @@ async fn raised(cluster: &Cluster, kind: &str, subject: &str) -> Value {
 }
 
 async fn cleared(cluster: &Cluster, kind: &str, subject: &str) -> Value {
-    until(&format!("{kind} is cleared"), async || find(cluster, "/history", kind, subject).await).await
+    until(&format!("{kind} is cleared"), async || find(cluster, "/history", kind, subject).await)
+        .await
 }
 
 /// Starts the nodes with an alarm receiver and a trunk `silent` that never responds.
@@ -93,7 +94,8 @@ async fn new_leader_delivers_pending_alarms_and_the_last_node_reports_no_quorum(
 
     let id = &raised(&cluster, "quorum_at_risk", "cluster").await["id"];
     cli(&cluster, &format!("alarm ack {id} --comment poison"));
-    let ledger = until("the rejected event leaves the queue", async || sink.ledger(&admin).await).await;
+    let ledger =
+        until("the rejected event leaves the queue", async || sink.ledger(&admin).await).await;
     assert!(ledger.faults().iter().any(|it| it.contains("never delivered")));
     let printed = cli(&cluster, &format!("alarm silence {id} --for 2h"));
     assert!(printed.starts_with("silence 1: quorum_at_risk for cluster until "), "{printed}");
@@ -106,7 +108,10 @@ async fn new_leader_delivers_pending_alarms_and_the_last_node_reports_no_quorum(
     let leader = cluster.leader().await.unwrap();
     cluster.kill(leader).unwrap();
     let printed = cli(&cluster, "alarm list");
-    assert!(printed.contains("-    CRITICAL no_quorum") && printed.contains("quorum_at_risk"), "{printed}");
+    assert!(
+        printed.contains("-    CRITICAL no_quorum") && printed.contains("quorum_at_risk"),
+        "{printed}"
+    );
     cluster.pass().unwrap();
 }
 
@@ -205,9 +210,7 @@ async fn a_carrier_that_turns_busy_is_an_anomaly() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
     let (from, carrier) = (cluster.site().sipp_caller(), cluster.site().address(61, 5060));
     let route = "[[route]]\nprefix = '+33'\ntrunks = ['b']\n";
-    cluster
-        .seed(&format!("[[trunk]]\nname = 'b'\naddress = '{carrier}'\n{route}{QUICK}"))
-        .unwrap();
+    cluster.seed(&format!("[[trunk]]\nname = 'b'\naddress = '{carrier}'\n{route}{QUICK}")).unwrap();
     cluster.start_all().await.unwrap();
     let call = async |uac: &'static str, uas: &'static str| {
         let callee = SippPlan::callee(Scenario::Ours(uas), carrier).start(cluster.dir(), uas);

@@ -144,7 +144,10 @@ fn assert_bad_backups_are_rejected(cluster: &Cluster, file: &Path, key: &str, ot
     for (text, what) in [
         (restore(&write_variant("cut", &whole[..whole.len() - 1]), key), "is truncated at byte"),
         (restore(&write_variant("flipped", &damaged), key), "is corrupt at byte"),
-        (restore(&write_variant("alien", b"PK\x03\x04 something else"), key), "not a Holdline backup"),
+        (
+            restore(&write_variant("alien", b"PK\x03\x04 something else"), key),
+            "not a Holdline backup",
+        ),
         (restore(file, other), "is encrypted with key"),
         (restore(&dir.join("missing"), key), "missing: No such file"),
     ] {
@@ -175,16 +178,21 @@ async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
     let output = holdline(&stage.cluster, &save);
     stdout(&output);
     let printed = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(printed.contains("encrypted with key") && printed.contains("at log index"), "{printed}");
+    assert!(
+        printed.contains("encrypted with key") && printed.contains("at log index"),
+        "{printed}"
+    );
     assert!(stderr(&holdline(&stage.cluster, &save)).contains("exists"));
     let bytes = fs::read(&file).unwrap();
     assert!(!bytes.windows(11).any(|it| it == b"@users.test"), "the backup must be encrypted");
     let piped = holdline(&stage.cluster, &["snapshot", "save", "-", "--key-file", &key]);
     assert!(piped.stdout.starts_with(b"HLBKUP\0"), "a backup on standard output");
-    let text = stdout(&holdline(&stage.cluster, &["snapshot", "inspect", path, "--key-file", &key]));
+    let text =
+        stdout(&holdline(&stage.cluster, &["snapshot", "inspect", path, "--key-file", &key]));
     assert!(text.contains("cdrs       20\n") && text.contains("users      2\n"), "{text}");
     assert!(
-        stdout(&holdline(&stage.cluster, &["snapshot", "inspect", path])).contains("checksums verified")
+        stdout(&holdline(&stage.cluster, &["snapshot", "inspect", path]))
+            .contains("checksums verified")
     );
 
     // The restore ends the calls that were active at backup time. These later CDRs are not in the
@@ -198,7 +206,10 @@ async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
     let config = dir.join("node-1.toml");
     let restore = ["snapshot", "restore", path, "--key-file", &key, "--config"];
     let rejected = holdline(&stage.cluster, &[&restore[..], &[config.to_str().unwrap()]].concat());
-    assert!(stderr(&rejected).contains("is not empty"), "an existing data directory must not be overwritten");
+    assert!(
+        stderr(&rejected).contains("is not empty"),
+        "an existing data directory must not be overwritten"
+    );
     for id in 1..=3 {
         fs::rename(dir.join(format!("node-{id}")), dir.join(format!("lost-{id}"))).unwrap();
     }
@@ -247,7 +258,8 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
     }
     (1..=3).for_each(|id| stage.cluster.restart(id).unwrap());
     let node = stage.cluster.node(3).unwrap();
-    until("node 3 is isolated", async || node.log_tail(200).contains("another restore generation")).await;
+    until("node 3 is isolated", async || node.log_tail(200).contains("another restore generation"))
+        .await;
     node.kill().unwrap();
     fs::remove_dir_all(&node.data_dir).unwrap();
     let config = node.config.to_str().unwrap().to_owned();
@@ -257,9 +269,10 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
     stage.hang_up(&fresh).await.unwrap();
     let new = exported(&stage.cluster, seen.last());
     assert!(new.len() == 15 && !new.iter().any(|id| seen.contains(id)), "{new:?} after {seen:?}");
-    for (after, words) in
-        [(seen[0].as_str(), "was restored from a backup after record"), ("3000000000000.0", "is from this cluster")]
-    {
+    for (after, words) in [
+        (seen[0].as_str(), "was restored from a backup after record"),
+        ("3000000000000.0", "is from this cluster"),
+    ] {
         let output = holdline(&stage.cluster, &["cdr", "export", "--after", after]);
         let printed = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(6) && printed.contains(words), "{output:?}");
@@ -267,7 +280,11 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
     stdout(&holdline(&stage.cluster, &["cdr", "export", "--sink", "has-seen-nothing"]));
     let none = ["cdr", "export", "--after", &seen[0], "--tenant", "no-such-tenant"];
     let output = holdline(&stage.cluster, &none);
-    assert_eq!((output.status.code(), output.stdout.len()), (Some(6), 0), "the restore is reported even if no CDR matches");
+    assert_eq!(
+        (output.status.code(), output.stdout.len()),
+        (Some(6), 0),
+        "the restore is reported even if no CDR matches"
+    );
     for (after, is_reported) in [(&seen[0], true), (&new[0], false)] {
         let line = format!("GET /v1/cdrs/export?after={after}");
         let admin = stage.cluster.admin(1);

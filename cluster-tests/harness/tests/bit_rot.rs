@@ -78,7 +78,10 @@ async fn corrupt_write_ahead_log_is_detected_and_the_node_rejoins_as_a_learner()
     let note = note(&mut stage.cluster, 2);
     assert!(note.contains(&log) && note.contains("write-ahead log is corrupt"), "{note}");
     let log_text = fs::read_to_string(&stage.cluster.node(2).unwrap().log).unwrap();
-    assert!(log_text.contains("was quarantined") && log_text.contains("requesting to rejoin"), "{log_text}");
+    assert!(
+        log_text.contains("was quarantined") && log_text.contains("requesting to rejoin"),
+        "{log_text}"
+    );
     stage.hang_up(&held).await.unwrap();
     for numbers in [over, held] {
         let verdict = stage.verify_answered(numbers).await.unwrap();

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{ClusterOptions, SipTransport};
 use holdline_cluster_tests::stage::Stage;
-use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, DOMAIN, Entry, Kind, Trigger, UaMethod};
+use holdline_cluster_tests::ua::{
+    CalleeScript, CallerPlan, DOMAIN, Entry, Kind, Trigger, UaMethod,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpSocket;
 use tokio::time::sleep;
@@ -58,7 +60,9 @@ async fn response_received_without_a_lease_is_processed_later() {
     let owner = stage.cluster.leader().await.unwrap();
     let numbers = stage.numbers(1, CalleeScript::wait()).await.unwrap();
     stage.place(vec![CallerPlan::hold(&numbers[0], stage.cluster.sip(owner))]).await.unwrap();
-    Stage::all(&stage.callee, &numbers, LIMIT, "the callee receives the INVITE", |_| true).await.unwrap();
+    Stage::all(&stage.callee, &numbers, LIMIT, "the callee receives the INVITE", |_| true)
+        .await
+        .unwrap();
     let others = [owner % 3 + 1, (owner + 1) % 3 + 1];
     for id in others {
         stage.cluster.node(id).unwrap().pause().await.unwrap();
@@ -97,9 +101,15 @@ async fn messages_committed_as_the_lease_expires_are_still_sent() {
         sleep(Duration::from_millis(400)).await;
         node.resume().unwrap();
     }
-    Stage::all(&stage.caller, &numbers, Duration::from_secs(20), "all calls established", Entry::up)
-        .await
-        .unwrap();
+    Stage::all(
+        &stage.caller,
+        &numbers,
+        Duration::from_secs(20),
+        "all calls established",
+        Entry::up,
+    )
+    .await
+    .unwrap();
     stage.cluster.pass().unwrap();
 }
 
@@ -129,7 +139,8 @@ async fn trunk_with_the_wrong_certificate_is_rejected() {
     let status = || stage.caller.ledger().call("1001")?.final_status();
     until("the caller receives 403", async || status() == Some(403)).await;
     let metrics = stage.cluster.admin(2).metrics().await.unwrap();
-    let rejected = metrics.sum("holdline_sip_requests_rejected_total", &["reason=\"unknown_source\""]);
+    let rejected =
+        metrics.sum("holdline_sip_requests_rejected_total", &["reason=\"unknown_source\""]);
     assert!(rejected > 0.0, "{rejected}");
     stage.cluster.set_quiet(true);
 }
@@ -157,7 +168,9 @@ async fn request_in_flight_to_a_stopping_node_is_processed() {
     };
     let (stopped, ()) = tokio::join!(stage.cluster.node(2).unwrap().terminate(LIMIT), late);
     assert!(stopped.unwrap().success());
-    Stage::all(&stage.callee, &numbers, LIMIT, "the callee receives the INVITE", |_| true).await.unwrap();
+    Stage::all(&stage.callee, &numbers, LIMIT, "the callee receives the INVITE", |_| true)
+        .await
+        .unwrap();
     stage.cluster.forget(2);
     stage.cluster.pass().unwrap();
 }

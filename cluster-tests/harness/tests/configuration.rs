@@ -55,7 +55,10 @@ async fn wait_active(cluster: &Cluster, version: u64) -> u64 {
         }
         match versions.first() {
             Some(found) if versions.len() == 1 && *found >= version => return *found,
-            _ => assert!(Instant::now() < until, "active versions are {versions:?}, expected {version}"),
+            _ => assert!(
+                Instant::now() < until,
+                "active versions are {versions:?}, expected {version}"
+            ),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -112,7 +115,10 @@ async fn one_command_adds_a_carrier_on_all_nodes_and_can_be_rolled_back() {
     .unwrap();
     let faulty = cluster.operator(&["config", "apply", &path]).output().unwrap();
     let printed = String::from_utf8_lossy(&faulty.stderr).into_owned();
-    assert!(!faulty.status.success() && printed.contains("did you mean \"carrier-c\"?"), "{printed}");
+    assert!(
+        !faulty.status.success() && printed.contains("did you mean \"carrier-c\"?"),
+        "{printed}"
+    );
     // The configuration survives a restart of all nodes.
     for id in 1..=3 {
         cluster.kill(id).unwrap();
@@ -293,7 +299,11 @@ async fn domains_timers_protection_and_limits_change_without_a_restart() {
     assert!(cli(cluster, "user list").contains("acme"));
     assert_eq!(phone.register(cluster.sip(1), 600).await.unwrap().status, 200);
     // The limit and retention commands edit the configuration document.
-    write(cluster, "limits.toml", "emergency = [\"112\"]\n[[concurrent]]\nname = \"lines\"\ncalls = 7\n");
+    write(
+        cluster,
+        "limits.toml",
+        "emergency = [\"112\"]\n[[concurrent]]\nname = \"lines\"\ncalls = 7\n",
+    );
     cli(cluster, "limit set limits.toml");
     cli(cluster, "cdr retention set forever");
     let text = cli(cluster, "config show").replace("calls = 7", "calls = 8");
@@ -379,7 +389,10 @@ async fn the_initial_configuration_is_committed_once_and_then_ignored() {
     cluster.start_all().await.unwrap();
     let versions = cluster.admin(1).document("/v1/config/versions").await.unwrap();
     let [second, first] = &versions["items"].as_array().unwrap()[..] else { panic!("{versions}") };
-    assert_eq!((&first["author"], &first["text"]), (&json!("holdline"), &json!(cluster.initial_config())));
+    assert_eq!(
+        (&first["author"], &first["text"]),
+        (&json!("holdline"), &json!(cluster.initial_config()))
+    );
     assert!(second["text"].as_str().unwrap().contains("added-later"), "{second}");
     cluster.pass().unwrap();
 }
@@ -404,7 +417,8 @@ async fn a_node_is_not_ready_and_processes_no_sip_until_the_cluster_is_configure
     cluster.restart(1).unwrap();
     let (admin, deadline) = (cluster.admin(1), Instant::now() + LIMIT);
     loop {
-        let checks = admin.request("GET", "/readyz?verbose").await.map(|it| it.body).unwrap_or_default();
+        let checks =
+            admin.request("GET", "/readyz?verbose").await.map(|it| it.body).unwrap_or_default();
         let failed: Vec<_> = checks.lines().filter(|line| line.starts_with("[-]")).collect();
         if matches!(failed[..], [only] if only.starts_with("[-] configuration")) {
             break;

@@ -84,14 +84,18 @@ async fn only_a_valid_id_token_creates_a_session_which_works_on_every_node() {
         (json!({"groups": ["nocturnal"]}), "no grant gives ann@example.com a role"),
     ] {
         let response = sign_in(overrides).await;
-        assert!(response["status"] == 403 && response.to_string().contains(why), "{why}: {response}");
+        assert!(
+            response["status"] == 403 && response.to_string().contains(why),
+            "{why}: {response}"
+        );
     }
     let stolen = authorized(&first, &provider, json!({})).await + "x";
     assert!(finish(&stolen).await.to_string().contains("invalid_grant"));
     assert_eq!(first.document("/v1/tokens").await.unwrap()["items"], json!([]));
 
-    let at =
-        |node, response: &Value| cluster.admin(node).with_token(response["token"].as_str().unwrap());
+    let at = |node, response: &Value| {
+        cluster.admin(node).with_token(response["token"].as_str().unwrap())
+    };
     let bill = at(3, &sign_in(json!({"groups": [], "org": {"name": "Acme"}})).await);
     let bill = bill.document("/v1/whoami").await.unwrap();
     assert!(
@@ -106,7 +110,10 @@ async fn only_a_valid_id_token_creates_a_session_which_works_on_every_node() {
     let log = run(&cluster, "audit export");
     for action in ["sign in", "POST /v1/trunks/backup/disable", "sign out"] {
         let parts = [action, "\"ann@example.com~", "\"127."];
-        assert!(log.lines().any(|line| parts.iter().all(|it| line.contains(it))), "{action}: {log}");
+        assert!(
+            log.lines().any(|line| parts.iter().all(|it| line.contains(it))),
+            "{action}: {log}"
+        );
     }
     assert!(log.contains("InvalidSignature") && !log.contains(ann["token"].as_str().unwrap()));
     cluster.pass().unwrap();
@@ -136,7 +143,8 @@ async fn a_thousand_consoles_do_not_starve_the_cli_or_flood_the_audit_log() {
     let metrics = loop {
         sleep(Duration::from_millis(500)).await;
         let started = Instant::now();
-        let response = exchange(&admin, "GET /v1/cluster/health", "Connection: close\r\n", "").await;
+        let response =
+            exchange(&admin, "GET /v1/cluster/health", "Connection: close\r\n", "").await;
         assert!(response.unwrap().starts_with("HTTP/1.1 200"));
         slowest = slowest.max(started.elapsed());
         let metrics = admin.metrics().await.unwrap();

@@ -23,14 +23,17 @@ fn run(cluster: &Cluster, command: &str) -> (i32, String) {
 }
 
 #[tokio::test]
-async fn diagnostics_find_a_broken_group_a_dns_failure_and_a_dead_node_and_the_bundle_is_redacted() {
-    let more_per_node = "[dns]\nservers = ['127.0.0.1:9']\ntimeout_ms = 300\nretries = 0\n".to_owned();
+async fn diagnostics_find_a_broken_group_a_dns_failure_and_a_dead_node_and_the_bundle_is_redacted()
+{
+    let more_per_node =
+        "[dns]\nservers = ['127.0.0.1:9']\ntimeout_ms = 300\nretries = 0\n".to_owned();
     let mut cluster =
-        Cluster::start(&ClusterOptions { more_per_node, ..ClusterOptions::default() }).await.unwrap();
+        Cluster::start(&ClusterOptions { more_per_node, ..ClusterOptions::default() })
+            .await
+            .unwrap();
     wait_output(&cluster, "doctor", &["3 of 3 nodes", "no problems found"]).await;
     let (a, b) = (cluster.site().address(61, 5060), cluster.site().address(62, 5060));
-    let _callee =
-        SippPlan::callee(Scenario::Ours("uas.xml"), a).start(cluster.dir(), "a").unwrap();
+    let _callee = SippPlan::callee(Scenario::Ours("uas.xml"), a).start(cluster.dir(), "a").unwrap();
     let text = format!(
         "[[trunk]]\nname = 'a'\naddress = '{a}'\ncredentials = {{ username = 'ursula', password = 'sesame-sesame' }}\n\
          [[trunk]]\nname = 'b'\naddress = '{b}'\n\
@@ -55,7 +58,8 @@ async fn diagnostics_find_a_broken_group_a_dns_failure_and_a_dead_node_and_the_b
         ["group bad", "503"],
     ];
     assert_eq!((code, lines.map(count)), (5, [3; 4]));
-    let why = printed.lines().find_map(|line| line.trim().strip_prefix("details: holdline ")).unwrap();
+    let why =
+        printed.lines().find_map(|line| line.trim().strip_prefix("details: holdline ")).unwrap();
     println!("{}", wait_output(&cluster, why, &["INVITE", "404"]).await);
     let cdrs = cluster.admin(1).document("/v1/cdrs?tenant=selftest").await.unwrap();
     assert_eq!(cdrs["items"].as_array().unwrap().len(), 9);
@@ -70,8 +74,12 @@ async fn diagnostics_find_a_broken_group_a_dns_failure_and_a_dead_node_and_the_b
 
     assert_eq!(run(&cluster, "trunk add c address=sip.ursula.invalid").0, 0);
     cluster.kill(3).unwrap();
-    let found =
-        ["dns (reported by node 1, 2", "trunk c does not resolve", "node 3 is down", "2 of 3 nodes"];
+    let found = [
+        "dns (reported by node 1, 2",
+        "trunk c does not resolve",
+        "node 3 is down",
+        "2 of 3 nodes",
+    ];
     println!("{}", wait_output(&cluster, "doctor", &found).await);
     wait_output(&cluster, "selftest", &["FAILED  node 3", "2 of 3 calls passed"]).await;
 
@@ -79,7 +87,9 @@ async fn diagnostics_find_a_broken_group_a_dns_failure_and_a_dead_node_and_the_b
     let file = cluster.dir().join("bundle.json");
     assert_eq!(run(&cluster, &format!("support-bundle {}", file.display())).0, 0);
     let bundle = std::fs::read_to_string(file).unwrap();
-    for wanted in ["selftest.ended", "holdline_commit_duration_seconds", "in_order", "nodes/3/report"] {
+    for wanted in
+        ["selftest.ended", "holdline_commit_duration_seconds", "in_order", "nodes/3/report"]
+    {
         assert!(bundle.contains(wanted), "{wanted} is missing");
     }
     let missing = &serde_json::from_str::<Value>(&bundle).unwrap()["missing"];

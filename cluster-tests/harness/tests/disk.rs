@@ -28,11 +28,15 @@ async fn wait_disk_check(admin: &Admin, well: bool) {
     let deadline = Instant::now() + LIMIT;
     loop {
         let printed = admin.request("GET", "/readyz?verbose").await.unwrap().body;
-        let line = printed.lines().find(|line| line.contains("disk_full")).unwrap_or_default().to_owned();
+        let line =
+            printed.lines().find(|line| line.contains("disk_full")).unwrap_or_default().to_owned();
         if line.contains("nearly full") != well && !line.is_empty() {
             return;
         }
-        assert!(Instant::now() < deadline, "expected the disk check to pass: {well}; /readyz: {printed}");
+        assert!(
+            Instant::now() < deadline,
+            "expected the disk check to pass: {well}; /readyz: {printed}"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -106,7 +110,10 @@ async fn node_with_a_full_disk_gives_its_calls_to_other_nodes() {
     volume.fill("to-85", all * 15 / 100).unwrap();
     wait_log(&mut stage, "is filling up").await;
     assert!(gauge(&admin, "holdline_disk_used_ratio").await >= 0.8);
-    assert!(gauge(&admin, "holdline_disk_protection_active").await < 0.5, "only a warning is expected");
+    assert!(
+        gauge(&admin, "holdline_disk_protection_active").await < 0.5,
+        "only a warning is expected"
+    );
     wait_disk_check(&admin, true).await;
 
     volume.fill("to-94", all * 6 / 100).unwrap();
@@ -249,7 +256,10 @@ async fn when_all_disks_are_full_slots_stay_and_new_calls_are_rejected() {
     let mut from = stage.cluster.site().caller();
     from.set_port(from.port() + 1);
     let response = invited(from, stage.cluster.sip(1));
-    assert!(response.starts_with("SIP/2.0 503") && response.contains("Retry-After: "), "{response}");
+    assert!(
+        response.starts_with("SIP/2.0 503") && response.contains("Retry-After: "),
+        "{response}"
+    );
     // The leader re-plans about a hundred times in this period.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(owners(&stage).await, before);

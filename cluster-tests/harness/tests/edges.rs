@@ -133,7 +133,10 @@ async fn idle_connections_do_not_lock_out_other_clients() {
     let metrics = stage.cluster.admin(1).metrics().await.unwrap();
     let silent = metrics.sum("holdline_connections_rejected_total", &["port=\"admin\""]);
     let peers = metrics.sum("holdline_peer_connections_rejected_total", &[]);
-    assert!(silent > 50.0 && peers > 50.0, "only {silent} admin and {peers} cluster connections were rejected");
+    assert!(
+        silent > 50.0 && peers > 50.0,
+        "only {silent} admin and {peers} cluster connections were rejected"
+    );
     stage.cluster.pass().unwrap();
 }
 

@@ -1,6 +1,9 @@
 //! Attacks on the cluster key: by an eavesdropper between nodes, and by a removed node.
 
-#![allow(clippy::disallowed_methods, reason = "tests have no supervisor; their tasks end with the runtime")]
+#![allow(
+    clippy::disallowed_methods,
+    reason = "tests have no supervisor; their tasks end with the runtime"
+)]
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -50,7 +53,12 @@ async fn eavesdrop(front: SocketAddr, node: SocketAddr, captured: Capture) {
 async fn rejected(cluster: &Cluster) -> f64 {
     let mut count = 0.0;
     for id in cluster.running() {
-        count += cluster.admin(id).metrics().await.unwrap().sum("holdline_peer_connections_rejected_total", &[]);
+        count += cluster
+            .admin(id)
+            .metrics()
+            .await
+            .unwrap()
+            .sum("holdline_peer_connections_rejected_total", &[]);
     }
     count
 }
@@ -87,8 +95,10 @@ async fn traffic_between_nodes_cannot_be_read_or_replayed() {
         assert!(ended.is_ok(), "the node at {node} kept a replayed connection open");
         replays += 1;
     }
-    until("all replays are counted as rejected", async || rejected(&stage.cluster).await >= before + f64::from(replays))
-        .await;
+    until("all replays are counted as rejected", async || {
+        rejected(&stage.cluster).await >= before + f64::from(replays)
+    })
+    .await;
     stage.hang_up(&calls).await.unwrap();
     let verdict = stage.verify_answered(calls).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
@@ -134,7 +144,9 @@ async fn key_rotation_survives_kills_and_locks_out_a_removed_node() {
         loop {
             let keys = [1, 2, 3].map(|id| accepted_keys(&stage.cluster, id));
             let keys = futures::future::join_all(keys).await;
-            if keys.iter().all(|accepted_keys| accepted_keys.len() == 1 && *accepted_keys == keys[0] && *accepted_keys != before) {
+            if keys.iter().all(|accepted_keys| {
+                accepted_keys.len() == 1 && *accepted_keys == keys[0] && *accepted_keys != before
+            }) {
                 break;
             }
             assert!(Instant::now() < deadline + LIMIT * 2, "{keys:?}");

@@ -85,7 +85,10 @@ async fn dead_member_causes_no_busy_loop() {
             *spent += cpu_s(&stage, *node).await;
         }
         // A node that retried without backoff would use the full 2 s.
-        assert!(spent.iter().all(|spent| *spent < 0.6), "CPU seconds used by nodes {survivors:?} in 2 s: {spent:?}");
+        assert!(
+            spent.iter().all(|spent| *spent < 0.6),
+            "CPU seconds used by nodes {survivors:?} in 2 s: {spent:?}"
+        );
         Scene::bring_back(&mut stage, victim).await.unwrap();
     }
     stage.cluster.pass().unwrap();

@@ -113,12 +113,20 @@ async fn caller_can_restart_its_invite_after_its_connection_dies_with_the_owner(
     let mut second = connect(&stage, node).await;
     let text = invite(second.local_addr().unwrap(), "second");
     send_until(&mut second, &text, "SIP/2.0 200").await;
-    assert_eq!(stage.callee.ledger().calls(&numbers[0]).count(), 1, "the callee must be called once");
+    assert_eq!(
+        stage.callee.ledger().calls(&numbers[0]).count(),
+        1,
+        "the callee must be called once"
+    );
     stage.cluster.set_quiet(true);
 }
 
 /// Sends OPTIONS over a connection and returns the response.
-async fn ping(connection: &mut TcpStream, from: SocketAddr, number: u32) -> std::io::Result<String> {
+async fn ping(
+    connection: &mut TcpStream,
+    from: SocketAddr,
+    number: u32,
+) -> std::io::Result<String> {
     let to = connection.peer_addr()?;
     let request = format!(
         "OPTIONS sip:{to} SIP/2.0\r\nVia: SIP/2.0/TCP {from};branch=z9hG4bKstay{number}\r\n\

@@ -44,9 +44,14 @@ impl Storm {
         let span_ms = ends().max().unwrap() - ends().min().unwrap();
         let due = u64::from(rate) * span_ms / 1_000 + u64::from(burst);
         let (passed, rejected) = (self.passed.len(), self.rejected);
-        eprintln!("{passed} of {due} allowed in {span_ms} ms, {rejected} rejected, worst excess {worst}");
+        eprintln!(
+            "{passed} of {due} allowed in {span_ms} ms, {rejected} rejected, worst excess {worst}"
+        );
         assert!(worst <= 0, "rate x time + burst was exceeded by {worst}");
-        assert!(passed as u64 * 100 >= due * least_per_cent, "only {passed} of the {due} allowed requests passed");
+        assert!(
+            passed as u64 * 100 >= due * least_per_cent,
+            "only {passed} of the {due} allowed requests passed"
+        );
         assert!(rejected > passed, "the offered load was too low");
     }
 }
@@ -135,7 +140,9 @@ async fn options_stay_within_the_limit_when_a_node_dies() {
     assert_eq!(state["leases"][0]["class"], "all", "{state}");
     let metrics = admin.metrics().await.unwrap();
     assert!(metrics.sum("holdline_limit_tokens_spent_total", &[]) > 0.0);
-    assert!(metrics.sum("holdline_limit_requests_rejected_total", &["operation=\"options\""]) > 0.0);
+    assert!(
+        metrics.sum("holdline_limit_requests_rejected_total", &["operation=\"options\""]) > 0.0
+    );
     bring_back(cluster, victim).await;
 }
 

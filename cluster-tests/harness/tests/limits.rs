@@ -74,7 +74,11 @@ async fn storm_with_kills(rate: u32, seconds: u32) {
     assert_eq!((failed, answered.len() + rejected.len()), (0, offered), "{errors:?}");
     drop(callee);
     let cdrs = cluster.wait_cdrs(answered.len(), Duration::from_secs(10)).await.unwrap();
-    assert_eq!(cdrs.len(), answered.len(), "the number of CDRs differs from the number of answered calls");
+    assert_eq!(
+        cdrs.len(),
+        answered.len(),
+        "the number of CDRs differs from the number of answered calls"
+    );
     assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"));
     let admitted = admitted(&cdrs);
     let (rate, burst) = (u64::from(rate), u64::from(burst));
@@ -89,7 +93,10 @@ async fn storm_with_kills(rate: u32, seconds: u32) {
         admitted.len()
     );
     assert!(worst <= 0, "according to the CDRs, rate x time + burst was exceeded by {worst}");
-    assert!(worst_by_callers <= 0, "according to the callers, rate x time + burst was exceeded by {worst_by_callers}");
+    assert!(
+        worst_by_callers <= 0,
+        "according to the callers, rate x time + burst was exceeded by {worst_by_callers}"
+    );
     assert!(used >= 980, "only {used} per mille of the {due} allowed calls were admitted");
     let taken_over = cdrs.iter().filter(|cdr| cdr.takeovers > 0).count();
     eprintln!("{taken_over} calls changed owner");
@@ -178,7 +185,10 @@ async fn tenant_is_unaffected_by_another_at_ten_times_its_share() {
     eprintln!(
         "alone: {alone:?}; under load: {beside:?}; other tenant: {answered} answered, {rejected} rejected"
     );
-    assert!(rejected > 3 * answered, "the offered load was too low: {answered} answered, {rejected} rejected");
+    assert!(
+        rejected > 3 * answered,
+        "the offered load was too low: {answered} answered, {rejected} rejected"
+    );
     assert_eq!(alone.answered, count);
     assert!(beside.answered * 100 >= alone.answered * 95, "{beside:?}, alone {alone:?}");
     assert!(beside.delay_us * 100 <= alone.delay_us * 105, "{beside:?}, alone {alone:?}");

@@ -40,7 +40,10 @@ async fn wait_members(
         let seen = cluster.admin(id).members().await;
         match seen {
             Ok(members) if met(&members) => return members,
-            seen => assert!(Instant::now() < deadline, "timed out after {LIMIT:?} waiting for: {what}; last seen: {seen:?}"),
+            seen => assert!(
+                Instant::now() < deadline,
+                "timed out after {LIMIT:?} waiting for: {what}; last seen: {seen:?}"
+            ),
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -48,7 +51,10 @@ async fn wait_members(
 
 fn is_full_member(members: &Members, id: u64) -> bool {
     members.one(id).is_some_and(|it| {
-        it.state == "voter" && it.failover_ready && it.slots_owned > 0 && it.slots_owned == it.slots_preferred
+        it.state == "voter"
+            && it.failover_ready
+            && it.slots_owned > 0
+            && it.slots_owned == it.slots_preferred
     })
 }
 
@@ -115,7 +121,11 @@ async fn node_joins_takes_its_share_and_leaves_during_calls() {
         .await;
         assert_eq!((seen.votes.voters, seen.votes.quorum, seen.votes.failure_tolerance), (4, 3, 1));
         assert_eq!(seen.members.iter().map(|it| it.slots_preferred).max(), Some(16));
-        assert!(seen.warnings[0].contains("tolerate no more failures than 3"), "{:?}", seen.warnings);
+        assert!(
+            seen.warnings[0].contains("tolerate no more failures than 3"),
+            "{:?}",
+            seen.warnings
+        );
     }
     until("the new node is ready", async || stage.cluster.admin(4).ready().await).await;
     // The new node's own address accepts calls too.
@@ -151,8 +161,10 @@ async fn node_joins_takes_its_share_and_leaves_during_calls() {
     assert!(node.log_tail(10).contains("node 4 was removed"), "{}", node.log_tail(10));
     let joiner = by(&stage.cluster, 1);
     stage.cluster.join(5, &joiner).unwrap();
-    wait_members(&mut stage.cluster, 5, "the next node gets ID 5", |members| is_full_member(members, 5))
-        .await;
+    wait_members(&mut stage.cluster, 5, "the next node gets ID 5", |members| {
+        is_full_member(members, 5)
+    })
+    .await;
     stage.cluster.pass().unwrap();
 }
 
@@ -192,7 +204,10 @@ async fn demotion_promotion_and_removal_never_lose_the_quorum() {
     // The leader demotes itself, and stays a learner until it is promoted manually.
     let demote = format!("members/{leader}/demote");
     let done = cluster.admin(leader).change_members("POST", &demote).await.unwrap();
-    assert_eq!((done.before.failure_tolerance, done.after.failure_tolerance, done.after.voters), (1, 0, 2));
+    assert_eq!(
+        (done.before.failure_tolerance, done.after.failure_tolerance, done.after.voters),
+        (1, 0, 2)
+    );
     let other = (1..=3).find(|id| *id != leader).unwrap();
     let seen = wait_members(&mut cluster, other, "the leader is a learner", |members| {
         members.one(leader).is_some_and(|it| it.manual_promotion && it.slots_owned == 0)
@@ -234,10 +249,14 @@ async fn demotion_promotion_and_removal_never_lose_the_quorum() {
     })
     .await;
     cluster.leader().await.unwrap();
-    let rejected = cluster.admin(other).change_members("DELETE", &format!("members/{leader}")).await;
+    let rejected =
+        cluster.admin(other).change_members("DELETE", &format!("members/{leader}")).await;
     let (status, body) = rejection(rejected.unwrap_err());
     assert_eq!(status, 409, "{body}");
-    assert!(body.contains("the change would lose the quorum: it leaves 2 voters, 1 alive"), "{body}");
+    assert!(
+        body.contains("the change would lose the quorum: it leaves 2 voters, 1 alive"),
+        "{body}"
+    );
     cluster.restart(third).unwrap();
     cluster.wait_healthy(LIMIT).await.unwrap();
     // Leadership can be transferred, and an unknown node ID gives 404.
@@ -246,7 +265,9 @@ async fn demotion_promotion_and_removal_never_lose_the_quorum() {
     let to = format!("leader/transfer?to={next}");
     assert_eq!(cluster.admin(now).change_members("POST", &to).await.unwrap().node, next);
     cluster
-        .wait(LIMIT, "the new leader is elected", |all| all.iter().all(|it| it.leader == Some(next)))
+        .wait(LIMIT, "the new leader is elected", |all| {
+            all.iter().all(|it| it.leader == Some(next))
+        })
         .await
         .unwrap();
     let unknown = cluster.admin(1).change_members("POST", "members/9/promote").await;
@@ -304,7 +325,10 @@ async fn conflicting_node_is_rejected_with_the_reason_and_changes_nothing() {
     assert!(log_text.contains("the cluster key does not match"), "{log_text}");
     let other_name = Joiner { name: Some("elsewhere".into()), ..right.clone() };
     let log_text = join_fails(&mut cluster, &other_name, &[]).await;
-    assert!(log_text.contains("the cluster is named \"test\", which does not match cluster.name"), "{log_text}");
+    assert!(
+        log_text.contains("the cluster is named \"test\", which does not match cluster.name"),
+        "{log_text}"
+    );
     let taken = Joiner { id: Some(2), ..right.clone() };
     let log_text = join_fails(&mut cluster, &taken, &[]).await;
     assert!(log_text.contains("node ID 2 was used before"), "{log_text}");
@@ -318,10 +342,12 @@ async fn conflicting_node_is_rejected_with_the_reason_and_changes_nothing() {
     assert_eq!((before.highest_id, after.highest_id), (3, 3));
     let metrics = cluster.admin(leader).metrics().await.unwrap();
     for outcome in ["cluster", "node_taken"] {
-        let counted = metrics.sum("holdline_join_requests_total", &[&format!("outcome=\"{outcome}\"")]);
+        let counted =
+            metrics.sum("holdline_join_requests_total", &[&format!("outcome=\"{outcome}\"")]);
         assert!(counted >= 1.0, "{outcome} is not counted");
     }
-    let rejected = metrics.sum("holdline_peer_connections_rejected_total", &["reason=\"certificate\""]);
+    let rejected =
+        metrics.sum("holdline_peer_connections_rejected_total", &["reason=\"certificate\""]);
     assert!(rejected >= 1.0, "a wrong key is not counted");
     cluster.pass().unwrap();
 }

@@ -95,7 +95,10 @@ async fn call_fails_over_to_the_next_srv_target_and_later_calls_skip_the_dead_on
         setups[0] >= Duration::from_millis(1_000),
         "the first server was not tried: {setups:?}"
     );
-    assert!(setups[1] < Duration::from_millis(1_000), "the dead server was tried again: {setups:?}");
+    assert!(
+        setups[1] < Duration::from_millis(1_000),
+        "the dead server was tried again: {setups:?}"
+    );
     // The trunk stays up while one of its two servers works.
     wait(&cluster, "up", |trunk| trunk["state"] == "up").await;
     let metrics = cluster.admin(1).metrics().await.unwrap();

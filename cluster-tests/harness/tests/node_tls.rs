@@ -49,7 +49,8 @@ async fn calls_fail_over_with_node_certificates_and_unauthenticated_peers_are_re
     // At most a TLS alert, never an HTTP/2 frame.
     let _closed = outsider.read_to_end(&mut log_text);
     assert!(log_text.len() < 16, "{log_text:?}");
-    counted(&stage, 1, "holdline_peer_connections_rejected_total", "reason=\"certificate\"", 1.0).await;
+    counted(&stage, 1, "holdline_peer_connections_rejected_total", "reason=\"certificate\"", 1.0)
+        .await;
     // Rotate the certificates while the nodes run. A node that restarts later must work with the
     // new ones.
     for id in 1..=3 {
@@ -110,6 +111,9 @@ async fn another_nodes_certificate_is_rejected_at_startup() {
     let node = cluster.node(1).unwrap();
     assert!(!node.wait_exit(LIMIT).await.unwrap().success());
     let log_text = node.log_tail(10);
-    assert!(log_text.contains("is not the certificate of node 1 of cluster \"test\""), "{log_text}");
+    assert!(
+        log_text.contains("is not the certificate of node 1 of cluster \"test\""),
+        "{log_text}"
+    );
     cluster.pass().unwrap();
 }

@@ -104,7 +104,10 @@ async fn a_drain_waits_until_calls_that_ring_over_connections_are_answered() {
     stage.cluster.admin(1).drain(2).await.unwrap();
     tokio::time::sleep(Duration::from_secs(1)).await;
     let health = stage.cluster.admin(1).health().await.unwrap();
-    assert!(owned(&[health], 2).is_some_and(|slots| slots > 0), "slots moved while calls were ringing");
+    assert!(
+        owned(&[health], 2).is_some_and(|slots| slots > 0),
+        "slots moved while calls were ringing"
+    );
     Stage::all(&stage.caller, &numbers, LIMIT, "all calls established", Entry::up).await.unwrap();
     wait_slots(&mut stage.cluster, 2, "the slots have moved", |slots| slots == 0).await;
     stage.hang_up(&numbers).await.unwrap();
@@ -221,7 +224,8 @@ fn assert_unanswered(caller: &Agent, numbers: &[String]) {
     let ledger = caller.ledger();
     for number in numbers {
         let call = ledger.call(number).unwrap();
-        let received: Vec<_> = call.events.iter().filter(|event| event.way == Way::Received).collect();
+        let received: Vec<_> =
+            call.events.iter().filter(|event| event.way == Way::Received).collect();
         assert!(received.is_empty(), "{number} received {received:?} without a quorum");
     }
 }

@@ -107,8 +107,7 @@ async fn until(what: &str, mut is: impl FnMut() -> bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes almost a minute; run with make chaos"]
-async fn timers_are_auto_tuned_by_a_rolling_restart_without_losing_calls()
- {
+async fn timers_are_auto_tuned_by_a_rolling_restart_without_losing_calls() {
     let one_way = Duration::from_millis(14);
     let site = Site::claim(3).unwrap();
     let way = |id| (site.front(id), site.node(id, RPC_PORT));
@@ -119,8 +118,10 @@ async fn timers_are_auto_tuned_by_a_rolling_restart_without_losing_calls()
     stage.cluster.start_all().await.unwrap();
     let mut calls = vec![stage.bring_up(20, 1).await.unwrap()];
     for id in 1..=3 {
-        until("the round-trip time is stored", || kept(&mut stage.cluster, id, "ROUND_TRIP").is_some())
-            .await;
+        until("the round-trip time is stored", || {
+            kept(&mut stage.cluster, id, "ROUND_TRIP").is_some()
+        })
+        .await;
         let needed = kept(&mut stage.cluster, id, "ROUND_TRIP").unwrap();
         assert!((30..=60).contains(&needed), "{needed}");
         assert_eq!(times(&stage.cluster, id).await, (25, true));

@@ -140,16 +140,26 @@ async fn an_overloaded_node_rejects_new_calls_first() {
     }
     assert!(burst.is_none(), "new calls were never rate-limited");
     let is_over = |entry: &Entry| entry.final_status().is_some();
-    Stage::all(&stage.caller, &numbers, LIMIT, "every call has a final response", is_over).await.unwrap();
+    Stage::all(&stage.caller, &numbers, LIMIT, "every call has a final response", is_over)
+        .await
+        .unwrap();
     let status =
         |number: &String| stage.caller.ledger().call(number).and_then(Entry::final_status).unwrap();
     let late = numbers.iter().skip(450).filter(|number| status(number) == 503).count();
     assert!(late < 10, "{late} of the last 50 calls were still rejected");
     let (rejected, admitted): (Vec<String>, Vec<String>) =
         numbers.into_iter().partition(|number| status(number) == 503);
-    assert!(rejected.len() > 2 && admitted.len() > 100, "{} and {}", rejected.len(), admitted.len());
+    assert!(
+        rejected.len() > 2 && admitted.len() > 100,
+        "{} and {}",
+        rejected.len(),
+        admitted.len()
+    );
     let protection = stage.cluster.admin(1).document("/v1/protection").await.unwrap();
-    assert!(protection["calls_rejected"].as_u64().unwrap() >= rejected.len() as u64, "{protection}");
+    assert!(
+        protection["calls_rejected"].as_u64().unwrap() >= rejected.len() as u64,
+        "{protection}"
+    );
     stage.wait_over(&admitted).await.unwrap();
     stage.hang_up(&held).await.unwrap();
     for numbers in [held, admitted] {

@@ -43,7 +43,10 @@ async fn isolated_node_rejects_reads_or_reports_their_age() {
     for node in 1..=3 {
         // The age is unknown until the node has contacted the leader once.
         stage.cluster.admin(node).calls().await.unwrap();
-        assert!(age_ms(&stage.cluster, node, "/v1/calls") < 2_000, "state must be fresh in a healthy cluster");
+        assert!(
+            age_ms(&stage.cluster, node, "/v1/calls") < 2_000,
+            "state must be fresh in a healthy cluster"
+        );
     }
     stage.cluster.kill(2).unwrap();
     stage.cluster.kill(3).unwrap();
@@ -60,7 +63,10 @@ async fn isolated_node_rejects_reads_or_reports_their_age() {
         tokio::time::sleep(Duration::from_millis(250)).await;
         ages.push(age_ms(&stage.cluster, 1, "/v1/cdrs"));
     }
-    assert!(ages.is_sorted() && ages.last() >= Some(&(first + 1_900)), "the age must grow: {ages:?}");
+    assert!(
+        ages.is_sorted() && ages.last() >= Some(&(first + 1_900)),
+        "the age must grow: {ages:?}"
+    );
     let url = stage.cluster.admin(1).url().to_owned();
     let list = |more: &[&str]| {
         let mut command = stage.cluster.command();

@@ -76,7 +76,8 @@ fn put_records(data_dir: &Path) {
 
 /// Starts three nodes with many CDRs.
 async fn cluster() -> Cluster {
-    let raft = [("snapshot_threshold", 60), ("trailing_logs", 10), ("snapshot_bytes_per_s", 4 << 20)];
+    let raft =
+        [("snapshot_threshold", 60), ("trailing_logs", 10), ("snapshot_bytes_per_s", 4 << 20)];
     let raft = raft.map(|(key, value)| (key.to_owned(), value)).to_vec();
     let mut cluster =
         Cluster::start(&ClusterOptions { raft, ..ClusterOptions::default() }).await.unwrap();
@@ -90,8 +91,7 @@ async fn cluster() -> Cluster {
     cluster.start_all().await.unwrap();
     for id in 1..=3 {
         // Wait for the initial statistics scan, which must not be part of the measurement.
-        crate::stats::once(&cluster.admin(id), "/v1/stats", |it| it["incomplete"].is_null())
-            .await;
+        crate::stats::once(&cluster.admin(id), "/v1/stats", |it| it["incomplete"].is_null()).await;
     }
     cluster
 }
@@ -118,7 +118,11 @@ async fn wait_records(admin: &Admin) {
         let response = admin.request("GET", &format!("/v1/cdrs?cursor={last}")).await;
         match response {
             Ok(response) if response.status == 200 => {
-                assert!(response.body.contains(&format!("\"{}.{}\"", last.index, last.position + 1)));
+                assert!(response.body.contains(&format!(
+                    "\"{}.{}\"",
+                    last.index,
+                    last.position + 1
+                )));
                 return;
             }
             response => assert!(Instant::now() < deadline, "{response:?}"),
@@ -132,8 +136,7 @@ async fn wait_records(admin: &Admin) {
 async fn counts_them_once(cluster: &mut Cluster, id: u64) {
     let (admin, all) = (cluster.admin(id), ENTRIES * u64::from(records_per_entry()));
     let counted = async || {
-        let stats =
-            crate::stats::once(&admin, "/v1/stats", |it| it["incomplete"].is_null()).await;
+        let stats = crate::stats::once(&admin, "/v1/stats", |it| it["incomplete"].is_null()).await;
         assert_eq!(stats["total"]["stats"]["attempts"], all);
     };
     counted().await;
@@ -160,7 +163,10 @@ async fn dead_node_causes_no_cdr_scans_and_an_empty_node_backfills_all_cdrs() {
     let read_after = bytes_read(&mut cluster, leader) - read;
     // Both counts include traffic from peers and from this test. Scanning all CDRs on each attempt
     // to reach the dead node would read a hundred times as much.
-    assert!(read_after < read_before * 3, "the leader read {read_after} bytes, compared with {read_before} before");
+    assert!(
+        read_after < read_before * 3,
+        "the leader read {read_after} bytes, compared with {read_before} before"
+    );
 
     // With an empty disk, the node gets a small snapshot and backfills the CDRs, even if it is
     // interrupted.
@@ -203,10 +209,15 @@ async fn joins_beside_a_dead_voter(cluster: &mut Cluster) {
     cluster.kill(3).unwrap();
     let leader = cluster.leader().await.unwrap();
     let admin = cluster.admin(leader);
-    until("one voter is reported as dead", async || admin.members().await.is_ok_and(|it| it.votes.alive == 2)).await;
+    until("one voter is reported as dead", async || {
+        admin.members().await.is_ok_and(|it| it.votes.alive == 2)
+    })
+    .await;
     cluster.join(4, &Joiner::by(cluster.site().node(leader, RPC_PORT))).unwrap();
-    until("node 4 is a voter", async || admin.members().await.is_ok_and(|it| it.state(4) == "voter"))
-        .await;
+    until("node 4 is a voter", async || {
+        admin.members().await.is_ok_and(|it| it.state(4) == "voter")
+    })
+    .await;
     let warnings = admin.members().await.unwrap().warnings;
     assert!(warnings[0].contains("member remove 3"), "{warnings:?}");
     let metrics = cluster.admin(4).metrics().await.unwrap();

@@ -83,7 +83,11 @@ async fn users_stay_registered_and_callable_when_a_node_dies() {
     for (user, node) in users.iter().zip([1, 2, 3].into_iter().cycle()) {
         let mut phone = Phone::new(callee, user, &domain, PASSWORD, callee).await.unwrap();
         let response = phone.register(stage.cluster.sip(node), 600).await.unwrap();
-        assert_eq!((response.status, response.challenges, response.stale), (200, 1, false), "{response:?}");
+        assert_eq!(
+            (response.status, response.challenges, response.stale),
+            (200, 1, false),
+            "{response:?}"
+        );
         assert_eq!(response.contacts, [format!("<sip:{user}@{callee}>;expires=600")]);
         phones.push((phone, node));
     }
@@ -97,7 +101,11 @@ async fn users_stay_registered_and_callable_when_a_node_dies() {
         let response = phone.register(stage.cluster.sip(*node), 600).await.unwrap();
         assert_eq!((response.status, response.contacts.len()), (200, 1), "{response:?}");
         stale += u32::from(response.stale);
-        assert_eq!(response.challenges, u32::from(response.stale), "only stale challenges are expected");
+        assert_eq!(
+            response.challenges,
+            u32::from(response.stale),
+            "only stale challenges are expected"
+        );
     }
     assert!(stale > 0, "the killed node must have owned some users");
     wait_bindings(&stage.cluster, USERS).await;
@@ -163,9 +171,16 @@ async fn new_user_can_immediately_register_on_every_node() {
         let response = admin.put(&format!("/v1/users/{user}@{domain}"), &written).await.unwrap();
         assert_eq!(response.status, 200, "{}", response.body);
         let response = phone.register(stage.cluster.sip(node), 600).await.unwrap();
-        assert_eq!((response.status, response.challenges, response.stale), (200, 1, false), "{response:?}");
+        assert_eq!(
+            (response.status, response.challenges, response.stale),
+            (200, 1, false),
+            "{response:?}"
+        );
     }
-    assert!(read_barriers(&stage).await > 0.0, "ursulary node already had every user, so the race was not tested");
+    assert!(
+        read_barriers(&stage).await > 0.0,
+        "ursulary node already had every user, so the race was not tested"
+    );
     stage.cluster.pass().unwrap();
 }
 
@@ -225,7 +240,9 @@ async fn users_are_managed_by_the_command_line() {
     let mut phone = Phone::new(local, "ursula", "users.test", made.trim(), local).await.unwrap();
     assert_eq!(phone.register(cluster.sip(2), 120).await.unwrap().status, 200);
     assert!(stdout(&holdline(&cluster, &["user", "list"])).contains("ursula@users.test"));
-    assert!(stdout(&holdline(&cluster, &["user", "show", "ursula@users.test"])).contains("default"));
+    assert!(
+        stdout(&holdline(&cluster, &["user", "show", "ursula@users.test"])).contains("default")
+    );
     wait_bindings(&cluster, 1).await;
     let shown = stdout(&holdline(&cluster, &["registration", "show", "ursula@users.test"]));
     assert!(shown.contains(&local.to_string()) && shown.contains("120 s granted"), "{shown}");

@@ -35,8 +35,7 @@ async fn call_follows_its_route_test_and_can_be_replayed_from_its_cdr() {
     let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let site = cluster.site();
     let (office, a, b) = (site.sipp_caller(), site.address(61, 5060), site.address(62, 5060));
-    let _callee =
-        SippPlan::callee(Scenario::Ours("uas.xml"), a).start(cluster.dir(), "a").unwrap();
+    let _callee = SippPlan::callee(Scenario::Ours("uas.xml"), a).start(cluster.dir(), "a").unwrap();
     let text = format!(
         "[[trunk]]\nname = 'office'\naddress = '{office}'\n\
          inbound.callee = [{{ prefix = '9', strip = 1 }}, {{ format = 'e164', country = 49 }}]\n\
@@ -73,17 +72,23 @@ async fn call_follows_its_route_test_and_can_be_replayed_from_its_cdr() {
     let cdrs: Value = serde_json::from_str(&cdrs).unwrap();
     let of = |index: usize, key: &str| cdrs["items"][index][key].as_str().unwrap();
     let version = format!("version {}", cdrs["items"][0]["config_version"].as_u64().unwrap());
-    wait_output(&cluster, &format!("call show {}", of(0, "call")), &[&version, "ours", "sip:+33123@"])
-        .await;
+    wait_output(
+        &cluster,
+        &format!("call show {}", of(0, "call")),
+        &[&version, "ours", "sip:+33123@"],
+    )
+    .await;
 
     std::fs::write(&file, text.replace("['a']", "['b']")).unwrap();
     let moved = "1 of 2 calls in the last hour would have been routed differently\n  a → b: 1\n";
     wait_output(&cluster, &format!("config plan {}", file.display()), &[moved]).await;
-    wait_output(&cluster, "barring add france prefixes=+33 --dry-run", &["a → rejected (403): 1"]).await;
+    wait_output(&cluster, "barring add france prefixes=+33 --dry-run", &["a → rejected (403): 1"])
+        .await;
     wait_output(&cluster, &format!("config apply {}", file.display()), &["is active"]).await;
     let today = [&format!("went to a by {version}"), "callee 90033123 → +33123", ", trunk b\n"];
     wait_output(&cluster, &format!("route test --cdr {}", of(0, "id")), &today).await;
-    wait_output(&cluster, &format!("route test --cdr {}", of(1, "call")), &["rejected with 603"]).await;
+    wait_output(&cluster, &format!("route test --cdr {}", of(1, "call")), &["rejected with 603"])
+        .await;
     wait_output(&cluster, "route test --cdr 99999999.0", &["does not exist"]).await;
     cluster.pass().unwrap();
 }

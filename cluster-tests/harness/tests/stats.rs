@@ -118,10 +118,7 @@ async fn statistics_match_sipp_on_every_node_across_a_kill_and_outlive_the_cdrs(
     let by_destination = rows(&admin, "destination").await;
     for kind in 0..3 {
         let only = |all: [u64; 3]| std::array::from_fn(|it| if it == kind { all[it] } else { 0 });
-        assert_stats(
-            by_trunk.iter().find(|it| it["name"] == TRUNKS[kind].0).unwrap(),
-            only(taken),
-        );
+        assert_stats(by_trunk.iter().find(|it| it["name"] == TRUNKS[kind].0).unwrap(), only(taken));
         assert_stats(
             by_destination.iter().find(|it| it["name"] == CALLS[kind].0).unwrap(),
             only(placed),

@@ -39,8 +39,10 @@ fn ladder(cluster: &Cluster, call: &str) -> Value {
 fn assert_contains(text: &str, words: &[&str]) {
     let mut rest = text;
     for word in words {
-        rest =
-            rest.split_once(word).unwrap_or_else(|| panic!("{word:?} is missing or out of order:\n{text}")).1;
+        rest = rest
+            .split_once(word)
+            .unwrap_or_else(|| panic!("{word:?} is missing or out of order:\n{text}"))
+            .1;
     }
 }
 
@@ -66,7 +68,10 @@ fn assert_complete(stage: &Stage, number: &str, is_kept: impl Fn(Instant) -> boo
                     && row["message"].as_str().unwrap().contains(&cseq)
             });
             rows.remove(found.unwrap_or_else(|| {
-                panic!("the ladder lacks {event:?} to the {role}:\n{}", trace(&stage.cluster, &[number]))
+                panic!(
+                    "the ladder lacks {event:?} to the {role}:\n{}",
+                    trace(&stage.cluster, &[number])
+                )
             }));
         }
     }
@@ -101,7 +106,10 @@ async fn kill_in(phases: &[StagePhase]) {
         .await;
         for number in &batch.numbers {
             let ladder = assert_complete(&stage, number, |at| at > dead);
-            assert_contains(&ladder["gaps"].to_string(), &[&format!("node {node} did not respond")]);
+            assert_contains(
+                &ladder["gaps"].to_string(),
+                &[&format!("node {node} did not respond")],
+            );
         }
         Scene::bring_back(&mut stage, node).await.unwrap();
         until("the restarted node responds", async || {
@@ -113,7 +121,11 @@ async fn kill_in(phases: &[StagePhase]) {
             assert_eq!(ladder["participants"][1]["name"], format!("node {node}"));
             let text = trace(&stage.cluster, &[number]);
             let goes_on = if phase == StagePhase::Received { "100 Trying" } else { "takes over" };
-            let end = if phase == StagePhase::Canceling { "the caller canceled" } else { "the caller hung up" };
+            let end = if phase == StagePhase::Canceling {
+                "the caller canceled"
+            } else {
+                "the caller hung up"
+            };
             assert_contains(&text, &["INVITE", &format!("gap: node {node} failed"), goes_on, end]);
         }
     }
@@ -141,7 +153,9 @@ async fn one_node(site: Site, more: String) -> Stage {
 
 async fn call(agent: &Agent, to: SocketAddr, number: &str) {
     agent.order(vec![Order::Place(CallerPlan::hold(number, to))]).await.unwrap();
-    Stage::all(agent, &[number.to_owned()], LIMIT, "the call is rejected", |call| call.over).await.unwrap();
+    Stage::all(agent, &[number.to_owned()], LIMIT, "the call is rejected", |call| call.over)
+        .await
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -192,8 +206,10 @@ async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
         for name in [number, &id] {
             assert_contains(&trace(&stage.cluster, &[name]), &words);
         }
-        until("the call is logged", async || stage.cluster.node(1).unwrap().log_tail(99).contains(&id))
-            .await;
+        until("the call is logged", async || {
+            stage.cluster.node(1).unwrap().log_tail(99).contains(&id)
+        })
+        .await;
         let log = stage.cluster.node(1).unwrap().log_tail(1_000).replace('"', "");
         assert_eq!(
             log.matches(&format!("event=call.failed call={id} {logged}")).count(),
@@ -205,7 +221,10 @@ async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
     for unknown in ["4711", "000100c0ffee00000001"] {
         let output = stage.cluster.operator(&["call", "trace", unknown]).output().unwrap();
         assert_eq!(output.status.code(), Some(4));
-        assert_contains(&String::from_utf8_lossy(&output.stderr), &["no trace found for", "oldest trace is from 2"]);
+        assert_contains(
+            &String::from_utf8_lossy(&output.stderr),
+            &["no trace found for", "oldest trace is from 2"],
+        );
     }
     let audit = async || stage.cluster.admin(1).request("GET", "/v1/audit").await.unwrap().body;
     until("the read is audited", async || audit().await.contains("GET /v1/traces/ffff")).await;
@@ -236,10 +255,7 @@ async fn follow_streams_a_call_and_trace_settings_apply_immediately() {
 
     stage.cluster.seed("[trace]\nfailures_only = true\nbodies = true\n").unwrap();
     run_ok(
-        stage
-            .cluster
-            .operator(&["config", "apply"])
-            .arg(stage.cluster.dir().join("cluster.toml")),
+        stage.cluster.operator(&["config", "apply"]).arg(stage.cluster.dir().join("cluster.toml")),
     );
     let good = stage.bring_up(1, 1).await.unwrap();
     stage.hang_up(&good).await.unwrap();
@@ -261,13 +277,15 @@ async fn unwritable_trace_store_leaves_a_gap_and_failure_logs_are_rate_limited()
     until("trace records are dropped", async || has("holdline_trace_dropped_total").await).await;
     fs::remove_file(&ring).unwrap();
     stage.hang_up(&numbers).await.unwrap();
-    until("traces are written without a query", async || has("holdline_trace_disk_bytes").await).await;
+    until("traces are written without a query", async || has("holdline_trace_disk_bytes").await)
+        .await;
     assert_contains(
         &trace(&stage.cluster, &[&numbers[0]]),
         &["gap: node 1 dropped", " BYE ", "hung up"],
     );
 
-    let (outsider, mut number) = (Agent::start(stage.cluster.site().unknown_source(), 7).unwrap(), 0);
+    let (outsider, mut number) =
+        (Agent::start(stage.cluster.site().unknown_source(), 7).unwrap(), 0);
     until("log lines are suppressed", async || {
         for _ in 0..20 {
             number += 1;

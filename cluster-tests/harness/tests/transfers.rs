@@ -32,7 +32,10 @@ async fn attended_and_blind_transfers_work_across_a_takeover() {
     alice.send_in_dialog(&to_bob, "REFER", 2, &refer_to).await;
     let (refer, peer) = bob.receive("REFER ").await;
     let secrets = [to_carol.call_id.as_str(), ManualDialog::tag(&to_carol.from)];
-    assert!(!secrets.iter().any(|secret| refer.contains(secret)), "the REFER leaks Alice's identifiers to Bob: {refer}");
+    assert!(
+        !secrets.iter().any(|secret| refer.contains(secret)),
+        "the REFER leaks Alice's identifiers to Bob: {refer}"
+    );
     bob.respond(&refer, peer, "202 Accepted", "").await;
     alice.receive("SIP/2.0 202").await;
     // Another node looks up the call to be replaced, so it must have applied it. A real user would

@@ -59,7 +59,11 @@ async fn one_node_pings_for_the_cluster_and_a_disabled_trunk_stays_disabled() {
     for id in all {
         let metrics = cluster.admin(id).metrics().await.unwrap();
         let count = metrics.sum("holdline_trunk_probes_total", &["trunk=\"silent\""]);
-        assert_eq!(count > 0.0, id == prober, "node {id} sent {count} pings, and the prober is node {prober}");
+        assert_eq!(
+            count > 0.0,
+            id == prober,
+            "node {id} sent {count} pings, and the prober is node {prober}"
+        );
     }
     // Another node takes over the pings, and the trunk stays down.
     cluster.kill(prober).unwrap();

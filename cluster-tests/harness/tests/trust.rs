@@ -126,7 +126,8 @@ async fn user_cannot_redirect_calls_by_registering_or_learn_a_withheld_number() 
     tokio::time::sleep(Duration::from_secs(2)).await;
     let who = format!("8004@{domain}");
     let help = |from, id| invite(from, &who, "urn:service:sos", id, "");
-    let mut incoming = phone.receive(Some((first, &help(phone.address().unwrap(), "s1"))), LIMIT).await;
+    let mut incoming =
+        phone.receive(Some((first, &help(phone.address().unwrap(), "s1"))), LIMIT).await;
     // Skip retransmissions of the previous call's INVITE.
     while incoming.as_ref().is_ok_and(|incoming| incoming.starts_with("INVITE ")) {
         incoming = phone.receive(None, LIMIT).await;

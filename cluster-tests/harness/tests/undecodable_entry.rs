@@ -18,7 +18,8 @@ fn append_undecodable_entry(data_dir: &Path) -> u64 {
     let log =
         LogStore::open_marked(Arc::new(engine), GroupId(0), LogOptions::default(), mark).unwrap();
     // These tuples mirror openraft's vote and entry.
-    let (term, leader, _committed): (u64, u64, bool) = decode_message(&log.vote().unwrap()).unwrap();
+    let (term, leader, _committed): (u64, u64, bool) =
+        decode_message(&log.vote().unwrap()).unwrap();
     let index = log.last_index().unwrap() + 1;
     let (normal_payload, commands) = (1_u32, vec![vec![250_u8, 1, 2, 3]]);
     let entry = encode_message(&(term, leader, index, normal_payload, commands)).unwrap();

@@ -43,7 +43,10 @@ async fn wait_dropped(cluster: &Cluster, reason: &str, least: f64) {
     let until = Instant::now() + LIMIT;
     while dropped(cluster, reason).await < least {
         let found = dropped(cluster, reason).await;
-        assert!(Instant::now() < until, "{found} messages were dropped as {reason}, expected {least}");
+        assert!(
+            Instant::now() < until,
+            "{found} messages were dropped as {reason}, expected {least}"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -68,7 +71,11 @@ async fn unknown_source_cannot_affect_another_call() {
     let spoof = Phone::new("spoof", SocketAddr::new(site.callee().ip(), 5999)).await;
     // One established call and one ringing call.
     let (up, at_bob, _) = call((&alice, &bob), (&format!("sip:1001@{at}"), at), "100", "").await;
-    assert!(split_identifier(ManualDialog::tag(&up.to)).1.starts_with('-'), "unsigned tag: {}", up.to);
+    assert!(
+        split_identifier(ManualDialog::tag(&up.to)).1.starts_with('-'),
+        "unsigned tag: {}",
+        up.to
+    );
     alice.send(at, &alice.invite(&format!("sip:1002@{at}"), "2", "")).await;
     let (invite, peer) = bob.receive("INVITE ").await;
     bob.respond(&invite, peer, "180 Ringing", "").await;
@@ -228,9 +235,16 @@ async fn redirected_call_is_subject_to_the_callers_limits() {
     let records = cluster.admin(1).document("/v1/cdrs").await.unwrap();
     let mut bills: Vec<_> = records["items"].as_array().unwrap().iter().collect();
     bills.sort_by_key(|cdr| cdr["ended_at"].as_str());
-    let cdr_fields = |at: usize| ["to", "cause", "disposition"].map(|field| bills[at][field].to_string());
-    assert!(cdr_fields(0)[0].contains("661@") && cdr_fields(0)[1].contains("redirected to 1900"), "{bills:#?}");
-    assert!(cdr_fields(1)[0].contains("1900") && cdr_fields(1)[2].contains("ANSWERED"), "{bills:#?}");
+    let cdr_fields =
+        |at: usize| ["to", "cause", "disposition"].map(|field| bills[at][field].to_string());
+    assert!(
+        cdr_fields(0)[0].contains("661@") && cdr_fields(0)[1].contains("redirected to 1900"),
+        "{bills:#?}"
+    );
+    assert!(
+        cdr_fields(1)[0].contains("1900") && cdr_fields(1)[2].contains("ANSWERED"),
+        "{bills:#?}"
+    );
     // Block the number with a concurrent call limit of zero.
     let limit = "[[concurrent]]\nname = \"premium\"\nmatch = { callee = [\"1900\"] }\ncalls = 0\n";
     set_limits(&cluster, limit);

@@ -82,7 +82,8 @@ impl Client {
     /// Returns the next message, or `None` if the connection closes.
     async fn next(&mut self) -> Option<UaMessage> {
         loop {
-            match timeout(LIMIT, self.socket.next()).await.expect("timed out waiting for a message") {
+            match timeout(LIMIT, self.socket.next()).await.expect("timed out waiting for a message")
+            {
                 Some(Ok(Frame::Text(text))) => {
                     return Some(UaMessage::parse(&Bytes::from(text.to_string())).unwrap());
                 }

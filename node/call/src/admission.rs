@@ -8,9 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdline_model::hash::mix;
 use holdline_model::limit::Demand;
-use holdline_model::{
-    Admit, CallId, Epoch, Flow, Millis, Name, SlotId, Target, mutant,
-};
+use holdline_model::{Admit, CallId, Epoch, Flow, Millis, Name, SlotId, Target, mutant};
 use holdline_routing::{
     CallOrigin, InboundCall, Routing, Rules, ScreenedCall, TrunkChoice, TrunkRequest, is_number,
     plain, secured,
@@ -106,7 +104,11 @@ impl CallEngine {
                     return;
                 }
                 LocatedUri::Absent => {
-                    self.reject_or_catch_up(call, is_current, (ErrorResponse::Absent, RejectReason::Absent));
+                    self.reject_or_catch_up(
+                        call,
+                        is_current,
+                        (ErrorResponse::Absent, RejectReason::Absent),
+                    );
                     return;
                 }
                 LocatedUri::Unreadable => {
@@ -120,8 +122,12 @@ impl CallEngine {
             for target in &mut targets {
                 target.fields.extend(named.fields.iter().cloned());
             }
-            let destinations =
-                Destinations { reached: named.number.as_deref(), targets, otherwise: None, numbers };
+            let destinations = Destinations {
+                reached: named.number.as_deref(),
+                targets,
+                otherwise: None,
+                numbers,
+            };
             self.admit(now, request, (slot, caller), destinations);
         }
     }

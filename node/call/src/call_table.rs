@@ -9,10 +9,10 @@ use holdline_sip::message::Message;
 
 use crate::Output;
 use crate::call::{Call, CallFate, Ctx};
+use crate::capacity::{CallCapacity, Originator};
 use crate::environment::Environment;
 use crate::index::CallIndex;
 use crate::redirect::superseded;
-use crate::capacity::{Originator, CallCapacity};
 use crate::timers::Timers;
 use crate::trunk_calls::TrunkCalls;
 

@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use holdline_model::{CallRecord, Name, Phase};
 use parking_lot::Mutex;
@@ -112,8 +112,13 @@ impl CallCapacity {
     }
 
     /// Charges a call to `originator`.
-    pub(crate) fn take(self: &Arc<Self>, originator: Originator, record: &CallRecord) -> CapacityGuard {
-        let mut taken = CapacityGuard { capacity: Arc::clone(self), originator, used: Usage::default() };
+    pub(crate) fn take(
+        self: &Arc<Self>,
+        originator: Originator,
+        record: &CallRecord,
+    ) -> CapacityGuard {
+        let mut taken =
+            CapacityGuard { capacity: Arc::clone(self), originator, used: Usage::default() };
         taken.follow(record, 0);
         taken
     }
@@ -185,7 +190,8 @@ mod tests {
     #[test]
     fn emergency_calls_get_a_bounded_reserve() {
         let size = |bytes| NonZeroUsize::new(bytes).unwrap();
-        let options = CapacityOptions { bytes: size(800), user_calls: size(2), user_bytes: size(100) };
+        let options =
+            CapacityOptions { bytes: size(800), user_calls: size(2), user_bytes: size(100) };
         let capacity = CallCapacity::new(options);
         let alice = Originator::User("alice".into());
         let taken = |calls, bytes| {

@@ -424,7 +424,11 @@ mod tests {
             &self,
             lookup: &LocateRequest,
         ) -> Option<std::sync::Arc<holdline_sip::locate::Location>> {
-            assert_eq!(lookup.transport, Some(Transport::Udp), "the lookup uses the leg's transport");
+            assert_eq!(
+                lookup.transport,
+                Some(Transport::Udp),
+                "the lookup uses the leg's transport"
+            );
             let at = holdline_sip::locate::Location::at(Transport::Udp, self.0.parse().ok()?);
             (lookup.host == "a.test").then(|| at.into())
         }
@@ -449,10 +453,22 @@ mod tests {
     #[test]
     fn only_host_names_need_a_lookup() {
         let needs_lookup = |target: &str, transport| lookup(&[], target, transport).is_some();
-        assert!(needs_lookup("sip:b@a.test", Transport::Udp) && needs_lookup("sip:b@a.test", Transport::Tls));
-        assert!(!needs_lookup("sip:b@192.0.2.1", Transport::Udp) && !needs_lookup("tel:+49", Transport::Udp));
-        assert!(!needs_lookup("sip:b@df7.invalid", Transport::Tcp) && !needs_lookup("sip:b@a.test", Transport::Ws));
-        assert_eq!(lookup(&["<sip:192.0.2.1;lr>".to_owned()], "sip:b@a.test", Transport::Udp), None);
+        assert!(
+            needs_lookup("sip:b@a.test", Transport::Udp)
+                && needs_lookup("sip:b@a.test", Transport::Tls)
+        );
+        assert!(
+            !needs_lookup("sip:b@192.0.2.1", Transport::Udp)
+                && !needs_lookup("tel:+49", Transport::Udp)
+        );
+        assert!(
+            !needs_lookup("sip:b@df7.invalid", Transport::Tcp)
+                && !needs_lookup("sip:b@a.test", Transport::Ws)
+        );
+        assert_eq!(
+            lookup(&["<sip:192.0.2.1;lr>".to_owned()], "sip:b@a.test", Transport::Udp),
+            None
+        );
     }
 
     #[test]

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use holdline_guard::{Meter, MeterRate};
 use holdline_model::{
-    CallId, CallRecord, CallIdentifier, Epoch, Flow, Millis, Name, Rejection, Reply, SlotId, Step,
-    IdentifierKind, mutant,
+    CallId, CallIdentifier, CallRecord, Epoch, Flow, IdentifierKind, Millis, Name, Rejection,
+    Reply, SlotId, Step, mutant,
 };
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::{Message, Method, ParseError, ParseErrorKind, Via};
@@ -25,13 +25,13 @@ use crate::allowance::{Allowance, Unlimited};
 use crate::await_apply::ReadBarrier;
 use crate::call::{Call, CallFate, Ctx, ReceivedRequest};
 use crate::call_table::CallTable;
+use crate::capacity::CallCapacity;
 use crate::environment::Environment;
 use crate::messages::{self, ErrorResponse};
 use crate::rate_limited::HeldRequests;
 use crate::redirect::is_redirection;
-use crate::rejected_invites::RejectedInvites;
 use crate::registrar::{Directory, Registrar, RegistrarOptions};
-use crate::capacity::CallCapacity;
+use crate::rejected_invites::RejectedInvites;
 use crate::{CallOptions, DropReason, Emergency, Event, Input, Output, RejectReason, Undecided};
 use holdline_routing::{Certificates, Listeners, Names, Routing};
 use holdline_routing::{Selector, Steps};
@@ -552,7 +552,12 @@ impl CallEngine {
     }
 
     /// Rejects a request statelessly.
-    pub(crate) fn reject(&mut self, request: &ReceivedRequest, error: ErrorResponse, reason: RejectReason) {
+    pub(crate) fn reject(
+        &mut self,
+        request: &ReceivedRequest,
+        error: ErrorResponse,
+        reason: RejectReason,
+    ) {
         self.ctx(Millis::default()).reject(request, error, reason);
     }
 

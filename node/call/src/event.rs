@@ -4,8 +4,8 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use holdline_model::limit::{Operation, LimitReason};
-use holdline_model::{CallId, CdrId, Disposition, HangupBy, Flow, Name};
+use holdline_model::limit::{LimitReason, Operation};
+use holdline_model::{CallId, CdrId, Disposition, Flow, HangupBy, Name};
 
 use holdline_routing::CallOutcome;
 
@@ -54,9 +54,7 @@ pub enum Event {
         status: u16,
     },
     /// A call exceeded a limit whose action is to mark it, and was admitted.
-    Marked {
-        call: CallId,
-    },
+    Marked { call: CallId },
     /// The attempt on a further target was committed.
     Attempted {
         call: CallId,
@@ -84,13 +82,9 @@ pub enum Event {
         resent: bool,
     },
     /// A request was challenged, or its credentials were checked.
-    Authenticated {
-        outcome: Authentication,
-    },
+    Authenticated { outcome: Authentication },
     /// An authenticated REGISTER was handled.
-    Registered {
-        outcome: Registration,
-    },
+    Registered { outcome: Registration },
     /// The switch rejected a request.
     RequestRejected {
         reason: RejectReason,
@@ -106,23 +100,13 @@ pub enum Event {
         why: String,
     },
     /// An input was dropped.
-    Dropped {
-        reason: DropReason,
-    },
+    Dropped { reason: DropReason },
     /// The outcome of a proposal is unknown, and it will be retried.
-    Undecided {
-        call: CallId,
-    },
+    Undecided { call: CallId },
     /// The state machine rejected a proposal for a reason that indicates a bug.
-    ProposalRejected {
-        call: CallId,
-        reason: String,
-    },
+    ProposalRejected { call: CallId, reason: String },
     /// A peer never confirmed a message, and retransmission stopped.
-    GaveUp {
-        call: CallId,
-        what: Unconfirmed,
-    },
+    GaveUp { call: CallId, what: Unconfirmed },
     /// The outcome of an attempt, for trunk health tracking.
     Trunk(CallOutcome),
 }

@@ -22,30 +22,18 @@ pub enum Input {
         slot: SlotId,
     },
     /// Received bytes could not be parsed.
-    Malformed {
-        flow: Flow,
-        error: ParseError,
-    },
+    Malformed { flow: Flow, error: ParseError },
     /// A request could not be sent, because its connection could not be opened.
-    Unsent {
-        message: Message,
-    },
+    Unsent { message: Message },
     /// An ICMP error reported that the destination of an INVITE is unreachable.
     Unreachable {
         /// The Via branch of the INVITE.
         branch: String,
     },
     /// The outcome of an [`crate::Output::Propose`].
-    Decided {
-        call: CallId,
-        step: Step,
-        outcome: Result<Reply, Undecided>,
-    },
+    Decided { call: CallId, step: Step, outcome: Result<Reply, Undecided> },
     /// The outcome of an [`crate::Output::Register`].
-    Registered {
-        ticket: u64,
-        outcome: Result<Reply, Undecided>,
-    },
+    Registered { ticket: u64, outcome: Result<Reply, Undecided> },
     /// The outcome of an [`crate::Output::CatchUp`].
     CaughtUp {
         ticket: u64,
@@ -61,13 +49,9 @@ pub enum Input {
         calls: Vec<CallRecord>,
     },
     /// This engine no longer owns a slot.
-    Lost {
-        slot: SlotId,
-    },
+    Lost { slot: SlotId },
     /// An administrator ends a call.
-    HangUp {
-        call: CallId,
-    },
+    HangUp { call: CallId },
     /// The current trunk health, used for new calls.
     Trunks(Arc<TrunksView>),
     /// Runs the timers that are due.

@@ -13,24 +13,19 @@
 //! Invariant: every message that a new owner may have to retransmit is a function of the call
 //! record.
 
-#![warn(
-    clippy::wildcard_enum_match_arm,
-    clippy::float_arithmetic,
-    clippy::iter_over_hash_type
-)]
+#![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
 mod admission;
 mod allowance;
-mod source_check;
 mod await_apply;
 mod call;
 mod call_table;
+mod capacity;
 mod dialogs;
 mod emergency;
 mod engine;
 mod environment;
 mod event;
-mod trust_boundary;
 mod index;
 mod input;
 mod load_shedding;
@@ -43,27 +38,29 @@ mod rate_limited;
 mod reach;
 mod recovery;
 mod redirect;
-mod rejected_invites;
 mod registrar;
+mod rejected_invites;
 mod replaces;
 mod rewrite;
-mod capacity;
 mod route_test;
 mod session_timer;
+mod source_check;
 mod terms;
 mod test_call;
 mod timers;
 mod transfer;
 mod trunk_calls;
+mod trust_boundary;
 mod udp_mtu;
 
 #[cfg(test)]
 mod tests;
 
 pub use allowance::{Allowance, Allowed, Throttled, Unlimited};
+pub use capacity::{CallCapacity, CapacityOptions};
 pub use emergency::{Emergency, NoEmergency};
 pub use engine::CallEngine;
-pub use event::{Authentication, DropReason, Event, RejectReason, Registration, Unconfirmed};
+pub use event::{Authentication, DropReason, Event, Registration, RejectReason, Unconfirmed};
 pub use input::{Input, Undecided};
 pub use load_shedding::NewCall;
 pub use messages::is_editable;
@@ -71,6 +68,5 @@ pub use next_hop::next_hop_name;
 pub use options::{CallOptions, InvalidOptions};
 pub use output::Output;
 pub use registrar::{Directory, NoUsers, RegistrarOptions, USERS, Unreadable};
-pub use capacity::{CallCapacity, CapacityOptions};
 pub use route_test::{RouteExplanation, TestedCall};
 pub use test_call::TestInvite;

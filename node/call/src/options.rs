@@ -105,26 +105,16 @@ pub enum InvalidOptions {
     #[error(
         "answer_timeout is {answer_timeout:?}, shorter than target_timeout, which is {target_timeout:?}"
     )]
-    AnswerTimeout {
-        answer_timeout: Duration,
-        target_timeout: Duration,
-    },
+    AnswerTimeout { answer_timeout: Duration, target_timeout: Duration },
     /// A failover status is not in the range 300 to 599.
     #[error("failover_statuses contains {status}: only 300 to 599 can trigger failover")]
-    FailoverStatus {
-        status: u16,
-    },
+    FailoverStatus { status: u16 },
     /// The session interval is below Min-SE.
     #[error("session_timer.expires is {expires:?}, shorter than min_se, which is {min_se:?}")]
-    SessionTimer {
-        expires: Duration,
-        min_se: Duration,
-    },
+    SessionTimer { expires: Duration, min_se: Duration },
     /// Undecided proposals would be retried without a delay.
     #[error("propose_retry is {propose_retry:?}: it must be at least 1 ms")]
-    ProposeRetry {
-        propose_retry: Duration,
-    },
+    ProposeRetry { propose_retry: Duration },
 }
 
 impl CallOptions {

@@ -4,15 +4,15 @@
 use std::sync::Arc;
 
 use holdline_model::limit::Operation;
-use holdline_model::{CallIdentifier, Epoch, Millis, Name, SlotId, IdentifierKind};
+use holdline_model::{CallIdentifier, Epoch, IdentifierKind, Millis, Name, SlotId};
 use holdline_sip::digest::NonceUse;
 use holdline_sip::message::{Message, Method};
 
 use crate::await_apply::{AwaitingApply, IdentifiedCall};
 use crate::call::{CallFate, ReceivedRequest};
+use crate::capacity::Originator;
 use crate::messages::{self, ErrorResponse};
 use crate::registrar::{ChallengeScope, CheckedRequest, CredentialVerdict, USERS, hash_request};
-use crate::capacity::Originator;
 use crate::session_timer;
 use crate::{Authentication, CallEngine, DropReason, Event, RejectReason};
 use holdline_routing::{PeerSecret, Routing, Trunk};
@@ -105,7 +105,8 @@ impl CallEngine {
         request: &ReceivedRequest,
         slot: SlotId,
     ) {
-        if self.env.source(request.flow).is_none() || self.allows_from(now, slot, operation, request)
+        if self.env.source(request.flow).is_none()
+            || self.allows_from(now, slot, operation, request)
         {
             self.reject(request, ErrorResponse::NotAllowed, RejectReason::Method);
         }
@@ -161,7 +162,10 @@ impl CallEngine {
             Identified::Caller(caller) => caller,
             Identified::Answered => return,
             Identified::Unverified => {
-                self.catch_up_before(AwaitingApply::Unverified { request: Box::new(request), slot });
+                self.catch_up_before(AwaitingApply::Unverified {
+                    request: Box::new(request),
+                    slot,
+                });
                 return;
             }
         };
@@ -172,7 +176,11 @@ impl CallEngine {
         if !self.has_capacity(&request.message, &caller) {
             let retry_after = self.env.options.retry_after;
             self.rejected.insert(now, &request.message, retry_after);
-            self.reject(&request, ErrorResponse::Unavailable(retry_after), RejectReason::NoCapacity);
+            self.reject(
+                &request,
+                ErrorResponse::Unavailable(retry_after),
+                RejectReason::NoCapacity,
+            );
             return;
         }
         let named = match self.named_dialogs(&request, &caller) {
@@ -233,7 +241,9 @@ impl CallEngine {
                 self.dropped(DropReason::Unreadable);
                 return Identified::Answered;
             }
-            Ok(CheckedRequest::Unverified(_)) if !is_current && self.read_barrier.has_capacity() => {
+            Ok(CheckedRequest::Unverified(_))
+                if !is_current && self.read_barrier.has_capacity() =>
+            {
                 return Identified::Unverified;
             }
             Ok(CheckedRequest::Missing) => Authentication::Challenged,
@@ -242,7 +252,10 @@ impl CallEngine {
             // The call that used this nonce count has ended. A replay must not start another.
             Ok(
                 CheckedRequest::Replayed
-                | CheckedRequest::Verified(_, NonceUse::Retransmission | NonceUse::Replayed | NonceUse::Stale),
+                | CheckedRequest::Verified(
+                    _,
+                    NonceUse::Retransmission | NonceUse::Replayed | NonceUse::Stale,
+                ),
             ) => Authentication::Replayed,
         };
         self.send_challenge(now, &scope, request, why);
@@ -331,7 +344,10 @@ impl CallEngine {
         }
         let full = self.live_calls() >= self.env.options.max_calls.get()
             || self.tombstones() >= self.env.options.max_tombstones.get();
-        full.then_some((ErrorResponse::Unavailable(self.env.options.retry_after), RejectReason::TooManyCalls))
+        full.then_some((
+            ErrorResponse::Unavailable(self.env.options.retry_after),
+            RejectReason::TooManyCalls,
+        ))
     }
 }
 

@@ -89,7 +89,11 @@ impl CallEngine {
         };
         let (status, retry_after_ms) = (throttled.status, throttled.retry_after_ms);
         self.event(Event::Throttled { class: throttled.class, operation, status });
-        self.reject(request, ErrorResponse::Limited { status, retry_after_ms }, RejectReason::Limited);
+        self.reject(
+            request,
+            ErrorResponse::Limited { status, retry_after_ms },
+            RejectReason::Limited,
+        );
         false
     }
 

@@ -25,8 +25,7 @@ use std::sync::Arc;
 
 use holdline_model::hash::mix;
 use holdline_model::{
-    Admission, CallId, CallRecord, HangupBy, Flow, Millis, Name, Phase, Target, Transport,
-    limits,
+    Admission, CallId, CallRecord, Flow, HangupBy, Millis, Name, Phase, Target, Transport, limits,
 };
 use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, Uri};
 
@@ -79,7 +78,9 @@ impl CallEngine {
         message: &Message,
         suffix: &str,
     ) -> Option<(u16, Redirected)> {
-        let Some(RequestKind::Invite(attempt)) = RequestKind::from_suffix(suffix) else { return None };
+        let Some(RequestKind::Invite(attempt)) = RequestKind::from_suffix(suffix) else {
+            return None;
+        };
         let record = self.record(call)?;
         if record.phase != Phase::Inviting || !record.pending().any(|pending| pending == attempt) {
             // A retransmission of a response that was already handled.
@@ -139,7 +140,8 @@ impl CallEngine {
             }
             if is_same {
                 found.retain(|target| {
-                    let is_it = |other: &Target| other.flow == target.flow && other.uri == target.uri;
+                    let is_it =
+                        |other: &Target| other.flow == target.flow && other.uri == target.uri;
                     self.may_receive_invite(record, target)
                         && !record.targets.iter().chain(&targets).any(is_it)
                 });
@@ -233,7 +235,8 @@ impl CallEngine {
             LocatedUri::Targets(_) => return Vec::new(),
             LocatedUri::Unknown if is_number(uri) => {}
             LocatedUri::Foreign if named.is_some() => {}
-            LocatedUri::Foreign if is_ours(flow, uri) || is_ours(record.as_advertised(flow), uri) => {}
+            LocatedUri::Foreign
+                if is_ours(flow, uri) || is_ours(record.as_advertised(flow), uri) => {}
             LocatedUri::Foreign
             | LocatedUri::Unknown
             | LocatedUri::Absent

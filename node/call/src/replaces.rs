@@ -11,7 +11,7 @@
 
 use std::net::SocketAddr;
 
-use holdline_model::{CallId, CallRecord, CallIdentifier, Dialog, Phase, Side, IdentifierKind};
+use holdline_model::{CallId, CallIdentifier, CallRecord, Dialog, IdentifierKind, Phase, Side};
 use holdline_sip::digest::fingerprint;
 use holdline_sip::message::{Address, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
@@ -67,7 +67,9 @@ impl<'a> DialogName<'a> {
                 IdentifierKind::CallerTag => Some((token.call, Side::Caller)),
                 IdentifierKind::CalleeTag => Some((token.call, Side::Callee)),
                 IdentifierKind::HandedOver(side) => Some((token.call, side)),
-                IdentifierKind::CalleeCallId | IdentifierKind::Branch | IdentifierKind::Stateless => None,
+                IdentifierKind::CalleeCallId
+                | IdentifierKind::Branch
+                | IdentifierKind::Stateless => None,
             }
         };
         if self.is_handed_over() {

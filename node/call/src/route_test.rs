@@ -71,7 +71,8 @@ impl CallEngine {
         let mut found =
             RouteExplanation { version: self.env.routing.version(), ..RouteExplanation::default() };
         let Some(message) = call.invite(flow) else {
-            found.rejection = Some(Cause { status: 400, text: "the INVITE cannot be parsed".into() });
+            found.rejection =
+                Some(Cause { status: 400, text: "the INVITE cannot be parsed".into() });
             return found;
         };
         self.steps = Steps::recording();
@@ -94,7 +95,11 @@ impl CallEngine {
             (SlotId(0), ReceivedRequest { flow, message }, Caller { tenant, trunk });
         self.slots.insert(slot, Epoch(1));
         let named = NamedDialogs::default();
-        self.route_call(call.at.unwrap_or(now), IdentifiedCall { request, slot, caller, named }, true);
+        self.route_call(
+            call.at.unwrap_or(now),
+            IdentifiedCall { request, slot, caller, named },
+            true,
+        );
         found.record = self
             .calls
             .of_slot(slot)
@@ -187,7 +192,10 @@ fn headers(record: &CallRecord, attempt: u16) -> Option<Vec<String>> {
 
 const REASONS: [(RejectReason, &str); 6] = [
     (RejectReason::UnknownSource, "the inbound trunk is not configured"),
-    (RejectReason::Transit, "the destination belongs to another tenant that is not listed in `transit`"),
+    (
+        RejectReason::Transit,
+        "the destination belongs to another tenant that is not listed in `transit`",
+    ),
     (RejectReason::NotSecure, "a sips: URI requires TLS, but no destination uses TLS"),
     (RejectReason::TrunksDown, "all trunks of the route are down or disabled"),
     (RejectReason::UnknownUser, "the user does not exist"),

@@ -100,7 +100,9 @@ fn answered(
         SessionTimer::Off => TimerRewrite::Strip,
         SessionTimer::Insert if !supports_timers(request) => TimerRewrite::Strip,
         SessionTimer::Insert => match requested {
-            Some(requested) if is_success && expires(response).is_none() => TimerRewrite::Add(requested),
+            Some(requested) if is_success && expires(response).is_none() => {
+                TimerRewrite::Add(requested)
+            }
             Some(_) | None => TimerRewrite::Keep,
         },
     }

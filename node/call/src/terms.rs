@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use holdline_model::{
-    EndReason, Admit, CallId, CallRecord, CallTerms, Cause, Epoch, Millis, RouteDecision, Step,
+    Admit, CallId, CallRecord, CallTerms, Cause, EndReason, Epoch, Millis, RouteDecision, Step,
     TrunkTerms, limits,
 };
 use holdline_routing::{CallOrigin, Route, Routing, ScreenedCall, with_number};
@@ -23,7 +23,7 @@ impl CallEngine {
         admit: &mut Admit,
         invite: &Message,
         (screened, replaces): (&ScreenedCall, bool),
-    )  {
+    ) {
         let routing = &*self.env.routing;
         if routing.version() == 0 && !routing.has_rules() && screened.rejection.is_none() {
             return;

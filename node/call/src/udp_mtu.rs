@@ -100,7 +100,8 @@ impl CallEngine {
                 let ours = messages::invite(&record, invite, index);
                 is_alone && ours.is_some_and(|ours| ours.len() > MAX_DATAGRAM_BYTES)
             };
-            if let Some(flow) = self.env.large().over_tcp(now, target.flow).filter(|_| is_too_large())
+            if let Some(flow) =
+                self.env.large().over_tcp(now, target.flow).filter(|_| is_too_large())
             {
                 targets.push(Target { flow, ..target.clone() });
             }

@@ -52,25 +52,13 @@ pub struct ApiResponse {
 pub enum AdminError {
     /// The connection failed or timed out.
     #[error("{method} {url}: {cause}")]
-    Unreachable {
-        method: &'static str,
-        url: String,
-        cause: Box<ureq::Error>,
-    },
+    Unreachable { method: &'static str, url: String, cause: Box<ureq::Error> },
     /// The status was not 2xx.
     #[error("{url}: status {status}: {body}")]
-    Rejected {
-        url: String,
-        status: u16,
-        body: String,
-    },
+    Rejected { url: String, status: u16, body: String },
     /// The body could not be deserialized.
     #[error("{url}: {cause}, in {body}")]
-    Unreadable {
-        url: String,
-        cause: serde_json::Error,
-        body: String,
-    },
+    Unreadable { url: String, cause: serde_json::Error, body: String },
     /// The Tokio runtime shut down.
     #[error("the request was abandoned")]
     Abandoned,
@@ -135,7 +123,11 @@ impl Admin {
     }
 
     /// Sends a request without a body. Returns the response whatever its status.
-    pub async fn request(&self, method: &'static str, path: &str) -> Result<ApiResponse, AdminError> {
+    pub async fn request(
+        &self,
+        method: &'static str,
+        path: &str,
+    ) -> Result<ApiResponse, AdminError> {
         let (this, url) = (self.clone(), format!("{}{path}", self.base));
         let run = move || this.blocking(method, url, None, ());
         tokio::task::spawn_blocking(run).await.map_err(|_| AdminError::Abandoned)?
@@ -149,7 +141,11 @@ impl Admin {
     }
 
     /// Sends a POST request with an idempotency key. Returns the response whatever its status.
-    pub async fn post_once(&self, path: &str, key: &'static str) -> Result<ApiResponse, AdminError> {
+    pub async fn post_once(
+        &self,
+        path: &str,
+        key: &'static str,
+    ) -> Result<ApiResponse, AdminError> {
         let (this, url) = (self.clone(), format!("{}{path}", self.base));
         let run = move || this.blocking("POST", url, Some(key), ());
         tokio::task::spawn_blocking(run).await.map_err(|_| AdminError::Abandoned)?

@@ -310,7 +310,9 @@ impl ClusterOptions {
         }
         if self.registrar {
             let nodes = (1..=u64::from(self.nodes)).map(|node| site.node(node, SIP_PORT).ip());
-            for domain in ["users.test".to_owned()].into_iter().chain(nodes.map(|ip| ip.to_string())) {
+            for domain in
+                ["users.test".to_owned()].into_iter().chain(nodes.map(|ip| ip.to_string()))
+            {
                 writeln!(text, "[[domain]]\nname = \"{domain}\"")?;
             }
         }

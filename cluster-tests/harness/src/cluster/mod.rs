@@ -28,7 +28,7 @@ pub use preload::{FakeClocks, faulty_sync};
 pub use running::{Cluster, ClusterError};
 pub use site::{Site, SiteTaken};
 pub use view::{
-    CallView, CdrView, Changed, Health, MemberView, MemberVotes, Members, OwnerView, SlotView,
-    MemberStatus,
+    CallView, CdrView, Changed, Health, MemberStatus, MemberView, MemberVotes, Members, OwnerView,
+    SlotView,
 };
 pub use volume::Volume;

@@ -42,30 +42,15 @@ pub struct NodeProcess {
 #[derive(thiserror::Error)]
 pub enum NodeProcessError {
     #[error("cannot start {}: {cause}", .program.display())]
-    Start {
-        program: PathBuf,
-        cause: io::Error,
-    },
+    Start { program: PathBuf, cause: io::Error },
     #[error("cannot write {}: {cause}", .path.display())]
-    Log {
-        path: PathBuf,
-        cause: io::Error,
-    },
+    Log { path: PathBuf, cause: io::Error },
     #[error("node {id} is in the wrong state for this operation (running: {running})")]
-    WrongState {
-        id: u64,
-        running: bool,
-    },
+    WrongState { id: u64, running: bool },
     #[error("node {id}: signal failed: {cause}")]
-    Signal {
-        id: u64,
-        cause: io::Error,
-    },
+    Signal { id: u64, cause: io::Error },
     #[error("node {id} did not exit within {limit:?}")]
-    StillRunning {
-        id: u64,
-        limit: Duration,
-    },
+    StillRunning { id: u64, limit: Duration },
 }
 
 debug_as_display!(NodeProcessError);
@@ -163,7 +148,8 @@ impl NodeProcess {
         let (id, since) = (self.id, Instant::now());
         while !self.is_paused()? {
             if since.elapsed() > STOPPING {
-                let cause = io::Error::new(io::ErrorKind::TimedOut, "some threads are still running");
+                let cause =
+                    io::Error::new(io::ErrorKind::TimedOut, "some threads are still running");
                 return Err(NodeProcessError::Signal { id, cause });
             }
             tokio::time::sleep(Duration::from_millis(1)).await;

@@ -21,10 +21,8 @@ pub struct FakeClocks {
 impl FakeClocks {
     /// Creates clocks with no offset, backed by files in `dir`.
     pub fn make(dir: &Path, node: u64) -> io::Result<Self> {
-        let clocks = Self {
-            library: compile(dir, "clocks")?,
-            file: dir.join(format!("clocks-{node}")),
-        };
+        let clocks =
+            Self { library: compile(dir, "clocks")?, file: dir.join(format!("clocks-{node}")) };
         fs::write(&clocks.file, [b'0'; 40])?;
         Ok(clocks)
     }

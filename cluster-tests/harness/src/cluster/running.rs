@@ -48,29 +48,18 @@ pub enum ClusterError {
     #[error(transparent)]
     Site(#[from] SiteTaken),
     #[error("{}: {cause}", .path.display())]
-    File {
-        path: PathBuf,
-        cause: io::Error,
-    },
+    File { path: PathBuf, cause: io::Error },
     #[error(transparent)]
     Node(#[from] NodeProcessError),
     #[error(transparent)]
     Admin(#[from] AdminError),
     /// A node exited unexpectedly.
     #[error("node {id} exited unexpectedly ({status}); end of its log:\n{tail}")]
-    Died {
-        id: u64,
-        status: std::process::ExitStatus,
-        tail: String,
-    },
+    Died { id: u64, status: std::process::ExitStatus, tail: String },
     #[error("no such node is running")]
     NoNode,
     #[error("timed out after {limit:?} waiting for: {what}; last seen: {seen}")]
-    Late {
-        what: String,
-        limit: Duration,
-        seen: String,
-    },
+    Late { what: String, limit: Duration, seen: String },
 }
 
 debug_as_display!(ClusterError);
@@ -293,16 +282,20 @@ impl Cluster {
     /// owner.
     pub async fn wait_healthy(&mut self, limit: Duration) -> Result<(), ClusterError> {
         let deadline = Instant::now() + limit;
-        self.wait(limit, "the cluster is healthy and every slot is on its preferred owner", |all| {
-            let has_failed_back = |health: &Health| {
-                // A single node has no failure tolerance, so it is never green.
-                let best = if health.members.len() == 1 { "yellow" } else { "green" };
-                health.status == best
-                    && health.members.iter().all(|m| m.slots_owned == m.slots_preferred)
-                    && health.members.iter().any(|m| m.slots_owned > 0)
-            };
-            all.iter().all(has_failed_back)
-        })
+        self.wait(
+            limit,
+            "the cluster is healthy and every slot is on its preferred owner",
+            |all| {
+                let has_failed_back = |health: &Health| {
+                    // A single node has no failure tolerance, so it is never green.
+                    let best = if health.members.len() == 1 { "yellow" } else { "green" };
+                    health.status == best
+                        && health.members.iter().all(|m| m.slots_owned == m.slots_preferred)
+                        && health.members.iter().any(|m| m.slots_owned > 0)
+                };
+                all.iter().all(has_failed_back)
+            },
+        )
         .await?;
         let mut waiting: Vec<u64> = self.running().collect();
         loop {

@@ -19,28 +19,13 @@ pub struct Program {
 #[derive(thiserror::Error)]
 pub enum PeerError {
     #[error("{name} is not installed: apt-get install -y --no-install-recommends {package}")]
-    Missing {
-        name: &'static str,
-        package: &'static str,
-    },
+    Missing { name: &'static str, package: &'static str },
     #[error("{name}: {cause}")]
-    Process {
-        name: &'static str,
-        cause: io::Error,
-    },
+    Process { name: &'static str, cause: io::Error },
     #[error("{name}: timed out after {limit:?} waiting for: {what}; output:\n{printed}")]
-    Late {
-        name: &'static str,
-        what: String,
-        limit: Duration,
-        printed: String,
-    },
+    Late { name: &'static str, what: String, limit: Duration, printed: String },
     #[error("{name}: {what}; output:\n{printed}")]
-    Failed {
-        name: &'static str,
-        what: String,
-        printed: String,
-    },
+    Failed { name: &'static str, what: String, printed: String },
 }
 
 debug_as_display!(PeerError);
@@ -108,9 +93,11 @@ impl Program {
         let (name, printed) = (self.name, self.printed());
         match self.child.try_wait() {
             Ok(None) => Ok(()),
-            Ok(Some(status)) => {
-                Err(PeerError::Failed { name, what: format!("exited unexpectedly ({status})"), printed })
-            }
+            Ok(Some(status)) => Err(PeerError::Failed {
+                name,
+                what: format!("exited unexpectedly ({status})"),
+                printed,
+            }),
             Err(cause) => Err(PeerError::Process { name, cause }),
         }
     }

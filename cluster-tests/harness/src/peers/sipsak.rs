@@ -22,8 +22,10 @@ pub async fn ping(address: SocketAddr) -> Result<String, PeerError> {
     let status = printed.lines().find(|line| line.starts_with("SIP/2.0 ")).map(str::to_owned);
     match status {
         Some(status) if output.status.success() => Ok(status),
-        _ => {
-            Err(PeerError::Failed { name: NAME, what: format!("{uri} did not respond with 200"), printed })
-        }
+        _ => Err(PeerError::Failed {
+            name: NAME,
+            what: format!("{uri} did not respond with 200"),
+            printed,
+        }),
     }
 }

@@ -104,7 +104,9 @@ fn uncommitted_response_is_not_clean() {
     let mut batch = Batch::new(vec!["100".into()], Expect::Answered);
     batch.spoke_too_soon = batch.numbers.clone();
     let (caller_ledger, callee_ledger) = call("");
-    assert!(!reconcile(&batch, &caller_ledger, &callee_ledger, &[record("ANSWERED", 5000)]).clean());
+    assert!(
+        !reconcile(&batch, &caller_ledger, &callee_ledger, &[record("ANSWERED", 5000)]).clean()
+    );
 }
 
 #[test]

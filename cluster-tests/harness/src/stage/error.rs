@@ -1,4 +1,3 @@
-
 use crate::cluster::ClusterError;
 use crate::ua::AgentError;
 

@@ -151,7 +151,12 @@ impl Scene {
     }
 
     /// Drives both parties from the kill to the end of every call.
-    async fn complete_calls(self, stage: &Stage, numbers: &[String], kill: Kill) -> Result<(), StageError> {
+    async fn complete_calls(
+        self,
+        stage: &Stage,
+        numbers: &[String],
+        kill: Kill,
+    ) -> Result<(), StageError> {
         let (caller, callee) = (&stage.caller, &stage.callee);
         match self.phase {
             StagePhase::Committed => {

@@ -110,7 +110,11 @@ impl Stage {
     }
 
     /// Triggers an action on all calls at once.
-    pub async fn trigger_all(agent: &Agent, numbers: &[String], trigger: Trigger) -> Result<(), StageError> {
+    pub async fn trigger_all(
+        agent: &Agent,
+        numbers: &[String],
+        trigger: Trigger,
+    ) -> Result<(), StageError> {
         let orders = numbers.iter().map(|number| Order::Trigger(number.clone(), trigger)).collect();
         Ok(agent.order(orders).await?)
     }

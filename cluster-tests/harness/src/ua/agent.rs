@@ -49,18 +49,11 @@ pub struct Agent {
 #[derive(thiserror::Error)]
 pub enum AgentError {
     #[error("cannot listen on {address}: {cause}")]
-    Socket {
-        address: SocketAddr,
-        cause: io::Error,
-    },
+    Socket { address: SocketAddr, cause: io::Error },
     #[error("the user agent on {0} has stopped")]
     Stopped(SocketAddr),
     #[error("user agent on {address}: timed out after {limit:?} waiting for: {what}")]
-    Late {
-        address: SocketAddr,
-        what: String,
-        limit: Duration,
-    },
+    Late { address: SocketAddr, what: String, limit: Duration },
 }
 
 debug_as_display!(AgentError);

@@ -119,7 +119,9 @@ impl UaCaller {
             (UaStartLine::Response { status }, UaMethod::Invite) => {
                 self.on_invite_response(cx, message, raw, *status);
             }
-            (UaStartLine::Response { status }, UaMethod::Cancel) => self.on_cancel_response(cx, *status),
+            (UaStartLine::Response { status }, UaMethod::Cancel) => {
+                self.on_cancel_response(cx, *status)
+            }
             (UaStartLine::Response { .. }, UaMethod::Bye) => {
                 self.session.response(cx, message, from)
             }
@@ -175,7 +177,13 @@ impl UaCaller {
         }
     }
 
-    fn on_invite_response(&mut self, cx: &mut Cx<'_>, message: &UaMessage, raw: &Bytes, status: u16) {
+    fn on_invite_response(
+        &mut self,
+        cx: &mut Cx<'_>,
+        message: &UaMessage,
+        raw: &Bytes,
+        status: u16,
+    ) {
         let kind = Kind::of(message);
         if message.branch() != self.ids.branch {
             cx.record_received(kind, false);

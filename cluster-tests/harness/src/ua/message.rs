@@ -52,13 +52,8 @@ impl fmt::Display for UaMethod {
 /// The first line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UaStartLine {
-    Request {
-        method: UaMethod,
-        uri: String,
-    },
-    Response {
-        status: u16,
-    },
+    Request { method: UaMethod, uri: String },
+    Response { status: u16 },
 }
 
 /// A parsed message.

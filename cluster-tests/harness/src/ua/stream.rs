@@ -244,9 +244,7 @@ async fn accept(inner: Arc<Inner>, listener: TcpListener) {
         inner.tasks.spawn(async move {
             if let Ok(wire) = this.accepted(stream).await {
                 let (queue, queued) = mpsc::channel(MESSAGES);
-                this.table
-                    .lock()
-                    .insert(name, Known::new(queue.clone(), HashSet::new()));
+                this.table.lock().insert(name, Known::new(queue.clone(), HashSet::new()));
                 this.run(wire, name, queue, queued).await;
             }
         });

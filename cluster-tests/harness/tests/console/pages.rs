@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::browser::Browser;
 use super::provider::Provider;
-use super::{slow_timers, run};
+use super::{run, slow_timers};
 
 const SCRIPT: &str = "<script>alert(1)</script><img src=//foreign.example>";
 
@@ -66,7 +66,8 @@ async fn every_page_works_through_a_config_change_a_drain_a_takeover_and_as_a_vi
 #[ignore = "needs Chromium; run with make chaos"]
 async fn single_sign_on_over_https_survives_a_hung_node_and_loss_of_quorum() {
     let provider = Provider::start().await;
-    let options = ClusterOptions { more_per_node: provider.section(), admin_token: None, ..slow_timers() };
+    let options =
+        ClusterOptions { more_per_node: provider.section(), admin_token: None, ..slow_timers() };
     let mut cluster = Cluster::prepare(&options).unwrap();
     cluster.start_all().await.unwrap();
     let mut tab = Browser::start(cluster.dir()).await;

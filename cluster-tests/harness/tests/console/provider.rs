@@ -42,8 +42,7 @@ impl Provider {
         let dir = TempDir::new().unwrap();
         for (name, text) in [("ca.pem", &*own.cert.pem()), ("secret", "s3:cret")] {
             fs::write(dir.path().join(name), text).unwrap();
-            fs::set_permissions(dir.path().join(name), fs::Permissions::from_mode(0o600))
-                .unwrap();
+            fs::set_permissions(dir.path().join(name), fs::Permissions::from_mode(0o600)).unwrap();
         }
         let private = PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
         let tls = rustls::ServerConfig::builder().with_no_client_auth();

@@ -118,7 +118,13 @@ impl Phone {
     }
 
     /// Sends an in-dialog request.
-    pub(crate) async fn send_in_dialog(&self, dialog: &ManualDialog, method: &str, cseq: u32, more: &str) {
+    pub(crate) async fn send_in_dialog(
+        &self,
+        dialog: &ManualDialog,
+        method: &str,
+        cseq: u32,
+        more: &str,
+    ) {
         let Self { name, local, .. } = self;
         let ManualDialog { from, to, call_id, peer } = dialog;
         let text = format!(

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use holdline_model::hash::mix;
-use holdline_model::{LocalRequest, CallChange, Millis, Phase, Side, Updated};
+use holdline_model::{CallChange, LocalRequest, Millis, Phase, Side, Updated};
 use holdline_sip::message::{Message, Method};
 use holdline_sip::transaction::{NonInviteClient, NonInviteClientInput, ResponseClass};
 
@@ -163,7 +163,8 @@ impl Call {
         let LocalRequest { to, cseq, .. } = local;
         self.used(to, cseq);
         self.party_mut(to).is_recovered = false;
-        let refresh_s = self.probe_schedule(ctx, to).and_then(|probe_schedule| probe_schedule.refresh_s);
+        let refresh_s =
+            self.probe_schedule(ctx, to).and_then(|probe_schedule| probe_schedule.refresh_s);
         let no_update = self.watch(to).as_ref().is_some_and(|watch| watch.no_update);
         let probe = match refresh_s.filter(|_| !no_update) {
             Some(expires_s) => Probe::Refresh { expires_s },
@@ -172,8 +173,7 @@ impl Call {
         let method = probe.method();
         let Some(dialog) = self.dialog(to) else { return };
         let credentials = self.credentials_within(ctx, to, dialog, method.as_str(), cseq);
-        let bytes =
-            messages::probe(&self.record, to, dialog, cseq, probe, credentials.as_deref());
+        let bytes = messages::probe(&self.record, to, dialog, cseq, probe, credentials.as_deref());
         let (timers, reliable) = (ctx.options.timers, dialog.flow.transport.is_reliable());
         let client = NonInviteClient::new(ctx.now, timers, reliable, bytes);
         if let Some(watch) = self.watch(to) {
@@ -280,7 +280,9 @@ impl Call {
     }
 
     fn schedule_next_probe(&mut self, ctx: &Ctx<'_>, side: Side) {
-        let interval = self.probe_schedule(ctx, side).map(|probe_schedule| Millis::from(probe_schedule.interval).0);
+        let interval = self
+            .probe_schedule(ctx, side)
+            .map(|probe_schedule| Millis::from(probe_schedule.interval).0);
         let probe_at = interval.map(|interval_ms| ctx.now.plus_ms(interval_ms.max(1)));
         if let Some(watch) = self.watch(side) {
             watch.probe_at = probe_at;

@@ -8,8 +8,8 @@
 //! best failure. A 6xx stops the search.
 
 use holdline_model::{
-    EndReason, Attempt, BranchFailure, BranchFailed, CallChange, Cause, Disposition, Fail, HangupBy, Millis,
-    Phase, Side, Target, Transport,
+    Attempt, BranchFailed, BranchFailure, CallChange, Cause, Disposition, EndReason, Fail,
+    HangupBy, Millis, Phase, Side, Target, Transport,
 };
 use holdline_sip::message::Message;
 use holdline_sip::transaction::{
@@ -156,14 +156,21 @@ impl Call {
     /// Trunks fail over only on `failover_statuses`. A user's bindings are all tried unless one
     /// responds with a 6xx (RFC 3261 section 16.7). `has_responded` is false if the target timed
     /// out.
-    fn next_round(&self, ctx: &Ctx<'_>, status: u16, best: u16, has_responded: bool) -> Option<u16> {
+    fn next_round(
+        &self,
+        ctx: &Ctx<'_>,
+        status: u16,
+        best: u16,
+        has_responded: bool,
+    ) -> Option<u16> {
         let index = self.record.round().end;
         let next = self.record.targets.get(usize::from(index))?;
         // The contacts of a 3xx are also tried in turn (section 8.1.3.4). A redirect that preceded
         // the admission of this call does not count.
         let redirects = self.record.targets.first().map_or(0, |target| target.redirects);
         let (is_to_user, is_contact) = (self.is_to_user(), next.redirects > redirects);
-        let may_fail_over = is_to_user || is_contact || ctx.options.failover_statuses.contains(&status);
+        let may_fail_over =
+            is_to_user || is_contact || ctx.options.failover_statuses.contains(&status);
         if best >= 600 || !may_fail_over {
             return None;
         }
@@ -178,9 +185,11 @@ impl Call {
                 && (&target.trunk, &target.uri, target.flow.peer)
                     == (&failed.trunk, &failed.uri, failed.flow.peer)
         };
-        let is_elsewhere =
-            |target: &Target| allows_same_uri || target.trunk != failed.trunk || target.uri != failed.uri;
-        let is_other = |target: &Target| is_elsewhere(target) && !(has_responded && is_again(target));
+        let is_elsewhere = |target: &Target| {
+            allows_same_uri || target.trunk != failed.trunk || target.uri != failed.uri
+        };
+        let is_other =
+            |target: &Target| is_elsewhere(target) && !(has_responded && is_again(target));
         let mut later = self.record.targets.iter().enumerate().skip(usize::from(index));
         u16::try_from(later.find(|(_, target)| is_other(target))?.0).ok()
     }
@@ -298,7 +307,8 @@ impl Call {
 
     /// Builds the CANCEL for a target.
     pub(super) fn cancel_of(&self, attempt: u16) -> Option<bytes::Bytes> {
-        let (invite, terminating_request) = (&self.set_up.invite, &self.transactions.terminating_request);
+        let (invite, terminating_request) =
+            (&self.set_up.invite, &self.transactions.terminating_request);
         messages::cancel(&self.record, invite.as_deref(), attempt, terminating_request.as_deref())
     }
 
@@ -482,7 +492,9 @@ impl Call {
         // `record.attempt` is the target that declined, which can be anywhere in its round.
         let begins = |at: &u16| record.targets.get(usize::from(*at)).is_some_and(|it| !it.parallel);
         let first = (0..=record.attempt).rev().find(begins).unwrap_or(0);
-        Some(record.round_from(first).filter(|attempt| !record.has_branch_ended(*attempt)).collect())
+        Some(
+            record.round_from(first).filter(|attempt| !record.has_branch_ended(*attempt)).collect(),
+        )
     }
 
     /// Returns whether several targets are ringing, so that the callee's dialog is not yet
@@ -544,7 +556,11 @@ fn failed_with(best: BranchFailure) -> Fail {
 /// Returns the cause text for the CDR.
 fn reason(status: u16, message: &Message) -> &str {
     let is_as_received = message.status() == Some(status);
-    if is_as_received { messages::reason_of(message) } else { EndReason::CredentialsRejected.text() }
+    if is_as_received {
+        messages::reason_of(message)
+    } else {
+        EndReason::CredentialsRejected.text()
+    }
 }
 
 /// Ranks a failure, lowest first (RFC 3261 section 16.7, step 6): 6xx, then the lowest class.

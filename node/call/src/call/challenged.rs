@@ -11,7 +11,7 @@
 //! the trunk repeats to any owner. Its new CSeq number is committed first and shifts all later
 //! numbers ([`LocalRequest`]).
 
-use holdline_model::{LocalRequest, CallChange, Dialog, Side, Target, limits};
+use holdline_model::{CallChange, Dialog, LocalRequest, Side, Target, limits};
 use holdline_sip::digest::{Challenge, ClientCredentials};
 use holdline_sip::message::{HeaderName, Message, Method};
 
@@ -88,7 +88,8 @@ impl Call {
         let credentials = ctx.credentials(&target.trunk)?;
         let uri = crate::dialogs::address(dialog).uri;
         let nc = cseq.saturating_sub(messages::invite_cseq(attempt)).saturating_add(1);
-        let value = self.authorization(credentials, &challenge, &ChallengedRequest { method, uri, nc });
+        let value =
+            self.authorization(credentials, &challenge, &ChallengedRequest { method, uri, nc });
         let (name, _) = field.split_once(": ")?;
         Some(format!("{name}: {value}"))
     }
@@ -193,7 +194,9 @@ impl Call {
         let before = if *message.method() == Method::Invite {
             self.transactions.reinvite.as_ref().and_then(|invite| invite.authorization.as_deref())
         } else {
-            relayed.find(|known| known.is(from, number)).and_then(|known| known.authorization.as_deref())
+            relayed
+                .find(|known| known.is(from, number))
+                .and_then(|known| known.authorization.as_deref())
         };
         if let Some(before) = before.and_then(answered_by)
             && !(challenge.stale && challenge.nonce() != before.nonce())
@@ -202,7 +205,8 @@ impl Call {
         }
         let uri = crate::dialogs::address(self.dialog(to)?).uri;
         let method = message.method().as_str();
-        let value = self.authorization(credentials, &challenge, &ChallengedRequest { method, uri, nc: 1 });
+        let value =
+            self.authorization(credentials, &challenge, &ChallengedRequest { method, uri, nc: 1 });
         Some(field_for(message, &value))
     }
 
@@ -225,8 +229,11 @@ impl Call {
             return;
         };
         let uri = crate::dialogs::address(dialog).uri;
-        let value =
-            self.authorization(credentials, &challenge, &ChallengedRequest { method: "BYE", uri, nc: 1 });
+        let value = self.authorization(
+            credentials,
+            &challenge,
+            &ChallengedRequest { method: "BYE", uri, nc: 1 },
+        );
         let field = field_for(message, &value);
         self.repeat_bye(ctx, side, &field);
     }

@@ -110,8 +110,11 @@ impl Call {
         let Some(proposal) = self.proposal.take() else { return CallFate::Keep };
         if matches!(proposal.command.change, CallChange::Admit(_)) {
             if let Some(invite) = &self.set_up.invite {
-                let bytes =
-                    messages::reject(invite, self.record.admission.flow, ErrorResponse::InternalError);
+                let bytes = messages::reject(
+                    invite,
+                    self.record.admission.flow,
+                    ErrorResponse::InternalError,
+                );
                 self.report_rejection(ctx, RejectReason::NotAdmitted);
                 ctx.respond(self.reply_to, "INVITE", 500, bytes);
             }

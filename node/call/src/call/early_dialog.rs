@@ -18,7 +18,8 @@ impl Call {
     /// Responds locally to the pending relayed requests of an early dialog that has ended. The
     /// callee's responses can no longer be validated.
     pub(super) fn leave_early_dialog(&mut self, ctx: &mut Ctx<'_>) {
-        let error = if self.is_finished() { ErrorResponse::NoDialog } else { ErrorResponse::Overlapping };
+        let error =
+            if self.is_finished() { ErrorResponse::NoDialog } else { ErrorResponse::Overlapping };
         for exchange in self.transactions.relayed.iter_mut().filter(|known| known.is_pending()) {
             let ReceivedRequest { flow, message } = exchange.request.as_ref();
             let (status, answer) = if *message.method() == Method::Prack {
@@ -64,7 +65,8 @@ impl Call {
             return None;
         }
         let attempt = self.record.attempt;
-        let (_, message) = self.set_up.last_provisional.as_ref().filter(|(whose, _)| *whose == attempt)?;
+        let (_, message) =
+            self.set_up.last_provisional.as_ref().filter(|(whose, _)| *whose == attempt)?;
         let is_known = self.record.early_of(attempt).is_some_and(|it| !it.response.is_empty());
         let is_new = !is_known && message.to().tag.is_some();
         (is_new && self.is_within(side, request, message)).then(|| Early {

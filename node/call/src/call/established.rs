@@ -2,7 +2,7 @@
 //! 13.2.2.4, 13.3.1.4 and 15).
 
 use bytes::Bytes;
-use holdline_model::{EndReason, AckSeen, CallChange, Cause, End, HangupBy, Phase, Side};
+use holdline_model::{AckSeen, CallChange, Cause, End, EndReason, HangupBy, Phase, Side};
 use holdline_sip::message::Message;
 
 use super::call_event::CallEvent;
@@ -99,7 +99,9 @@ impl Call {
 
     /// Returns the next change to commit lazily.
     pub(super) fn next_lazy_change(&self) -> Option<CallChange> {
-        self.lazy_ack_change().or_else(|| self.lazy_reinvite_change()).or_else(|| self.lazy_losers_change())
+        self.lazy_ack_change()
+            .or_else(|| self.lazy_reinvite_change())
+            .or_else(|| self.lazy_losers_change())
     }
 
     /// Proposes the next due change of an answered call. Returns `false` if nothing is due.

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use holdline_model::{CallIdentifier, Dialog, Phase, Side, IdentifierKind};
+use holdline_model::{CallIdentifier, Dialog, IdentifierKind, Phase, Side};
 use holdline_sip::message::{Message, Method};
 use holdline_sip::transaction::{InviteServerInput, InviteServerState};
 

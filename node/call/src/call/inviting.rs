@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use holdline_model::{
-    Attempt, BranchFailure, CallChange, CalleeAnswer, Cancel, CancelCause, EndReason, Dialog,
-    Disposition, Early, Fail, HangupBy, Side, Target, limits,
+    Attempt, BranchFailure, CallChange, CalleeAnswer, Cancel, CancelCause, Dialog, Disposition,
+    Early, EndReason, Fail, HangupBy, Side, Target, limits,
 };
 use holdline_sip::message::{Message, Method};
 
@@ -334,9 +334,7 @@ pub(super) fn given_up(cause: CancelCause, attempt: u16) -> Fail {
         CancelCause::NoAnswer => {
             (HangupBy::Timer, REQUEST_TIMEOUT, EndReason::NoAnswer, Disposition::NoAnswer)
         }
-        CancelCause::Admin => {
-            (HangupBy::Admin, 480, EndReason::AdminHangup, Disposition::Failed)
-        }
+        CancelCause::Admin => (HangupBy::Admin, 480, EndReason::AdminHangup, Disposition::Failed),
     };
     Fail {
         attempt,

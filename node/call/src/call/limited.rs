@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holdline_model::limit::LimitRejection;
 use holdline_model::{
-    Attempt, CallChange, CancelCause, EndReason, CdrId, Disposition, Fail, HangupBy, Millis,
+    Attempt, CallChange, CancelCause, CdrId, Disposition, EndReason, Fail, HangupBy, Millis,
 };
 
 use super::{Call, CallFate, Ctx};
@@ -42,7 +42,11 @@ impl Call {
 
     /// Emits the event for a rejected INVITE.
     pub(super) fn report_rejection(&self, ctx: &mut Ctx<'_>, reason: RejectReason) {
-        ctx.event(Event::RequestRejected { reason, method: "INVITE", flow: self.record.admission.flow });
+        ctx.event(Event::RequestRejected {
+            reason,
+            method: "INVITE",
+            flow: self.record.admission.flow,
+        });
     }
 
     /// Returns the change to propose when a target's trunk is at its concurrent call limit: the

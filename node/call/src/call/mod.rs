@@ -17,7 +17,6 @@
 
 mod alive;
 mod attempts;
-mod restarted;
 mod branch;
 mod call_event;
 mod challenged;
@@ -37,6 +36,7 @@ mod reinvite;
 mod reinvite_response;
 mod relay;
 mod responses;
+mod restarted;
 mod sent;
 mod set_up;
 mod tick;
@@ -49,16 +49,17 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use holdline_guard::MeterRate;
 use holdline_model::{
-    Admit, CallChange, CallCommand, CallId, CallRecord, Epoch, Flow, Millis, Name, Phase, Side, Step,
+    Admit, CallChange, CallCommand, CallId, CallRecord, Epoch, Flow, Millis, Name, Phase, Side,
+    Step,
 };
 use holdline_sip::message::Message;
 use holdline_sip::transaction::InviteServerInput;
 
 use crate::call_table::CallWaits;
+use crate::capacity::CapacityGuard;
 use crate::messages;
 use crate::reach::{PeerReach, TrunkHosts};
 use crate::redirect::Redirected;
-use crate::capacity::CapacityGuard;
 use crate::udp_mtu::LargeRequests;
 use crate::{CallOptions, DropReason, Event, Output, USERS};
 use holdline_routing::TrunkCredentials;

@@ -62,8 +62,7 @@ impl Call {
         let resends = self.recover_branches(ctx, resend_at);
         if self.is_given_up() {
             // A target may have just answered. It retransmits its 2xx within T2, so wait that long.
-            let timeout_ms =
-                u64::from(ctx.options.timers.t2_ms()).saturating_add(CANCEL_GRACE_MS);
+            let timeout_ms = u64::from(ctx.options.timers.t2_ms()).saturating_add(CANCEL_GRACE_MS);
             self.set_up.over_at = Some(resend_at.plus_ms(timeout_ms));
             return Ok(resends);
         }

@@ -173,7 +173,11 @@ impl Call {
         self.schedule_lazy_commit(ctx);
     }
 
-    fn check_reinvite(&self, side: Side, request: &Message) -> Option<(ErrorResponse, RejectReason)> {
+    fn check_reinvite(
+        &self,
+        side: Side,
+        request: &Message,
+    ) -> Option<(ErrorResponse, RejectReason)> {
         if let Some(rejection) = self.check_in_dialog(side, request) {
             return Some(rejection);
         }
@@ -383,7 +387,9 @@ impl Call {
         let Some(invite) = &self.transactions.reinvite else { return };
         let from = invite.from;
         let to = from.other();
-        let Some(flow) = self.dialog(to).map(|dialog| self.flow_to(to, dialog.flow)) else { return };
+        let Some(flow) = self.dialog(to).map(|dialog| self.flow_to(to, dialog.flow)) else {
+            return;
+        };
         let flow = invite.over.unwrap_or(flow);
         let call = self.record.call;
         let Some(invite) = &mut self.transactions.reinvite else { return };

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use holdline_model::{
-    EndReason, AckSeen, CallChange, Dialog, HangupBy, Flow, Millis, Reinvite, Reinvited, Side,
+    AckSeen, CallChange, Dialog, EndReason, Flow, HangupBy, Millis, Reinvite, Reinvited, Side,
 };
 use holdline_sip::message::Message;
 use holdline_sip::transaction::{InviteClient, InviteServer, InviteServerInput};
@@ -254,7 +254,8 @@ impl Call {
         });
         if known.is_pending() {
             let to = known.from.other();
-            let (bytes, flow) = self.build_relayed(ctx, to, dialog, &invite.request.message, None, None);
+            let (bytes, flow) =
+                self.build_relayed(ctx, to, dialog, &invite.request.message, None, None);
             invite.over = (flow != dialog.flow).then_some(flow);
             let far = flow.transport.is_reliable();
             invite.client = Some(InviteClient::recover_calling(now, timers, far, bytes, resend_at));

@@ -25,9 +25,9 @@ use super::call_event::{CallEvent, ReceivedRequest};
 use super::challenged::is_challenge;
 use super::transact::drain_request;
 use super::{Call, Ctx};
+use crate::capacity::CapacityGuard;
 use crate::messages::{self, ErrorResponse, status_of};
 use crate::replaces::dialog_in;
-use crate::capacity::CapacityGuard;
 use crate::{DropReason, Event, RejectReason, Unconfirmed, dialogs, session_timer};
 use holdline_routing::Trust;
 
@@ -122,9 +122,7 @@ impl Call {
     pub(super) fn relay(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         if self.early_to_commit(side, &request.message).is_some() {
             self.push(ctx, CallEvent::Relay(side, request));
-        } else if let Some((error, reason)) =
-            self.check_relay(ctx, side, &request.message)
-        {
+        } else if let Some((error, reason)) = self.check_relay(ctx, side, &request.message) {
             self.reject_relay(ctx, side, &request, error, reason);
         } else if self.must_wait(side, request.message.cseq().number) {
             self.push(ctx, CallEvent::Relay(side, request));
@@ -173,7 +171,12 @@ impl Call {
 
     /// Handles a queued request: commits its early dialog or CSeq number if necessary, then relays
     /// it.
-    pub(super) fn commit_then_relay(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
+    pub(super) fn commit_then_relay(
+        &mut self,
+        ctx: &mut Ctx<'_>,
+        side: Side,
+        request: ReceivedRequest,
+    ) {
         let cseq = request.message.cseq().number;
         if let Some(early) = self.early_to_commit(side, &request.message) {
             self.propose(ctx, CallChange::Early(early), Some(CallEvent::Relay(side, request)));
@@ -218,8 +221,8 @@ impl Call {
         if self.record.answer.is_none() && self.runs_ahead(side, request.cseq().number) {
             return Some((ErrorResponse::Overlapping, RejectReason::TooManyRequests));
         }
-        let is_change =
-            *request.method() == Method::Update || self.must_commit_cseq(side, request.cseq().number);
+        let is_change = *request.method() == Method::Update
+            || self.must_commit_cseq(side, request.cseq().number);
         if is_change && !self.may_change(ctx, side) {
             return Some((ErrorResponse::Overlapping, RejectReason::TooManyRequests));
         }
@@ -310,7 +313,13 @@ impl Call {
             Some(dialog) => self.relay_in(ctx, side, request, &dialog, None),
             // The dialog ended while the request waited for a commit.
             None => {
-                self.reject_relay(ctx, side, &request, ErrorResponse::NoDialog, RejectReason::NoDialog);
+                self.reject_relay(
+                    ctx,
+                    side,
+                    &request,
+                    ErrorResponse::NoDialog,
+                    RejectReason::NoDialog,
+                );
             }
         }
     }
@@ -355,7 +364,8 @@ impl Call {
         let (method, cseq) = (request.method().as_str(), dialog.passed_cseq(request.cseq().number));
         let known = || self.credentials_within(ctx, to, dialog, method, cseq);
         let credentials = authorization.map(str::to_owned).or_else(known);
-        let there = self.dialog_within(to.other()).map(|there| self.record.as_advertised(there.flow).local);
+        let there =
+            self.dialog_within(to.other()).map(|there| self.record.as_advertised(there.flow).local);
         let credentials = credentials.as_deref();
         let names_dialogs_only = !self.may_direct(ctx, to.other());
         let with = messages::relayed::RelayExtras {
@@ -396,8 +406,10 @@ impl Call {
         index: usize,
     ) {
         let Some(exchange) = self.transactions.relayed.get(index) else { return };
-        let (request, authorization) = (&exchange.request.message, exchange.authorization.as_deref());
-        let (bytes, flow) = self.build_relayed(ctx, to, dialog, request, exchange.rack, authorization);
+        let (request, authorization) =
+            (&exchange.request.message, exchange.authorization.as_deref());
+        let (bytes, flow) =
+            self.build_relayed(ctx, to, dialog, request, exchange.rack, authorization);
         let reliable = flow.transport.is_reliable();
         let client = NonInviteClient::new(ctx.now, ctx.options.timers, reliable, bytes);
         if let Some(exchange) = self.transactions.relayed.get_mut(index) {

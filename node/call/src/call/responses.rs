@@ -16,14 +16,22 @@ use crate::{DropReason, Event, Unconfirmed};
 
 impl Call {
     /// Handles a response whose branch identifies this call.
-    pub(crate) fn response(&mut self, ctx: &mut Ctx<'_>, flow: Flow, message: Message, suffix: &str) {
+    pub(crate) fn response(
+        &mut self,
+        ctx: &mut Ctx<'_>,
+        flow: Flow,
+        message: Message,
+        suffix: &str,
+    ) {
         let kind = RequestKind::from_suffix(suffix);
         let side = match kind {
             Some(RequestKind::Invite(attempt)) => {
                 self.record_branch_flow(attempt, flow);
                 Some(Side::Callee)
             }
-            Some(RequestKind::Bye(side) | RequestKind::Relay(side, _) | RequestKind::Own(side, _)) => {
+            Some(
+                RequestKind::Bye(side) | RequestKind::Relay(side, _) | RequestKind::Own(side, _),
+            ) => {
                 self.record_flow(side, flow);
                 Some(side)
             }
@@ -39,7 +47,9 @@ impl Call {
             (Some(RequestKind::Invite(attempt)), Method::Cancel) => {
                 self.on_cancel_response(ctx, attempt, &message);
             }
-            (Some(RequestKind::Bye(side)), Method::Bye) => self.on_bye_response(ctx, side, &message),
+            (Some(RequestKind::Bye(side)), Method::Bye) => {
+                self.on_bye_response(ctx, side, &message)
+            }
             (Some(RequestKind::Own(side, number)), Method::Options | Method::Update) => {
                 self.on_probe_response(ctx, side, number, &message);
             }
@@ -55,7 +65,12 @@ impl Call {
             }
             // Both the branch and the method must match (RFC 3261 section 17.1.3).
             (
-                Some(RequestKind::Invite(_) | RequestKind::Bye(_) | RequestKind::Fork | RequestKind::Own(..))
+                Some(
+                    RequestKind::Invite(_)
+                    | RequestKind::Bye(_)
+                    | RequestKind::Fork
+                    | RequestKind::Own(..),
+                )
                 | None,
                 _,
             ) => {

@@ -103,7 +103,11 @@ impl Call {
             Side::Caller => Some(self.record.admission.flow),
             Side::Callee => target.map(|target| target.flow),
         };
-        CallPeer { flow, others: [first, self.party(side).last_flow], trunk: self.record.trunk(side) }
+        CallPeer {
+            flow,
+            others: [first, self.party(side).last_flow],
+            trunk: self.record.trunk(side),
+        }
     }
 
     /// Describes the caller by the flow of its INVITE.

@@ -138,8 +138,13 @@ impl Call {
         let Some(dialog) = self.dialog(side) else { return };
         let cseq = messages::bye_cseq(dialog);
         let credentials = self.credentials_within(ctx, side, dialog, "BYE", cseq);
-        let bye =
-            messages::bye(&self.record, side, dialog, credentials.as_deref(), self.terminating_request(side));
+        let bye = messages::bye(
+            &self.record,
+            side,
+            dialog,
+            credentials.as_deref(),
+            self.terminating_request(side),
+        );
         let (timers, reliable) = (ctx.options.timers, dialog.flow.transport.is_reliable());
         let client = match resend_at {
             None => NonInviteClient::new(ctx.now, timers, reliable, bye),
@@ -155,13 +160,20 @@ impl Call {
     /// Returns the BYE received from the side opposite `to`.
     fn terminating_request(&self, to: Side) -> Option<&Message> {
         let terminating_request = self.transactions.terminating_request.as_deref();
-        terminating_request.filter(|bye| *bye.method() == Method::Bye && self.side_of(bye) == Some(to.other()))
+        terminating_request
+            .filter(|bye| *bye.method() == Method::Bye && self.side_of(bye) == Some(to.other()))
     }
 
     /// Retries our BYE with credentials.
     pub(super) fn repeat_bye(&mut self, ctx: &mut Ctx<'_>, side: Side, credentials: &str) {
         let Some(dialog) = self.dialog(side) else { return };
-        let bye = messages::bye_again(&self.record, side, dialog, credentials, self.terminating_request(side));
+        let bye = messages::bye_again(
+            &self.record,
+            side,
+            dialog,
+            credentials,
+            self.terminating_request(side),
+        );
         let (timers, reliable) = (ctx.options.timers, dialog.flow.transport.is_reliable());
         let client = Some(Box::new(NonInviteClient::new(ctx.now, timers, reliable, bye)));
         self.party_mut(side).has_bye_again = true;
@@ -249,7 +261,12 @@ impl Ctx<'_> {
     }
 
     /// Rejects a request statelessly.
-    pub(crate) fn reject(&mut self, request: &ReceivedRequest, error: ErrorResponse, reason: RejectReason) {
+    pub(crate) fn reject(
+        &mut self,
+        request: &ReceivedRequest,
+        error: ErrorResponse,
+        reason: RejectReason,
+    ) {
         let bytes = messages::reject(&request.message, request.flow, error);
         let to = messages::reply_flow(&request.message, request.flow);
         let method = messages::label(request.message.method());

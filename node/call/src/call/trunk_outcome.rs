@@ -11,7 +11,7 @@ use super::{Call, Ctx};
 use crate::dialogs::without_parameters;
 use crate::messages::status_of;
 use crate::{Event, USERS};
-use holdline_routing::{InviteOutcome, CallOutcome};
+use holdline_routing::{CallOutcome, InviteOutcome};
 
 /// Tracks which reports have been made for one attempt.
 #[derive(Clone, Copy, Debug)]
@@ -84,7 +84,13 @@ impl Call {
         }
     }
 
-    fn report_trunk_outcome(&self, ctx: &mut Ctx<'_>, attempt: u16, report: TrunkReport, result: InviteOutcome) {
+    fn report_trunk_outcome(
+        &self,
+        ctx: &mut Ctx<'_>,
+        attempt: u16,
+        report: TrunkReport,
+        result: InviteOutcome,
+    ) {
         let Some(target) = self.record.targets.get(usize::from(attempt)) else { return };
         let tried_at = report.since.unwrap_or(ctx.now);
         let (trunk, peer) = (target.trunk.clone(), target.flow.peer);

@@ -108,8 +108,13 @@ pub(crate) fn bye(
 /// Finishes a BYE with the relayable headers and the body of the other side's BYE.
 fn finish_bye(builder: Builder, terminating_request: Option<&Message>) -> Bytes {
     match terminating_request {
-        Some(bye) => header_policy::copy_headers(builder, bye, header_policy::MessageKind::Within, TimerRewrite::Strip)
-            .body(bye.body()),
+        Some(bye) => header_policy::copy_headers(
+            builder,
+            bye,
+            header_policy::MessageKind::Within,
+            TimerRewrite::Strip,
+        )
+        .body(bye.body()),
         None => builder.finish(),
     }
 }

@@ -18,7 +18,8 @@ pub(super) const DEFAULT_MAX_FORWARDS: u32 = 70;
 pub(crate) fn invite(record: &CallRecord, invite: &Message, attempt: u16) -> Option<Bytes> {
     let hops = invite.max_forwards().unwrap_or(DEFAULT_MAX_FORWARDS).saturating_sub(1);
     let target = record.targets.get(usize::from(attempt))?;
-    let contact = OurContact { flow: record.as_advertised(target.flow), secure: is_sips(&target.uri) };
+    let contact =
+        OurContact { flow: record.as_advertised(target.flow), secure: is_sips(&target.uri) };
     let mut builder = head(record, Some(invite), attempt, &Method::Invite, None, hops)?
         .header_display(HeaderName::Contact, contact);
     for mark in &record.admission.permit.marks {
@@ -34,13 +35,20 @@ pub(crate) fn invite(record: &CallRecord, invite: &Message, attempt: u16) -> Opt
     }
     // Parallel targets are not offered `100rel`, because their RSeq sequences would interleave.
     let is_branch = record.is_branch(attempt);
-    let kind = if is_branch { header_policy::MessageKind::Within } else { header_policy::MessageKind::Initial };
+    let kind = if is_branch {
+        header_policy::MessageKind::Within
+    } else {
+        header_policy::MessageKind::Initial
+    };
     let timer = match record.admission.timer {
         SessionTimer::Off => TimerRewrite::Strip,
         SessionTimer::Pass | SessionTimer::Insert => TimerRewrite::Keep,
     };
     let is_removed = |name: &str| rewrite::is_removed(target, name);
-    Some(header_policy::copy_headers_except(builder, invite, kind, timer, is_removed).body(invite.body()))
+    Some(
+        header_policy::copy_headers_except(builder, invite, kind, timer, is_removed)
+            .body(invite.body()),
+    )
 }
 
 /// Returns the CSeq number of the INVITE to a target.
@@ -62,7 +70,8 @@ pub(crate) fn cancel(
     let head = if record.answer.is_some() {
         head.header(HeaderName::Reason, "SIP;cause=200;text=\"Call completed elsewhere\"")
     } else {
-        let reasons = terminating_request.into_iter().flat_map(|it| it.header_values(HeaderName::Reason));
+        let reasons =
+            terminating_request.into_iter().flat_map(|it| it.header_values(HeaderName::Reason));
         reasons.fold(head, |head, reason| head.header(HeaderName::Reason, reason))
     };
     Some(head.finish())

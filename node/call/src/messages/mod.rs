@@ -16,24 +16,24 @@
 //! Invariant: branches, tags, Call-IDs and CSeq numbers are deterministic, so that every owner
 //! builds the same transaction.
 
+mod header_policy;
 mod in_dialog;
 mod invite;
-mod header_policy;
 mod registrar;
-mod reply;
 pub(crate) mod relayed;
+mod reply;
 mod to_caller;
 
 use std::net::SocketAddr;
 
 use holdline_sip::message::{Message, Method, Rport, Start, Via, reason_phrase};
 
+pub use header_policy::is_editable;
+pub(crate) use header_policy::{TrustBoundary, filter_headers, is_withheld, may_disclose};
 pub(crate) use in_dialog::{
     Probe, ack, bye, bye_again, bye_cseq, fork_ack, fork_branch, fork_bye, probe,
 };
 pub(crate) use invite::{cancel, failure_ack, invite, invite_cseq};
-pub use header_policy::is_editable;
-pub(crate) use header_policy::{TrustBoundary, filter_headers, is_withheld, may_disclose};
 pub(crate) use registrar::{challenge, has_bad_registration_extension, registered};
 pub(crate) use reply::{ErrorResponse, has_bad_extension, malformed, ok, options, reject};
 pub(crate) use to_caller::{answer, failure, provisional, trying};

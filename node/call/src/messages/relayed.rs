@@ -72,15 +72,18 @@ pub(crate) fn request(
             let dialog = dialog_in(value).unwrap_or_default();
             builder.header(HeaderName::ReferTo, format!("{at_ours}?{dialog}>"))
         }
-        (Some(value), Some(there)) => builder
-            .header(HeaderName::ReferTo, refer_to(value, there, record.as_advertised(dialog.flow).local)),
+        (Some(value), Some(there)) => builder.header(
+            HeaderName::ReferTo,
+            refer_to(value, there, record.as_advertised(dialog.flow).local),
+        ),
         (Some(_) | None, _) => builder,
     };
     let timer = match record.admission.timer {
         SessionTimer::Off => TimerRewrite::Strip,
         SessionTimer::Pass | SessionTimer::Insert => TimerRewrite::Keep,
     };
-    header_policy::copy_headers(builder, request, header_policy::MessageKind::Within, timer).body(request.body())
+    header_policy::copy_headers(builder, request, header_policy::MessageKind::Within, timer)
+        .body(request.body())
 }
 
 /// Builds the CANCEL of a re-INVITE that was relayed on `via`.
@@ -132,7 +135,8 @@ pub(crate) fn answer(
     let builder = Builder::response_to(request, status, reason).with_source(flow.peer);
     let builder = with_contact(builder, record, dialog, response);
     let timer = session_timer::within(record, request, response);
-    header_policy::copy_headers(builder, response, header_policy::MessageKind::Within, timer).body(response.body())
+    header_policy::copy_headers(builder, response, header_policy::MessageKind::Within, timer)
+        .body(response.body())
 }
 
 /// Builds a locally generated response to an in-dialog request.

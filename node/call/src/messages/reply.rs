@@ -78,7 +78,7 @@ impl ErrorResponse {
             Self::NotImplemented => 501,
             Self::Unavailable(_) => 503,
             Self::TooLong => 513,
-            Self::Limited { status, .. }  => status,
+            Self::Limited { status, .. } => status,
         }
     }
 }
@@ -117,8 +117,10 @@ pub(crate) fn reject(request: &Message, flow: Flow, why: ErrorResponse) -> Bytes
         ErrorResponse::BadExtension => {
             let kind = kind_of(request);
             let options = request.require();
-            let unsupported: Vec<&str> =
-                options.into_iter().filter(|option| !header_policy::is_transparent(option, kind)).collect();
+            let unsupported: Vec<&str> = options
+                .into_iter()
+                .filter(|option| !header_policy::is_transparent(option, kind))
+                .collect();
             builder.header(HeaderName::Unsupported, unsupported.join(", "))
         }
         ErrorResponse::Unavailable(after) => {

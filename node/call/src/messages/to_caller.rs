@@ -53,12 +53,18 @@ pub(crate) fn failure(
         .with_source(record.admission.flow.peer)
         .to_tag(&tag);
     let Some(response) = response else { return builder.finish() };
-    let builder =
-        if status == header_policy::NOT_ALLOWED { header_policy::with_allow(builder, response) } else { builder };
+    let builder = if status == header_policy::NOT_ALLOWED {
+        header_policy::with_allow(builder, response)
+    } else {
+        builder
+    };
     // The Contacts of a 3xx or 485 are alternative destinations, so they are relayed.
     let with_contact = (300..400).contains(&status) || status == 485;
-    let kind =
-        if with_contact { header_policy::MessageKind::Redirection } else { header_policy::MessageKind::Initial };
+    let kind = if with_contact {
+        header_policy::MessageKind::Redirection
+    } else {
+        header_policy::MessageKind::Initial
+    };
     header_policy::copy_headers(builder, response, kind, to_caller(record, invite, response))
         .body(response.body())
 }
@@ -77,11 +83,13 @@ fn in_dialog(record: &CallRecord, invite: &Message, attempt: u16, answer: &Messa
     match record.reliable(answer.bytes()) {
         Some((rseq, _)) => {
             let builder = builder.header_display(HeaderName::RSeq, rseq);
-            header_policy::copy_headers(builder, answer, header_policy::MessageKind::Initial, timer).body(answer.body())
+            header_policy::copy_headers(builder, answer, header_policy::MessageKind::Initial, timer)
+                .body(answer.body())
         }
         // A response that is not relayed reliably must not carry `100rel`.
         None => {
-            header_policy::copy_headers(builder, answer, header_policy::MessageKind::Within, timer).body(answer.body())
+            header_policy::copy_headers(builder, answer, header_policy::MessageKind::Within, timer)
+                .body(answer.body())
         }
     }
 }

@@ -179,7 +179,9 @@ impl Registrar {
         match self.replays.record(now, &nonce, credentials.nc, request_hash) {
             NonceUse::Stale => CredentialVerdict::Stale,
             NonceUse::Replayed => CredentialVerdict::Replayed,
-            accepted @ (NonceUse::First | NonceUse::Retransmission) => CredentialVerdict::Verified(accepted),
+            accepted @ (NonceUse::First | NonceUse::Retransmission) => {
+                CredentialVerdict::Verified(accepted)
+            }
         }
     }
 }

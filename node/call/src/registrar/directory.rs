@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use holdline_model::{Aor, CallId, CallRecord, LocationRecord, IdentifierKey, UserRecord};
+use holdline_model::{Aor, CallId, CallRecord, IdentifierKey, LocationRecord, UserRecord};
 
 /// The replicated state is currently unreadable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

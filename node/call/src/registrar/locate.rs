@@ -100,7 +100,9 @@ impl Registrar {
             return Some((flow.to(next), routes.into_iter().map(str::to_owned).collect()));
         }
         let is_there = |contact: &SocketAddr| {
-            contact.ip() == flow.peer.ip() && !flow.transport.is_reliable() && !is_taken(contact.ip())
+            contact.ip() == flow.peer.ip()
+                && !flow.transport.is_reliable()
+                && !is_taken(contact.ip())
         };
         Some((contact.filter(is_there).map_or(flow, |contact| flow.to(contact)), Vec::new()))
     }

@@ -173,7 +173,11 @@ impl Registrar {
 
     /// Handles the outcome of a commit while suspended. No response is sent, and the pending entry
     /// is removed so that the device's retransmission is not absorbed.
-    pub(crate) fn decided_while_suspended(&mut self, ticket: u64, outcome: &Result<Reply, Undecided>) {
+    pub(crate) fn decided_while_suspended(
+        &mut self,
+        ticket: u64,
+        outcome: &Result<Reply, Undecided>,
+    ) {
         self.pending.remove(&ticket);
         self.track_index(outcome);
     }

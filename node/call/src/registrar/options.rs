@@ -60,7 +60,11 @@ impl RegistrarOptions {
     /// Returns the trusted prefix of a Path: entries that name the sender's own address or, if the
     /// sender is an edge proxy, the address of another edge proxy. Trusting more would let a phone
     /// direct calls to any host.
-    pub(crate) fn trusted_path<'a, T: AsRef<str>>(&self, path: &'a [T], flow: Flow) -> Vec<&'a str> {
+    pub(crate) fn trusted_path<'a, T: AsRef<str>>(
+        &self,
+        path: &'a [T],
+        flow: Flow,
+    ) -> Vec<&'a str> {
         let sender = flow.peer.ip().to_canonical();
         let is_edge = |ip: IpAddr| self.edge_proxies.iter().any(|block| block.contains(ip));
         let may_name = |ip: IpAddr| ip.to_canonical() == sender || is_edge(ip) && is_edge(sender);

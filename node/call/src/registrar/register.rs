@@ -12,8 +12,8 @@ use rand::Rng as _;
 use super::authenticate::hash_request;
 use super::request::{self, RegisterError, RegisterRequest};
 use super::{
-    ChallengeScope, CheckedRequest, CommittedRegister, POLL_INTERVAL_MS, PendingRegister, Registrar,
-    USERS,
+    ChallengeScope, CheckedRequest, CommittedRegister, POLL_INTERVAL_MS, PendingRegister,
+    Registrar, USERS,
 };
 use crate::await_apply;
 use crate::call::{Ctx, ReceivedRequest};
@@ -99,14 +99,16 @@ impl CallEngine {
             }
             CheckedRequest::Verified(user, NonceUse::First) => {
                 self.event(Event::Authenticated { outcome: Authentication::Verified });
-                let verified = VerifiedRegister { aor, tenant: user.tenant, request_hash, slot, epoch };
+                let verified =
+                    VerifiedRegister { aor, tenant: user.tenant, request_hash, slot, epoch };
                 self.execute(now, verified, request);
             }
             CheckedRequest::Verified(
                 user,
                 NonceUse::Retransmission | NonceUse::Replayed | NonceUse::Stale,
             ) => {
-                let verified = VerifiedRegister { aor, tenant: user.tenant, request_hash, slot, epoch };
+                let verified =
+                    VerifiedRegister { aor, tenant: user.tenant, request_hash, slot, epoch };
                 self.register_retransmitted(now, verified, request);
             }
         }
@@ -133,9 +135,17 @@ impl CallEngine {
     /// Handles a retransmission. If the original is no longer pending, it got a response or its
     /// outcome is unknown. Executing it again is safe: the state machine deduplicates commits, and
     /// a refresh is idempotent.
-    fn register_retransmitted(&mut self, now: Millis, verified: VerifiedRegister, request: ReceivedRequest) {
+    fn register_retransmitted(
+        &mut self,
+        now: Millis,
+        verified: VerifiedRegister,
+        request: ReceivedRequest,
+    ) {
         let registrar = &mut self.registrar;
-        let waits = registrar.pending.values().any(|known| known.request_hash == verified.request_hash)
+        let waits = registrar
+            .pending
+            .values()
+            .any(|known| known.request_hash == verified.request_hash)
             || registrar.waiting.iter().any(|known| known.request_hash == verified.request_hash);
         if waits {
             self.dropped(DropReason::Absorbed);
@@ -145,7 +155,13 @@ impl CallEngine {
             == Some(&request.message.cseq().number);
         if was_refresh || registrar.was_committed(&verified.aor, verified.request_hash) {
             let mut ctx = self.env.ctx(now, &mut self.out);
-            registrar.registered(&mut ctx, verified.slot, verified.aor, request, Registration::Repeated);
+            registrar.registered(
+                &mut ctx,
+                verified.slot,
+                verified.aor,
+                request,
+                Registration::Repeated,
+            );
         } else {
             self.execute(now, verified, request);
         }
@@ -178,7 +194,8 @@ impl CallEngine {
 impl Registrar {
     fn was_committed(&self, aor: &Aor, request_hash: u128) -> bool {
         let location = self.directory.location(aor);
-        location.is_ok_and(|known| known.is_some_and(|known| known.requests.contains(&request_hash)))
+        location
+            .is_ok_and(|known| known.is_some_and(|known| known.requests.contains(&request_hash)))
     }
 
     /// Executes a REGISTER that is authenticated and within the rate limits.
@@ -360,11 +377,15 @@ fn rejected(
         // The user was deleted while the REGISTER was being committed.
         Rejection::UnknownUser => (ErrorResponse::Forbidden, RejectReason::OtherUser),
         Rejection::OldCSeq { .. } => (ErrorResponse::InternalError, RejectReason::OldCSeq),
-        Rejection::TooManyBindings { .. } => (ErrorResponse::Forbidden, RejectReason::TooManyBindings),
+        Rejection::TooManyBindings { .. } => {
+            (ErrorResponse::Forbidden, RejectReason::TooManyBindings)
+        }
         Rejection::RegistrarFull { .. } => {
             (ErrorResponse::Unavailable(ctx.options.retry_after), RejectReason::TooManyBindings)
         }
-        Rejection::OutOfBounds { .. } => (ErrorResponse::BadRequest("Too large"), RejectReason::BadRequest),
+        Rejection::OutOfBounds { .. } => {
+            (ErrorResponse::BadRequest("Too large"), RejectReason::BadRequest)
+        }
         Rejection::UnknownSlot { .. }
         | Rejection::UnknownCall { .. }
         | Rejection::StepGap { .. }

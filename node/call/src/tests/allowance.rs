@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::driver;
 use super::registrar_world::{Decide, Device, World};
 use super::was_rejected;
-use crate::{Allowance, Allowed, Event, RejectReason, Registration, Throttled};
+use crate::{Allowance, Allowed, Event, Registration, RejectReason, Throttled};
 
 /// A fake limiter that returns scripted verdicts, then allows everything. It records each request.
 #[derive(Debug, Default)]

@@ -78,7 +78,11 @@ fn without_an_ack_both_sides_get_a_bye_after_64_t1() {
     let cdr = world.cdr();
     assert_eq!(cdr.disposition, Disposition::Answered);
     assert_eq!(cdr.hangup_by, HangupBy::Timer);
-    assert_eq!((cdr.duration_ms, cdr.cause.status), (0, 408), "an unconfirmed call has no billable duration");
+    assert_eq!(
+        (cdr.duration_ms, cdr.cause.status),
+        (0, 408),
+        "an unconfirmed call has no billable duration"
+    );
     assert_eq!(cdr.ended_at.since(cdr.answered_at.unwrap()), 32_000);
     let what = Unconfirmed::Answer;
     assert!(world.events.contains(&Event::GaveUp { call: world.call(), what }));
@@ -93,7 +97,11 @@ fn an_in_dialog_request_confirms_a_call_whose_ack_was_lost_in_a_takeover() {
         let (_, ok) = world.answered();
         world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
         world.take_over();
-        assert_eq!(world.record().phase, Phase::Answered, "the ACK was not committed before the takeover");
+        assert_eq!(
+            world.record().phase,
+            Phase::Answered,
+            "the ACK was not committed before the takeover"
+        );
         world.pass(9_000);
         world.receive(caller(), request_from_caller(method, 2, &ok, ""));
         world.pass(24_000);
@@ -130,7 +138,11 @@ fn a_2xx_from_another_fork_gets_a_bye_and_then_an_ack() {
     let bye = world.expect_sent("BYE > target0").message();
     assert_eq!(bye.to().tag, Some("other"));
     world.receive(target(0), other.clone());
-    assert_eq!(world.summaries(), Vec::<String>::new(), "no ACK yet: a new owner would need the retransmitted 2xx");
+    assert_eq!(
+        world.summaries(),
+        Vec::<String>::new(),
+        "no ACK yet: a new owner would need the retransmitted 2xx"
+    );
     world.receive(target(0), response(&bye, 200, ""));
     let ack = world.expect_sent("ACK > target0");
     assert_eq!(ack.message().to().tag, Some("other"));
@@ -173,7 +185,11 @@ fn the_maximum_duration_ends_both_legs() {
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.decide = Decide::Withhold;
     world.pass(5);
-    assert_eq!(world.summaries(), Vec::<String>::new(), "the timeout takes effect only after its commit");
+    assert_eq!(
+        world.summaries(),
+        Vec::<String>::new(),
+        "the timeout takes effect only after its commit"
+    );
     assert_eq!(world.held.len(), 1);
     world.commit_held();
     assert_eq!(world.summaries(), ["BYE > target0", "BYE > caller"]);

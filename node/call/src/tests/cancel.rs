@@ -107,7 +107,10 @@ fn the_caller_gets_487_after_one_second_if_a_ringing_target_ignores_the_cancel()
         world.receive(caller(), ack_of_failure());
         world.pass(4_000);
         let sent = world.summaries();
-        assert!(sent.contains(&"CANCEL > target0".to_owned()), "the CANCEL is still retransmitted: {sent:?}");
+        assert!(
+            sent.contains(&"CANCEL > target0".to_owned()),
+            "the CANCEL is still retransmitted: {sent:?}"
+        );
         world.receive(target(0), response(&invite, 487, ""));
         assert_eq!(world.summaries(), ["ACK > target0"]);
         world.pass(60_000);

@@ -27,7 +27,11 @@ fn nothing_is_sent_for_an_invite_before_its_admission_commits() {
     world.take_over();
     assert_eq!(settle(&mut world), ["INVITE > target0"]);
     world.receive(caller(), invite("1"));
-    assert_eq!(world.summaries(), ["100 INVITE > caller"], "the caller gets a 100 when it retransmits");
+    assert_eq!(
+        world.summaries(),
+        ["100 INVITE > caller"],
+        "the caller gets a 100 when it retransmits"
+    );
 }
 
 #[test]
@@ -65,7 +69,11 @@ fn a_new_owner_tries_the_next_target() {
     world.take_over();
     assert_eq!(settle(&mut world), ["INVITE > target1"]);
     world.receive(target(0), response(&first, 503, ""));
-    assert_eq!(world.summaries(), ["ACK > target0"], "the first target's retransmission is acknowledged");
+    assert_eq!(
+        world.summaries(),
+        ["ACK > target0"],
+        "the first target's retransmission is acknowledged"
+    );
 }
 
 #[test]

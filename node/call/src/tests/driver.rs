@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdline_apply::{LogPosition, apply};
 use holdline_model::{
-    CallCommand, CallId, CallRecord, Cdr, ClusterId, Command, Epoch, FormCluster, Flow,
-    Incarnation, Millis, NodeId, NodeUp, Reply, SlotId, SlotMove, IdentifierKey, TransferReason,
+    CallCommand, CallId, CallRecord, Cdr, ClusterId, Command, Epoch, Flow, FormCluster,
+    IdentifierKey, Incarnation, Millis, NodeId, NodeUp, Reply, SlotId, SlotMove, TransferReason,
     TransferSlots, Transport,
 };
 use holdline_sip::digest::NonceKey;
@@ -216,7 +216,11 @@ impl World {
         while let Some(output) = self.engine.poll() {
             match output {
                 Output::Send { flow, bytes } => {
-                    assert_eq!(flow.local, switch(), "messages must be sent from the call's address");
+                    assert_eq!(
+                        flow.local,
+                        switch(),
+                        "messages must be sent from the call's address"
+                    );
                     // Any other address belongs to one of these parties after a move.
                     let known = [caller(), target(0), target(1)].contains(&flow.peer);
                     // Both targets may use the same tag.
@@ -229,7 +233,9 @@ impl World {
                     self.sent.push(Sent { flow, to: flow.peer, bytes });
                 }
                 Output::Event(event) => self.events.push(event),
-                Output::Register { .. } | Output::CatchUp { .. } => panic!("this driver has no registrar"),
+                Output::Register { .. } | Output::CatchUp { .. } => {
+                    panic!("this driver has no registrar")
+                }
                 Output::Propose(command) => {
                     self.proposed += 1;
                     self.held.push(command);
@@ -257,7 +263,11 @@ impl World {
                 && self.held.is_empty()
                 && !self.suspended
             {
-                assert_eq!(Some(record), self.state.calls.get(&call), "the engine's record must match the replicated one");
+                assert_eq!(
+                    Some(record),
+                    self.state.calls.get(&call),
+                    "the engine's record must match the replicated one"
+                );
             }
         }
     }

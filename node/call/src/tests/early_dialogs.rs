@@ -69,7 +69,11 @@ fn early_dialog_requests_are_relayed_both_ways_after_the_dialog_is_committed() {
         world.decide = Decide::Withhold;
         let request = request_from_caller(method, 2, &ringing, sdp);
         world.receive(caller(), request.clone());
-        assert_eq!(world.summaries(), Vec::<String>::new(), "the early dialog is not committed yet");
+        assert_eq!(
+            world.summaries(),
+            Vec::<String>::new(),
+            "the early dialog is not committed yet"
+        );
         world.commit_held();
         let passed = world.expect_sent(&format!("{method} > target0"));
         world.decide = Decide::Commit;

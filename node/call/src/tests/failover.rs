@@ -161,7 +161,11 @@ fn a_failure_response_is_retransmitted_until_acknowledged() {
     world.pass(1_500);
     assert_eq!(world.sent(), [busy.clone(), busy.clone()]);
     world.receive(caller(), invite("1"));
-    assert_eq!(world.sent(), std::slice::from_ref(&busy), "a retransmitted INVITE gets the same response");
+    assert_eq!(
+        world.sent(),
+        std::slice::from_ref(&busy),
+        "a retransmitted INVITE gets the same response"
+    );
     let ack = request_from_caller("ACK", 1, &busy.message(), "");
     world.receive(caller(), ack);
     world.pass(20_000);
@@ -198,7 +202,12 @@ fn the_cdr_lists_all_attempts_and_their_times_across_a_takeover_without_extra_co
         world.receive(target(1), response(&second, status, ""));
     }
     let attempts = world.cdr().attempts.iter();
-    let timeline: Vec<_> = attempts.map(|it| (it.sent_ms, it.rang_ms, it.over_ms, it.status)).collect();
+    let timeline: Vec<_> =
+        attempts.map(|it| (it.sent_ms, it.rang_ms, it.over_ms, it.status)).collect();
     assert_eq!(timeline, [(0, None, Some(30), Some(503)), (30, Some(60), Some(100), Some(486))]);
-    assert_eq!(world.record().step.0, 4, "expected four commits: admitted, attempted, ringing, failed");
+    assert_eq!(
+        world.record().step.0,
+        4,
+        "expected four commits: admitted, attempted, ringing, failed"
+    );
 }

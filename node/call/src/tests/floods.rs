@@ -93,7 +93,10 @@ fn a_register_flood_causes_few_log_entries_and_does_not_block_other_users() {
         rejected += usize::from(world.answer(&text).status() == Some(503));
     }
     let count = world.commits - before;
-    assert!((10..=MAX_ENTRIES).contains(&count) && rejected > 300, "{count} commits, {rejected} rejected");
+    assert!(
+        (10..=MAX_ENTRIES).contains(&count) && rejected > 300,
+        "{count} commits, {rejected} rejected"
+    );
     assert!(super::was_rejected(&world.events, RejectReason::TooManyRequests));
     let mut other = Device { user: "bob", call_id: "reg-2", ..Device::new() };
     let text = other.register().replace("sip:alice@", "sip:bob@");

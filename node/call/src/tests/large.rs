@@ -100,7 +100,10 @@ fn a_large_in_dialog_request_uses_tcp_while_the_dialog_stays_on_udp() {
         assert_eq!(message.top_via().transport, "TCP");
         assert!(message.contact_uri().is_none_or(|uri| !uri.contains("transport")));
         world.pass(1_000);
-        assert!(!world.summaries().contains(&format!("{method} > target0")), "no retransmission over TCP");
+        assert!(
+            !world.summaries().contains(&format!("{method} > target0")),
+            "no retransmission over TCP"
+        );
         world.receive(target(0), response(&message, 200, SDP));
         world.sent();
         if method == "INVITE" {

@@ -75,11 +75,7 @@ fn a_session_update_preserves_a_pending_lazy_commit() {
     world.receive(target(0), response(&passed, 200, SDP));
     world.expect_sent("200 UPDATE > caller");
     world.pass(EVERY);
-    assert_eq!(
-        world.record().phase,
-        Phase::Confirmed,
-        "the caller's ACK must still be committed"
-    );
+    assert_eq!(world.record().phase, Phase::Confirmed, "the caller's ACK must still be committed");
 }
 
 #[test]

@@ -3,8 +3,8 @@
 
 use holdline_limit::LimitTable;
 use holdline_model::limit::{
-    Borrow, ConcurrentConfig, ClassConfig, Dimension, LimitAction, LimitConfig, Match, Rate, LimitReason,
-    Tokens,
+    Borrow, ClassConfig, ConcurrentConfig, Dimension, LimitAction, LimitConfig, LimitReason, Match,
+    Rate, Tokens,
 };
 use holdline_model::{HangupBy, Phase};
 
@@ -238,8 +238,10 @@ fn a_marked_call_keeps_its_header_after_takeover() {
 
 #[test]
 fn ending_a_call_releases_its_concurrent_call_count_exactly_once() {
-    let mut world =
-        limited(&LimitConfig { concurrent: vec![concurrent_limit(Dimension::Trunk, 1)], ..LimitConfig::default() });
+    let mut world = limited(&LimitConfig {
+        concurrent: vec![concurrent_limit(Dimension::Trunk, 1)],
+        ..LimitConfig::default()
+    });
     let (_, ok) = world.up();
     assert_eq!(active_calls(&world.state.limits), 1);
     world.receive(caller(), invite("2"));
@@ -255,8 +257,10 @@ fn ending_a_call_releases_its_concurrent_call_count_exactly_once() {
 
 #[test]
 fn concurrent_call_counts_are_exact_after_takeover() {
-    let mut world =
-        limited(&LimitConfig { concurrent: vec![concurrent_limit(Dimension::Trunk, 1)], ..LimitConfig::default() });
+    let mut world = limited(&LimitConfig {
+        concurrent: vec![concurrent_limit(Dimension::Trunk, 1)],
+        ..LimitConfig::default()
+    });
     let (_, ok) = world.up();
     world.take_over();
     world.sent();

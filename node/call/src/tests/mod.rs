@@ -3,38 +3,38 @@
 //! commit.
 
 mod advertised;
-mod keepalive;
 mod allowance;
 mod answer;
-mod read_barrier;
 mod bounds;
 mod cancel;
+mod commit_before_send;
 mod driver;
 mod early_dialogs;
-mod retargeting;
 mod failover;
+mod floods;
 mod forking;
-mod quirks;
 mod hangup;
+mod keepalive;
 mod large;
+mod lazy_commit;
 mod limits;
 mod messages;
 mod names;
-mod lazy_commit;
+mod quirks;
 mod random;
+mod read_barrier;
 mod recovery;
 mod redirects;
-mod rejections;
 mod registrar;
 mod registrar_world;
-mod commit_before_send;
+mod rejections;
+mod retargeting;
 mod rules;
 mod session;
 mod session_timer;
 mod setup;
 mod shedding;
 mod spoofing;
-mod floods;
 mod test_call;
 #[path = "../../tests/crash_points/topology.rs"]
 mod topology;
@@ -46,7 +46,9 @@ mod trust;
 
 /// Returns whether a request was rejected for the given reason.
 fn was_rejected(events: &[crate::Event], wanted: crate::RejectReason) -> bool {
-    events.iter().any(|it| matches!(it, crate::Event::RequestRejected { reason, .. } if *reason == wanted))
+    events
+        .iter()
+        .any(|it| matches!(it, crate::Event::RequestRejected { reason, .. } if *reason == wanted))
 }
 
 /// The Allow header value that the switch sends.

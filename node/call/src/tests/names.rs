@@ -11,7 +11,7 @@ use holdline_sip::locate::{LocateRequest, LocatedServer, Location};
 use super::driver::*;
 use crate::{Event, Input};
 use holdline_routing::{
-    InviteOutcome, Names, Route, Routing, Trunk, TrunkAddress, CallOutcome, TrunkProxy, TrunksView,
+    CallOutcome, InviteOutcome, Names, Route, Routing, Trunk, TrunkAddress, TrunkProxy, TrunksView,
 };
 
 /// A fixed table of DNS results.
@@ -86,7 +86,11 @@ fn a_503_fails_over_to_the_next_address_before_the_next_trunk() {
     assert_eq!(first.request_uri(), Some("sip:+49@carrier.test"));
     world.receive(target(0), response(&first, 503, ""));
     assert_eq!(world.sent()[1].summary(), "INVITE > target1");
-    assert!(outcomes(&world).contains(&(target(0), InviteOutcome::AddressFailed)), "{:?}", outcomes(&world));
+    assert!(
+        outcomes(&world).contains(&(target(0), InviteOutcome::AddressFailed)),
+        "{:?}",
+        outcomes(&world)
+    );
     let targets: Vec<String> =
         world.record().targets.iter().map(|target| target.flow.peer.to_string()).collect();
     assert_eq!(targets, ["198.51.100.1:5060", "198.51.100.2:5060", "198.51.100.9:5060"]);

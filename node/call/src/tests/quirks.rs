@@ -7,13 +7,19 @@ use super::driver::*;
 
 /// Runs a complete call through target 0, editing the caller's requests and the callee's responses
 /// with the given functions.
-fn call(edit_request: impl Fn(String) -> String, edit_response: impl Fn(String) -> String) -> Result<(), String> {
+fn call(
+    edit_request: impl Fn(String) -> String,
+    edit_response: impl Fn(String) -> String,
+) -> Result<(), String> {
     let mut world = World::new();
     let step = |world: &mut World, wanted: &str| {
         let sent = world.sent();
         let found = sent.iter().find(|sent| sent.summary() == wanted).map(|sent| sent.message());
         found.ok_or_else(|| {
-            format!("{:?} does not contain {wanted}", sent.iter().map(Sent::summary).collect::<Vec<_>>())
+            format!(
+                "{:?} does not contain {wanted}",
+                sent.iter().map(Sent::summary).collect::<Vec<_>>()
+            )
         })
     };
     let parsed = |text: String| {

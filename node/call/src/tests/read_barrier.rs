@@ -109,7 +109,10 @@ fn a_suspended_node_drops_waiting_calls_without_responding() {
     assert!(caught_up(&mut world, true).is_empty());
     assert_eq!(world.nodes[0].read_barrier.len(), 0);
     world.input(Input::Suspended(false));
-    assert!(call(&mut world, "bob", "c1").is_empty(), "the retransmission starts a new read barrier");
+    assert!(
+        call(&mut world, "bob", "c1").is_empty(),
+        "the retransmission starts a new read barrier"
+    );
     assert_eq!(caught_up(&mut world, true)[0].status(), Some(480));
 }
 

@@ -119,8 +119,7 @@ fn a_new_owner_retransmits_a_failure_response_until_acknowledged() {
 }
 
 #[test]
-fn a_new_owner_retransmits_for_recent_tombstones_first_and_delays_older_ones()
-{
+fn a_new_owner_retransmits_for_recent_tombstones_first_and_delays_older_ones() {
     let mut world = World::new();
     let busy = |world: &mut World, id: &str| {
         world.receive(caller(), invite(id));

@@ -31,7 +31,8 @@ fn world() -> World {
 
 fn limit(world: &mut World, prefix: &str, calls: u32) {
     let matches = Match { called: vec![prefix.into()], ..Match::default() };
-    let concurrent_limit = ConcurrentConfig { name: "premium".into(), matches, by: None, calls, status: None };
+    let concurrent_limit =
+        ConcurrentConfig { name: "premium".into(), matches, by: None, calls, status: None };
     let config = LimitConfig { concurrent: vec![concurrent_limit], ..LimitConfig::default() };
     world.state.limits.set(&config, START).unwrap();
 }
@@ -135,7 +136,11 @@ fn limits_apply_to_the_redirected_number_and_the_rejection_is_retransmitted_unti
     assert_eq!(summaries(&sent), ["ACK > target0", "503 INVITE > caller"]);
     let rejection = sent[1].message();
     world.pass(500);
-    assert_eq!(world.expect_sent("503 INVITE > caller").bytes, sent[1].bytes, "the rejection is retransmitted");
+    assert_eq!(
+        world.expect_sent("503 INVITE > caller").bytes,
+        sent[1].bytes,
+        "the rejection is retransmitted"
+    );
     // The new owner retransmits it too, using only the tombstone.
     world.take_over();
     assert_eq!(world.expect_sent("503 INVITE > caller").bytes, sent[1].bytes);
@@ -157,7 +162,11 @@ fn a_cancel_applies_to_the_redirected_call() {
     world.receive(caller(), cancel("1"));
     assert_eq!(world.summaries(), Vec::<String>::new());
     world.commit_held();
-    assert_eq!(world.summaries(), ["ACK > target0"], "a 200 would stop retransmission of the CANCEL");
+    assert_eq!(
+        world.summaries(),
+        ["ACK > target0"],
+        "a 200 would stop retransmission of the CANCEL"
+    );
     world.commit_held();
     let invite = world.expect_sent("INVITE > target1").message();
     world.decide = Decide::Commit;

@@ -10,7 +10,9 @@ use holdline_sip::message::{HeaderName, Message};
 
 use super::registrar_world::*;
 use super::was_rejected;
-use crate::{Authentication, CallCapacity, Event, Input, RejectReason, Registration, CapacityOptions};
+use crate::{
+    Authentication, CallCapacity, CapacityOptions, Event, Input, Registration, RejectReason,
+};
 
 fn contact_of(answer: &Message) -> Vec<&str> {
     answer.list(HeaderName::Contact)
@@ -50,7 +52,11 @@ fn the_right_password_registers_and_the_200_comes_after_the_commit() {
     assert_eq!(contact_of(&answer), ["<sip:alice@203.0.113.5:5062>;expires=600"]);
     assert_eq!(world.contacts(), ["sip:alice@203.0.113.5:5062"]);
     let again = world.answer(&text);
-    assert_eq!((again.status(), world.commits), (Some(200), 1), "a retransmission gets the same response without a commit");
+    assert_eq!(
+        (again.status(), world.commits),
+        (Some(200), 1),
+        "a retransmission gets the same response without a commit"
+    );
 }
 
 #[test]
@@ -60,12 +66,18 @@ fn a_wrong_password_and_an_unknown_user_get_the_same_response() {
         let mut world = World::new();
         let mut device = Device { user, password, ..Device::new() };
         let answer = device.sign_in(&mut world);
-        assert!(!device.challenged(&answer).stale, "the response must not reveal that the user exists");
+        assert!(
+            !device.challenged(&answer).stale,
+            "the response must not reveal that the user exists"
+        );
         assert_eq!(world.commits, 0);
         let wrong = |event: &Event| {
             matches!(event, Event::Authenticated { outcome: Authentication::Wrong { .. } })
         };
-        assert!(world.events.iter().any(wrong), "the failure is reported so that it can be counted per source");
+        assert!(
+            world.events.iter().any(wrong),
+            "the failure is reported so that it can be counted per source"
+        );
         let text = String::from_utf8_lossy(answer.bytes()).replace("carol", "alice");
         let nonce = text.split("nonce=\"").nth(1).unwrap().split('"').next().unwrap().to_owned();
         responses.push(text.replace(&nonce, "NONCE"));
@@ -102,7 +114,10 @@ fn a_refresh_within_the_committed_expiry_is_not_committed() {
         commits.push(world.commits);
         let state = world.state.0.lock();
         let until = state.locations[&aor("alice")].bindings[0].until;
-        assert!(until >= Millis(world.now + 600_000), "the granted expiry must not exceed the committed one");
+        assert!(
+            until >= Millis(world.now + 600_000),
+            "the granted expiry must not exceed the committed one"
+        );
     }
     assert_eq!(commits, [1, 1, 1, 2, 2, 2], "at most one commit per half expiry");
 }
@@ -178,7 +193,11 @@ fn a_lower_cseq_is_rejected_even_after_an_uncommitted_refresh() {
     let text = device.register();
     assert_eq!(world.answer(&text).status(), Some(200));
     assert_eq!(world.commits, 1, "a refresh");
-    assert_eq!(world.answer(&late).status(), Some(500), "its CSeq is lower than that of the refresh");
+    assert_eq!(
+        world.answer(&late).status(),
+        Some(500),
+        "its CSeq is lower than that of the refresh"
+    );
     assert_eq!(world.contacts().len(), 1);
 }
 
@@ -277,7 +296,10 @@ fn no_nonce_count_is_accepted_by_two_owners() {
             // stale=true.
             let mut answer = world.answer(&text);
             if answer.status() == Some(401) {
-                assert!(device.challenged(&answer).stale, "the device must not prompt for a password");
+                assert!(
+                    device.challenged(&answer).stale,
+                    "the device must not prompt for a password"
+                );
                 let text = device.register();
                 answer = world.answer(&text);
             }
@@ -350,7 +372,10 @@ fn a_users_call_is_challenged_with_407_and_belongs_to_the_users_tenant() {
     let sent = world.receive(&text);
     let summary: Vec<_> = sent.iter().map(|m| (m.status(), m.request_uri())).collect();
     assert_eq!(summary, [(Some(100), None), (None, Some("sip:+4930123@198.51.100.1:5060"))]);
-    assert!(sent[1].header(HeaderName::ProxyAuthorization).is_none(), "credentials are not relayed");
+    assert!(
+        sent[1].header(HeaderName::ProxyAuthorization).is_none(),
+        "credentials are not relayed"
+    );
     let state = world.state.0.lock();
     let call = state.calls.values().next().unwrap();
     assert_eq!((call.admission.tenant.as_str(), call.admission.trunk.as_str()), ("acme", "users"));
@@ -490,13 +515,21 @@ fn a_users_call_is_attributed_to_its_tenant_before_the_password_is_checked() {
             "a request without credentials is only challenged"
         );
         device.fields = "Proxy-Authorization: Digest x=y\r\n".to_owned();
-        assert_eq!(tenant_of(&world, &mut device, PHONE), None, "the credentials match no challenge");
+        assert_eq!(
+            tenant_of(&world, &mut device, PHONE),
+            None,
+            "the credentials match no challenge"
+        );
         device.fields.clear();
         let text = device.register();
         let challenge = world.answer(&text);
         device.challenged(&challenge);
         assert_eq!(tenant_of(&world, &mut device, PHONE), Some(tenant.to_owned()));
-        assert_eq!(tenant_of(&world, &mut device, "203.0.113.66:5060"), None, "the nonce was issued to another address");
+        assert_eq!(
+            tenant_of(&world, &mut device, "203.0.113.66:5060"),
+            None,
+            "the nonce was issued to another address"
+        );
     }
 }
 
@@ -580,7 +613,10 @@ fn concurrent_calls_and_message_size_are_limited_per_user() {
     world.input(Input::Lost { slot: SLOT });
     assert_eq!(
         format!("{:?}", world.nodes[0].calls.capacity),
-        format!("{:?}", CallCapacity::new(CapacityOptions { user_calls, ..CapacityOptions::default() })),
+        format!(
+            "{:?}",
+            CallCapacity::new(CapacityOptions { user_calls, ..CapacityOptions::default() })
+        ),
         "the whole quota is released"
     );
 }

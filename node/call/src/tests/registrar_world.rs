@@ -1,13 +1,13 @@
 //! Test driver with two nodes that share replicated state, and a device that registers with them.
 
 use std::net::SocketAddr;
-use std::sync::atomic::AtomicU64;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use holdline_apply::{LogPosition, apply};
 use holdline_model::{
-    Aor, CallId, CallRecord, ClusterId, Command, Epoch, FormCluster, Flow, Incarnation,
+    Aor, CallId, CallRecord, ClusterId, Command, Epoch, Flow, FormCluster, Incarnation,
     LocationRecord, Millis, NodeId, NodeUp, PutUser, Register, RegisterBounds, Reply, SlotId,
     SlotMove, TransferReason, TransferSlots, UserRecord,
 };
@@ -175,7 +175,13 @@ impl World {
             })));
         }
         let at = Millis(START);
-        let form = FormCluster { identifier_key: holdline_model::IdentifierKey::new([7; 16]), cluster: ClusterId(1), slots: 2, members, at };
+        let form = FormCluster {
+            identifier_key: holdline_model::IdentifierKey::new([7; 16]),
+            cluster: ClusterId(1),
+            slots: 2,
+            members,
+            at,
+        };
         self.apply(&Command::FormCluster(form));
     }
 

@@ -115,7 +115,11 @@ fn calls_work_without_tags_or_a_contact_in_responses() {
     let sent = world.sent();
     assert_eq!(sent[0].summary(), "200 INVITE > caller");
     assert_eq!(sent[1].summary(), "ACK > target0");
-    assert_eq!(sent[1].message().request_uri(), out.request_uri(), "falls back to the original Request-URI");
+    assert_eq!(
+        sent[1].message().request_uri(),
+        out.request_uri(),
+        "falls back to the original Request-URI"
+    );
     let ok = sent[0].message();
     world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
     let bye = request_from_callee("BYE", 1, &out).replace(";tag=callee", "");

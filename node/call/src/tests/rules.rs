@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_model::{HangupBy, Flow};
+use holdline_model::{Flow, HangupBy};
 use holdline_routing::{
     Barring, Conditions, Country, GroupMember, HeaderAction, Hosts, NumberEdit, NumberFormat,
-    NumberRule, NumberSet, Policy, RedirectPolicy, Route, Routing, Rules, Trunk, TrunkState,
-    TrunkGroup, TrunkHealth, Reachability, TrunkTrials, TrunksView,
+    NumberRule, NumberSet, Policy, Reachability, RedirectPolicy, Route, Routing, Rules, Trunk,
+    TrunkGroup, TrunkHealth, TrunkState, TrunkTrials, TrunksView,
 };
 use holdline_sip::message::Message;
 
@@ -186,7 +186,10 @@ fn rules_never_block_an_emergency_call() {
             trunks[1].policy.outbound.caller_ids = numbers("+1*");
         });
         dial(&mut world, from, "110", "");
-        assert_eq!(uris(&world.expect_sent("INVITE > target0").message())[0], "sip:110@198.51.100.1:5060");
+        assert_eq!(
+            uris(&world.expect_sent("INVITE > target0").message())[0],
+            "sip:110@198.51.100.1:5060"
+        );
         assert_eq!(
             world.record().terms().unwrap().max_duration,
             CallOptions::default().max_call_duration
@@ -200,7 +203,10 @@ fn caller_id_rules_exclude_no_trunk_for_112_even_if_it_is_not_configured() {
         trunks[1].policy.outbound = Rules { caller_ids: numbers("+1*"), ..Rules::default() };
     });
     dial(&mut world, "030555", "112", "");
-    assert_eq!(uris(&world.expect_sent("INVITE > target0").message())[0], "sip:112@198.51.100.1:5060");
+    assert_eq!(
+        uris(&world.expect_sent("INVITE > target0").message())[0],
+        "sip:112@198.51.100.1:5060"
+    );
 }
 
 #[test]
@@ -246,8 +252,7 @@ fn changing_weights_moves_a_proportional_share_of_replayed_calls() {
     let (both, mut cdr) = ([split(60), split(90)], world.cdr().clone());
     let is_moved = |nonce: &u64| {
         cdr.call.nonce = *nonce;
-        let [was, is] =
-            both.each_ref().map(|it| it.destination(&cdr, crate::USERS, &|_| false));
+        let [was, is] = both.each_ref().map(|it| it.destination(&cdr, crate::USERS, &|_| false));
         was != is
     };
     let moved = (0..1_000).filter(is_moved).count();

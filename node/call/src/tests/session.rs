@@ -142,7 +142,11 @@ fn a_slow_reinvite_is_committed_before_a_provisional_response_is_sent() {
     });
     let (ok, passed) = reinviting(&mut world);
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
-    assert_eq!(world.summaries(), Vec::<String>::new(), "no response, so that the sender keeps retransmitting");
+    assert_eq!(
+        world.summaries(),
+        Vec::<String>::new(),
+        "no response, so that the sender keeps retransmitting"
+    );
     world.decide = Decide::Withhold;
     world.receive(target(0), response(&passed, 180, ""));
     assert_eq!(world.summaries(), Vec::<String>::new());
@@ -265,7 +269,11 @@ fn a_cancel_for_a_reinvite_is_relayed() {
     let cancel = request_from_caller("INVITE", 2, &ok, "").replace("INVITE sip", "CANCEL sip");
     let cancel = cancel.replace("2 INVITE", "2 CANCEL");
     world.receive(caller(), cancel);
-    assert_eq!(world.summaries(), ["200 CANCEL > caller"], "the CANCEL waits for a provisional response");
+    assert_eq!(
+        world.summaries(),
+        ["200 CANCEL > caller"],
+        "the CANCEL waits for a provisional response"
+    );
     world.receive(target(0), response(&passed, 180, ""));
     assert_eq!(world.summaries(), ["CANCEL > target0", "180 INVITE > caller"]);
     world.receive(target(0), response(&passed, 487, ""));
@@ -306,7 +314,11 @@ fn rseq_and_rack_are_renumbered_between_legs() {
     assert_eq!((early.rseq(), early.require()), (Some(1), vec!["100rel"]));
     assert!(values(&early, "Server").is_empty(), "the callee's Server header is removed");
     world.receive(target(0), reliable(&invite, 77));
-    assert_eq!(world.summaries(), ["183 INVITE > caller"], "the callee's retransmissions drive ours");
+    assert_eq!(
+        world.summaries(),
+        ["183 INVITE > caller"],
+        "the callee's retransmissions drive ours"
+    );
     world.receive(caller(), prack(&early, "1 1 INVITE"));
     let passed = world.expect_sent("PRACK > target0").message();
     assert_eq!(values(&passed, "RAck"), ["77 1 INVITE"]);
@@ -364,7 +376,11 @@ fn a_refresh_extends_the_session_and_an_unrefreshed_session_expires() {
     assert_eq!(world.summaries(), ["200 UPDATE > caller"]);
     world.take_over();
     world.pass(89_000);
-    assert_eq!(world.summaries(), Vec::<String>::new(), "the new owner uses the replicated deadline");
+    assert_eq!(
+        world.summaries(),
+        Vec::<String>::new(),
+        "the new owner uses the replicated deadline"
+    );
     world.pass(1_000);
     assert_eq!(world.summaries(), ["BYE > target0", "BYE > caller"]);
     assert_eq!(world.cdr().cause.text.as_str(), "session expired");

@@ -34,7 +34,11 @@ fn timer_a_retransmits_our_invite_until_a_provisional_response() {
     assert_eq!(world.sent(), [first.clone(), first.clone()]);
     world.receive(target(0), response(&first.message(), 100, ""));
     world.pass(10_000);
-    assert_eq!(world.summaries(), Vec::<String>::new(), "the 100 is absorbed and stops retransmission");
+    assert_eq!(
+        world.summaries(),
+        Vec::<String>::new(),
+        "the 100 is absorbed and stops retransmission"
+    );
 }
 
 #[test]
@@ -46,7 +50,11 @@ fn ringing_is_relayed_immediately_and_committed_afterwards() {
     assert_eq!(world.summaries(), ["180 INVITE > caller"]);
     assert_eq!(world.held.len(), 1, "committed asynchronously");
     world.receive(target(0), response(&invite, 180, ""));
-    assert_eq!(world.summaries(), ["180 INVITE > caller"], "also relayed while the proposal is in flight");
+    assert_eq!(
+        world.summaries(),
+        ["180 INVITE > caller"],
+        "also relayed while the proposal is in flight"
+    );
     world.commit_held();
     assert_eq!(world.record().early.first().map(|early| early.status), Some(180));
     assert!(world.record().early[0].response.is_empty());

@@ -32,7 +32,10 @@ fn a_retransmitted_invite_gets_the_same_503_after_the_overload_ends() {
     world.pass(33_000);
     world.shed(caller(), invite("3"), LATER);
     world.sent();
-    assert!(world.begins_call(caller(), invite("1")), "the rejection expires once retransmissions have stopped");
+    assert!(
+        world.begins_call(caller(), invite("1")),
+        "the rejection expires once retransmissions have stopped"
+    );
 }
 
 #[test]

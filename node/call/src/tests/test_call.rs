@@ -1,4 +1,4 @@
-use holdline_model::{HangupBy, Flow};
+use holdline_model::{Flow, HangupBy};
 use holdline_sip::message::Message;
 
 use super::driver::*;
@@ -8,9 +8,10 @@ fn place(world: &mut World) {
     let (flow, message) =
         (Flow::udp(switch(), caller()), Message::parse(invite("1").into()).unwrap());
     let routing = (*routing()).clone();
-    world
-        .engine
-        .test_call(world.now, TestInvite { flow, message, slot: SLOT, routing, is_loopback: false });
+    world.engine.test_call(
+        world.now,
+        TestInvite { flow, message, slot: SLOT, routing, is_loopback: false },
+    );
     world.input(Input::Tick);
 }
 

@@ -201,7 +201,11 @@ fn the_transfer_target_may_be_the_caller_of_the_replaced_call() {
         let mut all = world.state.calls.values().map(|record| &record.admission);
         all.find(|admission| admission.call_id.starts_with(call)).unwrap()
     };
-    assert_eq!(admitted("call2").to, admitted("call1").from, "the CDR names the party actually reached");
+    assert_eq!(
+        admitted("call2").to,
+        admitted("call1").from,
+        "the CDR names the party actually reached"
+    );
 }
 
 #[test]

@@ -189,6 +189,9 @@ fn a_caller_may_restart_its_invite_on_a_new_connection_in_any_phase() {
         let (mut world, _) = inviting(Transport::Tcp, Transport::Udp);
         world.receive_over(flow, again.clone());
         let received = world.sent();
-        assert_eq!(received.iter().map(|it| it.message().status()).collect::<Vec<_>>(), [Some(482)]);
+        assert_eq!(
+            received.iter().map(|it| it.message().status()).collect::<Vec<_>>(),
+            [Some(482)]
+        );
     }
 }

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use holdline_model::{Ha1, Transport};
-use holdline_sip::digest::{Challenge, Credentials, ClientCredentials, ha1};
+use holdline_sip::digest::{Challenge, ClientCredentials, Credentials, ha1};
 use holdline_sip::message::{HeaderName, Message};
 
 use super::driver::*;
 use crate::{Event, Unconfirmed};
 use holdline_routing::{
-    PeerSecret, Routing, Trunk, TrunkCredentials, TrunkPolicy, TrunkAuth, TrunkSecret,
+    PeerSecret, Routing, Trunk, TrunkAuth, TrunkCredentials, TrunkPolicy, TrunkSecret,
 };
 
 const MD5: &str = r#"Digest realm="carrier", nonce="n1", algorithm=MD5, qop="auth", opaque="o""#;
@@ -169,7 +169,9 @@ fn bye_and_ack_to_an_extra_fork_carry_credentials() {
 
 #[test]
 fn a_rejected_bye_is_reported_once() {
-    for (status, is_reported) in [(200, false), (481, false), (408, false), (403, true), (500, true)] {
+    for (status, is_reported) in
+        [(200, false), (481, false), (408, false), (403, true), (500, true)]
+    {
         let mut world = World::new();
         let (_, ok) = world.up();
         world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
@@ -260,7 +262,11 @@ fn a_challenged_in_dialog_request_is_retried_with_the_next_cseq() {
                 world.decide = Decide::Withhold;
                 let challenged = challenge(&last, status, &[&nonce(10 * number + stale)]);
                 world.receive(target(0), challenged.clone());
-                assert_eq!(world.summaries(), Vec::<String>::new(), "nothing is sent before the commit");
+                assert_eq!(
+                    world.summaries(),
+                    Vec::<String>::new(),
+                    "nothing is sent before the commit"
+                );
                 world.commit_held();
                 world.decide = Decide::Commit;
                 let sent = world.sent();

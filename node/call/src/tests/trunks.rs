@@ -8,7 +8,7 @@ use super::driver::*;
 use super::was_rejected;
 use crate::{Emergency, Event, Input, RejectReason};
 use holdline_routing::{
-    GroupMember, InviteOutcome, Policy, TrunkState, TrunkHealth, CallOutcome, Reachability,
+    CallOutcome, GroupMember, InviteOutcome, Policy, Reachability, TrunkHealth, TrunkState,
     TrunksView,
 };
 use holdline_routing::{Route, Routing, TrunkGroup, WhenDown};
@@ -54,7 +54,10 @@ fn a_new_owner_keeps_the_committed_target_order_regardless_of_trunk_health() {
     world.take_over();
     world.input(view([("carrier-a", TrunkState::Up), ("carrier-b", DOWN)]));
     world.pass(1_000);
-    assert!(world.summaries().contains(&"INVITE > target0".to_owned()), "the same INVITE is retransmitted");
+    assert!(
+        world.summaries().contains(&"INVITE > target0".to_owned()),
+        "the same INVITE is retransmitted"
+    );
     world.receive(target(0), response(&first, 503, ""));
     assert_eq!(world.summaries(), ["ACK > target0", "INVITE > target1"]);
 }

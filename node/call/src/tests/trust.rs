@@ -150,7 +150,10 @@ fn a_carrier_cannot_control_a_phone_and_privacy_lasts_for_the_whole_call() {
             let sent = receive(&mut world, CARRIER, &within(CARRIER, cseq, names, fields));
             sent.into_iter().find(|(flow, _)| flow.peer == addr(PHONE)).map(|(_, message)| message)
         };
-        assert_eq!(phone_receives("2 REFER", "Refer-To: <sip:+1900@example.com>\r\n").is_some(), passed);
+        assert_eq!(
+            phone_receives("2 REFER", "Refer-To: <sip:+1900@example.com>\r\n").is_some(),
+            passed
+        );
         assert_eq!(phone_receives("3 NOTIFY", "Event: talk\r\n").is_some(), passed);
         assert!(phone_receives("4 NOTIFY", "Event: refer;id=2\r\n").is_some());
         let identity = format!("P-Asserted-Identity: <tel:+{NUMBER}>\r\n");
@@ -202,7 +205,10 @@ fn a_phone_can_redirect_or_refer_only_internal_trunks_to_a_number() {
     let attended = attended.unwrap();
     assert!(attended.starts_with(&format!("<sip:{OURS}?Replaces=")), "{attended}");
     for at_carrier in directed(Trust::Internal) {
-        assert!(at_carrier.as_ref().is_some_and(|at_carrier| at_carrier.contains("sip:+1900@")), "{at_carrier:?}");
+        assert!(
+            at_carrier.as_ref().is_some_and(|at_carrier| at_carrier.contains("sip:+1900@")),
+            "{at_carrier:?}"
+        );
     }
 }
 

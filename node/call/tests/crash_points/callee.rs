@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 
 use super::caller::{Ended, OFFER};
-use super::dialog::{PeerDialog, Path};
-use super::retransmit::{Retransmitter, SentDatagram, MessageKind, PeerOutput};
+use super::dialog::{Path, PeerDialog};
+use super::in_dialog::{InDialog, hang_up_now};
+use super::retransmit::{MessageKind, PeerOutput, Retransmitter, SentDatagram};
 use super::script::{CalleePlan, Flavor, Ring};
 use super::text::{self, Text};
-use super::in_dialog::{InDialog, hang_up_now};
 
 pub(crate) const ANSWER: &str = "v=0\r\no=callee 1 1 IN IP4 10.3.0.1\r\ns=-\r\n";
 pub(crate) const EARLY: &str = "v=0\r\no=early 1 1 IN IP4 10.3.0.1\r\ns=-\r\n";
@@ -68,7 +68,11 @@ impl ScriptedCallee {
             call: None,
             challenged: None,
             prack: None,
-            in_dialog: InDialog::new(&format!("callee {index}"), &format!("callee{index}"), plan.response_plan),
+            in_dialog: InDialog::new(
+                &format!("callee {index}"),
+                &format!("callee{index}"),
+                plan.response_plan,
+            ),
             offered: true,
             status: None,
             acked: false,
@@ -211,12 +215,19 @@ impl ScriptedCallee {
     }
 
     pub(crate) fn next(&self) -> Option<u64> {
-        let challenge = self.challenged.as_ref().and_then(|challenged| challenged.retransmit.next());
+        let challenge =
+            self.challenged.as_ref().and_then(|challenged| challenged.retransmit.next());
         let Some(call) = self.call.as_ref() else { return challenge };
         let answer_at = call.answer_at.map(|(_, at)| at);
         let in_dialog = self.in_dialog.next();
-        let times =
-            [call.retransmit.next(), call.ring_at, answer_at, call.hang_up_at, in_dialog, challenge];
+        let times = [
+            call.retransmit.next(),
+            call.ring_at,
+            answer_at,
+            call.hang_up_at,
+            in_dialog,
+            challenge,
+        ];
         times.into_iter().flatten().min()
     }
 
@@ -343,8 +354,11 @@ impl ScriptedCallee {
         if let Some(call) = &mut self.call {
             call.retransmit.stop(MessageKind::Reliable);
         }
-        let (what, sdp) =
-            if status < 300 { (MessageKind::Success, Some(ANSWER)) } else { (MessageKind::Failure, None) };
+        let (what, sdp) = if status < 300 {
+            (MessageKind::Success, Some(ANSWER))
+        } else {
+            (MessageKind::Failure, None)
+        };
         let text = self.response(status, sdp);
         let Some(call) = &mut self.call else { return };
         (call.ring_at, call.answer_at) = (None, None);

@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 
-use super::dialog::{PeerDialog, Path};
-use super::retransmit::{Retransmitter, SentDatagram, MessageKind, PeerOutput};
+use super::dialog::{Path, PeerDialog};
+use super::in_dialog::{InDialog, hang_up_now};
+use super::retransmit::{MessageKind, PeerOutput, Retransmitter, SentDatagram};
 use super::script::{CallerPlan, Flavor};
 use super::text::{self, Text};
-use super::in_dialog::{InDialog, hang_up_now};
 
 /// Which side ended an answered call, from a peer's point of view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

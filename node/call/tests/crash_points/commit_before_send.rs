@@ -72,11 +72,17 @@ pub(crate) fn violations(trace: &[TraceEntry]) -> Vec<String> {
                     continue;
                 };
                 if let Some(missing) = missing(&mut calls, &text) {
-                    violations.push(format!("node {node} sent before committing {missing}: {}", text.brief()));
+                    violations.push(format!(
+                        "node {node} sent before committing {missing}: {}",
+                        text.brief()
+                    ));
                 }
                 let first = sent.entry(identity(&text)).or_insert_with(|| bytes.clone());
                 if first != bytes {
-                    violations.push(format!("node {node} retransmitted different bytes: {}", text.brief()));
+                    violations.push(format!(
+                        "node {node} retransmitted different bytes: {}",
+                        text.brief()
+                    ));
                 }
             }
             TraceEntry::Peer { .. } | TraceEntry::Note { .. } => {}
@@ -296,7 +302,10 @@ fn branches(trace: &[TraceEntry]) -> Vec<String> {
         let target = format!("{to} {}", text.get("Authorization"));
         let first = by_target.entry(target).or_insert_with(|| text.branch().to_owned());
         if first != text.branch() {
-            violations.push(format!("{to} received INVITEs with two different branches: {first}, {}", text.branch()));
+            violations.push(format!(
+                "{to} received INVITEs with two different branches: {first}, {}",
+                text.branch()
+            ));
         }
     }
     violations

@@ -44,7 +44,13 @@ impl Consensus {
                 role: holdline_model::NodeRole::Full,
             })));
         }
-        let form = FormCluster { identifier_key: holdline_model::IdentifierKey::new([7; 16]), cluster: ClusterId(1), slots: SLOTS, members, at: now };
+        let form = FormCluster {
+            identifier_key: holdline_model::IdentifierKey::new([7; 16]),
+            cluster: ClusterId(1),
+            slots: SLOTS,
+            members,
+            at: now,
+        };
         this.run(&Command::FormCluster(form));
         limit.set(&mut this.tables, now);
         this
@@ -114,6 +120,7 @@ impl Consensus {
         self.index += 1;
         let position = LogPosition { index: self.index, position: 0 };
         let mut actions: Vec<Action> = Vec::new();
-        apply(&mut self.tables, position, command, &mut actions).expect("in-memory tables cannot fail")
+        apply(&mut self.tables, position, command, &mut actions)
+            .expect("in-memory tables cannot fail")
     }
 }

@@ -258,7 +258,9 @@ impl PeerDialog {
             Some((_, expected)) if uri_in(route) != uri_in(&expected) => {
                 violation(format!("Route is {route:?} instead of {expected}"))
             }
-            None if !route.is_empty() => violation(format!("Route is {route:?} without a route set")),
+            None if !route.is_empty() => {
+                violation(format!("Route is {route:?} without a route set"))
+            }
             Some(_) | None => None,
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdline_call::{Directory, RegistrarOptions, Unreadable};
 use holdline_model::{
-    Aor, Binding, CallId, CallRecord, Ha1, Flow, LocationRecord, Millis, NodeId, IdentifierKey,
+    Aor, Binding, CallId, CallRecord, Flow, Ha1, IdentifierKey, LocationRecord, Millis, NodeId,
     UserRecord,
 };
 

@@ -5,8 +5,8 @@
 
 use std::net::SocketAddr;
 
-use super::dialog::{PeerDialog, Path};
-use super::retransmit::{Retransmitter, SentDatagram, MessageKind, PeerOutput};
+use super::dialog::{Path, PeerDialog};
+use super::retransmit::{MessageKind, PeerOutput, Retransmitter, SentDatagram};
 use super::text::{self, Text};
 
 /// A request that a peer is scripted to send.
@@ -189,7 +189,13 @@ impl InDialog {
         self.overtaken
     }
 
-    pub(crate) fn tick(&mut self, now: u64, dialog: &mut PeerDialog, path: &Path, out: &mut PeerOutput) {
+    pub(crate) fn tick(
+        &mut self,
+        now: u64,
+        dialog: &mut PeerDialog,
+        path: &Path,
+        out: &mut PeerOutput,
+    ) {
         for what in self.retransmit.tick(now, out) {
             out.flag(&self.who, format!("{what:?} timed out"));
         }
@@ -217,7 +223,14 @@ impl InDialog {
         (0..self.due.len()).min_by_key(|index| self.due[*index].0)
     }
 
-    fn send(&mut self, now: u64, planned: PlannedRequest, dialog: &mut PeerDialog, path: &Path, out: &mut PeerOutput) {
+    fn send(
+        &mut self,
+        now: u64,
+        planned: PlannedRequest,
+        dialog: &mut PeerDialog,
+        path: &Path,
+        out: &mut PeerOutput,
+    ) {
         let number = self.sent.len();
         let branch = format!("z9hG4bK{}-req{number}", self.name);
         let offer = self.sdp(planned.method, "offer");
@@ -225,7 +238,14 @@ impl InDialog {
         let request = dialog.request(planned.method, &branch, sdp, path);
         let cseq = dialog.local_cseq();
         let cancel_at = planned.cancel_after_ms.map(|wait_ms| now + wait_ms);
-        self.sent.push(SentRequest { planned, branch, cseq, status: None, proceeding: None, cancel_at });
+        self.sent.push(SentRequest {
+            planned,
+            branch,
+            cseq,
+            status: None,
+            proceeding: None,
+            cancel_at,
+        });
         let what = match planned.method {
             "INVITE" => MessageKind::Reinvite(number),
             _ => MessageKind::PlannedRequest(number),
@@ -257,7 +277,12 @@ impl InDialog {
         let lines = head.split("\r\n").filter(|line| !line.starts_with("Content-"));
         let text =
             format!("{}\r\nContent-Length: 0\r\n\r\n", lines.collect::<Vec<_>>().join("\r\n"));
-        self.retransmit.start(now, MessageKind::CancelReinvite(index), SentDatagram { text, ..invite }, out);
+        self.retransmit.start(
+            now,
+            MessageKind::CancelReinvite(index),
+            SentDatagram { text, ..invite },
+            out,
+        );
     }
 
     /// Handles a response to an in-dialog request.
@@ -337,7 +362,9 @@ impl InDialog {
             return;
         }
         let mut received = self.received.iter();
-        if let Some(index) = received.position(|received| received.request.branch() == request.branch()) {
+        if let Some(index) =
+            received.position(|received| received.request.branch() == request.branch())
+        {
             if self.received[index].bytes != bytes {
                 out.flag(&who, format!("not retransmitted byte for byte: {}", request.brief()));
             }
@@ -413,7 +440,14 @@ impl InDialog {
         self.respond_with(now, index, status, path, out);
     }
 
-    fn respond_with(&mut self, now: u64, index: usize, status: u16, path: &Path, out: &mut PeerOutput) {
+    fn respond_with(
+        &mut self,
+        now: u64,
+        index: usize,
+        status: u16,
+        path: &Path,
+        out: &mut PeerOutput,
+    ) {
         let request = self.received[index].request.clone();
         let sdp = self.sdp("200", "answer");
         let takes_sdp = request.method() == "INVITE" || request.has_sdp();

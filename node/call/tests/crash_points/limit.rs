@@ -1,8 +1,8 @@
 //! The limits that apply to a script's call.
 
 use holdline_model::limit::{
-    Borrow, ConcurrentConfig, ClassConfig, LimitAction, LimitConfig, LimitRequest, Match, Operation, Rate,
-    Tokens,
+    Borrow, ClassConfig, ConcurrentConfig, LimitAction, LimitConfig, LimitRequest, Match,
+    Operation, Rate, Tokens,
 };
 use holdline_model::{Millis, NodeId};
 
@@ -33,10 +33,13 @@ impl Limit {
     pub(crate) fn set(self, tables: &mut MapState, now: Millis) {
         let config = match self {
             Self::Free => return,
-            Self::NoCalls => LimitConfig { concurrent: vec![concurrent_limit(None)], ..LimitConfig::default() },
-            Self::FullTarget(target) => {
-                LimitConfig { concurrent: vec![concurrent_limit(Some(target))], ..LimitConfig::default() }
+            Self::NoCalls => {
+                LimitConfig { concurrent: vec![concurrent_limit(None)], ..LimitConfig::default() }
             }
+            Self::FullTarget(target) => LimitConfig {
+                concurrent: vec![concurrent_limit(Some(target))],
+                ..LimitConfig::default()
+            },
             Self::NoToken => {
                 LimitConfig { class: vec![class(LimitAction::Reject)], ..LimitConfig::default() }
             }

@@ -26,9 +26,11 @@
 
 mod callee;
 mod caller;
+mod commit_before_send;
 mod consensus;
 mod dialog;
 mod directory;
+mod in_dialog;
 mod limit;
 mod mutants;
 mod network;
@@ -36,7 +38,6 @@ mod node;
 mod point;
 mod random;
 mod retransmit;
-mod commit_before_send;
 mod script;
 mod sweep;
 mod text;
@@ -44,5 +45,4 @@ mod topology;
 mod trace;
 mod verdict;
 mod versions;
-mod in_dialog;
 mod world;

@@ -8,15 +8,16 @@ use std::time::Duration;
 use holdline_call::{CallEngine, CallOptions, Input, NoUsers, RegistrarOptions};
 use holdline_model::{Millis, Name, NodeId, SessionTimer, Transport};
 use holdline_routing::{
-    DialogKeepalive, RedirectPolicy, Route, Routing, Trunk, TrunkCredentials, TrunkState, TrunkHealth,
-    TrunkPolicy, TrunkSecret, Reachability, TrunksView,
+    DialogKeepalive, Reachability, RedirectPolicy, Route, Routing, Trunk, TrunkCredentials,
+    TrunkHealth, TrunkPolicy, TrunkSecret, TrunkState, TrunksView,
 };
 use holdline_sip::digest::NonceKey;
 
 use super::directory::{Bindings, identifier_key};
 use super::point::Fault;
 use super::script::{
-    ALIVE_MS, ANSWER_TIMEOUT_MS, MAX_ALIVE_MS, MAX_DURATION_MS, Originates, Script, TARGET_TIMEOUT_MS,
+    ALIVE_MS, ANSWER_TIMEOUT_MS, MAX_ALIVE_MS, MAX_DURATION_MS, Originates, Script,
+    TARGET_TIMEOUT_MS,
 };
 
 /// A simulated node. Its counters start when it becomes the owner of the call's slot.

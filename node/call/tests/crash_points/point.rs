@@ -134,17 +134,7 @@ impl Point {
         let seed = next()?.parse().ok()?;
         let mutant_text = next()?;
         let mutant = MUTANTS.into_iter().find(|m| format!("{m:?}") == mutant_text)?;
-        Some(Self {
-            script,
-            flavor,
-            faults,
-            in_flight,
-            commit_ms,
-            takeover_ms,
-            loss,
-            seed,
-            mutant,
-        })
+        Some(Self { script, flavor, faults, in_flight, commit_ms, takeover_ms, loss, seed, mutant })
     }
 
     /// Returns the command that replays this point.

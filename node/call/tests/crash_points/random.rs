@@ -16,7 +16,8 @@ const SEEDS: u64 = 3_000;
 
 #[test]
 fn random_faults_give_a_consistent_result() {
-    let seeds = std::env::var(MORE).map_or(SEEDS, |text| text.parse().expect("the seed count is a number"));
+    let seeds =
+        std::env::var(MORE).map_or(SEEDS, |text| text.parse().expect("the seed count is a number"));
     let mut found = SweepResults::default();
     for seed in 1..=seeds {
         let point = point(seed);
@@ -32,7 +33,8 @@ fn point(seed: u64) -> Point {
     let script = &SCRIPTS[rng.random_range(0..SCRIPTS.len())];
     let mut point = Point::new(script, FLAVORS[rng.random_range(0..FLAVORS.len())]);
     point.faults = (0..rng.random_range(0..3_usize)).map(|_| fault(&mut rng)).collect();
-    point.in_flight = if rng.random_range(0..2_usize) == 0 { InFlight::Kept } else { InFlight::Lost };
+    point.in_flight =
+        if rng.random_range(0..2_usize) == 0 { InFlight::Kept } else { InFlight::Lost };
     point.commit_ms = [1, 3, 20, 150, 700][rng.random_range(0..5_usize)];
     point.takeover_ms = [300, 600, 1_500][rng.random_range(0..3_usize)];
     point.loss = [0, 20, 60][rng.random_range(0..3_usize)];

@@ -65,10 +65,17 @@ const T2_MS: u64 = 4_000;
 impl Retransmitter {
     /// Sends a datagram and schedules retransmissions at doubling intervals, up to T2 except for
     /// INVITEs.
-    pub(crate) fn start(&mut self, now: u64, what: MessageKind, datagram: SentDatagram, out: &mut PeerOutput) {
+    pub(crate) fn start(
+        &mut self,
+        now: u64,
+        what: MessageKind,
+        datagram: SentDatagram,
+        out: &mut PeerOutput,
+    ) {
         out.sends.push(datagram.clone());
         let give_up_at = now + 64 * T1_MS;
-        let resend = Retransmission { what, datagram, at: now + T1_MS, wait_ms: 2 * T1_MS, give_up_at };
+        let resend =
+            Retransmission { what, datagram, at: now + T1_MS, wait_ms: 2 * T1_MS, give_up_at };
         self.all.push(resend);
     }
 

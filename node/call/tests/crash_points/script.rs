@@ -1,8 +1,8 @@
 //! Call scripts: one for each kind of log entry that a message depends on, plus the races between
 //! them.
 
+use super::in_dialog::{ACCEPTS, Body, PlannedRequest, ResponsePlan};
 use super::limit::Limit;
-use super::in_dialog::{ACCEPTS, PlannedRequest, Body, ResponsePlan};
 
 /// How the peers behave on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,7 +134,8 @@ const ANSWERS: CalleePlan = CalleePlan {
     requests: &[],
     response_plan: ACCEPTS,
 };
-const INFO: PlannedRequest = PlannedRequest { after_ms: 500, method: "INFO", body: Body::Offer, cancel_after_ms: None };
+const INFO: PlannedRequest =
+    PlannedRequest { after_ms: 500, method: "INFO", body: Body::Offer, cancel_after_ms: None };
 const UPDATE: PlannedRequest = PlannedRequest { method: "UPDATE", ..INFO };
 const HOLD: PlannedRequest = PlannedRequest { method: "INVITE", ..INFO };
 const LATE_HOLD: PlannedRequest = PlannedRequest { body: Body::Bare, ..HOLD };
@@ -285,7 +286,10 @@ pub(crate) const SCRIPTS: [Script; 63] = [
     },
     Script {
         name: "reinvite_by_caller",
-        caller: CallerPlan { requests: &[HOLD, PlannedRequest { after_ms: 2_000, ..HOLD }], ..CALLER_WITH_REQUESTS },
+        caller: CallerPlan {
+            requests: &[HOLD, PlannedRequest { after_ms: 2_000, ..HOLD }],
+            ..CALLER_WITH_REQUESTS
+        },
         ..PLAIN
     },
     Script {
@@ -313,14 +317,23 @@ pub(crate) const SCRIPTS: [Script; 63] = [
     },
     Script {
         name: "reinvite_rejected",
-        caller: CallerPlan { requests: &[HOLD, PlannedRequest { after_ms: 1_500, ..INFO }], ..CALLER_WITH_REQUESTS },
-        callees: &[CalleePlan { response_plan: ResponsePlan { status: 488, wait_ms: 0 }, ..ANSWERS }],
+        caller: CallerPlan {
+            requests: &[HOLD, PlannedRequest { after_ms: 1_500, ..INFO }],
+            ..CALLER_WITH_REQUESTS
+        },
+        callees: &[CalleePlan {
+            response_plan: ResponsePlan { status: 488, wait_ms: 0 },
+            ..ANSWERS
+        }],
         ..PLAIN
     },
     Script {
         name: "update_both_ways",
         caller: CallerPlan { requests: &[UPDATE], hang_up_after_ms: Some(20_000), ..CALLER },
-        callees: &[CalleePlan { requests: &[PlannedRequest { after_ms: 8_000, ..UPDATE }], ..ANSWERS }],
+        callees: &[CalleePlan {
+            requests: &[PlannedRequest { after_ms: 8_000, ..UPDATE }],
+            ..ANSWERS
+        }],
         ..PLAIN
     },
     Script {
@@ -345,14 +358,21 @@ pub(crate) const SCRIPTS: [Script; 63] = [
     Script {
         name: "race_reinvite_glare",
         caller: CallerPlan { requests: &[HOLD], hang_up_after_ms: Some(12_000), ..CALLER },
-        callees: &[CalleePlan { requests: &[PlannedRequest { after_ms: 505, ..HOLD }], response_plan: SLOW, ..ANSWERS }],
+        callees: &[CalleePlan {
+            requests: &[PlannedRequest { after_ms: 505, ..HOLD }],
+            response_plan: SLOW,
+            ..ANSWERS
+        }],
         race: true,
         ..PLAIN
     },
     // The re-INVITE may complete before its CANCEL arrives.
     Script {
         name: "race_reinvite_canceled",
-        caller: CallerPlan { requests: &[PlannedRequest { cancel_after_ms: Some(700), ..HOLD }], ..CALLER_WITH_REQUESTS },
+        caller: CallerPlan {
+            requests: &[PlannedRequest { cancel_after_ms: Some(700), ..HOLD }],
+            ..CALLER_WITH_REQUESTS
+        },
         callees: &[CalleePlan { response_plan: SLOW, ..ANSWERS }],
         race: true,
         ..PLAIN
@@ -472,7 +492,11 @@ pub(crate) const SCRIPTS: [Script; 63] = [
     Script {
         name: "alive",
         caller: CallerPlan {
-            requests: &[INFO, PlannedRequest { after_ms: 50_000, ..INFO }, PlannedRequest { after_ms: 70_000, ..UPDATE }],
+            requests: &[
+                INFO,
+                PlannedRequest { after_ms: 50_000, ..INFO },
+                PlannedRequest { after_ms: 70_000, ..UPDATE },
+            ],
             hang_up_after_ms: Some(75_000),
             ..CALLER
         },
@@ -487,7 +511,10 @@ pub(crate) const SCRIPTS: [Script; 63] = [
             hang_up_after_ms: Some(75_000),
             ..CALLER
         },
-        callees: &[CalleePlan { requests: &[PlannedRequest { after_ms: 61_000, ..UPDATE }], ..ANSWERS }],
+        callees: &[CalleePlan {
+            requests: &[PlannedRequest { after_ms: 61_000, ..UPDATE }],
+            ..ANSWERS
+        }],
         originates: Originates::Refresh,
         ..PLAIN
     },

@@ -183,7 +183,11 @@ mod tests {
              From: \"A\" <sip:alice@10.2.0.1>;tag=hl0b\r\nTo: <sip:+49@10.1.0.1>\r\n\
              Call-ID: hl0c\r\n{field}\r\n\r\no=- 1 1 IN IP4 10.2.0.1"
         );
-        assert_eq!(topology.find_leak("caller", invite.as_bytes()), None, "a party may see its own values");
+        assert_eq!(
+            topology.find_leak("caller", invite.as_bytes()),
+            None,
+            "a party may see its own values"
+        );
         topology.find_leak("callee", invite.as_bytes())
     }
 

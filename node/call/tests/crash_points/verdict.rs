@@ -3,12 +3,12 @@
 use holdline_model::{Disposition, HangupBy};
 
 use super::caller::Ended;
+use super::commit_before_send;
+use super::in_dialog::InDialogOutcome;
 use super::limit::Limit;
 use super::node::Counts;
 use super::point::Point;
-use super::commit_before_send;
 use super::trace::TraceEntry;
-use super::in_dialog::InDialogOutcome;
 use super::world::{START, World};
 
 /// The final state of the peers and the CDRs.
@@ -95,7 +95,9 @@ pub(crate) fn run(point: &Point) -> Run {
     let mut in_dialog = world.callees.iter().map(|callee| &callee.in_dialog);
     // A nonzero seed adds jitter, which may reorder datagrams.
     let in_order = !world.is_lossy() && point.seed == 0;
-    if in_order && (world.caller.in_dialog.overtaken() || in_dialog.any(|in_dialog| in_dialog.overtaken())) {
+    if in_order
+        && (world.caller.in_dialog.overtaken() || in_dialog.any(|in_dialog| in_dialog.overtaken()))
+    {
         violations.push("a request originated by the switch had too low a CSeq".to_owned());
     }
     if !world.consensus.tables.expiry.is_empty() || !world.consensus.tables.calls.is_empty() {
@@ -157,7 +159,10 @@ fn outcome(world: &World) -> Outcome {
         acked: callee.acked,
         ended: callee.ended,
         in_dialog: callee.in_dialog.outcome(),
-        never_reached_owner: world.is_lossy() && callee.invited() && callee.status.is_none() && !callee.reached_owner,
+        never_reached_owner: world.is_lossy()
+            && callee.invited()
+            && callee.status.is_none()
+            && !callee.reached_owner,
     });
     let cdrs = world.consensus.tables.cdrs.iter();
     Outcome {
@@ -230,7 +235,10 @@ fn cdr_violations(world: &World) -> Vec<String> {
             violations.push(format!("the CDR is wrong: {cdr:?}"));
         }
         if cdr.cause == holdline_model::EndReason::AckTimeout.cause(408) && cdr.duration_ms > 0 {
-            violations.push(format!("{} ms billed for a call that was never acknowledged", cdr.duration_ms));
+            violations.push(format!(
+                "{} ms billed for a call that was never acknowledged",
+                cdr.duration_ms
+            ));
         }
     }
     violations

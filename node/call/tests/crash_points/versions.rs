@@ -25,7 +25,9 @@ pub(crate) fn routing(plain: &Routing, version: u64) -> Arc<Routing> {
         ..Route::default()
     };
     Arc::new(
-        Routing::new(trunks, vec![route]).expect("the test's routing is valid").with_version(version),
+        Routing::new(trunks, vec![route])
+            .expect("the test's routing is valid")
+            .with_version(version),
     )
 }
 
@@ -40,8 +42,10 @@ pub(crate) fn violations(world: &World) -> Vec<String> {
         let Some(invite) = callee.its_invite() else { continue };
         let values = ["From", "To", "X-Version"].map(|name| invite.get(name));
         if !values.iter().all(|value| value.contains(&mark(decision.version, index))) {
-            violations
-                .push(format!("the CDR has version {}, but a callee received {values:?}", decision.version));
+            violations.push(format!(
+                "the CDR has version {}, but a callee received {values:?}",
+                decision.version
+            ));
         }
     }
     violations

@@ -9,7 +9,8 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use holdline_call::{Event as EngineEvent, Input, Output, Undecided};
 use holdline_model::{
-    CallCommand, CallId, CallRecord, CallIdentifier, Epoch, Flow, Millis, NodeId, Reply, SlotId, Step,
+    CallCommand, CallId, CallIdentifier, CallRecord, Epoch, Flow, Millis, NodeId, Reply, SlotId,
+    Step,
 };
 use holdline_sip::message::Message;
 
@@ -21,7 +22,7 @@ use super::limit::Limit;
 use super::network::LossyNetwork;
 use super::node::{self, Counts, ModelNode, address};
 use super::point::{Fault, Mutant, Point};
-use super::retransmit::{SentDatagram, PeerOutput};
+use super::retransmit::{PeerOutput, SentDatagram};
 use super::text::Text;
 use super::topology::Topology;
 use super::trace::TraceEntry;
@@ -262,7 +263,9 @@ impl World {
                         self.record_response(node, from);
                     }
                 }
-                Err(error) => self.flag(format!("the switch cannot parse a peer's message: {error}")),
+                Err(error) => {
+                    self.flag(format!("the switch cannot parse a peer's message: {error}"))
+                }
             }
             return;
         }
@@ -290,7 +293,8 @@ impl World {
     /// suspension.
     fn record_response(&mut self, node: NodeId, from: SocketAddr) {
         let is_active = self.node(node).is_some_and(|node| node.alive && !node.suspended);
-        if is_active && let Some(callee) = self.callees.iter_mut().find(|callee| callee.owns(from)) {
+        if is_active && let Some(callee) = self.callees.iter_mut().find(|callee| callee.owns(from))
+        {
             callee.reached_owner = true;
         }
     }
@@ -367,7 +371,12 @@ impl World {
         }
         let reply = self.consensus.call(command);
         let command = Box::new(command.clone());
-        self.trace.push(TraceEntry::Applied { at: self.now, node: id, command, reply: reply.clone() });
+        self.trace.push(TraceEntry::Applied {
+            at: self.now,
+            node: id,
+            command,
+            reply: reply.clone(),
+        });
         match fault {
             Some(Fault::BeforeDecision(_)) => self.kill(id),
             Some(Fault::UnknownCommitted(_)) => {
@@ -428,7 +437,8 @@ impl World {
 fn slot_of(message: &Message) -> SlotId {
     let by_tag = || message.to().tag.and_then(|tag| CallIdentifier::from_tag(tag.as_bytes()));
     let by_call_id = || CallIdentifier::from_tag(message.call_id().as_bytes());
-    let by_branch = || message.top_via().branch.and_then(|b| CallIdentifier::from_branch(b.as_bytes()));
+    let by_branch =
+        || message.top_via().branch.and_then(|b| CallIdentifier::from_branch(b.as_bytes()));
     let identifier = if message.is_request() { by_tag().or_else(by_call_id) } else { by_branch() };
     if let Some(identifier) = identifier {
         return identifier.call.slot;

@@ -10,12 +10,12 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-#[path = "../../../sip/tests/fuzz/rng.rs"]
-mod rng;
 #[path = "../../../sip/tests/fuzz/grammar.rs"]
 mod grammar;
 #[path = "../../../sip/tests/fuzz/mutation.rs"]
 mod mutation;
+#[path = "../../../sip/tests/fuzz/rng.rs"]
+mod rng;
 mod world;
 
 use rng::{Case, FuzzRng, first_seed, seeds};

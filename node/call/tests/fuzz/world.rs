@@ -9,7 +9,7 @@ use bytes::Bytes;
 use holdline_apply::{LogPosition, apply};
 use holdline_call::{CallEngine, CallOptions, Input, Output, Undecided};
 use holdline_model::{
-    CallCommand, CallRecord, ClusterId, Command, Epoch, FormCluster, Flow, Incarnation, Millis,
+    CallCommand, CallRecord, ClusterId, Command, Epoch, Flow, FormCluster, Incarnation, Millis,
     Name, NodeId, NodeUp, SlotId, SlotMove, State as _, TransferReason, TransferSlots, Transport,
 };
 use holdline_routing::{
@@ -124,7 +124,13 @@ impl World {
             })));
         }
         let members = vec![NodeId(1), NodeId(2)];
-        let form = FormCluster { identifier_key: holdline_model::IdentifierKey::new([7; 16]), cluster: ClusterId(1), slots: 2, members, at: Millis(1) };
+        let form = FormCluster {
+            identifier_key: holdline_model::IdentifierKey::new([7; 16]),
+            cluster: ClusterId(1),
+            slots: 2,
+            members,
+            at: Millis(1),
+        };
         world.run(&Command::FormCluster(form));
         world.gain();
         world

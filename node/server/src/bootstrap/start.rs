@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use holdline_call::{CallEngine, CallCapacity, Directory};
+use holdline_call::{CallCapacity, CallEngine, Directory};
 use holdline_cluster::forward::{self, Forwarder};
 use holdline_cluster::gossip::{ClusterView, Gossip, GossipBroadcast};
 use holdline_cluster::ownership::PlanOptions;

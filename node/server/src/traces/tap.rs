@@ -128,7 +128,9 @@ impl TraceTap {
     pub(crate) fn event(&mut self, now: Millis, engine: &CallEngine, event: &Event) {
         match event {
             // A rejection by a limit was already recorded when it was decided.
-            Event::RequestRejected { reason, method: "INVITE", .. } if *reason != RejectReason::Limited => {
+            Event::RequestRejected { reason, method: "INVITE", .. }
+                if *reason != RejectReason::Limited =>
+            {
                 self.rejection = Some(reason.as_str());
             }
             Event::Authenticated { outcome: Authentication::Verified } => {}

@@ -54,7 +54,10 @@ async fn main() -> ExitCode {
         Err(error) => {
             screen.line("");
             screen.line(&format!("The demo did not finish: {error:#}"));
-            screen.line(&format!("To repeat this run: make demo ARGS='--seed {seed} --calls {}'", args.calls));
+            screen.line(&format!(
+                "To repeat this run: make demo ARGS='--seed {seed} --calls {}'",
+                args.calls
+            ));
             ExitCode::from(2)
         }
     }

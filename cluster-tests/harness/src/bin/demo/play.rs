@@ -29,7 +29,8 @@ Finally, the demo compares the messages seen by both parties with the call detai
 /// Runs the demo. Returns true if no call was lost and all checks passed.
 pub(crate) async fn play(args: &Args, seed: u32, screen: &Screen) -> Result<bool> {
     let calls = usize::try_from(args.calls)?;
-    screen.line(&format!("Holdline demo: {calls} calls per phase, seed {seed}\n\n{INTRODUCTION}\n"));
+    screen
+        .line(&format!("Holdline demo: {calls} calls per phase, seed {seed}\n\n{INTRODUCTION}\n"));
     let site = Site::exactly(NETWORK, NODES)
         .context("another demo or `holdline dev` may be running on these addresses")?;
     let options =
@@ -68,7 +69,9 @@ async fn phases(
         let scene = Scene { phase, victim, calls };
         let (node, batch) = scene.play(stage, &mut progress).await.context(title.clone())?;
         screen.step(&format!("{title}: restarting node {node}"));
-        Scene::bring_back(stage, node).await.context(format!("{title}: cannot restart node {node}"))?;
+        Scene::bring_back(stage, node)
+            .await
+            .context(format!("{title}: cannot restart node {node}"))?;
         let row = verify(stage, phase, who(victim, node), &batch).await?;
         screen.line(&format!("{title}: {}", row.sentence()));
         screen.line(&format!("       ({})", phase.moment()));
