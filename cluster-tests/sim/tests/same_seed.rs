@@ -53,5 +53,5 @@ fn detects_messages_sent_before_their_commit() {
 
 #[test]
 fn detects_a_lease_that_lasts_too_long() {
-    finds("4", "slow-clock", " ms: owner: ");
+    finds("1", "slow-clock", " ms: owner: ");
 }

@@ -193,7 +193,7 @@ caller     office at 127.0.0.1:6060, Call-ID call-1@office
 callee     carrier-b at 127.0.0.1:5071, Call-ID hl000100c0ffee00000001-13bbcfff670ab914c
 owner      node 2 since 2026-11-23 00:00:00 (formed)
 owner      node 3 since 2026-11-23 00:01:00 (failure)
-owner      node 2 since 2026-11-23 00:01:30 (hand_back)
+owner      node 2 since 2026-11-23 00:01:30 (failback)
 deadline   2026-11-23 01:00:03
 "
     );

@@ -129,7 +129,7 @@ fn invalid_patterns_are_reported() {
         ("rate=10/s", "flow 1: missing field `for`"),
         ("rate=10/s for=1s, tenant", "flow 2: \"tenant\" is not of the form key=value"),
         ("rate=10/s for=1s tennant=a", "unknown field `tennant`"),
-        ("rate=10 for=1d", "for is \"1d\""),
+        ("rate=10 for=1x", "for is \"1x\""),
         ("rate=10/y for=1s", "is not a rate"),
         ("rate=25% for=1s", "is a percentage"),
         ("rate=0/s for=1s", "no request"),

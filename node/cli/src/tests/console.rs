@@ -25,7 +25,7 @@ fn every_command_shown_in_the_console_parses() {
         .send(limits)
         .unwrap();
     let plan = agent.post(format!("{}/console/plan", served.url)).header("authorization", &bearer);
-    let plan = plan.send("version=1&text=%23&comment=-why&confirm_within_s=300");
+    let plan = plan.send("version=2&text=%23&comment=-why&confirm_within_s=300");
     let mut html = plan.unwrap().into_body().read_to_string().unwrap();
     let mut read = |page: &str| {
         let request = agent

@@ -1,6 +1,7 @@
 //! Tests of `stats`, `stats compare` and the monitor.
 
 use holdline_admin::fake::cdr;
+use holdline_model::TrunkAttempt;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 
@@ -16,6 +17,10 @@ fn broken() -> Fake {
         }
         if n >= 40 {
             (cdr.answered_at, cdr.cause.status) = (None, 503);
+        }
+        if n == 1 || n >= 40 {
+            let status = Some(cdr.cause.status);
+            cdr.attempts = [TrunkAttempt { status, ..cdr.attempts[0].clone() }].into();
         }
         (cdr.id, cdr)
     });
@@ -56,7 +61,10 @@ fn stats_prints_a_table_and_compare_reports_anomalies() {
 #[test]
 fn the_monitor_fails_over_and_reports_when_no_node_responds() {
     let mut other = Fake { dead: [NodeId(3)].into(), ..broken() };
-    other.cdrs.values_mut().for_each(|cdr| cdr.trunk_out = Some("x\u{1b}[2J".into()));
+    for cdr in other.cdrs.values_mut() {
+        let trunk = "x\u{1b}[2J".into();
+        cdr.attempts = [TrunkAttempt { trunk, ..cdr.attempts[0].clone() }].into();
+    }
     let (first, second) = (serve(broken()), serve(other));
     let urls = format!("{},{}", first.url, second.url);
     let args =

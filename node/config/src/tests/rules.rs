@@ -79,7 +79,7 @@ fn each_invalid_value_is_reported_with_its_line() {
     let error = load_cluster(&text).unwrap_err();
     for (good, _, message) in mistakes {
         let at = format!(
-            "c.toml:{}:",
+            "cluster.toml:{}:",
             DOCUMENT.lines().position(|line| line.contains(good)).unwrap() + 1
         );
         assert!(

@@ -148,10 +148,10 @@ fn emergency_numbers_bypass_source_limits_bans_and_overload_control() {
     let follow = || protection.follow_limits(&node.state.reader()).unwrap();
     follow();
     assert!(passing(&protection).is_empty(), "no limits are set");
-    assert_eq!(node.set(0, &["112", "911*"]), [Action::LimitsChanged(1)]);
+    assert_eq!(node.set(0, &["112", "911*"]), [Action::LimitsChanged(1), Action::ConfigChanged(1)]);
     follow();
     assert_eq!(passing(&protection), ["112", "911", "9112"]);
-    assert_eq!(node.set(1, &["110"]), [Action::LimitsChanged(2)]);
+    assert_eq!(node.set(1, &["110"]), [Action::LimitsChanged(2), Action::ConfigChanged(2)]);
     follow();
     assert_eq!(passing(&protection), ["110"], "the previous numbers are no longer exempt");
     let restarted = strict();

@@ -113,11 +113,11 @@ fn a_trunk_alarm_clears_only_after_the_trunk_has_responded() {
         NodeReport::new((&facts, &fake::local_status()), &NodeVitals::default(), &[trunk], &table)
     };
     for (nodes, is_cleared) in [
-        ("responded responded shut", false),
+        ("responded responded down", false),
         ("started started started", false),
         ("responded responded", false),
-        ("responded responded trial@ams", false),
-        ("responded started trial", true),
+        ("responded responded recovering@ams", false),
+        ("responded started recovering", true),
         ("disabled disabled disabled", true),
         ("gone gone gone", true),
     ] {
