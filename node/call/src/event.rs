@@ -220,7 +220,7 @@ pub enum DropReason {
     Unreadable,
     /// A contact of a 3xx cannot be routed.
     Redirection,
-    /// The original request is held at the read barrier. The peer retransmits.
+    /// The request waits for the read barrier or for an earlier ACK. The peer retransmits.
     Waiting,
 }
 

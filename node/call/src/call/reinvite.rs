@@ -19,7 +19,7 @@ use super::relay::status_in;
 use super::transact::drain_request;
 use super::{Call, Ctx};
 use crate::messages::{self, ErrorResponse, status_of};
-use crate::{Event, RejectReason, Unconfirmed};
+use crate::{DropReason, Event, RejectReason, Unconfirmed};
 
 /// A relayed re-INVITE, kept until its final response is acknowledged.
 #[derive(Debug)]
@@ -38,6 +38,8 @@ pub(crate) struct RelayedInvite {
     /// The sender has canceled it.
     pub(crate) cancelled: bool,
     pub(crate) cancel: Option<NonInviteClient>,
+    /// A previous owner committed the final response, and may have received its ACK.
+    pub(super) may_be_acked: bool,
 }
 
 impl RelayedInvite {
@@ -132,6 +134,19 @@ impl Call {
     /// Handles a new re-INVITE.
     pub(super) fn reinvite(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
         let number = request.message.cseq().number;
+        // The previous owner may have received the last ACK and already relayed this request, in
+        // which case a 491 would leave the other side's 2xx unacknowledged. Over UDP both the ACK
+        // and this request are retransmitted, so wait for the ACK.
+        let is_udp = |request: &ReceivedRequest| !request.flow.transport.is_reliable();
+        if let Some(last) = self.transactions.reinvite.as_deref()
+            && last.may_be_acked
+            && last.from != side
+            && is_udp(&last.request)
+            && is_udp(&request)
+        {
+            ctx.dropped(DropReason::Waiting);
+            return;
+        }
         if let Some((error, reason)) = self.check_reinvite(side, &request.message) {
             self.reject_relay(ctx, side, &request, error, reason);
             return;
@@ -168,6 +183,7 @@ impl Call {
             client: Some(InviteClient::new(ctx.now, timers, reliable, bytes)),
             cancelled: false,
             cancel: None,
+            may_be_acked: false,
         }));
         self.drain_reinvite(ctx);
         self.schedule_lazy_commit(ctx);

@@ -251,6 +251,7 @@ impl Call {
             request: Box::new(request),
             cancelled: false,
             cancel: None,
+            may_be_acked: !known.is_pending(),
         });
         if known.is_pending() {
             let to = known.from.other();

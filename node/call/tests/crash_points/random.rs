@@ -27,6 +27,14 @@ fn random_faults_give_a_consistent_result() {
     found.report("random points");
 }
 
+/// The first owner receives the ACK for a 491 and relays the other side's re-INVITE. The second
+/// owner has no record of either, and the retransmitted ACKs are lost at first.
+#[test]
+fn a_successor_does_not_reject_a_reinvite_that_its_predecessor_relayed() {
+    let point = Point::parse("race_reinvite_glare,Sipp,Handover:14,Kept,150,300,60,2282,None");
+    assert_eq!(run(&point.expect("a valid point")).violations, Vec::<String>::new());
+}
+
 /// Generates the point for `seed`.
 fn point(seed: u64) -> Point {
     let mut rng = SplitMix64::seed_from_u64(seed);
