@@ -138,11 +138,11 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     let until = Instant::now() + LIMIT;
     let rejection =
         |args: &[&str]| String::from_utf8(cluster.operator(args).output().unwrap().stderr).unwrap();
-    while !rejection(&["config", "rollback", "7", "--dry-run"]).contains("is not stored") {
+    while !rejection(&["config", "rollback", "7", "--dry-run"]).contains("are not stored") {
         assert!(Instant::now() < until, "old rates were not garbage-collected");
         sleep(Duration::from_millis(200)).await;
     }
-    assert!(rejection(&["config", "rollback", "7"]).contains("is not stored"));
+    assert!(rejection(&["config", "rollback", "7"]).contains("are not stored"));
     drop(carriers);
     cluster.pass().unwrap();
 }

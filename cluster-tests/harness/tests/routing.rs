@@ -85,7 +85,11 @@ async fn call_follows_its_route_test_and_can_be_replayed_from_its_cdr() {
     wait_output(&cluster, "barring add france prefixes=+33 --dry-run", &["a → rejected (403): 1"])
         .await;
     wait_output(&cluster, &format!("config apply {}", file.display()), &["is active"]).await;
-    let today = [&format!("went to a by {version}"), "callee 90033123 → +33123", ", trunk b\n"];
+    let today = [
+        &format!("went to a with configuration {version}"),
+        "callee 90033123 → +33123",
+        ", trunk b\n",
+    ];
     wait_output(&cluster, &format!("route test --cdr {}", of(0, "id")), &today).await;
     wait_output(&cluster, &format!("route test --cdr {}", of(1, "call")), &["rejected with 603"])
         .await;

@@ -218,13 +218,13 @@ async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
         );
         assert!(!log.contains(number), "{log}");
     }
-    for unknown in ["4711", "000100c0ffee00000001"] {
+    for (unknown, expected) in [
+        ("4711", ["no trace found for", "oldest trace is from 2"]),
+        ("000100c0ffee00000001", ["there is no trace of call", "has traces since 2"]),
+    ] {
         let output = stage.cluster.operator(&["call", "trace", unknown]).output().unwrap();
         assert_eq!(output.status.code(), Some(4));
-        assert_contains(
-            &String::from_utf8_lossy(&output.stderr),
-            &["no trace found for", "oldest trace is from 2"],
-        );
+        assert_contains(&String::from_utf8_lossy(&output.stderr), &expected);
     }
     let audit = async || stage.cluster.admin(1).request("GET", "/v1/audit").await.unwrap().body;
     until("the read is audited", async || audit().await.contains("GET /v1/traces/ffff")).await;
