@@ -141,6 +141,7 @@ async fn stale_records_are_used_during_a_dns_outage_and_changes_are_followed() {
     server.srv("_sip._udp.carrier.test", &[]);
     let why = "carrier.test: no DNS records found (queried SRV _sip._udp.carrier.test, A/AAAA carrier.test)";
     wait(&cluster, "nowhere", |trunk| trunk["lookup_error"] == why).await;
+    wait(&cluster, "down", |trunk| trunk["state"] == "down").await;
     cluster.pass().unwrap();
 }
 

@@ -60,7 +60,7 @@ pub(crate) fn table(columns: &str, if_empty: &str, rows: &Markup) -> Markup {
     }
 }
 
-/// Renders a message with its next step.
+/// Renders a notice box with a message and, unless `next_step` is empty, the recommended action.
 pub(crate) fn notice(tone: Tone, what: &str, next_step: &str) -> Markup {
     html! {
         div.notice.(tone) {
@@ -82,7 +82,8 @@ pub(crate) fn failure(problem: &Problem) -> Markup {
     html! { div data-status=(problem.status) { (notice(tone, &problem.detail, &problem.next_step)) } }
 }
 
-/// Renders a response, or its error in place so that the rest of the page still appears.
+/// Renders an API response with `show`. If the request failed, renders an error notice instead, so
+/// that one failed request does not prevent the rest of the page from loading.
 pub(crate) fn render<T>(response: &Result<T, Problem>, show: impl FnOnce(&T) -> Markup) -> Markup {
     response.as_ref().map_or_else(failure, show)
 }

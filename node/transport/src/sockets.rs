@@ -190,7 +190,7 @@ impl Sockets {
         let mut table = HashMap::clone(&table);
         table.insert(local, BoundAddress { port, stop });
         self.publish(table);
-        info!(event = "socket.bound", %local, "bound");
+        info!(event = "socket.bound", %local, "SIP socket bound");
         Ok(local)
     }
 

@@ -79,9 +79,12 @@ impl From<&TrunkStatus> for TrunkView {
     fn from(status: &TrunkStatus) -> Self {
         let health = status.health.as_ref();
         let current = health.map(|health| &health.state);
+        let is_unresolved = matches!(status.resolves_to, Some(Err(_)));
         let state = match (status.disabled_since, current) {
             // The replicated flag is authoritative; the local health may not reflect it yet.
             (Some(_), _) => TrunkState::Disabled.as_str(),
+            // A trunk without an address receives no calls, whatever its health.
+            (None, _) if is_unresolved => TrunkState::Down { until: None }.as_str(),
             (None, Some(state)) => state.as_str(),
             (None, None) => TrunkState::Up.as_str(),
         };
@@ -114,5 +117,28 @@ impl From<&TrunkStatus> for TrunkView {
             latency_ms: health.and_then(|health| health.latency_ms),
             calls: health.map_or(0, |health| health.calls),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdline_model::{Millis, Name};
+
+    use super::{TrunkStatus, TrunkView};
+
+    #[test]
+    fn unresolved_trunk_is_down_unless_it_is_disabled() {
+        let mut status = TrunkStatus {
+            name: Name::from("carrier"),
+            tenant: Name::from("default"),
+            address: "nope.invalid".to_owned(),
+            resolves_to: Some(Err("no DNS records found".to_owned())),
+            is_probed: false,
+            health: None,
+            disabled_since: None,
+        };
+        assert_eq!(TrunkView::from(&status).state, "down");
+        status.disabled_since = Some(Millis(1_000));
+        assert_eq!(TrunkView::from(&status).state, "disabled");
     }
 }

@@ -54,7 +54,9 @@ pub(super) fn read(
     if contacts.iter().any(|contact| contact.trim() == "*") {
         return match (contacts.len(), message.expires()) {
             (1, Some(0)) => Ok(RegisterRequest::Changes(vec![BindingChange::RemoveAll])),
-            _ => Err(RegisterError::Bad("Contact * stands alone and with Expires 0")),
+            _ => {
+                Err(RegisterError::Bad("Wildcard must be the only Contact and requires Expires 0"))
+            }
         };
     }
     if contacts.len() > limits::MAX_BINDINGS_PER_AOR {

@@ -43,7 +43,7 @@ fn row(trunk: &TrunkView) -> Vec<String> {
         trunk.name.clone(),
         trunk.address.clone(),
         trunk.state.clone(),
-        trunk.reachability.clone(),
+        human::dash(trunk.probed.then_some(&trunk.reachability)),
         human::dash(trunk.prober),
         human::dash(trunk.latency_ms.map(|ms| format!("{ms} ms"))),
         trunk.calls.to_string(),
@@ -117,4 +117,29 @@ fn set(
     };
     output.line(&line)?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{TrunkView, row};
+
+    #[test]
+    fn probe_column_is_a_dash_for_a_trunk_that_is_not_probed() {
+        let trunk = TrunkView {
+            name: "office".to_owned(),
+            tenant: "default".to_owned(),
+            address: "127.0.0.1:5070".to_owned(),
+            resolves_to: Vec::new(),
+            lookup_error: None,
+            state: "up".to_owned(),
+            down_until: None,
+            disabled_since: None,
+            probed: false,
+            prober: None,
+            reachability: "reachable".to_owned(),
+            latency_ms: None,
+            calls: 0,
+        };
+        assert_eq!(row(&trunk), ["office", "127.0.0.1:5070", "up", "-", "-", "-", "0"]);
+    }
 }

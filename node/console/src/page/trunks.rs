@@ -89,7 +89,6 @@ fn state(trunk: &TrunkView) -> Markup {
 fn status(trunk: &TrunkView) -> (Tone, &str) {
     match (&*trunk.state, &*trunk.reachability) {
         ("down", _) => (Tone::Bad, "down"),
-        ("up", _) if trunk.lookup_error.is_some() => (Tone::Bad, "not resolved"),
         ("up", "reachable") => (Tone::Good, "up"),
         ("up", other) | (other, _) => (Tone::Warn, other),
     }

@@ -342,6 +342,7 @@ impl NodeShared<'_> {
             egress: self.egress(),
             clock: self.context.clock.clone(),
             locator: self.locator.clone(),
+            unresolved: BTreeSet::new(),
             config: self.active.subscribe(),
         };
         self.context.tasks.spawn(trunks::run(task, self.halt.clone()));

@@ -1,5 +1,6 @@
 //! Converts engine events into metrics and log lines, which contain no phone numbers or Call-IDs.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -181,26 +182,42 @@ fn state_changed(trunk: &str, state: &TrunkState) {
     }
 }
 
-/// Sets the gauges of all trunks.
-pub(crate) fn trunks(view: &TrunksView) {
+/// Sets the gauges of all trunks. A trunk whose DNS lookup failed is reported as down.
+pub(crate) fn trunks(view: &TrunksView, unresolved: &BTreeSet<Name>) {
     for (trunk, health) in &view.trunks {
-        for (state, is_current) in [
-            ("up", matches!(health.state, TrunkState::Up)),
-            ("recovering", matches!(health.state, TrunkState::Recovering(_))),
-            ("down", matches!(health.state, TrunkState::Down { .. })),
-            ("disabled", matches!(health.state, TrunkState::Disabled)),
-        ] {
-            holdline_metrics::trunk_state(trunk.to_string(), state).set(u8::from(is_current));
-        }
-        for it in [Reachability::Reachable, Reachability::Suspect, Reachability::Unreachable] {
-            holdline_metrics::trunk_reachability(trunk.to_string(), it.as_str())
-                .set(u8::from(it == health.reachability));
-        }
+        let is_down = unresolved.contains(trunk) && health.state != TrunkState::Disabled;
+        let state = if is_down { "down" } else { health.state.as_str() };
+        trunk_status(trunk, Some(state), Some(health.reachability));
         let calls = u32::try_from(health.calls).unwrap_or(u32::MAX);
         holdline_metrics::trunk_active_calls(trunk.to_string()).set(calls);
         if let Some(ms) = health.latency_ms {
             holdline_metrics::trunk_latency_seconds(trunk.to_string()).set(f64::from(ms) / 1_000.0);
         }
+    }
+}
+
+/// Sets the gauges of the trunks that are no longer configured to 0. The exporter cannot delete a
+/// series.
+pub(crate) fn removed_trunks(previous: &TrunksView, current: &TrunksView) {
+    for (trunk, health) in &previous.trunks {
+        if !current.trunks.contains_key(trunk) {
+            trunk_status(trunk, None, None);
+            holdline_metrics::trunk_active_calls(trunk.to_string()).set(0.0_f64);
+            if health.latency_ms.is_some() {
+                holdline_metrics::trunk_latency_seconds(trunk.to_string()).set(0.0_f64);
+            }
+        }
+    }
+}
+
+/// Sets the series of the given state and reachability to 1, and the trunk's other series to 0.
+fn trunk_status(trunk: &Name, state: Option<&str>, reachability: Option<Reachability>) {
+    for label in ["up", "recovering", "down", "disabled"] {
+        holdline_metrics::trunk_state(trunk.to_string(), label).set(u8::from(state == Some(label)));
+    }
+    for it in [Reachability::Reachable, Reachability::Suspect, Reachability::Unreachable] {
+        holdline_metrics::trunk_reachability(trunk.to_string(), it.as_str())
+            .set(u8::from(reachability == Some(it)));
     }
 }
 
@@ -224,5 +241,55 @@ const fn class_label(class: u16) -> &'static str {
         5 => "5xx",
         6 => "6xx",
         _ => "other",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdline_routing::TrunkHealth;
+    use metrics_exporter_prometheus::PrometheusBuilder;
+
+    use super::*;
+
+    /// Returns a view with one trunk, `a`, which is up.
+    fn view() -> TrunksView {
+        let health = TrunkHealth {
+            state: TrunkState::Up,
+            reachability: Reachability::Reachable,
+            prober: None,
+            latency_ms: None,
+            quality: None,
+            calls: 1,
+        };
+        let mut view = TrunksView::default();
+        view.trunks.insert(Name::from("a"), health);
+        view
+    }
+
+    /// Returns the series whose value is 1 after `report` has run.
+    fn series_at_one(report: impl FnOnce()) -> Vec<String> {
+        let recorder = PrometheusBuilder::new().build_recorder();
+        ::metrics::with_local_recorder(&recorder, report);
+        let text = recorder.handle().render();
+        text.lines().filter(|line| line.ends_with("} 1")).map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn unresolved_trunk_is_reported_as_down() {
+        let series = series_at_one(|| trunks(&view(), &BTreeSet::from([Name::from("a")])));
+        assert!(series.iter().any(|line| line.contains("state=\"down\"")), "{series:?}");
+        assert!(!series.iter().any(|line| line.contains("state=\"up\"")), "{series:?}");
+    }
+
+    #[test]
+    fn gauges_of_a_removed_trunk_are_set_to_zero() {
+        let remaining = |current: TrunksView| {
+            series_at_one(|| {
+                trunks(&view(), &BTreeSet::new());
+                removed_trunks(&view(), &current);
+            })
+        };
+        assert_eq!(remaining(view()).len(), 3);
+        assert_eq!(remaining(TrunksView::default()).len(), 0);
     }
 }

@@ -72,6 +72,8 @@ pub(crate) struct TrunkMonitor {
     pub(crate) egress: Egress,
     pub(crate) clock: Clock,
     pub(crate) locator: Locator,
+    /// The trunks whose last DNS lookup failed.
+    pub(crate) unresolved: BTreeSet<Name>,
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
 }
 
@@ -150,8 +152,17 @@ impl TrunkMonitor {
         self.feed(TrunkInput::Cluster(reports));
         let disabled = self.state.disabled_trunks().trunks.into_iter();
         self.feed(TrunkInput::Disabled(disabled.map(|disabled| disabled.trunk).collect()));
-        let named = self.config.borrow().host_names().into_iter();
-        let places = named.filter_map(|(trunk, query)| {
+        let named = self.config.borrow().host_names();
+        let unresolved: BTreeSet<Name> = named
+            .iter()
+            .filter(|(_, query)| matches!(self.locator.last(query), Some(Err(_))))
+            .map(|(trunk, _)| trunk.clone())
+            .collect();
+        if unresolved != self.unresolved {
+            self.unresolved = unresolved;
+            report::trunks(&self.trunks.view(), &self.unresolved);
+        }
+        let places = named.into_iter().filter_map(|(trunk, query)| {
             let location = self.locator.last(&query)?.ok()?;
             Some((trunk, location.addresses().collect()))
         });
@@ -200,8 +211,9 @@ impl TrunkMonitor {
                     self.egress.send(self.egress.with_open_source(flow), bytes, 0);
                 }
                 TrunkOutput::View(view) => {
-                    report::trunks(&view);
-                    self.publish.send_replace(view);
+                    report::trunks(&view, &self.unresolved);
+                    let previous = self.publish.send_replace(Arc::clone(&view));
+                    report::removed_trunks(&previous, &view);
                 }
                 TrunkOutput::Report(trunk, report) => {
                     self.gossip.set_trunk(&trunk, report.to_string());

@@ -211,7 +211,10 @@ impl Reconciler {
                 address.has_conflict = has_conflict;
             }
             Ok(_) => {
-                info!(event = "virtual_ip.moved", %addr, action = action.as_str(), "moved");
+                info!(
+                    event = "virtual_ip.moved", %addr, action = action.as_str(),
+                    "virtual IP moved"
+                );
                 (address.renew_at, address.has_conflict) = (renew_at, false);
                 address.state = match action {
                     AddressAction::Acquire | AddressAction::Renew => AddressState::Acquired,
@@ -221,7 +224,8 @@ impl Reconciler {
                 address.next_try = now;
             }
             Err(error) => {
-                // Even after a failed renewal the state is unknown: the address may have expired.
+                // After any failure, the address may or may not be on the interface. This includes
+                // a failed renewal, because the address's lifetime may have expired.
                 address.state = AddressState::Unknown;
                 let delay = address.failed(&self.options, now);
                 let error = &error as &dyn std::error::Error;
