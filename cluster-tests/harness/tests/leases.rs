@@ -228,6 +228,6 @@ async fn api_requests_stay_within_the_limit_when_a_node_dies() {
     let limits = cluster.admin(1).request("GET", "/v1/limits").await.unwrap();
     assert_eq!(limits.status, 200, "{}", limits.body);
     Storm::end(begun, probers).await.verify(RATE, RATE, 80);
-    set_limits(&cluster, "");
+    set_limits(&cluster, "class = []");
     bring_back(cluster, victim).await;
 }

@@ -17,6 +17,9 @@ pub(super) struct LossesArgs {
 pub(super) fn execute(args: &LossesArgs) -> anyhow::Result<bool> {
     let histories: Result<Vec<_>, _> = args.files.iter().map(|file| history::read(file)).collect();
     let histories = histories?;
+    if let Some(directory) = args.out.parent() {
+        std::fs::create_dir_all(directory)?;
+    }
     std::fs::write(&args.out, report::losses(&histories.iter().collect::<Vec<_>>()))?;
     println!("losses: {}", args.out.display());
     Ok(true)

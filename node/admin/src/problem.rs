@@ -91,9 +91,10 @@ impl From<ClusterApiError> for Problem {
             ClusterApiError::NoSuchBinding => {
                 NotFound::problem(detail, "GET /v1/registrations/{id} lists the user's bindings")
             }
-            ClusterApiError::UserExists => {
-                AlreadyExists::problem(detail, "set \"replace\": true to replace it")
-            }
+            ClusterApiError::UserExists => AlreadyExists::problem(
+                detail,
+                "to replace it, use --replace (CLI) or set \"replace\": true (API)",
+            ),
             ClusterApiError::UnknownTrunk(_) => {
                 NotFound::problem(detail, "GET /v1/trunks lists the trunks")
             }

@@ -437,7 +437,7 @@ pub(super) struct CallListArgs {
     /// Only calls in this state: active, inviting, answered, confirmed, finished or any
     #[arg(long)]
     pub(super) state: Option<String>,
-    /// Only calls from or to this trunk
+    /// Only calls with this trunk as either the inbound or the outbound trunk
     #[arg(long, value_name = "NAME")]
     pub(super) trunk: Option<String>,
     /// Only calls of this tenant

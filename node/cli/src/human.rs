@@ -40,6 +40,12 @@ pub(super) fn user(uri: &str) -> String {
     holdline_admin::view::number_of(uri).to_owned()
 }
 
+/// Formats a number of calls: `1 active call`, `2 active calls`.
+pub(super) fn active_calls(count: impl ToString) -> String {
+    let count = count.to_string();
+    format!("{count} active {}", if count == "1" { "call" } else { "calls" })
+}
+
 /// Formats a value, or `-` for `None`.
 pub(super) fn dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
@@ -48,6 +54,11 @@ pub(super) fn dash<T: ToString>(value: Option<T>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_call_is_singular() {
+        assert_eq!([1_u64, 2].map(active_calls), ["1 active call", "2 active calls"]);
+    }
 
     #[test]
     fn the_user_part_is_extracted_from_uris() {

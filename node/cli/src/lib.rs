@@ -126,6 +126,9 @@ pub enum CliError {
         /// The age of the oldest trace, and the nodes that did not respond.
         kept: String,
     },
+    /// No traced call that failed has this number or Call-ID.
+    #[error("no failed call found for {wanted:?} ({kept}); omit --failed to search all calls")]
+    NoFailedTrace { wanted: String, kept: String },
     /// A rollback was requested before version 2 exists.
     #[error("there is no earlier version to roll back to")]
     NoEarlierVersion,
@@ -227,7 +230,10 @@ impl CliError {
             {
                 USAGE
             }
-            Self::UnknownConfigVersion(_) | Self::NoAlarm(_) | Self::NoTrace { .. } => NOT_FOUND,
+            Self::UnknownConfigVersion(_)
+            | Self::NoAlarm(_)
+            | Self::NoTrace { .. }
+            | Self::NoFailedTrace { .. } => NOT_FOUND,
             Self::Client(error) if error.is_of_missed_records() => CDRS_MISSING,
             Self::Snapshot(
                 command::snapshot::BackupCommandError::NoKey

@@ -597,6 +597,21 @@ fn limits_are_simulated_against_exported_cdrs() {
 }
 
 #[test]
+fn an_unusable_limits_file_is_rejected_without_quoting_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("limits.toml");
+    for (text, part) in [
+        ("# no keys\n", "the file has no keys"),
+        ("[[limits.concurrent]]\nname = \"lines\"\n", "write [[concurrent]] for"),
+        ("status = 503\npassword = \"hunter2\n", "limits.toml:2:"),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        let (_, error) = holdline(&["limit", "set", file.to_str().unwrap()]).error();
+        assert!(error.contains(part) && !error.contains("hunter2"), "{error}");
+    }
+}
+
+#[test]
 fn invalid_simulation_input_is_a_usage_error() {
     use clap::CommandFactory;
     Args::command().debug_assert();

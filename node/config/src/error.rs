@@ -29,7 +29,7 @@ pub enum ConfigError {
 fn fix_for(error: &std::io::Error) -> &'static str {
     match error.kind() {
         std::io::ErrorKind::NotFound => {
-            "check the path, or create a file with: holdline config example > node.toml"
+            "check the path; for a template, see: holdline config example --help"
         }
         std::io::ErrorKind::PermissionDenied => "make it readable by the user that runs holdline",
         _ => "check the path",

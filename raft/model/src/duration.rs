@@ -9,10 +9,14 @@ pub use humantime::DurationError;
 /// # Errors
 ///
 /// The text is not a duration, is longer than 64 bytes, or has a number of more than 10 digits.
+/// The unit `M` is rejected, because it could mean minutes or months.
 pub fn parse(text: &str) -> Result<Duration, DurationError> {
     // humantime panics if the parts add up to exactly 2^64 seconds. These limits keep the sum lower.
     if text.len() > 64 || text.split(char::is_alphabetic).any(|number| digits(number) > 10) {
         return Err(DurationError::NumberOverflow);
+    }
+    if text.split(|it: char| !it.is_alphabetic()).any(|unit| unit == "M") {
+        return Err(DurationError::InvalidCharacter(text.find('M').unwrap_or_default()));
     }
     humantime::parse_duration(text)
 }
@@ -75,6 +79,14 @@ mod tests {
         for text in ["18446744073709551615s 1000ms", "1844674407 3709551615s 1000ms"] {
             assert_eq!(parse(text), Err(DurationError::NumberOverflow));
         }
+    }
+
+    #[test]
+    fn the_ambiguous_unit_m_is_an_error() {
+        for text in ["1M", "1 M", "1h30M", "1M30s"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+        assert_eq!(parse("1m"), Ok(Duration::from_secs(60)));
     }
 
     #[test]

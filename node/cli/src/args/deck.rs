@@ -57,8 +57,8 @@ pub(crate) struct DeckFileArgs {
     pub(crate) name: String,
     /// CSV file, or - for standard input
     pub(crate) file: PathBuf,
-    /// Trunks that the deck prices, comma-separated. A new deck defaults to the trunk of the same
-    /// name
+    /// Outbound trunks that the deck prices, comma-separated. A new deck defaults to the trunk of
+    /// the same name
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) trunk: Vec<String>,
     /// Value of one unit of the deck's currency in the currency of the decks it is compared with

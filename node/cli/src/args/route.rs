@@ -11,7 +11,7 @@ pub(crate) struct RouteTestArgs {
     /// Calling number or SIP URI. Defaults to anonymous
     #[arg(long, value_name = "NUMBER")]
     pub(crate) caller: Option<String>,
-    /// Trunk on which the call arrives. Without it, the call comes from a user
+    /// Inbound trunk on which the call arrives. Without it, the call comes from a user
     #[arg(long, value_name = "NAME")]
     pub(crate) trunk: Option<String>,
     /// Tenant of the call, if the caller is not a known user

@@ -120,6 +120,9 @@ fn find(
             |at| format!("the oldest trace is from {at}"),
         );
         let kept = [vec![since], gaps].concat().join(", ");
+        if args.failed {
+            return Err(CliError::NoFailedTrace { wanted: wanted.to_owned(), kept });
+        }
         return Err(CliError::NoTrace { wanted: wanted.to_owned(), kept });
     };
     earlier

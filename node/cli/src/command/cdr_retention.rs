@@ -34,11 +34,13 @@ pub(crate) fn retention(
         0 => "forever".to_owned(),
         seconds => format!("{} after the end of the call", human::long(seconds)),
     };
-    for (label, value) in [
-        ("retention", kept),
-        ("purged", format!("{} CDRs, all before {}", retention.purged, retention.purged_before)),
-        ("blocked by", human::dash(retention.held_by)),
-    ] {
+    let purged = match retention.purged {
+        0 => "none".to_owned(),
+        count => format!("{count} CDRs, all before {}", retention.purged_before),
+    };
+    for (label, value) in
+        [("retention", kept), ("purged", purged), ("blocked by", human::dash(retention.held_by))]
+    {
         output.line(&format!("{label:<10} {value}"))?;
     }
     if !retention.sinks.is_empty() {

@@ -8,10 +8,10 @@ use holdline_config::ConfigSection;
 use holdline_model::limit::LimitConfig;
 
 use super::{config, limit_simulate, resource};
-use crate::CliError;
 use crate::args::{ApplyArgs, ClusterTarget, LimitCommand, OutputFormat};
 use crate::client::{AdminClient, ApiResponse, encoded};
 use crate::output::Console;
+use crate::{CliError, human};
 
 pub(crate) fn run(
     target: &ClusterTarget,
@@ -57,7 +57,11 @@ fn set(
     // Validate locally, so that errors point to a line of this file rather than of the whole
     // cluster configuration.
     read(file)?;
-    let body = parse::<serde_json::Value>(file)?.to_string();
+    let keys = parse::<serde_json::Value>(file)?;
+    if keys.as_object().is_none_or(|keys| keys.is_empty()) {
+        return Err(invalid(file, &NO_KEYS));
+    }
+    let body = keys.to_string();
     let response =
         AdminClient::new(target)?.put(&format!("{PATH}?{}", config::query(options)), &body)?;
     config::print_change(target, &response, options.dry_run, output)
@@ -74,6 +78,9 @@ fn print_result(
 
 /// Reads and validates a limits file.
 pub(super) fn read(file: &Path) -> Result<LimitConfig, CliError> {
+    if parse::<serde_json::Value>(file)?.get("limits").is_some() {
+        return Err(invalid(file, &CLUSTER_FORM));
+    }
     let config = parse(file)?;
     holdline_limit::check(&config).map_err(|error| invalid(file, &error))?;
     Ok(config)
@@ -84,8 +91,20 @@ fn parse<T: serde::de::DeserializeOwned>(file: &Path) -> Result<T, CliError> {
     let text = std::fs::read_to_string(file).map_err(|error| invalid(file, &error))?;
     match file.extension().is_some_and(|extension| extension == "json") {
         true => serde_json::from_str(&text).map_err(|error| invalid(file, &error)),
-        false => toml::from_str(&text).map_err(|error| invalid(file, &error)),
+        false => toml::from_str(&text).map_err(|error| invalid_toml(file, &text, &error)),
     }
+}
+
+/// Reports the position and the message only. The parser's own format quotes the source line, which
+/// may contain a password.
+fn invalid_toml(file: &Path, text: &str, error: &toml::de::Error) -> CliError {
+    let Some(before) = error.span().and_then(|span| text.get(..span.start)) else {
+        return invalid(file, &error.message());
+    };
+    let line = before.matches('\n').count() + 1;
+    let column = before.chars().rev().take_while(|it| *it != '\n').count() + 1;
+    let file = format!("{}:{line}:{column}", file.display());
+    CliError::Limits { file, error: error.message().to_owned() }
 }
 
 fn invalid(file: &Path, error: &dyn std::fmt::Display) -> CliError {
@@ -98,7 +117,7 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
         return Ok(output.line(&response.body)?);
     }
     let limits: LimitsView = response.read()?;
-    output.line(&format!("{} active calls", limits.active_calls))?;
+    output.line(&human::active_calls(limits.active_calls))?;
     let header = [
         "CLASS", "PARENT", "ASSURED", "CEILING", "TOKENS", "LEASED", "ADMITTED", "MARKED",
         "REJECTED",
@@ -152,3 +171,7 @@ fn integer_part(tokens: &str) -> &str {
 }
 
 const PATH: &str = "/v1/limits";
+const NO_KEYS: &str =
+    "the file has no keys; to remove all limits, use a file that contains `class = []`";
+const CLUSTER_FORM: &str = "a limits file has no `limits` table: write [[concurrent]] for \
+    [[limits.concurrent]] and so on, or put these tables in the cluster configuration";

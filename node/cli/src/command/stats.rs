@@ -120,8 +120,13 @@ impl StatsArgs {
         let right: Vec<_> = (1..header.len()).collect();
         header.push("FAILURES");
         let mut rows = Vec::new();
-        for row in stats.rows.iter().chain([&stats.total]) {
-            rows.push(self.row(row.subject.name.clone(), &row.stats, Some(row)));
+        // With filters, the API names the total after them, which does not fit the column heading.
+        let filters = [&self.trunk, &self.trunk_in, &self.tenant, &self.destination, &self.pop];
+        let renames_total = !by.is_empty() && filters.iter().any(|it| it.is_some());
+        for (index, row) in stats.rows.iter().chain([&stats.total]).enumerate() {
+            let is_renamed = renames_total && index == stats.rows.len();
+            let name = if is_renamed { "total".to_owned() } else { row.subject.name.clone() };
+            rows.push(self.row(name, &row.stats, Some(row)));
             let points = row.series.iter().skip_while(|it| it.stats.attempts == 0);
             rows.extend(
                 points.map(|it| self.row(format!("  {}", human::time(&it.at)), &it.stats, None)),

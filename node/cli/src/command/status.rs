@@ -108,8 +108,10 @@ fn show(
     output.line(&format!("cluster {} is {colour}", health.cluster))?;
     let leader = human::dash(health.leader);
     output.line(&format!(
-        "leader {leader}, term {}, {} active calls, failure tolerance {}",
-        health.term, health.calls, health.failure_tolerance,
+        "leader {leader}, term {}, {}, failure tolerance {}",
+        health.term,
+        human::active_calls(health.calls),
+        health.failure_tolerance,
     ))?;
     if let Some(line) = format_line(health) {
         output.line(&line)?;

@@ -48,8 +48,10 @@ fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
     }
     let (word, leader) = (status::word(health.status), human::dash(health.leader));
     let first = format!(
-        "cluster {} is {word}: leader {leader}, {} active calls, failure tolerance {}",
-        health.cluster, health.calls, health.failure_tolerance
+        "cluster {} is {word}: leader {leader}, {}, failure tolerance {}",
+        health.cluster,
+        human::active_calls(health.calls),
+        health.failure_tolerance
     );
     let mut lines = vec![line(&first).fg(colour(health.status)).bold()];
     lines.extend(health.reasons.iter().map(|it| line(&it.detail).fg(colour(it.status))));

@@ -46,6 +46,7 @@ fn screen(state: &MonitorState, width: u16, height: u16) -> String {
 fn stats_prints_a_table_and_compare_reports_anomalies() {
     let served = serve(broken());
     has(&shown(&served, &["stats"]), &["carrier-a 60 65.0% 66.7% 57.5s - - 37.4 0 1 20×503 1×404"]);
+    has(&shown(&served, &["stats", "--trunk", "carrier-a"]), &["total 60 65.0%"]);
     has(&shown(&served, &["stats", "--wide"]), &["37.4 0 1 65.0% 33.3% 39 - 0 1"]);
     has(
         &shown(&served, &["stats", "--step", "minute", "--destination", "4"]),

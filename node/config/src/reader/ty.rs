@@ -260,6 +260,26 @@ pub(crate) fn int<T: FromStr + ToString>(range: RangeInclusive<u64>) -> Integer<
     }
 }
 
+/// The SIP status code with which a limit rejects a request.
+pub(crate) struct LimitStatus;
+
+impl Type for LimitStatus {
+    type Output = u16;
+
+    fn read(&self, value: &Value<'_>) -> Option<u16> {
+        let status = int::<u16>(0..=65_535).read(value)?;
+        value.report(match status {
+            429 | 503 => Ok(status),
+            _ => Err(invalid(format!("{status} is not allowed"), "use 429 or 503")),
+        })
+    }
+
+    fn describe(&self) -> ConfigKey {
+        let type_name = "integer, 429 or 503".to_owned();
+        ConfigKey { type_name, is_literal: true, ..ConfigKey::default() }
+    }
+}
+
 pub(crate) fn millis(range: RangeInclusive<u64>) -> Integer<Duration> {
     let convert = |n| Some(Duration::from_millis(n));
     Integer { range, allows_zero: false, convert, show: |time| time.as_millis().to_string() }

@@ -222,7 +222,7 @@ fn tokens() -> impl Type<Output = Tokens> {
 }
 
 fn status() -> impl Type<Output = u16> {
-    ty::int(400..=599)
+    ty::LimitStatus
 }
 
 fn dimension() -> impl Type<Output = Dimension> {

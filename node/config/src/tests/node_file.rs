@@ -221,7 +221,7 @@ fn the_initial_configuration_is_relative_to_the_node_file_and_need_not_exist() {
 fn a_missing_file_points_to_the_example() {
     let error = Config::load(Path::new("/nonexistent/node.toml")).unwrap_err().to_string();
     assert!(error.starts_with("/nonexistent/node.toml: cannot be read: No such file"), "{error}");
-    assert!(error.ends_with("holdline config example > node.toml"), "{error}");
+    assert!(error.ends_with("holdline config example --help"), "{error}");
 }
 
 #[test]
