@@ -200,7 +200,7 @@ async fn query_nodes(admin: Admin, end: Instant) -> Outcomes {
         match response.status {
             200 => answered.push((begun, Instant::now())),
             429 => {
-                assert!(response.body.contains("class \\\"all\\\""), "{}", response.body);
+                assert!(response.body.contains("rate limit \\\"all\\\""), "{}", response.body);
                 rejected += 1;
             }
             other => panic!("unexpected response to GET /v1/nodes: {other}: {}", response.body),

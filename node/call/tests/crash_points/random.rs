@@ -9,6 +9,7 @@ use super::point::{Fault, InFlight, Point};
 use super::script::{FLAVORS, SCRIPTS};
 use super::sweep::SweepResults;
 use super::verdict::run;
+use super::world::START;
 
 /// The environment variable that overrides [`SEEDS`] for a soak test.
 const MORE: &str = "HOLDLINE_CRASH_SEEDS";
@@ -31,8 +32,15 @@ fn random_faults_give_a_consistent_result() {
 /// owner has no record of either, and the retransmitted ACKs are lost at first.
 #[test]
 fn a_successor_does_not_reject_a_reinvite_that_its_predecessor_relayed() {
-    let point = Point::parse("race_reinvite_glare,Sipp,Handover:14,Kept,150,300,60,2282,None");
-    assert_eq!(run(&point.expect("a valid point")).violations, Vec::<String>::new());
+    let (mut found, mut waited) = (SweepResults::default(), false);
+    for seed in 1..=300 {
+        let point = format!("race_reinvite_glare,Sipp,Handover:14,Kept,150,300,60,{seed},None");
+        let run = run(&Point::parse(&point).expect("a valid point"));
+        waited |= run.trace.iter().any(|it| it.line(START).contains("reason: Waiting"));
+        found.note(&run, &run.violations);
+    }
+    found.report("loss patterns");
+    assert!(waited, "no loss pattern made the successor wait for an ACK");
 }
 
 /// Generates the point for `seed`.
