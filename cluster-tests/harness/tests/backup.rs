@@ -157,6 +157,7 @@ fn assert_bad_backups_are_rejected(cluster: &Cluster, file: &Path, key: &str, ot
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[expect(clippy::too_many_lines, reason = "one scenario from backup to restore")]
 async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
     let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();

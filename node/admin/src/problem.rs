@@ -58,6 +58,7 @@ impl Problem {
 }
 
 impl From<ClusterApiError> for Problem {
+    #[expect(clippy::too_many_lines, reason = "one arm per error")]
     fn from(error: ClusterApiError) -> Self {
         let detail = error.to_string();
         match error {

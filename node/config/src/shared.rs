@@ -73,7 +73,6 @@ pub struct SharedConfig {
     pub decks: Vec<DeckConfig>,
 }
 
-#[expect(clippy::too_many_lines, reason = "most of it is the list of keys")]
 pub(crate) fn read(root: &Table<'_>) -> Option<SharedConfig> {
     let (trunk_names, group_names) = (root.names("trunk"), root.names("trunk_group"));
     let origins = [&trunk_names[..], &[USERS][..]].concat();

@@ -109,7 +109,6 @@ macro_rules! declare_metrics {
 
         $($(
             $(#[doc = $help])+
-            #[must_use]
             pub fn $name($($label: impl Into<SharedString>),*) -> $kind {
                 $kind::register(declare_metrics!(@key $name $($label)*))
             }

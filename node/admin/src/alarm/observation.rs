@@ -169,6 +169,7 @@ fn of_health(facts: &ClusterStatus) -> impl Iterator<Item = Finding> {
     })
 }
 
+#[expect(clippy::too_many_lines, reason = "one message per alarm condition")]
 fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
     let (node, subject, mut observation) =
         (local.node, subject(Some(local.node)), Observation::default());

@@ -65,9 +65,8 @@ pub(super) async fn populated(dead: bool) -> Arc<Fake> {
     fake.configs.lock()[0].text += &toml::to_string(&limits).unwrap();
     let limits = serde_json::from_value(super::limits::LIMITS.clone()).unwrap();
     fake.limits.lock().set(&limits, crate::fake::START).unwrap();
-    // Setting the same limits again creates no version, but it does create an audit entry.
-    let unchanged = put(&fake, "/v1/limits", &super::limits::LIMITS.to_string()).await;
-    assert_eq!(unchanged.status, 200, "{}", unchanged.body);
+    // A failed change creates an audit entry, but no version.
+    assert!(put(&fake, "/v1/limits", "{").await.status.is_client_error());
     super::limits::use_them(&fake);
     fake
 }

@@ -45,29 +45,34 @@ fn a_successor_does_not_reject_a_reinvite_that_its_predecessor_relayed() {
 
 /// Generates the point for `seed`.
 fn point(seed: u64) -> Point {
-    let mut rng = SplitMix64::seed_from_u64(seed);
-    let script = &SCRIPTS[rng.random_range(0..SCRIPTS.len())];
-    let mut point = Point::new(script, FLAVORS[rng.random_range(0..FLAVORS.len())]);
-    point.faults = (0..rng.random_range(0..3_usize)).map(|_| fault(&mut rng)).collect();
-    point.in_flight =
-        if rng.random_range(0..2_usize) == 0 { InFlight::Kept } else { InFlight::Lost };
-    point.commit_ms = [1, 3, 20, 150, 700][rng.random_range(0..5_usize)];
-    point.takeover_ms = [300, 600, 1_500][rng.random_range(0..3_usize)];
-    point.loss = [0, 20, 60][rng.random_range(0..3_usize)];
+    let rng = &mut SplitMix64::seed_from_u64(seed);
+    let script = &SCRIPTS[below(rng, SCRIPTS.len())];
+    let mut point = Point::new(script, FLAVORS[below(rng, FLAVORS.len())]);
+    point.faults = (0..below(rng, 3)).map(|_| fault(rng)).collect();
+    point.in_flight = if below(rng, 2) == 0 { InFlight::Kept } else { InFlight::Lost };
+    point.commit_ms = [1, 3, 20, 150, 700][below(rng, 5)];
+    point.takeover_ms = [300, 600, 1_500][below(rng, 3)];
+    point.loss = [0, 20, 60][below(rng, 3)];
     point.seed = seed;
     point
 }
 
 fn fault(rng: &mut SplitMix64) -> Fault {
-    let k = rng.random_range(1..=14);
-    match rng.random_range(0..8_usize) {
+    let k = below(rng, 14) + 1;
+    match below(rng, 8) {
         0 => Fault::BeforeInput(k),
-        1 => Fault::BeforeDecision(rng.random_range(1..=5)),
+        1 => Fault::BeforeDecision(below(rng, 5) + 1),
         2 => Fault::AfterSend(k),
         3 => Fault::Handover(k),
         4 => Fault::Suspended(k),
         5 => Fault::CutOff(k),
-        6 => Fault::UnknownCommitted(rng.random_range(1..=5)),
-        _ => Fault::UnknownLost(rng.random_range(1..=5)),
+        6 => Fault::UnknownCommitted(below(rng, 5) + 1),
+        _ => Fault::UnknownLost(below(rng, 5) + 1),
     }
+}
+
+/// Returns a number below `limit`. Unlike `random_range`, this mapping does not depend on the
+/// version of `rand`, so a seed always selects the same point.
+fn below(rng: &mut SplitMix64, limit: usize) -> usize {
+    usize::try_from(rng.random::<u64>() >> 33).expect("31 bits fit") % limit
 }

@@ -72,7 +72,7 @@ fn the_monitor_fails_over_and_reports_when_no_node_responds() {
         Args::parse_from(["holdline", "monitor", "--url", &urls, "--token-file", token_file()]);
     let mut feed = MonitorFeed::connect(&args.target).unwrap();
     has(
-        &screen(&feed.poll(), 80, 24),
+        &screen(&feed.poll(), 90, 24),
         &["is green", BROKEN, "CPS: 0, peak 1", "carrier-a up 0 5 0.0%", "5×503"],
     );
     drop(first);

@@ -77,7 +77,6 @@ pub fn cluster_id(name: &str) -> ClusterId {
 }
 
 /// `this` is this node's ID. `seed` comes from the command line and overrides `join` and `members`.
-#[expect(clippy::too_many_lines, reason = "most of it is the list of keys")]
 pub(super) fn read(
     table: &Table<'_>,
     this: Option<NodeId>,

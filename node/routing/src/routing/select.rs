@@ -172,7 +172,7 @@ impl Selector {
                 return Err(TrunkChoice::Rejected(EndReason::BlockedByDeck.cause(403)));
             }
             Some(Exclusion::CallerId) => {
-                let cause = EndReason::NoTrunkForCallerId.cause_with(403, &request.origin.caller);
+                let cause = EndReason::NoTrunkForCallerId.cause_with(403, request.origin.caller);
                 return Err(TrunkChoice::Rejected(cause));
             }
         }

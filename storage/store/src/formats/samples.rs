@@ -172,6 +172,7 @@ fn best() -> BranchFailure {
     BranchFailure { attempt: 2, status: 486, response: Bytes::from_static(b"486") }
 }
 
+#[expect(clippy::too_many_lines, reason = "sets every field of the record")]
 pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
     CallRecord {
         call: id,
