@@ -8,7 +8,7 @@
 # make reference    Regenerate docs/reference from the code
 # make bench        Run the benchmarks and write a JSON report (ARGS='--only load,ramp', ARGS=--help)
 # make build-times  Measure the build times of a new clone, without and with caches (ARGS=demo)
-# make chaos        Run the long tests: interoperability, simulation and random faults (MINUTES=20)
+# make chaos        Run the long tests: interoperability, simulation and random faults (MINUTES=20, ONLY='sim|mutants')
 
 CARGO ?= cargo
 ARGS ?=

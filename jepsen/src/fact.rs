@@ -95,6 +95,21 @@ pub struct Converged {
     pub missing: String,
 }
 
+/// `:aborted`: the harness could not complete the run, so the history is incomplete.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Aborted {
+    /// The step that failed, and why.
+    pub error: String,
+}
+
+impl Aborted {
+    /// Returns the entry of a history, if its run was aborted.
+    #[must_use]
+    pub fn of(history: &History) -> Option<Self> {
+        history.facts("aborted").next().map(|(_, aborted)| aborted)
+    }
+}
+
 /// `:slots`: slot ownership as reported by one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slots {

@@ -1,7 +1,7 @@
 //! `jepsen`: injects faults into a cluster and checks the resulting history.
 //!
 //! The exit status is 0 if the run passed, 1 if a checker's verdict is invalid or unknown, and 2 if
-//! the run could not be performed.
+//! the harness could not complete the run.
 
 #![allow(clippy::print_stdout, reason = "a command-line tool prints its results")]
 

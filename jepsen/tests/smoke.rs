@@ -35,6 +35,15 @@ fn a_rate_limit_holds_in_every_window_when_a_follower_is_killed() {
 }
 
 #[test]
+#[ignore = "takes a minute; run by make chaos"]
+fn a_rollback_composes_with_a_disk_fault() {
+    let out = dir("compose");
+    let run = ["run", "--fault", "power-cut,rollback-to-snapshot-leader", "--minutes", "0.1"];
+    let (passed, text) = jepsen(&[&run[..], &["--seed", "77", "--out", &out]].concat());
+    assert!(passed, "{text}");
+}
+
+#[test]
 fn each_call_is_billed_once_across_restores() {
     let out = dir("restore");
     let run = ["restore", "--restores", "2", "--seed", "3", "--out", &out];

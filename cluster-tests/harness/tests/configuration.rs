@@ -173,7 +173,7 @@ async fn no_call_is_lost_during_changes_and_each_version_is_stored_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs a release build and an idle machine; run with make chaos"]
+#[ignore = "needs an optimized build and an idle machine; run with make chaos"]
 async fn no_call_is_lost_at_300_cps_with_a_change_per_second_and_two_leader_kills() {
     changes_beside_calls(100, 60).await;
 }

@@ -173,7 +173,7 @@ fn p99(from: &BTreeMap<u64, f64>, to: &BTreeMap<u64, f64>) -> f64 {
 
 /// Set `HOLDLINE_DECK_PREFIXES` and `HOLDLINE_DECK_CALLS` for a smaller run.
 #[tokio::test]
-#[ignore = "needs a release build and an idle machine; run with make chaos"]
+#[ignore = "needs an optimized build and an idle machine; run with make chaos"]
 async fn a_million_prefixes_are_applied_at_200_cps() {
     let size = |name, usual: u32| std::env::var(name).map_or(usual, |it| it.parse().unwrap());
     let (prefixes, rate) =

@@ -88,12 +88,16 @@ fn lossy_times(history: &History) -> Vec<(u64, u64)> {
 /// Faults that drop packets between nodes and user agents.
 const LOSSY: [&str; 3] = ["packet-loss", "isolate", "drop-then-kill"];
 
-/// Returns losses by fault and phase. Background calls are listed under the fault `none`.
+/// Returns losses by fault and phase. Background calls are listed under the fault `none`. The
+/// table of an aborted run is empty, because its calls had no chance to finish.
 #[must_use]
 pub fn losses(history: &History) -> BTreeMap<(String, String), Losses> {
     let faults: BTreeMap<u64, String> =
         history.facts::<Inject>("inject").map(|(_, inject)| (inject.id, inject.fault)).collect();
     let mut table: BTreeMap<(String, String), Losses> = BTreeMap::new();
+    if crate::fact::Aborted::of(history).is_some() {
+        return table;
+    }
     for reconciled in reconciled(history) {
         let fault = reconciled.call.fault_id.and_then(|id| faults.get(&id)).cloned();
         let key = (fault.unwrap_or_else(|| "none".into()), reconciled.call.phase.clone());

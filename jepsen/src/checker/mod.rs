@@ -2,7 +2,7 @@
 //! later, and each checker is tested against synthetic histories with known anomalies.
 //!
 //! A run passes if no [`Verdict`] is `Invalid` or `Unknown` and none of the checkers that the run
-//! requires is `Idle`.
+//! requires is `Idle`. A run that the harness aborted neither passes nor fails: see [`Outcome`].
 
 mod alarms;
 mod call_leak;
@@ -30,6 +30,7 @@ pub use commit_first::{FAULT as QUORUM_LOSS, PHASE as EXPIRING, TIMER_FAULT};
 pub use ledgers::{Losses, losses};
 pub use liveness::PHASE as FRESH;
 
+use crate::fact::Aborted;
 use crate::history::{History, HistoryOp};
 
 /// A checker's verdict on a history.
@@ -44,6 +45,41 @@ pub enum Verdict {
     /// The history contains nothing that this checker examines.
     Idle,
 }
+
+/// The result of a whole run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Passed,
+    /// The switch violated a property, or a checker could not decide.
+    Failed,
+    /// The harness could not complete the run. This says nothing about the switch.
+    Aborted,
+}
+
+impl Outcome {
+    /// Returns the outcome of a run from the results of [`check_all`].
+    #[must_use]
+    pub fn of(results: &[CheckResult]) -> Self {
+        match results {
+            [only] if only.checker == HARNESS => Self::Aborted,
+            _ if passed(results) => Self::Passed,
+            _ => Self::Failed,
+        }
+    }
+
+    /// Returns the outcome's label in reports.
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Passed => "PASSED",
+            Self::Failed => "FAILED",
+            Self::Aborted => "HARNESS ERROR, no verdict on the switch",
+        }
+    }
+}
+
+/// The name under which an aborted run is reported.
+const HARNESS: &str = "harness";
 
 /// A violation found by a checker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,8 +144,18 @@ impl Checker {
 }
 
 /// Runs all checkers. If a checker that the run requires is idle, its verdict becomes `Unknown`.
+///
+/// The history of an aborted run lacks the CDRs and final states, so most checkers would report
+/// false violations. The only verdict kept is that the cluster had failed to recover before the abort.
 #[must_use]
 pub fn check_all(history: &History) -> Vec<CheckResult> {
+    if let Some(Aborted { error }) = Aborted::of(history) {
+        let aborted =
+            CheckResult { verdict: Verdict::Unknown, ..CheckResult::idle(HARNESS, &error) };
+        let converge =
+            Some(converge::CHECKER.check(history)).filter(|it| it.verdict == Verdict::Invalid);
+        return converge.into_iter().chain([aborted]).collect();
+    }
     let run = crate::fact::Run::of(history).unwrap_or_default();
     let apply = |checker: &Checker| {
         let mut result = checker.check(history);

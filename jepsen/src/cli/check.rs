@@ -20,5 +20,5 @@ pub(super) fn execute(args: &CheckArgs) -> anyhow::Result<bool> {
     if let Some(html) = &args.html {
         std::fs::write(html, report::html(&history, &results))?;
     }
-    Ok(checker::passed(&results))
+    super::run::verdict(&results)
 }

@@ -34,6 +34,9 @@ pub(super) fn execute(args: &MutantsArgs) -> anyhow::Result<bool> {
         "{} does not exist; build it with: {BUILD}",
         switch.display()
     );
+    for name in &args.only {
+        anyhow::ensure!(ALL.iter().any(|it| it.name == name), "unknown mutant \"{name}\"");
+    }
     let mut table = Table::new();
     table.set_header(["mutant", "bug", "run", "expected checker", "detected by", "control run"]);
     let mut all_caught = true;
@@ -91,11 +94,17 @@ fn run_mutant(
     let file = file.with_context(|| format!("{name} did not run: {text}"))?;
     let json = std::fs::read_to_string(Path::new(file).with_extension("json"))?;
     let json: Value = serde_json::from_str(&json)?;
+    // An aborted run detects nothing.
+    anyhow::ensure!(json.get("aborted") != Some(&Value::Bool(true)), "{name}: {text}");
     let results = json.get("results").and_then(Value::as_array).cloned().unwrap_or_default();
     let failed = |result: &Value| {
         let verdict = result.get("verdict")?.as_str()?;
         let checker = result.get("checker")?.as_str()?;
-        matches!(verdict, "invalid" | "unknown").then(|| checker.to_owned())
+        match verdict {
+            "invalid" => Some(checker.to_owned()),
+            "unknown" => Some(format!("{checker} (undecided)")),
+            _ => None,
+        }
     };
     Ok(results.iter().filter_map(failed).collect())
 }

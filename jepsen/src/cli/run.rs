@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use holdline_cluster_tests::cluster::SipTransport;
-use jepsen::checker::CheckResult;
+use jepsen::checker::{CheckResult, Outcome};
 use jepsen::history::History;
 use jepsen::runner::{self, Plan, Request, Workload};
 use jepsen::world::Network;
@@ -60,8 +60,14 @@ pub(super) fn execute(args: RunArgs) -> anyhow::Result<bool> {
     let history = block_on(runner::run(network, &plan, &mut progress))?;
     let dir = args.out.unwrap_or_else(out_dir);
     let name = format!("{}-{}", request.faults.join("+"), plan.seed);
-    let results = check_and_save(&dir, &name, &history)?;
-    Ok(checker::passed(&results))
+    verdict(&check_and_save(&dir, &name, &history)?)
+}
+
+/// Returns whether a run passed, or an error if the harness aborted it.
+pub(super) fn verdict(results: &[CheckResult]) -> anyhow::Result<bool> {
+    let outcome = Outcome::of(results);
+    anyhow::ensure!(outcome != Outcome::Aborted, "the harness could not complete the run");
+    Ok(outcome == Outcome::Passed)
 }
 
 /// Runs a future on a new runtime. Ctrl-C drops the future, which stops the nodes.

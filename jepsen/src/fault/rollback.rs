@@ -24,11 +24,14 @@ pub(super) const SPECS: [FaultSpec; 2] = [
 ];
 
 const fn spec(name: &'static str, about: &'static str, role: TargetRole) -> FaultSpec {
-    FaultSpec::new((name, about), role, &[], 8_000, || Box::new(Rollback))
+    FaultSpec::new((name, about), role, &[], 8_000, || Box::new(Rollback::default()))
 }
 
-#[derive(Debug)]
-struct Rollback;
+#[derive(Debug, Default)]
+struct Rollback {
+    /// How often the node had logged [`NOTICED`] in earlier faults.
+    noticed_before: usize,
+}
 
 /// The age of the snapshot when it is restored.
 const LATER: Duration = Duration::from_secs(3);
@@ -43,10 +46,17 @@ fn dirs(world: &mut World, node: u64) -> anyhow::Result<(PathBuf, PathBuf)> {
     Ok((world.cluster.node(node)?.data_dir.clone(), copy))
 }
 
+/// Returns how often the node has logged [`NOTICED`].
+fn noticed(world: &mut World, node: u64) -> anyhow::Result<usize> {
+    let log = std::fs::read(&world.cluster.node(node)?.log)?;
+    Ok(String::from_utf8_lossy(&log).matches(NOTICED).count())
+}
+
 #[async_trait]
 impl Fault for Rollback {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         let (data, copy) = dirs(world, target.node)?;
+        self.noticed_before = noticed(world, target.node)?;
         // Pause the node so that the copy is atomic, like a hypervisor's snapshot.
         world.cluster.node(target.node)?.pause().await?;
         let copied = run(&format!("cp -a {} {}", data.display(), copy.display()));
@@ -58,8 +68,11 @@ impl Fault for Rollback {
         sleep(LATER).await;
         world.cluster.kill(target.node)?;
         let (data, copy) = dirs(world, target.node)?;
-        std::fs::remove_dir_all(&data)?;
-        std::fs::rename(&copy, &data)?;
+        // The data directory is a mount point if any fault of the run needs a disk, so only its
+        // contents can be replaced.
+        run(&format!("find {} -mindepth 1 -delete", data.display()))?;
+        run(&format!("cp -a {}/. {}", copy.display(), data.display()))?;
+        std::fs::remove_dir_all(&copy)?;
         Ok(world.cluster.restart(target.node)?)
     }
 
@@ -70,7 +83,7 @@ impl Fault for Rollback {
     ) -> anyhow::Result<Evidence> {
         let begun = Instant::now();
         while begun.elapsed() < NOTICED_WITHIN {
-            if world.cluster.node(target.node)?.log_tail(400).contains(NOTICED) {
+            if noticed(world, target.node)? > self.noticed_before {
                 let detail = format!("the node detected the rollback after {:?}", begun.elapsed());
                 return Ok(Evidence::new(true, detail));
             }

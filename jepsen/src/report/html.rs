@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use super::summary::word;
 use super::svg::{escape, timeline};
-use crate::checker::{self, CheckResult, Verdict};
+use crate::checker::{self, CheckResult, Outcome, Verdict};
 use crate::fact::{Effect, Inject, Run};
 use crate::history::{History, HistoryOp, edn};
 
@@ -36,8 +36,8 @@ pub fn html(history: &History, results: &[CheckResult]) -> String {
 
 fn write(out: &mut String, history: &History, results: &[CheckResult]) -> std::fmt::Result {
     let run = Run::of(history).unwrap_or_default();
-    let (class, verdict) =
-        if checker::passed(results) { ("ok", "passed") } else { ("bad", "failed") };
+    let class = if checker::passed(results) { "ok" } else { "bad" };
+    let verdict = Outcome::of(results).label();
     writeln!(out, "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\">")?;
     writeln!(out, "<title>Jepsen run, seed {}</title><style>{STYLE}</style>", run.seed)?;
     writeln!(

@@ -25,12 +25,11 @@ fn write(out: &mut String, histories: &[&History]) -> std::fmt::Result {
     writeln!(out, "\n## Runs\n")?;
     for history in histories {
         let run = Run::of(history).unwrap_or_default();
-        let results = checker::check_all(history);
-        let passed = if checker::passed(&results) { "passed" } else { "FAILED" };
+        let outcome = checker::Outcome::of(&checker::check_all(history)).label();
         let (started, commit, world) = (&run.started, &run.commit, &run.world);
         writeln!(
             out,
-            "- {}, {started}, commit `{commit}`, world `{world}`, {passed}:",
+            "- {}, {started}, commit `{commit}`, world `{world}`, {outcome}:",
             run.system
         )?;
         writeln!(out, "  `{}`", run.command)?;

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::json;
 
-use crate::checker::{self, CheckResult, Verdict};
+use crate::checker::{self, CheckResult, Outcome, Verdict};
 use crate::fact::Run;
 use crate::history::History;
 
@@ -35,10 +35,10 @@ fn write(out: &mut String, history: &History, results: &[CheckResult]) -> std::f
     for detail in &run.skipped {
         writeln!(out, "SKIPPED {detail}")?;
     }
-    let passed = if checker::passed(results) { "PASSED" } else { "FAILED" };
+    let outcome = Outcome::of(results).label();
     writeln!(
         out,
-        "{passed}: {} history entries, seed {}: {}",
+        "{outcome}: {} history entries, seed {}: {}",
         history.ops.len(),
         run.seed,
         run.command
@@ -78,6 +78,7 @@ pub fn json(history: &History, results: &[CheckResult]) -> String {
     };
     let document = json!({
         "passed": checker::passed(results),
+        "aborted": Outcome::of(results) == Outcome::Aborted,
         "run": Run::of(history),
         "results": results.iter().map(result).collect::<Vec<_>>(),
         "losses": losses.iter().map(loss).collect::<Vec<_>>(),

@@ -24,13 +24,13 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::checker;
-use crate::fact::Converged;
+use crate::fact::{Aborted, Converged};
 use crate::history::{History, Recorder};
 use crate::workload::{
     ADMINISTRATORS, Calls, Kind, ProbeWorkload, Registers, administer, consume, final_states,
     limit, resources, run_alarms, storm,
 };
-use crate::world::{DRAINED, Needs, Network, World};
+use crate::world::{DRAINED, Needs, Network, Stuck, World};
 
 /// Time limit for the cluster to recover fully.
 const CONVERGE_LIMIT: Duration = Duration::from_secs(60);
@@ -78,8 +78,7 @@ pub async fn run(network: Network, plan: &Plan, progress: Progress<'_>) -> anyho
     let outcome = run.execute().await;
     // Keep the history of an aborted run for diagnosis.
     if let Err(error) = &outcome {
-        let fact = Converged { after: None, ok: false, ms: 0, missing: format!("{error:#}") };
-        recorder.fact("run", "converged", &fact);
+        recorder.fact("run", "aborted", &Aborted { error: format!("{error:#}") });
         run.calls.give_up();
         run.calls.record_ledgers();
         (run.progress)(&format!("run aborted: {error:#}"));
@@ -132,7 +131,16 @@ impl Run<'_> {
 
         for (id, spec) in (1..).zip(self.plan.faults.clone()) {
             let began = Instant::now();
-            self.run_fault(id, spec).await.with_context(|| format!("fault {id}, {}", spec.name))?;
+            if let Err(error) = self.run_fault(id, spec).await {
+                // Only an unresponsive cluster is a verdict on the switch.
+                let Some(Stuck(missing)) = error.downcast_ref().cloned() else {
+                    return Err(error.context(format!("fault {id}, {}", spec.name)));
+                };
+                (self.progress)(&format!("no further faults are injected: {missing}"));
+                let fact = Converged { after: Some(id - 1), ok: false, ms: 0, missing };
+                recorder.fact("nemesis", "converged", &fact);
+                break;
+            }
             // Leave a quarter of the time free of faults. Skip the pause after the last fault, so
             // that the final state is read before tombstones expire.
             if id < self.plan.faults.len() as u64 {
@@ -153,7 +161,7 @@ impl Run<'_> {
             (self.progress)("the CDR or alarm consumer did not finish in time");
         }
         resources(&mut self.world, "after").await;
-        final_states(&self.world, SAME_LIMIT).await?;
+        final_states(&self.world, SAME_LIMIT).await.context("cannot read the final state")?;
         self.calls.record_ledgers();
         Ok(())
     }

@@ -8,6 +8,7 @@ use holdline_cluster_tests::ua::{AgentError, Trigger};
 use tokio::time::Instant;
 
 use crate::workload::{Calls, Kind};
+use crate::world::Stuck;
 
 /// The number of calls per phase.
 const CALLS: usize = 6;
@@ -65,7 +66,9 @@ impl<'a> TargetCalls<'a> {
         while !calls.ready(&ringing, &up) {
             anyhow::ensure!(
                 Instant::now() < deadline,
-                "call setup timed out before the fault was injected"
+                Stuck(format!(
+                    "calls were not set up within {SETUP_LIMIT:?}, before fault {fault_id}"
+                ))
             );
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

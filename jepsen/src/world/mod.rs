@@ -11,5 +11,5 @@ pub use command::{CommandError, has, run};
 pub use disk::Disk;
 pub use lan::{Lan, Rule};
 pub use network::{FAKETIME, Needs, Network};
-pub use nodes::{Agents, Converge, DRAINED, NODES, SHORT_CALLS_MS, World};
+pub use nodes::{Agents, Converge, DRAINED, NODES, SHORT_CALLS_MS, Stuck, World};
 pub use tools::Tools;

@@ -62,6 +62,12 @@ pub struct World {
     network: Network,
 }
 
+/// The cluster does not serve although no fault is active. Unlike other errors of a run, this one
+/// is a failure of the switch.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Stuck(pub String);
+
 /// The result of waiting for convergence.
 #[derive(Clone, Debug)]
 pub struct Converge {
@@ -222,7 +228,10 @@ impl World {
             if let Some(leader) = newest.and_then(|health| health.leader) {
                 return Ok(leader);
             }
-            anyhow::ensure!(Instant::now() < deadline, "no leader was elected within 20 s");
+            anyhow::ensure!(
+                Instant::now() < deadline,
+                Stuck("no leader was elected within 20 s".into())
+            );
             tokio::time::sleep(POLL).await;
         }
     }

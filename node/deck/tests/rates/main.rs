@@ -139,7 +139,7 @@ fn the_encoding_is_stable() {
 }
 
 #[test]
-#[ignore = "needs a release build: make chaos"]
+#[ignore = "needs an optimized build: make chaos"]
 #[expect(clippy::disallowed_methods, reason = "this test measures elapsed time")]
 fn a_million_prefixes_are_looked_up_within_a_microsecond_and_100_mib() {
     let mut rng = SplitMix64::seed_from_u64(1);

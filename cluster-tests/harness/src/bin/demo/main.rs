@@ -1,7 +1,7 @@
 //! `make demo`: places SIP calls through a three-node cluster and kills their owner in each call
 //! phase.
 //!
-//! The exit status is 0 if no call was lost, 1 if verification failed, and 2 if the demo did not
+//! The exit status is 0 if no call was lost, 1 if a call was lost or hung, and 2 if the demo did not
 //! finish.
 
 mod play;
@@ -12,6 +12,7 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::process::ExitCode;
 
 use clap::Parser;
+use holdline_cluster_tests::stage::StageError;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Places SIP calls through three Holdline nodes on loopback, kills the node that owns them in each
@@ -58,7 +59,9 @@ async fn main() -> ExitCode {
                 "To repeat this run: make demo ARGS='--seed {seed} --calls {}'",
                 args.calls
             ));
-            ExitCode::from(2)
+            // Calls that hang are a failure of the switch, not of the demo.
+            let hung = matches!(error.downcast_ref(), Some(StageError::Calls { .. }));
+            ExitCode::from(if hung { 1 } else { 2 })
         }
     }
 }
