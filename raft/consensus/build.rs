@@ -42,7 +42,7 @@ const UNARY: [[&str; 5]; 9] = [
     ],
 ];
 /// The methods of the join service, in the same layout.
-const JOIN: [[&str; 5]; 3] = [
+const JOIN: [[&str; 5]; 4] = [
     [
         "greet",
         "Greet",
@@ -50,6 +50,7 @@ const JOIN: [[&str; 5]; 3] = [
         "GreetingResponse",
         "Returns the node's view of the cluster.",
     ],
+    ["invite", "Invite", "Invitation", "InvitationResponse", "Invites the node to a new cluster."],
     ["join", "Join", "JoinRequest", "JoinResponse", "Requests admission to the cluster."],
     [
         "check_rollback",

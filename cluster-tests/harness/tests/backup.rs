@@ -13,7 +13,6 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::console::exchange;
-use crate::until;
 
 const PASSWORD: &str = "correct horse battery";
 const LIMITS: &str = r#"
@@ -58,11 +57,12 @@ async fn wait_known(cluster: &Cluster, path: &str, known: impl Fn(&Value) -> boo
     let end = Instant::now() + Duration::from_secs(10);
     for node in cluster.running() {
         loop {
-            let seen = cluster.admin(node).document(path).await.unwrap();
-            if known(&seen) {
+            // After a restore, a node rejects requests for CDRs until it has copied them.
+            let seen = cluster.admin(node).document(path).await;
+            if seen.as_ref().is_ok_and(&known) {
                 break;
             }
-            assert!(Instant::now() < end, "node {node}: {path}: {seen}");
+            assert!(Instant::now() < end, "node {node}: {path}: {seen:?}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -215,12 +215,9 @@ async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
         fs::rename(dir.join(format!("node-{id}")), dir.join(format!("lost-{id}"))).unwrap();
     }
     assert_bad_backups_are_rejected(&stage.cluster, &file, &key, &other);
-    for id in 1..=3 {
-        let config = dir.join(format!("node-{id}.toml"));
-        let output =
-            holdline(&stage.cluster, &[&restore[..], &[config.to_str().unwrap()]].concat());
-        assert!(stdout(&output).contains("10 calls ended"), "{output:?}");
-    }
+    let restore = [&restore[..], &[config.to_str().unwrap()]].concat();
+    let output = holdline(&stage.cluster, &restore);
+    assert!(stdout(&output).contains("10 calls ended"), "{output:?}");
     stage.cluster.start_all().await.unwrap();
 
     let wanted = |page: &Value| page["items"].as_array().is_some_and(|items| items.len() == 30);
@@ -246,33 +243,21 @@ async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
 
 /// Restores the same backup again. The CDRs in `seen` were exported between the two restores.
 async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
-    // The operator gives the last node the wrong generation.
-    for (id, generation) in [(1, "2"), (2, "2"), (3, "3")] {
+    let before = stage.cluster.admin(1).health().await.unwrap().cluster_id;
+    for id in 1..=3 {
         stage.cluster.kill(id).unwrap();
-        let node = stage.cluster.node(id).unwrap();
-        fs::remove_dir_all(&node.data_dir).unwrap();
-        let config = node.config.to_str().unwrap().to_owned();
-        let args = [restore, &[config.as_str(), "--generation", generation]].concat();
-        assert!(
-            stdout(&holdline(&stage.cluster, &args)).contains(&format!("generation {generation}"))
-        );
+        fs::remove_dir_all(&stage.cluster.node(id).unwrap().data_dir).unwrap();
     }
-    (1..=3).for_each(|id| stage.cluster.restart(id).unwrap());
-    let node = stage.cluster.node(3).unwrap();
-    until("node 3 is isolated", async || node.log_tail(200).contains("another restore generation"))
-        .await;
-    node.kill().unwrap();
-    fs::remove_dir_all(&node.data_dir).unwrap();
-    let config = node.config.to_str().unwrap().to_owned();
-    stdout(&holdline(&stage.cluster, &[restore, &[config.as_str(), "--generation", "2"]].concat()));
+    stdout(&holdline(&stage.cluster, restore));
     stage.cluster.start_all().await.unwrap();
+    assert_ne!(stage.cluster.admin(1).health().await.unwrap().cluster_id, before);
     let fresh = stage.bring_up(5, 3).await.unwrap();
     stage.hang_up(&fresh).await.unwrap();
     let new = exported(&stage.cluster, seen.last());
     assert!(new.len() == 15 && !new.iter().any(|id| seen.contains(id)), "{new:?} after {seen:?}");
     for (after, words) in [
         (seen[0].as_str(), "was restored from a backup after record"),
-        ("3000000000000.0", "is from this cluster"),
+        ("280000000000000.0", "is from this cluster"),
     ] {
         let output = holdline(&stage.cluster, &["cdr", "export", "--after", after]);
         let printed = String::from_utf8_lossy(&output.stderr);
@@ -290,7 +275,7 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
         let line = format!("GET /v1/cdrs/export?after={after}");
         let admin = stage.cluster.admin(1);
         let response = exchange(&admin, &line, "Connection: close\r\n", "").await.unwrap();
-        assert_eq!(response.contains("holdline-restored: 2\r\n"), is_reported, "{response}");
+        assert_eq!(response.contains("holdline-restored: "), is_reported, "{response}");
     }
     stage.cluster.pass().unwrap();
 }
@@ -312,12 +297,10 @@ async fn node_removed_before_the_backup_can_be_a_member_of_the_restored_cluster(
         }
         fs::rename(dir.join(format!("node-{id}")), dir.join(format!("lost-{id}"))).unwrap();
     }
-    for id in 1..=3 {
-        let config = dir.join(format!("node-{id}.toml"));
-        let config = config.to_str().unwrap();
-        let args = ["snapshot", "restore", path, "--key-file", &key, "--config", config];
-        stdout(&holdline(&stage.cluster, &args));
-    }
+    let config = dir.join("node-1.toml");
+    let args =
+        ["snapshot", "restore", path, "--key-file", &key, "--config", config.to_str().unwrap()];
+    stdout(&holdline(&stage.cluster, &args));
     stage.cluster.start_all().await.unwrap();
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     let members = stage.cluster.admin(1).members().await.unwrap();

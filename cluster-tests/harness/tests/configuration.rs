@@ -402,6 +402,8 @@ async fn an_invalid_initial_configuration_stops_the_node() {
     let mut cluster = Cluster::prepare(&ClusterOptions { nodes: 1, ..Default::default() }).unwrap();
     cluster.seed("[[route]]\nprefix = \"7\"\ntrunks = [\"missing\"]\n").unwrap();
     cluster.restart(1).unwrap();
+    // The node may exit before it responds.
+    let _exited = cluster.init().await;
     let node = cluster.node(1).unwrap();
     assert!(!node.wait_exit(LIMIT).await.unwrap().success());
     let log = node.log_tail(40);
@@ -415,6 +417,7 @@ async fn a_node_is_not_ready_and_processes_no_sip_until_the_cluster_is_configure
     let file = std::fs::read_to_string(&cluster.node(1).unwrap().config).unwrap();
     write(&cluster, "node-1.toml", &file.replace("initial_config", "# initial_config"));
     cluster.restart(1).unwrap();
+    cluster.init().await.unwrap();
     let (admin, deadline) = (cluster.admin(1), Instant::now() + LIMIT);
     loop {
         let checks =

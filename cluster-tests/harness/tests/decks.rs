@@ -75,9 +75,9 @@ async fn restore_and_join(cluster: &mut Cluster, prefixes: usize) {
     for id in &nodes {
         cluster.kill(*id).unwrap();
         fs::remove_dir_all(&cluster.node(*id).unwrap().data_dir).unwrap();
-        let restore = format!("snapshot restore backup --key-file key --config node-{id}.toml");
-        run_ok(cluster.command().args(restore.split(' ')).current_dir(&dir));
     }
+    let restore = "snapshot restore backup --key-file key --config node-1.toml";
+    run_ok(cluster.command().args(restore.split(' ')).current_dir(&dir));
     cluster.start_all().await.unwrap();
     let (joiner, seed) = (nodes.len() as u64 + 1, cluster.site().node(1, RPC_PORT));
     cluster.join(joiner, &Joiner::by(seed)).unwrap();

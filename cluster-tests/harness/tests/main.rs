@@ -22,6 +22,7 @@ mod disk;
 mod edges;
 mod encryption;
 mod format;
+mod founding;
 mod interop;
 mod ipv6;
 mod keys;

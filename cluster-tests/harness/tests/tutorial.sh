@@ -21,6 +21,7 @@ fail() {
 # Masks the values that differ between runs, and the column widths that depend on them.
 normalize() {
     sed -E 's/│|─/ /g; s/ +/ /g; s/^ | $//g
+        s/^cluster ID [0-9]+/cluster ID/
         s/[0-9a-f]{16,}|^[0-9]+\.[0-9]+ /ID /
         s/[0-9]{4}-[0-9]{2}-[0-9]{2} |[0-9]{2}:[0-9]{2}:[0-9.]+/TIME/g
         s/(in|ANSWERED) [0-9][0-9.ms]*( ms)?/\1 DURATION/

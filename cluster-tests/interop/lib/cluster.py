@@ -158,12 +158,21 @@ reserve_bytes = 0
             self.processes[host] = subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
 
     def start_all(self, cases):
-        """Starts all nodes, waits until they are ready and creates the users of `cases`."""
+        """Starts all nodes, initializes the cluster, waits until they are ready and creates the users of `cases`."""
         for host in self.hosts:
             self.start(host)
+        self.init()
         for host in self.hosts:
             self.wait_ready(host)
         self.import_users(cases)
+
+    def init(self, timeout=60):
+        """Runs `holdline cluster init`, which fails until all nodes are listening."""
+        deadline = time.time() + timeout
+        while (result := self.command(self.hosts[-1], "cluster", "init")).returncode != 0:
+            if time.time() > deadline or any(process.poll() is not None for process in self.processes.values()):
+                raise RuntimeError(f"cannot initialize the cluster: {result.stderr}; see the nodes' logs")
+            time.sleep(0.2)
 
     def token_file(self, host):
         """Returns the path of the admin token, which the node replaces at each start."""

@@ -31,6 +31,8 @@ pub enum Fault {
     PowerCut(usize),
     /// Cuts the power of all machines at once.
     Blackout,
+    /// Restarts all machines, all but this one without their data volumes until the fault ends.
+    EmptyMajority(usize),
     /// Pauses the process until the fault ends. Its clocks keep running.
     Pause(usize),
     /// Stops the process gracefully. It restarts a second after it exits.
@@ -112,7 +114,8 @@ fn one(rng: &mut SimRng, nodes: usize) -> Fault {
         9 => Fault::Disorder(rng.between(20, 400)),
         10..=12 => Fault::Kill(one),
         13 | 14 => Fault::PowerCut(one),
-        15 => Fault::Blackout,
+        15 if step % 2 == 0 => Fault::Blackout,
+        15 => Fault::EmptyMajority(one),
         16 => Fault::Stop(one),
         17 => Fault::SlowDisk(one, rng.between(5, 400)),
         18 => Fault::DiskFails(one),

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -33,6 +34,8 @@ pub struct Host {
     net: Net,
     hosts: Arc<BTreeMap<SocketAddr, HostId>>,
     pub disk: Disk,
+    /// The disk and the data directory while they are not mounted.
+    volume: Option<(Disk, PathBuf)>,
     pub clocks: Clocks,
     metrics: PrometheusHandle,
     run: Option<Run>,
@@ -85,7 +88,18 @@ impl Host {
         clocks: Clocks,
         metrics: PrometheusHandle,
     ) -> Self {
-        Self { id, config, net, hosts, disk, clocks, metrics, run: None, paused: false }
+        Self {
+            id,
+            config,
+            net,
+            hosts,
+            disk,
+            volume: None,
+            clocks,
+            metrics,
+            run: None,
+            paused: false,
+        }
     }
 
     /// Returns whether the process is running.
@@ -204,6 +218,25 @@ impl Host {
         let at = run.at_base;
         let _frozen = os::freeze(at);
         drop(run);
+    }
+
+    /// Replaces the disk and the data directory of a stopped host with empty ones, unless they are
+    /// replaced already.
+    pub fn unmount_volume(&mut self, empty: Disk) {
+        if self.volume.is_none() {
+            let mount_point = self.config.node.data_dir.with_extension("unmounted");
+            let data_dir = std::mem::replace(&mut self.config.node.data_dir, mount_point);
+            self.volume = Some((std::mem::replace(&mut self.disk, empty), data_dir));
+        }
+    }
+
+    /// Stops the process and undoes [`Host::unmount_volume`]. Returns false if there is nothing to
+    /// undo.
+    pub fn mount_volume(&mut self) -> bool {
+        let Some(volume) = self.volume.take() else { return false };
+        self.end(true);
+        (self.disk, self.config.node.data_dir) = volume;
+        true
     }
 
     /// Steps the wall clock forward or backward.

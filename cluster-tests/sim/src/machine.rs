@@ -74,8 +74,8 @@ impl Machine for SimMachine {
         let wake = Box::new(move || wake.notify_one());
         let log = LogStore::open_without_thread(engine, group, options, wake)?;
         tasks.spawn(sync(log.clone(), self.disk.clone(), queued));
-        let lease = data_dir.lease();
-        Ok((data_dir, Storage { log, state, snapshots, lease }))
+        let (lease, cluster_id) = (data_dir.lease(), data_dir.cluster_id());
+        Ok((data_dir, Storage { log, state, snapshots, lease, cluster_id }))
     }
 
     async fn listen(&self, rpc: SocketAddr) -> Result<Acceptor, NodeError> {

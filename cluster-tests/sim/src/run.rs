@@ -162,6 +162,8 @@ impl Run {
         for node in 0..self.world.hosts.len() {
             self.world.boot(node)?;
         }
+        self.until(100)?;
+        self.world.init();
         self.converge("form")?;
         // The fault schedule starts at this time.
         self.until(FORMED_MS)?;

@@ -165,6 +165,27 @@ impl World {
         host.boot(self.now_ms, Arc::clone(&self.pager))
     }
 
+    /// Initializes the cluster through the last two nodes at once, as two operators might.
+    pub fn init(&self) {
+        for host in self.hosts.iter().rev().take(2) {
+            let Some(started) = host.started() else { continue };
+            host.spawn(async move {
+                // If no request succeeds, the cluster does not converge.
+                let _result = started.api.init_cluster(false).await;
+            });
+        }
+    }
+
+    /// Restarts the nodes whose volumes are not mounted, with their volumes.
+    fn mount_volumes(&mut self) -> anyhow::Result<()> {
+        for node in 0..self.hosts.len() {
+            if self.hosts.get_mut(node).is_some_and(Host::mount_volume) {
+                self.boot(node)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Checks the invariants that apply at every step.
     fn check_invariants(&mut self) {
         let mut acting = Vec::new();
@@ -225,6 +246,18 @@ impl World {
             Fault::Kill(node) => self.crash(node, true),
             Fault::PowerCut(node) => self.crash(node, false),
             Fault::Blackout => (0..self.hosts.len()).for_each(|node| self.crash(node, false)),
+            Fault::EmptyMajority(survivor) => {
+                for node in 0..self.hosts.len() {
+                    self.crash(node, false);
+                    let empty = Disk::new(HostId(node), Arc::new(self.checker.clone()));
+                    if node != survivor {
+                        self.with(node, |host| host.unmount_volume(empty));
+                    }
+                    // The empty nodes get a head start.
+                    let delay = if node == survivor { RESTART_DELAY_MS } else { 1 };
+                    self.restart_at.insert(node, self.now_ms + delay);
+                }
+            }
             Fault::Pause(node) => self.with(node, |host| host.pause(true)),
             Fault::Stop(node) => self.with(node, |host| host.request_stop()),
             Fault::SlowDisk(node, ms) => self.with(node, |host| host.disk.set_sync(ms)),
@@ -267,6 +300,7 @@ impl World {
                     self.boot(node)?;
                 }
             }
+            Fault::EmptyMajority(_) => self.mount_volumes()?,
             Fault::SlowDisk(node, _) => self.with(node, |host| host.disk.set_sync(1)),
             Fault::Pause(node) => self.with(node, |host| host.pause(false)),
             Fault::Drain(node) => self.drain(node, false),
@@ -283,6 +317,7 @@ impl World {
     pub fn heal(&mut self) -> anyhow::Result<()> {
         self.net.note(format_args!("all faults healed"));
         self.net.set_links(|link| *link = Link::default());
+        self.mount_volumes()?;
         for node in 0..self.hosts.len() {
             self.with(node, |host| {
                 host.disk.set_sync(1);

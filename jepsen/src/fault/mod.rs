@@ -10,6 +10,7 @@ mod clock_rate;
 mod delay;
 mod disk_full;
 mod drain;
+mod empty_majority;
 mod fsync;
 mod kill;
 mod loss;
@@ -147,6 +148,7 @@ pub fn all() -> Vec<FaultSpec> {
         vm_pause::SPECS.as_slice(),
         &[stale_virtual_ip::SPEC],
         rollback::SPECS.as_slice(),
+        &[empty_majority::SPEC],
         unplugged::SPECS.as_slice(),
         power::SPECS.as_slice(),
         fsync::SPECS.as_slice(),

@@ -61,7 +61,7 @@ pub async fn run_restore(
         let inject = Inject { id: number, fault: FAULT.into(), targets: vec![], leader: None };
         recorder.fact("nemesis", "inject", &inject);
         recorder.invoke(OPERATOR, "restore", &number);
-        let evidence = lose_and_restore(&mut world, &file, &key)?;
+        let evidence = lose_and_restore(&mut world, &file, &key).await?;
         let took_effect = evidence.contains("calls ended");
         recorder.fact("nemesis", "effect", &Effect { id: number, took_effect, evidence });
         let back = world.converge(CONVERGE_LIMIT).await;
@@ -144,19 +144,21 @@ fn operator(
     Ok(String::from_utf8_lossy(&output.stdout).trim().replace('\n', "; "))
 }
 
-/// Kills all nodes, deletes their data and restores each from the backup. Returns the output of the
-/// last restore.
-fn lose_and_restore(world: &mut World, file: &Path, key: &Path) -> anyhow::Result<String> {
+/// Kills all nodes, deletes their data, restores node 1 from the backup and initializes the new
+/// cluster. Returns the output of the restore.
+async fn lose_and_restore(world: &mut World, file: &Path, key: &Path) -> anyhow::Result<String> {
     for id in 1..=NODES {
         world.cluster.kill(id)?;
     }
-    let mut text = String::new();
     for id in 1..=NODES {
-        let data_dir = world.cluster.node(id)?.data_dir.clone();
-        std::fs::remove_dir_all(&data_dir)?;
-        let config = world.cluster.dir().join(format!("node-{id}.toml"));
-        text = operator(&world.cluster, &["snapshot", "restore"], file, key, Some(&config))?;
+        std::fs::remove_dir_all(&world.cluster.node(id)?.data_dir)?;
     }
+    let config = world.cluster.node(1)?.config.clone();
+    let text = operator(&world.cluster, &["snapshot", "restore"], file, key, Some(&config))?;
+    for id in 1..=NODES {
+        world.cluster.restart(id)?;
+    }
+    world.cluster.init().await?;
     Ok(text)
 }
 

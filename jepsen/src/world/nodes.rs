@@ -124,6 +124,7 @@ impl World {
         for id in 1..=NODES {
             world.cluster.restart(id)?;
         }
+        world.cluster.init().await?;
         let up = world.converge(START_LIMIT).await;
         anyhow::ensure!(up.ok, "the cluster is not ready after {START_LIMIT:?}: {}", up.missing);
         Ok(world)

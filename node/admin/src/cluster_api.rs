@@ -29,7 +29,7 @@ use holdline_model::{
 };
 use holdline_storage::CdrQuery;
 
-use holdline_raft::{ChangedMembership, MemberChange};
+use holdline_raft::{ChangedMembership, Founded, InitError, MemberChange};
 
 pub use access::AccessApi;
 pub use alarm::AlarmApi;
@@ -147,6 +147,10 @@ pub trait ClusterApi:
     /// Starts or stops draining a node, and returns the log index. The leader moves the slots
     /// afterwards.
     async fn set_draining(&self, node: NodeId, draining: bool) -> Result<u64, ClusterApiError>;
+
+    /// Founds a cluster of this node and the other configured members. With `force`, a minority of
+    /// them may be unreachable.
+    async fn init_cluster(&self, force: bool) -> Result<Founded, InitError>;
 
     /// Changes the membership through the leader. Returns once the change and its slot moves are
     /// committed.

@@ -23,12 +23,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use holdline_model::{
     Admit, AnswerState, Aor, Binding, CallId, CallRecord, Cause, Cdr, CdrId, CdrRetention, CdrSink,
-    Cidr, ConfigVersion, CseqShift, Dialog, Disposition, EndState, Epoch, Flow, Format, Ha1,
-    HangupBy, Incarnation, Listener, LocationRecord, Millis, Name, NodeId, NodeRecord, NodeRole,
-    OwnerSpan, Phase, Roster, SlotId, SlotRecord, Step, Target, TransferReason, Transport,
-    UserRecord,
+    Cidr, ClusterId, ConfigVersion, CseqShift, Dialog, Disposition, EndState, Epoch, Flow, Format,
+    Ha1, HangupBy, Incarnation, Listener, LocationRecord, Millis, Name, NodeId, NodeRecord,
+    NodeRole, OwnerSpan, Phase, Roster, SlotId, SlotRecord, Step, Target, TransferReason,
+    Transport, UserRecord,
 };
-use holdline_raft::{ChangeError, ChangedMembership, MemberChange, Tolerance};
+use holdline_raft::{ChangeError, ChangedMembership, Founded, InitError, MemberChange, Tolerance};
 use holdline_routing::{Reachability, TrunkHealth, TrunkState};
 use holdline_storage::CdrQuery;
 use parking_lot::Mutex;
@@ -260,6 +260,10 @@ impl ClusterApi for Fake {
         Ok(LOG_INDEX)
     }
 
+    async fn init_cluster(&self, _force: bool) -> Result<Founded, InitError> {
+        Ok(Founded { cluster: ClusterId(77), is_new: true, absent: Vec::new() })
+    }
+
     async fn change_members(
         &self,
         change: MemberChange,
@@ -364,6 +368,8 @@ pub const LOG_INDEX: u64 = 4711;
 pub fn cluster_status() -> ClusterStatus {
     ClusterStatus {
         cluster: Name::from("test"),
+        cluster_id: Some(ClusterId(77)),
+        founding_problems: Vec::new(),
         format: Format::newest(),
         served_by: NodeId(1),
         leader: Some(NodeId(1)),

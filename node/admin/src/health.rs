@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use holdline_model::NodeId;
+use holdline_raft::FoundingProblem;
 
 use super::cluster_api::{ClusterStatus, LostMessages, MemberStatus};
 
@@ -67,6 +68,7 @@ pub fn evaluate(cluster: &ClusterStatus, certificates: &[(String, i64)]) -> Heal
     let serving = cluster.formed && cluster.leader.is_some();
     let failure_tolerance = if serving { voters_alive.saturating_sub(quorum) } else { 0 };
     let mut reasons = Vec::new();
+    founding(cluster, &mut reasons);
     check_quorum(cluster, voters_alive, quorum, &mut reasons);
     slots(cluster, &mut reasons);
     members(cluster, &mut reasons);
@@ -93,7 +95,21 @@ pub(super) const fn quorum_of(voters: usize) -> usize {
     voters / 2 + 1
 }
 
+/// Adds the reasons why the members are not one cluster.
+fn founding(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
+    for problem in &cluster.founding_problems {
+        // If a member of another cluster costs the quorum, that is a reason of its own.
+        let is_member_lost = matches!(problem, FoundingProblem::OtherCluster { .. });
+        let status = if is_member_lost { HealthStatus::Yellow } else { HealthStatus::Red };
+        let reason = reason(status, problem.code(), problem.to_string(), problem.next_step());
+        reasons.push(Reason { node: problem.node().map(|node| node.0), ..reason });
+    }
+}
+
 fn check_quorum(cluster: &ClusterStatus, alive: usize, quorum: usize, reasons: &mut Vec<Reason>) {
+    if cluster.cluster_id.is_none() && !cluster.founding_problems.is_empty() {
+        return;
+    }
     if cluster.leader.is_none() || alive < quorum {
         let (node, term) = (cluster.served_by, cluster.term);
         reasons.push(reason(

@@ -22,9 +22,9 @@ pub(super) fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
         check("leader", status.leader.is_none(), &|| {
             "no leader is known: a quorum of members is not reachable".to_owned()
         }),
-        check("admitted", !status.takes_part, &|| {
-            "the log is empty: the node is waiting for a quorum of the initial members, or to be admitted"
-                .to_owned()
+        check("admitted", !status.takes_part, &|| match status.founding_problems.first() {
+            Some(problem) => format!("{problem}; {}", problem.next_step()),
+            None => "the node is waiting for a quorum of members to respond".to_owned(),
         }),
         check("configuration", !status.configured, &|| {
             "there is no cluster configuration yet: run `holdline config apply FILE`, or set cluster.initial_config"

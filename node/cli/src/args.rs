@@ -184,6 +184,11 @@ pub(super) enum CliCommand {
     Dev(DevArgs),
     /// Run, drain or undrain a node
     Node(NodeArgs),
+    /// Initialize a new cluster
+    Cluster {
+        #[command(subcommand)]
+        command: ClusterCommand,
+    },
     /// Manage cluster membership
     Member {
         #[command(subcommand)]
@@ -389,6 +394,20 @@ pub(super) enum KeyCommand {
     Prune {
         /// Storage encryption key file
         file: PathBuf,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ClusterCommand {
+    /// Initialize a new cluster, and wait until it is ready
+    ///
+    /// Run this once, against one node, after starting all members with empty data directories.
+    /// After a restore, run it against the restored node. It never changes an existing cluster.
+    Init {
+        /// Proceed although a minority of the members is unreachable. Make sure that they hold no
+        /// data
+        #[arg(long)]
+        force: bool,
     },
 }
 

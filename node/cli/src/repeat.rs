@@ -19,6 +19,9 @@ pub(crate) struct WaitArgs {
 }
 
 impl WaitArgs {
+    /// Waits for as long as `--wait` without a value does.
+    pub(crate) const DEFAULT: Self = Self { wait: Some(120) };
+
     pub(crate) const fn is_set(self) -> bool {
         self.wait.is_some()
     }

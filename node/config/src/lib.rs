@@ -32,7 +32,7 @@ pub use error::{ConfigError, InvalidValue, LocatedError};
 pub use history::{ConfigHistory, ConfigPlan, NewConfig, PlanError};
 pub use load::{is_node_file, read_cluster_file};
 pub use node_file::admin::{AdminConfig, AdminEndpoint, AdminToken};
-pub use node_file::cluster::{ClusterConfig, ConfiguredMember, cluster_id};
+pub use node_file::cluster::{ClusterConfig, ConfiguredMember, NameHash, name_hash};
 pub use node_file::dns::DnsConfig;
 pub use node_file::log::{LogConfig, LogFormat};
 pub use node_file::oidc::{OidcConfig, OidcGrant, SecureUrl};

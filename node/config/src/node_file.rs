@@ -76,7 +76,7 @@ pub(crate) fn read(root: &Table<'_>, join: Option<&str>) -> Option<Config> {
     keys! { root:
         /// The identity of this node.
         node: ty::table(read_node), or_empty();
-        /// The cluster that this node belongs to. Set either `members` to form a new cluster or
+        /// The cluster that this node belongs to. Set either `members` for a new cluster or
         /// `join` to join a running one.
         cluster: ty::table(|table| cluster::read(table, node.as_ref().map(|it| it.id), join)), or_empty();
     }

@@ -20,7 +20,6 @@ use tonic::{Response, Status};
 use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
 use crate::network::snapshot_stream::transfer_time;
-use crate::network::wire::CdrFetch;
 use crate::{RaftHandle, clock, low_priority, throttled};
 
 /// The dependencies of the [`fill`] task.
@@ -83,9 +82,8 @@ impl GapFiller {
             members.members.into_iter().filter(|(node, _)| *node != self.peers.node()).collect();
         // Try the leader last, because it is the busiest node.
         others.sort_by_key(|(node, _)| (Some(*node) != *source, Some(*node) == leader));
-        let applied = self.handle.applied_index()?;
         for (node, address) in others {
-            let batch = match fetch(&self.peers, node, address, gap, applied).await {
+            let batch = match fetch(&self.peers, node, address, gap).await {
                 Ok(Some(batch)) => batch,
                 Ok(None) => continue,
                 Err(error) => {
@@ -126,19 +124,17 @@ impl GapFiller {
     }
 }
 
-/// Requests the first CDRs of a gap from a member. `applied` is this node's applied index, which
-/// identifies its restore generation.
+/// Requests the first CDRs of a gap from a member.
 pub(crate) async fn fetch(
     peers: &Peers,
     node: NodeId,
     address: SocketAddr,
     gap: CdrRange,
-    applied: u64,
 ) -> Result<Option<CdrBatch>, Status> {
     if peers.is_cut(node) {
         return Err(Status::unavailable("the link is cut"));
     }
-    let request = peers.envelope(node, CdrFetch { range: gap, applied });
+    let request = peers.envelope(node, gap);
     let pending = timeout(TIMEOUT, peers.client(address, Lane::Bulk).cdrs(request)).await;
     pending
         .map_err(|_| Status::deadline_exceeded("the request timed out"))?

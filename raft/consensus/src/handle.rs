@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use crate::RaftInstance;
 use crate::clock;
-use crate::join::{Eviction, Participation, SyncHistory};
+use crate::join::{Eviction, Founding, Participation, SyncHistory};
 use crate::leadership::{Leadership, RaftObserver, quorum_age};
 use crate::lease::{Contacts, FailureDetector, Lease, Liveness};
 use crate::network::peers::Peers;
@@ -39,6 +39,7 @@ pub(crate) struct RaftShared {
     pub(crate) changing: tokio::sync::Mutex<()>,
     pub(crate) wall: WallClock,
     pub(crate) participation: Participation,
+    pub(crate) founding: Founding,
     pub(crate) evicted: watch::Receiver<Option<Eviction>>,
     /// The sync counts that other members have reported, for rollback detection.
     pub(crate) sync_history: SyncHistory,

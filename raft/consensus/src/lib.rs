@@ -18,7 +18,7 @@
 //! | `lease` | leases and failure detection |
 //! | `time` | the cluster time, used for all timestamps |
 //! | `membership` | adding, promoting and removing members |
-//! | `join` | bootstrap, admission and rollback detection |
+//! | `join` | founding, admission and rollback detection |
 //! | `read` | linearizable reads and staleness |
 //! | `restore` | starting a new cluster from a backup |
 //! | `cdr_gaps` | fetching CDRs that a snapshot omits |
@@ -59,7 +59,8 @@ pub use holdline_apply::Action;
 
 pub use handle::{Fence, RaftHandle, RaftStopped, TransferError};
 pub use join::{
-    CLOCK_LIMIT, Eviction, JoinClient, JoinError, JoinRejection, Joined, Joining, OTHER_KEY, join,
+    CLOCK_LIMIT, Eviction, Founded, FoundingProblem, InitError, JoinClient, JoinError,
+    JoinRejection, Joined, Joining, OTHER_KEY, join,
 };
 pub use leadership::Leadership;
 pub use lease::{
@@ -72,7 +73,7 @@ pub use offload::{low_priority, offload, throttled};
 pub use options::{OptionsError, RaftOptions, RaftTuning, Timekeeper, WallClock};
 pub use proposal::{DecidedProposal, ProposeError, ReplyTo, SubmitError, UnknownOutcome};
 pub use read::ReadError;
-pub use restore::{Restore, RestoreError, Restored, generation_of};
+pub use restore::{Restore, RestoreError, Restored};
 pub use status::{RaftStatus, Role};
 pub use store::{AppliedEffect, Replay, ReplayedEntry, applied_index};
 pub use types::{CommandBatch, Member, Replies, TypeConfig};

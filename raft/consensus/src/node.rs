@@ -18,7 +18,8 @@ use crate::cdr_gaps::{self, GapFiller};
 use crate::clock;
 use crate::handle::{RaftHandle, RaftShared};
 use crate::join::{
-    self, Bootstrap, Eviction, JoinClient, JoinService, Joining, Participation, SyncHistory,
+    self, Bootstrap, Eviction, Founding, JoinClient, JoinService, Joining, Participation,
+    SyncHistory,
 };
 use crate::leadership::{self, Leadership, RaftObserver};
 use crate::lease::{self, FailureDetector, Lease, LeaseTimes, MaxLease};
@@ -44,6 +45,8 @@ pub struct Storage {
     pub snapshots: SnapshotStore,
     /// The longest lease that may still be held, in milliseconds.
     pub lease: NumberFile,
+    /// The ID of the cluster that the log belongs to.
+    pub cluster_id: NumberFile,
 }
 
 /// A started Raft node.
@@ -69,6 +72,8 @@ pub enum StartError {
     State(#[source] Box<holdline_storage::StateError>),
     #[error("cannot read or write the lease file")]
     Lease(#[source] std::io::Error),
+    #[error("cannot read or write the cluster ID")]
+    ClusterId(#[source] std::io::Error),
     /// The log or the state is unreadable, or the two are inconsistent.
     #[error("cannot start Raft from the data on disk")]
     Storage(#[source] Box<Fatal<TypeConfig>>),
@@ -76,7 +81,7 @@ pub enum StartError {
 
 impl RaftNode {
     /// Starts a Raft node from the data on disk. A node without data does not participate until it
-    /// has formed the group or been admitted (see `join`). Tasks run on `tasks` until `cancel` is
+    /// has been invited to a new cluster or admitted (see `join`). Tasks run on `tasks` until `cancel` is
     /// triggered; openraft's own tasks end with [`RaftHandle::shutdown`].
     ///
     /// # Errors
@@ -100,7 +105,7 @@ impl RaftNode {
         cancel: CancellationToken,
     ) -> Result<Self, StartError> {
         options.validate()?;
-        let config = Arc::new(options.tuning.config(options.cluster, options.group)?);
+        let config = Arc::new(options.tuning.config(&options.name, options.group)?);
         let (found, named) = (storage.state.group(), options.group);
         if found != named {
             return Err(StartError::OtherGroup { found, named });
@@ -108,6 +113,11 @@ impl RaftNode {
         let is_empty = is_empty(&storage);
         let state = Arc::new(storage.state);
         let reader = state.reader();
+        let is_admitted = options.cluster.get().is_some();
+        let in_state = reader.cluster().map(|record| record.cluster);
+        let founding =
+            Founding::open(&options, storage.cluster_id, is_empty, in_state, tasks.clone())
+                .map_err(StartError::ClusterId)?;
         let max_lease = MaxLease::open(options.tuning.lease, storage.lease, clock::now())
             .map_err(StartError::Lease)?;
         let peers = Peers::new(&options, active_format(&reader), max_lease);
@@ -130,8 +140,9 @@ impl RaftNode {
         // Do not start elections before this node participates.
         raft.runtime_config().elect(false);
         raft.run();
-        let parts = RaftParts { raft, peers, snapshots, reader, pending, log, tasks, cancel };
-        let (handle, routes) = parts.assemble(&options, is_empty);
+        let parts =
+            RaftParts { raft, peers, snapshots, reader, pending, log, founding, tasks, cancel };
+        let (handle, routes) = parts.assemble(&options, is_admitted);
         Ok(Self { handle, routes, applied })
     }
 }
@@ -144,14 +155,15 @@ struct RaftParts {
     reader: holdline_storage::StateReader,
     pending: PendingSyncs,
     log: LogStore,
+    founding: Founding,
     tasks: TaskTracker,
     cancel: CancellationToken,
 }
 
 impl RaftParts {
     /// Starts the tasks that surround openraft.
-    fn assemble(self, options: &RaftOptions, is_empty: bool) -> (RaftHandle, Routes) {
-        let Self { raft, peers, snapshots, reader, pending, log, tasks, cancel } = self;
+    fn assemble(self, options: &RaftOptions, is_admitted: bool) -> (RaftHandle, Routes) {
+        let Self { raft, peers, snapshots, reader, pending, log, founding, tasks, cancel } = self;
         let tuning = &options.tuning;
         let observer = RaftObserver::new(&raft);
         let (publish, leadership) = watch::channel(Leadership::default());
@@ -190,13 +202,14 @@ impl RaftParts {
             peers,
             observer,
             leadership: leadership.clone(),
-            lease: lease.clone(),
+            lease,
             failure_detector,
             proposals,
             reader,
             changing: tokio::sync::Mutex::default(),
             wall: options.wall.clone(),
             participation: participation.clone(),
+            founding,
             evicted,
             sync_history: SyncHistory::default(),
             fresh: Freshness::default(),
@@ -205,21 +218,14 @@ impl RaftParts {
         };
         let handle = RaftHandle { shared: Arc::new(shared) };
         let server = RaftService::new(&handle, origins.clone(), tasks.clone());
-        let join_service = JoinService {
-            cluster: options.cluster,
-            name: options.name.as_str().into(),
-            handle: handle.clone(),
-            participation,
-            wall: options.wall.clone(),
-            quarantined: options.quarantined,
-            is_empty,
-        };
+        let join_service =
+            JoinService { handle: handle.clone(), participation, wall: options.wall.clone() };
         let routes =
             server.routes(join_service, &options.secret, active_format(&handle.shared.reader));
         start_monitors(&handle, &leadership, &tasks, &cancel);
         leader_affinity(tuning, &handle, (proposed, origins), &tasks, &cancel);
-        let join_tasks = JoinTasks { handle: handle.clone(), log, lease, leadership, evict };
-        join_tasks.start(options, is_empty, &tasks, cancel);
+        let join_tasks = JoinTasks { handle: handle.clone(), log, evict };
+        join_tasks.start(options, is_admitted, &tasks, cancel);
         (handle, routes)
     }
 }
@@ -277,8 +283,6 @@ fn start_monitors(
 struct JoinTasks {
     handle: RaftHandle,
     log: LogStore,
-    lease: Lease,
-    leadership: watch::Receiver<Leadership>,
     evict: watch::Sender<Option<Eviction>>,
 }
 
@@ -288,53 +292,37 @@ impl JoinTasks {
     fn start(
         self,
         options: &RaftOptions,
-        is_empty: bool,
+        is_admitted: bool,
         tasks: &TaskTracker,
         cancel: CancellationToken,
     ) {
-        let join_client =
-            JoinClient::new(&options.secret, options.connect.clone(), options.tuning.clone());
-        let (bootstrap, is_new) = (self.bootstrap(options, join_client.clone()), options.is_new);
-        let attended = async move {
-            match is_empty {
-                // The leader has just admitted this node.
-                true if is_new => bootstrap.open(),
-                true => join::enter(&bootstrap).await,
-                false => join::detect_rollback(&bootstrap).await,
-            }
-            bootstrap.participation.opened().await;
-            join::report_sync_count(&bootstrap).await;
-        };
-        let stop = cancel.clone();
+        let bootstrap = self.bootstrap(options);
         tasks.spawn(async move {
-            tokio::select! {
-                () = attended => {}
-                () = stop.cancelled() => {}
-            }
+            let attended = async {
+                match bootstrap.handle.cluster_id().get() {
+                    Some(_) if is_admitted => bootstrap.handle.participate(),
+                    Some(_) => join::detect_rollback(&bootstrap).await,
+                    None => join::enter(&bootstrap).await,
+                }
+                bootstrap.participation.opened().await;
+                join::report_sync_count(&bootstrap).await;
+            };
+            let both = futures::future::join(attended, join::watch(&bootstrap));
+            cancel.run_until_cancelled(both).await;
         });
-        let watch = join::RemovalWatch {
-            cluster: options.cluster,
-            me: options.node,
-            lease: self.lease,
-            leadership: self.leadership,
-            seeds: options.seeds.clone(),
-            join_client,
-            participation: self.handle.shared.participation.clone(),
-            evicted: self.evict,
-        };
-        tasks.spawn(join::watch(watch, cancel));
     }
 
-    fn bootstrap(&self, options: &RaftOptions, join_client: JoinClient) -> Bootstrap {
+    fn bootstrap(&self, options: &RaftOptions) -> Bootstrap {
         let shared = &self.handle.shared;
+        let (connect, tuning) = (options.connect.clone(), options.tuning.clone());
+        let join_client =
+            JoinClient::new(&options.secret, options.cluster.clone(), connect, tuning);
         Bootstrap {
-            cluster: options.cluster,
             me: options.node,
             members: options.members.clone(),
-            quarantined: options.quarantined,
             seeds: options.seeds.clone(),
             joining: Joining {
-                cluster: Some(options.cluster),
+                cluster: Some(options.name.clone()),
                 node: Some(options.node),
                 is_rejoin: true,
                 had_store: false,
@@ -345,7 +333,7 @@ impl JoinTasks {
             join_client,
             wall: options.wall.clone(),
             participation: shared.participation.clone(),
-            raft: shared.raft.clone(),
+            handle: self.handle.clone(),
             observer: shared.observer.clone(),
             peers: shared.peers.clone(),
             log: self.log.clone(),

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_codec as codec;
-use holdline_model::{ClusterId, GroupId, Millis, NodeId, limits};
-use holdline_rpc::{ClusterSecret, Connect};
+use holdline_model::{GroupId, Millis, NodeId, limits};
+use holdline_rpc::{ClusterIdCell, ClusterSecret, Connect};
 use openraft::{Config, SnapshotPolicy};
 
 use crate::lease::MAX_LEASE;
@@ -19,24 +19,24 @@ use crate::types::Member;
 #[derive(Clone, Debug)]
 pub struct RaftOptions {
     pub node: NodeId,
-    /// The cluster ID, which every RPC carries.
-    pub cluster: ClusterId,
+    /// The cluster ID, which every RPC carries. The caller sets it only if the leader has just
+    /// admitted this node. Otherwise it is read from the disk, or set when the node enters a
+    /// cluster.
+    pub cluster: ClusterIdCell,
     /// The Raft group ID, which every RPC carries.
     pub group: GroupId,
     /// The cluster name, which is sent to joining nodes.
     pub name: String,
-    /// The initial members, which form the group when the log is empty. After that, the membership
-    /// in the log applies. All initial members must have the same list; a node that joined later
+    /// The initial members, from which the cluster is founded. After that, the membership in the
+    /// log applies. All initial members must have the same list; a node that joined later
     /// has an empty one.
     pub members: BTreeMap<NodeId, Member>,
     /// This node's own membership entry.
     pub member: Member,
     /// The addresses at which a node that joined later finds the others.
     pub seeds: Vec<SocketAddr>,
-    /// The leader has just admitted this node, so its empty log is expected.
-    pub is_new: bool,
     /// This node's store was corrupt and has been quarantined. The node has forgotten its votes and
-    /// entries, so it never forms a new group, and waits for a member that has a log.
+    /// entries, so it never helps to found a cluster, and waits for a member that has a log.
     pub quarantined: bool,
     /// The clock for timestamps.
     pub wall: WallClock,
@@ -364,13 +364,9 @@ impl RaftTuning {
     }
 
     /// Returns the corresponding openraft configuration.
-    pub(crate) fn config(
-        &self,
-        cluster: ClusterId,
-        group: GroupId,
-    ) -> Result<Config, OptionsError> {
+    pub(crate) fn config(&self, name: &str, group: GroupId) -> Result<Config, OptionsError> {
         let config = Config {
-            cluster_name: format!("{cluster}/{group}"),
+            cluster_name: format!("{name}/{group}"),
             heartbeat_interval: millis::whole(self.heartbeat),
             heartbeat_min_interval: Some(self.heartbeat_after_append()),
             election_timeout_min: millis::whole(self.election_min),
@@ -413,7 +409,7 @@ mod tests {
     fn defaults_are_valid_and_accepted_by_openraft() {
         let tuning = RaftTuning::default();
         assert_eq!(tuning.validate(), Ok(()));
-        assert!(tuning.config(ClusterId(1), GroupId(1)).is_ok());
+        assert!(tuning.config("test", GroupId(1)).is_ok());
     }
 
     #[test]
@@ -425,16 +421,15 @@ mod tests {
             assert!(tuning.longest_round_trip() >= round_trip, "{round_trip:?}");
             let again = tuning.scaled_to(tuning.longest_round_trip());
             assert_eq!((again.lease, again.heartbeat), (tuning.lease, tuning.heartbeat));
-            assert!(tuning.config(ClusterId(1), GroupId(1)).is_ok());
+            assert!(tuning.config("test", GroupId(1)).is_ok());
         }
         assert_eq!(RaftTuning::default().scaled_to(MS), RaftTuning::default());
     }
 
     #[test]
     fn appends_replace_heartbeats_as_far_as_the_election_timeout_allows() {
-        let least = |tuning: &RaftTuning| {
-            tuning.config(ClusterId(1), GroupId(1)).unwrap().heartbeat_min_interval
-        };
+        let least =
+            |tuning: &RaftTuning| tuning.config("test", GroupId(1)).unwrap().heartbeat_min_interval;
         assert_eq!(least(&RaftTuning::default()), Some(30));
         assert_eq!(least(&RaftTuning::default().scaled_to(MS * 100)), Some(120));
         let near = RaftTuning { heartbeat: MS * 80, ..RaftTuning::default() };

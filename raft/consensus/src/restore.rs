@@ -1,17 +1,20 @@
 //! Turns the state from a backup into the initial state of a new cluster, with new members,
 //! reassigned slots and no calls.
 //!
-//! All nodes of the new cluster are restored from the same backup, and the result depends only on
-//! the backup and the member list. They therefore start as if they had installed the same snapshot:
-//! with the same applied index and membership, an empty log, and a vote in the backup's term, so
-//! that the next election uses a later term.
+//! One node is restored, as if it had installed a snapshot: it has an applied index and a
+//! membership, an empty log, and a vote in the backup's term, so that the next election uses a later
+//! term. It then founds the new cluster (see `join`), and the other members copy its state.
+//!
+//! A CDR's ID is its log index. Restores of the same backup cannot know of each other, so the new
+//! log starts at an index that is derived from the time, and that grows faster than any log. The
+//! indexes from there on are the cluster's *generation*.
 //!
 //! Calls that were active in the backup are ended as of the backup time, because their fate since
 //! then is unknown. Each gets a CDR, but no BYE is sent. Tombstones are removed.
 //!
 //! Invariants:
 //! - No call is billed beyond the time of the backup.
-//! - New CDR IDs belong to a later generation than those in the backup.
+//! - New CDR IDs are higher than those in the backup, and than those of every earlier restore.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -29,6 +32,7 @@ use openraft::Membership;
 
 use crate::store::mark::{from_bytes, to_bytes};
 use crate::types::{LogId, Member, StoredMembership, Vote};
+use crate::{CLOCK_LIMIT, RaftHandle};
 
 /// The input of a restore.
 #[derive(Debug)]
@@ -38,7 +42,7 @@ pub struct Restore<'a> {
     /// An empty snapshot directory.
     pub snapshots: &'a SnapshotStore,
     pub group: GroupId,
-    /// The ID of the new cluster.
+    /// The ID of the new cluster: a random number.
     pub cluster: ClusterId,
     /// The members of the new cluster.
     pub members: BTreeMap<NodeId, Member>,
@@ -46,8 +50,8 @@ pub struct Restore<'a> {
     pub configs: Vec<ConfigVersion>,
     /// When the backup was taken.
     pub at: Millis,
-    /// The new generation, or `None` for the one after the backup's.
-    pub generation: Option<u16>,
+    /// The current time, which determines the generation.
+    pub now: Millis,
 }
 
 /// The result of a restore.
@@ -71,9 +75,10 @@ pub enum RestoreError {
     #[error("the backup is from a cluster that was never formed")]
     NotFormed,
     #[error(
-        "generation {named} is not later than the backup's generation {saved}: choose a higher one"
+        "this host's clock is {0}, so the new CDR IDs might not be unique: set the clock (NTP), \
+         then restore again"
     )]
-    OldGeneration { saved: u64, named: u64 },
+    Clock(&'static str),
     #[error("cannot end call {call} from the backup: {reply:?}")]
     Call { call: holdline_model::CallId, reply: Reply },
 }
@@ -88,15 +93,11 @@ impl Restore<'_> {
             .map_err(storage)?;
         let applied = store.applied().ok_or(RestoreError::NotFormed)?;
         let applied: LogId = from_bytes(&applied).map_err(storage)?;
-        let saved = generation_of(applied.index);
-        let named = self.generation.map_or(saved + 1, u64::from);
-        if named <= saved {
-            return Err(RestoreError::OldGeneration { saved, named });
-        }
-        let first = LogId::new(applied.leader_id, applied.index + (named - saved) * GENERATION);
+        let formed_at = formation_time(self.now, self.at, applied.index)?;
+        let first = LogId::new(applied.leader_id, first_index_at(formed_at));
         let mut batch = store.batch();
         let cluster = batch.cluster().map_err(storage)?.ok_or(RestoreError::NotFormed)?;
-        self.take_members(&mut batch, cluster)?;
+        self.take_members(&mut batch, ClusterRecord { formed_at, ..cluster })?;
         self.configs.iter().try_for_each(|config| batch.put_config(config)).map_err(storage)?;
         let slots_reassigned = self.reassign_slots(&mut batch)?;
         commit(batch, &applied)?;
@@ -260,15 +261,40 @@ impl Restore<'_> {
     }
 }
 
-/// Returns the generation of a log index, and therefore of its CDR IDs. It is 0 until the first
-/// restore.
-#[must_use]
-pub const fn generation_of(index: u64) -> u64 {
-    index / GENERATION
+impl RaftHandle {
+    /// Returns the first log index of this cluster's generation, or 0 if it was never restored. A
+    /// lower CDR ID is from before the restore.
+    #[must_use]
+    pub fn first_index(&self) -> u64 {
+        let first = self.shared.reader.cluster().map_or(0, |it| first_index_at(it.formed_at));
+        if self.applied_index().is_some_and(|applied| applied >= first) { first } else { 0 }
+    }
 }
 
-/// The number of log indexes in one generation, far more than a cluster writes in its lifetime.
-pub(crate) const GENERATION: u64 = 1_000_000_000_000;
+/// Returns the time at which the restored cluster counts as formed: `now`, unless the backup's
+/// applied index is slightly ahead of it.
+fn formation_time(now: Millis, saved_at: Millis, applied: u64) -> Result<Millis, RestoreError> {
+    let earliest = EPOCH_MS + applied / INDEXES_PER_MS + 1;
+    if now.0.saturating_add(crate::millis::whole(CLOCK_LIMIT)) < earliest.max(saved_at.0) {
+        return Err(RestoreError::Clock("earlier than the time of the backup"));
+    }
+    if first_index_at(now) >= MAX_FIRST_INDEX {
+        return Err(RestoreError::Clock("decades ahead"));
+    }
+    Ok(Millis(now.0.max(earliest)))
+}
+
+/// Returns the first log index of a cluster that was restored at `time`.
+const fn first_index_at(time: Millis) -> u64 {
+    time.0.saturating_sub(EPOCH_MS).saturating_mul(INDEXES_PER_MS)
+}
+
+/// 2020-01-01, in Unix milliseconds.
+const EPOCH_MS: u64 = 1_577_836_800_000;
+/// 100,000 log entries per second, far more than a cluster sustains: an entry is a whole batch.
+const INDEXES_PER_MS: u64 = 100;
+/// The CDR index stores 48 bits of a log index. This limit is reached in the year 2107.
+const MAX_FIRST_INDEX: u64 = (1 << 48) - (1 << 42);
 
 fn commit(batch: StateBatch, mark: &LogId) -> Result<(), RestoreError> {
     batch.commit(&to_bytes(mark).map_err(storage)?).map_err(storage)
@@ -276,4 +302,25 @@ fn commit(batch: StateBatch, mark: &LogId) -> Result<(), RestoreError> {
 
 fn storage(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> RestoreError {
     RestoreError::Storage(error.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restore_starts_above_the_backup_and_above_every_earlier_restore() {
+        let saved_at = Millis(1_800_000_000_000);
+        let first = |after_ms: u64, applied| {
+            formation_time(Millis(saved_at.0 + after_ms), saved_at, applied).map(first_index_at)
+        };
+        let earlier = first(1_000, 4_711).unwrap();
+        // The earlier restore has run for a minute, at 50,000 entries per second.
+        assert!(first(61_000, 4_711).unwrap() > earlier + 60 * 50_000);
+        assert!(first(0, earlier).unwrap() > earlier, "a clock that is one second behind");
+        assert!(matches!(first(0, earlier + 1_000_000), Err(RestoreError::Clock(_))));
+        assert!(matches!(first(100 * 365 * 86_400_000, 4_711), Err(RestoreError::Clock(_))));
+        let behind = formation_time(Millis(saved_at.0 - 60_000), saved_at, 4_711);
+        assert!(matches!(behind, Err(RestoreError::Clock(_))));
+    }
 }

@@ -65,9 +65,10 @@ impl RaftHandle {
 
 impl RaftStatus {
     /// Returns [`Self::lag`] for display, without the indexes that a restore skipped.
+    /// `first_index` is [`RaftHandle::first_index`].
     #[must_use]
-    pub fn entries_behind(&self, node: NodeId) -> Option<u64> {
-        Some(of_this_generation(*self.lag.get(&node)?, self.last_log?))
+    pub fn entries_behind(&self, node: NodeId, first_index: u64) -> Option<u64> {
+        Some(of_this_generation(*self.lag.get(&node)?, self.last_log?, first_index))
     }
 
     /// Builds the status from openraft's metrics. A member counts as failed if it has acknowledged
@@ -126,8 +127,8 @@ fn lag(metrics: &RaftMetrics<TypeConfig>) -> BTreeMap<NodeId, u64> {
     all.filter(|(id, _)| **id != metrics.id).map(|(id, matched)| (*id, of(matched))).collect()
 }
 
-fn of_this_generation(lag: u64, last_log: u64) -> u64 {
-    lag.min(last_log % crate::restore::GENERATION + 1)
+fn of_this_generation(lag: u64, last_log: u64, first_index: u64) -> u64 {
+    lag.min(last_log.saturating_sub(first_index) + 1)
 }
 
 /// Returns the number of voters that responded recently, including the leader.
@@ -155,8 +156,11 @@ mod tests {
 
     #[test]
     fn lag_excludes_the_indexes_that_a_restore_skipped() {
-        let last = 2 * crate::restore::GENERATION + 40;
-        assert_eq!((of_this_generation(last + 1, last), of_this_generation(7, last)), (41, 7));
+        let (first, last) = (5_000, 5_040);
+        assert_eq!(
+            (of_this_generation(last + 1, last, first), of_this_generation(7, last, first)),
+            (41, 7)
+        );
     }
 
     #[test]

@@ -398,7 +398,7 @@ declare_metrics! {
         /// to another cluster) or `removed` (the node was removed).
         peer_connections_rejected_total(reason): Counter;
         /// Messages from other nodes that were rejected. `service` is `raft` or `forward`. `reason`
-        /// names the mismatch, for example `secret`, `format`, `generation`, `cluster` or
+        /// names the mismatch, for example `secret`, `format`, `cluster` (another cluster ID) or
         /// `identity` (the sender differs from its certificate).
         rpc_rejected_total(service, reason): Counter;
         /// SIP messages forwarded to other nodes.

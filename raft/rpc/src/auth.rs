@@ -1,18 +1,21 @@
 //! Authentication of RPCs between nodes. Every request carries the cluster secret as a bearer
-//! token, and the sender's format versions.
+//! token, the sender's format versions, and its cluster ID if it has one.
 //!
-//! The secret keeps out unauthenticated peers and nodes of other clusters. TLS provides the
-//! encryption.
+//! The secret keeps out unauthenticated peers. The cluster ID keeps out nodes that have the same
+//! secret but another history, such as those from before a restore. TLS provides the encryption.
 
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use holdline_model::Format;
+use holdline_model::{ClusterId, Format};
 use subtle::ConstantTimeEq;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
+
+use crate::ClusterIdCell;
 
 /// The secret that all nodes of a cluster share, in hexadecimal. `Debug` does not print it.
 #[derive(Clone, PartialEq, Eq)]
@@ -37,6 +40,8 @@ const SCHEME: &str = "Bearer ";
 const FORMAT_HEADER: &str = "holdline-format";
 /// Carries the newest format version that the sender supports.
 const READS_HEADER: &str = "holdline-reads-format";
+/// Carries the sender's cluster ID.
+const CLUSTER_HEADER: &str = "holdline-cluster";
 /// The prefix of the error message for incompatible format versions.
 pub const FORMAT_MISMATCH: &str = "incompatible format versions";
 
@@ -82,21 +87,26 @@ impl fmt::Debug for ActiveFormat {
     }
 }
 
-/// Adds the cluster secret and this node's format versions to every outgoing request.
+/// Adds the cluster secret, the cluster ID and this node's format versions to every outgoing request.
 #[derive(Clone, Debug)]
 pub struct RpcCredentials {
     value: MetadataValue<Ascii>,
+    cluster: ClusterIdCell,
     active_format: ActiveFormat,
 }
 
 impl RpcCredentials {
-    /// Returns an interceptor that sends `secret` and the given format version.
+    /// Returns an interceptor that sends `secret`, the cluster ID and the given format version.
     #[must_use]
-    pub fn new(secret: &ClusterSecret, active_format: ActiveFormat) -> Self {
+    pub fn new(
+        secret: &ClusterSecret,
+        cluster: ClusterIdCell,
+        active_format: ActiveFormat,
+    ) -> Self {
         let mut value = MetadataValue::try_from(format!("{SCHEME}{}", secret.0))
             .expect("hexadecimal digits are a valid header value");
         value.set_sensitive(true);
-        Self { value, active_format }
+        Self { value, cluster, active_format }
     }
 }
 
@@ -107,24 +117,64 @@ impl Interceptor for RpcCredentials {
         request.metadata_mut().insert(FORMAT_HEADER, active_format);
         let reads = MetadataValue::from(u16::from(Format::newest().0));
         request.metadata_mut().insert(READS_HEADER, reads);
+        if let Some(cluster) = self.cluster.get() {
+            request.metadata_mut().insert(CLUSTER_HEADER, MetadataValue::from(cluster.0));
+        }
         Ok(request)
     }
 }
 
-/// Rejects requests that lack the cluster secret or come from a node with no format version in
-/// common with this one.
+/// Rejects requests that lack the cluster secret, or come from a node of another cluster or one
+/// with no format version in common with this one.
 #[derive(Clone, Debug)]
 pub struct RpcAuthenticator {
     secret: ClusterSecret,
     active_format: ActiveFormat,
     service: &'static str,
+    cluster: ClusterIdCell,
+    is_open_to_newcomers: bool,
+    /// The foreign cluster ID that was logged last.
+    logged: Arc<AtomicU64>,
 }
 
 impl RpcAuthenticator {
     /// Creates the check. `service` labels its rejections in `holdline_rpc_rejected_total`.
     #[must_use]
-    pub fn new(secret: &ClusterSecret, active_format: ActiveFormat, service: &'static str) -> Self {
-        Self { secret: secret.clone(), active_format, service }
+    pub fn new(
+        secret: &ClusterSecret,
+        cluster: ClusterIdCell,
+        active_format: ActiveFormat,
+        service: &'static str,
+    ) -> Self {
+        let (secret, logged) = (secret.clone(), Arc::default());
+        Self { secret, active_format, service, cluster, is_open_to_newcomers: false, logged }
+    }
+
+    /// Also accepts a request if its sender or this node has no cluster ID yet.
+    #[must_use]
+    pub fn open_to_newcomers(self) -> Self {
+        Self { is_open_to_newcomers: true, ..self }
+    }
+
+    fn check_cluster(&self, request: &Request<()>) -> Result<(), Status> {
+        let header = request.metadata().get(CLUSTER_HEADER);
+        let theirs = header.and_then(|value| value.to_str().ok()?.parse::<ClusterId>().ok());
+        match (self.cluster.get(), theirs) {
+            (Some(ours), Some(theirs)) if ours == theirs => Ok(()),
+            (Some(ours), Some(theirs)) => {
+                holdline_metrics::rpc_rejected_total(self.service, "cluster").increment(1);
+                if self.logged.swap(theirs.0, Ordering::Relaxed) != theirs.0 {
+                    tracing::error!(
+                        event = "peer.cluster_mismatch", %ours, %theirs,
+                        "rejected a node that has the data of another cluster: run holdline status"
+                    );
+                }
+                let text = format!("this node belongs to cluster {ours}, not to cluster {theirs}");
+                Err(Status::failed_precondition(text))
+            }
+            _ if self.is_open_to_newcomers => Ok(()),
+            _ => Err(Status::unavailable("this node or the caller has no cluster ID yet")),
+        }
     }
 
     fn has_secret(&self, request: &Request<()>) -> bool {
@@ -158,7 +208,7 @@ impl Interceptor for RpcAuthenticator {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         if self.has_secret(&request) {
             let Some(why) = format_mismatch(&request, (self.active_format.0)()) else {
-                return Ok(request);
+                return self.check_cluster(&request).map(|()| request);
             };
             holdline_metrics::rpc_rejected_total(self.service, "format").increment(1);
             return Err(Status::failed_precondition(format!("{FORMAT_MISMATCH}: {why}")));
@@ -197,7 +247,8 @@ mod tests {
     #[test]
     fn rejects_a_missing_wrong_or_truncated_secret() {
         let secret: ClusterSecret = SECRET.parse().unwrap();
-        let check = RpcAuthenticator::new(&secret, ActiveFormat::default(), "raft");
+        let check =
+            RpcAuthenticator::new(&secret, ClusterId(7).into(), ActiveFormat::default(), "raft");
         assert!(check.has_secret(&presented(&format!("Bearer {SECRET}"))));
         assert!(!check.has_secret(&Request::new(())));
         assert!(!check.has_secret(&presented(SECRET)));
@@ -232,22 +283,45 @@ mod tests {
     fn rejects_a_caller_with_an_unsupported_format() {
         let secret: ClusterSecret = SECRET.parse().unwrap();
         let mut request =
-            RpcCredentials::new(&secret, ActiveFormat::default()).call(Request::new(())).unwrap();
+            RpcCredentials::new(&secret, ClusterId(7).into(), ActiveFormat::default())
+                .call(Request::new(()))
+                .unwrap();
         request.metadata_mut().insert(FORMAT_HEADER, "9".parse().unwrap());
-        let rejected = RpcAuthenticator::new(&secret, ActiveFormat::default(), "raft")
-            .call(request)
-            .unwrap_err();
+        let rejected =
+            RpcAuthenticator::new(&secret, ClusterId(7).into(), ActiveFormat::default(), "raft")
+                .call(request)
+                .unwrap_err();
         let text = "incompatible format versions: the caller uses format 9, but this node supports only 1 to ";
         assert!(rejected.message().starts_with(text), "{}", rejected.message());
     }
 
     #[test]
+    fn requires_the_same_cluster_id_and_admits_newcomers_only_where_allowed() {
+        let secret: ClusterSecret = SECRET.parse().unwrap();
+        let accepts = |ours: Option<u64>, theirs: Option<u64>| {
+            let cell = |id: Option<u64>| id.map(|id| ClusterId(id).into()).unwrap_or_default();
+            let mut sender = RpcCredentials::new(&secret, cell(theirs), ActiveFormat::default());
+            let check = RpcAuthenticator::new(&secret, cell(ours), ActiveFormat::default(), "raft");
+            [check.clone(), check.open_to_newcomers()]
+                .map(|mut check| check.call(sender.call(Request::new(())).unwrap()).is_ok())
+        };
+        assert_eq!(accepts(Some(7), Some(7)), [true, true]);
+        assert_eq!(accepts(Some(7), Some(8)), [false, false]);
+        for (ours, theirs) in [(Some(7), None), (None, Some(7)), (None, None)] {
+            assert_eq!(accepts(ours, theirs), [false, true], "{ours:?}, {theirs:?}");
+        }
+    }
+
+    #[test]
     fn accepts_a_request_with_our_credentials() {
         let secret: ClusterSecret = SECRET.to_ascii_uppercase().parse().unwrap();
-        let request =
-            RpcCredentials::new(&secret, ActiveFormat::default()).call(Request::new(())).unwrap();
+        let request = RpcCredentials::new(&secret, ClusterId(7).into(), ActiveFormat::default())
+            .call(Request::new(()))
+            .unwrap();
         assert!(
-            RpcAuthenticator::new(&secret, ActiveFormat::default(), "raft").call(request).is_ok()
+            RpcAuthenticator::new(&secret, ClusterId(7).into(), ActiveFormat::default(), "raft")
+                .call(request)
+                .is_ok()
         );
     }
 }

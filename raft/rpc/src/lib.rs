@@ -1,15 +1,17 @@
 //! Shared parts of all gRPC services between nodes: the message codec, the connector, and
-//! authentication by cluster secret, format version and certificate.
+//! authentication by cluster secret, cluster ID, format version and certificate.
 //!
 //! Invariant: no message is looked at before its token was found right.
 
 mod auth;
+mod cluster_id;
 mod codec;
 mod connect;
 
 pub use auth::{
     ActiveFormat, ClusterSecret, FORMAT_MISMATCH, InvalidSecret, RpcAuthenticator, RpcCredentials,
 };
+pub use cluster_id::ClusterIdCell;
 pub use codec::{WireCodec, WireDecoder, WireEncoder};
 pub use connect::Connect;
 

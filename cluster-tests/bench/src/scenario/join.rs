@@ -117,7 +117,8 @@ async fn wait_indexed(system: &System, cdrs: u64) -> Result<()> {
     Ok(())
 }
 
-/// Returns a stopped cluster whose nodes were restored from a backup and hold `cdrs` CDRs.
+/// Returns a stopped cluster whose first node was restored from a backup and holds `cdrs` CDRs.
+/// The others copy them when they start.
 async fn prepare(options: &ClusterOptions, cdrs: u64) -> Result<Cluster> {
     let mut cluster = Cluster::start(options).await?;
     let path = |name: &str| cluster.dir().join(name).display().to_string();
@@ -135,15 +136,14 @@ async fn prepare(options: &ClusterOptions, cdrs: u64) -> Result<Cluster> {
     }
     let now = Millis(u64::try_from(SystemTime::UNIX_EPOCH.elapsed()?.as_millis())?);
     for id in ids {
-        let node = cluster.node(id)?;
-        let (data_dir, config) = (node.data_dir.clone(), node.config.clone());
-        fs::remove_dir_all(&data_dir)?;
-        let mut restore = Command::new(cluster.program());
-        restore.args(["snapshot", "restore", &backup, "--key-file", &key, "--config"]).arg(config);
-        execute(restore)?;
-        write_cdrs(&data_dir, cdrs, now)
-            .with_context(|| format!("cannot write CDRs to node {id}"))?;
+        fs::remove_dir_all(&cluster.node(id)?.data_dir)?;
     }
+    let node = cluster.node(1)?;
+    let (data_dir, config) = (node.data_dir.clone(), node.config.clone());
+    let mut restore = Command::new(cluster.program());
+    restore.args(["snapshot", "restore", &backup, "--key-file", &key, "--config"]).arg(config);
+    execute(restore)?;
+    write_cdrs(&data_dir, cdrs, now).context("cannot write the CDRs")?;
     Ok(cluster)
 }
 

@@ -229,6 +229,11 @@ impl Admin {
         Ok(Metrics::parse(&response.body))
     }
 
+    /// Initializes the cluster. With `force`, a minority of the members may be down.
+    pub async fn init(&self, force: bool) -> Result<(), AdminError> {
+        self.change("POST", &format!("/v1/cluster/init?force={force}")).await
+    }
+
     async fn change(&self, method: &'static str, path: &str) -> Result<(), AdminError> {
         self.expect(method, path).await.map(drop)
     }

@@ -318,6 +318,7 @@ impl Cluster {
     }
 
     /// Waits until the health reports of all running nodes satisfy `met`. Fails if a node exits.
+    /// Initializes the cluster if no running node belongs to one.
     pub async fn wait(
         &mut self,
         limit: Duration,
@@ -335,8 +336,17 @@ impl Cluster {
                     Err(error) => seen = format!("node {id}: {error}"),
                 }
             }
-            if seen.is_empty() && !all.is_empty() && met(&all) {
-                return Ok(());
+            if seen.is_empty() && !all.is_empty() {
+                if all.iter().all(|health| health.cluster_id.is_none()) {
+                    seen = self
+                        .try_init(&all)
+                        .await
+                        .err()
+                        .map(|it| it.to_string())
+                        .unwrap_or_default();
+                } else if met(&all) {
+                    return Ok(());
+                }
             }
             if Instant::now() >= deadline {
                 let seen = if seen.is_empty() { format!("{all:?}") } else { seen };
@@ -344,6 +354,20 @@ impl Cluster {
             }
             tokio::time::sleep(POLL).await;
         }
+    }
+
+    /// Waits until the running nodes respond, and initializes the cluster unless one of them
+    /// belongs to one. The other `wait` methods do this too.
+    pub async fn init(&mut self) -> Result<(), ClusterError> {
+        self.wait(START_LIMIT, "the cluster is initialized", |_| true).await
+    }
+
+    /// Sends the request to the restored node if there is one, and otherwise to the last node.
+    /// `all` holds the health of the running nodes.
+    async fn try_init(&self, all: &[Health]) -> Result<(), ClusterError> {
+        let founder = self.running().zip(all).max_by_key(|(_, health)| health.applied_index);
+        let (founder, _) = founder.ok_or(ClusterError::NoNode)?;
+        Ok(self.admin(founder).init(all.len() < self.nodes.len()).await?)
     }
 
     /// Waits until the first running node has at least `count` CDRs, and returns them.

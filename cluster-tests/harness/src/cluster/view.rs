@@ -7,6 +7,8 @@ use serde::Deserialize;
 pub struct Health {
     /// `green`, `yellow` or `red`.
     pub status: String,
+    /// `None` until the responding node belongs to a cluster.
+    pub cluster_id: Option<String>,
     /// The leader known to the responding node.
     pub leader: Option<u64>,
     pub term: u64,

@@ -98,6 +98,7 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     // Cluster.
     ("GET", "/metrics", VIEWER, AllTenants, Never),
     ("GET", "/v1/cluster/health", VIEWER, AllTenants, Never),
+    ("POST", "/v1/cluster/init", ADMIN, AllTenants, Urgent),
     ("GET", "/v1/nodes", VIEWER, AllTenants, Never),
     ("GET", "/v1/doctor", VIEWER, AllTenants, Never),
     ("GET", "/v1/nodes/{id}/report", VIEWER, AllTenants, Never),

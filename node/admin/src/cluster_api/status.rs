@@ -6,7 +6,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_model::{Format, Listener, Millis, Name, NodeId, NodeRecord, NodeRole, Roster};
+use holdline_model::{
+    ClusterId, Format, Listener, Millis, Name, NodeId, NodeRecord, NodeRole, Roster,
+};
+use holdline_raft::FoundingProblem;
 use holdline_routing::TrunkHealth;
 use holdline_sip::locate::Location;
 use holdline_transport::CertificateInfo;
@@ -24,6 +27,10 @@ pub struct LocalStatus {
     pub formed: bool,
     /// Whether a version of the cluster configuration is active on this node.
     pub configured: bool,
+    /// What keeps this node and the other members from being one cluster.
+    pub founding_problems: Vec<FoundingProblem>,
+    /// The first log index since the cluster was restored from a backup; 0 if it never was.
+    pub first_index: u64,
     /// Whether the node participates in Raft: it has a log, or was admitted without one.
     pub takes_part: bool,
     /// Whether the node is a voter.
@@ -64,6 +71,10 @@ pub struct LocalStatus {
 pub struct ClusterStatus {
     /// The cluster's name.
     pub cluster: Name,
+    /// The cluster's random ID; `None` until the reporting node belongs to a cluster.
+    pub cluster_id: Option<ClusterId>,
+    /// What keeps the reporting node and the other members from being one cluster.
+    pub founding_problems: Vec<FoundingProblem>,
     /// The active storage and wire format.
     pub format: Format,
     /// The node that reports this status.

@@ -12,6 +12,8 @@ pub fn local_status() -> LocalStatus {
         term: 3,
         formed: true,
         configured: true,
+        founding_problems: Vec::new(),
+        first_index: 0,
         takes_part: true,
         votes: true,
         safe: true,

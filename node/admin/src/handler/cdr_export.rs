@@ -18,7 +18,6 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::stream;
 use holdline_model::{Cdr, CdrId};
-use holdline_raft::generation_of;
 use holdline_storage::CdrQuery;
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -142,7 +141,7 @@ enum ExportFormat {
         (status = 200, description = "The CDRs",
             content((String = "application/x-ndjson"), (String = "text/csv")),
             headers(("holdline-restored" = String, description = "Set only if the cluster has been restored from a backup since `after`: the \
-             current generation of CDR ids. CDRs that were not in the backup are lost, and \
+             log index at which the ids of the restored cluster start. CDRs that were not in the backup are lost, and \
              calls that were active in it get a new CDR"))),
         BadRequest, RecordsGone,
     ),
@@ -172,8 +171,8 @@ pub(crate) async fn export(
         limit: PAGE,
         ..CdrQuery::default()
     };
-    let generation = generation_of(options.api.local().applied_index);
-    let restored = after.filter(|after| generation_of(after.index) < generation);
+    let generation = options.api.local().first_index;
+    let restored = after.filter(|after| after.index < generation);
     let restored = restored.map(|_| [(RESTORED_HEADER, generation.to_string())]);
     let mut export = CdrExport {
         api: options.api,

@@ -15,6 +15,7 @@ mod cdrs;
 mod cdrs_reverse;
 mod certificates;
 mod cluster_health;
+mod cluster_init;
 mod config;
 mod config_change;
 mod config_resources;
@@ -47,6 +48,7 @@ mod trunks;
 pub(super) mod users;
 
 pub use cdr_retention::{CdrRetentionView, CdrSinkView, PurgedView};
+pub use cluster_init::ClusterInitView;
 pub use config::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
 pub use config_resources::ResourceView;
 pub use deck_import::DeckChangedView;
@@ -85,6 +87,7 @@ pub(super) fn local_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(metrics::metrics))
         .routes(routes!(openapi::openapi))
         .routes(routes!(cluster_health::cluster_health))
+        .routes(routes!(cluster_init::init))
         .routes(routes!(nodes::list))
         .routes(routes!(alarms::list))
         .routes(routes!(doctor::doctor))

@@ -67,6 +67,8 @@ problem_kinds! {
     AlreadyExists: CONFLICT "already-exists" "Already exists";
     /// The change conflicts with the current state, or exceeds a quota.
     ChangeRejected: CONFLICT "change-rejected" "Change rejected";
+    /// The cluster cannot be initialized, because a member is unreachable or already has data.
+    InitRejected: CONFLICT "init-rejected" "Initialization rejected";
     /// A key rotation is already in progress, or the new key cannot be stored.
     KeyRotationFailed: CONFLICT "key-rotation-failed" "Key rotation failed";
     /// The membership change is not possible now, for example because it would lose the quorum.

@@ -7,8 +7,8 @@ use utoipa::ToSchema;
 use super::time::{self, Timestamp};
 use super::{OwnerView, enums};
 
-/// The response header that carries the current generation of CDR ids when an export continues
-/// across a restore.
+/// The response header that carries the first log index of a restored cluster when an export
+/// continues across the restore.
 pub const RESTORED_HEADER: &str = "holdline-restored";
 
 /// The call detail record (CDR) of one ended call.

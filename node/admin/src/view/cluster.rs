@@ -23,6 +23,8 @@ pub struct ClusterHealthView {
     pub failed_checks: BTreeMap<String, String>,
     /// The cluster's name.
     pub cluster: String,
+    /// The cluster's random ID; `null` until the responding node belongs to a cluster.
+    pub cluster_id: Option<String>,
     /// The responding node.
     pub served_by: u64,
     /// The leader, if one is known.
@@ -106,6 +108,7 @@ impl ClusterHealthView {
                 .filter_map(|it| Some((it.name.to_owned(), it.failure?)))
                 .collect(),
             cluster: cluster.cluster.to_string(),
+            cluster_id: cluster.cluster_id.map(|id| id.to_string()),
             served_by: cluster.served_by.0,
             leader: cluster.leader.map(|node| node.0),
             term: cluster.term,

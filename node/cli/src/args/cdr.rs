@@ -62,7 +62,8 @@ pub(crate) enum SnapshotCommand {
     },
     /// Create a node's data directory from a backup
     ///
-    /// Run this for every node of the new cluster before starting any of them.
+    /// Run this on one node of the new cluster. Then start all nodes, the others with empty data
+    /// directories, and run `holdline cluster init` against the restored node.
     Restore {
         /// Backup file
         file: PathBuf,
@@ -78,12 +79,6 @@ pub(crate) enum SnapshotCommand {
         /// Restore without the old cluster key. Trunk passwords must then be set again
         #[arg(long, conflicts_with = "old_cluster_key_file")]
         without_secrets: bool,
-        /// Generation of new CDR IDs, the same on every node. Defaults to the backup's generation
-        /// plus 1. If the cluster has been restored since the backup was saved, use the generation
-        /// printed by that restore plus 1
-        // The upper bound keeps CDR IDs within the 48 bits that the CDR index stores.
-        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=280))]
-        generation: Option<u16>,
     },
 }
 

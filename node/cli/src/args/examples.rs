@@ -48,6 +48,7 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("Ban a network for a day", "ban add 192.0.2.0/24 --for 1d"),
     ("Route calls to a SIP server on this host", "dev --carrier 127.0.0.1:5070"),
     ("Run a node", "node --config /etc/holdline/node.toml"),
+    ("Initialize a cluster whose nodes have just started", "cluster init"),
     ("Prepare node 2 for a restart", "node drain 2 --wait"),
     ("Replace node 3 with node 4", "member replace 3 4"),
     ("Save a backup", "snapshot save holdline.backup --key-file backup.key"),

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_config::cluster_id;
+use holdline_config::name_hash;
 use holdline_model::NodeId;
 use holdline_server::trust::authority::CertificateAuthority;
 use serde_json::json;
@@ -20,7 +20,7 @@ pub(crate) fn run(
     let json = target.output == OutputFormat::Json;
     match command {
         CaCommand::Init { cluster, dir } => {
-            CertificateAuthority::init(dir, cluster, cluster_id(cluster), now())?;
+            CertificateAuthority::init(dir, cluster, name_hash(cluster), now())?;
             output.line(&format!(
                 "created the CA of cluster {cluster} in {}\n\
                  Keep ca.key safe, and do not copy it to the nodes. Next: holdline ca issue 1",
@@ -28,7 +28,7 @@ pub(crate) fn run(
             ))?;
         }
         CaCommand::Issue { id, days, host, dir } => {
-            let authority = CertificateAuthority::open(dir, cluster_id)?;
+            let authority = CertificateAuthority::open(dir, name_hash)?;
             let issued = authority.issue(NodeId(*id), host, *days, now())?;
             output.line(&format!(
                 "issued {dir}/node-{id}.pem and {dir}/node-{id}.key for node {id} of cluster {}, \
@@ -40,7 +40,7 @@ pub(crate) fn run(
             ))?;
         }
         CaCommand::List { dir } => {
-            let issued = CertificateAuthority::open(dir, cluster_id)?.list()?;
+            let issued = CertificateAuthority::open(dir, name_hash)?.list()?;
             if json {
                 let all: Vec<_> = issued
                     .iter()

@@ -10,6 +10,7 @@ mod cdr;
 mod cdr_export;
 mod cdr_retention;
 mod certificate;
+mod cluster;
 mod config;
 mod deck;
 mod doctor;
@@ -82,6 +83,7 @@ pub(super) fn run(
         CliCommand::SupportBundle { file } => support_bundle::run(&target, &file, output),
         CliCommand::Completion { shell } => manual::completion(shell, output),
         CliCommand::Man { dir } => manual::man(&dir, output),
+        CliCommand::Cluster { command } => cluster::run(&target, &command, output),
         CliCommand::Member { command } => member::run(&target, &command, output),
         CliCommand::Deck { command } => deck::run(&target, &command, output),
         CliCommand::Pop { command } => pop::run(&target, &command, output),

@@ -113,6 +113,9 @@ fn show(
         human::active_calls(health.calls),
         health.failure_tolerance,
     ))?;
+    if let Some(id) = &health.cluster_id {
+        output.line(&format!("cluster ID {id}"))?;
+    }
     if let Some(line) = format_line(health) {
         output.line(&line)?;
     }

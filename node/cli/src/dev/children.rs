@@ -18,6 +18,7 @@ use super::plan::DevPlan;
 #[derive(Debug)]
 pub(super) struct ChildNodes {
     running: Vec<ChildNode>,
+    token_file: PathBuf,
 }
 
 #[derive(Debug)]
@@ -54,24 +55,26 @@ impl ChildNodes {
             let pid = child.id().unwrap_or_default();
             running.push(ChildNode { node: node.id, pid, admin: node.admin, log, child });
         }
-        Ok(Self { running })
+        Ok(Self { running, token_file: plan.token_path() })
     }
 
     pub(super) fn pids(&self) -> impl Iterator<Item = u32> {
         self.running.iter().map(|running| running.pid)
     }
 
-    /// Waits until `/readyz` succeeds on every node.
+    /// Initializes the cluster if it is new, and waits until `/readyz` succeeds on every node.
     pub(super) async fn ready(&mut self, limit: Duration) -> Result<(), DevError> {
         let mut why = "no response".to_owned();
         let mut tries = limit.as_millis() / POLL.as_millis();
+        let token = std::fs::read_to_string(&self.token_file);
+        let token = token.map_err(|source| DevError::file(&self.token_file, source))?;
         for running in &mut self.running {
             loop {
                 if let Ok(Some(status)) = running.child.try_wait() {
                     let (log, tail) = (running.log.clone(), tail(&running.log));
                     return Err(DevError::Ended { node: running.node, status, log, tail });
                 }
-                match timeout(PROBE_TIMEOUT, probe(running.admin)).await {
+                match timeout(PROBE_TIMEOUT, probe(running.admin, token.trim())).await {
                     Ok(Ok(response)) if response.starts_with("HTTP/1.1 200") => break,
                     Ok(Ok(response)) => {
                         why = response.lines().last().unwrap_or_default().to_owned()
@@ -110,10 +113,21 @@ impl ChildNodes {
     }
 }
 
-/// Requests `/readyz` and returns the raw HTTP response.
-async fn probe(admin: std::net::SocketAddr) -> std::io::Result<String> {
+/// Requests `/readyz` and returns the raw HTTP response. If the node is not initialized, also
+/// requests that, which succeeds once all nodes are listening.
+async fn probe(admin: std::net::SocketAddr, token: &str) -> std::io::Result<String> {
+    let response = request(admin, "GET /readyz", token).await?;
+    if response.contains("is not initialized") {
+        request(admin, "POST /v1/cluster/init", token).await?;
+    }
+    Ok(response)
+}
+
+async fn request(admin: std::net::SocketAddr, line: &str, token: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(admin).await?;
-    let request = format!("GET /readyz HTTP/1.1\r\nHost: {admin}\r\nConnection: close\r\n\r\n");
+    let request = format!(
+        "{line} HTTP/1.1\r\nHost: {admin}\r\nAuthorization: Bearer {token}\r\nConnection: close\r\n\r\n"
+    );
     stream.write_all(request.as_bytes()).await?;
     let mut response = String::new();
     stream.take(MAX_RESPONSE_BYTES).read_to_string(&mut response).await?;

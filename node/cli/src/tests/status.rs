@@ -10,6 +10,7 @@ fn status_shows_health_and_nodes() {
         "\
 cluster test is green
 leader 1, term 3, 5 active calls, failure tolerance 1
+cluster ID 77
 
 NODE  POP  STATE   SLOTS  PREFERRED  CALLS  LAG  VERSION  SIP
    1  fra  leader      2          2      2    0  0.1.0    127.0.0.11:5060

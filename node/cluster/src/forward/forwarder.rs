@@ -201,7 +201,7 @@ impl Forwarder {
         let link = self.inner.links.load().get(&node).cloned();
         let link = link.ok_or(PeerRequestError::UnknownNode { node })?;
         let options = &self.inner.options;
-        Ok((link, SenderAndReceiver { cluster: options.cluster, from: options.node, to: node }))
+        Ok((link, SenderAndReceiver { from: options.node, to: node }))
     }
 
     fn open(&self, node: NodeId, peer: ForwardPeer) -> PeerLink {
@@ -210,7 +210,7 @@ impl Forwarder {
         let (peer, watch) = watch::channel(peer);
         let channels = Arc::new(PeerChannels::new(options.clone()));
         let stop = self.inner.stop.child_token();
-        let route = SenderAndReceiver { cluster: options.cluster, from: options.node, to: node };
+        let route = SenderAndReceiver { from: options.node, to: node };
         let link = PeerStream::new(
             route,
             options.clone(),

@@ -83,7 +83,11 @@ impl PeerChannels {
         };
         ForwardClient::with_interceptor(
             channel,
-            RpcCredentials::new(&self.options.secret, self.options.active_format.clone()),
+            RpcCredentials::new(
+                &self.options.secret,
+                self.options.cluster.clone(),
+                self.options.active_format.clone(),
+            ),
         )
         .max_decoding_message_size(MESSAGE_LIMIT_BYTES)
     }

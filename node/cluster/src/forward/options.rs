@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use holdline_model::{ClusterId, NodeId};
-use holdline_rpc::{ActiveFormat, ClusterSecret, Connect};
+use holdline_model::NodeId;
+use holdline_rpc::{ActiveFormat, ClusterIdCell, ClusterSecret, Connect};
 
 /// Options of [`super::Forwarder`] and [`super::service`].
 #[derive(Clone, Debug)]
 pub struct ForwardOptions {
-    pub cluster: ClusterId,
+    pub cluster: ClusterIdCell,
     pub node: NodeId,
     pub secret: ClusterSecret,
     /// The format version of this node's state.
@@ -37,7 +37,7 @@ pub struct ForwardOptions {
 impl ForwardOptions {
     /// Returns the default options for a node.
     #[must_use]
-    pub fn new(cluster: ClusterId, node: NodeId, secret: ClusterSecret) -> Self {
+    pub fn new(cluster: ClusterIdCell, node: NodeId, secret: ClusterSecret) -> Self {
         Self {
             cluster,
             node,

@@ -72,15 +72,20 @@ pub fn service(
         hops: dropped("hops"),
         misdirected: holdline_metrics::rpc_rejected_total("forward", "misdirected"),
     };
-    let own = OwnIdentity { cluster: options.cluster, node: options.node };
-    let inbox = Inbox { own, deliver, requests, tasks, stop, counters: Arc::new(counters) };
+    let me = options.node;
+    let inbox = Inbox { me, deliver, requests, tasks, stop, counters: Arc::new(counters) };
     let server = ForwardServer::new(inbox)
         .max_decoding_message_size(MESSAGE_LIMIT_BYTES)
         .max_encoding_message_size(MESSAGE_LIMIT_BYTES);
     (
         InterceptedService::new(
             server,
-            RpcAuthenticator::new(&options.secret, options.active_format.clone(), "forward"),
+            RpcAuthenticator::new(
+                &options.secret,
+                options.cluster.clone(),
+                options.active_format.clone(),
+                "forward",
+            ),
         ),
         received,
     )
@@ -89,18 +94,12 @@ pub fn service(
 /// Receives messages from other nodes.
 #[derive(Clone)]
 pub struct Inbox {
-    own: OwnIdentity,
+    me: holdline_model::NodeId,
     deliver: mpsc::Sender<Vec<ReceivedDatagram>>,
     requests: Arc<dyn PeerRequests>,
     tasks: TaskTracker,
     stop: CancellationToken,
     counters: Arc<ForwardCounters>,
-}
-
-#[derive(Clone, Copy)]
-struct OwnIdentity {
-    cluster: holdline_model::ClusterId,
-    node: holdline_model::NodeId,
 }
 
 struct ForwardCounters {
@@ -130,15 +129,11 @@ impl Inbox {
             );
             return Err(Status::permission_denied(text));
         }
-        if route.cluster == self.own.cluster && route.to == self.own.node {
+        if route.to == self.me {
             return Ok(());
         }
         self.counters.misdirected.increment(1);
-        let OwnIdentity { cluster, node } = self.own;
-        Err(Status::failed_precondition(format!(
-            "this is node {node} of cluster {cluster}, not node {} of cluster {}",
-            route.to, route.cluster
-        )))
+        Err(Status::failed_precondition(format!("this is node {}, not node {}", self.me, route.to)))
     }
 
     /// Reads one stream until it ends.
@@ -203,7 +198,7 @@ impl Forward for Inbox {
                 let _peer_is_gone = end.send(Err(status)).await;
             }
         });
-        let hello = StreamHello { node: self.own.node };
+        let hello = StreamHello { node: self.me };
         let response = stream::once(async move { Ok(hello) }).chain(ReceiverStream::new(ended));
         Ok(Response::new(Box::pin(response)))
     }
@@ -232,6 +227,6 @@ impl Forward for Inbox {
 
 impl std::fmt::Debug for Inbox {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Inbox").field("node", &self.own.node).finish_non_exhaustive()
+        f.debug_struct("Inbox").field("node", &self.me).finish_non_exhaustive()
     }
 }

@@ -21,7 +21,7 @@ const SECRET: &str = "000102030405060708090a0b0c0d0e0f";
 const LIMIT: Duration = Duration::from_secs(10);
 
 fn options(node: u64) -> ForwardOptions {
-    ForwardOptions::new(CLUSTER, NodeId(node), SECRET.parse().unwrap())
+    ForwardOptions::new(CLUSTER.into(), NodeId(node), SECRET.parse().unwrap())
 }
 
 /// Responds to each query with the query itself.
@@ -286,7 +286,7 @@ async fn a_wrong_secret_cluster_or_recipient_is_rejected() {
         secret: "ff0102030405060708090a0b0c0d0e0f".parse().unwrap(),
         ..options(1)
     });
-    let (cluster, ..) = forwarder(ForwardOptions { cluster: ClusterId(6), ..options(1) });
+    let (cluster, ..) = forwarder(ForwardOptions { cluster: ClusterId(6).into(), ..options(1) });
     for outsider in [&secret, &cluster] {
         set_peer(outsider, 2, two.rpc, true);
         let error = outsider.hang_up(NodeId(2), call(0)).await.unwrap_err();

@@ -3,7 +3,7 @@
 //! Invariant: the order of fields and variants defines the wire format.
 
 use bytes::Bytes;
-use holdline_model::{CallId, ClusterId, Flow, NodeId};
+use holdline_model::{CallId, Flow, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// The direction of a forwarded datagram.
@@ -44,7 +44,6 @@ pub struct DatagramBatch {
 /// The addressing of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SenderAndReceiver {
-    pub cluster: ClusterId,
     pub from: NodeId,
     pub to: NodeId,
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use chacha20poly1305::aead::{Aead, AeadCore, OsRng, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};
-use holdline_model::ClusterId;
+use holdline_rpc::ClusterIdCell;
 
 use super::GossipKey;
 
@@ -18,13 +18,13 @@ use super::GossipKey;
 #[derive(Clone)]
 pub(super) struct GossipCipher {
     cipher: XChaCha20Poly1305,
-    cluster: [u8; 8],
+    cluster: ClusterIdCell,
 }
 
 /// Encrypts with the active key, and decrypts with any accepted key. Clones share the keys.
 #[derive(Clone)]
 pub struct GossipKeyring {
-    cluster: ClusterId,
+    cluster: ClusterIdCell,
     /// The active key comes first.
     all: Arc<ArcSwap<Vec<GossipCipher>>>,
 }
@@ -32,7 +32,7 @@ pub struct GossipKeyring {
 impl GossipKeyring {
     /// Returns a keyring with the given keys. The first one is the active key.
     #[must_use]
-    pub fn new(cluster: ClusterId, keys: &[GossipKey]) -> Self {
+    pub fn new(cluster: ClusterIdCell, keys: &[GossipKey]) -> Self {
         let keyring = Self { cluster, all: Arc::default() };
         keyring.set(keys);
         keyring
@@ -40,8 +40,14 @@ impl GossipKeyring {
 
     /// Replaces the keys. The first one is the active key.
     pub fn set(&self, keys: &[GossipKey]) {
-        self.all
-            .store(Arc::new(keys.iter().map(|key| GossipCipher::new(key, self.cluster)).collect()));
+        self.all.store(Arc::new(
+            keys.iter().map(|key| GossipCipher::new(key, self.cluster.clone())).collect(),
+        ));
+    }
+
+    /// Returns whether this node belongs to a cluster. Until then it takes no part in gossip.
+    pub(super) fn has_cluster(&self) -> bool {
+        self.cluster.get().is_some()
     }
 
     pub(super) fn encrypt(&self, plain: &[u8]) -> Option<Vec<u8>> {
@@ -71,9 +77,9 @@ impl fmt::Debug for GossipKeyring {
 pub(super) struct ForeignDatagram;
 
 impl GossipCipher {
-    pub(super) fn new(key: &GossipKey, cluster: ClusterId) -> Self {
+    pub(super) fn new(key: &GossipKey, cluster: ClusterIdCell) -> Self {
         let cipher = XChaCha20Poly1305::new(&key.derive(LABEL));
-        Self { cipher, cluster: cluster.0.to_be_bytes() }
+        Self { cipher, cluster }
     }
 
     /// Encrypts one datagram. Returns `None` if the result would be too long for UDP.
@@ -82,7 +88,7 @@ impl GossipCipher {
             return None;
         }
         let nonce = XChaCha20Poly1305::generate_nonce(&mut OsRng);
-        let payload = Payload { msg: plain, aad: &self.aad() };
+        let payload = Payload { msg: plain, aad: &self.aad()? };
         let ciphertext = self.cipher.encrypt(&nonce, payload).ok()?;
         Some([&[VERSION], nonce.as_slice(), &ciphertext].concat())
     }
@@ -91,7 +97,7 @@ impl GossipCipher {
     pub(super) fn decrypt(&self, datagram: &[u8]) -> Result<Vec<u8>, ForeignDatagram> {
         let rest = datagram.strip_prefix(&[VERSION]).ok_or(ForeignDatagram)?;
         let (nonce, ciphertext) = rest.split_at_checked(NONCE_BYTES).ok_or(ForeignDatagram)?;
-        let payload = Payload { msg: ciphertext, aad: &self.aad() };
+        let payload = Payload { msg: ciphertext, aad: &self.aad().ok_or(ForeignDatagram)? };
         self.cipher.decrypt(XNonce::from_slice(nonce), payload).map_err(|_| ForeignDatagram)
     }
 
@@ -102,12 +108,12 @@ impl GossipCipher {
         u64::from_be_bytes(nonce.copied().unwrap_or_default())
     }
 
-    fn aad(&self) -> [u8; 9] {
+    fn aad(&self) -> Option<[u8; 9]> {
         let mut aad = [VERSION; 9];
         if let Some(id) = aad.last_chunk_mut() {
-            *id = self.cluster;
+            *id = self.cluster.get()?.0.to_be_bytes();
         }
-        aad
+        Some(aad)
     }
 }
 
@@ -122,10 +128,12 @@ const MAX_PLAIN_BYTES: usize = MAX_DATAGRAM_BYTES - 1 - NONCE_BYTES - TAG_BYTES;
 
 #[cfg(test)]
 mod tests {
+    use holdline_model::ClusterId;
+
     use super::*;
 
     fn cipher(key: &str, cluster: u64) -> GossipCipher {
-        GossipCipher::new(&key.parse().unwrap(), ClusterId(cluster))
+        GossipCipher::new(&key.parse().unwrap(), ClusterId(cluster).into())
     }
 
     const KEY: &str = "0123456789abcdef";
@@ -140,8 +148,8 @@ mod tests {
     #[test]
     fn both_keys_decrypt_during_a_rotation() {
         let keys: [GossipKey; 2] = [KEY.parse().unwrap(), "fedcba9876543210".parse().unwrap()];
-        let [old, new] = keys.clone().map(|key| GossipKeyring::new(ClusterId(7), &[key]));
-        let both = GossipKeyring::new(ClusterId(7), &keys);
+        let [old, new] = keys.clone().map(|key| GossipKeyring::new(ClusterId(7).into(), &[key]));
+        let both = GossipKeyring::new(ClusterId(7).into(), &keys);
         for keyring in [&old, &new] {
             assert_eq!(both.decrypt(&keyring.encrypt(b"x").unwrap()).unwrap(), b"x");
         }

@@ -3,20 +3,19 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdline_model::{ClusterId, NodeId};
+use holdline_model::NodeId;
 
 use super::{GossipKeyring, GossipNetwork};
 
 /// Options of [`super::Gossip`].
 #[derive(Clone, Debug)]
 pub struct GossipOptions {
-    pub cluster: ClusterId,
     pub node: NodeId,
     /// Orders the runs of this node's process, so it must exceed the value of any earlier run. The
     /// start time in Unix milliseconds is suitable. It differs from the incarnation, which is
     /// random.
     pub generation: u64,
-    /// The encryption keys.
+    /// The encryption keys and the cluster ID.
     pub keyring: GossipKeyring,
     pub listen: SocketAddr,
     /// The address at which other nodes reach this node's gossip. It differs from `listen` behind
@@ -41,15 +40,8 @@ pub struct GossipOptions {
 impl GossipOptions {
     /// Returns the default options for a node that listens on `listen`.
     #[must_use]
-    pub fn new(
-        cluster: ClusterId,
-        node: NodeId,
-        generation: u64,
-        keyring: GossipKeyring,
-        listen: SocketAddr,
-    ) -> Self {
+    pub fn new(node: NodeId, generation: u64, keyring: GossipKeyring, listen: SocketAddr) -> Self {
         Self {
-            cluster,
             node,
             generation,
             keyring,

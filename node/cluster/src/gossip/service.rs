@@ -110,7 +110,8 @@ fn config(options: &GossipOptions) -> ChitchatConfig {
             options.generation,
             options.advertise,
         ),
-        cluster_id: options.cluster.to_string(),
+        // The cipher checks the cluster ID, which may not be known yet.
+        cluster_id: "holdline".to_owned(),
         gossip_interval: options.interval,
         listen_addr: options.listen,
         seed_nodes: options.seeds.clone(),

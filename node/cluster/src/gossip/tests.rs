@@ -34,14 +34,14 @@ fn status(node: u64) -> GossipStatus {
 
 fn options(node: u64, listen: SocketAddr, seed: SocketAddr) -> GossipOptions {
     let keyring = keyring(CLUSTER, KEY);
-    let mut options = GossipOptions::new(CLUSTER, NodeId(node), 1, keyring, listen);
+    let mut options = GossipOptions::new(NodeId(node), 1, keyring, listen);
     options.interval = Duration::from_millis(50);
     options.seeds = vec![seed.to_string()];
     options
 }
 
 fn keyring(cluster: ClusterId, key: &str) -> GossipKeyring {
-    GossipKeyring::new(cluster, &[key.parse().unwrap()])
+    GossipKeyring::new(cluster.into(), &[key.parse().unwrap()])
 }
 
 struct GossipingNode {
@@ -200,7 +200,7 @@ async fn nodes_with_another_key_or_cluster_id_are_ignored_and_counted() {
     let mut other_key = options(8, free(), seed);
     other_key.keyring = keyring(CLUSTER, "another key, as long");
     let mut other_cluster = options(9, free(), seed);
-    (other_cluster.cluster, other_cluster.keyring) = (ClusterId(78), keyring(ClusterId(78), KEY));
+    other_cluster.keyring = keyring(ClusterId(78), KEY);
     let mut seen = 0;
     for outsider in [other_key, other_cluster] {
         let node = outsider.node.0;

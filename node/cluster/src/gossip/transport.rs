@@ -66,6 +66,9 @@ impl Transport for EncryptedTransport {
 #[async_trait]
 impl Socket for EncryptedSocket {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
+        if !self.keyring.has_cluster() {
+            return Ok(());
+        }
         let Some(datagram) = self.keyring.encrypt(&message.serialize_to_vec()) else {
             self.too_long.increment(1);
             warn!(event = "gossip.too_long", %to, "a gossip message is too long for UDP and was not sent");
@@ -102,7 +105,7 @@ impl Socket for EncryptedSocket {
 
 impl EncryptedSocket {
     fn open(&mut self, length: usize, from: SocketAddr) -> Option<ChitchatMessage> {
-        let datagram = self.buffer.get(..length)?;
+        let datagram = self.buffer.get(..length).filter(|_| self.keyring.has_cluster())?;
         let Ok(plain) = self.keyring.decrypt(datagram) else {
             self.foreign.increment(1);
             self.report.foreign(from);
@@ -148,7 +151,7 @@ impl ForeignReport {
             source = %from,
             unreported,
             "dropped a gossip datagram that is not encrypted with this cluster's key and ID: \
-             check the key of the node at this address, or block the address"
+             run holdline status, check the key of the node at this address, or block it"
         );
     }
 }

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use holdline_model::{ClusterId, Format, Name, NodeId, NodeRole, limits};
+use holdline_model::{Format, Name, NodeId, NodeRole, limits};
 use holdline_raft::RaftTuning;
 use holdline_transport::{ClientCertificates, TlsFiles};
 use sha2::{Digest, Sha256};
@@ -61,19 +61,16 @@ pub struct ConfiguredMember {
     pub role: NodeRole,
 }
 
-impl ClusterConfig {
-    /// Returns the ID that distinguishes this cluster's data and messages from another's.
-    #[must_use]
-    pub fn id(&self) -> ClusterId {
-        cluster_id(&self.name)
-    }
-}
+/// A hash of a cluster's name, which the certificates of its nodes contain. Unlike the cluster ID,
+/// it is known before the cluster is initialized.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NameHash(pub u64);
 
-/// Derives a cluster ID from the first 8 bytes of a SHA-256 hash of the cluster's name.
+/// Returns the first 8 bytes of a SHA-256 hash of a cluster's name.
 #[must_use]
-pub fn cluster_id(name: &str) -> ClusterId {
+pub fn name_hash(name: &str) -> NameHash {
     let digest = Sha256::new().chain_update(b"holdline cluster ").chain_update(name).finalize();
-    ClusterId(u64::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()))
+    NameHash(u64::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()))
 }
 
 /// `this` is this node's ID. `seed` comes from the command line and overrides `join` and `members`.
@@ -91,7 +88,8 @@ pub(super) fn read(
         key_file: ty::file(|path| ClusterKey::read(&read_secret_file(path)?)), defaults_to("required unless `key` is set");
         /// The cluster key itself, as an alternative to `key_file`.
         key: ty::text("string", ClusterKey::read);
-        /// The founding members, including this node. Use the same list on all of them, and an odd
+        /// The founding members, including this node. They wait for `holdline cluster init` when
+        /// they are empty. Use the same list on all of them, and an odd
         /// number of members.
         members: ty::tables(read_member).length(1..=limits::MAX_MEMBERS), or_default();
         /// The RPC addresses of one or more nodes of a running cluster to join.

@@ -270,13 +270,6 @@ fn a_world_readable_file_with_secrets_causes_a_warning() {
 }
 
 #[test]
-fn the_cluster_id_is_derived_from_the_name() {
-    let id = |name: &str| load(&VALID.replace("\"test\"", name)).unwrap().cluster.id();
-    assert_eq!(id("\"test\""), id("\"test\""));
-    assert_ne!(id("\"test\""), id("\"other\""));
-}
-
-#[test]
 fn a_joining_node_needs_only_the_key_its_address_and_a_seed() {
     let config = load(&joining("join = \"seed.example.com:7060\"\n")).unwrap();
     assert_eq!((config.node.id, config.cluster.name.as_str()), (NodeId(0), ""));

@@ -68,7 +68,7 @@ fn verdict(
     html! { section.verdict.(worst) {
         h2 aria-live="polite" { (words) }
         p.muted {
-            "Cluster " b { (health.cluster) } ": " (health.members.iter().filter(|it| it.alive).count())
+            "Cluster " b title=[health.cluster_id.as_ref().map(|id| format!("Cluster ID {id}"))] { (health.cluster) } ": " (health.members.iter().filter(|it| it.alive).count())
             " of " (counted(health.members.len(), "node")) " up, failure tolerance "
             (health.failure_tolerance) ". "
             @if !raised.is_empty() { a href="#/alarms" { (counted(raised.len(), "alarm")) } }

@@ -15,10 +15,10 @@ use holdline_cluster::forward::{Forwarder, HangUpOutcome, PeerRequests as _};
 use holdline_cluster::gossip::{ClusterView, NodeTexts};
 use holdline_config::{Config, TrunkConfig};
 use holdline_model::{
-    Aor, CallId, CallRecord, Cdr, CdrId, Command, Listener, LocationRecord, Millis, Name, NodeId,
-    Rejection, SetTrunk, SlotRecord, Transport, UserRecord,
+    Aor, CallId, CallRecord, Cdr, CdrId, ClusterId, Command, Listener, LocationRecord, Millis,
+    Name, NodeId, Rejection, SetTrunk, SlotRecord, Transport, UserRecord,
 };
-use holdline_raft::{ChangedMembership, MemberChange, RaftHandle};
+use holdline_raft::{ChangedMembership, Founded, InitError, MemberChange, RaftHandle};
 use holdline_routing::{TrunkAddress, TrunksView};
 use holdline_sip::locate::Location;
 use holdline_storage::{CdrQuery, DataDir, StateError, StateReader};
@@ -95,6 +95,8 @@ impl ClusterApi for NodeApi {
             term: status.term,
             formed: self.state.cluster().is_some(),
             configured: self.config.borrow().version > 0,
+            founding_problems: self.raft.founding_problems(),
+            first_index: self.raft.first_index(),
             takes_part: self.raft.participates(),
             votes: status.voters.contains(&self.me),
             safe: self.raft.lease().is_safe(),
@@ -248,6 +250,11 @@ impl ClusterApi for NodeApi {
         self.change(&leader::drain(node, draining, self.clock.now())).await
     }
 
+    async fn init_cluster(&self, force: bool) -> Result<Founded, InitError> {
+        let fresh = getrandom::u64().map_err(|error| InitError::Storage(error.to_string()))?;
+        self.raft.init(ClusterId(fresh), force).await
+    }
+
     async fn change_members(
         &self,
         change: MemberChange,
@@ -353,7 +360,7 @@ impl NodeApi {
             log_lag: if *node == self.me {
                 Some(status.last_log.unwrap_or(0).saturating_sub(status.applied.unwrap_or(0)))
             } else {
-                status.entries_behind(*node)
+                status.entries_behind(*node, self.raft.first_index())
             },
             slots_owned: slots.iter().filter(|slot| slot.owner == *node).count(),
             slots_preferred: slots.iter().filter(|slot| slot.preferred_owner == *node).count(),
@@ -362,6 +369,8 @@ impl NodeApi {
         let members = status.members.iter().map(member).collect();
         ClusterStatus {
             cluster: self.cluster.clone(),
+            cluster_id: self.raft.cluster_id().get(),
+            founding_problems: self.raft.founding_problems(),
             format: self.state.format(),
             served_by: self.me,
             leader: status.leader,

@@ -4,9 +4,9 @@
 use std::net::SocketAddr;
 
 use holdline_config::Config;
-use holdline_model::NodeId;
+use holdline_model::{ClusterId, NodeId};
 use holdline_raft::{JoinClient, Joining};
-use holdline_rpc::ClusterSecret;
+use holdline_rpc::{ClusterIdCell, ClusterSecret};
 use holdline_storage::DataDir;
 
 use super::links::{PeerLinks, node_of};
@@ -20,8 +20,8 @@ pub(super) struct EnrolledNode {
     pub(super) config: Config,
     /// The addresses of other nodes to contact.
     pub(super) seeds: Vec<SocketAddr>,
-    /// Whether the cluster has just admitted this node.
-    pub(super) is_new: bool,
+    /// The ID of the cluster, if it has just admitted this node.
+    pub(super) admitted_to: Option<ClusterId>,
 }
 
 /// Determines this node's identity. If necessary, requests to join until the cluster admits or
@@ -32,7 +32,7 @@ pub(super) async fn enroll<M: Machine>(
     clock: &Clock,
 ) -> Result<EnrolledNode, NodeError> {
     if config.cluster.join.is_empty() {
-        return Ok(EnrolledNode { config, seeds: Vec::new(), is_new: false });
+        return Ok(EnrolledNode { config, seeds: Vec::new(), admitted_to: None });
     }
     if let Some(identity) = DataDir::identity(&config.node.data_dir)? {
         if config.node.id == NodeId(0) {
@@ -43,7 +43,7 @@ pub(super) async fn enroll<M: Machine>(
         }
         // An existing member must be able to start even if a seed does not resolve.
         let seeds = resolve(&config.cluster.join).await.unwrap_or_default();
-        return Ok(EnrolledNode { config, seeds, is_new: false });
+        return Ok(EnrolledNode { config, seeds, admitted_to: None });
     }
     let seeds = resolve(&config.cluster.join).await?;
     if let Some(files) = &config.cluster.tls {
@@ -59,10 +59,11 @@ pub(super) async fn enroll<M: Machine>(
     let links = PeerLinks::new(machine, &config)?;
     let secret = keys::rpc_token(&config.cluster.key).parse::<ClusterSecret>();
     let secret = secret.map_err(|error| NodeError::Failed(error.to_string()))?;
-    let callers = JoinClient::new(&secret, links.connect.clone(), config.cluster.raft.clone());
+    let (connect, tuning) = (links.connect.clone(), config.cluster.raft.clone());
+    let callers = JoinClient::new(&secret, ClusterIdCell::default(), connect, tuning);
     let named = !config.cluster.name.is_empty();
     let joining = Joining {
-        cluster: named.then(|| config.cluster.id()),
+        cluster: named.then(|| config.cluster.name.clone()),
         node: (config.node.id != NodeId(0)).then_some(config.node.id),
         is_rejoin: false,
         had_store: false,
@@ -78,7 +79,7 @@ pub(super) async fn enroll<M: Machine>(
     config.node.id = joined.node;
     config.cluster.name = joined.cluster;
     config.cluster.seeds.extend(joined.gossip);
-    Ok(EnrolledNode { config, seeds, is_new: true })
+    Ok(EnrolledNode { config, seeds, admitted_to: Some(joined.id) })
 }
 
 async fn resolve(names: &[String]) -> Result<Vec<SocketAddr>, NodeError> {

@@ -38,14 +38,14 @@ pub(super) async fn start(
     halt: &CancellationToken,
 ) -> Result<Arc<Gossip>, NodeError> {
     let config = &context.config;
-    let (cluster, node) = (config.cluster.id(), config.node.id);
-    let keyring = GossipKeyring::new(cluster, &[]);
+    let node = config.node.id;
+    let keyring = GossipKeyring::new(keys.raft.cluster_id(), &[]);
     let subscriber = keyring.clone();
     keys.keyring.subscribe(move |ring| subscriber.set(&secrets(ring)));
     // A restart normally has a higher generation. If the clock has stepped backward, no harm
     // results, because other nodes treat the incarnation in the replicated state as authoritative.
     let generation = context.clock.now().0;
-    let mut options = GossipOptions::new(cluster, node, generation, keyring, config.cluster.gossip);
+    let mut options = GossipOptions::new(node, generation, keyring, config.cluster.gossip);
     options.network = network;
     // The configured seeds may be out of date, so add the nodes in the replicated state.
     let known = keys.raft.state().nodes().into_iter();

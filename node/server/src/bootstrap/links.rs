@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use holdline_config::Config;
+use holdline_config::{Config, name_hash};
 use holdline_model::NodeId;
 use holdline_rpc::Connect;
 use holdline_storage::StateReader;
@@ -37,7 +37,7 @@ impl PeerLinks {
         if let Some(connect) = machine.simulated_links() {
             return Ok(Self { keyring, connect, trust: None });
         }
-        let cluster = config.cluster.id();
+        let cluster = name_hash(&config.cluster.name);
         let Some(files) = &config.cluster.tls else {
             let trust = NodeTls::new(None, Tls::for_port("cluster"));
             let (renewed, node) = (trust.clone(), config.node.id);

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use holdline_cluster::forward::ForwardOptions;
 use holdline_config::{ClusterConfig, Config, VirtualIpConfig};
 use holdline_model::{GroupId, Millis, NodeId, NodeRole, NodeUp};
-use holdline_raft::{Member, WallClock};
+use holdline_raft::{Member, RaftHandle, WallClock};
 use holdline_rpc::{ActiveFormat, ClusterSecret};
-use holdline_storage::{DataDir, StateReader};
+use holdline_storage::DataDir;
 use holdline_transport::virtual_ip::{
     AddressMover, Bind, CommandMover, CommandOptions, Netlink, NetlinkOptions,
 };
@@ -35,13 +35,12 @@ pub(super) fn raft_options(
     let members: BTreeMap<NodeId, Member> = members.map(|it| (it.id, member(it))).collect();
     Ok(holdline_raft::RaftOptions {
         node: config.node.id,
-        cluster: config.cluster.id(),
+        cluster: join_state.admitted_to.map(Into::into).unwrap_or_default(),
         name: config.cluster.name.clone(),
         group: GROUP,
         members,
         member: member(&config.this_member()),
         seeds: join_state.seeds.clone(),
-        is_new: join_state.is_new,
         quarantined: data_dir.has_quarantined_store(),
         wall: WallClock::new(ClusterClock::new(context.clock.clone(), data_dir.path())),
         secret: rpc_token(&config.cluster.key)
@@ -55,12 +54,13 @@ pub(super) fn raft_options(
 pub(super) fn forward_options(
     config: &Config,
     connect: holdline_rpc::Connect,
-    state: StateReader,
+    raft: &RaftHandle,
 ) -> Result<ForwardOptions, NodeError> {
     let secret = rpc_token(&config.cluster.key)
         .parse::<ClusterSecret>()
         .map_err(|e| NodeError::Failed(e.to_string()))?;
-    let options = ForwardOptions::new(config.cluster.id(), config.node.id, secret);
+    let state = raft.state();
+    let options = ForwardOptions::new(raft.cluster_id(), config.node.id, secret);
     Ok(ForwardOptions {
         connect,
         active_format: ActiveFormat::new(move || state.format()),

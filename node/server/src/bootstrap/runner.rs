@@ -50,10 +50,10 @@ impl<M: Machine> NodeRunner for Node<M> {
             () = context.stop.cancelled() => return Ok(()),
             enrolled = enroll(&self.machine, context.config.clone(), &context.clock) => enrolled?,
         };
-        let EnrolledNode { mut config, seeds, is_new } = enrolled;
+        let EnrolledNode { mut config, seeds, admitted_to } = enrolled;
         let timing = RaftTiming::new(&self.machine, &mut config, &seeds).await?;
         let context = NodeContext { config, ..context };
-        let join_state = JoinState { seeds, is_new, timing };
+        let join_state = JoinState { seeds, admitted_to, timing };
         let halt = CancellationToken::new();
         // Stop all tasks however this function returns.
         let _halt = halt.clone().drop_guard();

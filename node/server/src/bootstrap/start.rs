@@ -12,7 +12,7 @@ use holdline_cluster::forward::{self, Forwarder};
 use holdline_cluster::gossip::{ClusterView, Gossip, GossipBroadcast};
 use holdline_cluster::ownership::PlanOptions;
 use holdline_config::Config;
-use holdline_model::{Incarnation, Name, NodeId, NodeUp};
+use holdline_model::{ClusterId, Incarnation, Name, NodeId, NodeUp};
 use holdline_raft::{RaftHandle, RaftNode};
 use holdline_routing::{Trunks, TrunksView};
 use holdline_storage::{DataDir, Space};
@@ -80,8 +80,8 @@ pub(super) struct RunningNode {
 pub(super) struct JoinState {
     /// Nodes to contact in addition to the members.
     pub(super) seeds: Vec<SocketAddr>,
-    /// Whether the cluster has just admitted this node.
-    pub(super) is_new: bool,
+    /// The ID of the cluster, if it has just admitted this node.
+    pub(super) admitted_to: Option<ClusterId>,
     pub(super) timing: RaftTiming,
 }
 
@@ -145,7 +145,7 @@ impl RunningNode {
         let links = PeerLinks::new(machine, config)?;
         let raft = raft_options(context, &join_state, &data_dir, links.connect.clone())?;
         let node = RaftNode::start(raft, storage, context.tasks.clone(), halt.clone()).await?;
-        let options = forward_options(config, links.connect.clone(), node.handle.state())?;
+        let options = forward_options(config, links.connect.clone(), &node.handle)?;
         let forwarder = Forwarder::new(options.clone(), context.tasks.clone(), halt.clone());
         let keys = KeyRotation::start(context, &links, &node.handle, &forwarder, halt);
         let (sockets, datagrams) = machine.sockets(context.tasks.clone(), halt.clone());
@@ -491,7 +491,6 @@ impl NodeShared<'_> {
         let cluster = &self.config().cluster;
         let leader_loop = LeaderLoop {
             me: self.config().node.id,
-            cluster: cluster.id(),
             slots: cluster.slots,
             owners: owners(cluster),
             auto_promote: cluster.auto_promote,

@@ -66,7 +66,13 @@ fn open_without_recovery(
     if let Some(every) = config.storage.scrub_interval {
         scrub::start(&engine, group, every);
     }
-    Ok(Storage { log, state, snapshots, lease: data_dir.lease() })
+    Ok(Storage {
+        log,
+        state,
+        snapshots,
+        lease: data_dir.lease(),
+        cluster_id: data_dir.cluster_id(),
+    })
 }
 
 /// Describes the corruption, if that is why the store failed to open.

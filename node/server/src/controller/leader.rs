@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use holdline_cluster::gossip::ClusterView;
 use holdline_cluster::ownership::{NodeState, PlanOptions, Presence, plan};
 use holdline_model::{
-    ClusterId, Command, FormCluster, LimitTick, Millis, Name, NodeId, NodeRecord, NodeRole,
-    Rejection, SetDraining, SlotId, SlotMove, SlotRecord, Sweep, SweepBindings, TransferSlots,
+    Command, FormCluster, LimitTick, Millis, Name, NodeId, NodeRecord, NodeRole, Rejection,
+    SetDraining, SlotId, SlotMove, SlotRecord, Sweep, SweepBindings, TransferSlots,
 };
 use holdline_raft::{Fence, Liveness, NodeContact, RaftHandle, RaftStatus};
 use holdline_storage::StateReader;
@@ -29,7 +29,6 @@ use crate::clock::Clock;
 #[derive(Debug)]
 pub(crate) struct LeaderLoop {
     pub(crate) me: NodeId,
-    pub(crate) cluster: ClusterId,
     pub(crate) slots: u16,
     /// The initial members that may own slots, in order of ID.
     pub(crate) owners: Vec<NodeId>,
@@ -107,6 +106,7 @@ pub(crate) async fn run(
 
 impl LeaderLoop {
     async fn form(&self) {
+        let Some(cluster) = self.raft.cluster_id().get() else { return };
         let mut key = [0; 16];
         if let Err(error) = getrandom::fill(&mut key) {
             tracing::error!(
@@ -117,7 +117,7 @@ impl LeaderLoop {
         }
         let form = FormCluster {
             identifier_key: holdline_model::IdentifierKey::new(key),
-            cluster: self.cluster,
+            cluster,
             slots: self.slots,
             members: self.owners.clone(),
             at: self.clock.now(),

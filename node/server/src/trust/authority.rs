@@ -8,8 +8,9 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use holdline_config::NameHash;
 use holdline_config::files;
-use holdline_model::{ClusterId, NodeId};
+use holdline_model::NodeId;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, SerialNumber,
@@ -30,7 +31,7 @@ const AUTHORITY_DAYS: i64 = 3_650;
 pub struct CertificateAuthority {
     directory: PathBuf,
     cluster: String,
-    id: ClusterId,
+    id: NameHash,
 }
 
 /// An issued node certificate.
@@ -75,7 +76,7 @@ impl CertificateAuthority {
     pub fn init(
         directory: &Path,
         cluster: &str,
-        id: ClusterId,
+        id: NameHash,
         now: OffsetDateTime,
     ) -> AuthorityResult<Self> {
         fs::create_dir_all(directory)
@@ -96,7 +97,7 @@ impl CertificateAuthority {
     ///
     /// # Errors
     /// Fails if the directory contains no valid CA.
-    pub fn open(directory: &Path, id_of: impl FnOnce(&str) -> ClusterId) -> AuthorityResult<Self> {
+    pub fn open(directory: &Path, id_of: impl FnOnce(&str) -> NameHash) -> AuthorityResult<Self> {
         let (cluster, _) = header(directory)?;
         let id = id_of(&cluster);
         Ok(Self { directory: directory.to_owned(), cluster, id })
@@ -257,7 +258,7 @@ mod tests {
     use super::*;
     use crate::trust::name::{CertificateName, of_certificate};
 
-    const ID: ClusterId = ClusterId(77);
+    const ID: NameHash = NameHash(77);
 
     fn now() -> OffsetDateTime {
         OffsetDateTime::from_unix_timestamp(1_800_000_000).unwrap()

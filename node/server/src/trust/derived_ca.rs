@@ -7,8 +7,8 @@
 use std::error::Error;
 
 use hmac::{Hmac, Mac};
-use holdline_config::ClusterKey;
-use holdline_model::{ClusterId, NodeId};
+use holdline_config::{ClusterKey, NameHash};
+use holdline_model::NodeId;
 use holdline_transport::{ClientCertificates, TlsIdentity};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose,
@@ -30,7 +30,7 @@ pub(super) const SHARED_NAME: &str = "kin.holdline";
 /// keys.
 pub(super) fn identity(
     ring: &ClusterKeys,
-    cluster: ClusterId,
+    cluster: NameHash,
     node: NodeId,
 ) -> Result<TlsIdentity, Box<dyn Error + Send + Sync>> {
     let mut roots = RootCertStore::empty();

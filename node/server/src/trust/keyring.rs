@@ -5,9 +5,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use holdline_config::NameHash;
 use holdline_config::files;
 use holdline_config::{ClusterKey, read_secret};
-use holdline_model::{ClusterId, NodeId};
+use holdline_model::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -127,7 +128,7 @@ impl NodeTls {
     pub(crate) fn renew(
         &self,
         ring: &ClusterKeys,
-        cluster: ClusterId,
+        cluster: NameHash,
         node: NodeId,
     ) -> io::Result<()> {
         let identity = derived_ca::identity(ring, cluster, node).map_err(io::Error::other)?;

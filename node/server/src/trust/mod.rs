@@ -39,7 +39,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_model::ClusterId;
+use holdline_config::NameHash;
 use holdline_transport::Tls;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -56,7 +56,7 @@ pub(crate) use ring::{ClusterKeys, KeyringStatus};
 pub(crate) struct NodeTls {
     /// The cluster that an operator-issued certificate must name. `None` with derived certificates,
     /// where possession of the key suffices.
-    cluster: Option<ClusterId>,
+    cluster: Option<NameHash>,
     pub(crate) tls: Tls,
     pub(crate) revocations: Revocations,
     /// When a rejected peer was last logged.
@@ -99,7 +99,7 @@ impl PeerRejection {
 
 impl NodeTls {
     /// Wraps `tls`, which is not loaded yet, so that handshakes with removed nodes fail.
-    pub(crate) fn new(cluster: Option<ClusterId>, tls: Tls) -> Self {
+    pub(crate) fn new(cluster: Option<NameHash>, tls: Tls) -> Self {
         let revocations = Revocations::default();
         let removed = revocations.clone();
         let is_revoked = move |certificate: &[u8]| {

@@ -1,27 +1,28 @@
 //! The DNS names that identify a cluster and a node in a certificate.
 //!
-//! The cluster name is `c<cluster ID in hexadecimal>.holdline`, and is verified on outgoing
+//! The cluster name is `c<name hash in hexadecimal>.holdline`, and is verified on outgoing
 //! connections. The node name is `node-<node ID>.` followed by the cluster name.
 
-use holdline_model::{ClusterId, NodeId};
+use holdline_config::NameHash;
+use holdline_model::NodeId;
 use rustls::pki_types::CertificateDer;
 
 /// The identity in a node certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CertificateName {
-    pub cluster: ClusterId,
+    pub cluster: NameHash,
     pub node: NodeId,
 }
 
 /// Returns the name that all nodes of a cluster share.
 #[must_use]
-pub fn of_cluster(cluster: ClusterId) -> String {
+pub fn of_cluster(cluster: NameHash) -> String {
     format!("c{:016x}.holdline", cluster.0)
 }
 
 /// Returns the name of one node.
 #[must_use]
-pub fn of_node(cluster: ClusterId, node: NodeId) -> String {
+pub fn of_node(cluster: NameHash, node: NodeId) -> String {
     format!("node-{}.{}", node.0, of_cluster(cluster))
 }
 
@@ -37,7 +38,7 @@ fn parse(name: &str) -> Option<CertificateName> {
     let (node, rest) = name.strip_prefix("node-")?.split_once('.')?;
     let cluster = rest.strip_prefix('c')?.strip_suffix(".holdline")?;
     let node = NodeId(node.parse().ok()?);
-    let cluster = ClusterId(u64::from_str_radix(cluster, 16).ok()?);
+    let cluster = NameHash(u64::from_str_radix(cluster, 16).ok()?);
     // Accept only the canonical spelling.
     (of_node(cluster, node) == name).then_some(CertificateName { cluster, node })
 }
@@ -48,7 +49,7 @@ mod tests {
 
     #[test]
     fn parses_only_canonical_names() {
-        let (cluster, node) = (ClusterId(0xbeef), NodeId(4));
+        let (cluster, node) = (NameHash(0xbeef), NodeId(4));
         assert_eq!(of_node(cluster, node), "node-4.c000000000000beef.holdline");
         assert_eq!(parse(&of_node(cluster, node)), Some(CertificateName { cluster, node }));
         for odd in [

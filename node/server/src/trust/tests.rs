@@ -7,9 +7,9 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
-use holdline_config::ClusterKey;
+use holdline_config::{ClusterKey, NameHash};
 use holdline_model::{
-    CertifiedNode, ClusterId, MemberState, Millis, Name, NodeId, NodeRole, Roster, RosterEntry,
+    CertifiedNode, MemberState, Millis, Name, NodeId, NodeRole, Roster, RosterEntry,
 };
 use holdline_transport::{ClientCertificates, Tls, TlsFiles};
 use tempfile::TempDir;
@@ -21,10 +21,10 @@ use tonic::transport::server::{Connected, TcpIncoming};
 use super::authority::CertificateAuthority;
 use super::{ClusterKeys, ConnectionInspector, NodeTls, accept, secure};
 
-const CLUSTER: ClusterId = ClusterId(7);
+const CLUSTER: NameHash = NameHash(7);
 
 /// Creates a CA directory for `cluster` with certificates for nodes 1 and 2.
-fn certificates(cluster: ClusterId) -> TempDir {
+fn certificates(cluster: NameHash) -> TempDir {
     let directory = TempDir::new().unwrap();
     let now = OffsetDateTime::now_utc();
     let authority = CertificateAuthority::init(directory.path(), "test", cluster, now).unwrap();
@@ -138,7 +138,7 @@ async fn unauthenticated_peers_are_rejected() {
     for name in ["ca.pem", "ca.key", "issued"] {
         std::fs::copy(directory.path().join(name), mixed.path().join(name)).unwrap();
     }
-    let authority = CertificateAuthority::open(mixed.path(), |_| ClusterId(8)).unwrap();
+    let authority = CertificateAuthority::open(mixed.path(), |_| NameHash(8)).unwrap();
     authority.issue(NodeId(2), &[], 1, OffsetDateTime::now_utc()).unwrap();
     let elsewhere = trust(mixed.path(), mixed.path(), 2);
     let (_dialled, served) = tokio::join!(elsewhere.dial(address), next(&mut accepted));

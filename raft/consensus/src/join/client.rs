@@ -3,14 +3,17 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdline_rpc::{ActiveFormat, ClusterSecret, Connect, FORMAT_MISMATCH, RpcCredentials};
+use holdline_rpc::{
+    ActiveFormat, ClusterIdCell, ClusterSecret, Connect, FORMAT_MISMATCH, RpcCredentials,
+};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::join::service::join_rpc_client::JoinRpcClient;
 use crate::join::{
-    GreetingResponse, JoinGreeting, JoinRejection, JoinRequest, JoinResponse, OTHER_KEY,
+    GreetingResponse, Invitation, InvitationResponse, JoinGreeting, JoinRejection, JoinRequest,
+    JoinResponse, OTHER_KEY,
 };
 use crate::network::peers::endpoint;
 use crate::options::RaftTuning;
@@ -24,10 +27,20 @@ pub struct JoinClient {
 }
 
 impl JoinClient {
-    /// Returns a client that authenticates with `secret`.
+    /// Returns a client that authenticates with `secret`, and sends the ID in `cluster` if there is
+    /// one.
     #[must_use]
-    pub fn new(secret: &ClusterSecret, connect: Connect, tuning: RaftTuning) -> Self {
-        Self { credentials: RpcCredentials::new(secret, ActiveFormat::default()), connect, tuning }
+    pub fn new(
+        secret: &ClusterSecret,
+        cluster: ClusterIdCell,
+        connect: Connect,
+        tuning: RaftTuning,
+    ) -> Self {
+        Self {
+            credentials: RpcCredentials::new(secret, cluster, ActiveFormat::default()),
+            connect,
+            tuning,
+        }
     }
 
     fn client(
@@ -48,6 +61,17 @@ impl JoinClient {
     ) -> Result<GreetingResponse, Status> {
         let mut client = self.client(address);
         let pending = tokio::time::timeout(TIMEOUT, client.greet(greeting)).await;
+        let responded = pending.map_err(|_| Status::deadline_exceeded("the request timed out"))?;
+        Ok(responded?.into_inner())
+    }
+
+    pub(super) async fn invite(
+        &self,
+        address: SocketAddr,
+        invitation: Invitation,
+    ) -> Result<InvitationResponse, Status> {
+        let mut client = self.client(address);
+        let pending = tokio::time::timeout(TIMEOUT, client.invite(invitation)).await;
         let responded = pending.map_err(|_| Status::deadline_exceeded("the request timed out"))?;
         Ok(responded?.into_inner())
     }

@@ -2,44 +2,68 @@
 //!
 //! Invariant: the order of fields and variants defines the wire format.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use holdline_model::{ClusterId, Millis, Name, NodeId, NodeRole};
 use holdline_storage::SyncedWrites;
 use serde::{Deserialize, Serialize};
 
-use crate::join::JoinRejection;
+use crate::join::{InitError, JoinRejection};
 
 /// A request for a node's view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JoinGreeting {
-    /// The cluster that the sender expects.
-    pub(crate) cluster: ClusterId,
     pub(crate) from: NodeId,
 }
 
 /// A node's view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum GreetingResponse {
-    /// The node has an empty log.
-    Empty { node: NodeId },
-    /// The node is a member of an existing group.
-    Member {
-        node: NodeId,
-        /// The address of the leader, if known.
-        leader: Option<SocketAddr>,
-        /// When the requesting node was removed, if it was.
-        removed_at: Option<Millis>,
-    },
-    /// The node belongs to another cluster.
-    OtherCluster,
+pub(crate) struct GreetingResponse {
+    pub(crate) node: NodeId,
+    /// The cluster name in the node's configuration.
+    pub(crate) name: String,
+    pub(crate) holding: Holding,
+    /// When the requesting node was removed, if it was.
+    pub(crate) removed_at: Option<Millis>,
 }
+
+/// The data that a node holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Holding {
+    Nothing,
+    /// No data, but the node once had a store, so a cluster has existed.
+    Quarantined,
+    /// The state for a cluster with this ID, which has not been founded yet.
+    Restored(ClusterId),
+    /// The node belongs to this cluster.
+    Cluster(ClusterId),
+}
+
+impl Holding {
+    pub(super) const fn cluster(self) -> Option<ClusterId> {
+        match self {
+            Self::Nothing | Self::Quarantined => None,
+            Self::Restored(cluster) | Self::Cluster(cluster) => Some(cluster),
+        }
+    }
+}
+
+/// A founder's request that an empty node become a voter of the cluster that it is about to found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Invitation {
+    pub(crate) cluster: ClusterId,
+    pub(crate) founder: NodeId,
+    pub(crate) members: BTreeSet<NodeId>,
+}
+
+pub(crate) type InvitationResponse = Result<(), InitError>;
 
 /// A request for admission to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JoinRequest {
-    /// The cluster that the sender expects, if it knows one.
-    pub(crate) cluster: Option<ClusterId>,
+    /// The name of the cluster that the sender expects, if it knows one.
+    pub(crate) cluster: Option<String>,
     /// The node ID that the sender has or wants, or `None` to have one assigned.
     pub(crate) node: Option<NodeId>,
     /// The sender is a member that lost its data.
@@ -61,6 +85,8 @@ pub(crate) enum JoinResponse {
     Admitted {
         /// The cluster's name.
         cluster: String,
+        /// The cluster's ID.
+        id: ClusterId,
         /// The admitted node's ID.
         node: NodeId,
         /// The gossip addresses of the other members.
@@ -77,7 +103,6 @@ pub(crate) enum JoinResponse {
 /// A node's report of how many log writes its store has synced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RollbackCheck {
-    pub(crate) cluster: ClusterId,
     pub(crate) from: NodeId,
     pub(crate) synced: SyncedWrites,
 }

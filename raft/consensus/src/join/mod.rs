@@ -8,15 +8,16 @@
 //! | `server` | the service, which runs on every member |
 //! | `client` | the client, which contacts nodes by address |
 //! | `newcomer` | a new node requests an ID and membership |
-//! | `bootstrap` | a node with an empty log forms the group or rejoins it |
+//! | `bootstrap` | a node with an empty log enters a new cluster or rejoins its own |
+//! | `founding` | `holdline cluster init`, and the cluster ID |
+//! | `problem` | explains why the members are not one cluster |
 //! | `rollback` | a node with a log checks that its disk was not rolled back |
-//! | `watch` | a member without a lease checks whether it was removed |
+//! | `watch` | a member finds out why others are silent, or that it was removed |
 //!
 //! A node with an empty log neither votes nor accepts entries until it knows that this is safe. A
 //! vote from a node that has forgotten its earlier votes or entries could undo a commit. It is safe
-//! in two cases: a majority of the initial members also has an empty log, and together they form
-//! the group; or the leader of an existing group has demoted the node and readmitted it as a
-//! learner.
+//! in two cases: the node was invited to a cluster that did not exist yet; or the leader of an
+//! existing cluster has admitted it, after demoting it to a learner if it had participated before.
 //!
 //! Invariants:
 //! - A node with an empty log participates in Raft only in one of these two cases.
@@ -25,8 +26,10 @@
 
 mod bootstrap;
 mod client;
+mod founding;
 mod messages;
 mod newcomer;
+mod problem;
 mod rejection;
 mod rollback;
 mod server;
@@ -34,14 +37,18 @@ mod watch;
 
 pub(crate) use bootstrap::{Bootstrap, Participation, enter};
 pub use client::JoinClient;
+pub(crate) use founding::Founding;
+pub use founding::{Founded, InitError};
 pub(crate) use messages::{
-    GreetingResponse, JoinGreeting, JoinRequest, JoinResponse, RollbackCheck, RollbackCheckResponse,
+    GreetingResponse, Holding, Invitation, InvitationResponse, JoinGreeting, JoinRequest,
+    JoinResponse, RollbackCheck, RollbackCheckResponse,
 };
 pub use newcomer::{JoinError, Joined, Joining, join};
+pub use problem::FoundingProblem;
 pub use rejection::{CLOCK_LIMIT, JoinRejection, OTHER_KEY};
 pub(crate) use rollback::{SyncHistory, detect_rollback, report_sync_count};
 pub(crate) use server::JoinService;
-pub(crate) use watch::{RemovalWatch, watch};
+pub(crate) use watch::watch;
 
 /// The reason why a node must leave the cluster and exit.
 #[derive(Clone, Debug, PartialEq, Eq)]

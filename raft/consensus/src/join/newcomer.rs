@@ -11,8 +11,8 @@ use crate::join::{JoinClient, JoinRejection, JoinRequest, JoinResponse};
 /// The identity of a node that wants to join.
 #[derive(Clone, Debug)]
 pub struct Joining {
-    /// The expected cluster, if one is configured.
-    pub cluster: Option<ClusterId>,
+    /// The name of the expected cluster, if one is configured.
+    pub cluster: Option<String>,
     /// The node ID that the node has or wants, if any.
     pub node: Option<NodeId>,
     /// The node is a member that lost its data.
@@ -30,6 +30,8 @@ pub struct Joining {
 pub struct Joined {
     /// The cluster's name.
     pub cluster: String,
+    /// The cluster's ID.
+    pub id: ClusterId,
     /// The ID of the admitted node.
     pub node: NodeId,
     /// The gossip addresses of the other members.
@@ -54,45 +56,60 @@ pub async fn join(
     join_client: &JoinClient,
     seeds: &[SocketAddr],
     joining: &Joining,
-    now: impl Fn() -> Millis + Send,
+    now: impl Fn() -> Millis + Send + Sync,
 ) -> Result<Joined, JoinError> {
-    let mut round = 0_u32;
+    let mut attempts = 0;
     loop {
-        let mut contacted: Vec<SocketAddr> = Vec::new();
-        let mut next: Vec<SocketAddr> = seeds.to_vec();
-        let mut why = "no seed address is configured".to_owned();
-        // A reason from a member is more useful to log than a failure to reach another one.
-        let mut member_reason = None;
-        while let Some(seed) = next.pop() {
-            if contacted.contains(&seed) {
-                continue;
-            }
-            contacted.push(seed);
-            let rejected_by = |rejection| JoinError { seed, rejection };
-            match join_client.join(seed, request(joining, now())).await {
-                Ok(JoinResponse::Admitted { cluster, node, gossip }) => {
-                    tracing::info!(event = "join.accepted", %node, %cluster, "this node was admitted to the cluster");
-                    return Ok(Joined { cluster, node, gossip });
-                }
-                Ok(JoinResponse::Redirect(leader)) => {
-                    why = format!("{seed} is not the leader");
-                    next.extend(leader);
-                }
-                Ok(JoinResponse::Retry(text)) => member_reason = Some(format!("{seed}: {text}")),
-                Ok(JoinResponse::Rejected(rejection)) => return Err(rejected_by(rejection)),
-                Err(status) => match rejection(&status) {
-                    Some(rejection) => return Err(rejected_by(rejection)),
-                    None => why = format!("{seed}: {}", status.message()),
-                },
-            }
+        if let Some(joined) = try_join(join_client, seeds, joining, &now, &mut attempts).await? {
+            return Ok(joined);
         }
-        if round.is_multiple_of(LOG_EVERY) {
-            let why = member_reason.unwrap_or(why);
-            tracing::warn!(event = "join.waiting", %why, "waiting to be admitted to the cluster; retrying");
-        }
-        round = round.wrapping_add(1);
         tokio::time::sleep(PAUSE).await;
     }
+}
+
+/// Sends the request to each seed and to the leader that it names. Returns `None` if a later
+/// attempt may succeed.
+pub(super) async fn try_join(
+    join_client: &JoinClient,
+    seeds: &[SocketAddr],
+    joining: &Joining,
+    now: &(impl Fn() -> Millis + Sync),
+    attempts: &mut u32,
+) -> Result<Option<Joined>, JoinError> {
+    let mut contacted: Vec<SocketAddr> = Vec::new();
+    let mut next: Vec<SocketAddr> = seeds.to_vec();
+    let mut why = "no seed address is configured".to_owned();
+    // A reason from a member is more useful to log than a failure to reach another one.
+    let mut member_reason = None;
+    while let Some(seed) = next.pop() {
+        if contacted.contains(&seed) {
+            continue;
+        }
+        contacted.push(seed);
+        let rejected_by = |rejection| JoinError { seed, rejection };
+        match join_client.join(seed, request(joining, now())).await {
+            Ok(JoinResponse::Admitted { cluster, id, node, gossip }) => {
+                tracing::info!(event = "join.accepted", %node, %cluster, "this node was admitted to the cluster");
+                return Ok(Some(Joined { cluster, id, node, gossip }));
+            }
+            Ok(JoinResponse::Redirect(leader)) => {
+                why = format!("{seed} is not the leader");
+                next.extend(leader);
+            }
+            Ok(JoinResponse::Retry(text)) => member_reason = Some(format!("{seed}: {text}")),
+            Ok(JoinResponse::Rejected(rejection)) => return Err(rejected_by(rejection)),
+            Err(status) => match rejection(&status) {
+                Some(rejection) => return Err(rejected_by(rejection)),
+                None => why = format!("{seed}: {}", status.message()),
+            },
+        }
+    }
+    if attempts.is_multiple_of(LOG_EVERY) {
+        let why = member_reason.unwrap_or(why);
+        tracing::warn!(event = "join.waiting", %why, "waiting to be admitted to the cluster; retrying");
+    }
+    *attempts = attempts.wrapping_add(1);
+    Ok(None)
 }
 
 fn request(joining: &Joining, at: Millis) -> JoinRequest {

@@ -78,19 +78,19 @@ impl SyncHistory {
 /// be rolled back.
 pub(crate) async fn detect_rollback(bootstrap: &Bootstrap) {
     // Wait for openraft to start, so that the membership in the log is known.
-    let _running = bootstrap.raft.with_raft_state(|_| ()).await;
+    let _running = bootstrap.handle.shared.raft.with_raft_state(|_| ()).await;
     let mut rounds = 0_u32;
     loop {
         let voters = bootstrap.voters();
         if is_enough(bootstrap.me, &voters, &[]) {
-            return bootstrap.open();
+            return bootstrap.handle.participate();
         }
         let responses = bootstrap.exchange_sync_counts().await;
         if let Some(by) = responses.iter().find(|response| response.is_rolled_back) {
             return bootstrap.handle_rollback(by.node).await;
         }
         if is_enough(bootstrap.me, &voters, &responses) {
-            return bootstrap.open();
+            return bootstrap.handle.participate();
         }
         rounds = rounds.wrapping_add(1);
         if rounds.is_multiple_of(LOG_EVERY) {
@@ -132,7 +132,7 @@ impl Bootstrap {
     }
 
     /// Returns the addresses of possible peers, with their node IDs where known.
-    fn others(&self) -> BTreeMap<SocketAddr, Option<NodeId>> {
+    pub(super) fn others(&self) -> BTreeMap<SocketAddr, Option<NodeId>> {
         let mut others: BTreeMap<_, _> = self.seeds.iter().map(|seed| (*seed, None)).collect();
         let first = self.members.iter().map(|(node, member)| (member.rpc, Some(*node)));
         others.extend(first);
@@ -149,7 +149,7 @@ impl Bootstrap {
             if node.is_some_and(|node| self.peers.is_cut(node)) {
                 return None;
             }
-            let request = RollbackCheck { cluster: self.cluster, from: self.me, synced };
+            let request = RollbackCheck { from: self.me, synced };
             let mut join_client = self.peers.join_client(address);
             Some(timeout(limit, join_client.check_rollback(request)).await.ok()?.ok()?.into_inner())
         });
@@ -171,7 +171,7 @@ impl Bootstrap {
             "this node has lost acknowledged log entries and is waiting to rejoin as a \
              learner; if all machines were rolled back, restart all nodes"
         );
-        let eviction = match self.request_rejoin(true).await {
+        let eviction = match self.request_demotion().await {
             Ok(()) => Eviction::RolledBack(what),
             Err(error) => Eviction::Rejected(error.to_string()),
         };

@@ -1,7 +1,5 @@
 //! The handlers of the join service.
 
-use std::sync::Arc;
-
 use holdline_model::{AdmitNode, CertifiedNode, ClusterId, Millis, NodeId, Rejection};
 use holdline_rpc::certified;
 use tonic::{Request, Response, Status};
@@ -9,8 +7,8 @@ use tonic::{Request, Response, Status};
 use crate::handle::RaftHandle;
 use crate::join::service::join_rpc_server;
 use crate::join::{
-    GreetingResponse, JoinGreeting, JoinRejection, JoinRequest, JoinResponse, Participation,
-    RollbackCheck, RollbackCheckResponse,
+    GreetingResponse, Holding, Invitation, InvitationResponse, JoinGreeting, JoinRejection,
+    JoinRequest, JoinResponse, Participation, RollbackCheck, RollbackCheckResponse,
 };
 use crate::lease::Liveness;
 use crate::membership::{ChangeError, admit};
@@ -21,38 +19,14 @@ use crate::types::Member;
 /// The join service of one node.
 #[derive(Clone)]
 pub(crate) struct JoinService {
-    pub(crate) cluster: ClusterId,
-    pub(crate) name: Arc<str>,
     pub(crate) handle: RaftHandle,
     pub(crate) participation: Participation,
     pub(crate) wall: WallClock,
-    /// This node's store was quarantined. While its log is empty, it must not be counted as a node
-    /// that never had one.
-    pub(crate) quarantined: bool,
-    /// This node started with an empty log.
-    pub(crate) is_empty: bool,
 }
 
 impl JoinService {
-    fn greeted(&self, greeting: &JoinGreeting) -> GreetingResponse {
-        if greeting.cluster != self.cluster {
-            return GreetingResponse::OtherCluster;
-        }
-        let node = self.handle.shared.peers.node();
-        // The initial members each write the first entry (the membership) on their own. A second
-        // entry proves that a majority elected a leader.
-        let has_history = self.handle.shared.observer.last_log().is_some_and(|last| last > 0);
-        if self.is_outside() || !has_history {
-            return GreetingResponse::Empty { node };
-        }
-        let removed_at = self.removed_at(greeting.from);
-        let leader = self.handle.shared.leadership.borrow().leader.map(|(_, at)| at);
-        GreetingResponse::Member { node, leader, removed_at }
-    }
-
-    /// Returns whether this node has an empty log and has not been admitted yet.
-    fn is_outside(&self) -> bool {
-        self.is_empty && !self.participation.is_open()
+    fn name(&self) -> &str {
+        &self.handle.shared.founding.name
     }
 
     fn removed_at(&self, node: NodeId) -> Option<Millis> {
@@ -60,14 +34,17 @@ impl JoinService {
     }
 
     async fn handle_join(&self, request: JoinRequest) -> JoinResponse {
-        if request.cluster.is_some_and(|cluster| cluster != self.cluster) {
-            return reject(JoinRejection::OtherCluster { ours: self.name.to_string() }, &request);
+        if request.cluster.as_ref().is_some_and(|name| name != self.name()) {
+            return reject(JoinRejection::OtherCluster { ours: self.name().to_owned() }, &request);
         }
         if let Some(rejection) = JoinRejection::of_clock(request.at, self.wall.now()) {
             return reject(rejection, &request);
         }
+        let Some(id) = self.handle.cluster_id().get() else {
+            return JoinResponse::Retry("it does not belong to a cluster yet".to_owned());
+        };
         if !self.participation.is_open() {
-            return JoinResponse::Retry("it has not been admitted yet itself".to_owned());
+            return JoinResponse::Retry("it is waiting for a quorum itself".to_owned());
         }
         let status = self.handle.status();
         if status.role != Role::Leader {
@@ -97,7 +74,7 @@ impl JoinService {
                     "admitted a node"
                 );
                 holdline_metrics::join_requests_total("accepted").increment(1);
-                self.welcome(node)
+                self.welcome(id, node)
             }
             Err(response) => match response {
                 JoinResponse::Rejected(rejection) => reject(rejection, &request),
@@ -166,11 +143,11 @@ impl JoinService {
         Ok(node)
     }
 
-    fn welcome(&self, node: NodeId) -> JoinResponse {
+    fn welcome(&self, id: ClusterId, node: NodeId) -> JoinResponse {
         let nodes = self.handle.shared.reader.nodes();
         let present = nodes.iter().filter(|it| it.node != node && it.removed.is_none());
         let gossip = present.map(|record| record.gossip).collect();
-        JoinResponse::Admitted { cluster: self.name.to_string(), node, gossip }
+        JoinResponse::Admitted { cluster: self.name().to_owned(), id, node, gossip }
     }
 }
 
@@ -205,10 +182,20 @@ impl join_rpc_server::JoinRpc for JoinService {
         &self,
         request: Request<JoinGreeting>,
     ) -> Result<Response<GreetingResponse>, Status> {
-        if self.quarantined && self.is_outside() {
-            return Err(Status::unavailable("its store is corrupt and was quarantined"));
-        }
-        Ok(Response::new(self.greeted(&request.into_inner())))
+        let shared = &self.handle.shared;
+        Ok(Response::new(GreetingResponse {
+            node: shared.peers.node(),
+            name: self.name().to_owned(),
+            holding: shared.founding.holding(),
+            removed_at: self.removed_at(request.into_inner().from),
+        }))
+    }
+
+    async fn invite(
+        &self,
+        request: Request<Invitation>,
+    ) -> Result<Response<InvitationResponse>, Status> {
+        Ok(Response::new(self.handle.shared.founding.accept(request.into_inner()).await))
     }
 
     async fn check_rollback(
@@ -216,12 +203,14 @@ impl join_rpc_server::JoinRpc for JoinService {
         request: Request<RollbackCheck>,
     ) -> Result<Response<RollbackCheckResponse>, Status> {
         let identity = certified(&request);
-        let RollbackCheck { cluster, from, synced } = request.into_inner();
+        let RollbackCheck { from, synced } = request.into_inner();
         let shared = &self.handle.shared;
-        if cluster != self.cluster || CertifiedNode::other_than(identity, from).is_some() {
-            return Err(Status::permission_denied(
-                "the request names another cluster, or does not match its certificate",
-            ));
+        if CertifiedNode::other_than(identity, from).is_some() {
+            return Err(Status::permission_denied("the request does not match its certificate"));
+        }
+        // A node without data has no record of the sender, so its response must not count.
+        if !matches!(shared.founding.holding(), Holding::Cluster(_)) {
+            return Err(Status::unavailable("this node does not belong to a cluster yet"));
         }
         if shared.peers.is_cut(from) {
             return Err(Status::unavailable("the link is cut"));

@@ -1,75 +1,66 @@
-//! Lets a member without a lease find out whether it was removed. The leader does not notify a
+//! Greets the members that this node has lost contact with, to find out why: they may be empty or
+//! belong to another cluster, or this node may have been removed. The leader does not notify a
 //! removed node, because it is no longer a member.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdline_model::{ClusterId, NodeId};
-use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
 use crate::clock;
-use crate::join::{
-    Eviction, GreetingResponse, JoinClient, JoinGreeting, JoinRejection, Participation,
-};
-use crate::leadership::Leadership;
-use crate::lease::Lease;
+use crate::join::{Bootstrap, Holding, JoinRejection};
 
-/// The dependencies of the [`watch`] task.
-pub(crate) struct RemovalWatch {
-    pub(crate) cluster: ClusterId,
-    pub(crate) me: NodeId,
-    pub(crate) lease: Lease,
-    pub(crate) leadership: watch::Receiver<Leadership>,
-    pub(crate) seeds: Vec<SocketAddr>,
-    pub(crate) join_client: JoinClient,
-    pub(crate) participation: Participation,
-    pub(crate) evicted: watch::Sender<Option<Eviction>>,
-}
-
-/// Polls the other nodes while this node has no lease, until `cancel` is triggered.
-pub(crate) async fn watch(watch: RemovalWatch, cancel: CancellationToken) {
+/// Polls the silent members, and logs the problems that it finds. Returns if this node was removed.
+pub(crate) async fn watch(bootstrap: &Bootstrap) {
+    let (mut logged, mut logged_at) = (Vec::new(), clock::now());
     loop {
-        tokio::select! {
-            () = cancel.cancelled() => return,
-            () = tokio::time::sleep(INTERVAL) => {}
+        tokio::time::sleep(INTERVAL).await;
+        // A node without a cluster ID greets the others in `enter`.
+        if matches!(bootstrap.founding().holding(), Holding::Cluster(_))
+            && let Some(removed) = bootstrap.greet_silent_members().await
+        {
+            return bootstrap.reject(removed.to_string());
         }
-        if !watch.participation.is_open() || watch.lease.is_valid(clock::now()) {
-            continue;
-        }
-        let pending = watch.removal_time();
-        let removed = tokio::select! {
-            () = cancel.cancelled() => return,
-            removed = pending => removed,
-        };
-        if let Some(at) = removed {
-            let why = JoinRejection::Removed { node: watch.me, at }.to_string();
-            watch.evicted.send_replace(Some(Eviction::Rejected(why)));
-            return;
+        let problems = bootstrap.handle.founding_problems();
+        if problems != logged || clock::now() - logged_at >= LOG_INTERVAL {
+            for problem in &problems {
+                let (code, next_step) = (problem.code(), problem.next_step());
+                tracing::warn!(event = "bootstrap.waiting", code, "{problem}; {next_step}");
+            }
+            (logged, logged_at) = (problems, clock::now());
         }
     }
 }
 
-impl RemovalWatch {
-    async fn removal_time(&self) -> Option<holdline_model::Millis> {
-        let members = self.leadership.borrow().members.clone();
+impl Bootstrap {
+    /// Records what the silent members hold. Returns a rejection if this node was removed.
+    async fn greet_silent_members(&self) -> Option<JoinRejection> {
+        let (now, founding) = (clock::now(), self.founding());
+        let has_lease = self.handle.lease().is_valid(now);
+        let responded = self.handle.last_response();
+        let is_silent = |node| {
+            responded.get(node).is_none_or(|at| now.saturating_duration_since(*at) > SILENT_AFTER)
+        };
+        let members = self.observer.leadership().members;
         let others = members.iter().filter(|(node, _)| **node != self.me);
-        let mut addresses: Vec<SocketAddr> = others.map(|(_, address)| *address).collect();
-        addresses.extend(&self.seeds);
+        let silent = others.filter(|(node, _)| !has_lease || is_silent(*node));
+        let mut addresses: Vec<_> = silent.map(|(_, address)| *address).collect();
+        addresses.extend(self.seeds.iter().filter(|_| !has_lease));
         addresses.sort_unstable();
         addresses.dedup();
-        let greet = |address| async move {
-            let greeting = JoinGreeting { cluster: self.cluster, from: self.me };
-            self.join_client.greet(address, greeting).await.ok()
-        };
-        let responses = join_all(addresses.into_iter().map(greet)).await;
-        responses.into_iter().flatten().find_map(|response| match response {
-            GreetingResponse::Member { removed_at, .. } => removed_at,
-            GreetingResponse::Empty { .. } | GreetingResponse::OtherCluster => None,
-        })
+        let responses = join_all(addresses.into_iter().map(|it| founding.greet(it))).await;
+        let mut responses: Vec<_> = responses.into_iter().flatten().collect();
+        let ours = responses.iter().filter(|it| it.holding == founding.holding());
+        let removed_at = ours.filter_map(|it| it.removed_at).next();
+        responses.retain(|it| members.contains_key(&it.node));
+        founding.observe(&responses);
+        let at = removed_at.filter(|_| !has_lease && self.participation.is_open())?;
+        Some(JoinRejection::Removed { node: self.me, at })
     }
 }
 
 /// Longer than an election takes.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Longer than the interval between round-trip probes.
+const SILENT_AFTER: Duration = Duration::from_secs(3);
+/// How often an unchanged problem is logged again.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);

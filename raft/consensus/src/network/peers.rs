@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use holdline_model::{ClusterId, GroupId, NodeId};
+use holdline_model::{GroupId, NodeId};
 use holdline_rpc::{ActiveFormat, Connect, RpcCredentials};
 use parking_lot::Mutex;
 use tonic::service::Interceptor;
@@ -63,7 +63,6 @@ pub(crate) struct Peers {
 #[derive(Debug)]
 struct PeersShared {
     node: NodeId,
-    cluster: ClusterId,
     group: GroupId,
     metadata: RpcMetadata,
     tuning: RaftTuning,
@@ -86,10 +85,13 @@ impl Peers {
     ) -> Self {
         let shared = PeersShared {
             node: options.node,
-            cluster: options.cluster,
             group: options.group,
             metadata: RpcMetadata {
-                credentials: RpcCredentials::new(&options.secret, active_format),
+                credentials: RpcCredentials::new(
+                    &options.secret,
+                    options.cluster.clone(),
+                    active_format,
+                ),
                 max_lease,
             },
             tuning: options.tuning.clone(),
@@ -158,16 +160,14 @@ impl Peers {
 
     /// Addresses a message to `to`.
     pub(crate) fn envelope<T>(&self, to: NodeId, body: T) -> Envelope<T> {
-        let PeersShared { cluster, group, node, .. } = *self.shared;
-        Envelope { cluster, group, from: node, to, body }
+        let PeersShared { group, node, .. } = *self.shared;
+        Envelope { group, from: node, to, body }
     }
 
-    /// Returns which part of the address (cluster, group or node) is wrong, or `None` if the
+    /// Returns which part of the address (group or node) is wrong, or `None` if the
     /// message is for this node.
     pub(crate) fn misaddressed<T>(&self, envelope: &Envelope<T>) -> Option<&'static str> {
-        if envelope.cluster != self.shared.cluster {
-            Some("cluster")
-        } else if envelope.group != self.shared.group {
+        if envelope.group != self.shared.group {
             Some("group")
         } else if envelope.to != self.shared.node {
             Some("node")

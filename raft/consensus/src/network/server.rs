@@ -1,6 +1,6 @@
 //! The handlers of the Raft gRPC service.
 
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::BoxStream;
@@ -37,7 +37,6 @@ use crate::network::wire::{
 use crate::placement::ProposalOrigins;
 use crate::proposal;
 use crate::read;
-use crate::restore::generation_of;
 use crate::store::{SnapshotData, Snapshots};
 use crate::types::{Snapshot, TypeConfig};
 
@@ -83,13 +82,14 @@ impl RaftService {
         active_format: ActiveFormat,
     ) -> Routes {
         let limit = self.peers.tuning().message_bytes();
+        let cluster = self.handle.cluster_id();
         let inner =
             RaftServer::new(self).max_decoding_message_size(limit).max_encoding_message_size(limit);
         let join_service =
             JoinRpcServer::new(join_service).max_decoding_message_size(JOIN_MESSAGE_BYTES);
-        let check = RpcAuthenticator::new(secret, active_format, "raft");
+        let check = RpcAuthenticator::new(secret, cluster, active_format, "raft");
         Routes::new(InterceptedService::new(inner, check.clone()))
-            .add_service(InterceptedService::new(join_service, check))
+            .add_service(InterceptedService::new(join_service, check.open_to_newcomers()))
     }
 
     fn open<T>(&self, identity: Option<CertifiedNode>, envelope: Envelope<T>) -> Result<T, Status> {
@@ -190,26 +190,6 @@ fn stopped(error: impl std::error::Error) -> Status {
     Status::unavailable(format!("the node is stopping: {error}"))
 }
 
-/// Rejects a node from another restore generation. Its log would be mistaken for a longer or
-/// shorter copy of ours, and our CDRs for a complete set of its own.
-fn same_generation(handle: &RaftHandle, index: Option<u64>) -> Result<(), Status> {
-    static LOGGED: Once = Once::new();
-    let ours = handle.applied_index().map(generation_of);
-    let both = ours.zip(index.map(generation_of));
-    let Some((ours, theirs)) = both.filter(|(ours, theirs)| ours != theirs) else { return Ok(()) };
-    holdline_metrics::rpc_rejected_total("raft", "generation").increment(1);
-    LOGGED.call_once(|| {
-        tracing::error!(
-            event = "member.generation_mismatch",
-            ours,
-            theirs,
-            "rejected a member from another restore generation: restore all nodes from the \
-             same backup, with the same --generation"
-        );
-    });
-    Err(Status::failed_precondition(format!("this node is in generation {ours}, not {theirs}")))
-}
-
 /// The size limit for requests to the join service.
 const JOIN_MESSAGE_BYTES: usize = 64 << 10;
 
@@ -224,13 +204,8 @@ impl Raft for RaftService {
         let (peers, participation, identity) =
             (self.peers.clone(), self.participation.clone(), certified(&request));
         let leases = peers.max_lease().record_header(request.metadata())?;
-        let handle = self.handle.clone();
         let open = move |append: Append| {
             let append = open(&peers, &participation, identity, append)?;
-            same_generation(
-                &handle,
-                append.leader_commit.or(append.prev_log_id).map(|id| id.index),
-            )?;
             leases.record().map(|()| append)
         };
         Ok(Response::new(append_stream::serve(&self.raft, open, request.into_inner())))
@@ -241,7 +216,6 @@ impl Raft for RaftService {
         request: Request<wire::VoteMessage>,
     ) -> Result<Response<VoteResult>, Status> {
         let vote = self.take(request)?;
-        same_generation(&self.handle, vote.last_log_id.map(|id| id.index))?;
         let mut response = self.raft.vote(vote).await.map(Response::new).map_err(stopped)?;
         self.peers.max_lease().add_to_vote(response.metadata_mut());
         Ok(response)
@@ -252,7 +226,6 @@ impl Raft for RaftService {
         request: Request<wire::VoteMessage>,
     ) -> Result<Response<VoteResult>, Status> {
         let vote = self.take(request)?;
-        same_generation(&self.handle, vote.last_log_id.map(|id| id.index))?;
         self.raft.pre_vote(vote).await.map(Response::new).map_err(stopped)
     }
 
@@ -264,7 +237,6 @@ impl Raft for RaftService {
         let leases = self.peers.max_lease().record_header(request.metadata())?;
         let mut frames = request.into_inner();
         let head = self.open(identity, snapshot_stream::head(&mut frames).await?)?;
-        same_generation(&self.handle, head.meta.last_log_id.map(|id| id.index))?;
         let file = snapshot_stream::file(&mut frames, &self.snapshots, &head).await?;
         let snapshot = Snapshot { meta: head.meta, snapshot: SnapshotData { file: Some(file) } };
         leases.record()?;
@@ -330,8 +302,7 @@ impl Raft for RaftService {
     }
 
     async fn cdrs(&self, request: Request<CdrRequest>) -> Result<Response<CdrResponse>, Status> {
-        let wire::CdrFetch { range, applied } = self.take(request)?;
-        same_generation(&self.handle, Some(applied))?;
+        let range = self.take(request)?;
         let max_bytes = self.peers.tuning().snapshot_chunk_bytes.get();
         let batch = cdr_gaps::read_batch(self.handle.state(), &self.tasks, range, max_bytes).await;
         batch.map(Response::new)

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_model::{ClusterId, GroupId, Millis, NodeId, Reply};
+use holdline_model::{GroupId, Millis, NodeId, Reply};
 use holdline_storage::{CdrBatch, CdrRange};
 use openraft::raft;
 use serde::{Deserialize, Serialize};
@@ -14,10 +14,9 @@ use crate::membership::{ChangeError, ChangedMembership, MemberChange};
 use crate::time::TimeCertainty;
 use crate::types::{self, TypeConfig};
 
-/// A message with its cluster, group, sender and recipient.
+/// A message with its group, sender and recipient.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Envelope<T> {
-    pub(crate) cluster: ClusterId,
     pub(crate) group: GroupId,
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
@@ -37,7 +36,7 @@ pub(crate) type LeaseRequest = Envelope<LeaseRenewal>;
 pub(crate) type Probe = Envelope<()>;
 pub(crate) type MembershipRequest = Envelope<MemberChange>;
 pub(crate) type MembershipResponse = Result<ChangedMembership, ChangeError>;
-pub(crate) type CdrRequest = Envelope<CdrFetch>;
+pub(crate) type CdrRequest = Envelope<CdrRange>;
 pub(crate) type CdrResponse = Option<CdrBatch>;
 pub(crate) type CdrGaps = Vec<CdrRange>;
 pub(crate) type ReadIndex = Envelope<ReadIndexRequest>;
@@ -136,14 +135,6 @@ pub(crate) struct ProbeResponse {
     pub(crate) machine: Millis,
     /// See [`crate::Timekeeper::set`].
     pub(crate) stepped_ms: u64,
-}
-
-/// A request for the first CDRs of a range.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct CdrFetch {
-    pub(crate) range: CdrRange,
-    /// The sender's applied index, which identifies its restore generation.
-    pub(crate) applied: u64,
 }
 
 /// A request for the index that a read must wait for.

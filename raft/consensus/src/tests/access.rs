@@ -1,7 +1,7 @@
 //! Authentication and addressing of RPCs.
 
 use holdline_model::{CertifiedNode, ClusterId, NodeId};
-use holdline_rpc::ActiveFormat;
+use holdline_rpc::{ActiveFormat, ClusterIdCell};
 use holdline_storage::NumberFile;
 use tonic::Code;
 
@@ -25,6 +25,7 @@ async fn probed(
     to: NodeId,
 ) -> Code {
     let mut options = cluster.options(NodeId(2));
+    options.cluster = calls::CLUSTER.into();
     change(&mut options);
     let peers = Peers::new(&options, ActiveFormat::default(), max_lease(&options));
     let mut client = peers.client(cluster.members[&NodeId(1)].rpc, Lane::Control);
@@ -42,8 +43,10 @@ async fn a_node_serves_only_its_own_cluster_with_the_right_secret() {
     let other = "ff".repeat(16).parse().unwrap();
     assert_eq!(probed(&cluster, |options| options.secret = other, me).await, Code::Unauthenticated);
     let strange = ClusterId(calls::CLUSTER.0 + 1);
-    let code = probed(&cluster, |options| options.cluster = strange, me).await;
+    let code = probed(&cluster, |options| options.cluster = strange.into(), me).await;
     assert_eq!(code, Code::FailedPrecondition);
+    let code = probed(&cluster, |options| options.cluster = ClusterIdCell::default(), me).await;
+    assert_eq!(code, Code::Unavailable);
     let code = probed(&cluster, |options| options.group.0 += 1, me).await;
     assert_eq!(code, Code::FailedPrecondition);
     assert_eq!(probed(&cluster, |_| {}, NodeId(3)).await, Code::FailedPrecondition);

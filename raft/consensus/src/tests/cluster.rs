@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use holdline_model::{GroupId, Millis, NodeId, NodeRole, Reply};
-use holdline_rpc::{ClusterSecret, Connect};
+use holdline_rpc::{ClusterIdCell, ClusterSecret, Connect};
 use holdline_storage::engine::DiskFault;
 use holdline_storage::{
     Engine, LogOptions, LogStore, MemoryEngine, NumberFile, RocksEngine, RocksOptions,
@@ -158,10 +158,20 @@ impl Cluster {
 
     async fn form(self) -> Self {
         let cluster = self;
+        cluster.init().await;
         let leader = cluster.leader().await;
         let form = calls::form(cluster.members.keys().copied());
         assert_eq!(cluster.handle(leader).propose(&form).await.unwrap(), Reply::Done);
         cluster
+    }
+
+    /// Founds the cluster, as soon as all nodes are listening.
+    pub(super) async fn init(&self) {
+        let (founder, started) = (self.nodes.values().next_back().unwrap(), clock::now());
+        while let Err(error) = founder.handle.init(calls::CLUSTER, false).await {
+            assert!(clock::now() - started < TIMEOUT, "{error}");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
     }
 
     /// Starts a node from the contents of its disk.
@@ -181,7 +191,8 @@ impl Cluster {
         let state = StateStore::open(Arc::clone(&engine), GROUP, &snapshots).unwrap();
         let log = LogStore::open(engine, GROUP, LogOptions::default()).unwrap();
         let lease = NumberFile::new(disk.directory.path(), "LEASE");
-        let storage = Storage { log, state, snapshots, lease };
+        let cluster_id = NumberFile::new(disk.directory.path(), "CLUSTER_ID");
+        let storage = Storage { log, state, snapshots, lease, cluster_id };
         let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
         let options = self.options(id);
         let address = self.members[&id].rpc;
@@ -206,13 +217,12 @@ impl Cluster {
     pub(super) fn options(&self, node: NodeId) -> RaftOptions {
         RaftOptions {
             node,
-            cluster: calls::CLUSTER,
+            cluster: ClusterIdCell::default(),
             group: GROUP,
             name: "test".to_owned(),
             members: self.members.clone(),
             member: self.members.get(&node).cloned().unwrap_or_default(),
             seeds: Vec::new(),
-            is_new: false,
             quarantined: false,
             wall: match self.clocks.get(&node) {
                 Some(clock) => WallClock::new(SharedClock(Arc::clone(clock))),

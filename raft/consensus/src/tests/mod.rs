@@ -7,6 +7,7 @@
 mod access;
 mod calls;
 mod cluster;
+mod founding;
 mod latency;
 mod leases;
 mod members;

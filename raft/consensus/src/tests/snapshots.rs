@@ -3,11 +3,11 @@
 use std::num::{NonZeroU64, NonZeroUsize};
 
 use holdline_model::{Cdr, NodeId};
-use holdline_storage::{CdrQuery, CdrRange, CdrReadError};
+use holdline_storage::{CdrQuery, CdrReadError};
 
 use super::calls;
 use super::cluster::{Cluster, Kind, eventually, slow_tuning};
-use crate::{AppliedEffect, RaftTuning, cdr_gaps};
+use crate::{AppliedEffect, RaftTuning};
 
 async fn a_lagging_follower_gets_a_snapshot(kind: Kind) {
     let tuning = RaftTuning {
@@ -116,18 +116,4 @@ async fn a_node_fetches_the_records_that_it_lacks_in_memory() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_fetches_the_records_that_it_lacks_on_rocksdb() {
     a_node_fetches_the_records_that_it_lacks(Kind::Rocks).await;
-}
-
-/// Otherwise it would report a range of IDs as complete although it has none of them, and the gap
-/// would be closed with CDRs missing.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_member_of_another_generation_serves_no_cdrs() {
-    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
-    let (leader, requester) = (cluster.leader().await, cluster.handle(cluster.follower().await));
-    let address = requester.status().members[&leader].rpc;
-    let fetch =
-        |applied| cdr_gaps::fetch(&requester.shared.peers, leader, address, CdrRange::ALL, applied);
-    fetch(1).await.unwrap();
-    let rejected = fetch(2_000_000_000_001).await.unwrap_err();
-    assert_eq!(rejected.message(), "this node is in generation 0, not 2");
 }

@@ -3,6 +3,7 @@
 //! | name | content |
 //! |---|---|
 //! | `IDENTITY` | format, cluster and node; rewritten only by a format upgrade |
+//! | `CLUSTER_ID` | the random ID of the cluster that the log belongs to; ignored without a log |
 //! | `RESTORING` | marks a restore in progress, until the identity is written |
 //! | `LOCK` | locked by the process that uses the directory |
 //! | `db/` | the database |

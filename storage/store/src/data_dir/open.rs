@@ -119,6 +119,12 @@ impl DataDir {
         NumberFile::new(&self.path, "LEASE")
     }
 
+    /// Returns the file that records the ID of the cluster that the log belongs to.
+    #[must_use]
+    pub fn cluster_id(&self) -> NumberFile {
+        NumberFile::new(&self.path, "CLUSTER_ID")
+    }
+
     /// Returns the path of the database directory.
     #[must_use]
     pub fn db_path(&self) -> PathBuf {

@@ -15,7 +15,7 @@ use holdline_model::{
     NodeUp, Reply,
 };
 use holdline_raft::{Member, RaftHandle, RaftNode, RaftOptions, RaftTuning, Storage, WallClock};
-use holdline_rpc::Connect;
+use holdline_rpc::{ClusterIdCell, Connect};
 use holdline_storage::{
     Engine, LogOptions, LogStore, MemoryEngine, NumberFile, RocksEngine, RocksOptions,
     SnapshotStore, StateStore,
@@ -67,13 +67,12 @@ pub(crate) async fn run(args: &NodeArgs) -> Result<()> {
     let incoming = TcpIncoming::from(TcpListener::bind(member.rpc).await?).with_nodelay(Some(true));
     let options = RaftOptions {
         node: me,
-        cluster: CLUSTER,
+        cluster: ClusterIdCell::default(),
         group: GROUP,
         name: "bench".to_owned(),
         members: members.clone(),
         member,
         seeds: Vec::new(),
-        is_new: false,
         quarantined: false,
         wall: WallClock::new(|| Millis(1_000_000)),
         secret: CLUSTER_SECRET.parse()?,
@@ -86,6 +85,10 @@ pub(crate) async fn run(args: &NodeArgs) -> Result<()> {
     let mut applied = node.applied;
     tasks.spawn(async move { while applied.recv().await.is_some() {} });
 
+    // This fails until all nodes are listening.
+    while me == NodeId(1) && node.handle.init(CLUSTER, false).await.is_err() {
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
     let mut leadership = node.handle.leadership();
     let is_leader = leadership.wait_for(|state| state.leader.is_some()).await?.is_me;
     if is_leader {
@@ -109,7 +112,8 @@ fn storage(args: &NodeArgs) -> Result<Storage> {
     let snapshots = SnapshotStore::open(&directory.join("snapshots"))?;
     let state = StateStore::open(Arc::clone(&engine), GROUP, &snapshots)?;
     let log = LogStore::open(engine, GROUP, LogOptions::default())?;
-    Ok(Storage { log, state, snapshots, lease: NumberFile::new(directory, "LEASE") })
+    let cluster_id = NumberFile::new(directory, "CLUSTER_ID");
+    Ok(Storage { log, state, snapshots, lease: NumberFile::new(directory, "LEASE"), cluster_id })
 }
 
 /// Registers the nodes and forms the cluster, with one slot per node.

@@ -32,17 +32,10 @@ pub(crate) fn run(
     match command {
         SnapshotCommand::Save { file, key } => save(target, file, key, output)?,
         SnapshotCommand::Inspect { file, key } => inspect(file, key, output)?,
-        SnapshotCommand::Restore {
-            file,
-            config,
-            key,
-            old_cluster_key_file,
-            without_secrets,
-            generation,
-        } => {
+        SnapshotCommand::Restore { file, config, key, old_cluster_key_file, without_secrets } => {
             let secrets =
                 restore::SavedSecrets::new(old_cluster_key_file.as_deref(), *without_secrets)?;
-            restore::run(file, config, &required_key(key)?, &secrets, *generation, output)?;
+            restore::run(file, config, &required_key(key)?, &secrets, output)?;
         }
     }
     Ok(ExitCode::SUCCESS)

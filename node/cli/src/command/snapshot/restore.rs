@@ -1,4 +1,4 @@
-//! `holdline snapshot restore`: creates the data directory of one node of a new cluster.
+//! `holdline snapshot restore`: creates the data directory of the node that founds a new cluster.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use holdline_admin::view::time;
 use holdline_config::{ClusterKey, Config, SecretCipher, read_secret};
-use holdline_model::{ConfigVersion, Format, GroupId};
-use holdline_raft::{Member, Restore, Restored, generation_of};
+use holdline_model::{ClusterId, ConfigVersion, Format, GroupId};
+use holdline_raft::{Member, Restore, Restored};
 use holdline_server::bootstrap;
+use holdline_server::clock::Clock;
 use holdline_storage::backup::{BackupHeader, load, verify_backup};
 use holdline_storage::data_dir::NewDataDir;
 use holdline_storage::encryption::EncryptionKey;
@@ -59,7 +60,6 @@ pub(super) fn run(
     config: &Path,
     key: &EncryptionKey,
     secrets: &SavedSecrets,
-    generation: Option<u16>,
     output: &mut Console,
 ) -> Result<(), CliError> {
     let config = Config::load(config)?;
@@ -72,6 +72,10 @@ pub(super) fn run(
         let cause = format!("the backup belongs to Raft group {}", header.group);
         return Err(BackupCommandError::Restore(cause).into());
     }
+    if config.cluster.members.is_empty() {
+        let cause = "the node file has no cluster.members: list the members of the new cluster";
+        return Err(BackupCommandError::Restore(cause.to_owned()).into());
+    }
     let format = Format(u8::try_from(header.format).unwrap_or(u8::MAX));
     let data_dir = NewDataDir::begin(&config.node.data_dir, &config.identity(), format);
     let data_dir = data_dir.map_err(BackupCommandError::DataDir)?;
@@ -80,10 +84,10 @@ pub(super) fn run(
     let opened = bootstrap::open_engine(data_dir.path(), &config);
     let (engine, _) = opened.map_err(|cause| BackupCommandError::Restore(cause.to_string()))?;
     load(&mut reader, engine.as_ref()).map_err(|cause| invalid(file, cause))?;
-    let restored = install(engine, &data_dir, &header, &config, secrets, generation)?;
+    let restored = install(engine, &data_dir, &header, &config, secrets)?;
     data_dir.finish().map_err(BackupCommandError::DataDir)?;
     let records: u64 = contents.tables.iter().map(|(_, count)| count).sum();
-    let Restored { calls_ended, slots_reassigned, index } = restored;
+    let Restored { calls_ended, slots_reassigned, .. } = restored;
     output.line(&format!(
         "restored {} from the backup of cluster {} taken at {}: {records} records, \
          {calls_ended} calls ended, {slots_reassigned} slots reassigned",
@@ -92,14 +96,9 @@ pub(super) fn run(
         time::format(header.metadata.at),
     ))?;
     output.line(&format!(
-        "New CDR IDs have generation {}. If an earlier restore used this generation, IDs \
-         would be duplicated: empty the directory and restore with a higher --generation.",
-        generation_of(index),
-    ))?;
-    output.line(&format!(
-        "Restore all {} members of cluster {} from this file before starting any of them.",
-        config.cluster.members.len(),
-        config.cluster.name,
+        "Restore no other node. Start all members, the others with empty data directories, and \
+         then run on node {}: holdline cluster init",
+        config.node.id,
     ))?;
     Ok(())
 }
@@ -110,7 +109,6 @@ fn install(
     header: &BackupHeader,
     config: &Config,
     secrets: &SavedSecrets,
-    generation: Option<u16>,
 ) -> Result<Restored, BackupCommandError> {
     let failed = |error: &dyn std::error::Error| BackupCommandError::Restore(error.to_string());
     let snapshots =
@@ -132,10 +130,10 @@ fn install(
         engine,
         snapshots: &snapshots,
         group: GROUP,
-        cluster: config.cluster.id(),
+        cluster: ClusterId(getrandom::u64().map_err(|error| failed(&error))?),
         members,
         at: header.metadata.at,
-        generation,
+        now: Clock::start().now(),
     };
     restore.run().map_err(|error| failed(&error))
 }

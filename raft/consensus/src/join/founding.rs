@@ -1,0 +1,347 @@
+//! Founding a cluster (`holdline cluster init`), and this node's cluster ID.
+//!
+//! The node that receives the request is the founder. It checks that every member is reachable and
+//! empty, and then *invites* the members, including itself, in the order of their IDs. A node keeps
+//! its invitation in memory, and rejects those of other founders for [`RESERVED_FOR`], so only one
+//! of several concurrent founders gets past the first member. The founder then stores the ID and
+//! the first log entry. That is the commit point: an attempt that ends earlier leaves nothing
+//! behind. An invited node adopts the ID when it sees that another node holds it.
+//!
+//! A node that was restored from a backup founds a cluster in the same way. Its state supplies the
+//! ID and takes the place of the first entry.
+//!
+//! Invariants:
+//! - The ID is on disk before the node participates in Raft, and never changes while it has a log.
+//! - An invitation does not survive a restart. A node that adopts an ID by invitation has therefore
+//!   been empty since before the cluster existed, and has forgotten no vote or entry.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use holdline_model::{ClusterId, NodeId};
+use holdline_rpc::ClusterIdCell;
+use holdline_storage::NumberFile;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Mutex, Notify};
+use tokio_util::task::TaskTracker;
+use tonic::Status;
+
+use crate::join::problem::{FoundingProblem, problems};
+use crate::join::{GreetingResponse, Holding, Invitation, JoinClient, JoinGreeting};
+use crate::options::RaftOptions;
+use crate::types::Member;
+use crate::{RaftHandle, clock, offload};
+
+/// The result of [`RaftHandle::init`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Founded {
+    pub cluster: ClusterId,
+    /// False if this node already belonged to the cluster, and nothing was changed.
+    pub is_new: bool,
+    /// The members that did not respond. They join when they start.
+    pub absent: Vec<NodeId>,
+}
+
+/// The reason why no cluster was founded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum InitError {
+    #[error("node {node} already belongs to a cluster (ID {cluster})")]
+    Exists { node: NodeId, cluster: ClusterId },
+    #[error("node {node} holds a restored backup")]
+    Restored { node: NodeId },
+    #[error("node {node} has a quarantined store of an earlier cluster")]
+    Quarantined { node: NodeId },
+    #[error("node {node} has another cluster.name or cluster.members, or is at another address")]
+    OtherMembers { node: NodeId },
+    /// `members` describes each member that did not respond. `has_quorum` means that the others
+    /// are a majority.
+    #[error("not all members are reachable: {}", members.join("; "))]
+    Unreachable { members: Vec<String>, has_quorum: bool },
+    #[error("node {founder} is initializing the cluster")]
+    InProgress { founder: NodeId },
+    #[error("cannot store the new cluster: {0}")]
+    Storage(String),
+}
+
+/// This node's cluster ID, and the state from which it gets one.
+#[derive(Debug)]
+pub(crate) struct Founding {
+    me: NodeId,
+    pub(super) name: String,
+    members: BTreeMap<NodeId, Member>,
+    cluster: ClusterIdCell,
+    file: NumberFile,
+    /// What this node holds until it has a cluster ID.
+    at_start: Holding,
+    /// Sends no cluster ID, so that nodes of other clusters respond to greetings too.
+    client: JoinClient,
+    tasks: TaskTracker,
+    /// The latest invitation and when it arrived. The lock is also held while the ID is stored.
+    invitation: Mutex<Option<(Invitation, Instant)>>,
+    pub(super) invited: Notify,
+    /// Held while this node acts as the founder.
+    initializing: Mutex<()>,
+    /// What the nodes that responded to the latest greetings hold.
+    peers: parking_lot::Mutex<BTreeMap<NodeId, Holding>>,
+}
+
+impl Founding {
+    /// Loads the cluster ID into `options.cluster`, or stores it if the node has just been
+    /// admitted. `in_state` is the ID in the replicated state. Blocks on the disk.
+    pub(crate) fn open(
+        options: &RaftOptions,
+        file: NumberFile,
+        is_empty: bool,
+        in_state: Option<ClusterId>,
+        tasks: TaskTracker,
+    ) -> io::Result<Self> {
+        if let Some(admitted_to) = options.cluster.get() {
+            file.write(admitted_to.0)?;
+        } else if !is_empty && let Some(stored) = file.read()? {
+            // Without a log, the file is left over from a lost store or an interrupted founding.
+            options.cluster.set(ClusterId(stored));
+        }
+        let at_start = match in_state {
+            Some(cluster) => Holding::Restored(cluster),
+            None if options.quarantined => Holding::Quarantined,
+            None => Holding::Nothing,
+        };
+        let (connect, tuning) = (options.connect.clone(), options.tuning.clone());
+        Ok(Self {
+            me: options.node,
+            name: options.name.clone(),
+            members: options.members.clone(),
+            cluster: options.cluster.clone(),
+            file,
+            at_start,
+            client: JoinClient::new(&options.secret, ClusterIdCell::default(), connect, tuning),
+            tasks,
+            invitation: Mutex::default(),
+            invited: Notify::new(),
+            initializing: Mutex::default(),
+            peers: parking_lot::Mutex::default(),
+        })
+    }
+
+    pub(super) fn holding(&self) -> Holding {
+        self.cluster.get().map_or(self.at_start, Holding::Cluster)
+    }
+
+    pub(super) async fn greet(&self, address: SocketAddr) -> Result<GreetingResponse, Status> {
+        self.client.greet(address, JoinGreeting { from: self.me }).await
+    }
+
+    /// Records the responses to a round of greetings, for [`RaftHandle::founding_problems`].
+    pub(super) fn observe(&self, responses: &[GreetingResponse]) {
+        *self.peers.lock() = responses.iter().map(|it| (it.node, it.holding)).collect();
+    }
+
+    /// Returns the cluster to which this node was last invited, and how long ago.
+    pub(super) async fn invitation(&self) -> Option<(ClusterId, Duration)> {
+        let invitation = self.invitation.lock().await;
+        invitation.as_ref().map(|(it, at)| (it.cluster, clock::now() - *at))
+    }
+
+    /// Accepts an invitation, unless this node holds data or is reserved for another founder.
+    pub(crate) async fn accept(&self, invitation: Invitation) -> Result<(), InitError> {
+        let mut held = self.invitation.lock().await;
+        check_vacant(self.me, self.holding(), invitation.founder)?;
+        if !invitation.members.iter().eq(self.members.keys()) {
+            return Err(InitError::OtherMembers { node: self.me });
+        }
+        let now = clock::now();
+        if let Some((other, at)) = &*held
+            && other.founder != invitation.founder
+            && now - *at < RESERVED_FOR
+        {
+            return Err(InitError::InProgress { founder: other.founder });
+        }
+        *held = Some((invitation, now));
+        self.invited.notify_one();
+        Ok(())
+    }
+
+    /// Makes this node a part of `cluster`. Returns false if it already belongs to a cluster.
+    pub(super) async fn adopt(&self, cluster: ClusterId) -> io::Result<bool> {
+        let _storing = self.invitation.lock().await;
+        if self.cluster.get().is_some() {
+            return Ok(false);
+        }
+        self.store(cluster).await?;
+        self.publish(cluster);
+        Ok(true)
+    }
+
+    async fn store(&self, cluster: ClusterId) -> io::Result<()> {
+        let file = self.file.clone();
+        offload(&self.tasks, move || file.write(cluster.0)).await.map_err(io::Error::other)?
+    }
+
+    fn publish(&self, cluster: ClusterId) {
+        self.peers.lock().clear();
+        self.cluster.set(cluster);
+    }
+
+    /// Checks that the other members are empty, and returns those that do not respond.
+    async fn survey(&self, force: bool) -> Result<Vec<NodeId>, InitError> {
+        let others = self.members.iter().filter(|(node, _)| **node != self.me);
+        let pending =
+            others.map(|(node, it)| async move { (*node, it.rpc, self.greet(it.rpc).await) });
+        let (mut absent, mut members) = (Vec::new(), Vec::new());
+        for (node, address, response) in join_all(pending).await {
+            match response {
+                Ok(it) if it.node != node || it.name != self.name => {
+                    return Err(InitError::OtherMembers { node });
+                }
+                Ok(it) => check_vacant(node, it.holding, self.me)?,
+                Err(status) => {
+                    absent.push(node);
+                    members.push(unreachable(node, address, &status));
+                }
+            }
+        }
+        let has_quorum = absent.len() * 2 < self.members.len();
+        if absent.is_empty() || (force && has_quorum) {
+            return Ok(absent);
+        }
+        Err(InitError::Unreachable { members, has_quorum })
+    }
+
+    async fn invite(&self, cluster: ClusterId, absent: &[NodeId]) -> Result<(), InitError> {
+        let members: BTreeSet<NodeId> = self.members.keys().copied().collect();
+        let invitation = Invitation { cluster, founder: self.me, members };
+        for (node, member) in &self.members {
+            if absent.contains(node) {
+                continue;
+            }
+            if *node == self.me {
+                self.accept(invitation.clone()).await?;
+                continue;
+            }
+            self.client.invite(member.rpc, invitation.clone()).await.map_err(|status| {
+                let members = vec![unreachable(*node, member.rpc, &status)];
+                InitError::Unreachable { members, has_quorum: false }
+            })??;
+        }
+        Ok(())
+    }
+}
+
+impl RaftHandle {
+    /// Returns the ID of this node's cluster, which is empty until the node has entered one.
+    #[must_use]
+    pub fn cluster_id(&self) -> ClusterIdCell {
+        self.shared.founding.cluster.clone()
+    }
+
+    /// Returns what keeps this node and the other members from being one cluster.
+    #[must_use]
+    pub fn founding_problems(&self) -> Vec<FoundingProblem> {
+        let founding = &self.shared.founding;
+        let (me, holding, peers) = (founding.me, founding.holding(), founding.peers.lock().clone());
+        let voters = self.shared.observer.leadership().voters;
+        let present = voters.iter().filter(|it| **it == me || peers.get(*it) == Some(&holding));
+        let has_quorum =
+            present.count() * 2 > voters.len() || self.shared.lease.is_valid(clock::now());
+        problems(me, holding, &peers, has_quorum)
+    }
+
+    /// Founds a cluster of the configured members. `fresh` is a random number, which becomes its ID
+    /// unless this node was restored from a backup. With `force`, a minority of the members may be
+    /// unreachable. Dropping the future does not stop the attempt.
+    ///
+    /// # Errors
+    /// See [`InitError`].
+    pub async fn init(&self, fresh: ClusterId, force: bool) -> Result<Founded, InitError> {
+        let handle = self.clone();
+        let attempt = self.shared.founding.tasks.spawn(async move {
+            let founding = &handle.shared.founding;
+            let _initializing = founding.initializing.lock().await;
+            let deadline = clock::now() + RESERVED_FOR + RETRY_PAUSE * 2;
+            loop {
+                let outcome = handle.try_init(fresh, force).await;
+                let invited = founding.invitation().await.map(|(cluster, _)| cluster);
+                // Wait for a concurrent founder to finish or for its invitations to expire.
+                let is_pending = match &outcome {
+                    Err(InitError::InProgress { .. }) => true,
+                    Err(InitError::Exists { node, cluster }) => {
+                        *node != founding.me && invited == Some(*cluster)
+                    }
+                    Ok(_) | Err(_) => false,
+                };
+                if !is_pending || clock::now() >= deadline {
+                    return outcome;
+                }
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        });
+        attempt.await.map_err(storage)?
+    }
+
+    async fn try_init(&self, fresh: ClusterId, force: bool) -> Result<Founded, InitError> {
+        let founding = &self.shared.founding;
+        let (me, holding) = (founding.me, founding.holding());
+        let cluster = match holding {
+            Holding::Cluster(cluster) if self.founding_problems().is_empty() => {
+                return Ok(Founded { cluster, is_new: false, absent: Vec::new() });
+            }
+            Holding::Restored(cluster) => cluster,
+            Holding::Cluster(_) | Holding::Nothing | Holding::Quarantined => fresh,
+        };
+        check_vacant(me, holding, me)?;
+        if founding.members.is_empty() {
+            return Err(InitError::OtherMembers { node: me });
+        }
+        let absent = founding.survey(force).await?;
+        founding.invite(cluster, &absent).await?;
+
+        let held = founding.invitation.lock().await;
+        check_vacant(me, founding.holding(), me)?;
+        if let Some((other, _)) = held.as_ref().filter(|(it, _)| it.founder != me) {
+            return Err(InitError::InProgress { founder: other.founder });
+        }
+        founding.store(cluster).await.map_err(storage)?;
+        if holding == Holding::Nothing {
+            self.shared.raft.initialize(founding.members.clone()).await.map_err(storage)?;
+        }
+        // The invited nodes adopt the ID as soon as they see it, so it is published last.
+        founding.publish(cluster);
+        self.participate();
+        let members = founding.members.len();
+        tracing::info!(event = "bootstrap.founded", %cluster, members, "founded the cluster");
+        Ok(Founded { cluster, is_new: true, absent })
+    }
+
+    /// Allows this node to vote, accept entries and become leader.
+    pub(crate) fn participate(&self) {
+        self.shared.raft.runtime_config().elect(true);
+        self.shared.participation.open();
+    }
+}
+
+/// Checks that `node` holds nothing that the cluster of `founder` would replace.
+fn check_vacant(node: NodeId, holding: Holding, founder: NodeId) -> Result<(), InitError> {
+    match holding {
+        Holding::Nothing => Ok(()),
+        Holding::Restored(_) if node == founder => Ok(()),
+        Holding::Restored(_) => Err(InitError::Restored { node }),
+        Holding::Quarantined => Err(InitError::Quarantined { node }),
+        Holding::Cluster(cluster) => Err(InitError::Exists { node, cluster }),
+    }
+}
+
+fn unreachable(node: NodeId, address: SocketAddr, status: &Status) -> String {
+    format!("node {node} at {address} ({})", status.message())
+}
+
+fn storage(error: impl std::fmt::Display) -> InitError {
+    InitError::Storage(error.to_string())
+}
+
+/// How long an invitation excludes those of other founders. Safety does not depend on it: a node
+/// adopts only one ID, so at most one cluster gets a quorum.
+pub(super) const RESERVED_FOR: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
