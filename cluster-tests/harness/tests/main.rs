@@ -33,6 +33,7 @@ mod limits;
 mod manual;
 mod membership;
 mod names;
+mod node_requirements;
 mod node_tls;
 mod ownership;
 mod pops;

@@ -168,6 +168,11 @@ pub trait ClusterApi:
     /// Returns the status of each configured trunk as seen by this node, in configuration order.
     async fn trunks(&self) -> Result<Vec<TrunkStatus>, ClusterApiError>;
 
-    /// Enables or disables a trunk, and returns the log index.
-    async fn set_trunk(&self, trunk: &Name, enabled: bool) -> Result<u64, ClusterApiError>;
+    /// Enables or disables a trunk, and waits for the members to follow. Returns the log index, and
+    /// the members that did not confirm in time.
+    async fn set_trunk(
+        &self,
+        trunk: &Name,
+        enabled: bool,
+    ) -> Result<(u64, Vec<NodeId>), ClusterApiError>;
 }

@@ -327,7 +327,11 @@ impl ClusterApi for Fake {
         vec![NodeCertificate { path: "/etc/holdline/sip.pem".into(), trunk: None, contents }]
     }
 
-    async fn set_trunk(&self, trunk: &Name, enabled: bool) -> Result<u64, ClusterApiError> {
+    async fn set_trunk(
+        &self,
+        trunk: &Name,
+        enabled: bool,
+    ) -> Result<(u64, Vec<NodeId>), ClusterApiError> {
         self.check_quorum()?;
         let mut disabled = self.disabled.lock();
         if enabled {
@@ -335,7 +339,7 @@ impl ClusterApi for Fake {
         } else {
             disabled.insert(trunk.clone());
         }
-        Ok(LOG_INDEX)
+        Ok((LOG_INDEX, Vec::new()))
     }
 }
 

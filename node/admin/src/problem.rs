@@ -153,6 +153,10 @@ impl Problem {
                 "nothing was changed; use --confirm 5m (confirm_within_s) for an automatic \
                  rollback, or --force (force=true)",
             ),
+            ClusterApiError::Config(PlanError::Unusable(_)) => InvalidConfig::problem(
+                detail,
+                "nothing was changed; prepare these nodes first, or correct the configuration",
+            ),
             ClusterApiError::Config(PlanError::UnknownVersion(_)) => {
                 NotFound::problem(detail, "GET /v1/config/versions lists the retained versions")
             }

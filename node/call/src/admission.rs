@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdline_model::hash::mix;
 use holdline_model::limit::Demand;
-use holdline_model::{Admit, CallId, Epoch, Flow, Millis, Name, SlotId, Target, mutant};
+use holdline_model::{Admit, CallId, Epoch, Millis, Name, SlotId, Target, mutant};
 use holdline_routing::{
     CallOrigin, InboundCall, Routing, Rules, ScreenedCall, TrunkChoice, TrunkRequest, is_number,
     plain, secured,
@@ -74,6 +74,8 @@ impl CallEngine {
             named.number.as_deref().or(request.message.request_uri()).unwrap_or_default();
         let dialled_by = named.number.as_ref().map(|_| Rules::NONE);
         let mut numbers = self.screen(now, &call.caller, &request.message, received, dialled_by);
+        // The Request-URI of a call with a given target is not the number that it reaches.
+        numbers.screened.is_emergency &= named.target.is_none() || named.number.is_some();
         let dialled = numbers.screened.uri.as_deref().unwrap_or(received);
         let targets = if numbers.screened.rejection.is_some() {
             Some(Vec::new())
@@ -157,8 +159,7 @@ impl CallEngine {
         let dialled_by = if is_user { Some(Rules::NONE) } else { dialled_by };
         let origin = caller.origin(now, &self.env.options.pop, &number);
         let call = InboundCall { origin, uri, asserted: &asserted, dialled_by };
-        let screened =
-            routing.screen(&call, &|uri| self.env.emergency.matches(uri), &mut self.steps);
+        let screened = routing.screen(&call, &mut self.steps);
         CallNumbers { caller: screened.caller.clone().unwrap_or(number), screened }
     }
 
@@ -255,7 +256,7 @@ impl CallEngine {
             return None;
         };
         let Some(message) =
-            self.filter_invite(&caller.trunk, &targets, screened.uri.as_deref(), message)
+            self.filter_invite(&caller.trunk, &targets, screened.is_emergency, message)
         else {
             self.dropped(DropReason::Unanswerable);
             return None;
@@ -285,7 +286,13 @@ impl CallEngine {
             demand: Demand {
                 pop: self.env.options.pop.clone(),
                 caller: calling,
-                emergency_throttled: self.is_emergency_throttled(dialled, &called, flow),
+                is_emergency: screened.is_emergency,
+                emergency_throttled: screened.is_emergency
+                    && self
+                        .env
+                        .emergency_rate
+                        .as_ref()
+                        .is_some_and(|it| !it.passes_limits(flow.peer.ip())),
                 called,
             },
             timer: self.env.options.session_timer,
@@ -302,14 +309,6 @@ impl CallEngine {
             call.send_trying(&mut ctx);
         }
         Some(call)
-    }
-
-    /// Returns whether this is an emergency call above the rate at which those bypass limits.
-    fn is_emergency_throttled(&self, dialled: &str, number: &str, flow: Flow) -> bool {
-        // Limits compare the normalized number, so every spelling of it must count here too.
-        let is_emergency = self.env.emergency.matches(dialled)
-            || self.env.emergency.matches(&["tel:", number].concat());
-        is_emergency && !self.env.emergency.passes_limits(flow.peer.ip())
     }
 
     /// Returns the Retry-After value when no trunk is usable: the time until one is, if known.

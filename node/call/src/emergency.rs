@@ -1,31 +1,30 @@
-//! Recognizes emergency calls, which are attempted regardless of trunk health.
-//!
-//! The engine has no list of its own. The numbers come from the active limits configuration and can
-//! change at run time.
+//! The engine's part in emergency calls. Routing decides which calls these are.
 
 use std::fmt;
 use std::net::IpAddr;
 
-/// The configured emergency numbers.
-pub trait Emergency: fmt::Debug + Send + Sync {
-    /// Returns whether a Request-URI is an emergency number.
-    fn matches(&self, request_uri: &str) -> bool;
+use holdline_model::Millis;
+use holdline_routing::{InboundCall, Routing};
+use holdline_sip::message::{HeaderName, Message};
 
+use crate::CallEngine;
+use crate::out_of_dialog::Caller;
+
+/// Bounds the rate at which emergency calls bypass limits.
+pub trait EmergencyRate: fmt::Debug + Send + Sync {
     /// Returns whether another emergency call from `source` may bypass limits. Each invocation
     /// counts towards the bypass rate.
     fn passes_limits(&self, source: IpAddr) -> bool;
 }
 
-/// Matches no number.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct NoEmergency;
-
-impl Emergency for NoEmergency {
-    fn matches(&self, _request_uri: &str) -> bool {
-        false
-    }
-
-    fn passes_limits(&self, _source: IpAddr) -> bool {
-        false
+impl CallEngine {
+    /// Returns whether routing will find an emergency call, for the checks that precede routing.
+    pub(crate) fn is_emergency(&self, now: Millis, caller: &Caller, invite: &Message) -> bool {
+        let number = Routing::number(invite.from().uri);
+        let origin = caller.origin(now, &self.env.options.pop, &number);
+        let uri = invite.request_uri().unwrap_or_default();
+        let call = InboundCall { origin, uri, asserted: &[], dialled_by: None };
+        // An INVITE with Replaces may go to the replaced party, whatever its Request-URI.
+        self.env.routing.is_emergency_call(&call) && invite.header(HeaderName::Replaces).is_none()
     }
 }

@@ -32,7 +32,9 @@ use crate::rate_limited::HeldRequests;
 use crate::redirect::is_redirection;
 use crate::registrar::{Directory, Registrar, RegistrarOptions};
 use crate::rejected_invites::RejectedInvites;
-use crate::{CallOptions, DropReason, Emergency, Event, Input, Output, RejectReason, Undecided};
+use crate::{
+    CallOptions, DropReason, EmergencyRate, Event, Input, Output, RejectReason, Undecided,
+};
 use holdline_routing::{Certificates, Listeners, Names, Routing};
 use holdline_routing::{Selector, Steps};
 use rand::{Rng as _, SeedableRng as _};
@@ -147,10 +149,10 @@ impl CallEngine {
         self
     }
 
-    /// Sets the emergency numbers.
+    /// Sets the rate at which emergency calls bypass limits.
     #[must_use]
-    pub fn with_emergency(mut self, emergency: Arc<dyn Emergency>) -> Self {
-        self.env.emergency = emergency;
+    pub fn with_emergency_rate(mut self, rate: Arc<dyn EmergencyRate>) -> Self {
+        self.env.emergency_rate = Some(rate);
         self
     }
 
@@ -158,6 +160,11 @@ impl CallEngine {
     pub fn set_routing(&mut self, routing: Arc<Routing>) {
         self.env.routing = routing;
         self.selector.forget_turns();
+    }
+
+    /// Sets the trunks that get no new calls because they are disabled or unusable.
+    pub fn set_excluded_trunks(&mut self, trunks: std::collections::BTreeSet<Name>) {
+        self.selector.set_excluded(trunks);
     }
 
     /// Replaces the listeners for new calls.
@@ -173,7 +180,10 @@ impl CallEngine {
             Input::Gained { slot, epoch, calls } => self.gained(now, slot, epoch, calls),
             Input::Lost { slot } => self.lost(slot),
             Input::Suspended(suspended) => self.suspend(now, suspended),
-            Input::Trunks(view) => self.selector.set_view(view),
+            Input::Trunks(view) => {
+                self.env.trunks = Arc::clone(&view);
+                self.selector.set_view(view);
+            }
             Input::Registered { ticket, outcome } if self.suspension.is_some() => {
                 self.registrar.decided_while_suspended(ticket, &outcome);
                 self.dropped(DropReason::Suspended);

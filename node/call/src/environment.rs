@@ -10,7 +10,7 @@ use holdline_routing::{
 
 use crate::call::Ctx;
 use crate::udp_mtu::{LargeRequests, WithoutTcp};
-use crate::{CallOptions, Emergency, NoEmergency, Output};
+use crate::{CallOptions, EmergencyRate, Output};
 
 /// The configuration and lookups that all calls of an engine share.
 #[derive(Debug)]
@@ -19,20 +19,23 @@ pub(crate) struct Environment {
     pub(crate) routing: Arc<Routing>,
     pub(crate) names: Arc<dyn Names>,
     pub(crate) certificates: Arc<dyn Certificates>,
-    pub(crate) emergency: Arc<dyn Emergency>,
+    /// `None` lets any number of emergency calls bypass limits.
+    pub(crate) emergency_rate: Option<Arc<dyn EmergencyRate>>,
+    pub(crate) trunks: Arc<holdline_routing::TrunksView>,
     pub(crate) listeners: Arc<Listeners>,
     pub(crate) without_tcp: WithoutTcp,
 }
 
 impl Environment {
-    /// Creates an environment without DNS results, certificates, emergency numbers or listeners.
+    /// Creates an environment without DNS results, certificates or listeners.
     pub(crate) fn new(options: CallOptions, routing: Arc<Routing>) -> Self {
         Self {
             options,
             routing,
             names: Arc::new(NoNames),
             certificates: Arc::new(NoCertificates),
-            emergency: Arc::new(NoEmergency),
+            emergency_rate: None,
+            trunks: Arc::default(),
             listeners: Arc::default(),
             without_tcp: WithoutTcp::default(),
         }
@@ -41,7 +44,7 @@ impl Environment {
     /// Creates the context in which a call handles one input.
     pub(crate) fn ctx<'a>(&'a self, now: Millis, out: &'a mut VecDeque<Output>) -> Ctx<'a> {
         let (options, routing, names) = (&self.options, &*self.routing, &*self.names);
-        Ctx { now, options, routing, names, large: self.large(), out }
+        Ctx { now, options, routing, names, trunks: &self.trunks, large: self.large(), out }
     }
 
     /// Returns the policy for requests that are too large for UDP.

@@ -58,7 +58,7 @@ mod tests;
 
 pub use allowance::{Allowance, Allowed, Throttled, Unlimited};
 pub use capacity::{CallCapacity, CapacityOptions};
-pub use emergency::{Emergency, NoEmergency};
+pub use emergency::EmergencyRate;
 pub use engine::CallEngine;
 pub use event::{Authentication, DropReason, Event, Registration, RejectReason, Unconfirmed};
 pub use input::{Input, Undecided};

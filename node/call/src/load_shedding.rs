@@ -18,6 +18,8 @@ pub struct NewCall<'a> {
     pub from: &'a str,
     /// The dialed URI.
     pub to: &'a str,
+    /// Whether this is an emergency call, if the caller is who it claims to be.
+    pub is_emergency: bool,
 }
 
 impl CallEngine {
@@ -34,18 +36,21 @@ impl CallEngine {
         if !is_invite || message.to().tag.is_some() {
             return None;
         }
-        let tenant = match self.env.source(*flow) {
-            Some(trunk) => trunk.tenant.clone(),
-            None if self.registrar.verifies_source(now, flow.peer.ip(), message) => {
-                self.registrar.tenant_of(message.from().uri).unwrap_or_default()
-            }
+        let (tenant, trunk) = match self.env.source(*flow) {
+            Some(trunk) => (trunk.tenant.clone(), trunk.name.clone()),
+            None if self.registrar.verifies_source(now, flow.peer.ip(), message) => (
+                self.registrar.tenant_of(message.from().uri).unwrap_or_default(),
+                crate::USERS.into(),
+            ),
             None => return None,
         };
         if self.calls.find(message).is_some() || self.rejected.find(message).is_some() {
             return None;
         }
         let to = message.request_uri().unwrap_or_default();
-        Some(NewCall { tenant, from: message.from().uri, to })
+        let caller = crate::out_of_dialog::Caller { tenant, trunk };
+        let is_emergency = self.is_emergency(now, &caller, message);
+        Some(NewCall { tenant: caller.tenant, from: message.from().uri, to, is_emergency })
     }
 
     /// Like [`CallEngine::handle`], but rejects a new call with 503. Retransmissions of that INVITE

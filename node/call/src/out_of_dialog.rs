@@ -169,11 +169,11 @@ impl CallEngine {
                 return;
             }
         };
-        if let Some((error, reason)) = self.check_invite(&request) {
+        if let Some((error, reason)) = self.check_invite(now, &request, &caller) {
             self.reject(&request, error, reason);
             return;
         }
-        if !self.has_capacity(&request.message, &caller) {
+        if !self.has_capacity(now, &request.message, &caller) {
             let retry_after = self.env.options.retry_after;
             self.rejected.insert(now, &request.message, retry_after);
             self.reject(
@@ -309,10 +309,10 @@ impl CallEngine {
     }
 
     /// Returns whether this node has capacity for another call from this caller.
-    fn has_capacity(&self, invite: &Message, caller: &Caller) -> bool {
+    fn has_capacity(&self, now: Millis, invite: &Message, caller: &Caller) -> bool {
         let originator = self.originator(&caller.trunk, invite.from().uri);
         self.calls.capacity.has_capacity(&originator)
-            || self.env.emergency.matches(invite.request_uri().unwrap_or_default())
+            || self.is_emergency(now, caller, invite)
                 && self.calls.capacity.has_reserve(&originator)
     }
 
@@ -325,7 +325,12 @@ impl CallEngine {
     }
 
     /// Validates a new INVITE and returns the rejection, if any.
-    fn check_invite(&self, request: &ReceivedRequest) -> Option<(ErrorResponse, RejectReason)> {
+    fn check_invite(
+        &self,
+        now: Millis,
+        request: &ReceivedRequest,
+        caller: &Caller,
+    ) -> Option<(ErrorResponse, RejectReason)> {
         let message = &request.message;
         if message.max_forwards() == Some(0) {
             return Some((ErrorResponse::TooManyHops, RejectReason::TooManyHops));
@@ -342,8 +347,15 @@ impl CallEngine {
         if message.contact_uri().is_none() {
             return Some((ErrorResponse::BadRequest("Missing Contact"), RejectReason::BadRequest));
         }
-        let full = self.live_calls() >= self.env.options.max_calls.get()
-            || self.tombstones() >= self.env.options.max_tombstones.get();
+        let counts = [
+            (self.live_calls(), self.env.options.max_calls.get()),
+            (self.tombstones(), self.env.options.max_tombstones.get()),
+        ];
+        // Emergency calls may use an extra eighth, as they may of the memory.
+        let full = counts.into_iter().any(|(count, max)| {
+            count >= max
+                && (count - max >= max.div_ceil(8) || !self.is_emergency(now, caller, message))
+        });
         full.then_some((
             ErrorResponse::Unavailable(self.env.options.retry_after),
             RejectReason::TooManyCalls,

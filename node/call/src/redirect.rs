@@ -129,6 +129,9 @@ impl CallEngine {
             };
             let uri = numbers.screened.uri.take().unwrap_or_else(|| contact.clone());
             let is_same = self.is_same_number(&uri, record, from);
+            if is_same {
+                numbers.screened.is_emergency = record.admission.demand.is_emergency;
+            }
             let mut found =
                 secured(&uri, self.allowed(now, record, (&caller, &numbers), &uri, is_same));
             if found.is_empty() {
@@ -313,7 +316,7 @@ impl CallEngine {
         let trunk = self.env.routing.at(transport, address)?;
         let is_reached =
             self.env.routing.trunk(from).is_none_or(|from| from.reaches(&trunk.tenant));
-        if self.selector.is_disabled(&trunk.name) || !is_reached {
+        if self.selector.is_excluded(&trunk.name) || !is_reached {
             return None;
         }
         let flow = Flow { transport, local: flow.local, peer: address };

@@ -3,7 +3,6 @@
 //!
 //! The test runs the same code as a real call, so the two cannot diverge.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use holdline_model::{CallRecord, Cause, Epoch, Flow, Millis, Name, SlotId, Target};
@@ -14,7 +13,7 @@ use crate::await_apply::IdentifiedCall;
 use crate::call::ReceivedRequest;
 use crate::out_of_dialog::Caller;
 use crate::transfer::NamedDialogs;
-use crate::{CallEngine, Emergency, Event, Output, RejectReason, USERS, messages, terms};
+use crate::{CallEngine, Event, Output, RejectReason, USERS, messages, terms};
 
 /// The hypothetical call of a route test.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,10 +52,6 @@ pub struct RouteExplanation {
     pub limits: Vec<String>,
 }
 
-/// Matches the same emergency numbers, without counting towards the bypass rate.
-#[derive(Debug)]
-struct Uncounted(Arc<dyn Emergency>);
-
 impl CallEngine {
     /// Routes `call` as if it had arrived on `flow` and been authenticated. This consumes the
     /// engine, so create one for the purpose.
@@ -76,8 +71,7 @@ impl CallEngine {
             return found;
         };
         self.steps = Steps::recording();
-        self.selector.set_view(Arc::new(view.untouched()));
-        self.env.emergency = Arc::new(Uncounted(self.env.emergency));
+        self.selector.set_view(Arc::new(view.clone()));
         self.env.options.pop = call.pop.clone().unwrap_or(self.env.options.pop);
         let trunk = call.trunk.clone().unwrap_or_else(|| USERS.into());
         let tenant = self.registrar.tenant_of(&call.from).unwrap_or_else(|| call.tenant.clone());
@@ -162,16 +156,6 @@ impl TestedCall {
     }
 }
 
-impl Emergency for Uncounted {
-    fn matches(&self, request_uri: &str) -> bool {
-        self.0.matches(request_uri)
-    }
-
-    fn passes_limits(&self, _source: IpAddr) -> bool {
-        true
-    }
-}
-
 /// Returns the headers of the INVITE to a target, omitting values that differ for every call.
 fn headers(record: &CallRecord, attempt: u16) -> Option<Vec<String>> {
     use HeaderName as H;
@@ -197,7 +181,7 @@ const REASONS: [(RejectReason, &str); 6] = [
         "the destination belongs to another tenant that is not listed in `transit`",
     ),
     (RejectReason::NotSecure, "a sips: URI requires TLS, but no destination uses TLS"),
-    (RejectReason::TrunksDown, "all trunks of the route are down or disabled"),
+    (RejectReason::TrunksDown, "all trunks of the route are down, disabled or unusable"),
     (RejectReason::UnknownUser, "the user does not exist"),
     (RejectReason::Absent, "the user is not registered"),
 ];

@@ -15,7 +15,7 @@ use holdline_routing::Routing;
 use holdline_sip::message::Message;
 
 use crate::await_apply::IdentifiedCall;
-use crate::call::ReceivedRequest;
+use crate::call::{CallFate, ReceivedRequest};
 use crate::out_of_dialog::Caller;
 use crate::transfer::NamedDialogs;
 use crate::{CallEngine, DropReason, USERS};
@@ -42,13 +42,20 @@ impl TestInvite {
 }
 
 impl CallEngine {
-    /// Admits a test call. Drain [`CallEngine::poll`] afterwards.
+    /// Admits a test call, or handles the retransmission of its INVITE. Drain [`CallEngine::poll`] afterwards.
     pub fn test_call(&mut self, now: Millis, invite: TestInvite) {
         if self.suspension.is_some() {
             self.dropped(DropReason::Suspended);
             return;
         }
         let TestInvite { flow, message, slot, routing, is_loopback } = invite;
+        if let Some(id) = self.calls.find(&message) {
+            self.with_call(now, id, |call, ctx| {
+                call.invite_retransmitted(ctx, flow);
+                CallFate::Keep
+            });
+            return;
+        }
         let back = || Target::new(USERS.into(), flow, format!("sip:loopback@{}", flow.peer));
         let named = NamedDialogs { target: is_loopback.then(back), ..NamedDialogs::default() };
         let caller = Caller { tenant: TestInvite::TENANT.into(), trunk: USERS.into() };

@@ -15,16 +15,14 @@ use holdline_routing::Trust;
 
 impl CallEngine {
     /// Filters the INVITE of a new call. One copy is stored for all targets, so it is filtered for
-    /// the least trusted. `translated` is the Request-URI if number rules changed it.
+    /// the least trusted.
     pub(crate) fn filter_invite(
         &self,
         from: &Name,
         targets: &[Target],
-        translated: Option<&str>,
+        is_emergency: bool,
         message: Message,
     ) -> Option<Message> {
-        let is_emergency =
-            self.env.emergency.matches(translated.or(message.request_uri()).unwrap_or_default());
         filter_headers(message, || {
             let trust_levels = targets.iter().map(|target| self.env.routing.trust(&target.trunk));
             let to = trust_levels.min().unwrap_or_default();

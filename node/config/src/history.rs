@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use holdline_model::limit::{LimitConfig, LimitRequest, Operation};
-use holdline_model::{ConfigVersion, Millis, SetConfig};
+use holdline_model::{ConfigVersion, Millis, SetConfig, TrunkIdentity};
 use holdline_storage::StateReader;
 
 use crate::cipher::{SecretCipher, UndecryptableSecret};
@@ -76,6 +76,9 @@ pub enum PlanError {
     /// A secret cannot be decrypted.
     #[error("{0}")]
     Decrypt(#[from] UndecryptableSecret),
+    /// Nodes lack something that the new version needs. Each line names a node and the cause.
+    #[error("{}", .0.join("\n"))]
+    Unusable(Vec<String>),
     /// The version does not exist or is no longer retained.
     #[error("there is no version {0} of the configuration")]
     UnknownVersion(u64),
@@ -170,7 +173,17 @@ impl ConfigHistory {
         }
         let (version, author, comment) = (self.current() + 1, String::new(), String::new());
         let config = ConfigVersion { version, text, at, author, comment, confirm_by: None };
-        let command = SetConfig { config, limits, cdr_keep_ms, if_unconfirmed: false };
+        let trunks = shared.trunks.iter().map(|trunk| TrunkIdentity {
+            name: trunk.name.clone(),
+            address: trunk.address.to_string().to_ascii_lowercase().into(),
+        });
+        let command = SetConfig {
+            config,
+            limits,
+            trunks: trunks.collect(),
+            cdr_keep_ms,
+            if_unconfirmed: false,
+        };
         Ok(ConfigPlan { command, shared, changes, warnings, shortens_retention, active })
     }
 

@@ -52,6 +52,12 @@ impl Config {
 }
 
 impl SharedConfig {
+    /// Returns the documentation of all keys.
+    #[must_use]
+    pub fn keys() -> &'static [ConfigKey] {
+        &CLUSTER_KEYS
+    }
+
     /// Validates a cluster configuration and returns it with its warnings. `path` names it in
     /// errors.
     ///

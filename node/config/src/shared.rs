@@ -48,7 +48,7 @@ const MAX_BARRINGS: usize = 1024;
 /// Bounds the quadratic search for misspelled tenant names.
 const MAX_SPELL_CHECKS: usize = 64;
 
-/// The outcome of a half-open breaker's call is known at timer B or shortly after.
+/// The outcome of a trial call is known at timer B or shortly after.
 const HALF_OPEN_MARGIN: Duration = Duration::from_secs(3);
 
 /// A validated cluster configuration. Names are unique and all references resolve.
@@ -180,6 +180,7 @@ impl SharedConfig {
         let routing =
             Routing::with_groups(trunks.collect(), self.groups.clone(), self.routes.clone())?;
         let user_rules = self.tenants.iter().map(|it| (it.name.clone(), it.inbound.clone()));
+        let routing = routing.with_emergency_numbers(self.quotas.limits.emergency.clone());
         Ok(routing.with_barrings(self.barrings.clone()).with_user_rules(user_rules))
     }
 

@@ -18,7 +18,6 @@
 
 mod bans;
 mod cidr_set;
-mod emergency;
 mod gate;
 mod hash;
 mod meter;
@@ -31,7 +30,6 @@ mod top_list;
 
 pub use bans::{Ban, BanError, BanReason, BanScope, Bans};
 pub use cidr_set::CidrSet;
-pub use emergency::EmergencyNumbers;
 pub use gate::{AdmissionGate, GateClosed, GateCounts};
 pub use hash::HashSeed;
 pub use meter::{Meter, MeterRate};

@@ -2,51 +2,69 @@
 //!
 //! Each version is a Raft log entry. It is parsed outside the apply path and activated atomically,
 //! so a call is routed entirely by one version. A version that this binary cannot parse, because a
-//! newer one wrote it, is logged and not activated.
+//! newer one wrote it, is logged and not activated. A resource that needs something which this node
+//! lacks is unusable here until that appears, and the rest of the version is active.
 //!
 //! Invariant: nodes that have applied the same entries use the same configuration, because shards
 //! wait for a new version to be activated ([`wait_for_version`]).
 
+mod loader;
+pub(crate) mod requirements;
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_config::{Config, PlanError, SecretCipher, SharedConfig};
 use holdline_deck::RateTable;
-use holdline_model::{ConfigVersion, Name};
+use holdline_limit::TrunkNames;
+use holdline_model::Name;
 use holdline_routing::{Routing, TrunkAddress, WatchedTrunk};
 use holdline_sip::locate::LocateRequest;
 use holdline_storage::StateReader;
-use holdline_transport::Ports;
+use holdline_transport::{Ports, Tls};
 use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info};
 
-use crate::bootstrap::NodeError;
-use crate::bootstrap::tls::trunk_certificates;
+pub(crate) use self::loader::ConfigLoader;
+use self::requirements::{NodeProblem, Resource};
+use crate::bootstrap::tls::CERTIFICATE_POLL_INTERVAL;
 use crate::protect::Protection;
-use crate::rate_cache::{DeckTables, RateCache, by_trunk};
-use crate::switch::tls_peers::TlsPeers;
+use crate::rate_cache::{DeckTables, RateCache};
+use crate::switch::tls_peers::{TlsPeers, TrunkCertificates};
 
 /// A parsed configuration version.
 #[derive(Clone, Debug)]
 pub(crate) struct ActiveConfig {
     /// 0 until the cluster is configured. All settings then have their defaults, and no calls are accepted.
     pub(crate) version: u64,
+    /// The newest stored version. It is higher than `version` if this binary cannot parse it.
+    pub(crate) newest: u64,
     pub(crate) shared: SharedConfig,
     pub(crate) routing: Arc<Routing>,
     /// The rate tables of its decks.
     pub(crate) tables: DeckTables,
     /// The source of the rate tables, shared by all versions.
     pub(crate) rates: Arc<RateCache>,
+    /// Maps the names in call records to those of renamed trunks.
+    pub(crate) trunk_names: TrunkNames,
+    /// The client certificates and their paths, by trunk.
+    pub(crate) certificates: BTreeMap<Name, (PathBuf, Tls)>,
+    /// The resources that are unusable on this node.
+    pub(crate) problems: Vec<NodeProblem>,
+    /// The trunks whose certificate is in memory, but would not load after a restart.
+    pub(crate) unreadable_certificates: Vec<NodeProblem>,
 }
 
 /// The task that activates each new configuration version.
 #[derive(Debug)]
 pub(crate) struct ConfigFollower {
-    pub(crate) config: Arc<Config>,
     pub(crate) tasks: TaskTracker,
     pub(crate) state: StateReader,
     /// Notified when there may be a new version.
@@ -58,28 +76,18 @@ pub(crate) struct ConfigFollower {
 }
 
 impl ActiveConfig {
-    /// Loads the stored configuration at startup and returns the channel that publishes it.
-    pub(crate) fn at_start(
-        config: &Config,
-        state: &StateReader,
-    ) -> Result<watch::Sender<Arc<Self>>, NodeError> {
-        let (newest, rates) = (state.config(), RateCache::new(state.clone()));
-        Ok(watch::Sender::new(Arc::new(Self::new(config, newest.as_deref(), rates)?)))
+    /// Returns the trunks that are unusable on this node, with the first cause.
+    pub(crate) fn unusable_trunks(&self) -> BTreeMap<Name, Name> {
+        let trunks = self.problems.iter().rev().filter_map(|it| match &it.resource {
+            Resource::Trunk(name) => Some((name.clone(), it.cause.as_str().into())),
+            Resource::Receiver(_) | Resource::Collector(_) => None,
+        });
+        trunks.collect()
     }
 
-    /// Parses `newest`, or returns the defaults if the cluster has no configuration.
-    pub(crate) fn new(
-        config: &Config,
-        newest: Option<&ConfigVersion>,
-        rates: Arc<RateCache>,
-    ) -> Result<Self, NodeError> {
-        let version = newest.map_or(0, |newest| newest.version);
-        let text = newest.map_or("", |newest| &newest.text);
-        let shared = read(config, text).map_err(|cause| NodeError::Config { version, cause })?;
-        let tables = rates.of_decks(&shared.decks)?;
-        let decks = by_trunk(&shared.decks, &tables);
-        let routing = Arc::new(shared.routing()?.with_decks(decks).with_version(version));
-        Ok(Self { version, shared, routing, tables, rates })
+    /// Returns whether the cluster is configured, but this binary can parse no stored version.
+    pub(crate) const fn is_unreadable(&self) -> bool {
+        self.version == 0 && self.newest > 0
     }
 
     /// Returns the DNS query of each trunk whose address is a host name.
@@ -94,25 +102,44 @@ impl ActiveConfig {
 
     /// Returns the trunks in the form that the trunk monitor needs.
     pub(crate) fn watched(&self) -> Vec<WatchedTrunk> {
+        let mut unusable = self.unusable_trunks();
         let trunks = self.shared.trunks.iter().map(|trunk| WatchedTrunk {
             name: trunk.name.clone(),
             address: trunk.next().0.clone(),
             transport: trunk.next().1,
             sources: trunk.sources.clone().unwrap_or_default(),
             is_probed: trunk.probe,
+            unusable: unusable.remove(&trunk.name),
         });
         trunks.collect()
     }
 
-    /// Applies this version's protection settings, and marks its trunks and domains as known
-    /// sources.
-    pub(crate) fn protect(&self, protection: &Protection, ports: &Ports) {
+    /// Applies this version to the parts of the node that do not watch it. Call this before
+    /// publishing it, so that a new trunk is never treated as an unknown source.
+    pub(crate) fn install(&self, protection: &Protection, ports: &Ports, tls_peers: &TlsPeers) {
         let sources = self.shared.sources();
         protection.configure(&self.shared.protection, &sources);
+        protection.routing.store(Arc::clone(&self.routing));
         if let Some(streams) = ports.streams() {
             streams.set_known(sources);
             streams.set_domains(self.shared.registrar.domains.clone());
         }
+        tls_peers.replace(TrunkCertificates::new(&self.shared.trunks, &self.certificates));
+        self.rates.release(self.version, &self.shared.decks);
+        for problem in &self.problems {
+            error!(
+                event = "config.resource_unusable", %problem,
+                "this node cannot use a resource of the cluster configuration"
+            );
+        }
+        let version = u32::try_from(self.version).unwrap_or(u32::MAX);
+        holdline_metrics::config_version().set(f64::from(version));
+        holdline_metrics::config_problems().set(self.problems.len() as f64);
+        let sum = |of: fn(&RateTable) -> usize| {
+            self.tables.values().map(|it| of(it)).sum::<usize>() as f64
+        };
+        holdline_metrics::deck_prefixes().set(sum(RateTable::prefixes));
+        holdline_metrics::deck_memory_bytes().set(sum(RateTable::memory_bytes));
     }
 
     /// Returns whether any trunk is authenticated by its TLS certificate.
@@ -134,80 +161,48 @@ pub(crate) async fn wait_for_version(
 }
 
 /// Decrypts the secrets in a stored configuration and parses it.
-fn read(config: &Config, text: &str) -> Result<SharedConfig, PlanError> {
+fn parse(config: &Config, text: &str) -> Result<SharedConfig, PlanError> {
     let text = SecretCipher::new(&config.cluster.key).decrypt(text)?;
     Ok(SharedConfig::from_toml(&text, Path::new("configuration"))?.0)
 }
 
-/// Runs until `stop` is cancelled.
-pub(crate) async fn run(follower: ConfigFollower, stop: CancellationToken) {
-    // The newest version seen so far, whether or not it could be parsed.
-    let mut seen = follower.active.borrow().version;
-    follower.export_metrics(&follower.active.borrow());
+/// Activates new versions, and checks the node's files periodically, until `stop` is cancelled.
+pub(crate) async fn run(
+    follower: ConfigFollower,
+    mut loader: ConfigLoader,
+    stop: CancellationToken,
+) {
+    let mut check_at = Instant::now() + CERTIFICATE_POLL_INTERVAL;
     loop {
-        tokio::select! {
+        let is_due = tokio::select! {
             () = stop.cancelled() => return,
-            () = follower.changed.notified() => {}
-        }
-        let rates = Arc::clone(&follower.active.borrow().rates);
-        let Some(newest) = follower.state.config().filter(|newest| newest.version != seen) else {
-            let tasks = follower.tasks.clone();
-            // A preload error is ignored here. It is logged when a version uses the table.
+            () = follower.changed.notified() => false,
+            () = sleep_until(check_at) => true,
+        };
+        let (previous, seen) = (Arc::clone(&follower.active.borrow()), loader.seen);
+        if !is_due && follower.state.config().is_none_or(|newest| newest.version == seen) {
+            let (tasks, rates) = (follower.tasks.clone(), Arc::clone(&previous.rates));
+            // A preload error is ignored here. It is reported when a version uses the table.
             follower.tasks.spawn(async move {
                 holdline_raft::low_priority(&tasks, move || rates.preload(seen)).await
             });
             continue;
-        };
-        seen = newest.version;
-        let config = Arc::clone(&follower.config);
-        let read = move || ActiveConfig::new(&config, Some(&newest), rates);
-        match holdline_raft::offload(&follower.tasks, read).await {
-            Ok(Ok(config)) => follower.activate(config, &stop),
-            Ok(Err(cause)) => {
-                let kept = follower.active.borrow().version;
-                error!(
-                    event = "config.unreadable", %cause, version = seen, kept,
-                    "cannot load the new configuration version, so the previous one stays active: upgrade this node"
-                );
-            }
-            // The node is stopping.
-            Err(_) => return,
         }
-    }
-}
-
-impl ConfigFollower {
-    /// Activates a version. Protection is updated first, so that a new trunk is never treated as an
-    /// unknown source.
-    fn activate(&self, config: ActiveConfig, stop: &CancellationToken) {
-        config.protect(&self.protection, &self.ports);
-        let trunks = &config.shared.trunks;
-        let tls = self.config.sip.tls.as_ref();
-        let (peers, errors) = trunk_certificates(trunks, tls, &self.tasks, stop);
-        for cause in errors {
-            error!(
-                event = "trunk.certificate_missing", %cause,
-                "cannot load the client certificate configured for a trunk"
-            );
-        }
-        self.tls_peers.replace(peers);
-        info!(
-            event = "config.activated",
-            version = config.version,
-            "configuration version activated"
-        );
-        self.export_metrics(&config);
-        config.rates.release(config.version, &config.shared.decks);
-        self.active.send_replace(Arc::new(config));
-    }
-
-    fn export_metrics(&self, active: &ActiveConfig) {
-        let version = u32::try_from(active.version).unwrap_or(u32::MAX);
-        holdline_metrics::config_version().set(f64::from(version));
-        let sum = |of: fn(&RateTable) -> usize| {
-            active.tables.values().map(|it| of(it)).sum::<usize>() as f64
+        let known = Some(Arc::clone(&previous));
+        let load = move || (loader.load(known), loader);
+        // An error means that the node is stopping.
+        let Ok((active, used)) = holdline_raft::offload(&follower.tasks, load).await else {
+            return;
         };
-        holdline_metrics::deck_prefixes().set(sum(RateTable::prefixes));
-        holdline_metrics::deck_memory_bytes().set(sum(RateTable::memory_bytes));
+        (loader, check_at) = (used, Instant::now() + CERTIFICATE_POLL_INTERVAL);
+        if Arc::ptr_eq(&active, &previous) {
+            continue;
+        }
+        active.install(&follower.protection, &follower.ports, &follower.tls_peers);
+        if active.version != previous.version {
+            let version = active.version;
+            info!(event = "config.activated", version, "configuration version activated");
+        }
+        follower.active.send_replace(active);
     }
 }

@@ -35,6 +35,6 @@ pub use quota::{ConnectionPermit, ConnectionQuota, QuotaOptions, QuotaStream};
 pub use sockets::{BindError, SendOutcome, Sockets};
 pub use stream::{
     CertificateInfo, ClientCertificates, IsRevoked, Packet, StreamEvents, StreamOptions,
-    StreamOutcome, Streams, Tls, TlsError, TlsFiles, TlsIdentity, UnsentMessage,
+    StreamOutcome, Streams, Tls, TlsError, TlsFiles, TlsIdentity, UnsentMessage, read_authorities,
 };
 pub use wire::Wire;

@@ -39,6 +39,7 @@ pub(crate) fn set<S: LimitState>(
     if let Err(rejection) = set_limits_and_retention(state, set, actions)? {
         return Ok(Err(rejection));
     }
+    follow_trunks(state, set)?;
     state.put_config(new)?;
     crate::access::audit_config(state, new)?;
     if let Some(old) = proposed.checked_sub(limits::MAX_CONFIG_VERSIONS).filter(|old| *old > 0) {
@@ -46,6 +47,19 @@ pub(crate) fn set<S: LimitState>(
     }
     actions.push(Action::ConfigChanged(proposed));
     Ok(Ok(Reply::At(position.index)))
+}
+
+/// Carries the state of renamed trunks over to their new names.
+fn follow_trunks<S: LimitState>(state: &mut S, set: &SetConfig) -> Result<(), S::Error> {
+    let renames = state.limits(|table| table.set_trunks(&set.trunks))?;
+    if renames.is_empty() {
+        return Ok(());
+    }
+    let mut disabled = state.disabled_trunks()?;
+    for (old, new) in &renames {
+        disabled.rename(old, new);
+    }
+    state.put_disabled_trunks(&disabled)
 }
 
 /// Applies the limits and the retention atomically. An unchanged part keeps its version, and

@@ -11,6 +11,7 @@ use std::ops::Bound;
 use holdline_model::limit::{LimitReason, LimitRejection, LimitRequest, Operation};
 use holdline_model::{CallId, CallRecord, Millis, Name, TrunkAttempts};
 
+use crate::TrunkNames;
 use crate::per_key::value_of;
 use crate::plan::{ConcurrentLimit, LimitPlan, truncate};
 
@@ -80,6 +81,8 @@ pub(crate) struct ActiveCalls {
     up: BTreeMap<CallId, ActiveCall>,
     /// Number of calls by limit index and key. Counts of zero are removed.
     counts: BTreeMap<(usize, Box<str>), u32>,
+    /// Calls are counted under the latest names of their trunks. Recount after changing this.
+    pub(crate) trunks: TrunkNames,
 }
 
 impl ActiveCalls {
@@ -135,9 +138,9 @@ impl ActiveCalls {
     ) -> Option<LimitRejection> {
         let counted = self.up.get(&call);
         for (at, concurrent) in plan.concurrent.iter().enumerate() {
-            let Some(value) = value_in(concurrent, request, trunk_out) else { continue };
-            let before =
-                counted.and_then(|up| value_in(concurrent, &up.request(), up.trunk_out.as_deref()));
+            let Some(value) = self.value_in(concurrent, request, trunk_out) else { continue };
+            let before = counted
+                .and_then(|up| self.value_in(concurrent, &up.request(), up.trunk_out.as_deref()));
             if before.as_deref() == Some(&*value) {
                 continue;
             }
@@ -162,7 +165,8 @@ impl ActiveCalls {
 
     fn count(&mut self, plan: &LimitPlan, up: &ActiveCall, more: bool) {
         for (at, concurrent) in plan.concurrent.iter().enumerate() {
-            let Some(value) = value_in(concurrent, &up.request(), up.trunk_out.as_deref()) else {
+            let Some(value) = self.value_in(concurrent, &up.request(), up.trunk_out.as_deref())
+            else {
                 continue;
             };
             let key = (at, value);
@@ -174,22 +178,25 @@ impl ActiveCalls {
             };
         }
     }
-}
 
-/// Returns the key under which a limit counts a call, or `None` if the limit does not match the
-/// call.
-fn value_in(
-    concurrent: &ConcurrentLimit,
-    request: &LimitRequest<'_>,
-    trunk_out: Option<&str>,
-) -> Option<Box<str>> {
-    if !concurrent.matcher.matches(request, trunk_out) {
-        return None;
+    /// Returns the key under which a limit counts a call, or `None` if the limit does not match the
+    /// call.
+    fn value_in(
+        &self,
+        concurrent: &ConcurrentLimit,
+        request: &LimitRequest<'_>,
+        trunk_out: Option<&str>,
+    ) -> Option<Box<str>> {
+        let request = &LimitRequest { trunk: self.trunks.resolve(request.trunk), ..*request };
+        let trunk_out = trunk_out.map(|name| self.trunks.resolve(name));
+        if !concurrent.matcher.matches(request, trunk_out) {
+            return None;
+        }
+        Some(match concurrent.by {
+            Some(by) => truncate(&value_of(by, request, trunk_out)).into(),
+            None => Box::from(""),
+        })
     }
-    Some(match concurrent.by {
-        Some(by) => truncate(&value_of(by, request, trunk_out)).into(),
-        None => Box::from(""),
-    })
 }
 
 /// The `Retry-After` of a rejection. It is a fixed value because the end of a call cannot be

@@ -6,7 +6,7 @@ use crate::lease::{LeaseKey, TokenLease};
 use crate::per_key::BucketKey;
 use crate::rejections::{InviteDigest, RememberedRejection};
 use crate::table::LimitSettings;
-use crate::{Bucket, ClassLevels, LimitClock};
+use crate::{Bucket, ClassLevels, LimitClock, TrunkNames};
 
 /// The key of a stored record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,6 +21,8 @@ pub enum LimitRecord {
     Lease(LeaseKey),
     /// One remembered rejection.
     Rejection(InviteDigest),
+    /// The [`TrunkNames`].
+    Trunks,
 }
 
 /// The value of a stored record. There is one variant for each variant of [`LimitRecord`].
@@ -36,4 +38,6 @@ pub enum TableChange {
     Lease(LeaseKey, TokenLease),
     /// A remembered rejection.
     Rejection(InviteDigest, RememberedRejection),
+    /// The current and former names of the trunks.
+    Trunks(TrunkNames),
 }

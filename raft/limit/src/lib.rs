@@ -47,6 +47,7 @@ mod rejections;
 mod state;
 mod table;
 mod tree;
+mod trunk_names;
 mod view;
 
 #[cfg(test)]
@@ -63,4 +64,5 @@ pub use rejections::{InviteDigest, RememberedRejection};
 pub use state::LimitState;
 pub use table::{AdmissionRequest, LimitSettings, LimitTable};
 pub use tree::ClassLevels;
+pub use trunk_names::TrunkNames;
 pub use view::{ClassView, ConcurrentView, LimitView, PerKeyView};

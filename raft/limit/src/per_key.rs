@@ -70,6 +70,12 @@ impl PerKeyBuckets {
         self.buckets.insert(key, (bucket, check_at_ms));
     }
 
+    pub(crate) fn remove(&mut self, key: &BucketKey) -> Option<Bucket> {
+        let (bucket, check_at_ms) = self.buckets.remove(key)?;
+        self.eviction_checks.remove(&(check_at_ms, key.clone()));
+        Some(bucket)
+    }
+
     /// Runs up to `max_checks` due eviction checks. Returns the keys that were evicted or
     /// rescheduled.
     pub(crate) fn evict_full(

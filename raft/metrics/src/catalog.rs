@@ -76,7 +76,8 @@ declare_metrics! {
     "Trunks" {
         /// 1 for the current state of the trunk on this node, 0 for the other states. `state` is
         /// `up` (receives calls), `recovering` (receives a few calls to test it), `down` (receives
-        /// no calls because it is failing) or `disabled` (by an operator).
+        /// no calls because it is failing), `disabled` (by an operator) or `unusable` (the node
+        /// lacks a file or listener for it).
         trunk_state(trunk, state): Gauge;
         /// 1 for the current result of the OPTIONS pings from this node, 0 for the other results.
         /// `reachability` is `reachable` (responds, or is not pinged), `suspect` (missed a ping,
@@ -380,6 +381,9 @@ declare_metrics! {
         /// Version of the cluster configuration that is active on this node. 0 before the first
         /// version.
         config_version(): Gauge;
+        /// Requirements of the cluster configuration that this node does not meet, such as a missing
+        /// certificate file. Each makes a trunk, alarm receiver or HEP collector unusable here.
+        config_problems(): Gauge;
         /// Version of the storage and wire format that is active on this node.
         format_version(): Gauge;
         /// Offset of the system clock from cluster time, positive if the system clock is ahead. If

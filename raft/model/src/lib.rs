@@ -60,6 +60,6 @@ pub use record::{
     SessionState, SessionTimer, Side, SlotRecord, Target, TransferReason, UserRecord,
 };
 pub use record::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
-pub use record::{TrunkAttempt, TrunkAttempts};
+pub use record::{TrunkAttempt, TrunkAttempts, TrunkIdentity};
 pub use state::State;
 pub use time::Millis;

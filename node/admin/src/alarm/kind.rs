@@ -70,6 +70,11 @@ alarm_kinds! {
             failed, or the host name does not resolve."
         => "Run `holdline trunk show NAME`, and contact the trunk's operator. The alarm clears \
             when a ping or a call succeeds, or after `holdline trunk disable NAME`.";
+    ResourceUnusable "resource_unusable" Critical:
+        "A node lacks a file, listener, name server or rate table that a trunk, alarm receiver or \
+            HEP collector needs. The node sends nothing to it."
+        => "Provide what the alarm names, or change the resource. The node finds a new file within \
+            5 s; a change of the node file needs a restart.";
     CertificateExpired "certificate_expired" Critical:
         "A certificate for SIP, the admin API or traffic between nodes has expired."
         => "Replace the certificate file. The node reloads it without a restart.";
@@ -90,6 +95,10 @@ alarm_kinds! {
     CertificateExpiring "certificate_expiring" Warning:
         "A certificate expires in less than 10 days."
         => "Replace the certificate file. The node reloads it without a restart.";
+    CertificateUnreadable "certificate_unreadable" Warning:
+        "The files of a trunk's client certificate no longer load. The node uses its copy in \
+            memory, so the trunk becomes unusable there at the next restart."
+        => "Restore the certificate and key files.";
     DiskSpaceLow "disk_space_low" Warning:
         "Disk usage has reached `storage.warn_percent`."
         => "Free disk space, or shorten the CDR retention.";

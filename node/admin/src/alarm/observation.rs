@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_model::alarm::{AlarmKey, AlarmMatcher, AlarmTable, Finding};
 use holdline_model::{Millis, Name, NodeId};
-use holdline_routing::{Reachability, TrunkState};
+use holdline_routing::{Reachability, TrunkHealth, TrunkState};
 use serde::{Deserialize, Serialize};
 
 use super::AlarmKind::{
@@ -46,6 +46,10 @@ pub struct NodeVitals {
     pub is_overloaded: bool,
     /// True if the active configuration is older than the latest one that the node has applied.
     pub is_config_behind: bool,
+    /// The resources that the node cannot use, each with the cause.
+    pub unusable_resources: Vec<String>,
+    /// The trunks whose certificate is only in memory, each with the cause.
+    pub unreadable_certificates: Vec<String>,
     /// The subject and description of each anomaly. `None` while the statistics are catching up.
     pub anomalies: Option<Vec<(String, String)>>,
 }
@@ -126,6 +130,7 @@ impl NodeReport {
         let me = facts.members.iter().find(|member| member.node == local.node);
         let pop = me.map(|me| me.pop.clone()).unwrap_or_default();
         let mut report = Self { own: of_node(local, vitals), pop, ..Self::default() };
+        report.own.found.extend(of_resources(local.node, vitals));
         let is_own = |it: &Finding| BETWEEN_NODES.iter().any(|kind| kind.as_str() == it.key.kind);
         report.own.found.extend(of_health(facts).filter(is_own));
         let down = trunks.iter().filter_map(|trunk| of_trunk(trunk, &report.pop));
@@ -139,7 +144,9 @@ impl NodeReport {
         }
         for (name, cause) in trunks_down(table) {
             let trunk = trunks.iter().find(|trunk| trunk.name.as_str() == name);
-            let health = trunk.map(|it| it.health.as_ref().map(|it| (&it.state, it.latency_ms)));
+            // A trunk that has been tried since startup is up only if its breaker has closed again.
+            let tried = |it: &TrunkHealth| it.latency_ms.or(it.quality.map(u32::from));
+            let health = trunk.map(|it| it.health.as_ref().map(|it| (&it.state, tried(it))));
             match health {
                 None | Some(Some((TrunkState::Disabled, _) | (TrunkState::Up, Some(_)))) => {
                     report.trunks_cleared.insert(name.to_owned());
@@ -153,7 +160,10 @@ impl NodeReport {
                     report.trunks_recovering.insert(name.to_owned());
                 }
                 // After a restart every trunk is up before it has responded, which proves nothing.
-                Some(None | Some((TrunkState::Up | TrunkState::Down { .. }, _))) => {}
+                Some(
+                    None
+                    | Some((TrunkState::Up | TrunkState::Down { .. } | TrunkState::Unusable(_), _)),
+                ) => {}
             }
         }
         report
@@ -258,10 +268,35 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
     observation
 }
 
+/// Returns one finding per kind. It names the first resource, and counts the other problems.
+fn of_resources(node: NodeId, vitals: &NodeVitals) -> impl Iterator<Item = Finding> {
+    let kinds = [
+        (AlarmKind::ResourceUnusable, "cannot use", &vitals.unusable_resources),
+        (
+            AlarmKind::CertificateUnreadable,
+            "cannot reload the certificate of",
+            &vitals.unreadable_certificates,
+        ),
+    ];
+    kinds.into_iter().filter_map(move |(kind, verb, problems)| {
+        let (first, others) = problems.split_first()?;
+        let more = match others.len() {
+            0 => String::new(),
+            count => format!(" ({count} more problems are in the node's log)"),
+        };
+        let cause = format!("node {node} {verb} {first}{more}");
+        Some(kind.finding(
+            &subject(Some(node)),
+            &cause,
+            "fix this on the node, or change the resource",
+        ))
+    })
+}
+
 fn of_trunk(trunk: &TrunkStatus, pop: &str) -> Option<Finding> {
     let (name, health) = (&trunk.name, trunk.health.as_ref()?);
     let why = match (&health.state, &trunk.resolves_to, health.reachability) {
-        (TrunkState::Disabled, ..) => return None,
+        (TrunkState::Disabled | TrunkState::Unusable(_), ..) => return None,
         (_, Some(Err(error)), _) => format!("{UNRESOLVED}: {error}"),
         (TrunkState::Down { .. }, _, Reachability::Unreachable) => "OPTIONS ping timed out".into(),
         (TrunkState::Down { .. }, ..) => "too many calls failed".into(),

@@ -13,7 +13,7 @@ use super::{LOG_INDEX, LoggedChange};
 use crate::cluster_api::ClusterApiError;
 use crate::params::PathParams;
 use crate::problem::kind::NotFound;
-use crate::view::TrunkView;
+use crate::view::{TrunkChangedView, TrunkView};
 use crate::{AdminOptions, Caller, Problem};
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -59,7 +59,7 @@ pub(crate) async fn show(
     post, path = "/v1/trunks/{name}/disable", operation_id = "disableTrunk", tag = "trunks",
     params(TrunkPath),
     responses(
-        (status = 202, description = "The trunk; all nodes apply the change within a second", body = TrunkView, headers(
+        (status = 202, description = "The trunk; the change is in effect on all nodes except those in `nodes_behind`", body = TrunkChangedView, headers(
             ("holdline-log-index" = u64, description = "The log index of the change"),
         )),
         NotFound,
@@ -69,7 +69,7 @@ pub(crate) async fn disable(
     state: State<AdminOptions>,
     caller: Caller,
     path: PathParams<TrunkPath>,
-) -> Result<LoggedChange<Json<TrunkView>>, Problem> {
+) -> Result<LoggedChange<Json<TrunkChangedView>>, Problem> {
     set(state, caller, path, false).await
 }
 
@@ -78,7 +78,7 @@ pub(crate) async fn disable(
     delete, path = "/v1/trunks/{name}/disable", operation_id = "enableTrunk", tag = "trunks",
     params(TrunkPath),
     responses(
-        (status = 202, description = "The trunk; all nodes apply the change within a second", body = TrunkView, headers(
+        (status = 202, description = "The trunk; the change is in effect on all nodes except those in `nodes_behind`", body = TrunkChangedView, headers(
             ("holdline-log-index" = u64, description = "The log index of the change"),
         )),
         NotFound,
@@ -88,7 +88,7 @@ pub(crate) async fn enable(
     state: State<AdminOptions>,
     caller: Caller,
     path: PathParams<TrunkPath>,
-) -> Result<LoggedChange<Json<TrunkView>>, Problem> {
+) -> Result<LoggedChange<Json<TrunkChangedView>>, Problem> {
     set(state, caller, path, true).await
 }
 
@@ -97,13 +97,14 @@ async fn set(
     caller: Caller,
     PathParams(TrunkPath { name }): PathParams<TrunkPath>,
     enabled: bool,
-) -> Result<LoggedChange<Json<TrunkView>>, Problem> {
+) -> Result<LoggedChange<Json<TrunkChangedView>>, Problem> {
     let before = find(&options, &caller, &name).await?;
     let trunk = Name::from(before.name);
-    let index = options.api.set_trunk(&trunk, enabled).await?;
+    let (index, behind) = options.api.set_trunk(&trunk, enabled).await?;
     caller.changed("trunk.enabled", &before.disabled_since.is_none(), &enabled);
     tracing::info!(event = "trunk.change_requested", %trunk, enabled, "trunk enabled or disabled by an administrator");
-    let view = find(&options, &caller, &name).await?;
+    let nodes_behind = behind.into_iter().map(|node| node.0).collect();
+    let view = TrunkChangedView { trunk: find(&options, &caller, &name).await?, nodes_behind };
     Ok((StatusCode::ACCEPTED, [(LOG_INDEX, index.to_string())], Json(view)))
 }
 

@@ -63,6 +63,8 @@ pub struct CdrView {
     pub config_version: Option<u64>,
     /// The route's name or prefix; `null` if no route was used.
     pub route: Option<String>,
+    /// Whether the call was an emergency call.
+    pub emergency: bool,
     /// Each INVITE that was sent for it, in order.
     pub attempts: Vec<AttemptView>,
 }
@@ -120,6 +122,7 @@ impl From<&Cdr> for CdrView {
             takeovers: cdr.takeovers,
             config_version: cdr.decision.as_ref().map(|it| it.version),
             route: cdr.decision.as_ref().and_then(|it| it.route.as_deref()).map(str::to_owned),
+            emergency: cdr.decision.as_ref().is_some_and(|it| it.is_emergency),
             attempts: cdr.attempts.iter().map(Into::into).collect(),
         }
     }

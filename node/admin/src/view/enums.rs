@@ -71,5 +71,5 @@ enums! {
     TopDimensionName = TopDimension::ALL.map(TopDimension::as_str);
     TrunkReachability = [Reachability::Reachable, Reachability::Suspect, Reachability::Unreachable]
         .map(Reachability::as_str);
-    TrunkState = ["up", "recovering", "down", "disabled"];
+    TrunkState = ["up", "recovering", "down", "disabled", "unusable"];
 }

@@ -49,5 +49,5 @@ pub use trace::{
     Blame, Participant, ParticipantRole, RowKind, TraceRowView, TraceVerdict, TraceView,
     TracedCallView, TracesView,
 };
-pub use trunk::{TrunkServerView, TrunkView};
+pub use trunk::{TrunkChangedView, TrunkServerView, TrunkView};
 pub use user::{BindingView, RegistrationView, UserView};

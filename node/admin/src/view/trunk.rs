@@ -24,7 +24,9 @@ pub struct TrunkView {
     pub resolves_to: Vec<TrunkServerView>,
     /// Why the host name cannot be resolved, if it cannot.
     pub lookup_error: Option<String>,
-    /// `up`, `recovering` (receives trial calls), `down` or `disabled`.
+    /// What the responding node lacks for the trunk, if the state is `unusable`.
+    pub unusable_cause: Option<String>,
+    /// `up`, `recovering` (receives trial calls), `down`, `disabled` or `unusable`.
     #[schema(value_type = enums::TrunkState)]
     pub state: String,
     /// When a trunk that is down starts recovering, if known.
@@ -42,6 +44,16 @@ pub struct TrunkView {
     pub latency_ms: Option<u32>,
     /// Calls to the trunk that are active or being set up, across the cluster.
     pub calls: u64,
+}
+
+/// The result of enabling or disabling a trunk.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TrunkChangedView {
+    /// The state.
+    #[serde(flatten)]
+    pub trunk: TrunkView,
+    /// Members that have not confirmed the change. They apply it when they catch up.
+    pub nodes_behind: Vec<u64>,
 }
 
 /// A server that a trunk's host name resolves to.
@@ -83,14 +95,18 @@ impl From<&TrunkStatus> for TrunkView {
         let state = match (status.disabled_since, current) {
             // The replicated flag is authoritative; the local health may not reflect it yet.
             (Some(_), _) => TrunkState::Disabled.as_str(),
+            (None, Some(state @ TrunkState::Unusable(_))) => state.as_str(),
             // A trunk without an address receives no calls, whatever its health.
             (None, _) if is_unresolved => TrunkState::Down { until: None }.as_str(),
             (None, Some(state)) => state.as_str(),
             (None, None) => TrunkState::Up.as_str(),
         };
-        let down_until = match current {
-            Some(TrunkState::Down { until }) => *until,
-            Some(TrunkState::Up | TrunkState::Recovering(_) | TrunkState::Disabled) | None => None,
+        let (down_until, unusable_cause) = match current {
+            Some(TrunkState::Down { until }) => (*until, None),
+            Some(TrunkState::Unusable(cause)) => (None, Some(cause.to_string())),
+            Some(TrunkState::Up | TrunkState::Recovering(_) | TrunkState::Disabled) | None => {
+                (None, None)
+            }
         };
         Self {
             name: status.name.to_string(),
@@ -104,6 +120,7 @@ impl From<&TrunkStatus> for TrunkView {
                 .resolves_to
                 .as_ref()
                 .and_then(|found| found.as_ref().err().cloned()),
+            unusable_cause,
             state: state.to_owned(),
             down_until: down_until.map(time::format),
             disabled_since: status.disabled_since.map(time::format),

@@ -72,6 +72,9 @@ impl Call {
             branch.silent_at = self.silent_at(ctx, ctx.now);
             branch.report = TrunkReport::begun(ctx.now);
             self.attempt_sent(Some(ctx.now), attempt);
+            if let Some(target) = self.record.targets.get(usize::from(attempt)) {
+                ctx.trunks.attempted(&target.trunk);
+            }
             self.transactions.branches.push(branch);
         }
         self.drain_branches(ctx);

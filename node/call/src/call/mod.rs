@@ -83,6 +83,8 @@ pub(crate) struct Ctx<'a> {
     /// DNS results.
     pub(crate) names: &'a dyn Names,
     pub(crate) routing: &'a Routing,
+    /// Trunk health, which counts the trial calls.
+    pub(crate) trunks: &'a holdline_routing::TrunksView,
     /// The policy for requests that are too large for UDP.
     pub(crate) large: LargeRequests<'a>,
     /// The engine's output queue.

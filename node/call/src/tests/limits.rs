@@ -121,10 +121,11 @@ fn an_emergency_call_bypasses_rate_and_concurrent_call_limits() {
     let config = LimitConfig {
         class: vec![class()],
         concurrent: vec![concurrent_limit(Dimension::Trunk, 1)],
-        emergency: vec!["+1112".into()],
         ..LimitConfig::default()
     };
     let mut world = limited(&config);
+    let routing = world.engine.env.routing.as_ref().clone();
+    world.engine.set_routing(routing.with_emergency_numbers(vec!["+1112".into()]).into());
     world.receive(caller(), invite("first"));
     world.expect_sent("INVITE > target0");
     world.receive(caller(), invite("1"));
@@ -132,6 +133,47 @@ fn an_emergency_call_bypasses_rate_and_concurrent_call_limits() {
     for n in 0..5 {
         world.receive(caller(), invite_to(&format!("e{n}"), "+1112", SDP));
         world.expect_sent("INVITE > target0");
+    }
+}
+
+/// Returns a world in which both carriers are at their limit of 0 calls, and 110 has an emergency route.
+fn with_emergency_route() -> World {
+    use holdline_routing::{Route, Routing};
+    let mut world = limited(&LimitConfig {
+        concurrent: vec![concurrent_limit(Dimension::TrunkOut, 0)],
+        ..LimitConfig::default()
+    });
+    let any = Route { trunks: vec!["carrier-a".into(), "carrier-b".into()], ..Route::default() };
+    let police = Route { prefix: "110".into(), emergency: true, ..any.clone() };
+    let routing = Routing::new(world.engine.env.routing.trunks().to_vec(), vec![any, police]);
+    world.engine.set_routing(routing.unwrap().with_version(1).into());
+    world
+}
+
+#[test]
+fn an_emergency_route_bypasses_full_limits_on_every_attempt_and_is_recorded() {
+    let mut world = with_emergency_route();
+    for ordinary in ["111", "110123456789"] {
+        world.receive(caller(), invite_to(ordinary, ordinary, SDP));
+        world.expect_sent("503 INVITE > caller");
+    }
+    world.receive(caller(), invite_to("1", "110", SDP));
+    let first = world.expect_sent("INVITE > target0").message();
+    world.receive(target(0), response(&first, 503, ""));
+    let second = world.expect_sent("INVITE > target1").message();
+    world.receive(target(1), response(&second, 486, ""));
+    assert!(world.cdr().decision.as_ref().unwrap().is_emergency);
+}
+
+#[test]
+fn emergency_calls_have_a_bounded_reserve_above_max_calls() {
+    let mut world = with_emergency_route();
+    world.engine.env.options.max_calls = std::num::NonZeroUsize::MIN;
+    for (id, sent) in
+        [("1", "INVITE > target0"), ("2", "INVITE > target0"), ("3", "503 INVITE > caller")]
+    {
+        world.receive(caller(), invite_to(id, "110", SDP));
+        world.expect_sent(sent);
     }
 }
 

@@ -252,7 +252,7 @@ fn changing_weights_moves_a_proportional_share_of_replayed_calls() {
     let (both, mut cdr) = ([split(60), split(90)], world.cdr().clone());
     let is_moved = |nonce: &u64| {
         cdr.call.nonce = *nonce;
-        let [was, is] = both.each_ref().map(|it| it.destination(&cdr, crate::USERS, &|_| false));
+        let [was, is] = both.each_ref().map(|it| it.destination(&cdr, crate::USERS));
         was != is
     };
     let moved = (0..1_000).filter(is_moved).count();

@@ -51,3 +51,13 @@ fn a_test_call_ends_if_its_owner_crashes_in_any_phase() {
         );
     }
 }
+
+#[test]
+fn a_retransmitted_test_invite_starts_no_second_call() {
+    let mut world = World::new();
+    place(&mut world);
+    world.expect_sent("INVITE > target0");
+    place(&mut world);
+    assert_eq!(world.summaries(), ["100 INVITE > caller"]);
+    assert_eq!(world.engine.live_calls(), 1);
+}

@@ -6,7 +6,7 @@ use holdline_model::{Millis, Name};
 
 use super::driver::*;
 use super::was_rejected;
-use crate::{Emergency, Event, Input, RejectReason};
+use crate::{EmergencyRate, Event, Input, RejectReason};
 use holdline_routing::{
     CallOutcome, GroupMember, InviteOutcome, Policy, Reachability, TrunkHealth, TrunkState,
     TrunksView,
@@ -96,15 +96,11 @@ fn a_call_is_rejected_with_retry_after_when_all_trunks_are_down() {
     assert_eq!((world.proposed, world.engine.live_calls()), (0, 0), "no state is created");
 }
 
-/// Matches one emergency number by Request-URI prefix.
+/// Lets no emergency call bypass limits.
 #[derive(Debug)]
-struct Numbers(&'static str);
+struct Exhausted;
 
-impl Emergency for Numbers {
-    fn matches(&self, request_uri: &str) -> bool {
-        request_uri.starts_with(self.0)
-    }
-
+impl EmergencyRate for Exhausted {
     fn passes_limits(&self, _source: std::net::IpAddr) -> bool {
         false
     }
@@ -113,7 +109,6 @@ impl Emergency for Numbers {
 #[test]
 fn an_emergency_call_tries_trunks_that_are_down_but_not_disabled_ones() {
     let mut world = World::new();
-    world.engine.env.emergency = Arc::new(Numbers("sip:112@"));
     down_group(&mut world);
     world.receive(caller(), invite_to("1", "113", SDP));
     assert_eq!(world.summaries(), ["503 INVITE > caller"]);
@@ -131,7 +126,7 @@ fn an_emergency_call_tries_trunks_that_are_down_but_not_disabled_ones() {
 #[test]
 fn a_percent_encoded_emergency_number_is_still_throttled() {
     let mut world = World::new();
-    world.engine.env.emergency = Arc::new(Numbers("tel:112"));
+    world.engine.env.emergency_rate = Some(Arc::new(Exhausted));
     world.receive(caller(), invite_to("1", "%31%31%32", SDP));
     let admission = &world.record().admission;
     assert_eq!(admission.demand.called, "112");
@@ -196,4 +191,17 @@ fn calls_are_counted_per_current_trunk_and_counts_survive_takeover() {
     assert_eq!(counts(&mut world), Some(vec![("carrier-b".to_owned(), 1)]));
     world.receive(target(1), response(&second, 486, ""));
     assert_eq!(counts(&mut world), Some(vec![]), "a tombstone is not counted");
+}
+
+#[test]
+fn a_recovering_backup_trunk_uses_its_trial_only_when_it_gets_an_invite() {
+    let (mut world, trials) = (World::new(), holdline_routing::TrunkTrials::new(1));
+    let recovering = TrunkState::Recovering(trials.clone());
+    world.input(view([("carrier-a", TrunkState::Up), ("carrier-b", recovering)]));
+    world.receive(caller(), invite_to("1", "+49", SDP));
+    let invite = world.expect_sent("INVITE > target0").message();
+    assert!(trials.has_any());
+    world.receive(target(0), response(&invite, 503, ""));
+    assert_eq!(world.summaries(), ["ACK > target0", "INVITE > target1"]);
+    assert!(!trials.has_any());
 }

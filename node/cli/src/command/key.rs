@@ -5,6 +5,7 @@
 //! keys to a second file instead of deleting them, so that a mistake can be undone.
 
 use std::io;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -140,17 +141,38 @@ fn write(file: &Path, keys: &[String], new: bool) -> Result<(), CliError> {
     if new && file.exists() {
         return Err(failed(io::Error::from(io::ErrorKind::AlreadyExists)));
     }
-    files::replace(file, &(keys.join("\n") + "\n"), 0o600).map_err(failed)
+    // The service may be reading the file through its group.
+    let group = std::fs::metadata(file).map_or(0, |it| it.permissions().mode() & 0o040);
+    files::replace(file, &(keys.join("\n") + "\n"), 0o600 | group).map_err(failed)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
     use clap::Parser as _;
 
     use super::*;
     use crate::args::Args;
+
+    #[test]
+    fn a_key_file_keeps_its_owner_and_its_group_access() {
+        use std::os::unix::fs::{MetadataExt as _, chown};
+        let dir = tempfile::TempDir::new().unwrap();
+        // Only root can give files away. Any other user checks the permissions alone.
+        let other = rustix::process::geteuid().is_root().then_some(4711);
+        chown(dir.path(), other, other).unwrap();
+        let (file, keys) = (dir.path().join("storage.key"), [generate().unwrap()]);
+        let owner = |path: &Path| std::fs::metadata(path).map(|it| (it.uid(), it.gid())).unwrap();
+        write(&file, &keys, true).unwrap();
+        assert_eq!(owner(&file), owner(dir.path()));
+        chown(&file, None, other.map(|id| id + 1)).unwrap();
+        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o640)).unwrap();
+        let before = owner(&file);
+        write(&file, &keys, false).unwrap();
+        assert_eq!(
+            (owner(&file), std::fs::metadata(&file).unwrap().mode() & 0o777),
+            (before, 0o640)
+        );
+    }
 
     #[test]
     fn rotation_prepends_a_key_and_pruning_loses_none() {

@@ -2,7 +2,9 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{PageView, TrunkDetailView, TrunkServerView, TrunkView};
+use holdline_admin::view::{
+    PageView, TrunkChangedView, TrunkDetailView, TrunkServerView, TrunkView,
+};
 
 use super::resource;
 use crate::args::{ClusterTarget, OutputFormat, TrunkCommand};
@@ -35,6 +37,11 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
     let page: PageView<TrunkView> = response.read()?;
     let header = ["NAME", "ADDRESS", "STATE", "PROBE", "PROBED BY", "LATENCY", "CALLS"];
     output.table(&header, &[4, 5, 6], page.items.iter().map(row).collect())?;
+    for trunk in &page.items {
+        if let Some(cause) = &trunk.unusable_cause {
+            output.line(&format!("trunk {} is unusable on this node: {cause}", trunk.name))?;
+        }
+    }
     Ok(())
 }
 
@@ -66,7 +73,8 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
         (true, None) => format!("{}, currently not probed by any node", trunk.reachability),
         (false, _) => "not probed".to_owned(),
     };
-    let state = [trunk.state, until.unwrap_or_default(), since.unwrap_or_default()].concat();
+    let cause = trunk.unusable_cause.map(|cause| format!(" on this node: {cause}"));
+    let state = trunk.state + &until.or(since).or(cause).unwrap_or_default();
     for (label, value) in [
         ("trunk", trunk.name),
         ("address", trunk.address),
@@ -106,7 +114,7 @@ fn set(
     if target.output == OutputFormat::Json {
         return Ok(output.line(&response.body)?);
     }
-    let trunk: TrunkView = response.read()?;
+    let TrunkChangedView { trunk, nodes_behind } = response.read()?;
     let line = if enabled {
         format!("trunk {name} enabled")
     } else {
@@ -116,6 +124,11 @@ fn set(
         )
     };
     output.line(&line)?;
+    for node in nodes_behind {
+        output.error(&format!(
+            "warning: node {node} has not confirmed the change; it will apply it when it has caught up"
+        ));
+    }
     Ok(())
 }
 
@@ -131,6 +144,7 @@ mod tests {
             address: "127.0.0.1:5070".to_owned(),
             resolves_to: Vec::new(),
             lookup_error: None,
+            unusable_cause: None,
             state: "up".to_owned(),
             down_until: None,
             disabled_since: None,

@@ -23,6 +23,7 @@ use holdline_model::{
     Admit, CallId, CallRecord, Epoch, Flow, Millis, Name, NodeId, Rejection, SlotId, Step, Target,
 };
 
+use holdline_routing::Routing;
 use tally::Tally;
 pub(crate) use tally::{ClassTally, SimulatedRejection, SimulationOutcome};
 
@@ -59,7 +60,7 @@ impl OfferedRequest {
     }
 
     /// Builds an admission with the fields that limits use. `number` makes it unique.
-    fn admit(&self, number: u64) -> Admit {
+    fn admit(&self, number: u64, routing: &Routing) -> Admit {
         let unspecified = SocketAddr::from(([0, 0, 0, 0], 0));
         let flow = Flow::udp(unspecified, SocketAddr::new(self.source, 0));
         let target = |trunk: &Name| Target::new(trunk.clone(), flow, String::new());
@@ -73,6 +74,8 @@ impl OfferedRequest {
                 pop: self.pop.clone(),
                 caller: self.caller.to_string(),
                 called: self.called.to_string(),
+                is_emergency: routing.is_emergency_number(&self.called)
+                    || routing.is_emergency_number(&format!("tel:{}", self.called)),
                 emergency_throttled: false,
             },
             ..Admit::blank(flow)
@@ -83,6 +86,8 @@ impl OfferedRequest {
 /// The limit table on virtual time.
 struct SimulatedLimits {
     table: LimitTable,
+    /// Has the emergency numbers, and no routes.
+    routing: Routing,
     now_ms: u64,
     /// Time of the leader's next tick.
     tick_ms: u64,
@@ -104,8 +109,15 @@ pub(crate) fn simulate(
     table.set(config, START)?;
     table.tick(NODE, START);
     let mut tally = Tally::new(&table, span_ms);
-    let mut limits =
-        SimulatedLimits { table, now_ms: 0, tick_ms: TICK_MS, active: BinaryHeap::new(), calls: 0 };
+    let routing = Routing::default().with_emergency_numbers(config.emergency.clone());
+    let mut limits = SimulatedLimits {
+        table,
+        routing,
+        now_ms: 0,
+        tick_ms: TICK_MS,
+        active: BinaryHeap::new(),
+        calls: 0,
+    };
     for offer in offers {
         limits.advance(offer.at_ms);
         let verdict = limits.offer(&offer);
@@ -151,7 +163,7 @@ impl SimulatedLimits {
         }
         self.calls += 1;
         let call = CallId { slot: SlotId(0), nonce: self.calls };
-        let admit = offer.admit(self.calls);
+        let admit = offer.admit(self.calls, &self.routing);
         let verdict = self.table.admit(NODE, at, call, &admit);
         if let LimitVerdict::Admitted(permit) = &verdict
             && offer.hold_ms > 0

@@ -231,10 +231,15 @@ fn dimension() -> impl Type<Output = Dimension> {
 }
 
 pub(super) fn read_emergency(table: &Table<'_>) -> Option<Vec<String>> {
+    let pattern = ty::text("number pattern", |text| {
+        let checked = text.parse::<holdline_model::NumberPattern>().map(|_| text.to_owned());
+        checked
+            .map_err(|_| crate::error::is_not(text, "a number pattern", "use the form 110 or 116*"))
+    });
     keys! { table:
-        /// Called numbers that are never limited or barred. `urn:service:sos` is always treated as an
-        /// emergency call.
-        numbers: ty::list(ty::text("number pattern", |text| Ok(text.to_owned()))), or_default();
+        /// Called numbers that make a call an emergency call, as they are after the inbound rules.
+        /// 112, 911 and `urn:service:sos` always do.
+        numbers: ty::list(pattern), or_default();
     }
     Some(numbers)
 }

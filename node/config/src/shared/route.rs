@@ -33,7 +33,7 @@ pub(super) fn read(
         strip: ty::int(0..=64), or(0);
         /// Among matching routes with the same prefix, the lowest value wins.
         priority: ty::int(0..=65_535), or(1);
-        /// Treat these calls as emergency calls: they are never barred, and trunks that are down are
+        /// Treat these calls as emergency calls: they are never barred or limited, and trunks that are down are
         /// tried too.
         emergency: ty::boolean(), or(false);
     }

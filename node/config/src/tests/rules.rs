@@ -11,7 +11,7 @@ const DOCUMENT: &str = include_str!("rules.toml");
 fn outcome(shared: &SharedConfig, origin: CallOrigin<'_>, number: &str) -> String {
     let (routing, uri) = (shared.routing().unwrap(), format!("sip:{number}@h"));
     let call = InboundCall { origin, uri: &uri, asserted: &[], dialled_by: None };
-    let screened = routing.screen(&call, &|_| false, &mut Steps::recording());
+    let screened = routing.screen(&call, &mut Steps::recording());
     let origin =
         CallOrigin { caller: screened.caller.as_deref().unwrap_or(origin.caller), ..origin };
     let route =

@@ -36,7 +36,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
                         @if is_tenant { (trunk.name) } @else { (link(trunk)) }
                         small { (trunk.address) }
                     }
-                    td { (state(trunk)) @if let Some(why) = &trunk.lookup_error { small.wrap { (why) } } }
+                    td { (state(trunk)) @if let Some(why) = trunk.unusable_cause.as_ref().or(trunk.lookup_error.as_ref()) { small.wrap { (why) } } }
                     (load(trunk))
                     (stats::cells(of(&trunk.name).map(|it| &it.stats)))
                     td.num { (action(trunk.name.clone()).button(user)) }
@@ -88,7 +88,7 @@ fn state(trunk: &TrunkView) -> Markup {
 
 fn status(trunk: &TrunkView) -> (Tone, &str) {
     match (&*trunk.state, &*trunk.reachability) {
-        ("down", _) => (Tone::Bad, "down"),
+        (state @ ("down" | "unusable"), _) => (Tone::Bad, state),
         ("up", "reachable") => (Tone::Good, "up"),
         ("up", other) | (other, _) => (Tone::Warn, other),
     }

@@ -24,14 +24,9 @@ pub enum Destination {
 impl Routing {
     /// Returns the first destination that the call in `cdr` would have had at its start time.
     ///
-    /// `users` is the name that CDRs use in place of a trunk for local users. `pop` is used if the
-    /// CDR names no PoP. `is_listed` is as for [`Routing::screen`].
-    pub fn destination(
-        &self,
-        cdr: &Cdr,
-        users: &str,
-        is_listed: &dyn Fn(&str) -> bool,
-    ) -> Destination {
+    /// `users` is the name that CDRs use in place of a trunk for local users.
+    #[must_use]
+    pub fn destination(&self, cdr: &Cdr, users: &str) -> Destination {
         let from = self.trunk(&cdr.trunk_in);
         if from.is_none() && cdr.trunk_in.as_str() != users {
             return Destination::Rejected(403);
@@ -51,7 +46,7 @@ impl Routing {
             asserted: &[],
             dialled_by: (is_to_user && uri == cdr.to).then_some(Rules::NONE),
         };
-        let screened = self.screen(&call, is_listed, &mut Steps::default());
+        let screened = self.screen(&call, &mut Steps::default());
         match screened.rejection {
             Some(cause) => return Destination::Rejected(cause.status),
             None if is_to_user => return Destination::Party(users.into()),

@@ -2,7 +2,7 @@
 
 use super::outbound::{Exclusion, callee_rules};
 use super::{FoundRoute, Policy, ResolvedRoute, Route, Routing, Selector, TrunkRequest};
-use crate::trunks::{TrunkState, TrunkTrials, TrunksView};
+use crate::trunks::TrunkState;
 use crate::{Names, Steps};
 
 impl Selector {
@@ -33,8 +33,11 @@ impl Selector {
                 format!("the route strips the number to {}", dialled.stripped(route.strip))
             });
         }
-        if request.is_emergency || route.is_emergency(&number) {
-            steps.record(|| "emergency call: trunks that are down are also tried".to_owned());
+        if request.is_emergency {
+            steps.record(|| {
+                "emergency call: no limits apply, and trunks that are down are also tried"
+                    .to_owned()
+            });
         }
         if let Some(group) = &route.group {
             steps.record(|| {
@@ -72,6 +75,9 @@ impl Selector {
                 (Some(Exclusion::NoRate | Exclusion::Blocked), _) => "is excluded by its rate deck",
                 (Some(Exclusion::CallerId), _) => "does not allow this caller ID",
                 (None, Some(TrunkState::Disabled)) => "is disabled by an administrator",
+                (None, Some(TrunkState::Unusable(cause))) => {
+                    &format!("is unusable on this node: {cause}")
+                }
                 _ if is_unresolved => "has a host name that does not resolve",
                 (None, Some(TrunkState::Down { .. })) => "is down",
                 (None, Some(TrunkState::Recovering(_))) => "is recovering",
@@ -101,7 +107,7 @@ impl Selector {
                 steps.record(|| rate);
             }
             let mut number: String = called.chars().skip(found.route.strip).collect();
-            for (stage, rules) in callee_rules(found.route, trunk, &called, request) {
+            for (stage, rules) in callee_rules(found.route, trunk, request) {
                 let new = rules.called(&number).into_owned();
                 if new != number {
                     steps.record(|| format!("{}: callee {number} → {new}", stage.at(&trunk.name)));
@@ -109,22 +115,6 @@ impl Selector {
                 number = new;
             }
         }
-    }
-}
-
-impl TrunksView {
-    /// Returns a copy with separate trial allowances, so that a route test consumes no real trial
-    /// call.
-    #[must_use]
-    pub fn untouched(&self) -> Self {
-        let mut view = self.clone();
-        for health in view.trunks.values_mut() {
-            if let TrunkState::Recovering(trials) = &health.state {
-                let left = u32::from(trials.has_any());
-                health.state = TrunkState::Recovering(TrunkTrials::new(left));
-            }
-        }
-        view
     }
 }
 

@@ -6,8 +6,8 @@ use std::borrow::Cow;
 
 use holdline_model::{Cause, EndReason, Name};
 
-use super::route::SHORT_CODE_DIGITS;
-use super::{Dialled, EMERGENCY_NUMBERS, Routing, is_sos, with_number};
+use super::emergency::SHORT_CODE_DIGITS;
+use super::{Dialled, Routing, with_number};
 use crate::{CallOrigin, RuleStage, Rules, Steps};
 
 /// A call as received.
@@ -55,21 +55,37 @@ impl Routing {
         (new != number).then(|| with_number(uri, &new))
     }
 
-    /// Applies the inbound rules and call barring. `is_listed` returns true for a URI whose number
-    /// is a configured emergency number.
-    pub fn screen(
+    /// Returns whether [`Routing::screen`] will find an emergency call. Overload control needs this
+    /// before the call is authenticated and routed.
+    #[must_use]
+    pub fn is_emergency_call(&self, call: &InboundCall<'_>) -> bool {
+        let rules = self.inbound_rules(call.origin.trunk, call.origin.tenant);
+        let shown = rules.calling(RuleStage::Inbound, call.origin.caller);
+        let caller = shown.as_deref().unwrap_or(call.origin.caller);
+        self.called(call, rules, &CallOrigin { caller, ..call.origin }).1
+    }
+
+    /// Returns the new Request-URI if the rules change it, and whether the call is an emergency call.
+    fn called(
         &self,
         call: &InboundCall<'_>,
-        is_listed: &dyn Fn(&str) -> bool,
-        steps: &mut Steps,
-    ) -> ScreenedCall {
+        rules: &Rules,
+        origin: &CallOrigin<'_>,
+    ) -> (Option<String>, bool) {
+        // Only short codes skip translation: 911234567890 may be an ordinary number in India.
+        let stays = || {
+            Self::number(call.uri).len() <= SHORT_CODE_DIGITS && self.is_emergency(call.uri, origin)
+        };
+        let uri = Self::translated(call.uri, call.dialled_by.unwrap_or(rules)).filter(|_| !stays());
+        let is_emergency = self.is_emergency(uri.as_deref().unwrap_or(call.uri), origin);
+        (uri, is_emergency)
+    }
+
+    /// Applies the inbound rules and call barring, and decides whether this is an emergency call.
+    pub fn screen(&self, call: &InboundCall<'_>, steps: &mut Steps) -> ScreenedCall {
         if !self.has_rules() {
-            return ScreenedCall {
-                uri: None,
-                caller: None,
-                is_emergency: is_listed(call.uri),
-                rejection: None,
-            };
+            let is_emergency = self.is_emergency(call.uri, &call.origin);
+            return ScreenedCall { uri: None, caller: None, is_emergency, rejection: None };
         }
         let rules = self.inbound_rules(call.origin.trunk, call.origin.tenant);
         let received = call.origin.caller;
@@ -79,22 +95,7 @@ impl Routing {
         if let Some(caller) = &caller {
             steps.record(|| format!("inbound rules: caller {received} → {caller}"));
         }
-        let is_emergency = |uri: &str| {
-            is_listed(uri)
-                || self
-                    .route(uri, &origin)
-                    .is_some_and(|route| route.is_emergency(&Self::number(uri)))
-        };
-        // 112, 911 and `urn:service:sos` are never barred, even if the operator forgot to configure
-        // them as emergency numbers. They get no other emergency privilege.
-        let is_exempt = |uri: &str| {
-            is_emergency(uri)
-                || is_sos(uri)
-                || EMERGENCY_NUMBERS.contains(&Self::number(uri).as_str())
-        };
-        // Only short codes skip translation: 911234567890 may be an ordinary number in India.
-        let stays = || is_exempt(call.uri) && Self::number(call.uri).len() <= SHORT_CODE_DIGITS;
-        let uri = Self::translated(call.uri, call.dialled_by.unwrap_or(rules)).filter(|_| !stays());
+        let (uri, is_emergency) = self.called(call, rules, &origin);
         let dialled = uri.as_deref().unwrap_or(call.uri);
         let called = Self::number(dialled);
         if uri.is_some() {
@@ -114,9 +115,9 @@ impl Routing {
                     .cause_with(403, format_args!("{received} from {}", origin.trunk)),
             ),
         };
-        if let Some(cause) = rejection.take_if(|_| is_exempt(dialled)) {
+        if let Some(cause) = rejection.take_if(|_| is_emergency) {
             steps.record(|| format!("emergency call allowed despite: {}", cause.text));
         }
-        ScreenedCall { is_emergency: is_emergency(dialled), uri, caller, rejection }
+        ScreenedCall { is_emergency, uri, caller, rejection }
     }
 }

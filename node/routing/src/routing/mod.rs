@@ -9,6 +9,7 @@
 mod cost;
 mod destination;
 mod dialled;
+mod emergency;
 mod error;
 mod explain;
 mod group;
@@ -46,6 +47,7 @@ use crate::sender::Sender;
 use crate::{Barring, CallOrigin, Names, Rules};
 use dialled::Dialled;
 pub use dialled::{plain, with_number};
+use emergency::is_sos;
 
 /// All trunks, trunk groups and routes of one configuration version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,6 +60,7 @@ pub struct Routing {
     /// Indexes into `routes`, by prefix.
     by_prefix: BTreeMap<String, Vec<usize>>,
     barrings: Vec<Barring>,
+    emergency_numbers: Vec<String>,
     /// Inbound rules for calls from local users, by tenant.
     user_rules: BTreeMap<Name, Rules>,
     /// Whether any trunk or route has rules.
@@ -310,18 +313,6 @@ impl Routing {
         self.routes_of(number).find(|it| it.route.when.unmet(origin).is_none())
     }
 
-    /// Returns the number to dial for `urn:service:sos`, preferring one that has an emergency
-    /// route.
-    fn sos(&self, origin: &CallOrigin<'_>) -> &str {
-        let is_served =
-            |number: &&str| self.route_of(number, origin).is_some_and(|it| it.route.emergency);
-        let routes = self.routes.iter().filter(|it| it.route.emergency);
-        let mut numbers =
-            EMERGENCY_NUMBERS.into_iter().chain(routes.map(|it| it.route.prefix.as_str()));
-        let [first, ..] = EMERGENCY_NUMBERS;
-        numbers.find(is_served).unwrap_or(first)
-    }
-
     fn dialled<'a>(&'a self, request_uri: &'a str, origin: &CallOrigin<'_>) -> Option<Dialled<'a>> {
         if is_sos(request_uri) {
             Some(Dialled { user: self.sos(origin) })
@@ -341,18 +332,6 @@ impl Routing {
         Some((FoundRoute { index: *index, group: self.groups.get(*index)?, route }, dialled))
     }
 }
-
-/// Returns true for the emergency service URN and its sub-services (RFC 5031). Phones send it when
-/// they do not know the local emergency number.
-fn is_sos(request_uri: &str) -> bool {
-    let (head, rest) = request_uri.split_at_checked(SOS.len()).unwrap_or_default();
-    head.eq_ignore_ascii_case(SOS) && (rest.is_empty() || rest.starts_with(['.', ';']))
-}
-
-const SOS: &str = "urn:service:sos";
-
-/// Well-known emergency numbers, most widely used first.
-const EMERGENCY_NUMBERS: [&str; 2] = ["112", "911"];
 
 /// A matched route and its trunk group.
 #[derive(Clone, Copy, Debug)]

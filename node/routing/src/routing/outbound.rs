@@ -2,7 +2,7 @@
 
 use holdline_model::Target;
 
-use super::{EMERGENCY_NUMBERS, Route, Routing, Trunk, TrunkRequest, with_number};
+use super::{Route, Routing, Trunk, TrunkRequest, with_number};
 use crate::{RuleStage, Rules};
 
 /// The reason why a trunk of the route cannot carry a call, regardless of its health.
@@ -32,14 +32,10 @@ impl Routing {
             caller
                 .is_some_and(|it| trunk.policy.outbound.calling(RuleStage::Outbound, &it).is_some())
         };
-        if request.is_emergency || route.is_emergency(number) {
+        if request.is_emergency {
             None
         } else if request.from.is_some_and(|from| !from.reaches(&trunk.tenant)) {
             Some(Exclusion::Transit)
-        } else if EMERGENCY_NUMBERS.contains(&number) {
-            // Not configured as an emergency number, but it must pass although no deck has a rate
-            // for it.
-            None
         } else if let Some(unrated) = self.unrated(trunk, number, &request.origin) {
             Some(unrated)
         } else {
@@ -48,15 +44,9 @@ impl Routing {
     }
 
     /// Applies the called-number rules of the route and the trunk to a target.
-    pub(super) fn translate(
-        &self,
-        route: &Route,
-        target: &mut Target,
-        number: &str,
-        request: &TrunkRequest<'_>,
-    ) {
+    pub(super) fn translate(&self, route: &Route, target: &mut Target, request: &TrunkRequest<'_>) {
         let Some(trunk) = self.trunk(&target.trunk) else { return };
-        for (_, rules) in callee_rules(route, trunk, number, request) {
+        for (_, rules) in callee_rules(route, trunk, request) {
             if let Some(uri) = Self::translated(&target.uri, rules) {
                 target.uri = uri;
             }
@@ -71,9 +61,9 @@ impl Routing {
         let route = self.route(request.uri, &request.origin).unwrap_or(&none);
         let number = self.dialled(request.uri, &request.origin).map(|dialled| dialled.number());
         let called = number.as_deref().unwrap_or_default();
-        if callee_rules(route, trunk, called, request).any(|(_, rules)| !rules.callee.is_empty()) {
+        if callee_rules(route, trunk, request).any(|(_, rules)| !rules.callee.is_empty()) {
             target.uri = with_number(&target.uri, number.as_ref()?.get(route.strip..)?);
-            self.translate(route, &mut target, called, request);
+            self.translate(route, &mut target, request);
         }
         self.exclusion(route, trunk, called, request).is_none().then_some(target)
     }
@@ -84,11 +74,8 @@ impl Routing {
 pub(super) fn callee_rules<'a>(
     route: &'a Route,
     trunk: &'a Trunk,
-    number: &str,
     request: &TrunkRequest<'_>,
 ) -> impl Iterator<Item = (RuleStage, &'a Rules)> + use<'a> {
-    let is_emergency =
-        request.is_emergency || route.is_emergency(number) || EMERGENCY_NUMBERS.contains(&number);
-    let outbound = (!is_emergency).then_some((RuleStage::Outbound, &trunk.policy.outbound));
+    let outbound = (!request.is_emergency).then_some((RuleStage::Outbound, &trunk.policy.outbound));
     [(RuleStage::Route, &route.rules)].into_iter().chain(outbound)
 }

@@ -17,7 +17,7 @@ pub struct Route {
     pub group: Option<Name>,
     /// Number of leading characters to remove from the number.
     pub strip: usize,
-    /// Marks matching calls as emergency calls, which also try trunks that are down.
+    /// Makes matching calls emergency calls.
     pub emergency: bool,
     /// Distinguishes routes that have the same prefix.
     pub name: Option<Name>,
@@ -42,19 +42,4 @@ impl Route {
     pub fn rank(&self) -> impl Ord {
         (self.priority, std::cmp::Reverse(self.when.count()), self.id())
     }
-
-    /// Returns true if this route makes a call to `number` an emergency call. A route for 911 also
-    /// matches 911123456789, but a carrier would deliver that as an ordinary call to Delhi.
-    pub(super) fn is_emergency(&self, number: &str) -> bool {
-        let is_full_number = number.len() >= FULL_NUMBER_DIGITS
-            && number.starts_with(|c: char| c.is_ascii_digit())
-            && (1..=SHORT_CODE_DIGITS).contains(&self.prefix.len());
-        self.emergency && !is_full_number
-    }
 }
-
-/// Maximum length of a short code. An emergency short code is never translated.
-pub(super) const SHORT_CODE_DIGITS: usize = 6;
-
-/// A number of this length is a full phone number, not a short code with mistyped extra digits.
-const FULL_NUMBER_DIGITS: usize = 10;

@@ -4,7 +4,7 @@
 //! The engine that admits the call selects once and stores the result in the admission. Neither
 //! apply nor a successor selects again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ pub struct TrunkRequest<'a> {
     pub local: SocketAddr,
     /// The inbound trunk. `None` for a call from a user.
     pub from: Option<&'a Trunk>,
-    /// Whether the number is a configured emergency number. A route can also mark a call as such.
+    /// Whether this is an emergency call, as decided by [`Routing::screen`].
     pub is_emergency: bool,
     /// The call's origin, with the calling number after the inbound rules.
     pub origin: CallOrigin<'a>,
@@ -66,6 +66,8 @@ pub enum TrunkChoice {
 pub struct Selector {
     seed: u64,
     pub(super) view: Arc<TrunksView>,
+    /// Trunks that get no calls, even if `view` does not show that yet.
+    excluded: BTreeSet<Name>,
     /// Calls assigned to each trunk since the view was published.
     given: BTreeMap<Name, u64>,
     /// Policy state by group and tier. Its size is bounded by the configuration.
@@ -91,7 +93,14 @@ impl Selector {
     pub fn new(seed: u64) -> Self {
         let view = Arc::default();
         let rng = SplitMix64::seed_from_u64(seed.rotate_left(32));
-        Self { seed, view, given: BTreeMap::new(), turns: BTreeMap::new(), rng }
+        Self {
+            seed,
+            view,
+            excluded: BTreeSet::new(),
+            given: BTreeMap::new(),
+            turns: BTreeMap::new(),
+            rng,
+        }
     }
 
     /// Replaces the trunk health used for selection.
@@ -100,10 +109,16 @@ impl Selector {
         self.given.clear();
     }
 
-    /// Returns true if an administrator has disabled the trunk.
-    pub fn is_disabled(&self, trunk: &Name) -> bool {
+    /// Sets the trunks that are disabled or unusable. The view follows later, and is empty at startup.
+    pub fn set_excluded(&mut self, trunks: BTreeSet<Name>) {
+        self.excluded = trunks;
+    }
+
+    /// Returns true if the trunk is disabled or unusable, and so gets not even emergency calls.
+    pub fn is_excluded(&self, trunk: &Name) -> bool {
         let state = self.view.trunks.get(trunk).map(|health| &health.state);
-        matches!(state, Some(TrunkState::Disabled))
+        matches!(state, Some(TrunkState::Disabled | TrunkState::Unusable(_)))
+            || self.excluded.contains(trunk)
     }
 
     /// Resets the load-balancing state. Call this when the configuration changes.
@@ -122,7 +137,7 @@ impl Selector {
             return TrunkChoice::NoRoute;
         };
         let number = dialled.number();
-        let is_emergency = request.is_emergency || found.route.is_emergency(&number);
+        let is_emergency = request.is_emergency;
         let usable = match self.trunks(routing, found, &number, request) {
             Ok(usable) => usable,
             Err(rejection) => return rejection,
@@ -130,12 +145,14 @@ impl Selector {
         if let Some(first) = usable.first() {
             *self.given.entry(first.name.clone()).or_default() += 1;
         }
-        let is_trusted = request.from.is_some_and(|from| from.policy.trust != Trust::Untrusted);
+        // Parameters such as `rn` would let a call with emergency privileges reach any number.
+        let is_trusted =
+            !is_emergency && request.from.is_some_and(|from| from.policy.trust != Trust::Untrusted);
         let strip = found.route.strip;
         let user = if is_trusted { dialled.stripped(strip) } else { dialled.as_dialled(strip) };
         let mut targets = self.targets(&usable, &user, request.local, names);
         for target in targets.iter_mut().filter(|_| routing.has_rules) {
-            routing.translate(found.route, target, &number, request);
+            routing.translate(found.route, target, request);
         }
         if targets.is_empty() {
             // All trunks are disabled, or their host names are unresolved.
@@ -157,7 +174,7 @@ impl Selector {
         number: &str,
         request: &TrunkRequest<'_>,
     ) -> Result<Vec<&'a Trunk>, TrunkChoice> {
-        let is_emergency = request.is_emergency || found.route.is_emergency(number);
+        let is_emergency = request.is_emergency;
         let exclusion = |trunk: &Trunk| routing.exclusion(found.route, trunk, number, request);
         let mut members =
             found.group.tiers.iter().flatten().filter_map(|it| routing.trunks.get(it.trunk));
@@ -231,9 +248,7 @@ impl Selector {
             // If no trunk is usable, those that are down may be tried anyway, in policy order.
             let ordered = if usable.is_empty() { &mut down } else { &mut usable };
             turn.order(found.group.policy, key, ordered);
-            for trunk in usable.iter().filter_map(trunk_at) {
-                self.view.admit(trunk, &mut sorted);
-            }
+            sorted.usable.extend(usable.iter().filter_map(trunk_at));
             sorted.down.extend(down.iter().filter_map(trunk_at));
         }
         sorted
@@ -251,7 +266,7 @@ impl Selector {
         let (mut usable, mut down) = (Vec::new(), Vec::new());
         for (position, member) in members.iter().enumerate() {
             let trunk = routing.trunks.get(member.trunk).filter(|trunk| reaches(trunk));
-            let Some(trunk) = trunk else { continue };
+            let Some(trunk) = trunk.filter(|it| !self.is_excluded(&it.name)) else { continue };
             let health = self.view.trunks.get(&trunk.name);
             let given = self.given.get(&trunk.name).copied().unwrap_or(0);
             let candidate = TrunkCandidate {
@@ -271,25 +286,10 @@ impl Selector {
                     sorted.until = [sorted.until, *until].into_iter().flatten().min();
                     down.push(candidate);
                 }
-                Some(TrunkState::Disabled) => {}
+                Some(TrunkState::Disabled | TrunkState::Unusable(_)) => {}
             }
         }
         (usable, down)
-    }
-}
-
-impl TrunksView {
-    /// Appends a trunk to the failover order. A recovering trunk is added only in first position:
-    /// further down it might never be called, and its trial would be wasted.
-    fn admit<'a>(&self, trunk: &'a Trunk, sorted: &mut SortedTrunks<'a>) {
-        let recovering = match self.trunks.get(&trunk.name).map(|health| &health.state) {
-            Some(TrunkState::Recovering(trials)) => Some(trials),
-            None | Some(TrunkState::Up | TrunkState::Down { .. } | TrunkState::Disabled) => None,
-        };
-        match recovering {
-            Some(trials) if !sorted.usable.is_empty() || !trials.take() => sorted.down.push(trunk),
-            Some(_) | None => sorted.usable.push(trunk),
-        }
     }
 }
 

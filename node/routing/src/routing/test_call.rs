@@ -13,6 +13,7 @@ impl Routing {
     #[must_use]
     pub fn may_be_emergency(&self, number: &str) -> bool {
         number.trim_start_matches('+').len() < 7
+            || self.is_emergency_number(&format!("tel:{number}"))
             || self.routes_of(number).any(|it| it.route.is_emergency(number))
     }
 

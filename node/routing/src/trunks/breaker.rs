@@ -6,7 +6,10 @@
 //! |---|---|---|---|
 //! | closed | up | all | after consecutive failures, or on a 503 with Retry-After |
 //! | open | down | none | when the pause ends, or when an OPTIONS probe succeeds |
-//! | half-open | recovering | trial calls only | closes on a success, opens on a failure |
+//! | half-open | recovering | trial calls only | closes on a success or a timeout, opens on a failure |
+//!
+//! No state depends on traffic to end: a backup trunk may get no trial call for days. A breaker that
+//! closes without a successful trial opens again on the first failure, and keeps its backoff.
 //!
 //! Outcomes of calls that were sent before the last state change are ignored.
 
@@ -193,8 +196,15 @@ impl Breaker {
     }
 
     pub(super) fn tick(&mut self, now: Millis, options: &BreakerOptions) {
-        if self.next_timer(options).is_some_and(|at| at <= now) {
-            self.half_open(now, options);
+        if self.next_timer(options).is_none_or(|at| now < at) {
+            return;
+        }
+        match self.state {
+            BreakerState::Open { .. } => self.half_open(now, options),
+            BreakerState::HalfOpen { .. } => {
+                self.state = BreakerState::Closed { failures: options.failures.get(), only: None };
+            }
+            BreakerState::Closed { .. } => {}
         }
     }
 
@@ -202,7 +212,6 @@ impl Breaker {
         match &self.state {
             BreakerState::Closed { .. } => None,
             BreakerState::Open { until, .. } => Some(*until),
-            // If the trial calls never report an outcome, new ones are allowed after a timeout.
             BreakerState::HalfOpen { since, .. } => Some(*since + options.trial_timeout),
         }
     }
@@ -386,19 +395,16 @@ mod tests {
     }
 
     #[test]
-    fn trial_calls_without_an_outcome_are_allowed_again_after_the_timeout() {
+    fn without_a_trial_outcome_the_breaker_closes_until_the_first_failure() {
         let mut bench = Bench::new();
         let wait = bench.open();
         bench.pass(wait);
-        let TrunkState::Recovering(trials) = bench.breaker.state() else {
-            panic!("not recovering")
-        };
-        assert!(trials.take() && !trials.take());
-        bench.pass(35_000);
-        let TrunkState::Recovering(trials) = bench.breaker.state() else {
-            panic!("not recovering")
-        };
-        assert!(trials.take());
+        bench.pass(34_999);
+        assert_eq!(bench.state(), "recovering");
+        bench.pass(1);
+        assert_eq!(bench.state(), "up");
+        assert!(bench.record(FAILED));
+        assert!(bench.breaker.open_until().unwrap().since(bench.now) >= 16_000, "the backoff");
     }
 
     #[test]

@@ -28,7 +28,6 @@ pub(super) struct TrunkEntry {
     turn: usize,
     /// The address that is being probed.
     server: Option<ServerAddress>,
-    pub(super) is_disabled: bool,
     pub(super) calls_here: u64,
     pub(super) breaker: Breaker,
     pub(super) probe: TrunkProbe,
@@ -55,7 +54,6 @@ impl TrunkEntry {
             turn: 0,
             server: None,
             watched: trunk,
-            is_disabled: false,
             calls_here: 0,
             breaker: Breaker::default(),
             probe: TrunkProbe::default(),
@@ -131,7 +129,13 @@ impl TrunkEntry {
         options: &TrunkOptions,
         rng: &mut SplitMix64,
     ) {
-        self.prober = self.watched.is_probed.then(|| elected(name, cluster)).flatten();
+        // The failed probes of a node that cannot use the trunk would take it down for the whole PoP.
+        let can_probe = |node: &NodeId| match cluster.reports.get(node) {
+            _ if *node == me => self.watched.unusable.is_none(),
+            reports => !reports.and_then(|it| it.get(name)).is_some_and(|it| it.is_unusable),
+        };
+        let probers = cluster.probers.iter().copied().filter(can_probe);
+        self.prober = elected(name, probers.filter(|_| self.watched.is_probed));
         match self.prober {
             Some(prober) if prober == me => {
                 self.latency_there = None;
@@ -157,11 +161,16 @@ impl TrunkEntry {
         }
     }
 
-    pub(super) fn health(&self, name: &Name, cluster: &ClusterReports) -> TrunkHealth {
+    pub(super) fn health(
+        &self,
+        name: &Name,
+        cluster: &ClusterReports,
+        is_disabled: bool,
+    ) -> TrunkHealth {
         let elsewhere = cluster.reports.values().filter_map(|reports| reports.get(name));
         let elsewhere: u64 = elsewhere.map(|report| report.calls).fold(0, u64::saturating_add);
         TrunkHealth {
-            state: self.state(),
+            state: if is_disabled { TrunkState::Disabled } else { self.state() },
             reachability: self.probe.reachability(),
             prober: self.prober,
             latency_ms: self.latency.ms().or(self.latency_there),
@@ -171,12 +180,12 @@ impl TrunkEntry {
     }
 
     fn state(&self) -> TrunkState {
-        match (self.is_disabled, self.probe.reachability()) {
-            (true, _) => TrunkState::Disabled,
-            (false, Reachability::Unreachable) => {
+        match (&self.watched.unusable, self.probe.reachability()) {
+            (Some(cause), _) => TrunkState::Unusable(cause.clone()),
+            (None, Reachability::Unreachable) => {
                 TrunkState::Down { until: self.breaker.open_until() }
             }
-            (false, Reachability::Reachable | Reachability::Suspect) => self.breaker.state(),
+            (None, Reachability::Reachable | Reachability::Suspect) => self.breaker.state(),
         }
     }
 
@@ -215,6 +224,7 @@ impl TrunkEntry {
             latency_ms: self.latency.ms(),
             open_until: self.breaker.open_until(),
             calls: self.calls_here,
+            is_unusable: self.watched.unusable.is_some(),
         };
         if self.reported == Some(report) || (!is_urgent && now < self.report_at) {
             return;
@@ -227,9 +237,9 @@ impl TrunkEntry {
 
 /// Elects the node that probes a trunk. Rendezvous hashing ensures that, when a node leaves, only
 /// its own trunks get a new prober.
-fn elected(name: &Name, cluster: &ClusterReports) -> Option<NodeId> {
+fn elected(name: &Name, probers: impl Iterator<Item = NodeId>) -> Option<NodeId> {
     let trunk = fnv1a(name.as_bytes());
-    cluster.probers.iter().copied().max_by_key(|node| mix(trunk ^ mix(node.0)))
+    probers.max_by_key(|node| mix(trunk ^ mix(node.0)))
 }
 
 /// Minimum interval between reports that change only latency or call count, in milliseconds.

@@ -62,6 +62,8 @@ pub struct WatchedTrunk {
     pub sources: Vec<Cidr>,
     /// Whether OPTIONS probes are sent.
     pub is_probed: bool,
+    /// Why this node cannot use the trunk, if it cannot.
+    pub unusable: Option<Name>,
 }
 
 /// An input to [`Trunks`].
@@ -151,6 +153,7 @@ pub struct Trunks {
     addresses: Vec<SocketAddr>,
     listeners: Listeners,
     cluster: ClusterReports,
+    disabled: BTreeSet<Name>,
     avoided: AvoidedAddresses,
     /// Adds jitter to timers.
     rng: SplitMix64,
@@ -181,6 +184,7 @@ impl Trunks {
             addresses: Vec::new(),
             listeners: Listeners::default(),
             cluster: ClusterReports::default(),
+            disabled: BTreeSet::new(),
             avoided: AvoidedAddresses::default(),
             rng: SplitMix64::from_rng(&mut id_rng),
             id_rng,
@@ -206,11 +210,7 @@ impl Trunks {
                     entry.calls_here = calls.get(name).copied().unwrap_or(0);
                 }
             }
-            TrunkInput::Disabled(names) => {
-                for (name, entry) in &mut self.entries {
-                    entry.is_disabled = names.contains(name);
-                }
-            }
+            TrunkInput::Disabled(names) => self.disabled = names,
             TrunkInput::Addresses(addresses) => {
                 self.addresses = addresses;
                 self.follow_cluster(now);
@@ -345,7 +345,7 @@ impl Trunks {
         }
         let mut changed = Vec::new();
         for (name, entry) in &mut self.entries {
-            let health = entry.health(name, &self.cluster);
+            let health = entry.health(name, &self.cluster, self.disabled.contains(name));
             let published = self.view.trunks.get(name);
             let is_urgent = published.is_none_or(|published| {
                 published.state != health.state
@@ -371,5 +371,7 @@ impl Trunks {
 /// Interval at which latencies and call counts are published to the call engines, in milliseconds.
 const PUBLISH_INTERVAL_MS: u64 = 250;
 
+#[cfg(test)]
+mod recovery;
 #[cfg(test)]
 mod tests;

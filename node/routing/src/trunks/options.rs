@@ -45,7 +45,7 @@ pub struct BreakerOptions {
     pub open_max: Duration,
     /// Number of trial calls allowed when the open period ends.
     pub trials: NonZeroU32,
-    /// Time to wait for the outcome of the trial calls before more are allowed.
+    /// Time after which a half-open breaker closes if no trial call has failed.
     pub trial_timeout: Duration,
     /// Status codes that count as failures, in addition to timeouts and transport errors.
     pub statuses: Vec<u16>,

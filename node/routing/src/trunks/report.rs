@@ -1,4 +1,4 @@
-//! A node's report on a trunk, encoded for gossip as four space-separated words.
+//! A node's report on a trunk, encoded for gossip as space-separated words.
 //!
 //! Reports come from authenticated nodes, which may run another version. A report that cannot be
 //! parsed is ignored.
@@ -21,6 +21,8 @@ pub struct TrunkReport {
     pub open_until: Option<Millis>,
     /// Active calls to the trunk in the slots that the node owns.
     pub calls: u64,
+    /// Whether the trunk is unusable on the node, which therefore cannot probe it.
+    pub is_unusable: bool,
 }
 
 /// The text is not a valid trunk report.
@@ -30,15 +32,16 @@ pub struct InvalidReport;
 
 impl TrunkReport {
     /// Maximum length of the text form.
-    pub const MAX_BYTES: usize = 11 + 1 + 10 + 1 + 20 + 1 + 20;
+    pub const MAX_BYTES: usize = 11 + 1 + 10 + 1 + 20 + 1 + 20 + 9;
 }
 
 impl fmt::Display for TrunkReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { reachability, latency_ms, open_until, calls } = self;
+        let Self { reachability, latency_ms, open_until, calls, is_unusable } = self;
         let latency: &dyn fmt::Display = latency_ms.as_ref().map_or(&"-", |ms| ms);
         let until: &dyn fmt::Display = open_until.as_ref().map_or(&"-", |at| at);
-        write!(f, "{reachability} {latency} {until} {calls}")
+        let unusable = if *is_unusable { " unusable" } else { "" };
+        write!(f, "{reachability} {latency} {until} {calls}{unusable}")
     }
 }
 
@@ -52,7 +55,8 @@ impl FromStr for TrunkReport {
         let latency_ms = optional(next()?)?;
         let open_until = optional(next()?)?.map(Millis);
         let calls = next()?.parse().map_err(|_| InvalidReport)?;
-        Ok(Self { reachability, latency_ms, open_until, calls })
+        let is_unusable = next() == Ok("unusable");
+        Ok(Self { reachability, latency_ms, open_until, calls, is_unusable })
     }
 }
 
@@ -71,6 +75,7 @@ mod tests {
             latency_ms: Some(u32::MAX),
             open_until: Some(Millis(u64::MAX)),
             calls: u64::MAX,
+            is_unusable: true,
         };
         for report in [TrunkReport::default(), most] {
             assert_eq!(report.to_string().parse(), Ok(report));

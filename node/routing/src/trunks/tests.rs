@@ -33,6 +33,7 @@ impl Bench {
             transport: Transport::Udp,
             sources: vec!["192.0.2.64/28".parse().unwrap()],
             is_probed,
+            unusable: None,
         };
         let trunks = vec![watched("a", true), watched("b", false)];
         let mut bench = Self {
@@ -103,7 +104,7 @@ impl Bench {
 }
 
 fn report(reachability: Reachability, open_until: Option<Millis>) -> TrunkReport {
-    TrunkReport { reachability, open_until, latency_ms: Some(33), calls: 4 }
+    TrunkReport { reachability, open_until, latency_ms: Some(33), calls: 4, is_unusable: false }
 }
 
 /// Returns an input in which a node of this PoP sends `report` for both trunks.
@@ -206,8 +207,14 @@ fn each_trunk_has_one_prober_and_only_a_lost_nodes_trunks_move() {
     let prober_of = |trunk: &str, cluster: &ClusterReports| {
         let of = |me| {
             let (name, address, transport) = (trunk.into(), carrier().into(), Transport::Udp);
-            let watched =
-                WatchedTrunk { name, address, transport, sources: Vec::new(), is_probed: true };
+            let watched = WatchedTrunk {
+                name,
+                address,
+                transport,
+                sources: Vec::new(),
+                is_probed: true,
+                unusable: None,
+            };
             let mut trunks =
                 Trunks::new(NodeId(me), TrunkOptions::default(), vec![watched], [7; 32]);
             trunks.handle(Millis(0), TrunkInput::Cluster(cluster.clone()));
@@ -338,4 +345,28 @@ fn probe_responses_are_accepted_only_from_the_trunk() {
     bench.respond_from([192, 0, 2, 70].into(), 200);
     bench.pass(250);
     assert_eq!(bench.health("a").reachability, Reachability::Reachable);
+}
+
+#[test]
+fn a_node_that_cannot_use_a_trunk_does_not_probe_it() {
+    let mut bench = Bench::new();
+    let unusable = TrunkReport { is_unusable: true, ..TrunkReport::default() };
+    bench.feed(neighbour_reports(&[NEIGHBOUR], unusable));
+    assert_eq!(bench.health("a").prober, None);
+    bench.feed(neighbour_reports(&[ME], TrunkReport::default()));
+    let mut watched = bench.trunks.entries[&Name::from("a")].watched.clone();
+    watched.unusable = Some("no certificate".into());
+    bench.feed(TrunkInput::Watch(TrunkOptions::default(), vec![watched]));
+    bench.pass(60_000);
+    assert_eq!((bench.health("a").state.as_str(), bench.sent.len()), ("unusable", 0));
+}
+
+#[test]
+fn a_disabled_trunk_stays_disabled_when_its_settings_change() {
+    let mut bench = Bench::new();
+    bench.feed(TrunkInput::Disabled(["b".into()].into()));
+    let mut watched = bench.trunks.entries[&Name::from("b")].watched.clone();
+    watched.is_probed = true;
+    bench.feed(TrunkInput::Watch(TrunkOptions::default(), vec![watched]));
+    assert_eq!(bench.health("b").state, TrunkState::Disabled);
 }

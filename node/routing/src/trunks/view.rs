@@ -52,6 +52,17 @@ pub enum TrunkState {
     },
     /// An administrator has disabled the trunk.
     Disabled,
+    /// This node lacks something that the trunk needs, such as its certificate. Holds the cause.
+    Unusable(Name),
+}
+
+impl TrunksView {
+    /// Records that an INVITE was sent to a trunk. For a recovering trunk this is a trial call.
+    pub fn attempted(&self, trunk: &Name) {
+        if let Some(TrunkState::Recovering(trials)) = self.trunks.get(trunk).map(|it| &it.state) {
+            trials.take();
+        }
+    }
 }
 
 /// The remaining trial calls of a recovering trunk, shared by all call engines of a node.
@@ -71,12 +82,9 @@ impl TrunkTrials {
         self.0.load(Ordering::Relaxed) > 0
     }
 
-    /// Takes one trial call. Returns false if none remains.
-    #[must_use]
-    pub fn take(&self) -> bool {
-        self.0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
-            .is_ok()
+    fn take(&self) {
+        let _none_left =
+            self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
     }
 }
 
@@ -98,6 +106,7 @@ impl TrunkState {
             Self::Recovering(_) => "recovering",
             Self::Down { .. } => "down",
             Self::Disabled => "disabled",
+            Self::Unusable(_) => "unusable",
         }
     }
 }

@@ -43,7 +43,6 @@ use crate::protect::disk::DiskFill;
 use crate::stats::StatsService;
 use crate::switch::SharedTable;
 use crate::switch::ownership::OwnershipProgress;
-use crate::switch::tls_peers::TlsPeers;
 
 /// The running node's implementation of the admin API traits.
 #[derive(Debug)]
@@ -80,7 +79,6 @@ pub(crate) struct NodeApi {
     pub(crate) ports: Ports,
     /// This node's SIP certificate and the file that it was loaded from.
     pub(crate) certificate: Option<(PathBuf, Tls)>,
-    pub(crate) tls_peers: Arc<TlsPeers>,
 }
 
 #[async_trait]
@@ -327,14 +325,19 @@ impl ClusterApi for NodeApi {
         self.certificate
             .clone()
             .into_iter()
-            .chain(self.tls_peers.presented())
+            .chain(self.config.borrow().certificates.values().cloned())
             .flat_map(of_file)
             .collect()
     }
 
-    async fn set_trunk(&self, trunk: &Name, enabled: bool) -> Result<u64, ClusterApiError> {
-        let (trunk, at) = (trunk.clone(), self.clock.now());
-        self.change(&Command::SetTrunk(SetTrunk { trunk, enabled, at })).await
+    async fn set_trunk(
+        &self,
+        trunk: &Name,
+        enabled: bool,
+    ) -> Result<(u64, Vec<NodeId>), ClusterApiError> {
+        let set = SetTrunk { trunk: trunk.clone(), enabled, at: self.clock.now() };
+        let index = self.change(&Command::SetTrunk(set)).await?;
+        Ok((index, self.nodes_behind_trunk(trunk, enabled).await))
     }
 }
 

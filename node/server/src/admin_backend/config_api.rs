@@ -90,6 +90,7 @@ impl NodeApi {
         let (mut outcome, plan) = self
             .read(move |_| change.plan(&history, &pop, at).map(|(it, plan)| (it, Box::new(plan))))
             .await?;
+        self.validate_on_nodes(&plan, &mut outcome).await?;
         if dry_run {
             let routing = self.planned_routing(plan.shared.clone()).await?;
             self.count_rerouted(routing, &mut outcome).await;

@@ -19,6 +19,7 @@
 //! | `route_api` | route tests and replay of recent calls |
 //! | `stats_api` | call statistics |
 //! | `trace_api` | call traces from all nodes |
+//! | `validation` | checks a change on every node |
 
 mod access_api;
 mod alarm_api;
@@ -37,3 +38,4 @@ mod registrar_api;
 mod route_api;
 mod stats_api;
 mod trace_api;
+mod validation;

@@ -37,7 +37,6 @@ impl RouteApi for NodeApi {
                 NonceKey::new([0; 32]),
                 Arc::new(directory),
             )
-            .with_emergency(self.protection.clone())
             .with_names(Arc::new(KnownNames(self.locator.clone())));
         let listeners_by_node =
             self.table.load().listeners().map(|(_, listeners)| listeners.to_vec()).collect();
@@ -59,11 +58,9 @@ impl NodeApi {
     /// only adds a warning.
     pub(super) async fn count_rerouted(&self, planned: Routing, outcome: &mut ConfigOutcome) {
         let active = Arc::clone(&self.config.borrow().routing);
-        let (now, protection) = (self.clock.now(), Arc::clone(&self.protection));
-        let destinations = move |cdr: &Cdr| {
-            [&*active, &planned]
-                .map(|it| it.destination(cdr, USERS, &|uri| protection.is_emergency(uri)))
-        };
+        let now = self.clock.now();
+        let destinations =
+            move |cdr: &Cdr| [&*active, &planned].map(|it| it.destination(cdr, USERS));
         match self.read(move |state| rerouted(state, now, destinations)).await {
             Ok(found) => outcome.rerouted = Some(found),
             Err(error) => {

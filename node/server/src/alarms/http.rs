@@ -8,8 +8,6 @@ use async_trait::async_trait;
 use holdline_admin::alarm::Notification;
 use holdline_config::AlarmReceiver;
 use holdline_model::Millis;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use tokio::sync::oneshot;
 use ureq::Agent;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
@@ -75,8 +73,7 @@ fn post(to: &AlarmReceiver, notification: &Notification, now: Millis) -> io::Res
 }
 
 fn authorities(path: &Path) -> io::Result<RootCerts> {
-    let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    let all = read.map_err(|error| io::Error::other(format!("{}: {error}", path.display())))?;
+    let all = holdline_transport::read_authorities(path).map_err(io::Error::other)?;
     Ok(all.iter().map(|der| Certificate::from_der(der).to_owned()).into())
 }
 

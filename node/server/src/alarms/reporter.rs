@@ -11,6 +11,7 @@ use holdline_guard::OverloadState;
 use holdline_model::alarm::AlarmTable;
 use holdline_transport::Tls;
 
+use crate::active_config::requirements::{NodeProblem, Resource};
 use crate::admin_backend::api::NodeApi;
 use crate::protect::disk::DiskFill;
 
@@ -50,7 +51,12 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
         tls.certificates().into_iter().map(move |contents| (path.clone(), contents))
     });
     let all = of_sip.chain(others);
-    let active_version = api.config.borrow().version;
+    let (active, disabled) = (Arc::clone(&api.config.borrow()), api.state.disabled_trunks());
+    let active_version = active.version;
+    let describe = |problems: &[NodeProblem]| {
+        let is_disabled = |it: &&NodeProblem| matches!(&it.resource, Resource::Trunk(name) if disabled.since(name).is_some());
+        problems.iter().filter(|it| !is_disabled(it)).map(ToString::to_string).collect()
+    };
     NodeVitals {
         now: api.clock.now(),
         certificates: all
@@ -60,6 +66,8 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
         snapshot_missing_bytes: api.raft.snapshot_missing_bytes(),
         clock_ahead_ms: api.clock.host_ahead_ms(),
         dropped_per_s,
+        unusable_resources: describe(&active.problems),
+        unreadable_certificates: describe(&active.unreadable_certificates),
         anomalies: api
             .anomalies()
             .map(|all| all.iter().map(|it| (it.subject.to_string(), it.to_string())).collect()),

@@ -4,10 +4,8 @@
 use std::net::SocketAddr;
 
 use holdline_admin::AdminServerError;
-use holdline_config::PlanError;
 use holdline_model::{Format, NodeId};
 use holdline_raft::{JoinError, RaftStopped, StartError};
-use holdline_routing::RoutingError;
 use holdline_storage::{DataDirError, LogError, SnapshotError, StateError};
 use holdline_transport::TlsError;
 use holdline_transport::dns::DnsError;
@@ -93,7 +91,7 @@ pub enum NodeError {
     /// The SIP certificate is unusable.
     #[error("sip.tls: {0}")]
     Tls(#[from] TlsError),
-    /// A trunk has a host name, but no name server is available.
+    /// No name server is available.
     #[error(transparent)]
     Dns(#[from] DnsError),
     /// The cluster certificate is unusable.
@@ -117,18 +115,6 @@ pub enum NodeError {
         node: NodeId,
         cluster: String,
     },
-    /// This binary cannot parse the cluster configuration.
-    #[error(
-        "cannot load version {version} of the cluster configuration: {cause}; run the same \
-         Holdline version as the other nodes"
-    )]
-    Config { version: u64, cause: PlanError },
-    /// The trunks and routes are inconsistent.
-    #[error(transparent)]
-    Routing(#[from] RoutingError),
-    /// The rates of a deck cannot be loaded.
-    #[error(transparent)]
-    Rates(#[from] crate::rate_cache::RatesError),
     /// The admin server cannot start.
     #[error(transparent)]
     Admin(#[from] AdminServerError),

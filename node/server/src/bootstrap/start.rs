@@ -29,9 +29,9 @@ use super::machine::Machine;
 use super::options::{GROUP, announcement, forward_options, mover, owners, raft_options};
 use super::raft_timing::RaftTiming;
 use super::round_trips::RttReporter;
-use super::tls::{ports, tls, tls_peers};
+use super::tls::{ports, tls};
 use super::{NodeError, gossip, keys, peers, round_trips};
-use crate::active_config::{self, ActiveConfig, ConfigFollower};
+use crate::active_config::{self, ActiveConfig, ConfigFollower, ConfigLoader};
 use crate::admin_backend::peer_service::PeerService;
 use crate::clock::Clock;
 use crate::controller::cdrs::{self, CdrMaintenance};
@@ -149,14 +149,14 @@ impl RunningNode {
         let forwarder = Forwarder::new(options.clone(), context.tasks.clone(), halt.clone());
         let keys = KeyRotation::start(context, &links, &node.handle, &forwarder, halt);
         let (sockets, datagrams) = machine.sockets(context.tasks.clone(), halt.clone());
-        let active = ActiveConfig::at_start(config, &node.handle.state())?;
         let tls = tls(config, &context.tasks, halt)?;
-        let tls_peers = tls_peers(config, &active.borrow(), &context.tasks, halt)?;
         let (ports, streams) = ports(machine, context, sockets, tls.clone(), halt);
-        let locator = locator(machine, context, halt, &active.borrow())?;
+        let locator = locator(machine, context, halt);
+        let mut loader = ConfigLoader::new(config, locator.has_dns(), node.handle.state());
+        let active = watch::Sender::new(loader.load(None));
         let (shards, inputs) = shard_queues(config.sip.shards.get());
         let (deferred, deferred_rx) = DeferredSends::new();
-        let (protection, ban_events) = protection(context, &active.borrow(), &ports)?;
+        let (protection, ban_events) = protection(context, &active.borrow())?;
         let fill = guard_disk(machine.space(&data_dir), context, &protection, halt);
         let shared = NodeShared {
             context,
@@ -173,7 +173,7 @@ impl RunningNode {
             shards,
             protection,
             locator,
-            tls_peers,
+            tls_peers: Arc::default(),
             tls,
             peer_certificate: links.certificate(),
             active,
@@ -182,6 +182,7 @@ impl RunningNode {
             timing: join_state.timing,
             keys,
         };
+        shared.follow_config(loader);
         let (tasks, peer_service) = (context.tasks.clone(), shared.peer_service());
         let (service, from_nodes) =
             forward::service(&options, Arc::new(peer_service.clone()), tasks, halt.clone());
@@ -262,7 +263,9 @@ impl NodeShared<'_> {
     ) -> Result<ShardCounts, NodeError> {
         let mut counts = ShardCounts::default();
         let capacity = Arc::new(CallCapacity::new(self.config().sip.capacity));
-        let active = Arc::clone(&self.active.borrow());
+        // Subscribe first, so that no shard misses a version that is activated meanwhile.
+        let config = self.active.subscribe();
+        let active = Arc::clone(&config.borrow());
         let directory: Arc<dyn Directory> =
             Arc::new(StateDirectory { state: self.raft.state(), raft: self.raft.clone() });
         for (index, inputs) in inputs.into_iter().enumerate() {
@@ -278,7 +281,7 @@ impl NodeShared<'_> {
             let allowance = Arc::clone(&self.protection);
             let parts = shard::ShardParts {
                 engine: engine
-                    .with_emergency(emergency)
+                    .with_emergency_rate(emergency)
                     .with_shared_capacity(Arc::clone(&capacity))
                     .with_allowance(allowance)
                     .with_certificates(Arc::new(PeerCertificates(self.ports.clone())))
@@ -291,7 +294,7 @@ impl NodeShared<'_> {
                 protection: Arc::clone(&self.protection),
                 watch: Pressure::shard(index),
                 calls: Arc::new(AtomicUsize::new(0)),
-                config: self.active.subscribe(),
+                config: config.clone(),
                 trunks: channels.view.clone(),
                 trunk_calls: watch::Sender::default(),
                 to_trunks: channels.sender.clone(),
@@ -326,7 +329,8 @@ impl NodeShared<'_> {
         gossip: Arc<Gossip>,
     ) -> Result<watch::Receiver<Arc<TrunksView>>, NodeError> {
         let config = self.config();
-        let active = Arc::clone(&self.active.borrow());
+        let versions = self.active.subscribe();
+        let active = Arc::clone(&versions.borrow());
         let options = active.shared.trunk_health.clone();
         let task = trunks::TrunkMonitor {
             me: config.node.id,
@@ -343,7 +347,7 @@ impl NodeShared<'_> {
             clock: self.context.clock.clone(),
             locator: self.locator.clone(),
             unresolved: BTreeSet::new(),
-            config: self.active.subscribe(),
+            config: versions,
         };
         self.context.tasks.spawn(trunks::run(task, self.halt.clone()));
         Ok(channels.view)
@@ -395,10 +399,10 @@ impl NodeShared<'_> {
         tasks.spawn(token_leases::run(task, halt.clone()));
     }
 
-    /// Starts the task that activates new configuration versions.
-    fn follow_config(&self) {
+    /// Installs the configuration, and starts the task that activates new versions.
+    fn follow_config(&self, loader: ConfigLoader) {
+        self.active.borrow().install(&self.protection, &self.ports, &self.tls_peers);
         let follower = ConfigFollower {
-            config: Arc::new(self.config().clone()),
             tasks: self.context.tasks.clone(),
             state: self.raft.state(),
             changed: Arc::clone(&self.config_changed),
@@ -407,7 +411,7 @@ impl NodeShared<'_> {
             ports: self.ports.clone(),
             tls_peers: Arc::clone(&self.tls_peers),
         };
-        self.context.tasks.spawn(active_config::run(follower, self.halt.clone()));
+        self.context.tasks.spawn(active_config::run(follower, loader, self.halt.clone()));
     }
 
     fn start_ownership(
@@ -436,6 +440,7 @@ impl NodeShared<'_> {
             virtual_ips,
             ports: self.ports.clone(),
             protection: Arc::clone(&self.protection),
+            config: self.active.subscribe(),
             config_changed: Arc::clone(&self.config_changed),
             clock: self.context.clock.clone(),
             tasks: self.context.tasks.clone(),
@@ -479,7 +484,6 @@ impl NodeShared<'_> {
         view: &watch::Receiver<ClusterView>,
     ) -> watch::Receiver<Option<String>> {
         let (publish, rejected_moves) = watch::channel(None);
-        self.follow_config();
         self.start_names();
         self.start_leader(view.clone(), RejectedMoves::new(publish));
         self.start_cdr_maintenance();
@@ -541,15 +545,12 @@ fn seed() -> Result<[u8; 32], NodeError> {
 fn protection(
     context: &NodeContext,
     active: &ActiveConfig,
-    ports: &Ports,
 ) -> Result<(Arc<Protection>, mpsc::Receiver<ban_sync::BanEvent>), NodeError> {
     let config = &context.config;
     let (me, shards) = (config.node.id, config.sip.shards.get());
     let secrets = (keys::nonce_key(&config.cluster.key), getrandom::u64()?);
     let (clock, options) = (context.clock.clone(), active.shared.protection.clone());
-    let (protection, ban_events) = Protection::new(me, clock, options, shards, secrets);
-    active.protect(&protection, ports);
-    Ok((protection, ban_events))
+    Ok(Protection::new(me, clock, options, shards, secrets))
 }
 
 fn shard_queues(count: usize) -> (Vec<mpsc::Sender<ToShard>>, Vec<mpsc::Receiver<ToShard>>) {

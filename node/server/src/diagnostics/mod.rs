@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use holdline_admin::cluster_api::{Checkup, DiagnosticsApi, DiagnosticsError, TestCallOrder};
 use holdline_admin::view::{NodeReportView, TestCallView};
-use holdline_model::NodeId;
+use holdline_model::{Name, NodeId};
 use holdline_telemetry::{process, recent_events};
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde::de::DeserializeOwned;
@@ -33,11 +33,23 @@ pub(crate) struct Diagnostics {
 }
 
 /// A diagnostic request to a node, encoded as JSON.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum DiagnosticRequest {
     Checkup,
     SupportReport,
-    TestCall { name: String, order: Option<TestCallOrder> },
+    TestCall {
+        name: String,
+        order: Option<TestCallOrder>,
+    },
+    /// Validates the stored form of a configuration against this node.
+    Validate {
+        text: String,
+    },
+    /// Waits until this node has enabled or disabled a trunk.
+    AwaitTrunk {
+        trunk: Name,
+        enabled: bool,
+    },
 }
 
 impl Diagnostics {
@@ -71,6 +83,10 @@ impl Diagnostics {
         match request {
             DiagnosticRequest::Checkup => json(&Ok(self.checkup(&api).await)),
             DiagnosticRequest::SupportReport => json(&Ok(report(metrics))),
+            DiagnosticRequest::Validate { text } => json(&api.validate_here(text).await),
+            DiagnosticRequest::AwaitTrunk { trunk, enabled } => {
+                json(&Ok(api.await_trunk(&trunk, enabled).await))
+            }
             DiagnosticRequest::TestCall { name, order } => {
                 json(&self.test_calls.find_or_place(&api, &name, order))
             }
@@ -98,7 +114,8 @@ impl DiagnosticsApi for NodeApi {
     }
 }
 
-async fn query<T: DeserializeOwned>(
+/// Sends a request to a member, which may be this node.
+pub(crate) async fn query<T: DeserializeOwned>(
     api: &NodeApi,
     node: NodeId,
     request: DiagnosticRequest,

@@ -58,7 +58,7 @@ impl TestCalls {
         if all.iter().filter(|test| test.began.elapsed().as_secs() < 60).count() >= PER_MINUTE {
             return Err(DiagnosticsError::Busy(api.me));
         }
-        let agent = place(api, call.clone())?;
+        let (agent, invite) = place(api, call.clone())?;
         let call_id = agent.call_id.clone();
         info!(event = "selftest.started", trace_id, call_id, "test call started");
         let begun =
@@ -68,7 +68,7 @@ impl TestCalls {
         all.truncate(MAX_KEPT);
         let node = Arc::clone(api);
         api.tasks.spawn(async move {
-            let view = evaluate(&node, agent).await;
+            let view = evaluate(&node, agent, &invite).await;
             let TestCallView { call, call_id, passed, status, trunk, .. } = &view;
             info!(
                 event = "selftest.ended",
@@ -80,11 +80,9 @@ impl TestCalls {
     }
 }
 
-fn place(api: &NodeApi, call: TestCallBody) -> Result<UserAgent, DiagnosticsError> {
+fn place(api: &NodeApi, call: TestCallBody) -> Result<(UserAgent, TestInvite), DiagnosticsError> {
     let mut routing = Routing::clone(&api.config.borrow().routing);
-    let is_listed = |number| api.protection.is_emergency(&format!("tel:{number}"));
-    if call.to.as_ref().is_some_and(|number| routing.may_be_emergency(number) || is_listed(number))
-    {
+    if call.to.as_ref().is_some_and(|number| routing.may_be_emergency(number)) {
         return Err(DiagnosticsError::Emergency);
     }
     if let Some(group) = call.group {
@@ -108,14 +106,21 @@ fn place(api: &NodeApi, call: TestCallBody) -> Result<UserAgent, DiagnosticsErro
     });
     let (message, slot, agent) = drawn.ok_or(DiagnosticsError::NoAddress(api.me))?;
     let invite = TestInvite { flow: agent.flow(), message, slot, routing, is_loopback };
-    let shards = &api.peer_service.shards;
-    let sent = shards[shard_of(slot, shards.len())].try_send(ToShard::TestCall(Box::new(invite)));
-    sent.map(|()| agent).map_err(|_| DiagnosticsError::Busy(api.me))
+    if inject(api, &invite) { Ok((agent, invite)) } else { Err(DiagnosticsError::Busy(api.me)) }
 }
 
-async fn evaluate(api: &NodeApi, mut agent: UserAgent) -> TestCallView {
+/// Passes the INVITE to its shard. Returns false if the shard's queue is full.
+fn inject(api: &NodeApi, invite: &TestInvite) -> bool {
+    let shards = &api.peer_service.shards;
+    let input = ToShard::TestCall(Box::new(invite.clone()));
+    shards[shard_of(invite.slot, shards.len())].try_send(input).is_ok()
+}
+
+async fn evaluate(api: &NodeApi, mut agent: UserAgent, invite: &TestInvite) -> TestCallView {
     let began = Instant::now();
-    let followed = timeout(ANSWER_TIMEOUT + GRACE, agent.follow(ANSWER_TIMEOUT)).await;
+    // A retransmission that finds the queue full is lost, as a datagram would be.
+    let retransmit = || _ = inject(api, invite);
+    let followed = timeout(ANSWER_TIMEOUT + GRACE, agent.follow(ANSWER_TIMEOUT, retransmit)).await;
     let (progress, status) = (&agent.progress, agent.progress.status());
     let cdr = timeout(GRACE, record(api, progress.tag())).await.ok().flatten();
     let (passed, detail) = match (followed, status, &cdr) {

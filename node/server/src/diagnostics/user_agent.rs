@@ -32,6 +32,8 @@ pub(super) struct CallProgress {
     /// When the first response other than 100 arrived.
     pub(super) first_at: Option<Instant>,
     pub(super) has_rung: bool,
+    /// Whether the INVITE has received any response, including 100.
+    has_response: bool,
     /// The final response to the INVITE.
     pub(super) final_response: Option<Message>,
     /// Whether the agent has answered as the callee and not yet received a BYE.
@@ -71,11 +73,28 @@ impl UserAgent {
         self.until(Some(options), |progress| progress.is_done).await
     }
 
-    /// Completes a call whose INVITE the switch already has: hangs up when it is answered, or
-    /// cancels it after `answer_timeout`.
-    pub(super) async fn follow(&mut self, answer_timeout: Duration) -> io::Result<()> {
+    /// Completes a call whose INVITE was just sent: hangs up when it is answered, or cancels it after
+    /// `answer_timeout`. Calls `retransmit` on timer A until a response arrives (section 17.1.1.2).
+    pub(super) async fn follow(
+        &mut self,
+        answer_timeout: Duration,
+        retransmit: impl Fn(),
+    ) -> io::Result<()> {
         let is_final = |progress: &CallProgress| progress.final_response.is_some();
-        match timeout(answer_timeout, self.until(None, is_final)).await {
+        let set_up = async {
+            let mut timer_a = T1;
+            while timeout(timer_a, self.until(None, |it| it.has_response))
+                .await
+                .ok()
+                .transpose()?
+                .is_none()
+            {
+                retransmit();
+                timer_a *= 2;
+            }
+            self.until(None, is_final).await
+        };
+        match timeout(answer_timeout, set_up).await {
             Ok(outcome) => outcome?,
             Err(_) => {
                 let cancel = self.request(&Method::Cancel, 1, "invite").finish();
@@ -115,6 +134,8 @@ impl UserAgent {
     }
 
     fn reply(&mut self, message: Message) -> Option<Bytes> {
+        self.progress.has_response |=
+            !message.is_request() && *message.cseq().method == Method::Invite;
         let ok = || Builder::response_to(&message, 200, "").to_tag("callee");
         match (message.cseq().method, message.status()) {
             (Method::Invite, None) => {
@@ -183,3 +204,26 @@ impl CallProgress {
 }
 
 const T1: Duration = Duration::from_millis(500);
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_invite_is_retransmitted_until_a_response_arrives() {
+        let [switch, ours] = [(); 2].map(|()| std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
+        ours.connect(switch.local_addr().unwrap()).unwrap();
+        switch.connect(ours.local_addr().unwrap()).unwrap();
+        let mut agent = UserAgent::new(ours, "test").unwrap();
+        let (invite, count) = (Message::parse(agent.invite()).unwrap(), Cell::new(0));
+        let retransmit = || {
+            if count.replace(count.get() + 1) == 1 {
+                switch.send(&Builder::response_to(&invite, 486, "").to_tag("t").finish()).unwrap();
+            }
+        };
+        agent.follow(Duration::from_secs(30), retransmit).await.unwrap();
+        assert_eq!((count.get(), agent.progress.status()), (2, Some(486)));
+    }
+}

@@ -46,10 +46,11 @@ use ban_sync::BanEvent;
 use emergency::{EmergencyLimiter, RegisteredSources};
 use holdline_config::ProtectionConfig;
 use holdline_guard::{
-    AdmissionGate, Bans, CidrSet, EmergencyNumbers, GateClosed, HashSeed, Meter, MeterRate,
-    MinDelays, OverloadState, SourceVerdict,
+    AdmissionGate, Bans, CidrSet, GateClosed, HashSeed, Meter, MeterRate, MinDelays, OverloadState,
+    SourceVerdict,
 };
 use holdline_model::{Cidr, IdentifierKey, NodeId};
+use holdline_routing::Routing;
 use holdline_sip::digest::NonceKey;
 use holdline_storage::{StateError, StateReader};
 use parking_lot::Mutex;
@@ -74,7 +75,8 @@ pub(crate) struct Protection {
     /// Sources that are never rate-limited or banned.
     pub(crate) allow: ArcSwap<CidrSet>,
     pub(crate) bans: ArcSwap<Bans>,
-    pub(crate) emergency: ArcSwap<EmergencyNumbers>,
+    /// The active routing table, which knows the emergency numbers.
+    pub(crate) routing: ArcSwap<Routing>,
     /// The emergency rates for bypassing, in order: the screen, overload control and call limits.
     emergency_bypass: [EmergencyLimiter; 3],
     /// Limits how many otherwise dropped emergency calls are parsed to identify the caller.
@@ -115,7 +117,7 @@ impl Protection {
             nonces,
             bans: ArcSwap::from_pointee(Bans::new(allow.clone(), MAX_BANS)),
             allow: ArcSwap::from_pointee(allow),
-            emergency: ArcSwap::default(),
+            routing: ArcSwap::default(),
             inspections: Mutex::default(),
             challenged: EmergencyLimiter::new(CHALLENGE_RATES, HashSeed::new(!seed)),
             emergency_bypass: [1, 2, 3]
@@ -137,18 +139,11 @@ impl Protection {
     }
 
     /// Passes a new call through overload control. The error carries the Retry-After for its 503.
-    /// `is_known` returns whether the caller is a trunk or a user registered at `source`;
-    /// credentials are checked later.
-    pub(crate) fn enter(
-        &self,
-        request_uri: &str,
-        source: IpAddr,
-        is_known: impl FnOnce() -> bool,
-    ) -> Result<(), GateClosed> {
+    /// Set `is_emergency` only if the caller is a trunk or a user registered at `source`; credentials
+    /// are checked later.
+    pub(crate) fn enter(&self, source: IpAddr, is_emergency: bool) -> Result<(), GateClosed> {
         let [_, gate, _] = &self.emergency_bypass;
-        let emergency = self.is_emergency(request_uri)
-            && is_known()
-            && gate.take(self.clock.elapsed_ns(), source);
+        let emergency = is_emergency && gate.take(self.clock.elapsed_ns(), source);
         let entered = self.gate.enter(self.clock.elapsed_ns(), emergency);
         if entered.is_err() {
             holdline_metrics::overload_calls_rejected_total().increment(1);
@@ -156,16 +151,12 @@ impl Protection {
         entered
     }
 
-    /// Loads the emergency numbers and the classes of the active limits.
+    /// Loads the classes of the active limits.
     ///
     /// # Errors
     /// Fails if the state cannot be read. The previous values then remain active.
     pub(crate) fn follow_limits(&self, state: &StateReader) -> Result<(), StateError> {
-        let numbers = state.limits(|table| {
-            self.allowances.follow(table);
-            table.settings().config.emergency.clone()
-        })?;
-        self.emergency.store(Arc::new(EmergencyNumbers::new(numbers)));
+        state.limits(|table| self.allowances.follow(table))?;
         self.registered.get_or_init(|| Box::new(state.clone()));
         Ok(())
     }
@@ -189,11 +180,6 @@ impl Protection {
                 ));
             }
         }
-    }
-
-    /// Returns whether a Request-URI is an emergency number.
-    pub(crate) fn is_emergency(&self, request_uri: &str) -> bool {
-        self.emergency.load().matches(request_uri)
     }
 
     /// Returns whether the user in `from` is registered at `source`.
@@ -259,11 +245,7 @@ const CHALLENGE_RATES: (MeterRate, MeterRate) =
 const BAN_EVENT_QUEUE: usize = 1024;
 
 /// The call engine uses this when it routes a call.
-impl holdline_call::Emergency for Protection {
-    fn matches(&self, request_uri: &str) -> bool {
-        self.is_emergency(request_uri)
-    }
-
+impl holdline_call::EmergencyRate for Protection {
     fn passes_limits(&self, source: IpAddr) -> bool {
         let [_, _, limits] = &self.emergency_bypass;
         limits.take(self.clock.elapsed_ns(), source)

@@ -3,8 +3,9 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use holdline_guard::{EmergencyNumbers, Traffic};
+use holdline_guard::Traffic;
 use holdline_model::{IdentifierKey, IdentifierKind, Millis};
+use holdline_routing::Routing;
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
 
@@ -19,8 +20,8 @@ pub(super) fn traffic(bytes: &[u8]) -> Traffic {
 }
 
 /// Returns whether a message is addressed to an emergency number.
-pub(super) fn is_emergency(bytes: &[u8], emergency: &EmergencyNumbers) -> bool {
-    request_uri(bytes).is_some_and(|uri| emergency.matches(uri))
+pub(super) fn is_emergency(bytes: &[u8], routing: &Routing) -> bool {
+    request_uri(bytes).is_some_and(|uri| routing.is_emergency_number(uri))
 }
 
 /// Returns whether a message belongs to one of our calls. Called only for messages that would be
@@ -130,7 +131,7 @@ mod tests {
 
     #[test]
     fn recognizes_emergency_calls_by_their_number() {
-        let numbers = EmergencyNumbers::new(vec!["112".to_owned()]);
+        let numbers = Routing::default();
         for (method, uri, exempt) in [
             ("INVITE", "sip:112@b", true),
             ("CANCEL", "sip:112@b", true),

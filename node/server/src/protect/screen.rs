@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use holdline_guard::{
-    BanScope, Bans, CidrSet, EmergencyNumbers, SourceLimitCause, SourceVerdict, Traffic,
-};
+use holdline_guard::{BanScope, Bans, CidrSet, SourceLimitCause, SourceVerdict, Traffic};
 use holdline_model::{Millis, Transport};
 use holdline_sip::message::Message;
 use parking_lot::MutexGuard;
@@ -24,7 +22,6 @@ pub(crate) struct DatagramScreen<'a> {
     now: Millis,
     allow: Arc<CidrSet>,
     bans: Arc<Bans>,
-    emergency: Arc<EmergencyNumbers>,
     source_limiters: MutexGuard<'a, Option<SourceLimiters>>,
     sources: SourcesGuard<'a>,
 }
@@ -38,7 +35,6 @@ impl Protection {
             now: self.clock.now(),
             allow: self.allow.load_full(),
             bans: self.bans.load_full(),
-            emergency: self.emergency.load_full(),
             source_limiters: self.source_limiters.lock(),
             sources: self.tops.sources(),
         }
@@ -105,7 +101,9 @@ impl DatagramScreen<'_> {
     /// allowance of verified calls.
     fn is_emergency_call(&self, (source, is_verified): ScreenedSource, bytes: &Bytes) -> bool {
         let Self { protection, now_ns, now, .. } = self;
-        if !peek::is_emergency(bytes, &self.emergency) || !protection.may_inspect(*now_ns) {
+        if !peek::is_emergency(bytes, &protection.routing.load())
+            || !protection.may_inspect(*now_ns)
+        {
             return false;
         }
         let Ok(call) = Message::parse(bytes.clone()) else { return false };

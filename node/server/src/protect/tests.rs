@@ -153,7 +153,6 @@ fn passes_over(transport: Transport, protection: &Protection, peer: &str, bytes:
 #[tokio::test]
 async fn a_ban_drops_everything_except_active_calls_and_emergency_calls() {
     let task = start();
-    task.protection.emergency.store(Arc::new(EmergencyNumbers::new(vec!["112".to_owned()])));
     task.add("198.51.100.0/24", BanScope::New).await.unwrap();
     let passes = |bytes: &Bytes| self::passes(&task.protection, "198.51.100.7", bytes);
     assert!(!passes(&invite()));
@@ -288,14 +287,13 @@ async fn bans_are_gossiped_and_recovered_after_a_restart() {
 #[test]
 fn the_gate_limits_new_calls_and_emergency_calls_have_their_own_ceilings() {
     let (protection, _events) = protection();
-    let enters = |uri: &str, source: u8, is_known: bool| {
-        let enter = |_: &u8| protection.enter(uri, [192, 0, 2, source].into(), || is_known).is_ok();
+    let enters = |source: u8, is_emergency: bool| {
+        let enter = |_: &u8| protection.enter([192, 0, 2, source].into(), is_emergency).is_ok();
         (0..100).filter(enter).count()
     };
-    assert_eq!(enters("sip:+4969@h", 1, true), 100);
+    assert_eq!(enters(1, false), 100);
     protection.gate.set(Some(1));
-    let passed = enters("sip:+4969@h", 1, true);
+    let passed = enters(1, false);
     assert!(passed <= 3, "{passed}");
-    assert_eq!(enters("urn:service:sos", 1, false), 0, "an unknown caller is not exempt");
-    assert_eq!([1, 2, 3].map(|source| enters("urn:service:sos", source, true)), [3, 2, 0]);
+    assert_eq!([1, 2, 3].map(|source| enters(source, true)), [3, 2, 0]);
 }

@@ -49,6 +49,7 @@ pub(crate) struct SlotReconciler {
     pub(crate) virtual_ips: VirtualIps,
     pub(crate) ports: Ports,
     pub(crate) protection: Arc<Protection>,
+    pub(crate) config: watch::Receiver<Arc<crate::active_config::ActiveConfig>>,
     /// Notified when the configuration may have changed.
     pub(crate) config_changed: Arc<Notify>,
     pub(crate) clock: Clock,
@@ -79,7 +80,7 @@ pub(crate) async fn run(mut reconciler: SlotReconciler, stop: CancellationToken)
     let mut listeners = Arc::default();
     let mut announced: Option<Instant> = None;
     let mut checked_at = reconciler.clock.monotonic();
-    // Load the emergency numbers first, so that they do not wait for slot recovery.
+    // Load the limits first, so that they do not wait for slot recovery.
     let mut limits_read = reconciler.follow_limits(true);
     reconciler.reconcile(&mut holdings, &mut listeners).await;
     loop {
@@ -158,15 +159,17 @@ impl SlotReconciler {
         });
     }
 
-    /// Declines the lease while the SIP interface is down, so that other nodes take over the slots
-    /// even though the cluster network works.
+    /// Declines the lease while the SIP interface is down or the node has no usable configuration, so
+    /// that other nodes take over the slots even though the cluster network works.
     fn follow_interface(&self, checked_at: &mut Instant) {
         let now = self.clock.monotonic();
         if now.saturating_duration_since(*checked_at) < INTERFACE_POLL {
             return;
         }
         *checked_at = now;
-        let error = self.virtual_ips.check().err();
+        let unreadable = "this binary cannot parse the cluster configuration: upgrade it";
+        let unreadable = self.config.borrow().is_unreadable().then(|| unreadable.to_owned());
+        let error = self.virtual_ips.check().err().map(|it| it.to_string()).or(unreadable);
         if self.lease.decline(error.is_some()) == error.is_some() {
             return;
         }
@@ -174,7 +177,7 @@ impl SlotReconciler {
             Some(error) => {
                 error!(event = "node.unhealthy", %error, "this node is unhealthy and gives up its slots")
             }
-            None => info!(event = "interface.recovered", "the SIP interface is up again"),
+            None => info!(event = "interface.recovered", "this node can serve calls again"),
         }
     }
 
@@ -187,7 +190,7 @@ impl SlotReconciler {
                 if could {
                     warn!(
                         event = "limits.read_failed", %error,
-                        "cannot read the limits; keeping the known emergency numbers and retrying"
+                        "cannot read the limits; keeping the known ones and retrying"
                     );
                 }
                 false

@@ -175,6 +175,8 @@ fn state_changed(trunk: &str, state: &TrunkState) {
         TrunkState::Disabled => {
             info!(event = "trunk.disabled", trunk, "trunk disabled by an administrator")
         }
+        // The activation of the configuration has logged the cause.
+        TrunkState::Unusable(_) => {}
         TrunkState::Recovering(_) => {
             info!(event = "trunk.recovering", trunk, "trunk is recovering and receives trial calls")
         }
@@ -185,7 +187,8 @@ fn state_changed(trunk: &str, state: &TrunkState) {
 /// Sets the gauges of all trunks. A trunk whose DNS lookup failed is reported as down.
 pub(crate) fn trunks(view: &TrunksView, unresolved: &BTreeSet<Name>) {
     for (trunk, health) in &view.trunks {
-        let is_down = unresolved.contains(trunk) && health.state != TrunkState::Disabled;
+        let is_down = unresolved.contains(trunk)
+            && !matches!(health.state, TrunkState::Disabled | TrunkState::Unusable(_));
         let state = if is_down { "down" } else { health.state.as_str() };
         trunk_status(trunk, Some(state), Some(health.reachability));
         let calls = u32::try_from(health.calls).unwrap_or(u32::MAX);
@@ -212,7 +215,7 @@ pub(crate) fn removed_trunks(previous: &TrunksView, current: &TrunksView) {
 
 /// Sets the series of the given state and reachability to 1, and the trunk's other series to 0.
 fn trunk_status(trunk: &Name, state: Option<&str>, reachability: Option<Reachability>) {
-    for label in ["up", "recovering", "down", "disabled"] {
+    for label in ["up", "recovering", "down", "disabled", "unusable"] {
         holdline_metrics::trunk_state(trunk.to_string(), label).set(u8::from(state == Some(label)));
     }
     for it in [Reachability::Reachable, Reachability::Suspect, Reachability::Unreachable] {

@@ -103,6 +103,7 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
     let shard = Shard {
         state: parts.raft.state(),
         awaited: 0,
+        disabled: None,
         is_configured,
         parts,
         decided_to: to,
@@ -149,6 +150,8 @@ struct Shard {
     state: holdline_storage::StateReader,
     /// The newest configuration version that this shard has waited for.
     awaited: u64,
+    /// The disabled trunks as the engine knows them. `None` if it needs an update.
+    disabled: Option<holdline_model::DisabledTrunks>,
     /// Whether the engine has a version of the cluster configuration.
     is_configured: bool,
     parts: ShardParts,
@@ -285,6 +288,14 @@ impl Shard {
             self.parts.engine.set_options(now, &config.shared.calls, &config.shared.registrar);
             self.is_configured = config.version > 0;
             self.parts.tap.set_config(config);
+            self.disabled = None;
+        }
+        let disabled = self.state.disabled_trunks();
+        if self.disabled.as_ref() != Some(&disabled) {
+            let unusable = self.parts.config.borrow().unusable_trunks().into_keys();
+            let names = disabled.trunks.iter().map(|it| it.trunk.clone());
+            self.parts.engine.set_excluded_trunks(names.chain(unusable).collect());
+            self.disabled = Some(disabled);
         }
         if self.parts.trunks.has_changed().unwrap_or(false) {
             let view = Arc::clone(&self.parts.trunks.borrow_and_update());
@@ -429,7 +440,7 @@ impl Shard {
         let is_known = || {
             self.parts.engine.trunk(*flow).is_some() || protection.is_registered(call.from, source)
         };
-        let closed = protection.enter(call.to, source, is_known).err()?;
+        let closed = protection.enter(source, call.is_emergency && is_known()).err()?;
         Some(Duration::from_secs(closed.retry_after_s.into()))
     }
 

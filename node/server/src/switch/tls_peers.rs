@@ -11,11 +11,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use holdline_model::Flow;
-use holdline_routing::Certificates;
+use holdline_config::TrunkConfig;
+use holdline_model::{Flow, Name};
+use holdline_routing::{Certificates, TrunkAddress};
 use holdline_sip::message::Message;
 use holdline_transport::{Ports, Tls};
-use tokio_util::sync::DropGuard;
 
 use super::next_hop;
 
@@ -37,10 +37,6 @@ pub(crate) struct TlsPeers(ArcSwap<TrunkCertificates>);
 #[derive(Debug, Default)]
 pub(crate) struct TrunkCertificates {
     by_host: BTreeMap<String, TlsPeer>,
-    /// The per-trunk client certificates and their paths.
-    pub(crate) presented: Vec<(PathBuf, Tls)>,
-    /// Stops the file watchers when dropped.
-    pub(crate) followed: Option<DropGuard>,
 }
 
 /// The TLS settings of one peer.
@@ -53,8 +49,27 @@ pub(crate) struct TlsPeer {
 }
 
 impl TrunkCertificates {
+    /// Combines the trunks' settings with their loaded client certificates.
+    pub(crate) fn new(trunks: &[TrunkConfig], loaded: &BTreeMap<Name, (PathBuf, Tls)>) -> Self {
+        let mut all = Self::default();
+        for trunk in trunks {
+            let (host, is_name) = match trunk.next().0 {
+                TrunkAddress::Socket(address) => (address.ip().to_canonical().to_string(), false),
+                TrunkAddress::Name(query) => {
+                    (query.host.clone(), query.host.parse::<IpAddr>().is_err())
+                }
+            };
+            let identity = loaded.get(&trunk.name).map(|(_, tls)| tls.clone());
+            let name = trunk.tls.name.clone().or_else(|| is_name.then(|| host.clone()));
+            if name.is_some() || identity.is_some() {
+                all.add(&host, TlsPeer { name, identity });
+            }
+        }
+        all
+    }
+
     /// Adds a trunk. `host` is a host name or an IP address.
-    pub(crate) fn add(&mut self, host: &str, peer: TlsPeer) {
+    fn add(&mut self, host: &str, peer: TlsPeer) {
         self.by_host.insert(host.to_ascii_lowercase(), peer);
     }
 }
@@ -63,11 +78,6 @@ impl TlsPeers {
     /// Switches to the settings of a new configuration version.
     pub(crate) fn replace(&self, certificates: TrunkCertificates) {
         self.0.store(Arc::new(certificates));
-    }
-
-    /// Returns the per-trunk client certificates and their paths.
-    pub(crate) fn presented(&self) -> Vec<(PathBuf, Tls)> {
-        self.0.load().presented.clone()
     }
 
     /// Returns the TLS settings for sending a message to `ip`.

@@ -169,9 +169,10 @@ impl TrunkMonitor {
         let places = places.collect();
         self.feed(TrunkInput::Resolved(places));
         let mut calls: BTreeMap<Name, u64> = BTreeMap::new();
+        let config = Arc::clone(&self.config.borrow());
         for shard in &self.calls {
             for (trunk, count) in &*shard.borrow() {
-                *calls.entry(trunk.clone()).or_default() += count;
+                *calls.entry(config.trunk_names.resolve(trunk).into()).or_default() += count;
             }
         }
         self.feed(TrunkInput::Calls(calls));

@@ -9,8 +9,7 @@ use std::time::Duration;
 use holdline_metrics::Counter;
 use holdline_model::NodeId;
 use holdline_trace::{HepCollector, HepEncoder, HepTransport, TraceBatch};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket, lookup_host};
@@ -135,10 +134,10 @@ impl HepSocket {
 }
 
 async fn tls(to: &HepCollector) -> io::Result<TlsConnector> {
-    let named = |error| io::Error::other(format!("{}: {error}", to.tls_ca.display()));
-    let pem = tokio::fs::read(&to.tls_ca).await.map_err(named)?;
+    let path = to.tls_ca.clone();
+    let read = tokio::task::spawn_blocking(move || holdline_transport::read_authorities(&path));
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).flatten());
+    roots.add_parsable_certificates(read.await?.map_err(io::Error::other)?);
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();

@@ -212,7 +212,7 @@ impl Recorder {
         let limits = self
             .limits
             .as_ref()
-            .map(|it| it.applicable_limits(&request, demand.emergency_throttled, trunks))
+            .map(|it| it.applicable_limits(&request, &demand, trunks))
             .unwrap_or_default();
         let route =
             RouteTaken { route: decision.route, version: decision.version, targets, limits };

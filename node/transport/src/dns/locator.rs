@@ -100,6 +100,12 @@ impl Locator {
         Self::build(None, capabilities, LocatorOptions::default(), tasks, stop)
     }
 
+    /// Returns whether the locator has a DNS client.
+    #[must_use]
+    pub fn has_dns(&self) -> bool {
+        self.inner.resolver.is_some()
+    }
+
     fn build(
         resolver: Option<Arc<dyn Resolver>>,
         capabilities: LocateCapabilities,

@@ -55,7 +55,7 @@ use crate::{ConnectionPermit, ConnectionQuota, QuotaOptions};
 pub use certificate::CertificateInfo;
 pub use options::StreamOptions;
 pub use revocation::IsRevoked;
-pub use tls::{ClientCertificates, Tls, TlsError, TlsFiles, TlsIdentity};
+pub use tls::{ClientCertificates, Tls, TlsError, TlsFiles, TlsIdentity, read_authorities};
 
 /// A message received on a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,8 @@
 //! certificate they were established with.
 
 use std::fmt;
-use std::io;
+use std::io::{self, Read as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -30,6 +31,17 @@ pub struct TlsFiles {
     /// The PEM file with the trusted CAs, used to verify both servers and clients.
     pub ca: Option<PathBuf>,
     pub clients: ClientCertificates,
+}
+
+impl TlsFiles {
+    /// Checks that [`Tls::load`] would succeed, without changing anything.
+    ///
+    /// # Errors
+    /// See [`TlsError`].
+    pub fn check(&self) -> Result<(), TlsError> {
+        let unusable = |source| TlsError::Unusable { path: self.certificate.clone(), source };
+        load(read(self)?, None).map(drop).map_err(unusable)
+    }
 }
 
 /// The in-memory equivalent of [`TlsFiles`].
@@ -217,8 +229,8 @@ impl Tls {
 
 fn read(files: &TlsFiles) -> Result<TlsIdentity, TlsError> {
     let chain = certificates(&files.certificate)?;
-    let key = PrivateKeyDer::from_pem_file(&files.key)
-        .map_err(|error| unreadable(&files.key, "a private key", &error))?;
+    let key = PrivateKeyDer::from_pem_slice(&read_file(&files.key, KEY)?)
+        .map_err(|error| unreadable(&files.key, KEY, &error))?;
     let roots = roots(files.ca.as_deref())?;
     if roots.is_empty()
         && matches!(files.clients, ClientCertificates::Optional | ClientCertificates::Required)
@@ -283,8 +295,41 @@ fn load(
     })
 }
 
+/// Reads a regular file of bounded size. The path may come from the cluster configuration, and a FIFO
+/// or a device would block or never end.
+fn read_file(path: &Path, expected: &'static str) -> Result<Vec<u8>, TlsError> {
+    let read = || {
+        // Opening a device can have side effects, so the type is checked first.
+        if !std::fs::metadata(path)?.is_file() {
+            return Err(io::Error::other("it is not a regular file"));
+        }
+        let nonblocking = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
+        let file = std::fs::File::options().read(true).custom_flags(nonblocking).open(path)?;
+        let mut bytes = Vec::new();
+        match file.take(u64::from(MAX_FILE_BYTES) + 1).read_to_end(&mut bytes)?.try_into() {
+            Ok(0..=MAX_FILE_BYTES) => Ok(bytes),
+            _ => Err(io::Error::other("it is larger than 4 MiB")),
+        }
+    };
+    read().map_err(|error: io::Error| unreadable(path, expected, &error))
+}
+
+/// Reads a PEM file of CA certificates, and returns those that are valid. This blocks.
+///
+/// # Errors
+/// The file is unreadable or has no valid certificate.
+pub fn read_authorities(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let mut all = certificates(path)?;
+    all.retain(|der| RootCertStore::empty().add(der.clone()).is_ok());
+    match all.is_empty() {
+        true => Err(unreadable(path, CERTIFICATES, &"no valid certificate found")),
+        false => Ok(all),
+    }
+}
+
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let pem = read_file(path, CERTIFICATES)?;
+    let read = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
     match read {
         Ok(chain) if chain.is_empty() => Err(TlsError::File {
             path: path.to_owned(),
@@ -328,6 +373,8 @@ impl fmt::Debug for Tls {
 }
 
 const CERTIFICATES: &str = "certificates";
+const KEY: &str = "a private key";
+const MAX_FILE_BYTES: u32 = 4 << 20;
 
 #[cfg(test)]
 mod tests {

@@ -22,6 +22,7 @@ pub(super) fn command(config: ConfigVersion) -> SetConfig {
     SetConfig {
         config,
         limits: LimitConfig::default(),
+        trunks: Vec::new(),
         cdr_keep_ms: limits::DEFAULT_CDR_KEEP_MS,
         if_unconfirmed: false,
     }

@@ -44,3 +44,20 @@ fn the_names_and_number_of_disabled_trunks_are_bounded() {
     set(&mut cluster, "7", true, 10);
     assert!(matches!(set(&mut cluster, "one more", false, 10), Reply::At(_)));
 }
+
+#[test]
+fn a_disabled_trunk_stays_disabled_when_it_is_renamed() {
+    let mut cluster = Cluster::new();
+    let configure = |cluster: &mut Cluster, version, name: &str| {
+        let mut set = super::config::command(super::config::version(version));
+        set.trunks = vec![holdline_model::TrunkIdentity { name: name.into(), address: "h".into() }];
+        assert!(matches!(cluster.run(&Command::SetConfig(Box::new(set))), Reply::At(_)));
+    };
+    configure(&mut cluster, 1, "a");
+    set(&mut cluster, "a", false, 10);
+    configure(&mut cluster, 2, "b");
+    assert_eq!(disabled(&cluster), [DisabledTrunk { trunk: "b".into(), since: Millis(10) }]);
+    set(&mut cluster, "b", true, 20);
+    configure(&mut cluster, 3, "a");
+    assert_eq!(disabled(&cluster), []);
+}

@@ -27,7 +27,6 @@ pub struct LimitPlan {
     pub(crate) concurrent: Vec<ConcurrentLimit>,
     pub(crate) cost: BTreeMap<Operation, Tokens>,
     pub(crate) lease_ms: u64,
-    emergency: Vec<String>,
 }
 
 /// A node of a class tree. Rates are in billionths of a token per millisecond, amounts in
@@ -146,7 +145,6 @@ impl LimitPlan {
             classes,
             cost: config.cost.clone(),
             lease_ms: config.lease_ms,
-            emergency: config.emergency.clone(),
         })
     }
 
@@ -159,21 +157,7 @@ impl LimitPlan {
             concurrent: Vec::new(),
             cost: BTreeMap::new(),
             lease_ms: LimitConfig::default().lease_ms,
-            emergency: Vec::new(),
         }
-    }
-
-    /// Returns whether `called` is a configured emergency number or an emergency service URN (RFC
-    /// 5031). Such calls are never limited.
-    #[must_use]
-    pub fn is_emergency(&self, called: &str) -> bool {
-        called
-            .strip_prefix("urn:service:sos")
-            .is_some_and(|rest| matches!(rest.as_bytes().first(), None | Some(b'.' | b';' | b'?')))
-            || self.emergency.iter().any(|pattern| match pattern.strip_suffix('*') {
-                Some(prefix) => called.starts_with(prefix),
-                None => called == pattern,
-            })
     }
 
     /// Returns the cost of an operation, one token by default.

@@ -72,10 +72,10 @@ impl LimitPlan {
     pub fn applicable_limits<'a>(
         &self,
         request: &LimitRequest<'_>,
-        emergency_throttled: bool,
+        demand: &Demand,
         trunks: impl Iterator<Item = &'a str> + Clone,
     ) -> Vec<String> {
-        if self.is_emergency(request.called) && !emergency_throttled {
+        if demand.bypasses_limits() {
             return Vec::new();
         }
         let classes = self.classes_of(request).filter_map(|at| self.classes.get(at));
@@ -114,7 +114,7 @@ impl LimitTable {
             return LimitVerdict::Rejected(rejection.clone());
         }
         let request = AdmissionRequest::new(admit).request();
-        if self.plan.is_emergency(request.called) && !admit.demand.emergency_throttled {
+        if admit.demand.bypasses_limits() {
             return LimitVerdict::Admitted(LimitPermit::default());
         }
         match self.first_available_target(call, &request, admit).and_then(|first| {
@@ -133,7 +133,7 @@ impl LimitTable {
     pub fn applicable_limits(&self, record: &CallRecord) -> Vec<String> {
         let trunks = record.targets.iter().map(|target| target.trunk.as_str());
         let request = AdmissionRequest::of_record(record).request();
-        self.plan.applicable_limits(&request, record.admission.demand.emergency_throttled, trunks)
+        self.plan.applicable_limits(&request, &record.admission.demand, trunks)
     }
 
     /// Returns the index of the first target for which no concurrent call limit is reached, or the
@@ -166,9 +166,6 @@ impl LimitTable {
     ) -> LimitVerdict {
         self.advance(node, at);
         self.evict(EVICTION_CHECKS);
-        if self.plan.is_emergency(request.called) {
-            return LimitVerdict::Admitted(LimitPermit::default());
-        }
         match self.check_rate_limits(request) {
             Ok(tokens) => LimitVerdict::Admitted(self.take(tokens)),
             Err(rejection) => LimitVerdict::Rejected(rejection),

@@ -10,18 +10,18 @@ mod store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use holdline_model::limit::{LimitConfig, LimitConfigError, LimitRejection};
-use holdline_model::{CallId, CallRecord, Millis, Name, NodeId, Rejection};
+use holdline_model::limit::{Dimension, LimitConfig, LimitConfigError, LimitRejection};
+use holdline_model::{CallId, CallRecord, Millis, Name, NodeId, Rejection, TrunkIdentity};
 use serde::{Deserialize, Serialize};
 
-use crate::LimitClock;
 use crate::calls::{ActiveCall, ActiveCalls};
 use crate::change::LimitRecord;
 use crate::lease::{LeaseKey, TokenLease};
-use crate::per_key::PerKeyBuckets;
+use crate::per_key::{BucketKey, PerKeyBuckets};
 use crate::plan::LimitPlan;
 use crate::rejections::RecentRejections;
 use crate::tree::{ClassLevel, ClassLevels};
+use crate::{LimitClock, TrunkNames};
 
 pub use admit::AdmissionRequest;
 
@@ -125,6 +125,34 @@ impl LimitTable {
         Ok(())
     }
 
+    /// Follows the trunks of a new configuration version. A renamed trunk keeps its active calls and
+    /// its per-key buckets. Returns the old and new name of each.
+    pub fn set_trunks(&mut self, trunks: &[TrunkIdentity]) -> Vec<(Name, Name)> {
+        if self.calls.trunks.is_current(trunks) {
+            return Vec::new();
+        }
+        let renames = self.calls.trunks.update(trunks);
+        self.calls.recount(&self.plan);
+        self.dirty.insert(LimitRecord::Trunks);
+        for per_key in self.plan.per_key.iter().filter(|it| it.by == Dimension::Trunk) {
+            for (old, new) in &renames {
+                let [old, new] = [old, new]
+                    .map(|it| BucketKey { limit: per_key.name.clone(), value: it.as_str().into() });
+                if let Some(bucket) = self.buckets.remove(&old) {
+                    self.buckets.put(per_key, new.clone(), bucket);
+                    self.dirty.extend([old, new].map(LimitRecord::Bucket));
+                }
+            }
+        }
+        renames
+    }
+
+    /// Returns the current and former names of the trunks.
+    #[must_use]
+    pub const fn trunks(&self) -> &TrunkNames {
+        &self.calls.trunks
+    }
+
     /// Returns the initial levels under a new plan. Existing classes keep their tokens, up to their
     /// new capacity. A new class in an existing tree starts empty, so that changing the
     /// configuration creates no tokens.
@@ -211,7 +239,7 @@ impl LimitTable {
     pub fn attempt(&self, record: &CallRecord, attempt: u16) -> Option<LimitRejection> {
         let trunk_out = crate::calls::trunk_of(record, attempt);
         let request = AdmissionRequest::of_record(record).request();
-        if self.plan.is_emergency(request.called) && !record.admission.demand.emergency_throttled {
+        if record.admission.demand.bypasses_limits() {
             return None;
         }
         self.calls.rejects(&self.plan, record.call, &request, trunk_out.as_deref())

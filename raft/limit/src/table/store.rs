@@ -27,6 +27,7 @@ impl LimitTable {
         Some(match record {
             LimitRecord::Settings => TableChange::Settings(Box::new((*self.settings).clone())),
             LimitRecord::Levels => TableChange::Levels(self.clock.clone(), self.levels.clone()),
+            LimitRecord::Trunks => TableChange::Trunks(self.calls.trunks.clone()),
             LimitRecord::Bucket(key) => {
                 let (bucket, check_at_ms) = self.buckets.stored(key)?;
                 TableChange::Bucket(key.clone(), bucket, check_at_ms)
@@ -58,6 +59,7 @@ impl LimitTable {
                     table.settings = Arc::from(settings);
                 }
                 TableChange::Levels(clock, levels) => (table.clock, table.levels) = (clock, levels),
+                TableChange::Trunks(trunks) => table.calls.trunks = trunks,
                 TableChange::Bucket(key, bucket, check_at_ms) => {
                     table.buckets.restore(key, bucket, check_at_ms);
                 }

@@ -1,9 +1,10 @@
 //! Concurrent call limits and remembered rejections.
 
 use holdline_model::limit::{Dimension, LimitConfig, LimitPermit, LimitReason, LimitVerdict};
-use holdline_model::{CallRecord, Epoch, Millis, Step, limits};
+use holdline_model::{CallRecord, Epoch, Millis, Step, TrunkIdentity, limits};
 
-use super::{World, class, concurrent, config, is_admitted};
+use super::{World, class, concurrent, config, is_admitted, per_key};
+use crate::LimitTable;
 
 fn limited(by: Option<Dimension>, calls: u32) -> LimitConfig {
     LimitConfig { concurrent: vec![concurrent("up", by, calls)], ..LimitConfig::default() }
@@ -88,4 +89,75 @@ fn a_retransmitted_invite_is_rejected_again() {
     }
     let (call, _) = world.invite(&[]);
     assert!(is_admitted(&world.admit(call, &rejected)), "the rejection has expired");
+}
+
+/// Parses trunks written as `name@address`.
+fn trunks(text: &str) -> Vec<TrunkIdentity> {
+    let pairs = text.split_whitespace().filter_map(|it| it.split_once('@'));
+    pairs
+        .map(|(name, address)| TrunkIdentity { name: name.into(), address: address.into() })
+        .collect()
+}
+
+#[test]
+fn a_renamed_trunk_keeps_its_active_calls_also_after_a_restart() {
+    // The versions after `a@1 x@2`, and the trunk that the call to `a` then counts against.
+    for (versions, full) in [
+        (&["b@1 x@2"][..], Some("b")),
+        (&["b@1 x@2", "b@3 x@2", "c@3 x@2"], Some("c")),
+        (&["b@1 x@2", "a@1 x@2"], Some("a")),
+        (&["x@2", "a@1 x@2"], Some("a")),
+        (&["x@2", "b@1 x@2"], Some("b")),
+        (&["a@3 x@2"], Some("a")),
+        (&["a@1 x@1", "b@1 y@1"], Some("b")),
+        (&["a@1 x@1", "", "x@1 a@1"], Some("a")),
+        (&["a@1 b@1 x@2"], Some("a")),
+        (&["x@1"], None),
+        (&["b@3 x@2"], None),
+    ] {
+        let mut world = World::new(&limited(Some(Dimension::TrunkOut), 1));
+        world.table.set_trunks(&trunks("a@1 x@2"));
+        let (call, admit) = world.invite(&["a"]);
+        assert!(is_admitted(&world.admit(call, &admit)));
+        for version in versions {
+            world.table.set_trunks(&trunks(version));
+        }
+        let stored = world.table.take_changes().into_iter().filter_map(|(_, change)| change);
+        let mut restarted = LimitTable::restore(stored).unwrap();
+        restarted.restore_call(&CallRecord::admitted(call, Step(1), Epoch(1), Millis(0), &admit));
+        for table in [world.table.clone(), restarted] {
+            world.table = table;
+            let mut is_full = |name: &str| {
+                let (next, admit) = world.invite(&[name]);
+                !is_admitted(&world.table.admit(world.node, Millis(world.now), next, &admit))
+            };
+            for TrunkIdentity { name, .. } in trunks(versions.last().unwrap()) {
+                assert_eq!(is_full(&name), Some(name.as_str()) == full, "{versions:?}: {name}");
+            }
+            world.table.untrack_call(call);
+            assert_eq!(world.table.calls().counted(0).count(), 0, "{versions:?}");
+        }
+    }
+}
+
+#[test]
+fn a_renamed_inbound_trunk_keeps_its_calls_and_its_bucket_and_a_renamed_limit_its_calls() {
+    let mut by_name = limited(None, 1);
+    by_name.concurrent[0].matches.trunk = vec!["pbx".into()];
+    let mut renamed = by_name.clone();
+    renamed.concurrent[0].matches.trunk = vec!["office".into()];
+    renamed.concurrent[0].name = "lines".into();
+    let per_key = vec![per_key("each", Dimension::Trunk, 1, 1)];
+    let by_rate = LimitConfig { per_key, ..LimitConfig::default() };
+    for (before, after) in [(&by_name, &renamed), (&by_rate, &by_rate)] {
+        let mut world = World::new(before);
+        world.table.set_trunks(&trunks("pbx@1"));
+        let (call, admit) = world.invite(&["out"]);
+        assert!(is_admitted(&world.admit(call, &admit)));
+        world.table.set(after, Millis(world.now)).unwrap();
+        world.table.set_trunks(&trunks("office@1"));
+        let (call, mut admit) = world.invite(&["out"]);
+        admit.trunk = "office".into();
+        assert!(!is_admitted(&world.admit(call, &admit)), "{after:?}");
+    }
 }

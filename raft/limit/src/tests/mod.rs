@@ -142,7 +142,7 @@ fn invite(number: u64, targets: &[&str]) -> Admit {
             pop: "fra".into(),
             caller: "200".to_owned(),
             called: "100".to_owned(),
-            emergency_throttled: false,
+            ..Demand::default()
         },
         ..Admit::blank(flow)
     }

@@ -200,32 +200,21 @@ fn each_source_has_its_own_bucket_which_is_evicted_when_full() {
 }
 
 #[test]
-fn emergency_calls_are_never_limited() {
-    let mut limits = config(vec![class("all", None, 1, 1)]);
-    limits.emergency = vec!["112".to_owned(), "911*".to_owned()];
-    let mut world = World::new(&limits);
-    world.admitted("acme", 10);
-    for called in ["112", "9110", "urn:service:sos.fire"] {
-        assert!(is_admitted(&world.request_from("acme", "192.0.2.1", called)), "{called}");
-    }
-    for called in ["1120", "urn:service:sosial"] {
-        assert!(!is_admitted(&world.request_from("acme", "192.0.2.1", called)), "{called}");
-    }
-}
-
-#[test]
-fn a_throttled_emergency_call_is_limited() {
+fn only_the_admission_exempts_a_call_as_an_emergency() {
     let mut limits = config(vec![class("all", None, 1, 1)]);
     limits.emergency = vec!["112".to_owned()];
     let mut world = World::new(&limits);
     world.admitted("acme", 10);
-    for (nonce, is_throttled) in [(1, false), (2, true)] {
+    for (nonce, is_emergency, is_throttled) in
+        [(1, true, false), (2, true, true), (3, false, false)]
+    {
         let mut admit = invite(nonce, &["carrier"]);
-        admit.demand.called = "112".to_owned();
-        admit.demand.emergency_throttled = is_throttled;
+        admit.demand.called = if is_emergency { "110" } else { "112" }.to_owned();
+        (admit.demand.is_emergency, admit.demand.emergency_throttled) =
+            (is_emergency, is_throttled);
         let call = holdline_model::CallId { slot: holdline_model::SlotId(0), nonce };
         let verdict = world.table.admit(NodeId(1), Millis(START), call, &admit);
-        assert_eq!(is_admitted(&verdict), !is_throttled);
+        assert_eq!(is_admitted(&verdict), nonce == 1);
     }
 }
 

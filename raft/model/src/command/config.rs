@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::limit::LimitConfig;
-use crate::{ConfigVersion, Millis};
+use crate::{ConfigVersion, Millis, TrunkIdentity};
 
 /// Activates a new configuration version atomically, together with the settings from it that apply
 /// needs.
@@ -13,6 +13,8 @@ pub struct SetConfig {
     pub config: ConfigVersion,
     /// The limits and emergency numbers of the new version.
     pub limits: LimitConfig,
+    /// The trunks of the new version, in document order, for recognizing renamed ones.
+    pub trunks: Vec<TrunkIdentity>,
     /// The CDR retention of the new version in milliseconds, or 0 to keep CDRs forever.
     pub cdr_keep_ms: u64,
     /// Whether to apply the command only if the current version is still unconfirmed.

@@ -16,7 +16,7 @@ use crate::Name;
 pub struct LimitConfig {
     /// The SIP status code for rejections, unless a limit overrides it: 503 or 429.
     pub status: u16,
-    /// Called numbers that are never limited. A trailing `*` matches a prefix.
+    /// The emergency numbers, for routing. Limits follow [`super::Demand::is_emergency`].
     pub emergency: Vec<String>,
     /// The cost in tokens of each operation. The default is one token.
     pub cost: BTreeMap<Operation, Tokens>,

@@ -52,9 +52,19 @@ pub struct Demand {
     /// URI in lower case if it has no user part (`urn:service:sos`). At most
     /// [`crate::limits::MAX_LIMIT_TEXT`] bytes.
     pub called: String,
+    /// Whether this is an emergency call. Routing decides this, and nothing else examines the number.
+    pub is_emergency: bool,
     /// Whether this is an emergency call above the rate allowed for emergency calls. Such a call is
     /// subject to limits like any other.
     pub emergency_throttled: bool,
+}
+
+impl Demand {
+    /// Returns whether the call is exempt from rate limits and concurrent call limits.
+    #[must_use]
+    pub const fn bypasses_limits(&self) -> bool {
+        self.is_emergency && !self.emergency_throttled
+    }
 }
 
 /// The attributes of a request that limits match on.

@@ -37,5 +37,5 @@ pub use roster::{MemberState, Roster, RosterEntry};
 pub use session::{Reinvite, ReliableProvisional, SessionState};
 pub use slot::{OwnerSpan, SlotRecord, TransferReason};
 pub use terms::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
-pub use trunk::{DisabledTrunk, DisabledTrunks};
+pub use trunk::{DisabledTrunk, DisabledTrunks, TrunkIdentity};
 pub use user::{Ha1, UserRecord};

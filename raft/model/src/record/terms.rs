@@ -28,6 +28,8 @@ pub struct RouteDecision {
     pub version: u64,
     /// The name or prefix of the route, or `None` if no route was used.
     pub route: Option<Name>,
+    /// Whether the call was routed as an emergency call.
+    pub is_emergency: bool,
     /// The calling URI as received, if number rules changed it.
     pub received_from: Option<String>,
     /// The called URI as received, if number rules changed it.

@@ -1,8 +1,17 @@
-//! The trunks that administrators have disabled. They share one record, which is usually empty.
+//! The identity of trunks, and the trunks that administrators have disabled.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Millis, Name};
+
+/// The keys that identify a trunk across configuration versions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrunkIdentity {
+    /// The name of the trunk.
+    pub name: Name,
+    /// Its `address` in canonical form.
+    pub address: Name,
+}
 
 /// The trunks to which no calls are routed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,5 +35,13 @@ impl DisabledTrunks {
     pub fn since(&self, trunk: &str) -> Option<Millis> {
         let found = self.trunks.iter().find(|disabled| disabled.trunk.as_str() == trunk);
         found.map(|disabled| disabled.since)
+    }
+
+    /// Moves the state of a renamed trunk to its new name.
+    pub fn rename(&mut self, old: &Name, new: &Name) {
+        let since = self.since(old);
+        self.trunks.retain(|disabled| disabled.trunk != *old && disabled.trunk != *new);
+        self.trunks.extend(since.map(|since| DisabledTrunk { trunk: new.clone(), since }));
+        self.trunks.sort_by(|a, b| a.trunk.cmp(&b.trunk));
     }
 }

@@ -7,6 +7,7 @@
 
 use std::fs::{self, File};
 use std::io::Write as _;
+use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 
 use holdline_model::Format;
@@ -19,6 +20,8 @@ use super::{DataDirError, DataDirIdentity};
 pub struct NewDataDir {
     path: PathBuf,
     identity: String,
+    /// The user and group that own the directory, or its nearest ancestor if it did not exist.
+    owner: Option<(u32, u32)>,
     _lock: File,
 }
 
@@ -35,6 +38,8 @@ impl NewDataDir {
         format: Format,
     ) -> Result<Self, DataDirError> {
         let text = identity.to_text(format)?;
+        let existing = path.ancestors().find_map(|it| fs::metadata(it).ok());
+        let owner = existing.map(|it| (it.uid(), it.gid()));
         fs::create_dir_all(path).map_err(|cause| io(path, cause))?;
         let marker = path.join(RESTORING);
         let was_interrupted = marker.exists() && !path.join(IDENTITY).exists();
@@ -52,7 +57,7 @@ impl NewDataDir {
             .and_then(|mut file| file.write_all(b"restoring\n").and_then(|()| file.sync_all()));
         written.map_err(|cause| io(&marker, cause))?;
         let lock = lock(path)?;
-        let dir = Self { path: path.to_owned(), identity: text, _lock: lock };
+        let dir = Self { path: path.to_owned(), identity: text, owner, _lock: lock };
         let hash_key = path.join(crate::encryption::HASH_KEY_FILE);
         for (left, is_file) in
             [(path.join("db"), false), (dir.snapshots_path(), false), (hash_key, true)]
@@ -86,9 +91,33 @@ impl NewDataDir {
     pub fn finish(self) -> Result<(), DataDirError> {
         write_identity(&self.path, &self.identity)?;
         let marker = self.path.join(RESTORING);
-        fs::remove_file(&marker).map_err(|cause| io(&marker, cause))
+        fs::remove_file(&marker).map_err(|cause| io(&marker, cause))?;
+        let Some(owner) = self.owner.filter(|(user, _)| *user != ROOT) else { return Ok(()) };
+        change_owner(&self.path, owner).map_err(|cause| io(&self.path, cause))
     }
 }
+
+/// Gives the files that a restore as root has created to the user that runs the node. Symbolic links
+/// within the directory are not followed.
+fn change_owner(directory: &Path, (user, group): (u32, u32)) -> std::io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let metadata = entry.metadata()?;
+        if entry.file_name() == "lost+found" || metadata.uid() != ROOT {
+            continue;
+        }
+        match metadata.is_dir() {
+            true => change_owner(&entry.path(), (user, group))?,
+            false => lchown(entry.path(), Some(user), Some(group))?,
+        }
+    }
+    match fs::metadata(directory)?.uid() {
+        ROOT => lchown(directory, Some(user), Some(group)),
+        _ => Ok(()),
+    }
+}
+
+const ROOT: u32 = 0;
 
 /// Returns true if a restore into the directory was started but not completed.
 pub(super) fn is_unfinished(path: &Path) -> bool {

@@ -123,3 +123,22 @@ fn permissions_are_restricted_only_on_the_nodes_own_directory() {
     fs::write(parent.path().join("home/letters"), "dear").unwrap();
     assert!(matches!(open("home", "ours"), (0o755, Err(_))));
 }
+
+#[test]
+fn a_restore_leaves_its_files_to_the_owner_of_the_directory() {
+    use std::os::unix::fs::{MetadataExt as _, chown};
+    let parent = TempDir::new().unwrap();
+    // Only root can give files away. For any other user, the owner is that user.
+    let other = (fs::metadata(parent.path()).unwrap().uid() == 0).then_some(4711);
+    chown(parent.path(), other, other).unwrap();
+    let path = parent.path().join("data");
+    let format = holdline_model::Format::newest();
+    let dir = crate::data_dir::NewDataDir::begin(&path, &identity("c", 1), format).unwrap();
+    fs::create_dir(path.join("db")).unwrap();
+    fs::write(path.join("db/CURRENT"), "").unwrap();
+    dir.finish().unwrap();
+    for name in [".", "IDENTITY", "LOCK", "db", "db/CURRENT"] {
+        let [is, expected] = [&path.join(name), parent.path()].map(|it| fs::metadata(it).unwrap());
+        assert_eq!((is.uid(), is.gid()), (expected.uid(), expected.gid()), "{name}");
+    }
+}

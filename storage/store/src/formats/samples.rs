@@ -103,6 +103,7 @@ fn set_config() -> holdline_model::SetConfig {
     holdline_model::SetConfig {
         config: config_version(),
         limits: holdline_model::limit::LimitConfig::default(),
+        trunks: vec![holdline_model::TrunkIdentity { name: "t1".into(), address: "h".into() }],
         cdr_keep_ms: 2,
         if_unconfirmed: true,
     }
@@ -334,6 +335,7 @@ pub(crate) fn demand() -> Demand {
         pop: "fra".into(),
         caller: "+491".to_owned(),
         called: "+492".to_owned(),
+        is_emergency: false,
         emergency_throttled: false,
     }
 }
@@ -436,6 +438,7 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
         TableChange::Bucket(..) => "bucket",
         TableChange::Lease(..) => "lease",
         TableChange::Rejection(..) => "rejection",
+        TableChange::Trunks(..) => "trunks",
     };
     let changes = table.take_changes().into_iter().filter_map(|(_, change)| change);
     changes.map(|change| (name(&change), change)).collect()
@@ -570,6 +573,7 @@ pub(crate) fn terms() -> CallTerms {
         decision: RouteDecision {
             version: 7,
             route: Some("r".into()),
+            is_emergency: true,
             received_from: None,
             received_to: Some("t".into()),
         },

@@ -38,6 +38,7 @@ pub(super) fn key(group: GroupId, record: &LimitRecord) -> Vec<u8> {
             let key = key.u8(3).u64(lease.node.0);
             [&*key, lease.class.as_bytes()].concat()
         }
+        LimitRecord::Trunks => key.u8(5).to_vec(),
         LimitRecord::Rejection(transaction) => {
             let key = key.u8(4);
             [&*key, transaction.0.to_be_bytes().as_slice()].concat()

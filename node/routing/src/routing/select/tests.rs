@@ -73,7 +73,8 @@ fn request(uri: &str) -> TrunkRequest<'_> {
 }
 
 fn chosen(selector: &mut Selector, routing: &Routing, request: &TrunkRequest<'_>) -> String {
-    match selector.choose(routing, &crate::NoNames, request) {
+    let is_emergency = request.is_emergency || routing.is_emergency(request.uri, &request.origin);
+    match selector.choose(routing, &crate::NoNames, &TrunkRequest { is_emergency, ..*request }) {
         TrunkChoice::Targets(targets) => {
             targets.iter().map(|target| target.trunk.as_str()).collect::<Vec<_>>().join(" ")
         }
@@ -133,21 +134,34 @@ fn a_disabled_trunk_is_never_selected() {
 }
 
 #[test]
-fn a_trial_is_consumed_only_by_a_call_that_tries_the_trunk_first() {
+fn a_recovering_trunk_keeps_its_position_until_its_trial_call_is_sent() {
     let routing = routing(Policy::InOrder, WhenDown::Try);
-    let trials = TrunkTrials::new(1);
-    let mut first = selector(&[("a", TrunkState::Recovering(trials.clone()))]);
-    assert_eq!(chosen(&mut first, &routing, &request("sip:1@h")), "a b spare");
-    assert_eq!(
-        chosen(&mut first, &routing, &request("sip:1@h")),
-        "b spare",
-        "the trial call was consumed"
-    );
-    assert!(!trials.has_any());
-    let trials = TrunkTrials::new(1);
-    let mut second = selector(&[("b", TrunkState::Recovering(trials.clone()))]);
-    assert_eq!(chosen(&mut second, &routing, &request("sip:1@h")), "a spare");
-    assert!(trials.has_any(), "b was not in first position");
+    for (name, without) in [("a", "b spare"), ("b", "a spare"), ("spare", "a b")] {
+        let mut selector = selector(&[(name, TrunkState::Recovering(TrunkTrials::new(1)))]);
+        for _ in 0..2 {
+            assert_eq!(chosen(&mut selector, &routing, &request("sip:1@h")), "a b spare");
+        }
+        selector.view.attempted(&name.into());
+        assert_eq!(chosen(&mut selector, &routing, &request("sip:1@h")), without);
+    }
+}
+
+#[test]
+fn an_unusable_or_excluded_trunk_is_never_selected() {
+    let routing = routing(Policy::InOrder, WhenDown::Try);
+    let mut selector = selector(&[("a", TrunkState::Unusable("no certificate".into()))]);
+    selector.set_excluded(["b".into()].into());
+    assert_eq!(chosen(&mut selector, &routing, &request("sip:112@h")), "spare");
+}
+
+#[test]
+fn an_emergency_call_carries_no_parameter_that_routes_it_to_another_number() {
+    let (routing, from) = (routing(Policy::InOrder, WhenDown::Try), trunk("from", 9));
+    let request = request("sip:112;npdi;rn=+1900555@h");
+    let request = TrunkRequest { from: Some(&from), is_emergency: true, ..request };
+    let choice = selector(&[]).choose(&routing, &crate::NoNames, &request);
+    let TrunkChoice::Targets(targets) = choice else { panic!("{choice:?}") };
+    assert_eq!(targets[0].uri, "sip:112@10.0.0.1:5060");
 }
 
 #[test]
@@ -253,7 +267,9 @@ fn rate_decks_order_and_exclude_trunks() {
 fn exact_numbers_do_not_match_longer_numbers() {
     let callees = Some(["100", "200*"].into_iter().collect());
     let barring = crate::Barring { callees, status: 403, ..Default::default() };
-    let routing = routing(Policy::InOrder, WhenDown::Try).with_barrings(vec![barring]);
+    let routing = routing(Policy::InOrder, WhenDown::Try)
+        .with_barrings(vec![barring])
+        .with_emergency_numbers(vec!["1120000000".into()]);
     let screen = |uri| {
         let call = crate::InboundCall {
             origin: CallOrigin::default(),
@@ -261,7 +277,7 @@ fn exact_numbers_do_not_match_longer_numbers() {
             asserted: &[],
             dialled_by: None,
         };
-        routing.screen(&call, &|uri| uri == "tel:1120000000", &mut crate::Steps::recording())
+        routing.screen(&call, &mut crate::Steps::recording())
     };
     let barred = ["tel:100", "tel:1001", "tel:2001"].map(|uri| screen(uri).rejection.is_some());
     assert_eq!(barred, [true, false, true]);
@@ -279,9 +295,11 @@ fn trunk_rules_do_not_change_112_or_911_even_if_unconfigured() {
     for (uri, want) in
         [("tel:112", "112"), ("tel:911", "911"), ("urn:service:sos", "112"), ("tel:113", "7713")]
     {
-        let choice = selector(&[]).choose(&routing, &crate::NoNames, &request(uri));
+        let is_emergency = routing.is_emergency(uri, &CallOrigin::default());
+        let request = TrunkRequest { is_emergency, ..request(uri) };
+        let choice = selector(&[]).choose(&routing, &crate::NoNames, &request);
         let TrunkChoice::Targets(targets) = choice else { panic!("{uri}: {choice:?}") };
-        let redirected = routing.redirected_to(targets[0].clone(), &request(uri)).unwrap();
+        let redirected = routing.redirected_to(targets[0].clone(), &request).unwrap();
         assert_eq!([&targets[0], &redirected].map(|it| Routing::number(&it.uri)), [want; 2]);
     }
 }

@@ -73,7 +73,6 @@ impl NodeShared<'_> {
             table: self.table.clone(),
             ports: self.ports.clone(),
             certificate: ours.map(|it| (it.certificate.clone(), self.tls.clone())),
-            tls_peers: Arc::clone(&self.tls_peers),
         })
     }
 }

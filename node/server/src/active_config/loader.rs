@@ -1,0 +1,178 @@
+//! Turns the stored configuration into what this node can use of it.
+//!
+//! Invariant: loading never fails. Startup, a new version and the periodic check of the node's files all
+//! call [`ConfigLoader::load`], so a restart arrives at the same result as a running node.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use holdline_config::{Config, SharedConfig};
+use holdline_model::Name;
+use holdline_storage::StateReader;
+use holdline_transport::{Tls, TlsFiles};
+use tracing::{error, info, warn};
+
+use super::requirements::{NodeProblem, NodeSetup, Resource};
+use super::{ActiveConfig, parse};
+use crate::rate_cache::{DeckTables, RateCache, by_trunk};
+
+/// Loads the configuration. All methods block.
+#[derive(Debug)]
+pub(crate) struct ConfigLoader {
+    config: Config,
+    has_dns: bool,
+    state: StateReader,
+    rates: Arc<RateCache>,
+    /// The newest version so far, whether or not it could be parsed.
+    pub(super) seen: u64,
+    /// The newest version that could be parsed, or 0 and the defaults.
+    parsed: (u64, SharedConfig),
+    certificates: BTreeMap<Name, TrunkCertificate>,
+}
+
+/// The client certificate of a trunk.
+#[derive(Debug)]
+struct TrunkCertificate {
+    files: TlsFiles,
+    /// The inode and change time of each file at the last attempt to load it.
+    stamps: Vec<Option<(u64, i64, i64)>>,
+    /// Empty until the files have loaded once. A handshake then fails, and never falls back to the
+    /// node's own certificate.
+    tls: Tls,
+    error: Option<String>,
+}
+
+impl ConfigLoader {
+    pub(crate) fn new(config: &Config, has_dns: bool, state: StateReader) -> Self {
+        let defaults = parse(config, "").expect("the empty document is valid");
+        Self {
+            config: config.clone(),
+            has_dns,
+            rates: RateCache::new(state.clone()),
+            state,
+            seen: 0,
+            parsed: (0, defaults),
+            certificates: BTreeMap::new(),
+        }
+    }
+
+    /// Loads the newest version that this binary can parse, with the files as they are now.
+    /// Returns `previous` itself if nothing has changed.
+    pub(crate) fn load(&mut self, previous: Option<Arc<ActiveConfig>>) -> Arc<ActiveConfig> {
+        self.parse_newest();
+        let (version, shared) = (self.parsed.0, &self.parsed.1);
+        let mut known = std::mem::take(&mut self.certificates);
+        let setup = NodeSetup { config: &self.config, has_dns: self.has_dns };
+        let mut unreadable = Vec::new();
+        let mut problems = setup.problems(shared, &mut |trunk, files| {
+            let certificate = TrunkCertificate::load(trunk, files, known.remove(trunk));
+            let (error, is_loaded) =
+                (certificate.error.clone(), certificate.tls.not_after().is_some());
+            self.certificates.insert(trunk.clone(), certificate);
+            match error {
+                // The files may be in the middle of a renewal, which must not interrupt calls.
+                Some(cause) if is_loaded => {
+                    unreadable
+                        .push(NodeProblem { resource: Resource::Trunk(trunk.clone()), cause });
+                    Ok(())
+                }
+                error => error.map_or(Ok(()), Err),
+            }
+        });
+        let tables = self.tables(&mut problems);
+        let is_same = |it: &Arc<ActiveConfig>| {
+            (it.version, it.newest, &it.problems, &it.unreadable_certificates)
+                == (version, self.seen, &problems, &unreadable)
+        };
+        if let Some(previous) = previous.filter(is_same) {
+            return previous;
+        }
+        // Parsing has built the routing table once, so this cannot fail.
+        let routing = shared.routing().unwrap_or_default();
+        let routing = routing.with_decks(by_trunk(&shared.decks, &tables)).with_version(version);
+        let certificates = self.certificates.iter();
+        let certificates = certificates.map(|(trunk, it)| (trunk.clone(), it.presented()));
+        Arc::new(ActiveConfig {
+            version,
+            newest: self.seen,
+            shared: shared.clone(),
+            routing: Arc::new(routing),
+            tables,
+            rates: Arc::clone(&self.rates),
+            trunk_names: self.state.limits(|table| table.trunks().clone()).unwrap_or_default(),
+            certificates: certificates.collect(),
+            problems,
+            unreadable_certificates: unreadable,
+        })
+    }
+
+    fn parse_newest(&mut self) {
+        let stored = self.state.configs();
+        for stored in stored.iter().rev().take_while(|it| it.version > self.seen) {
+            match parse(&self.config, &stored.text) {
+                Ok(shared) => {
+                    self.parsed = (stored.version, shared);
+                    break;
+                }
+                Err(cause) => error!(
+                    event = "config.unreadable", %cause, version = stored.version,
+                    "cannot parse a configuration version, so an older one is used: upgrade this node"
+                ),
+            }
+        }
+        self.seen = stored.last().map_or(self.seen, |newest| newest.version);
+    }
+
+    /// Loads the rate tables. A trunk whose table is missing is unusable, because it would otherwise
+    /// get calls to the numbers that its deck blocks.
+    fn tables(&self, problems: &mut Vec<NodeProblem>) -> DeckTables {
+        let mut tables = DeckTables::new();
+        for deck in &self.parsed.1.decks {
+            match self.rates.of_decks(std::slice::from_ref(deck)) {
+                Ok(table) => tables.extend(table),
+                Err(error) => problems.extend(deck.trunks.iter().map(|trunk| NodeProblem {
+                    resource: Resource::Trunk(trunk.clone()),
+                    cause: format!("deck \"{}\": {error}", deck.name),
+                })),
+            }
+        }
+        tables
+    }
+}
+
+impl TrunkCertificate {
+    /// Loads the files unless `known` has them already. A renewed certificate replaces the old one in
+    /// place, for all holders of the [`Tls`].
+    fn load(trunk: &Name, files: TlsFiles, known: Option<Self>) -> Self {
+        let paths = [&files.certificate, &files.key].into_iter().chain(&files.ca);
+        let stamp = |it: std::fs::Metadata| (it.ino(), it.ctime(), it.ctime_nsec());
+        let stamps: Vec<_> = paths.map(|path| std::fs::metadata(path).ok().map(stamp)).collect();
+        let known = match known.filter(|known| known.files == files) {
+            Some(known) if known.stamps == stamps && known.error.is_none() => return known,
+            known => known,
+        };
+        let tls = known.as_ref().map_or_else(|| Tls::for_trunk(trunk), |known| known.tls.clone());
+        let error = tls.load(&files).err().map(|error| error.to_string());
+        match (known, &error) {
+            (Some(_), None) => {
+                holdline_metrics::tls_reloads_total("ok").increment(1);
+                info!(
+                    event = "certificate.reloaded", certificate = %files.certificate.display(),
+                    "certificate reloaded"
+                );
+            }
+            (Some(Self { error: None, .. }), Some(error)) => {
+                holdline_metrics::tls_reloads_total("failed").increment(1);
+                warn!(event = "certificate.reload_failed", %error, "cannot reload the certificate; keeping the previous one");
+            }
+            (Some(_), Some(_)) | (None, _) => {}
+        }
+        Self { files, stamps, tls, error }
+    }
+
+    fn presented(&self) -> (PathBuf, Tls) {
+        (self.files.certificate.clone(), self.tls.clone())
+    }
+}

@@ -1,0 +1,147 @@
+//! What the cluster configuration requires of each node: listeners, name servers and files.
+//!
+//! Activation and the validation of a change use the same checks. All of them block.
+
+use std::fmt;
+
+use holdline_config::{Config, SharedConfig, TrunkConfig};
+use holdline_model::{Name, NodeRole};
+use holdline_routing::TrunkAddress;
+use holdline_trace::HepTransport;
+use holdline_transport::{ClientCertificates, TlsFiles, read_authorities};
+use serde::{Deserialize, Serialize};
+
+/// A resource of the cluster configuration that this node cannot use.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct NodeProblem {
+    pub(crate) resource: Resource,
+    pub(crate) cause: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Resource {
+    Trunk(Name),
+    Receiver(Name),
+    Collector(Name),
+}
+
+/// What a node has to offer, apart from its files.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NodeSetup<'a> {
+    pub(crate) config: &'a Config,
+    pub(crate) has_dns: bool,
+}
+
+/// One node's findings about a proposed version.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Validation {
+    /// Problems that the active version does not have.
+    pub(crate) added: Vec<String>,
+    /// Problems that both versions have.
+    pub(crate) remaining: Vec<String>,
+}
+
+impl NodeSetup<'_> {
+    /// Compares the problems of the version with the stored form `text` to those of `active`. The
+    /// files are read again for both, so a file that has vanished does not count against the change.
+    pub(crate) fn validate(self, active: &SharedConfig, text: &str) -> Validation {
+        let proposed = match super::parse(self.config, text) {
+            Ok(proposed) => proposed,
+            Err(cause) => {
+                let added = vec![format!("this version of the configuration: {cause}")];
+                return Validation { added, remaining: Vec::new() };
+            }
+        };
+        let [before, after] = [active, &proposed].map(|shared| {
+            self.problems(shared, &mut |_, files| files.check().map_err(|it| it.to_string()))
+        });
+        let list = |is_old| {
+            let problems = after.iter().filter(|it| before.contains(it) == is_old);
+            problems.take(MAX_REPORTED).map(ToString::to_string).collect()
+        };
+        Validation { added: list(false), remaining: list(true) }
+    }
+
+    /// Returns the requirements that this node does not meet. `load` loads a trunk's certificate.
+    pub(super) fn problems(
+        self,
+        shared: &SharedConfig,
+        load: &mut dyn FnMut(&Name, TlsFiles) -> Result<(), String>,
+    ) -> Vec<NodeProblem> {
+        let mut problems = Vec::new();
+        let mut add = |resource, cause| problems.push(NodeProblem { resource, cause });
+        // A witness handles no SIP, but it sends notifications while it is the leader.
+        let has_sip = self.config.node.role != NodeRole::Witness;
+        for trunk in shared.trunks.iter().filter(|_| has_sip) {
+            let ca = self.config.sip.tls.as_ref().and_then(|ours| ours.ca.clone());
+            let files = trunk.tls.identity.clone().map(|files| TlsFiles { ca, ..files });
+            let certificate = files.and_then(|files| load(&trunk.name, files).err());
+            let causes =
+                [self.listener(trunk), self.dns(trunk), self.verification(trunk), certificate];
+            for cause in causes.into_iter().flatten() {
+                add(Resource::Trunk(trunk.name.clone()), cause);
+            }
+        }
+        let receivers = shared.alarms.receivers.iter();
+        let receivers = receivers
+            .filter_map(|it| Some((Resource::Receiver(it.name.clone()), it.tls_ca.as_ref()?)));
+        let collectors = shared.trace.collectors.iter();
+        let collectors = collectors.filter(|it| has_sip && it.transport == HepTransport::Tls);
+        let collectors = collectors.map(|it| (Resource::Collector(it.name.clone()), &it.tls_ca));
+        for (resource, path) in receivers.chain(collectors) {
+            if let Err(error) = read_authorities(path) {
+                add(resource, error.to_string());
+            }
+        }
+        problems
+    }
+
+    fn listener(self, trunk: &TrunkConfig) -> Option<String> {
+        let (transport, is_v4) = match trunk.next() {
+            (TrunkAddress::Socket(peer), transport) => (transport, Some(peer.is_ipv4())),
+            // Without a configured transport, DNS selects one that this node has.
+            (TrunkAddress::Name(query), _) => (query.transport?, None),
+        };
+        let mut listeners = self.config.sip.listeners.iter();
+        let exists = listeners.any(|it| {
+            it.transport == transport && is_v4.is_none_or(|is_v4| it.addr.is_ipv4() == is_v4)
+        });
+        let family = is_v4.map_or("", |is_v4| if is_v4 { "IPv4 " } else { "IPv6 " });
+        (!exists).then(|| {
+            format!(
+                "the node has no {family}listener for transport \"{}\"; add a [[sip.listener]] to its node file",
+                transport.param()
+            )
+        })
+    }
+
+    fn dns(self, trunk: &TrunkConfig) -> Option<String> {
+        let cause =
+            "the node has no name server for its host name; set dns.servers in its node file";
+        (!self.has_dns && matches!(trunk.next().0, TrunkAddress::Name(_))).then(|| cause.to_owned())
+    }
+
+    fn verification(self, trunk: &TrunkConfig) -> Option<String> {
+        trunk.policy.proof.by_certificate.as_ref()?;
+        let sip = &self.config.sip;
+        let verifies = sip.listeners.iter().any(|it| it.transport.is_secure())
+            && sip.tls.as_ref().is_some_and(|it| it.clients != ClientCertificates::Ignored);
+        let cause = "auth includes \"certificate\", but the node requests no client certificates; \
+                     set sip.tls.verify_client and add a TLS listener in its node file";
+        (!verifies).then(|| cause.to_owned())
+    }
+}
+
+impl fmt::Display for NodeProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (kind, name) = match &self.resource {
+            Resource::Trunk(name) => ("trunk", name),
+            Resource::Receiver(name) => ("alarm receiver", name),
+            Resource::Collector(name) => ("HEP collector", name),
+        };
+        write!(f, "{kind} \"{name}\": {}", self.cause)
+    }
+}
+
+/// The number of problems of each kind that a node returns for one change.
+const MAX_REPORTED: usize = 20;

@@ -1,0 +1,91 @@
+//! Follows trunks through renames, because call records keep the name that a trunk had at admission.
+//!
+//! A trunk is identified by its name. A new name is a rename if it has the address of a trunk that was
+//! removed, in the same configuration version or in an earlier one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdline_model::{Name, TrunkIdentity};
+use serde::{Deserialize, Serialize};
+
+/// The configured trunks, and the names that are no longer configured.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrunkNames {
+    current: Vec<TrunkIdentity>,
+    /// At most [`MAX_FORMER`]. The oldest are forgotten first.
+    former: BTreeMap<Name, FormerTrunk>,
+    /// The number of updates so far.
+    updates: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct FormerTrunk {
+    address: Name,
+    /// The update that removed it, and its position in the document before that.
+    removed_in: u64,
+    position: usize,
+    renamed_to: Option<Name>,
+}
+
+impl TrunkNames {
+    /// Returns the latest name of the trunk that a call record names.
+    #[must_use]
+    pub fn resolve<'a>(&'a self, name: &'a str) -> &'a str {
+        if self.former.is_empty() {
+            return name;
+        }
+        let former = self.former.get(&Name::from(name));
+        former.and_then(|it| it.renamed_to.as_deref()).unwrap_or(name)
+    }
+
+    pub(crate) fn is_current(&self, trunks: &[TrunkIdentity]) -> bool {
+        self.current == trunks
+    }
+
+    /// Switches to the trunks of a new version. Returns the old and new name of each renamed trunk.
+    pub(crate) fn update(&mut self, trunks: &[TrunkIdentity]) -> Vec<(Name, Name)> {
+        self.updates += 1;
+        let before = std::mem::replace(&mut self.current, trunks.to_vec());
+        let [was, is] =
+            [&before[..], trunks].map(|all| all.iter().map(|it| &it.name).collect::<BTreeSet<_>>());
+        for (position, trunk) in before.iter().enumerate().filter(|it| !is.contains(&it.1.name)) {
+            let (address, removed_in) = (trunk.address.clone(), self.updates);
+            let former = FormerTrunk { address, removed_in, position, renamed_to: None };
+            self.former.insert(trunk.name.clone(), former);
+        }
+        let mut added: Vec<_> = trunks.iter().filter(|it| !was.contains(&it.name)).collect();
+        // A trunk that returns unchanged is not a rename, even if others share its address.
+        added.retain(|trunk| !self.former.remove(&trunk.name).is_some_and(|it| it.is_at(trunk)));
+        let renames = added.into_iter().filter_map(|trunk| self.rename_to(trunk)).collect();
+        while self.former.len() > MAX_FORMER {
+            let oldest = self.former.iter().min_by_key(|(_, it)| it.removed_in);
+            let Some(name) = oldest.map(|(name, _)| name.clone()) else { break };
+            self.former.remove(&name);
+        }
+        renames
+    }
+
+    /// Makes `trunk` the successor of the most recently removed trunk that had its address. Trunks that
+    /// share an address are paired in document order.
+    fn rename_to(&mut self, trunk: &TrunkIdentity) -> Option<(Name, Name)> {
+        let candidates = self.former.iter().filter(|(_, it)| it.is_at(trunk));
+        let (old, _) =
+            candidates.min_by_key(|(_, it)| (std::cmp::Reverse(it.removed_in), it.position))?;
+        let old = old.clone();
+        for (name, former) in &mut self.former {
+            if *name == old || former.renamed_to.as_ref() == Some(&old) {
+                former.renamed_to = Some(trunk.name.clone());
+            }
+        }
+        Some((old, trunk.name.clone()))
+    }
+}
+
+impl FormerTrunk {
+    fn is_at(&self, trunk: &TrunkIdentity) -> bool {
+        self.renamed_to.is_none() && self.address == trunk.address
+    }
+}
+
+/// Enough to rename the maximum number of trunks twice while a call is active.
+const MAX_FORMER: usize = 2_048;
