@@ -130,6 +130,31 @@ pub struct Acting {
     pub requested_at: u64,
 }
 
+/// `:health`: a node's verdict on the cluster's health.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthClaim {
+    pub node: u64,
+    /// Whether the verdict was green, or had only reasons that do not concern the nodes.
+    pub green: bool,
+    pub failure_tolerance: u64,
+    /// When the request was sent, in nanoseconds since the start of the run.
+    pub requested_at: u64,
+}
+
+/// `:out`: for the whole of an interval, a node could not have replaced a failed one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outage {
+    pub node: u64,
+    /// What was wrong with the node.
+    pub why: String,
+    /// The start of the interval, in nanoseconds since the start of the run.
+    pub from: u64,
+    /// The end of the interval. The outage may have lasted longer.
+    pub until: u64,
+    /// How long the cluster may take to notice.
+    pub detection_ms: u64,
+}
+
 /// `:resources`: the resource usage of a node's process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resources {

@@ -26,7 +26,7 @@ const fn mutant(
 }
 
 /// All mutants.
-pub const ALL: [Mutant; 10] = [
+pub const ALL: [Mutant; 11] = [
     mutant(
         "ack-before-sync",
         "log entries are acknowledged before they are synced",
@@ -46,6 +46,12 @@ pub const ALL: [Mutant; 10] = [
         "ledgers",
     ),
     mutant("no-lease", "leases never expire", "--fault partition-leader", "fencing"),
+    mutant(
+        "green-while-down",
+        "the health stays green while a node is unreachable",
+        "--fault partition-follower",
+        "tolerance",
+    ),
     mutant(
         "cdr-on-the-owner-only",
         "only a call's owner stores its CDR",

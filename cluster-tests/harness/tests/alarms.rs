@@ -86,7 +86,7 @@ async fn new_leader_delivers_pending_alarms_and_the_last_node_reports_no_quorum(
     assert!(cli(&cluster, "alarm list").contains("by root: ticket-7"));
     cli(&cluster, "trunk disable silent");
     assert_eq!(cleared(&cluster, "trunk_down", "silent").await["id"], id);
-    assert!(cli(&cluster, "alarm history").contains("OPTIONS ping timed out"));
+    assert!(cli(&cluster, "alarm history").contains("OPTIONS pings timed out"));
     let admin = cluster.any_admin().unwrap();
     let ledger = until("no delivery is pending", async || sink.ledger(&admin).await).await;
     assert_eq!(ledger.faults(), [""; 0]);

@@ -75,8 +75,8 @@ async fn diagnostics_find_a_broken_group_a_dns_failure_and_a_dead_node_and_the_b
     assert_eq!(run(&cluster, "trunk add c address=sip.ursula.invalid").0, 0);
     cluster.kill(3).unwrap();
     let found = [
-        "dns (reported by node 1, 2",
-        "trunk c does not resolve",
+        "trunk c (sip.ursula.invalid) is down",
+        "its host name does not resolve",
         "node 3 is down",
         "2 of 3 nodes",
     ];

@@ -23,6 +23,7 @@ mod edges;
 mod encryption;
 mod format;
 mod founding;
+mod health;
 mod interop;
 mod ipv6;
 mod keys;

@@ -24,11 +24,13 @@ mod one_owner;
 mod protocol;
 mod resources;
 mod restored;
+mod tolerance;
 mod window;
 
 pub use commit_first::{FAULT as QUORUM_LOSS, PHASE as EXPIRING, TIMER_FAULT};
 pub use ledgers::{Losses, losses};
 pub use liveness::PHASE as FRESH;
+pub use tolerance::DETECTION;
 
 use crate::fact::Aborted;
 use crate::history::{History, HistoryOp};
@@ -111,7 +113,7 @@ pub struct Checker {
 }
 
 /// All checkers, in report order.
-pub const ALL: [Checker; 21] = [
+pub const ALL: [Checker; 22] = [
     effect::CHECKER,
     ledgers::CHECKER,
     no_481::CHECKER,
@@ -122,6 +124,7 @@ pub const ALL: [Checker; 21] = [
     duration::CHECKER,
     one_owner::CHECKER,
     fencing::CHECKER,
+    tolerance::CHECKER,
     linear::CHECKER,
     log_index::CHECKER,
     converge::CHECKER,

@@ -89,6 +89,10 @@ impl Fault for Fsync {
         }
     }
 
+    fn takes_out(&self, target: FaultTarget) -> Vec<u64> {
+        Vec::from_iter((self.order == "hang").then_some(target.node))
+    }
+
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         Ok(std::fs::write(control(world, target.node), "")?)
     }

@@ -81,6 +81,18 @@ pub trait Fault: Send {
         target: FaultTarget,
     ) -> anyhow::Result<Evidence>;
 
+    /// Returns the nodes that keep running but cannot take part in a quorum, from the end of
+    /// [`Fault::proceed`] until [`Fault::heal`]. Dead, paused and wiped nodes need not be listed:
+    /// the harness observes those itself.
+    fn takes_out(&self, _target: FaultTarget) -> Vec<u64> {
+        Vec::new()
+    }
+
+    /// Returns how long the status may stay green after those nodes have gone out.
+    fn detected_within(&self) -> Duration {
+        crate::checker::DETECTION
+    }
+
     /// Ends the fault. Dead nodes are restarted afterwards by [`World::converge`].
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()>;
 }

@@ -100,6 +100,10 @@ impl Fault for Cut {
         Ok(Evidence::new(dropped > 0, detail))
     }
 
+    fn takes_out(&self, target: FaultTarget) -> Vec<u64> {
+        vec![target.node]
+    }
+
     async fn heal(&mut self, world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
         Ok(world.hosts()?.clear(Rule::Cut)?)
     }

@@ -27,8 +27,8 @@ use crate::checker;
 use crate::fact::{Aborted, Converged};
 use crate::history::{History, Recorder};
 use crate::workload::{
-    ADMINISTRATORS, Calls, Kind, ProbeWorkload, Registers, administer, consume, final_states,
-    limit, resources, run_alarms, storm,
+    ADMINISTRATORS, Calls, HealthProbe, Kind, ProbeWorkload, Registers, Replicated, administer,
+    consume, final_states, limit, resources, run_alarms, storm,
 };
 use crate::world::{DRAINED, Needs, Network, Stuck, World};
 
@@ -92,10 +92,7 @@ pub async fn run(network: Network, plan: &Plan, progress: Progress<'_>) -> anyho
 impl Run<'_> {
     async fn execute(&mut self) -> anyhow::Result<()> {
         let recorder = self.world.recorder.clone();
-        let mut observers = JoinSet::new();
-        for (node, admin) in self.world.admins() {
-            observers.spawn(ProbeWorkload::new(node, admin, recorder.clone()).watch());
-        }
+        let mut observers = self.probes();
         let calls = Arc::clone(&self.calls);
         observers.spawn(async move { calls.watch().await });
         let (no_more, last) = watch::channel(false);
@@ -164,6 +161,18 @@ impl Run<'_> {
         final_states(&self.world, SAME_LIMIT).await.context("cannot read the final state")?;
         self.calls.record_ledgers();
         Ok(())
+    }
+
+    /// Starts the tasks that sample each node.
+    fn probes(&self) -> JoinSet<()> {
+        let (mut probes, replicated) = (JoinSet::new(), Replicated::default());
+        for process in self.world.cluster.nodes() {
+            let (node, process, replicated) = (process.id, process.watch(), replicated.clone());
+            let (admin, recorder) = (self.world.cluster.admin(node), self.world.recorder.clone());
+            probes.spawn(ProbeWorkload::new(node, admin.clone(), recorder.clone()).watch());
+            probes.spawn(HealthProbe { node, admin, process, replicated, recorder }.watch());
+        }
+        probes
     }
 
     /// Returns the alarms workload, whose webhook listens on the callee's address.

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::Run;
 use super::target_calls::{Half, TargetCalls};
-use crate::fact::{Effect, Heal, Inject};
+use crate::fact::{Effect, Heal, Inject, Outage};
 use crate::fault::{FaultSpec, FaultTarget, TargetRole};
 use crate::runner::Workload;
 use crate::workload::{Kind, Registers};
@@ -59,6 +59,7 @@ impl Run<'_> {
         fault.inject(&mut self.world, target).await.context("cannot inject the fault")?;
         target_calls.send_racing(Half::After).await?;
         fault.proceed(&mut self.world, target).await.context("the fault's second step failed")?;
+        let from = recorder.nanos(Instant::now());
         let seen = fault
             .evidence(&mut self.world, target)
             .await
@@ -69,6 +70,11 @@ impl Run<'_> {
 
         target_calls.proceed().await?;
         tokio::time::sleep_until(began + spec.lasts).await;
+        for node in fault.takes_out(target) {
+            let (why, until) = (format!("is hit by {}", spec.name), recorder.nanos(Instant::now()));
+            let detection_ms = u64::try_from(fault.detected_within().as_millis())?;
+            recorder.fact("nemesis", "out", &Outage { node, why, from, until, detection_ms });
+        }
         recorder.fact("nemesis", "heal", &Heal { id });
         fault.heal(&mut self.world, target).await.context("cannot heal the fault")?;
         recorder.fact("nemesis", "healed", &Heal { id });

@@ -199,7 +199,7 @@ impl Plan {
 }
 
 /// The checkers that every run requires.
-const CHECKERS: [&str; 14] = [
+const CHECKERS: [&str; 15] = [
     "effect",
     "ledgers",
     "no-481",
@@ -211,6 +211,7 @@ const CHECKERS: [&str; 14] = [
     "call-leak",
     "one-owner",
     "fencing",
+    "tolerance",
     "converge",
     "liveness",
     "resources",

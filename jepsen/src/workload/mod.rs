@@ -5,6 +5,7 @@ mod alarms;
 mod calls;
 mod cdrs;
 mod configuration;
+mod health;
 mod limits;
 mod probe;
 
@@ -13,5 +14,6 @@ pub use alarms::run_alarms;
 pub use calls::{Calls, Kind};
 pub use cdrs::consume;
 pub use configuration::{ADMINISTRATORS, administer};
+pub use health::{HealthProbe, Replicated};
 pub use limits::{limit, storm};
 pub use probe::{ProbeWorkload, final_states, resources};

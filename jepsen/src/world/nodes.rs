@@ -276,8 +276,8 @@ impl World {
             if let Some(drained) = health.members.iter().find(|member| member.draining) {
                 return Ok(format!("node {} {DRAINED}", drained.id));
             }
-            if health.status != "green" {
-                return Ok(format!("node {id} reports health {}", health.status));
+            if let Some(reason) = health.unsettled() {
+                return Ok(format!("node {id} reports \"{}\"", reason.detail));
             }
             if let Some(away) = health.members.iter().find(|m| m.slots_owned != m.slots_preferred) {
                 let detail = format!("node {} owns {} slots", away.id, away.slots_owned);

@@ -1,7 +1,9 @@
 //! Authentication by bearer token (RFC 6750) or client certificate, followed by authorization
-//! ([`rights`]) and audit logging ([`audit`]). A request from the local host needs credentials too.
+//! ([`rights`]) and audit logging ([`audit`]). A request from the local host needs credentials too,
+//! and a request from a web page is rejected before anything else ([`browser`]).
 
 mod audit;
+pub(crate) mod browser;
 mod caller;
 pub(crate) mod rights;
 pub(crate) mod session;
@@ -10,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderMap, header};
+use axum::http::header;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use holdline_model::Millis;
@@ -21,7 +23,7 @@ use subtle::ConstantTimeEq;
 
 pub use caller::Caller;
 
-use super::problem::kind::{CrossOrigin, HttpsRequired, Unauthorized, Unavailable};
+use super::problem::kind::{HttpsRequired, Unauthorized, Unavailable};
 use super::view::time;
 use super::{AdminOptions, ClusterApi, Problem, routes, token};
 use rights::{AuditRule, Right};
@@ -52,12 +54,15 @@ pub(super) async fn check(
     next: Next,
 ) -> Response {
     let (api, path, headers) = (&*options.api, request.uri().path(), request.headers());
+    if let Err(problem) = browser::check_origin(headers) {
+        return problem.into_response();
+    }
     if routes::PROBES.contains(&path) {
         return next.run(request).await;
     }
     let is_anonymous = !headers.contains_key(header::AUTHORIZATION);
     if options.metrics_are_open && path == routes::METRICS && is_anonymous {
-        return match reject_web_pages(headers) {
+        return match browser::check_host(headers) {
             Ok(()) => next.run(request).await,
             Err(problem) => problem.into_response(),
         };
@@ -84,6 +89,9 @@ pub(super) async fn check(
     if let Err(problem) = right.check(&caller) {
         holdline_metrics::admin_requests_rejected_total("role").increment(1);
         return audit::reject(api, audit::event(api, &request, Some(&caller)), problem).await;
+    }
+    if let Err(problem) = browser::check_content_type(&request) {
+        return problem.into_response();
     }
     audit::run(api, (caller, right.audit), request, next).await
 }
@@ -170,28 +178,6 @@ fn unauthorized(detail: &str) -> Problem {
      directory is readable; from another host use holdline login, --token-file or \
      HOLDLINE_TOKEN; over HTTP send \"Authorization: Bearer TOKEN\"";
     Unauthorized::problem(detail, next_step)
-}
-
-/// Rejects unauthenticated requests from web pages, so that a browser on the node's host cannot be
-/// used to reach the API. Such requests carry Origin or, after DNS rebinding, a host name in Host.
-fn reject_web_pages(headers: &HeaderMap) -> Result<(), Problem> {
-    let host = headers.get(header::HOST).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    if !headers.contains_key(header::ORIGIN) && is_address_or_localhost(host) {
-        return Ok(());
-    }
-    holdline_metrics::admin_requests_rejected_total("cross_origin").increment(1);
-    Err(CrossOrigin::problem(
-        "unauthenticated requests with an Origin header, or with a host name in Host, are rejected",
-        "use the IP address and omit Origin, or send a token",
-    ))
-}
-
-fn is_address_or_localhost(host: &str) -> bool {
-    let name = match host.strip_prefix('[') {
-        Some(v6) => v6.split(']').next().unwrap_or_default(),
-        None => host.split(':').next().unwrap_or_default(),
-    };
-    name.is_empty() || name == "localhost" || name.parse::<std::net::IpAddr>().is_ok()
 }
 
 /// How long a read waits for this node to catch up. It exceeds two intercontinental round trips,

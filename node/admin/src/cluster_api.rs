@@ -48,7 +48,7 @@ pub use routes::RouteApi;
 pub use stats::StatsApi;
 pub use status::{
     ClusterStatus, ListenerStatus, LocalStatus, LostMessages, MemberChangeStatus, MemberStatus,
-    NodeCertificate, RoundTrip, TimerTuning, TrunkStatus, farthest,
+    NOT_RESOLVED_YET, NodeCertificate, RoundTrip, TimerTuning, TrunkStatus, farthest,
 };
 pub use traces::TraceApi;
 

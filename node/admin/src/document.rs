@@ -18,9 +18,9 @@ use utoipa::{IntoResponses, PartialSchema, ToSchema};
 
 use super::auth::rights::{AuditRule, Right, TenantScope};
 use super::problem::kind::{
-    BadRequest, BodyTooLarge, Forbidden, HttpsRequired, KeyReused, OutcomeUnknown,
+    BadRequest, BodyTooLarge, CrossOrigin, Forbidden, HttpsRequired, KeyReused, OutcomeUnknown,
     RequestInProgress, ResponseNotStored, StateUnreadable, Timeout, TooManyRequests, Unauthorized,
-    Unavailable,
+    Unavailable, UnsupportedMediaType,
 };
 use super::problem::{KIND, MEDIA_TYPE};
 use super::{Problem, consistency, handler, idempotency, metered, version};
@@ -86,6 +86,8 @@ fn add_common_problems(path: &str, operation: &mut Operation) {
     responses.extend(Unauthorized::responses());
     responses.extend(Forbidden::responses());
     responses.extend(HttpsRequired::responses());
+    responses.extend(CrossOrigin::responses());
+    responses.extend(UnsupportedMediaType::responses());
     responses.extend(BadRequest::responses());
     responses.extend(BodyTooLarge::responses());
     responses.extend(StateUnreadable::responses());

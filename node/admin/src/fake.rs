@@ -110,6 +110,11 @@ impl Fake {
         fake
     }
 
+    /// Like [`Fake::populated`], but without alarms, so that the cluster is green.
+    pub fn healthy() -> Self {
+        Self { alarms: alarm::FakeAlarms::default(), ..Self::populated() }
+    }
+
     pub fn shared(self) -> Arc<Self> {
         Arc::new(self)
     }
@@ -344,7 +349,7 @@ impl ClusterApi for Fake {
 }
 
 /// Returns a trunk's status: carrier-a is up, and any other is down.
-fn trunk(name: &str) -> TrunkStatus {
+pub(crate) fn trunk(name: &str) -> TrunkStatus {
     let is_well = name == "carrier-a";
     let shut = TrunkState::Down { until: Some(START.plus_ms(10_000)) };
     TrunkStatus {

@@ -1,4 +1,13 @@
-//! Evaluates the cluster's status as green, yellow or red, with reasons and next steps. No I/O.
+//! The cluster's health: green, yellow or red, with reasons and next steps. No I/O.
+//!
+//! [`evaluate`] finds the problems that show in the cluster's status. They feed both the alarms and
+//! [`verdict`], which adds the nodes' reports and the active alarms and is what operators see.
+//!
+//! Invariant: no alarm depends on the verdict, so an alarm cannot keep itself active.
+
+mod verdict;
+
+pub use verdict::{unconfirmed, verdict};
 
 use std::collections::BTreeMap;
 
@@ -8,18 +17,31 @@ use utoipa::ToSchema;
 use holdline_model::NodeId;
 use holdline_raft::FoundingProblem;
 
+use super::alarm::subject;
 use super::cluster_api::{ClusterStatus, LostMessages, MemberStatus};
 
 /// The cluster's overall health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum HealthStatus {
-    /// Healthy, with a failure tolerance of at least 1.
+    /// Every node is ready, no alarm is active, and the failure tolerance is at least 1.
     Green,
     /// Calls are served, but the cluster needs attention.
     Yellow,
-    /// Some or all calls are not served.
+    /// Calls or records are affected: there is no quorum, or a critical condition holds.
     Red,
+}
+
+impl HealthStatus {
+    /// Returns the name that the API uses.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Green => "green",
+            Self::Yellow => "yellow",
+            Self::Red => "red",
+        }
+    }
 }
 
 /// One reason why the cluster is not green.
@@ -31,6 +53,12 @@ pub struct Reason {
     pub code: String,
     /// The affected node; `null` for the whole cluster.
     pub node: Option<u64>,
+    /// The affected object, as in an alarm: `cluster`, `node-2`, or a trunk's name.
+    pub subject: String,
+    /// The ID of the active alarm for this problem, if one has been raised.
+    pub alarm: Option<u64>,
+    /// Whether the problem is gone, and is listed only until its alarm clears.
+    pub resolved: bool,
     /// What is wrong.
     pub detail: String,
     /// How to fix it.
@@ -39,7 +67,7 @@ pub struct Reason {
 
 impl Reason {
     fn about(self, node: NodeId) -> Self {
-        Self { node: Some(node.0), ..self }
+        Self { node: Some(node.0), subject: subject(Some(node)), ..self }
     }
 }
 
@@ -54,14 +82,16 @@ pub struct HealthVerdict {
     pub quorum: usize,
     /// The number of voters that are alive.
     pub voters_alive: usize,
+    /// The members that are not alive.
+    pub down: Vec<NodeId>,
     /// How many more voters can fail before the quorum is lost.
     pub failure_tolerance: usize,
 }
 
-/// Evaluates the cluster's health. `certificates` lists the file and the days to expiry of each of
-/// the reporting node's certificates.
+/// Finds the problems that show in one node's view of the cluster. For the complete picture, see
+/// [`verdict`].
 #[must_use]
-pub fn evaluate(cluster: &ClusterStatus, certificates: &[(String, i64)]) -> HealthVerdict {
+pub fn evaluate(cluster: &ClusterStatus) -> HealthVerdict {
     let voters = cluster.members.iter().filter(|member| member.voter);
     let voters_alive = voters.clone().filter(|member| member.alive).count();
     let quorum = quorum_of(voters.count());
@@ -76,7 +106,6 @@ pub fn evaluate(cluster: &ClusterStatus, certificates: &[(String, i64)]) -> Heal
         let next_step = "see holdline member list and docs/how-to/deploy-a-cluster.md";
         reasons.push(reason(HealthStatus::Yellow, "quorum_in_one_pop", detail, next_step));
     }
-    expiring(cluster, certificates, &mut reasons);
     if serving && failure_tolerance == 0 && voters_alive >= quorum {
         reasons.push(reason(
             HealthStatus::Yellow,
@@ -87,7 +116,8 @@ pub fn evaluate(cluster: &ClusterStatus, certificates: &[(String, i64)]) -> Heal
     }
     reasons.sort_by_key(|reason| std::cmp::Reverse(reason.status));
     let status = reasons.iter().map(|reason| reason.status).max().unwrap_or(HealthStatus::Green);
-    HealthVerdict { status, reasons, quorum, voters_alive, failure_tolerance }
+    let down = cluster.members.iter().filter(|it| !it.alive).map(|it| it.node).collect();
+    HealthVerdict { status, reasons, quorum, voters_alive, down, failure_tolerance }
 }
 
 /// Returns the size of a quorum among `voters`.
@@ -102,7 +132,7 @@ fn founding(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
         let is_member_lost = matches!(problem, FoundingProblem::OtherCluster { .. });
         let status = if is_member_lost { HealthStatus::Yellow } else { HealthStatus::Red };
         let reason = reason(status, problem.code(), problem.to_string(), problem.next_step());
-        reasons.push(Reason { node: problem.node().map(|node| node.0), ..reason });
+        reasons.push(problem.node().into_iter().fold(reason, Reason::about));
     }
 }
 
@@ -112,15 +142,12 @@ fn check_quorum(cluster: &ClusterStatus, alive: usize, quorum: usize, reasons: &
     }
     if cluster.leader.is_none() || alive < quorum {
         let (node, term) = (cluster.served_by, cluster.term);
-        reasons.push(reason(
-            HealthStatus::Red,
-            "no_quorum",
-            format!(
-                "no quorum: node {node} sees {alive} of the {quorum} voters needed, and {} in term {term}",
-                if cluster.leader.is_some() { "a leader" } else { "no leader" }
-            ),
-            RESTORE_QUORUM,
-        ));
+        let detail = if alive < quorum {
+            format!("no quorum: node {node} reaches {alive} of the {quorum} voters needed")
+        } else {
+            format!("no quorum: node {node} is not in contact with a leader in term {term}")
+        };
+        reasons.push(reason(HealthStatus::Red, "no_quorum", detail, RESTORE_QUORUM));
     } else if cluster.formed && !cluster.configured {
         reasons.push(reason(
             HealthStatus::Red,
@@ -145,7 +172,7 @@ fn slots(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
         reasons.push(reason(
             HealthStatus::Red,
             "takeover_stalled",
-            format!("{orphans} slots are owned by nodes that are down, and their calls are waiting for takeover"),
+            format!("{orphans} slots have not been taken over from a failed node"),
             "the leader normally moves them within a second; if it does not, check the quorum",
         ));
     }
@@ -186,15 +213,16 @@ fn slots(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
 fn members(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
     for member in &cluster.members {
         let node = member.node;
-        if let Some(lost) = member.lost {
+        // Missing gossip from a node that is not alive is only a symptom.
+        if let Some(lost) = member.lost.filter(|it| member.alive || *it == LostMessages::Rpc) {
             reasons.push(traffic_lost(cluster.served_by, member, lost));
         } else if !member.alive {
             reasons.push(
                 reason(
                     HealthStatus::Yellow,
                     "node_down",
-                    format!("node {node} is down"),
-                    "start it, and check its log for why it stopped",
+                    format!("node {node} is down, or unreachable from node {}", cluster.served_by),
+                    "if it has stopped, check its log and start it; otherwise check the network",
                 )
                 .about(node),
             );
@@ -203,7 +231,10 @@ fn members(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
                 reason(
                     HealthStatus::Yellow,
                     "draining",
-                    format!("node {node} is drained"),
+                    match member.slots_owned {
+                        0 => format!("node {node} is drained"),
+                        slots => format!("node {node} is draining, and still owns {slots} slots"),
+                    },
                     &format!("when maintenance is finished, run holdline node undrain {node}"),
                 )
                 .about(node),
@@ -224,7 +255,8 @@ fn members(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
         }
     }
     let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for record in cluster.members.iter().filter_map(|member| member.record.as_ref()) {
+    let running = cluster.members.iter().filter(|member| member.alive);
+    for record in running.filter_map(|member| member.record.as_ref()) {
         versions.entry(&record.version).or_default().push(format!("node {}", record.node));
     }
     if versions.len() > 1 {
@@ -255,26 +287,13 @@ fn traffic_lost(here: NodeId, member: &MemberStatus, lost: LostMessages) -> Reas
     reason(HealthStatus::Yellow, code, detail, &next_step).about(node)
 }
 
-fn expiring(cluster: &ClusterStatus, certificates: &[(String, i64)], reasons: &mut Vec<Reason>) {
-    for (file, days) in certificates.iter().filter(|(_, days)| *days < DAYS_BEFORE_EXPIRY) {
-        let node = cluster.served_by;
-        let detail = match days {
-            ..0 => {
-                format!("the certificate {file} of node {node} has expired, so TLS peers reject it")
-            }
-            _ => format!("the certificate {file} of node {node} expires in {days} days"),
-        };
-        reasons
-            .push(reason(HealthStatus::Yellow, "certificate_expiring", detail, RENEW).about(node));
-    }
-}
-
 fn is_draining(member: &MemberStatus) -> bool {
     member.record.as_ref().is_some_and(|record| record.draining)
 }
 
 fn reason(status: HealthStatus, code: &str, detail: String, next_step: &str) -> Reason {
-    Reason { status, code: code.to_owned(), node: None, detail, next_step: next_step.to_owned() }
+    let (code, subject, next_step) = (code.to_owned(), subject(None), next_step.to_owned());
+    Reason { status, code, node: None, subject, alarm: None, resolved: false, detail, next_step }
 }
 
 /// Next steps that are shared with alarms.
@@ -282,9 +301,6 @@ pub(super) const RENEW: &str =
     "replace the file; it is reloaded within seconds, without closing connections";
 pub(super) const RESTORE_QUORUM: &str =
     "start the members that are down, and check the network between the members";
-
-/// A certificate with fewer days left turns the cluster yellow.
-const DAYS_BEFORE_EXPIRY: i64 = 14;
 
 /// Replication lag beyond this is more than a busy follower has in flight.
 pub(super) const MAX_LOG_LAG: u64 = 10_000;
@@ -297,7 +313,7 @@ mod tests {
     fn evaluated(change: fn(&mut ClusterStatus)) -> (HealthStatus, Vec<String>, usize) {
         let mut cluster = fake::cluster_status();
         change(&mut cluster);
-        let verdict = evaluate(&cluster, &[]);
+        let verdict = evaluate(&cluster);
         let codes = verdict.reasons.into_iter().map(|reason| reason.code).collect();
         (verdict.status, codes, verdict.failure_tolerance)
     }
@@ -332,18 +348,6 @@ mod tests {
         let rejected =
             evaluated(|cluster| cluster.rejected_moves = Some("node 4 is not a member".to_owned()));
         assert_eq!(rejected, (HealthStatus::Red, codes(&["slot_moves_rejected"]), 1));
-    }
-
-    #[test]
-    fn a_certificate_that_expires_within_two_weeks_is_yellow() {
-        let cluster = fake::cluster_status();
-        let evaluated = |days| evaluate(&cluster, &[("/etc/sip.pem".to_owned(), days)]);
-        assert_eq!(evaluated(14).status, HealthStatus::Green);
-        let verdict = evaluated(13);
-        assert_eq!(verdict.status, HealthStatus::Yellow);
-        let detail = "the certificate /etc/sip.pem of node 1 expires in 13 days";
-        assert_eq!(verdict.reasons[0].detail, detail);
-        assert!(evaluated(-1).reasons[0].detail.contains("has expired"));
     }
 
     #[test]

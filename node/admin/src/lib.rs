@@ -34,6 +34,7 @@ mod version;
 pub mod view;
 
 pub use auth::Caller;
+pub use auth::browser::is_address_or_localhost;
 pub use auth::session::{Person, Sessions};
 pub use cluster_api::ClusterApi;
 pub use connection::ClientConnection;

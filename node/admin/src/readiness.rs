@@ -1,4 +1,6 @@
 //! The readiness checks of `/readyz`. They use only in-memory status.
+//!
+//! Invariant: if all checks pass, a call sent to the node's own SIP address is accepted.
 
 use super::cluster_api::LocalStatus;
 
@@ -11,6 +13,7 @@ pub(super) struct ReadinessCheck {
 }
 
 /// Runs all checks, in the order in which an operator should look at them.
+#[expect(clippy::too_many_lines, reason = "one message per check")]
 pub(super) fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
     let check = |name, bad: bool, failure: &dyn Fn() -> String| ReadinessCheck {
         name,
@@ -20,7 +23,7 @@ pub(super) fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
     vec![
         check("formed", !status.formed, &|| "the cluster has not been formed yet".to_owned()),
         check("leader", status.leader.is_none(), &|| {
-            "no leader is known: a quorum of members is not reachable".to_owned()
+            "no leader is known: an election is in progress, or there is no quorum".to_owned()
         }),
         check("admitted", !status.takes_part, &|| match status.founding_problems.first() {
             Some(problem) => format!("{problem}; {}", problem.next_step()),
@@ -50,12 +53,21 @@ pub(super) fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
             format!("{free} bytes are free, below the minimum of {}", status.disk_min_free_bytes)
         }),
         check("disk_full", status.disk_protected, &|| {
-            "the disk is nearly full, so other nodes take this node's calls: free some space"
-                .to_owned()
+            "the disk is nearly full, so this node admits no new calls: free some space".to_owned()
         }),
         check("log", !status.log_writable, &|| "the last write to the Raft log failed".to_owned()),
         check("slots", status.slots_recovering > 0, &|| {
             format!("the calls of {} slots are being recovered", status.slots_recovering)
+        }),
+        check("sip", !status.sip_open, &|| {
+            "the node is not yet serving its slots and their SIP addresses".to_owned()
+        }),
+        // Until then another node serves the address, and moving it back can lose a datagram.
+        check("failback", status.slots_away > 0 && !status.draining, &|| {
+            format!("failback is pending for {} of this node's slots", status.slots_away)
+        }),
+        check("dns", status.configured && !status.names_looked_up, &|| {
+            "the host names of the trunks have not been looked up yet".to_owned()
         }),
         check("virtual_ips", status.addresses_missing > 0, &|| {
             format!("{} virtual IPs could not be bound", status.addresses_missing)
@@ -101,6 +113,9 @@ mod tests {
         assert_eq!(failures(|status| status.log_writable = false), ["log"]);
         assert_eq!(failures(|status| status.slots_recovering = 1), ["slots"]);
         assert_eq!(failures(|status| status.addresses_missing = 1), ["virtual_ips"]);
+        assert_eq!(failures(|status| status.sip_open = false), ["sip"]);
+        assert_eq!(failures(|status| status.slots_away = 1), ["failback"]);
+        assert_eq!(failures(|status| status.names_looked_up = false), ["dns"]);
         let elsewhere = failures(|status| status.addresses_elsewhere = 1);
         assert_eq!(elsewhere, ["virtual_ip_conflict"]);
         assert_eq!(failures(|status| status.draining = true), ["draining"]);

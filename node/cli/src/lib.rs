@@ -2,7 +2,7 @@
 //! client of the admin API.
 //!
 //! Results go to standard output, always through [`output`]; everything else goes to standard
-//! error. Each table row is one line, and `-o json` prints the API's response unchanged.
+//! error. Each table row is one line, and `-o json` prints the API's response.
 //! `docs/reference/cli.md` lists all commands and exit codes.
 
 mod args;

@@ -1,8 +1,14 @@
 //! Terminal input and output. This is the only module that writes to standard output.
+//!
+//! Invariant: control characters in the text that commands pass in are escaped here, so commands
+//! need not know which text came from the network. A newline starts a line only in
+//! [`Console::document`], and in a message on standard error, whose further lines are indented.
 
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 
 use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
+use holdline_admin::health::HealthStatus;
+use holdline_telemetry::escape;
 
 /// Standard output and standard error, or buffers in tests.
 pub struct Console {
@@ -40,6 +46,12 @@ impl Console {
         Self { out, err, is_terminal: false, input: None }
     }
 
+    /// Makes the console treat standard output as a terminal.
+    #[cfg(test)]
+    pub(crate) fn on_terminal(self) -> Self {
+        Self { is_terminal: true, ..self }
+    }
+
     /// Makes the console interactive, reading replies to prompts from `input`.
     #[must_use]
     pub fn with_input(self, input: Box<dyn BufRead + Send>) -> Self {
@@ -52,7 +64,7 @@ impl Console {
     /// The prompt cannot be written or the reply cannot be read.
     pub fn confirm(&mut self, question: &str) -> io::Result<bool> {
         let Some(input) = &mut self.input else { return Ok(true) };
-        write!(self.err, "{question} [y/N] ")?;
+        write!(self.err, "{} [y/N] ", indented(question))?;
         self.err.flush()?;
         let mut reply = String::new();
         input.read_line(&mut reply)?;
@@ -64,14 +76,54 @@ impl Console {
     /// # Errors
     /// The write fails. A closed pipe is not an error.
     pub fn line(&mut self, line: &str) -> io::Result<()> {
-        pipe(writeln!(self.out, "{line}").and_then(|()| self.out.flush()))
+        self.record(line).and_then(|_| self.flush()).map(drop)
     }
 
-    /// Writes bytes to standard output without flushing. Returns false if the pipe is closed.
+    /// Writes one line of a stream to standard output without flushing. Returns false if the pipe
+    /// is closed.
     ///
     /// # Errors
     /// The write fails for another reason.
-    pub fn bytes(&mut self, bytes: &[u8]) -> io::Result<bool> {
+    pub fn record(&mut self, line: &str) -> io::Result<bool> {
+        open(self.out.write_all(format!("{}\n", escape(line)).as_bytes()))
+    }
+
+    /// Writes a file's contents, such as a configuration, and keeps its lines and tabs.
+    ///
+    /// # Errors
+    /// See [`Console::line`].
+    pub fn document(&mut self, text: &str) -> io::Result<()> {
+        for line in text.trim_end().lines() {
+            let parts: Vec<_> = line.split('\t').map(escape).collect();
+            pipe(writeln!(self.out, "{}", parts.join("\t")))?;
+        }
+        pipe(self.out.flush())
+    }
+
+    /// Writes a line that contains a health status, in its color if the output is a terminal.
+    ///
+    /// # Errors
+    /// See [`Console::line`].
+    pub fn status(&mut self, before: &str, status: HealthStatus, after: &str) -> io::Result<()> {
+        let (on, off) = match (self.is_terminal, status) {
+            (false, _) => ("", ""),
+            (true, HealthStatus::Green) => ("\x1b[1;32m", "\x1b[0m"),
+            (true, HealthStatus::Yellow) => ("\x1b[1;33m", "\x1b[0m"),
+            (true, HealthStatus::Red) => ("\x1b[1;31m", "\x1b[0m"),
+        };
+        let (before, word, after) = (escape(before), status.as_str(), escape(after));
+        pipe(writeln!(self.out, "{before}{on}{word}{off}{after}").and_then(|()| self.out.flush()))
+    }
+
+    /// Writes data that a file or a pipe must receive unchanged, such as CSV or a backup, without
+    /// flushing. A terminal gets it as one escaped line. Returns false if the pipe is closed.
+    ///
+    /// # Errors
+    /// The write fails for another reason.
+    pub fn data(&mut self, bytes: &[u8]) -> io::Result<bool> {
+        if self.is_terminal {
+            return self.record(String::from_utf8_lossy(bytes).trim_end_matches(['\r', '\n']));
+        }
         open(self.out.write_all(bytes))
     }
 
@@ -87,7 +139,7 @@ impl Console {
     /// pipe is closed.
     pub(crate) fn new_screen(&mut self) -> io::Result<bool> {
         let start: &[u8] = if self.is_terminal { b"\x1b[H\x1b[2J" } else { b"\n" };
-        Ok(self.bytes(start)? && self.flush()?)
+        Ok(open(self.out.write_all(start))? && self.flush()?)
     }
 
     /// Writes a table. `right` lists the indexes of right-aligned columns.
@@ -100,13 +152,15 @@ impl Console {
         right: &[usize],
         rows: Vec<Vec<String>>,
     ) -> io::Result<()> {
+        let escaped =
+            |row: &Vec<String>| Vec::from_iter(row.iter().map(|it| escape(it).into_owned()));
         let mut table = Table::new();
         table
             .load_preset(presets::NOTHING)
             // Never wrap rows: users copy IDs from them, and scripts read them line by line.
             .set_content_arrangement(ContentArrangement::Disabled)
             .set_header(header)
-            .add_rows(rows);
+            .add_rows(rows.iter().map(escaped));
         for column in table.column_iter_mut() {
             column.set_padding((0, PADDING));
             if right.contains(&column.index) {
@@ -120,31 +174,22 @@ impl Console {
         Ok(())
     }
 
-    /// Colours the word `green`, `yellow` or `red` accordingly, if the output is a terminal.
-    #[must_use]
-    pub fn colourize(&self, word: &str) -> String {
-        let colour = match word {
-            "green" => 32,
-            "yellow" => 33,
-            _ => 31,
-        };
-        if self.is_terminal {
-            format!("\u{1b}[1;{colour}m{word}\u{1b}[0m")
-        } else {
-            word.to_owned()
-        }
-    }
-
     /// Writes an informational message to standard error.
     pub fn note(&mut self, text: &str) {
-        let _unwritable = writeln!(self.err, "{text}");
+        let _unwritable = writeln!(self.err, "{}", indented(text));
     }
 
     /// Writes an error or warning to standard error. A write failure is ignored, since there is
     /// nowhere to report it.
     pub fn error(&mut self, text: &str) {
-        let _unwritable = writeln!(self.err, "holdline: {text}");
+        let _unwritable = writeln!(self.err, "holdline: {}", indented(text));
     }
+}
+
+/// Escapes a message, and indents its lines after the first so that none can pass for a message of
+/// its own.
+fn indented(message: &str) -> String {
+    message.lines().map(escape).collect::<Vec<_>>().join("\n  ")
 }
 
 fn open(written: io::Result<()>) -> io::Result<bool> {

@@ -5,6 +5,7 @@ mod audit;
 mod console;
 mod deck;
 mod docs;
+mod escaping;
 mod grammar;
 mod reference;
 mod repeat;
@@ -298,7 +299,7 @@ fn errors_state_the_cause_and_the_fix_and_set_the_exit_code() {
 
 #[test]
 fn an_unreachable_node_is_skipped() {
-    let served = serve(Fake::populated());
+    let served = serve(Fake::healthy());
     let urls = format!("http://127.0.0.1:9,{}", served.url);
     assert!(holdline(&["status", "--url", &urls]).out.starts_with("cluster test is green"));
 }
@@ -403,7 +404,7 @@ fn retention_purge_and_sink_commands_print_their_results() {
 
 #[test]
 fn the_token_is_sent_but_never_accepted_as_an_argument() {
-    let served = serve(Fake::populated());
+    let served = serve(Fake::healthy());
     let mut wrong = tempfile::NamedTempFile::new().unwrap();
     wrong.write_all(b"another-token-0123").unwrap();
     let wrong = ["--token-file", wrong.path().to_str().unwrap()];

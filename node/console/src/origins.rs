@@ -8,7 +8,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
-use holdline_admin::ClientConnection;
+use holdline_admin::{ClientConnection, is_address_or_localhost};
 use holdline_config::SecureUrl;
 
 use crate::{WebConsole, problem};
@@ -58,7 +58,7 @@ pub(crate) async fn guard(
 ) -> Response {
     let origin = request.headers().get(header::ORIGIN).cloned();
     let is_allowed = match origin.as_ref().map(|origin| origin.to_str().unwrap_or_default()) {
-        Some(origin) if !is_same_origin(origin, request.headers()) => {
+        Some(origin) if !is_same_origin(origin, request.headers()) || may_be_rebound(origin) => {
             console.members().iter().any(|member| member == origin)
         }
         Some(_) | None => true,
@@ -103,6 +103,12 @@ pub(crate) fn policy(fallbacks: &[String]) -> String {
 
 fn is_same_origin(origin: &str, headers: &HeaderMap) -> bool {
     origin.split_once("://").is_some_and(|(_, authority)| authority == host(headers))
+}
+
+/// Returns whether the origin could be a foreign page whose host name now resolves to this node.
+/// Over HTTPS, the node's certificate would not match that name.
+fn may_be_rebound(origin: &str) -> bool {
+    origin.strip_prefix("http://").is_some_and(|authority| !is_address_or_localhost(authority))
 }
 
 fn host(headers: &HeaderMap) -> &str {

@@ -181,6 +181,8 @@ async fn cors_and_csp_allow_only_members() {
             ("https://sip2.example.com", true),
             ("https://sip2.example.com.evil", false),
             ("null", false),
+            // The same host, but anyone's DNS can point a name at a plain HTTP port.
+            (&*format!("http://{HOST}"), false),
         ] {
             let response = with(line, "origin", origin).await;
             assert_eq!(response.status().is_success(), may, "{line} from {origin}");

@@ -4,6 +4,7 @@
 //! reports the standard [`process`] metrics. All other metrics are declared in `holdline-metrics`
 //! and recorded by the crates that they describe.
 
+mod escape;
 mod events;
 mod log;
 mod metrics;
@@ -13,6 +14,7 @@ pub mod process;
 #[cfg(test)]
 mod reference;
 
+pub use escape::escape;
 pub use events::recent_events;
 pub use log::{LogSetupError, init as init_log};
 pub use metrics::{MetricsError, install as install_metrics, upkeep};

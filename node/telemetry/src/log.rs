@@ -1,13 +1,18 @@
 //! Sets up logging: text or JSON lines on standard error, and optionally export over OTLP.
+//!
+//! Invariant: an event is one line, and its fields contain no control characters.
 
-use std::io::IsTerminal;
+use std::io::{self, IsTerminal, Write};
 
 use holdline_config::{Config, LogFormat};
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::ParseError;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use tracing_subscriber::{EnvFilter, fmt};
 
+use crate::escape;
 use crate::events::EventLayer;
 use crate::otlp::OtlpExporter;
 
@@ -41,14 +46,43 @@ pub fn init(node: &Config) -> Result<(), LogSetupError> {
     let filter = EnvFilter::builder()
         .parse(directives(&config.level))
         .map_err(|source| LogSetupError::Level { level: config.level.clone(), source })?;
-    let lines = fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    let lines = fmt().with_env_filter(filter);
     match config.format {
-        LogFormat::Json => lines.json().flatten_event(true).finish().with(events).try_init()?,
+        LogFormat::Json => {
+            let lines = lines.with_writer(|| EscapedLine(io::stderr()));
+            lines.json().flatten_event(true).finish().with(events).try_init()?
+        }
         LogFormat::Text => {
-            lines.with_ansi(std::io::stderr().is_terminal()).finish().with(events).try_init()?
+            let lines = lines.with_writer(io::stderr).with_ansi(io::stderr().is_terminal());
+            lines.fmt_fields(EscapedFields).finish().with(events).try_init()?
         }
     }
     Ok(())
+}
+
+/// Escapes the fields of events and spans. The rest of a text line keeps its colors.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut to: Writer<'w>, fields: R) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        to.write_str(&escape(&text))
+    }
+}
+
+/// Escapes what JSON allows unescaped, such as U+009B. Each write must be one complete line.
+struct EscapedLine<W>(W);
+
+impl<W: Write> Write for EscapedLine<W> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let escaped = format!("{}\n", escape(String::from_utf8_lossy(line).trim_end_matches('\n')));
+        self.0.write_all(escaped.as_bytes()).map(|()| line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
 }
 
 /// Returns the filter directives for a configured level.
@@ -66,6 +100,33 @@ fn directives(level: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_field_cannot_forge_a_line_or_control_the_terminal() {
+        #[derive(Clone, Default)]
+        struct Buffer(std::sync::Arc<parking_lot::Mutex<Vec<u8>>>);
+        impl Write for Buffer {
+            fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+                self.0.lock().write(bytes)
+            }
+            fn flush(&mut self) -> io::Result<()> {
+                Ok(())
+            }
+        }
+        let log = || {
+            let from = "a\u{9b}\u{202e}\nb";
+            tracing::info_span!("call", %from).in_scope(|| tracing::info!(%from, "from {from}"));
+        };
+        let buffer = Buffer::default();
+        let (one, other) = (buffer.clone(), buffer.clone());
+        let text = fmt().with_ansi(false).with_writer(move || one.clone());
+        tracing::subscriber::with_default(text.fmt_fields(EscapedFields).finish(), log);
+        let json = fmt().with_writer(move || EscapedLine(other.clone())).json();
+        tracing::subscriber::with_default(json.finish(), log);
+        let written = String::from_utf8(buffer.0.lock().clone()).unwrap();
+        assert_eq!(written.lines().count(), 2, "{written}");
+        assert!(written.lines().all(|it| it.is_ascii() && it.contains(r"a\u009b\u202e\nb")));
+    }
 
     #[test]
     fn only_plain_levels_silence_libraries() {

@@ -464,6 +464,11 @@ declare_metrics! {
     }
 
     "Alarms" {
+        /// The cluster's health, as `holdline status` shows it: 0 is green, 1 is yellow and 2 is
+        /// red. A node that cannot reach the leader reports 2. Updated every two seconds.
+        health_status(): Gauge;
+        /// How many more nodes can fail, as `holdline status` shows it.
+        failure_tolerance(): Gauge;
         /// Active alarms that are not silenced. Cluster-wide.
         alarms_active(kind, severity): Gauge;
         /// Alarms that the leader cannot raise because the maximum number of active alarms is
@@ -485,7 +490,7 @@ declare_metrics! {
         /// API requests that failed with a 5xx status.
         admin_errors_total(status): Counter;
         /// API requests that were rejected before they were processed. `reason` is `token`, `role`,
-        /// `http` (TLS is required), `cross_origin`, `handshake`, or the concurrency limit that was
+        /// `http` (TLS is required), `cross_origin`, `content_type`, `handshake`, or the concurrency limit that was
         /// reached: `busy`, `exports` or `backups`.
         admin_requests_rejected_total(reason): Counter;
         /// API requests with an `Idempotency-Key`. `outcome` is `replayed`, `in_use` (the first

@@ -299,6 +299,9 @@ impl Admin {
         if let Some(token) = self.token() {
             request = request.header("Authorization", format!("Bearer {token}"));
         }
+        if method != "GET" {
+            request = request.header("Content-Type", "application/json");
+        }
         if let Some(key) = key {
             request = request.header("Idempotency-Key", key);
         }

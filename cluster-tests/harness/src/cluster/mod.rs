@@ -23,12 +23,12 @@ pub use config::{
     WS_PORT, v6_port,
 };
 pub use metrics::Metrics;
-pub use node::{NodeProcess, NodeProcessError, Usage};
+pub use node::{NodeProcess, NodeProcessError, ProcessWatch, Usage};
 pub use preload::{FakeClocks, faulty_sync};
 pub use running::{Cluster, ClusterError};
 pub use site::{Site, SiteTaken};
 pub use view::{
-    CallView, CdrView, Changed, Health, MemberStatus, MemberView, MemberVotes, Members, OwnerView,
-    SlotView,
+    CallView, CdrView, Changed, Health, HealthReason, MemberStatus, MemberView, MemberVotes,
+    Members, OwnerView, SlotView,
 };
 pub use volume::Volume;

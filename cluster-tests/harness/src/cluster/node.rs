@@ -5,6 +5,8 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -37,6 +39,20 @@ pub struct NodeProcess {
     /// Additional environment variables.
     pub env: Vec<(String, String)>,
     child: Option<Child>,
+    watch: ProcessWatch,
+}
+
+/// Observes a node's process from another task, across restarts.
+#[derive(Clone, Debug, Default)]
+pub struct ProcessWatch(Arc<AtomicU32>);
+
+impl ProcessWatch {
+    /// Returns whether the process exists, and is neither paused nor a zombie.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.0.load(Ordering::Relaxed)));
+        stat.is_ok_and(|stat| !is_stopped(&stat) && !stat.contains(") Z "))
+    }
 }
 
 #[derive(thiserror::Error)]
@@ -75,6 +91,7 @@ impl NodeProcess {
             program: None,
             env: Vec::new(),
             child: None,
+            watch: ProcessWatch::default(),
         }
     }
 
@@ -107,8 +124,15 @@ impl NodeProcess {
             .stderr(err)
             .spawn()
             .map_err(|cause| NodeProcessError::Start { program: program.to_owned(), cause })?;
+        self.watch.0.store(child.id(), Ordering::Relaxed);
         self.child = Some(child);
         Ok(())
+    }
+
+    /// Returns a handle that observes this node's current and future processes.
+    #[must_use]
+    pub fn watch(&self) -> ProcessWatch {
+        self.watch.clone()
     }
 
     /// Returns whether the process was started and not stopped by the test. It may have crashed;

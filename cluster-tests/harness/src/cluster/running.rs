@@ -287,9 +287,7 @@ impl Cluster {
             "the cluster is healthy and every slot is on its preferred owner",
             |all| {
                 let has_failed_back = |health: &Health| {
-                    // A single node has no failure tolerance, so it is never green.
-                    let best = if health.members.len() == 1 { "yellow" } else { "green" };
-                    health.status == best
+                    health.is_settled()
                         && health.members.iter().all(|m| m.slots_owned == m.slots_preferred)
                         && health.members.iter().any(|m| m.slots_owned > 0)
                 };

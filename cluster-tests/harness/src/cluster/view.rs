@@ -19,6 +19,49 @@ pub struct Health {
     /// Number of active calls.
     pub calls: u64,
     pub members: Vec<MemberView>,
+    /// Why the cluster is not green.
+    pub reasons: Vec<HealthReason>,
+}
+
+/// One reason of a [`Health`].
+#[derive(Clone, Debug, Deserialize)]
+pub struct HealthReason {
+    pub code: String,
+    pub detail: String,
+    /// Whether the problem is gone, and only its alarm has yet to clear.
+    #[serde(default)]
+    pub resolved: bool,
+}
+
+impl Health {
+    /// Returns the first problem with the nodes themselves. Alarms that are about to clear do not
+    /// count, nor do trunks, traffic and the condition of the test machine.
+    #[must_use]
+    pub fn unsettled(&self) -> Option<&HealthReason> {
+        const UNRELATED: [&str; 9] = [
+            "trunk_",
+            "anomaly",
+            "flood",
+            "overload",
+            "receiver_",
+            "retention_",
+            "certificate_",
+            "clock_",
+            "disk_space_low",
+        ];
+        self.reasons.iter().find(|reason| {
+            // A single node never has any failure tolerance.
+            let is_inherent = self.members.len() == 1 && reason.code == "quorum_at_risk";
+            let is_unrelated = UNRELATED.iter().any(|prefix| reason.code.starts_with(prefix));
+            !(reason.resolved || is_inherent || is_unrelated)
+        })
+    }
+
+    /// Returns whether the cluster is green, or would be but for what [`Self::unsettled`] ignores.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        self.unsettled().is_none()
+    }
 }
 
 #[derive(Clone, Debug, Deserialize)]

@@ -42,7 +42,7 @@ macro_rules! alarm_kinds {
 
 alarm_kinds! {
     NoQuorum "no_quorum" Critical:
-        "The node sees no leader, or fewer voters than a quorum. No calls are served. This \
+        "The node sees no leader, or fewer voters than a quorum, so it serves no calls. This \
             alarm cannot be committed, so it is listed but never sent to receivers: alert on it \
             from outside, with the Prometheus rule `HoldlineNoQuorum` or a check of `/readyz`."
         => "Start the members that are down, and check the network between the members.";
@@ -52,7 +52,7 @@ alarm_kinds! {
         => "Restart or replace the failed member, or add members. Do not restart any other node \
             meanwhile.";
     TakeoverStalled "takeover_stalled" Critical:
-        "A node that is down still owns slots, so its calls have not been taken over."
+        "A node that is not renewing its lease still owns slots: they have not been taken over."
         => "Undrain a node, or start one that can serve calls.";
     SlotsOrphaned "slots_orphaned" Critical:
         "Some slots are owned by a node that is not a member."
@@ -66,8 +66,8 @@ alarm_kinds! {
         => "Find the address in the node's log. Grant the node `CAP_NET_ADMIN`, or remove the \
             address from the other host.";
     TrunkDown "trunk_down" Critical:
-        "A node sends no calls to a trunk because OPTIONS pings time out, too many calls \
-            failed, or the host name does not resolve."
+        "A node has marked a trunk as down because OPTIONS pings fail, calls \
+            failed, it sent 503 with Retry-After, or the host name does not resolve."
         => "Run `holdline trunk show NAME`, and contact the trunk's operator. The alarm clears \
             when a ping or a call succeeds, or after `holdline trunk disable NAME`.";
     ResourceUnusable "resource_unusable" Critical:
@@ -83,17 +83,18 @@ alarm_kinds! {
         => "Free disk space now, or shorten the CDR retention. A node stops when its disk is \
             completely full.";
     Overload "overload" Critical:
-        "A node is overloaded and rejects some new calls with 503."
+        "A node is overloaded and limits the rate of new calls. Calls above the limit get 503."
         => "Run `holdline protection` to see what is slow and `holdline top tenants` to see \
             where the calls come from, then set a limit.";
     NodeDown "node_down" Warning:
-        "The leader cannot reach a member."
-        => "Start the node, and check its log to see why it stopped.";
+        "A member is not renewing its lease: it has stopped, cannot reach the leader, or has \
+            given up the lease."
+        => "Check the node's log. Start the node if it has stopped, or else check the network.";
     Anomaly "anomaly" Warning:
         "The ASR, NER or PDD of a trunk or destination is much worse than its baseline."
         => "Run `holdline stats compare`. Route around the trunk, or contact the carrier.";
     CertificateExpiring "certificate_expiring" Warning:
-        "A certificate expires in less than 10 days."
+        "A certificate expires in less than 14 days."
         => "Replace the certificate file. The node reloads it without a restart.";
     CertificateUnreadable "certificate_unreadable" Warning:
         "The files of a trunk's client certificate no longer load. The node uses its copy in \
@@ -115,8 +116,8 @@ alarm_kinds! {
         => "Check the member's disk latency (`holdline_log_sync_duration_seconds`) and its \
             network.";
     Flood "flood" Warning:
-        "The per-source rate limiter of a node drops at least 100 messages per second. The \
-            alarm clears at 50."
+        "A node drops at least 100 messages per second from banned or rate-limited sources. \
+            The alarm clears at 50."
         => "Find the sources with `holdline top sources`. Block them upstream, or add them to \
             the allow list if they are customers.";
     VersionMismatch "version_mismatch" Warning:
@@ -124,7 +125,7 @@ alarm_kinds! {
             `alarms.raise_after_ms` (10 minutes by default)."
         => "Finish the rolling upgrade.";
     ConfigMismatch "config_mismatch" Warning:
-        "A node cannot read the latest cluster configuration and is using an older version."
+        "A node has not activated the latest cluster configuration and is using an older version."
         => "Check the node's log for the reason. Upgrade the node, or run `holdline config \
             rollback`.";
     QuorumInOnePop "quorum_in_one_pop" Warning:

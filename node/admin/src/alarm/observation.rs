@@ -13,8 +13,9 @@ use serde::{Deserialize, Serialize};
 use super::AlarmKind::{
     self, Anomaly, ConfigMismatch, GossipUnreachable, RpcUnreachable, TrunkDown,
 };
-use crate::cluster_api::{ClusterStatus, LocalStatus, TrunkStatus};
+use crate::cluster_api::{ClusterStatus, LocalStatus, NOT_RESOLVED_YET, TrunkStatus};
 use crate::health::{self, Reason};
+use crate::readiness;
 use crate::view::time;
 
 /// The state of all alarm conditions at one point in time. A condition in neither list is absent.
@@ -58,6 +59,9 @@ pub struct NodeVitals {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
+    /// False while the node has no current findings: just after it started, or if its disk hangs.
+    /// The report then holds only its readiness.
+    pub(crate) is_complete: bool,
     own: Observation,
     pop: Name,
     has_stats: bool,
@@ -65,6 +69,10 @@ pub struct NodeReport {
     trunks_cleared: BTreeSet<String>,
     /// Trunks with an active alarm that are in the `recovering` state.
     trunks_recovering: BTreeSet<String>,
+    /// The readiness checks that fail, each with its cause.
+    failed_checks: Vec<(String, String)>,
+    /// Whether the node is a voter that holds the whole log.
+    is_caught_up: bool,
 }
 
 impl Observation {
@@ -81,7 +89,17 @@ impl Observation {
             if member.log_lag.is_none_or(|lag| lag > health::MAX_LOG_LAG / 2) {
                 all.unknown.push(AlarmKind::ReplicationLag.matcher(Some(&subject)));
             }
-            if let Some(report) = reports.get(&member.node) {
+            if let Some(report) = reports.get(&member.node).filter(|_| !member.alive) {
+                // The node serves no calls, so only its findings about itself are current.
+                let cause =
+                    format!("node {} is running, but is not renewing its lease", member.node);
+                let running = AlarmKind::NodeDown.finding(&subject, &cause, "check its log");
+                if let Some(down) = all.found.iter_mut().find(|it| it.key == running.key) {
+                    *down = running;
+                }
+                let own = report.own.found.iter().filter(|it| it.key.subject == subject);
+                all.found.extend(own.cloned());
+            } else if let Some(report) = reports.get(&member.node).filter(|it| it.is_complete) {
                 all.found.extend_from_slice(&report.own.found);
                 all.unknown.extend_from_slice(&report.own.unknown);
                 continue;
@@ -93,6 +111,11 @@ impl Observation {
                 all.unknown.extend(BETWEEN_NODES.map(|kind| kind.matcher(None)));
                 all.unknown.extend([TrunkDown, Anomaly].map(|kind| kind.matcher(None)));
             }
+        }
+        // Gossip may notice that a node has died before another node's RPC probes do.
+        for member in facts.members.iter().filter(|member| !member.alive) {
+            let gossip = GossipUnreachable.matcher(Some(&subject(Some(member.node))));
+            all.found.retain(|it| !gossip.matches(&it.key));
         }
         if !reports.values().any(|it| it.has_stats) {
             all.unknown.push(Anomaly.matcher(None));
@@ -113,7 +136,7 @@ impl Observation {
 
     /// Returns whether the state of a condition that was not found is unknown. That includes alarm
     /// kinds from a newer version.
-    pub(super) fn is_unknown(&self, key: &AlarmKey) -> bool {
+    pub(crate) fn is_unknown(&self, key: &AlarmKey) -> bool {
         AlarmKind::from_name(&key.kind).is_none() || self.unknown.iter().any(|it| it.matches(key))
     }
 }
@@ -129,7 +152,8 @@ impl NodeReport {
     ) -> Self {
         let me = facts.members.iter().find(|member| member.node == local.node);
         let pop = me.map(|me| me.pop.clone()).unwrap_or_default();
-        let mut report = Self { own: of_node(local, vitals), pop, ..Self::default() };
+        let mut report =
+            Self { is_complete: true, own: of_node(local, vitals), pop, ..Self::default() };
         report.own.found.extend(of_resources(local.node, vitals));
         let is_own = |it: &Finding| BETWEEN_NODES.iter().any(|kind| kind.as_str() == it.key.kind);
         report.own.found.extend(of_health(facts).filter(is_own));
@@ -147,13 +171,14 @@ impl NodeReport {
             // A trunk that has been tried since startup is up only if its breaker has closed again.
             let tried = |it: &TrunkHealth| it.latency_ms.or(it.quality.map(u32::from));
             let health = trunk.map(|it| it.health.as_ref().map(|it| (&it.state, tried(it))));
+            let is_resolved = trunk.is_some_and(|it| !matches!(it.resolves_to, Some(Err(_))));
             match health {
                 None | Some(Some((TrunkState::Disabled, _) | (TrunkState::Up, Some(_)))) => {
                     report.trunks_cleared.insert(name.to_owned());
                 }
                 // This alarm needs only a successful DNS lookup to clear. A failed lookup was
                 // reported above.
-                Some(Some((TrunkState::Up, None))) if cause.contains(UNRESOLVED) => {
+                Some(Some((TrunkState::Up, None))) if cause.contains(UNRESOLVED) && is_resolved => {
                     report.trunks_cleared.insert(name.to_owned());
                 }
                 Some(Some((TrunkState::Recovering(_), _))) => {
@@ -166,14 +191,37 @@ impl NodeReport {
                 ) => {}
             }
         }
-        report
+        report.with_readiness(local)
+    }
+
+    /// Updates the parts of the report that change from one moment to the next.
+    #[must_use]
+    pub fn with_readiness(mut self, local: &LocalStatus) -> Self {
+        let checks = readiness::checks(local).into_iter();
+        self.failed_checks =
+            checks.filter_map(|it| Some((it.name.to_owned(), it.failure?))).collect();
+        self.is_caught_up = local.safe && local.takes_part;
+        // An address is missing for a moment whenever it moves.
+        if local.addresses_missing + local.addresses_elsewhere == 0 {
+            self.own.found.retain(|it| it.key.kind != AlarmKind::VirtualIpUnavailable.as_str());
+        }
+        self
+    }
+
+    /// Returns the name and cause of each readiness check that fails.
+    pub(crate) fn failed_checks(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.failed_checks.iter().map(|(check, why)| (&**check, &**why))
+    }
+
+    pub(crate) const fn is_caught_up(&self) -> bool {
+        self.is_caught_up
     }
 }
 
 /// Returns the health reasons that are also alarm kinds. Others, such as a drained node, raise no
 /// alarm.
 fn of_health(facts: &ClusterStatus) -> impl Iterator<Item = Finding> {
-    health::evaluate(facts, &[]).reasons.into_iter().filter_map(|reason| {
+    health::evaluate(facts).reasons.into_iter().filter_map(|reason| {
         let Reason { code, node, detail, next_step, .. } = reason;
         Some(AlarmKind::from_name(&code)?.finding(&subject(node.map(NodeId)), &detail, &next_step))
     })
@@ -193,11 +241,10 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
     if let Some((file, end)) = vitals.certificates.iter().min_by_key(|(_, end)| *end) {
         let until = time::format(*end);
         let problem = |verb| format!("has a certificate that {verb} at {until}: {file}");
-        if end.since(vitals.now) < CERTIFICATE_MS {
-            find(AlarmKind::CertificateExpiring, &problem("expires"), health::RENEW);
-        }
         if *end <= vitals.now {
             find(AlarmKind::CertificateExpired, &problem("expired"), health::RENEW);
+        } else if end.since(vitals.now) < CERTIFICATE_MS {
+            find(AlarmKind::CertificateExpiring, &problem("expires"), health::RENEW);
         }
     }
     let free_space =
@@ -221,7 +268,10 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
         );
     }
     if local.addresses_missing + local.addresses_elsewhere > 0 {
-        let problem = "cannot bind a virtual IP, or another host uses the same address";
+        let problem = match local.addresses_elsewhere {
+            0 => "has not bound all of its virtual IPs",
+            _ => "holds a virtual IP that is also in use on another host",
+        };
         find(
             AlarmKind::VirtualIpUnavailable,
             problem,
@@ -251,7 +301,7 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
     if vitals.is_overloaded {
         let next_step = "run `holdline protection` to see what is slow, and `holdline top tenants` to \
              see where the calls come from";
-        find(AlarmKind::Overload, "is overloaded and rejects some new calls with 503", next_step);
+        find(AlarmKind::Overload, "is overloaded and limits the rate of new calls", next_step);
     }
     if vitals.is_config_behind {
         let next_step = "check the node's log for the reason, then upgrade the node or run `holdline config rollback`";
@@ -297,9 +347,11 @@ fn of_trunk(trunk: &TrunkStatus, pop: &str) -> Option<Finding> {
     let (name, health) = (&trunk.name, trunk.health.as_ref()?);
     let why = match (&health.state, &trunk.resolves_to, health.reachability) {
         (TrunkState::Disabled | TrunkState::Unusable(_), ..) => return None,
-        (_, Some(Err(error)), _) => format!("{UNRESOLVED}: {error}"),
-        (TrunkState::Down { .. }, _, Reachability::Unreachable) => "OPTIONS ping timed out".into(),
-        (TrunkState::Down { .. }, ..) => "too many calls failed".into(),
+        (_, Some(Err(error)), _) if error != NOT_RESOLVED_YET => format!("{UNRESOLVED}: {error}"),
+        (TrunkState::Down { .. }, _, Reachability::Unreachable) => {
+            "OPTIONS pings timed out or were rejected".into()
+        }
+        (TrunkState::Down { .. }, ..) => "calls failed, or it sent 503 with Retry-After".into(),
         (TrunkState::Up | TrunkState::Recovering(_), ..) => return None,
     };
     let cause = format!("trunk {name} ({}) is down from PoP {pop}: {why}", trunk.address);
@@ -313,7 +365,8 @@ fn trunks_down(table: &AlarmTable) -> impl Iterator<Item = (&str, &str)> {
     all.filter(|it| it.key.kind == TrunkDown.as_str()).map(|it| (&*it.key.subject, &*it.cause))
 }
 
-fn subject(node: Option<NodeId>) -> String {
+/// Returns the subject of alarms and health reasons about a node, or about the whole cluster.
+pub(crate) fn subject(node: Option<NodeId>) -> String {
     node.map_or_else(|| "cluster".to_owned(), |node| format!("node-{node}"))
 }
 
@@ -322,7 +375,6 @@ const BETWEEN_NODES: [AlarmKind; 2] = [GossipUnreachable, RpcUnreachable];
 
 const UNRESOLVED: &str = "its host name does not resolve";
 
-/// The alarm is raised 10 days before expiry, four days after the health check starts to warn.
-const CERTIFICATE_MS: u64 = 10 * 86_400_000;
+const CERTIFICATE_MS: u64 = 14 * 86_400_000;
 const CLOCK_OFF_MS: u64 = 1_000;
 const FLOOD_PER_S: u64 = 100;

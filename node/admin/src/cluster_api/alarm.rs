@@ -5,6 +5,7 @@ use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
 
 use super::{ClusterApiError, ClusterStatus};
 use crate::alarm::NodeReport;
+use crate::health::HealthVerdict;
 
 /// Reads and changes alarms.
 #[async_trait]
@@ -25,6 +26,10 @@ pub trait AlarmApi: Send + Sync + 'static {
 
     /// Returns this node's latest findings, or `None` just after startup.
     fn alarm_report(&self) -> Option<NodeReport>;
+
+    /// Returns the cluster's health. Every node that can reach the leader returns the leader's
+    /// verdict.
+    async fn health(&self) -> Result<HealthVerdict, ClusterApiError>;
 
     /// Commits a command and returns the log index.
     async fn change_alarms(&self, command: AlarmCommand) -> Result<u64, ClusterApiError>;

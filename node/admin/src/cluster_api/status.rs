@@ -56,6 +56,13 @@ pub struct LocalStatus {
     pub slots_owned: usize,
     /// The number of owned slots whose calls are still being recovered.
     pub slots_recovering: usize,
+    /// The number of slots that have yet to fail back to this node.
+    pub slots_away: usize,
+    /// Whether the node has announced itself, serves every slot that it owns, and listens on their
+    /// addresses.
+    pub sip_open: bool,
+    /// Whether the host names of the trunks have been looked up once since the node started.
+    pub names_looked_up: bool,
     /// The number of virtual IPs that the node should hold but could not bind.
     pub addresses_missing: usize,
     /// The number of its virtual IPs that are also in use on another host.
@@ -252,6 +259,9 @@ pub struct NodeCertificate {
     /// The parsed contents.
     pub contents: CertificateInfo,
 }
+
+/// The error in [`TrunkStatus::resolves_to`] until the first lookup has finished.
+pub const NOT_RESOLVED_YET: &str = "not resolved yet";
 
 /// A trunk's status as seen by one node.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,8 +8,9 @@ use holdline_model::{Command, Reply, State as _};
 use parking_lot::Mutex;
 
 use super::{Fake, START};
-use crate::alarm::{AlarmKind, NodeReport};
-use crate::cluster_api::{AlarmApi, ClusterApiError, ClusterStatus};
+use crate::alarm::{AlarmKind, NodeReport, NodeVitals, Observation};
+use crate::cluster_api::{AlarmApi, ClusterApi as _, ClusterApiError, ClusterStatus, LocalStatus};
+use crate::health::{self, HealthVerdict};
 
 /// The replicated state of alarms.
 #[derive(Debug, Default)]
@@ -71,6 +72,19 @@ impl AlarmApi for Fake {
 
     fn alarm_report(&self) -> Option<NodeReport> {
         None
+    }
+
+    async fn health(&self) -> Result<HealthVerdict, ClusterApiError> {
+        let (cluster, table, vitals) =
+            (self.cluster().await?, self.alarms.table(), NodeVitals::default());
+        let alive = cluster.members.iter().filter(|member| member.alive);
+        let reports = alive.map(|member| {
+            let local = LocalStatus { node: member.node, ..self.local() };
+            (member.node, NodeReport::new((&cluster, &local), &vitals, &[], &table))
+        });
+        let reports = reports.collect();
+        let seen = Observation::of_cluster(&cluster, &reports, &table);
+        Ok(health::verdict(&cluster, &reports, &seen, &table))
     }
 
     async fn change_alarms(&self, command: AlarmCommand) -> Result<u64, ClusterApiError> {

@@ -5,12 +5,12 @@ use holdline_model::NodeId;
 
 use super::Fake;
 use crate::cluster_api::{Checkup, DiagnosticsApi, DiagnosticsError, TestCallOrder};
-use crate::view::{FindingView, NodeReportView, TestCallView};
+use crate::view::{NodeReportView, TestCallView};
 
 #[async_trait]
 impl DiagnosticsApi for Fake {
     async fn checkup(&self, _node: NodeId) -> Result<Checkup, DiagnosticsError> {
-        Ok(Checkup { findings: FindingView::of_health(self).await, ..Checkup::default() })
+        Ok(Checkup::default())
     }
 
     async fn report(&self, _node: NodeId) -> Result<NodeReportView, DiagnosticsError> {

@@ -4,9 +4,8 @@
 use axum::Json;
 use axum::extract::State;
 
-use crate::cluster_api::NodeCertificate;
-use crate::view::{ClusterHealthView, days_left};
-use crate::{AdminOptions, ClusterApi, Problem};
+use crate::view::ClusterHealthView;
+use crate::{AdminOptions, Problem};
 
 /// Show the cluster's health: green, yellow or red, with reasons
 #[utoipa::path(
@@ -18,14 +17,7 @@ use crate::{AdminOptions, ClusterApi, Problem};
 pub(crate) async fn cluster_health(
     State(options): State<AdminOptions>,
 ) -> Result<Json<ClusterHealthView>, Problem> {
-    health_of(&*options.api).await.map(Json)
-}
-
-pub(super) async fn health_of(api: &dyn ClusterApi) -> Result<ClusterHealthView, Problem> {
-    let cluster = api.cluster().await?;
-    let now = api.now();
-    let all = api.certificates();
-    let days = |each: &NodeCertificate| (each.path.display().to_string(), days_left(each, now));
-    let certificates: Vec<_> = all.iter().map(days).collect();
-    Ok(ClusterHealthView::new(&cluster, &api.local(), &certificates))
+    let api = &options.api;
+    let verdict = api.health().await?;
+    Ok(Json(ClusterHealthView::new(verdict, &api.cluster().await?, &api.local())))
 }

@@ -5,19 +5,21 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::State;
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::cluster_health::health_of;
 use crate::cluster_api::Checkup;
+use crate::health::HealthStatus;
 use crate::params::{NodePath, PathParams};
 use crate::problem::kind::{BadRequest, NotFound};
-use crate::{AdminOptions, ClusterApi, Problem};
+use crate::{AdminOptions, Problem};
 
 /// The findings of all nodes.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DoctorView {
+    /// The cluster's health, as in `GET /v1/cluster/health`. Its reasons are the first `items`.
+    pub status: HealthStatus,
     /// The number of nodes that responded.
     pub responded: usize,
     /// The number of members.
@@ -31,8 +33,7 @@ pub struct DoctorView {
 pub struct FindingView {
     /// The nodes that report the problem.
     pub nodes: Vec<u64>,
-    /// The check: `clock`, `ports`, `dns`, `mtu`, `certificates`, `virtual_ip`, the name of a
-    /// `/readyz` check, or the code of a health reason.
+    /// The check: `ports`, `mtu`, `certificates`, `virtual_ip`, or the code of a health reason.
     pub check: String,
     /// What is wrong.
     pub detail: String,
@@ -60,8 +61,18 @@ pub(crate) async fn doctor(
     State(options): State<AdminOptions>,
 ) -> Result<Json<DoctorView>, Problem> {
     let cluster = options.api.quick_status();
-    let responses = join_all(cluster.members.iter().map(|it| options.api.checkup(it.node))).await;
-    let mut view = DoctorView { responded: 0, members: responses.len(), items: Vec::new() };
+    let checks = join_all(cluster.members.iter().map(|it| options.api.checkup(it.node)));
+    let (health, responses) = join(options.api.health(), checks).await;
+    let health = health?;
+    let mut view = DoctorView {
+        status: health.status,
+        responded: 0,
+        members: responses.len(),
+        items: Vec::new(),
+    };
+    for it in &health.reasons {
+        view.add(cluster.served_by.0, FindingView::new(&it.code, it.detail.clone(), &it.next_step));
+    }
     let mut checkups = BTreeMap::new();
     for (member, response) in cluster.members.iter().zip(responses) {
         match response {
@@ -69,12 +80,12 @@ pub(crate) async fn doctor(
                 checkup.findings.iter().for_each(|found| view.add(member.node.0, found.clone()));
                 checkups.insert(member.node.0, checkup);
             }
-            Err(error) if member.alive => {
+            Err(error) if !health.down.contains(&member.node) => {
                 let next_step = "run holdline doctor on its host";
                 let found = FindingView::new("unchecked", error.to_string(), next_step);
                 view.add(cluster.served_by.0, found);
             }
-            // The other nodes already report that this one is down.
+            // The health reasons already include this node.
             Err(_) => {}
         }
     }
@@ -140,22 +151,6 @@ impl FindingView {
     pub fn new(check: &str, detail: String, next_step: &str) -> Self {
         Self { nodes: Vec::new(), check: check.to_owned(), detail, next_step: next_step.to_owned() }
     }
-
-    /// Returns the cluster's health reasons and this node's failed readiness checks as findings.
-    pub async fn of_health(api: &dyn ClusterApi) -> Vec<Self> {
-        let health = match health_of(api).await {
-            Ok(health) => health,
-            Err(problem) => return vec![Self::new("state", problem.detail, &problem.next_step)],
-        };
-        let next_step = "the node is not ready until this is resolved; see its log for details";
-        let failed_checks =
-            health.failed_checks.into_iter().map(|(check, why)| Self::new(&check, why, next_step));
-        let reasons = health.reasons.into_iter();
-        reasons
-            .map(|it| Self::new(&it.code, it.detail, &it.next_step))
-            .chain(failed_checks)
-            .collect()
-    }
 }
 
 #[cfg(test)]
@@ -170,7 +165,12 @@ mod tests {
             ..Checkup::default()
         };
         let found = |one, two| {
-            let mut view = DoctorView { responded: 3, members: 3, items: Vec::new() };
+            let mut view = DoctorView {
+                status: HealthStatus::Green,
+                responded: 3,
+                members: 3,
+                items: Vec::new(),
+            };
             view.compare(&[(1, one), (2, two), (3, Checkup::default())].into());
             view.items.iter().map(|it| format!("{} {:?}", it.check, it.nodes)).collect::<Vec<_>>()
         };

@@ -340,7 +340,7 @@ impl From<ChangedMembership> for MembershipChangeView {
 
 impl From<&ClusterStatus> for MembersView {
     fn from(cluster: &ClusterStatus) -> Self {
-        let verdict = evaluate(cluster, &[]);
+        let verdict = evaluate(cluster);
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
         let voters = cluster.members.iter().filter(|member| member.voter).count();
         let votes = ToleranceView {

@@ -6,12 +6,11 @@ use axum::response::IntoResponse;
 use holdline_telemetry::process;
 
 use crate::AdminOptions;
-use crate::problem::kind::CrossOrigin;
 
 /// Export metrics in the Prometheus text format
 #[utoipa::path(
     get, path = "/metrics", operation_id = "metrics", tag = "node", security((), ("token" = [])),
-    responses((status = 200, description = "All metrics", body = String), CrossOrigin),
+    responses((status = 200, description = "All metrics", body = String)),
 )]
 pub(crate) async fn metrics(State(options): State<AdminOptions>) -> impl IntoResponse {
     let text = options.metrics.render() + &process::render();

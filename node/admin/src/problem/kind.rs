@@ -47,7 +47,7 @@ problem_kinds! {
     BadRequest: BAD_REQUEST "bad-request" "Bad request";
     /// The token or client certificate is missing, unknown, revoked or expired.
     Unauthorized: UNAUTHORIZED "unauthorized" "Unauthorized";
-    /// An unauthenticated request for `/metrics` appears to come from a web page.
+    /// The request appears to come from a web page.
     CrossOrigin: FORBIDDEN "cross-origin" "Cross-origin request";
     /// The token's role or tenant does not permit the request.
     Forbidden: FORBIDDEN "forbidden" "Forbidden";
@@ -57,6 +57,8 @@ problem_kinds! {
     NotFound: NOT_FOUND "not-found" "Not found";
     /// The path does not support the method.
     MethodNotAllowed: METHOD_NOT_ALLOWED "method-not-allowed" "Method not allowed";
+    /// The body's Content-Type is not `application/json`, or `text/csv` for a rate deck.
+    UnsupportedMediaType: UNSUPPORTED_MEDIA_TYPE "unsupported-media-type" "Unsupported media type";
     /// The node cannot be drained, because no other node can take over its calls.
     NoSuccessor: CONFLICT "no-successor" "No successor";
     /// The ban would include a trusted peer.

@@ -68,8 +68,63 @@ async fn open_metrics_are_served_to_scrapers_but_not_to_web_pages() {
             response.problem();
         }
         let response = send_without_token(options, request("/v1/nodes", &headers)).await;
-        assert_eq!(response.status, 401, "{headers:?}");
+        assert!([401, 403].contains(&response.status.as_u16()), "{headers:?}");
     }
+}
+
+#[tokio::test]
+async fn a_web_page_cannot_use_the_browsers_client_certificate() {
+    use holdline_model::Millis;
+    use holdline_model::access::{AccessCommand, AccessRole, ApiToken};
+
+    use crate::auth::ChannelSecurity;
+    use crate::cluster_api::AccessApi as _;
+
+    let fake = Fake::populated().shared();
+    let token = ApiToken {
+        name: "browser".into(),
+        role: AccessRole::Admin,
+        tenant: None,
+        digest: [7; 32],
+        is_certificate: true,
+        created_at: Millis(0),
+        created_by: "root".into(),
+        expires_at: None,
+    };
+    fake.change_access(AccessCommand::PutToken { token, replaces: None }).await.unwrap();
+    let (json, text) = (("content-type", "application/json"), ("content-type", "text/plain"));
+    let create = ("POST", "/v1/tokens", r#"{"name": "new", "role": "admin"}"#);
+    let (drain, read) = (("POST", "/v1/nodes/2/drain", ""), ("GET", "/v1/nodes", ""));
+    let status = async |(method, path, body): (&str, &str, &str), headers: &[(&str, &str)]| {
+        let (mut head, _) = request(path, headers).into_parts();
+        head.method = method.parse().unwrap();
+        let (fingerprint, not_after) = ([7; 32], Millis(u64::MAX));
+        head.extensions.insert(ChannelSecurity::CertifiedNode { fingerprint, not_after });
+        let request = Request::from_parts(head, Body::from(body.to_owned()));
+        send_without_token(options(&fake), request).await.status.as_u16()
+    };
+    for call in [create, drain, read] {
+        for mark in [
+            ("origin", "https://evil.example"),
+            ("origin", "null"),
+            ("sec-fetch-site", "cross-site"),
+            ("sec-fetch-site", "same-site"),
+            ("sec-fetch-site", "same-origin"),
+        ] {
+            assert_eq!(status(call, &[json, mark]).await, 403, "{call:?} {mark:?}");
+        }
+    }
+    // A browser too old to mark its requests.
+    assert_eq!(status(create, &[text]).await, 415);
+    assert_eq!(status(create, &[("content-type", "text/plain; application/json")]).await, 415);
+    assert_eq!(status(create, &[]).await, 415);
+    assert_eq!(status(drain, &[("content-type", "application/x-www-form-urlencoded")]).await, 415);
+    assert!(fake.tokens().await.unwrap().iter().all(|it| &*it.name != "new"));
+    assert!(fake.draining.lock().is_empty());
+
+    assert_eq!(status(read, &[("sec-fetch-site", "none")]).await, 200);
+    assert_eq!(status(create, &[json]).await, 201);
+    assert!((200..300).contains(&status(drain, &[]).await));
 }
 
 #[tokio::test]

@@ -42,7 +42,7 @@ async fn metrics_are_prometheus_text() {
 
 #[tokio::test]
 async fn health_has_a_status_members_and_counts() {
-    let health = get(&Fake::populated().shared(), "/v1/cluster/health").await.json();
+    let health = get(&Fake::healthy().shared(), "/v1/cluster/health").await.json();
     for (key, value) in [
         ("status", json!("green")),
         ("reasons", json!([])),

@@ -48,7 +48,7 @@ impl CertificateView {
 }
 
 /// Returns the days until a certificate expires, rounded down.
-pub fn days_left(certificate: &NodeCertificate, now: Millis) -> i64 {
+fn days_left(certificate: &NodeCertificate, now: Millis) -> i64 {
     let end = i64::try_from(certificate.contents.not_after.as_millis()).unwrap_or(i64::MAX);
     end.saturating_sub(i64::try_from(now.0).unwrap_or(i64::MAX)).div_euclid(DAY_MS)
 }

@@ -9,9 +9,9 @@ use utoipa::ToSchema;
 
 use super::time::{self, Timestamp};
 use crate::cluster_api::{ClusterStatus, LocalStatus, MemberStatus};
-use crate::health::{HealthStatus, Reason, evaluate};
+use crate::health::{HealthStatus, HealthVerdict, Reason};
 
-/// The cluster's health, as seen by the responding node.
+/// The cluster's health. It is the leader's verdict, or red if the responding node cannot get it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterHealthView {
     /// `green`, `yellow` or `red`.
@@ -92,15 +92,14 @@ pub struct NodeView {
 }
 
 impl ClusterHealthView {
-    /// Evaluates the cluster's health. See [`evaluate`] for `certificates`.
+    /// Combines the verdict with the responding node's details.
     #[must_use]
-    pub fn new(
-        cluster: &ClusterStatus,
-        local: &LocalStatus,
-        certificates: &[(String, i64)],
-    ) -> Self {
+    pub fn new(verdict: HealthVerdict, cluster: &ClusterStatus, local: &LocalStatus) -> Self {
         let checks = crate::readiness::checks(local).into_iter();
-        let verdict = evaluate(cluster, certificates);
+        let mut members = NodeView::all(cluster);
+        for member in &mut members {
+            member.alive = !verdict.down.contains(&NodeId(member.id));
+        }
         Self {
             status: verdict.status,
             reasons: verdict.reasons,
@@ -120,8 +119,15 @@ impl ClusterHealthView {
             applied_index: cluster.applied_index,
             slots: cluster.slots,
             calls: cluster.members.iter().map(|member| member.calls).sum(),
-            members: NodeView::all(cluster),
+            members,
         }
+    }
+
+    /// Returns whether this is the verdict of a leader with a quorum.
+    #[must_use]
+    pub fn has_quorum(&self) -> bool {
+        self.leader.is_some()
+            && self.reasons.iter().all(|it| it.code != crate::alarm::AlarmKind::NoQuorum.as_str())
     }
 }
 

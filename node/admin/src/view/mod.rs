@@ -30,7 +30,6 @@ pub use call::{CallDetailView, CallEndView, CallView, DialogView, LegView, Targe
 pub use cdr::{AttemptView, CdrView, RESTORED_HEADER};
 pub use cdr_csv::CSV_HEADER;
 pub use certificate::CertificateView;
-pub use certificate::days_left;
 pub use cluster::{ClusterHealthView, NodeView};
 pub use deck::{DeckFileView, DeckRateView, DeckView, RatedCall};
 pub use limits::{

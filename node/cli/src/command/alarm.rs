@@ -58,7 +58,7 @@ fn list(client: &AdminClient) -> Result<JsonAndLines, CliError> {
         response = current.unwrap_or(response);
     }
     let view: AlarmsView = response.read()?;
-    let mut lines = Vec::from_iter(view.warning.map(|warning| format!("{warning}\n")));
+    let mut lines = Vec::from_iter(view.warning.into_iter().flat_map(|it| [it, String::new()]));
     lines.extend(view.items.is_empty().then(|| "no active alarms".to_owned()));
     lines.extend(view.items.iter().flat_map(active));
     lines.extend(view.silences.iter().map(silenced));

@@ -21,7 +21,7 @@ pub(crate) fn run(
     match command {
         CaCommand::Init { cluster, dir } => {
             CertificateAuthority::init(dir, cluster, name_hash(cluster), now())?;
-            output.line(&format!(
+            output.document(&format!(
                 "created the CA of cluster {cluster} in {}\n\
                  Keep ca.key safe, and do not copy it to the nodes. Next: holdline ca issue 1",
                 dir.display()
@@ -30,7 +30,7 @@ pub(crate) fn run(
         CaCommand::Issue { id, days, host, dir } => {
             let authority = CertificateAuthority::open(dir, name_hash)?;
             let issued = authority.issue(NodeId(*id), host, *days, now())?;
-            output.line(&format!(
+            output.document(&format!(
                 "issued {dir}/node-{id}.pem and {dir}/node-{id}.key for node {id} of cluster {}, \
                  valid until {}\n\
                  Copy both files and ca.pem to the node, and set their paths in [cluster.tls].",

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::io;
+use std::slice::from_ref;
 use std::time::Duration;
 
 use holdline_admin::view::{
@@ -31,8 +32,9 @@ pub(super) fn run(
     let verdict = loop {
         let trace: TraceView = response.read()?;
         let lines = drawing.new_lines(&trace);
-        let text = if is_json { response.body.clone() } else { lines.join("\n") } + "\n";
-        if !(lines.is_empty() || output.bytes(text.as_bytes())? && output.flush()?) {
+        let shown =
+            if is_json && !lines.is_empty() { from_ref(&response.body) } else { &lines[..] };
+        if !(shown.iter().try_fold(true, |_, line| output.record(line))? && output.flush()?) {
             break None;
         }
         // The final responses are traced after the call has ended, so stop only when a poll finds
@@ -51,7 +53,8 @@ pub(super) fn run(
         }
     };
     if let Some(verdict) = verdict.filter(|_| !is_json) {
-        output.line(&format!("\n{verdict}"))?;
+        output.line("")?;
+        output.line(&verdict)?;
     }
     if let Some(file) = &args.pcap {
         let mut bytes = client.download(&format!("{path}/pcap"))?;
@@ -171,7 +174,9 @@ impl LadderDrawing {
             if let Some((flow, message)) =
                 row.flow.as_ref().zip(row.message.as_ref()).filter(|_| self.has_messages)
             {
-                lines.push(format!("\n    {flow}\n    {}\n", message.replace('\n', "\n    ")));
+                lines.extend([String::new(), format!("    {flow}")]);
+                lines.extend(message.lines().map(|line| format!("    {line}")));
+                lines.push(String::new());
             }
         }
         lines

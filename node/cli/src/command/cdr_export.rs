@@ -90,7 +90,12 @@ impl CdrDownload<'_> {
                 Ok(_) => {}
                 Err(_) => break false,
             }
-            if !output.bytes(&line)? {
+            // Escaping does not change JSON, but it would change CSV.
+            let is_open = match line.starts_with(b"{") {
+                true => output.record(String::from_utf8_lossy(&line).trim_end())?,
+                false => output.data(&line)?,
+            };
+            if !is_open {
                 return Ok(BatchOutcome::ReaderGone);
             }
             if let Some(id) = self.id(&line, &stream)? {

@@ -21,8 +21,8 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     match command {
-        ConfigCommand::Example { cluster: false } => output.line(EXAMPLE.trim_end())?,
-        ConfigCommand::Example { cluster: true } => output.line(CLUSTER_EXAMPLE.trim_end())?,
+        ConfigCommand::Example { cluster: false } => output.document(EXAMPLE)?,
+        ConfigCommand::Example { cluster: true } => output.document(CLUSTER_EXAMPLE)?,
         ConfigCommand::Validate { file } => validate(file, output)?,
         ConfigCommand::Show { version } => show(target, *version, output)?,
         ConfigCommand::History => history(target, output)?,
@@ -135,7 +135,7 @@ fn show(target: &ClusterTarget, number: Option<u64>, output: &mut Console) -> Re
             "the cluster has no configuration yet: create it with `holdline config apply FILE`",
         );
     }
-    Ok(output.line(config.text.trim_end())?)
+    Ok(output.document(&config.text)?)
 }
 
 pub(super) fn json_text<T: serde::Serialize>(value: &T) -> Result<String, CliError> {

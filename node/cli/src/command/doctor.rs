@@ -11,15 +11,18 @@ use crate::{CliError, UNHEALTHY};
 
 pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCode, CliError> {
     let response = AdminClient::new(target)?.get("/v1/doctor", &[])?;
-    let DoctorView { responded, members, items } = response.read()?;
+    let DoctorView { status, responded, members, items } = response.read()?;
     if target.output == OutputFormat::Json {
         output.line(&response.body)?;
     } else {
         for found in &items {
             let nodes: Vec<_> = found.nodes.iter().map(u64::to_string).collect();
             output.line(&format!("{} (reported by node {})", found.check, nodes.join(", ")))?;
-            output.line(&format!("  {}\n  → {}\n", found.detail, found.next_step))?;
+            output.line(&format!("  {}", found.detail))?;
+            output.line(&format!("  → {}", found.next_step))?;
+            output.line("")?;
         }
+        output.status("the cluster is ", status, "")?;
         let summary = match items.len() {
             0 => "no problems".to_owned(),
             1 => "1 problem".to_owned(),
@@ -31,4 +34,4 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
     Ok(if items.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
 }
 
-const CHECKED: &str = "clock, disk, ports, DNS, MTU, certificates, virtual IPs and PoPs";
+const CHECKED: &str = "alarms, clock, disk, ports, DNS, MTU, certificates, virtual IPs and PoPs";

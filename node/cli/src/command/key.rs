@@ -70,7 +70,7 @@ pub(crate) fn run(
             }
         }
     };
-    output.line(&line)?;
+    output.document(&line)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -81,12 +81,13 @@ fn rotate_cluster_key(client: &AdminClient, output: &mut Console) -> Result<Exit
     loop {
         let now: KeyView = client.get("/v1/key", &[])?.read()?;
         if now.accepted.len() == 1 && now.pending_nodes.is_empty() {
+            let active = now.active;
             output.line(&format!(
-                "cluster key rotated to {}; the old key is no longer accepted\nOn every \
-                 node, copy cluster.key from the data directory to the path in \
-                 cluster.key_file.",
-                now.active
+                "cluster key rotated to {active}; the old key is no longer accepted"
             ))?;
+            output.line(
+                "On every node, copy cluster.key from the data directory to the path in cluster.key_file.",
+            )?;
             return Ok(ExitCode::SUCCESS);
         }
         same = if now.pending_nodes == last { same + 1 } else { 0 };

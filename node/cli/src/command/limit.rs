@@ -24,7 +24,7 @@ pub(crate) fn run(
             let limits: LimitsView = AdminClient::new(target)?.get(PATH, &[])?.read()?;
             let text = serde_json::to_string_pretty(&limits.config)
                 .map_err(|error| CliError::Output(std::io::Error::other(error)))?;
-            output.line(&text)?;
+            output.document(&text)?;
         }
         LimitCommand::Set { file, options } => set(target, file, options, output)?,
         LimitCommand::Concurrent(command) => {

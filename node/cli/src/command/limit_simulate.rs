@@ -106,7 +106,7 @@ fn show(
     let Some(first) = &outcome.first_rejected else {
         return Ok(output.line("no request would be rejected")?);
     };
-    output.line(&format!("first rejection: {}", describe_rejection(first)))?;
+    output.document(&format!("first rejection: {}", describe_rejection(first)))?;
     for (by, count) in &outcome.rejected_by {
         output.line(&format!("rejected by {by}: {count}"))?;
     }

@@ -11,7 +11,7 @@ use crate::{CliError, args};
 pub(crate) fn completion(shell: Shell, output: &mut Console) -> Result<ExitCode, CliError> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut args::command(), "holdline", &mut script);
-    output.line(String::from_utf8_lossy(&script).trim_end())?;
+    output.document(&String::from_utf8_lossy(&script))?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -39,7 +39,8 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
             format!("per-source rate limiter: tracking {} of at most {most} sources", view.sources)
         }
     };
-    output.line(&format!("  {limiter}\n  active bans: {}", view.bans))?;
+    output.line(&format!("  {limiter}"))?;
+    output.line(&format!("  active bans: {}", view.bans))?;
     if !view.leases.is_empty() {
         output
             .line("  rate limit tokens leased since startup, for requests other than new calls:")?;

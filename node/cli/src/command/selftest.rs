@@ -47,6 +47,9 @@ pub(crate) fn run(
         let result = place(&client, node, call)?;
         if target.output == OutputFormat::Table {
             output.line(&line(node, call, &result))?;
+            if result.passed != Some(true) && !result.call_id.is_empty() {
+                output.line(&format!("        details: holdline call trace {}", result.call_id))?;
+            }
         }
         items.push(json!({ "node": node, "to": call.to, "group": call.group, "result": result }));
         failed.extend((result.passed != Some(true)).then_some(result.call_id));
@@ -137,11 +140,6 @@ fn line(node: u64, call: &TestCallBody, result: &TestCallView) -> String {
     };
     let path = result.trunk.iter().fold(path, |path, trunk| format!("{path} → {trunk}"));
     let pdd = result.pdd_ms.map(|ms| format!("{ms} ms")).unwrap_or_default();
-    let detail = result.detail.replace(char::is_control, "\u{fffd}");
-    let line = format!("node {node}  {path:<28} {pdd:>8}  {detail}");
-    match (result.passed, result.call_id.as_str()) {
-        (Some(true), _) => format!("ok      {line}"),
-        (_, "") => format!("FAILED  {line}"),
-        (_, call_id) => format!("FAILED  {line}\n        details: holdline call trace {call_id}"),
-    }
+    let outcome = if result.passed == Some(true) { "ok" } else { "FAILED" };
+    format!("{outcome:<8}node {node}  {path:<28} {pdd:>8}  {}", result.detail)
 }

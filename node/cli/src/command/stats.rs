@@ -68,7 +68,8 @@ pub(crate) fn run(
         let query = [("since", Some(format!("{since}s"))), ("tenant", args.tenant.clone())];
         let response = client.get("/v1/stats/compare", &query)?;
         let found: StatsComparisonView = response.read()?;
-        output.line(&if is_json { response.body } else { describe(&found).join("\n") })?;
+        let lines = if is_json { vec![response.body] } else { describe(&found) };
+        lines.iter().try_for_each(|line| output.line(line))?;
         return Ok(ExitCode::from(if found.anomalies.is_empty() { 0 } else { UNHEALTHY }));
     }
     let default_by =

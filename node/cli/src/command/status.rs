@@ -1,11 +1,11 @@
 //! `holdline status`: cluster health, the reasons for it, and the state of each node.
 //!
-//! All nodes are queried. The leader's view is shown, along with any differences that other nodes
-//! report.
+//! Every node that can reach the leader returns the leader's verdict. All nodes are queried, so that
+//! one that is cut off does not hide it.
 
 use std::process::ExitCode;
 
-use holdline_admin::health::{HealthStatus, Reason};
+use holdline_admin::health::HealthStatus;
 use holdline_admin::view::{ClusterHealthView, NodeView};
 
 use crate::args::{ClusterTarget, OutputFormat};
@@ -22,30 +22,14 @@ pub(crate) fn run(
     wait.until(|| {
         // Create a new client for each attempt, to discover local nodes that have just started and
         // to read their new tokens.
-        let health = health(&AdminClient::new(target)?)?;
-        let reason = health.reasons.into_iter().find(|it| it.status != HealthStatus::Green);
-        Ok(reason.map(|reason| reason.detail))
+        let (_, health, _) = best(&AdminClient::new(target)?)?;
+        Ok(health.reasons.into_iter().next().map(|reason| reason.detail))
     })?;
-    let client = AdminClient::new(target)?;
-    let (responses, failures) = client.get_all("/v1/cluster/health");
-    if responses.is_empty() {
-        // Repeat the request to get a typed error, such as a rejected token.
-        health(&client)?;
-        return Err(ClientError::Unreachable { tried: failures }.into());
-    }
-    let views =
-        responses.iter().map(ApiResponse::read).collect::<Result<Vec<ClusterHealthView>, _>>()?;
-    // The leader has the best information on which nodes are up.
-    let is_leader = |view: &ClusterHealthView| view.leader == Some(view.served_by);
-    let first = views.iter().position(is_leader).unwrap_or(0);
-    let (Some(response), Some(health)) = (responses.get(first), views.get(first)) else {
-        return Err(ClientError::Unreachable { tried: failures }.into());
-    };
+    let (response, health, failures) = best(&AdminClient::new(target)?)?;
     if target.output == OutputFormat::Json {
         output.line(&response.body)?;
     } else {
-        let others: Vec<_> = views.iter().flat_map(|other| differences(health, other)).collect();
-        show(health, &others, &failures, output)?;
+        show(&health, &failures, output)?;
     }
     Ok(if health.status == HealthStatus::Red {
         ExitCode::from(UNHEALTHY)
@@ -59,53 +43,31 @@ pub(crate) fn health(client: &AdminClient) -> Result<ClusterHealthView, ClientEr
     client.get("/v1/cluster/health", &[])?.read()
 }
 
-/// Returns the problems that `other` reports and `health` does not, including a different leader.
-fn differences(health: &ClusterHealthView, other: &ClusterHealthView) -> Vec<Reason> {
-    let node = other.served_by;
-    let is_known = |reason: &&Reason| {
-        health.reasons.iter().any(|known| {
-            let is_per_node = PER_NODE_REASONS.contains(&reason.code.as_str());
-            known.code == reason.code && (!is_per_node || known.detail == reason.detail)
-        })
+/// Returns the best-informed response, and an error message for each node that did not respond.
+fn best(
+    client: &AdminClient,
+) -> Result<(ApiResponse, ClusterHealthView, Vec<String>), ClientError> {
+    let (responses, failures) = client.get_all("/v1/cluster/health");
+    let views = responses.into_iter().map(|it| Ok((it.read::<ClusterHealthView>()?, it)));
+    let views = views.collect::<Result<Vec<_>, ClientError>>()?;
+    // Only the leader knows the replication lag.
+    let best = views.into_iter().rev().max_by_key(|(view, _)| {
+        (view.has_quorum(), view.leader == Some(view.served_by), view.term)
+    });
+    let Some((view, response)) = best else {
+        // Repeat the request to get a typed error, such as a rejected token.
+        health(client)?;
+        return Err(ClientError::Unreachable { tried: failures });
     };
-    let unknown = other.reasons.iter().filter(|reason| !is_known(reason));
-    let mut differences: Vec<Reason> = unknown
-        .map(|reason| Reason {
-            detail: format!("node {node} reports: {}", reason.detail),
-            ..reason.clone()
-        })
-        .collect();
-    let follows = |view: &ClusterHealthView| (view.leader, view.cluster.clone());
-    if follows(health) != follows(other) && other.leader.is_some() {
-        differences.push(Reason {
-            status: HealthStatus::Yellow,
-            code: "leader".to_owned(),
-            node: Some(node),
-            detail: format!(
-                "node {node} of cluster {} follows leader {} in term {}",
-                other.cluster,
-                human::dash(other.leader),
-                other.term
-            ),
-            next_step:
-                "retry in a few seconds; if this persists, check the network between the nodes"
-                    .to_owned(),
-        });
-    }
-    differences
+    Ok((response, view, failures))
 }
 
 fn show(
     health: &ClusterHealthView,
-    others: &[Reason],
     failures: &[String],
     output: &mut Console,
 ) -> Result<(), CliError> {
-    // A problem that only one node reports still makes the cluster yellow.
-    let status =
-        if others.is_empty() { health.status } else { health.status.max(HealthStatus::Yellow) };
-    let colour = output.colourize(word(status));
-    output.line(&format!("cluster {} is {colour}", health.cluster))?;
+    output.status(&format!("cluster {} is ", health.cluster), health.status, "")?;
     let leader = human::dash(health.leader);
     output.line(&format!(
         "leader {leader}, term {}, {}, failure tolerance {}",
@@ -119,9 +81,8 @@ fn show(
     if let Some(line) = format_line(health) {
         output.line(&line)?;
     }
-    for reason in health.reasons.iter().chain(others) {
-        let colour = output.colourize(word(reason.status));
-        output.line(&format!("  {colour}: {}", reason.detail))?;
+    for reason in &health.reasons {
+        output.status("  ", reason.status, &format!(": {}", reason.detail))?;
         output.line(&format!("    {}", reason.next_step))?;
     }
     for node in failures {
@@ -170,17 +131,4 @@ fn row(node: &NodeView) -> Vec<String> {
         human::dash(node.version.as_ref()),
         human::dash(node.sip.first()),
     ]
-}
-
-/// Reasons that each node determines for itself. They are shown once per distinct detail, not once
-/// per code.
-const PER_NODE_REASONS: [&str; 3] =
-    ["gossip_unreachable", "rpc_unreachable", "certificate_expiring"];
-
-pub(crate) const fn word(status: HealthStatus) -> &'static str {
-    match status {
-        HealthStatus::Green => "green",
-        HealthStatus::Yellow => "yellow",
-        HealthStatus::Red => "red",
-    }
 }

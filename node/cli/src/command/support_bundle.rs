@@ -7,6 +7,7 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use holdline_admin::alarm::AlarmKind;
 use holdline_admin::view::ClusterHealthView;
 use serde_json::{Value, json};
 
@@ -34,10 +35,14 @@ pub(crate) fn run(
     for path in ["doctor", "members", "pops", "slots", "listeners"] {
         bundle[path] = part(path);
     }
-    // DNS findings quote the host names of peers.
-    let findings = bundle["doctor"]["items"].as_array_mut().into_iter().flatten();
-    for finding in findings.filter(|it| it["check"] == "dns") {
-        finding["detail"] = LEFT_OUT.into();
+    // Alarms quote peers' addresses, dialed prefixes and receivers' errors.
+    for (list, code) in [("/health/reasons", "code"), ("/doctor/items", "check")] {
+        let items = bundle.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
+        for item in items.filter(|it| it[code].as_str().and_then(AlarmKind::from_name).is_some()) {
+            for key in ["detail", "subject"] {
+                item.get_mut(key).into_iter().for_each(|text| *text = LEFT_OUT.into());
+            }
+        }
     }
     for node in &health.members {
         bundle["nodes"][node.id.to_string()] = part(&format!("nodes/{}/report", node.id));
@@ -54,7 +59,7 @@ pub(crate) fn run(
     let unwritten = |error| CliError::KeyFile { path: file.to_owned(), error };
     std::fs::write(file, format!("{bundle:#}\n")).map_err(unwritten)?;
     missing.iter().for_each(|part| output.note(&format!("omitted: {part}")));
-    output.line(&format!("Wrote {}. {CONTENTS}", file.display()))?;
+    output.document(&format!("Wrote {}. {CONTENTS}", file.display()))?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -4,9 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use holdline_admin::view::{
-    ClusterHealthView, PageView, StatsComparisonView, StatsView, TrunkView,
-};
+use holdline_admin::view::{ClusterHealthView, PageView, StatsView, TrunkView};
 
 use crate::ClientError;
 use crate::args::ClusterTarget;
@@ -20,7 +18,6 @@ pub(crate) struct MonitorState {
     pub(super) health: ClusterHealthView,
     pub(super) trunks: Vec<TrunkView>,
     pub(super) stats: Result<StatsView, String>,
-    pub(super) anomalies: Vec<String>,
     /// CPS at each poll in tenths, newest first. `None` marks a failed poll.
     pub(super) rates: VecDeque<Option<u64>>,
     /// The error of the last poll, if no node responded.
@@ -47,9 +44,8 @@ impl MonitorFeed {
         let context = ClusterContext::of(&target)?;
         let client = AdminClient::of(&target, context.clone())?.with_timeout(TIMEOUT);
         let stats = Err("not fetched yet".to_owned());
-        let (trunks, anomalies, rates, error) = Default::default();
-        let state =
-            MonitorState { health: health(&client)?, trunks, stats, anomalies, rates, error };
+        let (trunks, rates, error) = Default::default();
+        let state = MonitorState { health: health(&client)?, trunks, stats, rates, error };
         Ok(Self {
             urls: client.per_node().map(|(url, _)| url).collect(),
             target,
@@ -88,7 +84,7 @@ impl MonitorFeed {
                 (AdminClient::of(&self.target, context)?.with_timeout(TIMEOUT), 0)
             }
         };
-        let stats = self.poll_stats(&client, polls);
+        let stats = self.poll_stats(&client);
         // Computing health scans every call, so it is polled less often under load. After an error
         // it is polled at once, to find out whether the node is down.
         if stats.is_err() || polls.is_multiple_of(1 + self.state.health.calls as u64 / 10_000) {
@@ -96,18 +92,12 @@ impl MonitorFeed {
             self.learn_members(&url);
         }
         self.state.stats = stats.map_err(|error| error.to_string());
-        let health = &self.state.health;
-        let is_with_majority = health.leader.is_some() && health.voters_alive >= health.quorum;
-        self.current = is_with_majority.then_some((client, polls + 1));
+        self.current = self.state.health.has_quorum().then_some((client, polls + 1));
         Ok(())
     }
 
-    fn poll_stats(&mut self, client: &AdminClient, polls: u64) -> Result<StatsView, ClientError> {
+    fn poll_stats(&mut self, client: &AdminClient) -> Result<StatsView, ClientError> {
         self.state.trunks = client.get("/v1/trunks", &[])?.read::<PageView<_>>()?.items;
-        if polls.is_multiple_of(COMPARE_EVERY) {
-            let found: StatsComparisonView = client.get("/v1/stats/compare", &[])?.read()?;
-            self.state.anomalies = found.anomalies.into_iter().map(|it| it.summary).collect();
-        }
         client.get("/v1/stats?by=trunk&since=5m&limit=1000", &[])?.read()
     }
 
@@ -134,9 +124,6 @@ impl MonitorFeed {
 
 /// Time after which the next node is tried.
 const TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Number of polls between requests for anomalies.
-const COMPARE_EVERY: u64 = 15;
 
 const MAX_RATES: usize = 500;
 const MAX_URLS: usize = 64;

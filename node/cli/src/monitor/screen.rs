@@ -3,6 +3,7 @@
 
 use holdline_admin::health::HealthStatus;
 use holdline_admin::view::{CallStatsView, StatsRowView};
+use holdline_telemetry::escape;
 use ratatui::Frame;
 use ratatui::layout::Constraint::{Fill, Length};
 use ratatui::layout::{Layout, Rect};
@@ -46,7 +47,7 @@ fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
         );
         return vec![line(&old).red().bold(), line(error)];
     }
-    let (word, leader) = (status::word(health.status), human::dash(health.leader));
+    let (word, leader) = (health.status.as_str(), human::dash(health.leader));
     let first = format!(
         "cluster {} is {word}: leader {leader}, {}, failure tolerance {}",
         health.cluster,
@@ -55,7 +56,6 @@ fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
     );
     let mut lines = vec![line(&first).fg(colour(health.status)).bold()];
     lines.extend(health.reasons.iter().map(|it| line(&it.detail).fg(colour(it.status))));
-    lines.extend(state.anomalies.iter().map(|it| line(it).red()));
     lines.extend(
         state
             .stats
@@ -132,7 +132,7 @@ fn table(
 ) -> Table<'static> {
     let widths = header.iter().enumerate().map(|(column, title)| {
         let cells = rows.iter().filter_map(|(cells, _)| cells.get(column));
-        let widest = cells.map(|it| it.chars().count()).fold(title.len(), usize::max);
+        let widest = cells.map(|it| escape(it).chars().count()).fold(title.len(), usize::max);
         if column < numbers.end { Length(widest.min(20) as u16) } else { Fill(1) }
     });
     let cell = |(column, text): (usize, &str)| {
@@ -150,9 +150,9 @@ fn titled(title: &str) -> Block<'static> {
     Block::new().borders(Borders::TOP).title(format!("{title} "))
 }
 
-/// Replaces control characters, so that text from a node cannot inject terminal escape sequences.
+/// Escapes control characters, so that text from a node cannot inject terminal escape sequences.
 fn line(text: &str) -> Line<'static> {
-    Line::from(text.replace(char::is_control, "�"))
+    Line::from(escape(text).into_owned())
 }
 
 const fn colour(status: HealthStatus) -> Color {

@@ -104,7 +104,7 @@ fn unknown_commands_and_options_are_detected() {
 
 #[test]
 fn documented_read_only_commands_run() {
-    let served = serve(Fake::populated());
+    let served = serve(Fake::healthy());
     let mut count = 0;
     for path in documents() {
         for line in command_lines(&fs::read_to_string(&path).unwrap()) {

@@ -6,7 +6,7 @@ use super::*;
 
 #[test]
 fn a_wait_that_times_out_reports_the_unmet_condition() {
-    let healthy = serve(Fake::populated());
+    let healthy = serve(Fake::healthy());
     assert!(shown(&healthy, &["status", "--wait"]).starts_with("cluster test is green"));
     assert!(shown(&healthy, &["node", "undrain", "2", "--wait"]).contains("is back in service"));
     // The fake cluster never moves slots.

@@ -73,10 +73,10 @@ fn the_monitor_fails_over_and_reports_when_no_node_responds() {
     let mut feed = MonitorFeed::connect(&args.target).unwrap();
     has(
         &screen(&feed.poll(), 90, 24),
-        &["is green", BROKEN, "CPS: 0, peak 1", "carrier-a up 0 5 0.0%", "5×503"],
+        &["is green", "CPS: 0, peak 1", "carrier-a up 0 5 0.0%", "5×503"],
     );
     drop(first);
-    has(&screen(&feed.poll(), 80, 24), &["is red", " down ", "x�[2J"]);
+    has(&screen(&feed.poll(), 80, 24), &["is red", " down ", r"x\u001b[2J"]);
     drop(second);
     let state = feed.poll();
     has(&screen(&state, 80, 24), &["NO NODE IS RESPONDING", "5×503"]);

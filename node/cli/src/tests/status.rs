@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn status_shows_health_and_nodes() {
-    let text = shown(&serve(Fake::populated()), &["status"]);
+    let text = shown(&serve(Fake::healthy()), &["status"]);
     assert_eq!(
         text,
         "\
@@ -26,30 +26,20 @@ fn a_red_status_shows_its_reasons_and_sets_the_exit_code() {
     let ran = holdline(&["status", "--url", &served.url]);
     assert_eq!(ran.result.unwrap(), ExitCode::from(UNHEALTHY));
     assert!(ran.out.starts_with("cluster test is red\n"), "{}", ran.out);
-    let reason = "  red: 2 slots are owned by nodes that are down, and their calls are waiting for takeover\n";
+    let reason = "  red: 2 slots have not been taken over from a failed node\n";
     assert!(ran.out.contains(reason), "{}", ran.out);
     assert!(ran.out.contains("   3  fra  down "), "{}", ran.out);
 }
 
 #[test]
-fn status_shows_problems_that_only_one_node_reports() {
-    let (one, two) =
-        (serve(Fake::populated()), serve(Fake { dead: [NodeId(3)].into(), ..Fake::populated() }));
-    let urls = format!("{},{},http://127.0.0.1:9", one.url, two.url);
+fn status_prefers_a_node_that_has_a_quorum() {
+    let (cut_off, other) =
+        (serve(Fake { no_quorum: true, ..Fake::healthy() }), serve(Fake::healthy()));
+    let urls = format!("{},{},http://127.0.0.1:9", cut_off.url, other.url);
     let ran = holdline(&["status", "--url", &urls]);
-    assert_eq!(
-        ran.result.unwrap(),
-        ExitCode::SUCCESS,
-        "the leader's view determines the exit code"
-    );
-    assert!(ran.out.starts_with("cluster test is yellow\n"), "{}", ran.out);
-    for part in [
-        "  yellow: node 1 reports: node 3 is down\n    start it, ",
-        "  no response from http://127.0.0.1:9: ",
-    ] {
-        assert!(ran.out.contains(part), "{}", ran.out);
-    }
-    assert_eq!(ran.out.matches("NODE  POP").count(), 1);
+    assert_eq!(ran.result.unwrap(), ExitCode::SUCCESS);
+    assert!(ran.out.starts_with("cluster test is green\n"), "{}", ran.out);
+    assert!(ran.out.contains("  no response from http://127.0.0.1:9: "), "{}", ran.out);
 }
 
 #[test]
@@ -63,12 +53,12 @@ fn member_list_shows_the_outcome_of_membership_changes() {
 #[test]
 fn doctor_reports_a_virtual_ip_conflict() {
     let (healthy, unhealthy) =
-        (Fake::populated(), Fake { addresses_elsewhere: 1, ..Fake::populated() });
+        (Fake::healthy(), Fake { addresses_elsewhere: 1, ..Fake::healthy() });
     let (healthy, unhealthy) = (serve(healthy), serve(unhealthy));
     assert!(shown(&healthy, &["doctor"]).ends_with(": no problems found\n"));
     let ran = holdline(&["doctor", "--url", &unhealthy.url]);
     assert_eq!(ran.result.unwrap(), ExitCode::from(UNHEALTHY));
-    assert!(ran.out.contains("virtual IPs are also in use on another host"), "{}", ran.out);
+    assert!(ran.out.contains("that is also in use on another host"), "{}", ran.out);
 }
 
 #[test]

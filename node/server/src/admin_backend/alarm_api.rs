@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use holdline_admin::alarm::NodeReport;
 use holdline_admin::cluster_api::{AlarmApi, ClusterApiError, ClusterStatus};
+use holdline_admin::health::HealthVerdict;
 use holdline_model::Command;
 use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
 
@@ -29,6 +30,10 @@ impl AlarmApi for NodeApi {
 
     fn alarm_report(&self) -> Option<NodeReport> {
         self.peer_service.alarm_report.borrow().clone()
+    }
+
+    async fn health(&self) -> Result<HealthVerdict, ClusterApiError> {
+        crate::alarms::health::verdict(self).await
     }
 
     async fn change_alarms(&self, command: AlarmCommand) -> Result<u64, ClusterApiError> {

@@ -5,11 +5,12 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{
     CallQuery, ClusterApi, ClusterApiError, ClusterStatus, LimitStatus, ListenerStatus,
-    LocalStatus, MemberStatus, NodeCertificate, Page, TrunkStatus,
+    LocalStatus, MemberStatus, NOT_RESOLVED_YET, NodeCertificate, Page, TrunkStatus,
 };
 use holdline_cluster::forward::{Forwarder, HangUpOutcome, PeerRequests as _};
 use holdline_cluster::gossip::{ClusterView, NodeTexts};
@@ -75,6 +76,8 @@ pub(crate) struct NodeApi {
     pub(crate) timing: RaftTiming,
     pub(crate) trunk_view: watch::Receiver<Arc<TrunksView>>,
     pub(crate) locator: Locator,
+    /// Set once the host names of the trunks have been looked up.
+    pub(crate) names_looked_up: Arc<AtomicBool>,
     pub(crate) table: SharedTable,
     pub(crate) ports: Ports,
     /// This node's SIP certificate and the file that it was loaded from.
@@ -87,6 +90,9 @@ impl ClusterApi for NodeApi {
         let status = self.raft.status();
         let progress = *self.progress.borrow();
         let committed = status.committed.unwrap_or(0);
+        let slots = self.state.slots();
+        let owned = slots.iter().filter(|slot| slot.owner == self.me).count();
+        let away = slots.iter().filter(|it| it.preferred_owner == self.me && it.owner != self.me);
         LocalStatus {
             node: self.me,
             leader: status.leader,
@@ -110,6 +116,10 @@ impl ClusterApi for NodeApi {
             log_writable: status.role != holdline_raft::Role::Stopped,
             slots_owned: progress.slots,
             slots_recovering: progress.recovering,
+            slots_away: away.count(),
+            // The reconciler's progress lags behind the state and the lease, so check both.
+            sip_open: progress.is_live && progress.slots == owned && self.is_listening(),
+            names_looked_up: self.names_looked_up.load(Ordering::Relaxed),
             addresses_missing: progress.addresses_missing,
             addresses_elsewhere: progress.addresses_elsewhere,
             draining: self.state.node(self.me).is_some_and(|record| record.draining),
@@ -397,12 +407,20 @@ impl NodeApi {
         }
     }
 
+    /// Returns whether every listener at an address that this node should hold is open.
+    fn is_listening(&self) -> bool {
+        let table = self.table.load();
+        let (ours, all) = (table.addresses_of(self.me), table.listeners().flat_map(|(_, all)| all));
+        let mut wanted = all.filter(|it| ours.contains(&it.addr));
+        wanted.all(|it| self.ports.is_open(it.transport, it.addr))
+    }
+
     /// Returns the last DNS result for a trunk, or `None` if its address is not a host name.
     fn resolves_to(&self, trunk: &TrunkConfig) -> Option<Result<Arc<Location>, String>> {
         let TrunkAddress::Name(query) = trunk.next().0 else { return None };
         Some(match self.locator.last(query) {
             Some(found) => found.map_err(|error| error.to_string()),
-            None => Err("not resolved yet".to_owned()),
+            None => Err(NOT_RESOLVED_YET.to_owned()),
         })
     }
 

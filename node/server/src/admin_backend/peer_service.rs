@@ -75,9 +75,6 @@ impl PeerRequests for PeerService {
         from: Option<CertifiedNode>,
         query: Bytes,
     ) -> Result<Bytes, QueryRejection> {
-        if query == crate::alarms::REPORT_QUERY {
-            return Ok(serde_json::to_vec(&*self.alarm_report.borrow()).unwrap_or_default().into());
-        }
         if let Ok(query) = serde_json::from_slice(&query) {
             return self.traces.handle(query).await;
         }

@@ -2,9 +2,11 @@
 //!
 //! - `reporter` runs on every node. It checks local conditions and exports the alarm metrics.
 //! - `reviewer` runs on the leader. It collects the reports, and raises and clears alarms.
+//! - `health` serves the health verdict, which the leader computes, and exports it as metrics.
 //! - `notifier` runs on the leader. It delivers notifications through `http` and commits each
 //!   receiver's cursor.
 
+pub(crate) mod health;
 mod http;
 mod notifier;
 mod reporter;
@@ -35,6 +37,8 @@ pub(crate) fn start(
     let review = Box::pin(reviewer::run(Arc::clone(api), sender));
     api.tasks.spawn(stop.clone().run_until_cancelled_owned(report));
     api.tasks.spawn(stop.clone().run_until_cancelled_owned(review));
+    let export = Box::pin(health::export_metrics(Arc::clone(api)));
+    api.tasks.spawn(stop.clone().run_until_cancelled_owned(export));
 }
 
 /// Returns the interval between observations: one second, or less if alarms are configured to be
@@ -55,6 +59,3 @@ fn leading_term(api: &NodeApi) -> Option<u64> {
 async fn still_leads(api: &NodeApi, term: u64) -> bool {
     api.linearize().await.is_ok() && leading_term(api) == Some(term)
 }
-
-/// The leader's request for a node's report. The response is the report in JSON, or `null`.
-pub(crate) const REPORT_QUERY: &[u8] = br#"{"alarm_report":{}}"#;

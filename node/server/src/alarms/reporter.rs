@@ -20,7 +20,6 @@ pub(super) async fn run(api: Arc<NodeApi>, certificates: Vec<(PathBuf, Tls)>) {
     let count = || (api.clock.elapsed_ms(), api.protection.dropped.load(Ordering::Relaxed));
     let mut before = count();
     loop {
-        tokio::time::sleep(super::period(&api)).await;
         let now = count();
         let dropped_per_s = (now.1 - before.1) * 1_000 / (now.0 - before.0).max(1);
         before = now;
@@ -33,6 +32,7 @@ pub(super) async fn run(api: Arc<NodeApi>, certificates: Vec<(PathBuf, Tls)>) {
             // Wait for the pending read, so that reads do not pile up on a hung disk.
             report.await;
         }
+        tokio::time::sleep(super::period(&api)).await;
     }
 }
 

@@ -2,18 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
-use futures::future::join_all;
 use holdline_admin::alarm::{AlarmKind, Hysteresis, NodeReport, Observation};
-use holdline_admin::cluster_api::AlarmApi as _;
+use holdline_admin::cluster_api::{AlarmApi as _, ClusterStatus};
 use holdline_model::NodeId;
 use holdline_model::alarm::{AlarmCommand, AlarmKey, AlarmReview, AlarmTable, Finding};
 use tracing::{info, warn};
 
+use super::health::{REPORT_WITHIN, reports};
 use super::notifier::Notifier;
-use super::{AlarmSender, REPORT_QUERY, leading_term, period, still_leads};
+use super::{AlarmSender, leading_term, period, still_leads};
 use crate::admin_backend::api::NodeApi;
 
 pub(super) async fn run(api: Arc<NodeApi>, sender: Arc<dyn AlarmSender>) {
@@ -36,7 +34,13 @@ async fn lead(api: &Arc<NodeApi>, sender: &Arc<dyn AlarmSender>, term: u64) {
         let active = Arc::clone(&api.config.borrow());
         let config = &active.shared.alarms;
         notifier.poll(&config.receivers, &table);
-        let mut observation = observe(api, &table).await;
+        let reports = reports(api, REPORT_WITHIN).await;
+        let mut observation = observe(api, &api.status_without_calls(), &reports, &table).await;
+        // `no_quorum` could be committed only once it is no longer true. While it holds, all other
+        // conditions are unknown.
+        if observation.found.iter().any(|it| it.key.kind == AlarmKind::NoQuorum.as_str()) {
+            observation = Observation { found: Vec::new(), unknown: vec![Default::default()] };
+        }
         notifier.observe(&mut observation);
         let review = hysteresis.review(api.clock.now(), &observation, &table, config);
         holdline_metrics::alarms_suppressed().set(hysteresis.suppressed() as f64);
@@ -55,27 +59,14 @@ async fn lead(api: &Arc<NodeApi>, sender: &Arc<dyn AlarmSender>, term: u64) {
     }
 }
 
-async fn observe(api: &NodeApi, table: &AlarmTable) -> Observation {
-    let status = api.status_without_calls();
-    let alive = status.members.iter().filter(|member| member.alive).map(|member| member.node);
-    let requests: Vec<_> = alive.map(|node| report_of(api, node)).collect();
-    let reports: BTreeMap<_, _> = join_all(requests).await.into_iter().flatten().collect();
-    let mut observation = Observation::of_cluster(&status, &reports, table);
-    // `no_quorum` could be committed only once it is no longer true. While it holds, all other
-    // conditions are unknown.
-    if observation.found.iter().any(|it| it.key.kind == AlarmKind::NoQuorum.as_str()) {
-        observation = Observation { found: Vec::new(), unknown: vec![Default::default()] };
-    }
-    observation
-}
-
-async fn report_of(api: &NodeApi, node: NodeId) -> Option<(NodeId, NodeReport)> {
-    if node == api.me {
-        return Some((node, api.alarm_report()?));
-    }
-    let request = api.forwarder.query(node, Bytes::from_static(REPORT_QUERY));
-    let response = tokio::time::timeout(REPORT_WITHIN, request).await.ok()?.ok()?;
-    Some((node, serde_json::from_slice(&response).ok()?))
+/// Returns the conditions that hold now. Both the alarms and the health verdict derive from it.
+pub(super) async fn observe(
+    _api: &NodeApi,
+    status: &ClusterStatus,
+    reports: &BTreeMap<NodeId, NodeReport>,
+    table: &AlarmTable,
+) -> Observation {
+    Observation::of_cluster(status, reports, table)
 }
 
 /// Proposes a review. If it is not committed, the next round decides again.
@@ -91,6 +82,3 @@ async fn propose(api: &NodeApi, review: AlarmReview) {
         info!(event = "alarm.cleared", kind, subject, "alarm cleared");
     }
 }
-
-/// The conditions of a node that responds more slowly are unknown for that round.
-const REPORT_WITHIN: Duration = Duration::from_secs(1);

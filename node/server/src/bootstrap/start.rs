@@ -5,7 +5,7 @@ mod api;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use holdline_call::{CallCapacity, CallEngine, Directory};
 use holdline_cluster::forward::{self, Forwarder};
@@ -99,6 +99,7 @@ struct NodeShared<'a> {
     shards: Vec<mpsc::Sender<ToShard>>,
     protection: Arc<Protection>,
     locator: Locator,
+    names_looked_up: Arc<AtomicBool>,
     traces: Arc<Traces>,
     stats: Arc<StatsService>,
     tls_peers: Arc<TlsPeers>,
@@ -173,6 +174,7 @@ impl RunningNode {
             shards,
             protection,
             locator,
+            names_looked_up: Arc::default(),
             tls_peers: Arc::default(),
             tls,
             peer_certificate: links.certificate(),
@@ -316,8 +318,8 @@ impl NodeShared<'_> {
     }
 
     fn start_names(&self) {
-        let follow =
-            names::follow(self.locator.clone(), self.active.subscribe(), self.halt.clone());
+        let (locator, looked_up) = (self.locator.clone(), Arc::clone(&self.names_looked_up));
+        let follow = names::follow(locator, self.active.subscribe(), looked_up, self.halt.clone());
         self.context.tasks.spawn(follow);
     }
 

@@ -1,4 +1,5 @@
-//! The checks of `holdline doctor` for one host: clock, ports, DNS, MTU and virtual IPs.
+//! The checks of `holdline doctor` for one host: ports, MTU and virtual IPs. Whatever raises an
+//! alarm, such as the clock or DNS, reaches the doctor through the health verdict instead.
 //!
 //! They change nothing, and send traffic only to the cluster's own addresses.
 
@@ -9,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join, join_all};
+use futures::future::join_all;
 use holdline_admin::ClusterApi as _;
 use holdline_admin::cluster_api::{Checkup, ListenerStatus, TrunkStatus};
 use holdline_admin::view::{FindingView, TrunkView};
@@ -29,10 +30,8 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
     // A witness need not be connected to the SIP network.
     let takes_calls = !config.sip.addresses.is_empty();
     let listeners = if takes_calls { api.listeners() } else { Vec::new() };
-    let (mut findings, ports) =
-        join(FindingView::of_health(api), join_all(listeners.iter().map(port))).await;
-    findings.extend(clock(api.clock.host_ahead_ms()));
-    findings.extend(ports.into_iter().flatten());
+    let mut findings: Vec<_> =
+        join_all(listeners.iter().map(port)).await.into_iter().flatten().collect();
     if takes_calls {
         let addresses = listeners.iter().map(|it| it.listener.addr.ip()).collect();
         findings.extend(virtual_ips(&config.sip.virtual_ip, &addresses, config.cluster.rpc.ip()));
@@ -47,14 +46,6 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
     let names = ours.map(|it| [it.contents.names, it.contents.sip_domains].concat());
     let certified = takes_calls.then(|| names.unwrap_or_default());
     Checkup { findings, mtu: mtu.collect(), certified }
-}
-
-fn clock(ahead_ms: i64) -> Option<FindingView> {
-    let (seconds, direction) =
-        (ahead_ms.unsigned_abs() / 1_000, if ahead_ms < 0 { "behind" } else { "ahead of" });
-    let detail = format!("the host's clock is {seconds} s {direction} the cluster's time");
-    let next_step = "run NTP on all hosts: timedatectl set-ntp true";
-    (seconds > 0).then(|| FindingView::new("clock", detail, next_step))
 }
 
 /// Checks that a listener responds to this host. Over UDP, any SIP response counts.
@@ -136,18 +127,9 @@ fn virtual_ips(
     found
 }
 
-/// Checks that a trunk's host name resolves, and that an INVITE reaches it without fragmentation.
+/// Checks that an INVITE reaches a trunk without fragmentation.
 fn trunk(status: &TrunkStatus, transport: Transport) -> Option<FindingView> {
-    let TrunkView { name, address, resolves_to, lookup_error, .. } = status.into();
-    if let Some(error) = lookup_error {
-        let next_step =
-            "check the trunk's address, and dns.servers or /etc/resolv.conf of the host";
-        return Some(FindingView::new(
-            "dns",
-            format!("the host name of trunk {name} does not resolve: {error}"),
-            next_step,
-        ));
-    }
+    let TrunkView { name, address, resolves_to, .. } = status.into();
     let addresses = resolves_to.into_iter().flat_map(|it| it.addresses).chain(address.parse().ok());
     let mtu = addresses.map(|to| path_mtu(to).ok()).max()?;
     route_finding(&name, mtu).filter(|_| mtu.is_none() || transport == Transport::Udp)
@@ -200,15 +182,6 @@ mod tests {
     use holdline_model::NodeId;
 
     use super::*;
-
-    #[test]
-    fn reports_a_clock_offset_of_one_second_or_more() {
-        assert_eq!(clock(999), None);
-        assert_eq!(
-            clock(-7_200).unwrap().detail,
-            "the host's clock is 7 s behind the cluster's time"
-        );
-    }
 
     #[test]
     fn reports_a_small_mtu_or_a_missing_route_to_a_trunk() {

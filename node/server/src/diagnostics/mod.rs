@@ -10,7 +10,10 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use holdline_admin::cluster_api::{Checkup, DiagnosticsApi, DiagnosticsError, TestCallOrder};
+use futures::future::BoxFuture;
+use holdline_admin::cluster_api::{
+    AlarmApi as _, Checkup, ClusterApi as _, DiagnosticsApi, DiagnosticsError, TestCallOrder,
+};
 use holdline_admin::view::{NodeReportView, TestCallView};
 use holdline_model::{Name, NodeId};
 use holdline_telemetry::{process, recent_events};
@@ -21,6 +24,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::admin_backend::api::NodeApi;
+use crate::alarms::health;
 use test_call::TestCalls;
 
 /// Serves diagnostic requests once the node has started. Clones share their state.
@@ -37,6 +41,10 @@ pub(crate) struct Diagnostics {
 pub(crate) enum DiagnosticRequest {
     Checkup,
     SupportReport,
+    /// The node's alarm report, with its readiness at this moment.
+    AlarmReport,
+    /// The leader's health verdict.
+    Health,
     TestCall {
         name: String,
         order: Option<TestCallOrder>,
@@ -82,6 +90,10 @@ impl Diagnostics {
         };
         match request {
             DiagnosticRequest::Checkup => json(&Ok(self.checkup(&api).await)),
+            DiagnosticRequest::AlarmReport => {
+                json(&Ok(api.alarm_report().unwrap_or_default().with_readiness(&api.local())))
+            }
+            DiagnosticRequest::Health => json(&Ok(health::as_leader(&api).await)),
             DiagnosticRequest::SupportReport => json(&Ok(report(metrics))),
             DiagnosticRequest::Validate { text } => json(&api.validate_here(text).await),
             DiagnosticRequest::AwaitTrunk { trunk, enabled } => {
@@ -122,7 +134,7 @@ pub(crate) async fn query<T: DeserializeOwned>(
 ) -> Result<T, DiagnosticsError> {
     let silent = DiagnosticsError::Silent;
     let response = if node == api.me {
-        api.peer_service.diagnostics.handle(node, request).await
+        handle_here(api, request).await
     } else if api.raft.status().members.contains_key(&node) {
         let request = serde_json::to_vec(&request).unwrap_or_default();
         api.forwarder
@@ -134,6 +146,11 @@ pub(crate) async fn query<T: DeserializeOwned>(
     };
     serde_json::from_slice(&response)
         .map_err(|error| silent(format!("invalid response from node {node}: {error}")))?
+}
+
+/// Boxed, because the leader handles a request for its verdict by sending further requests.
+fn handle_here(api: &NodeApi, request: DiagnosticRequest) -> BoxFuture<'_, Bytes> {
+    Box::pin(api.peer_service.diagnostics.handle(api.me, request))
 }
 
 fn report(metrics: &PrometheusHandle) -> NodeReportView {

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -42,15 +43,22 @@ pub(crate) fn means(listeners: &[Listener]) -> LocateCapabilities {
 }
 
 /// Keeps the host names of trunks resolved until `stop` is cancelled.
+///
+/// `looked_up` is set after the first round of lookups, whatever their outcome, and stays set:
+/// otherwise adding a trunk would make all nodes unready at once.
 pub(crate) async fn follow(
     locator: Locator,
     mut config: watch::Receiver<Arc<ActiveConfig>>,
+    looked_up: Arc<AtomicBool>,
     stop: CancellationToken,
 ) {
     let mut logged: BTreeMap<Name, Result<Arc<Location>, LocateError>> = BTreeMap::new();
     loop {
-        let trunks = config.borrow_and_update().host_names();
+        let active = Arc::clone(&config.borrow_and_update());
+        let (trunks, is_configured) = (active.host_names(), active.version > 0);
+        drop(active);
         if trunks.is_empty() {
+            looked_up.fetch_or(is_configured, Ordering::Relaxed);
             tokio::select! {
                 () = stop.cancelled() => return,
                 changed = config.changed() => if changed.is_err() { return },
@@ -65,6 +73,7 @@ pub(crate) async fn follow(
             () = stop.cancelled() => return,
             found = join_all(lookups) => found,
         };
+        looked_up.store(true, Ordering::Relaxed);
         for (name, query, outcome) in found {
             let addresses = outcome.as_ref().map_or(0, |location| location.addresses().count());
             holdline_metrics::trunk_resolved_addresses(name.to_string())

@@ -228,7 +228,7 @@ An alarm stays active while its condition cannot be checked: for example, the al
 the node returns or is removed. Without a quorum, no alarm is raised or cleared and no notification is sent.
 
 **Critical** means that calls are failing, or will fail after one more fault. **Warning** means that you should
-investigate today.
+investigate today. While any alarm is active, the cluster's [health](../how-to/monitor.md#read-the-health) is not green.
 
 ## Kinds
 

@@ -45,15 +45,12 @@ fn each_condition_is_found_with_its_subject() {
         (|_, _, it| it.is_config_behind = true, "config_mismatch node-1"),
         (|_, _, it| it.clock_ahead_ms = -1_001, "clock_skew node-1"),
         (|_, _, it| it.dropped_per_s = 100, "flood node-1"),
-        (|_, _, it| it.certificates.push(("f".into(), Millis(864_000_000))), ""),
+        (|_, _, it| it.certificates.push(("f".into(), Millis(1_209_600_000))), ""),
         (
-            |_, _, it| it.certificates.push(("f".into(), Millis(863_999_999))),
+            |_, _, it| it.certificates.push(("f".into(), Millis(1_209_599_999))),
             "certificate_expiring node-1",
         ),
-        (
-            |_, _, it| it.certificates.push(("f".into(), Millis(0))),
-            "certificate_expired node-1, certificate_expiring node-1",
-        ),
+        (|_, _, it| it.certificates.push(("f".into(), Millis(0))), "certificate_expired node-1"),
     ];
     for (fault, expected) in cases {
         let keys = observed(*fault).found.into_iter().map(|it| it.key);
@@ -129,4 +126,17 @@ fn a_trunk_alarm_clears_only_after_the_trunk_has_responded() {
             "{nodes}"
         );
     }
+}
+
+#[test]
+fn a_host_name_whose_first_lookup_is_pending_raises_no_alarm() {
+    let found = |error: &str| {
+        let resolves_to = Some(Err(error.to_owned()));
+        let trunk = TrunkStatus { resolves_to, ..fake::trunk("carrier-a") };
+        let (facts, table) = (fake::cluster_status(), AlarmTable::default());
+        let (local, vitals) = (fake::local_status(), NodeVitals::default());
+        let report = NodeReport::new((&facts, &local), &vitals, &[trunk], &table);
+        Observation::of_cluster(&facts, &[(NodeId(1), report)].into(), &table).found.len()
+    };
+    assert_eq!((found(crate::cluster_api::NOT_RESOLVED_YET), found("no such name")), (0, 1));
 }

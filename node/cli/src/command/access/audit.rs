@@ -104,7 +104,7 @@ fn export(
             };
             if let Some(server) = &mut server {
                 server.send(&line).map_err(|error| unsent(entry.seq.saturating_sub(1), error))?;
-            } else if !output.bytes(format!("{line}\n").as_bytes())? {
+            } else if !output.record(&line)? {
                 return Ok(());
             }
         }

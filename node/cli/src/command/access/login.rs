@@ -37,10 +37,8 @@ pub(super) fn login(
     contexts.context.insert(name.to_owned(), context);
     contexts.current = Some(name.to_owned());
     let path = contexts.save()?;
-    Ok(output.line(&format!(
-        "logged in as {identity}\nswitched to context {name}, saved in {}",
-        path.display()
-    ))?)
+    output.line(&format!("logged in as {identity}"))?;
+    Ok(output.line(&format!("switched to context {name}, saved in {}", path.display()))?)
 }
 
 pub(super) fn logout(name: Option<&String>, output: &mut Console) -> Result<(), CliError> {

@@ -237,7 +237,7 @@ struct StandardOutput<'a>(&'a mut Console);
 
 impl Write for StandardOutput<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self.0.bytes(bytes)? {
+        match self.0.data(bytes)? {
             true => Ok(bytes.len()),
             false => Err(io::ErrorKind::BrokenPipe.into()),
         }

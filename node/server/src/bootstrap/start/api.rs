@@ -65,6 +65,7 @@ impl NodeShared<'_> {
             config: self.active.subscribe(),
             node_config: Arc::new(self.config().clone()),
             locator: self.locator.clone(),
+            names_looked_up: Arc::clone(&self.names_looked_up),
             protection: Arc::clone(&self.protection),
             gossiped: seen.broadcast.remote(),
             changes: MemberChanges::default(),

@@ -1,0 +1,124 @@
+//! Samples each node's health verdict, and independently whether the node is running and holds the
+//! log and the CDRs. The `tolerance` checker compares the two.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdline_cluster_tests::cluster::{Admin, ProcessWatch};
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use crate::checker::DETECTION;
+use crate::fact::{HealthClaim, Outage};
+use crate::history::Recorder;
+
+/// The sampling interval.
+const PAUSE: Duration = Duration::from_millis(250);
+/// A prime, so that successive samples are spread over all known CDRs.
+const STRIDE: usize = 7_919;
+
+/// What at least one node has been seen to hold, and so every node must hold. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct Replicated(Arc<Mutex<Seen>>);
+
+#[derive(Debug, Default)]
+struct Seen {
+    applied: u64,
+    /// The CDR ids, in order.
+    cdrs: Vec<String>,
+}
+
+/// Samples one node.
+#[derive(Debug)]
+pub struct HealthProbe {
+    pub node: u64,
+    pub admin: Admin,
+    pub process: ProcessWatch,
+    pub replicated: Replicated,
+    pub recorder: Recorder,
+}
+
+impl HealthProbe {
+    /// Records samples until dropped.
+    pub async fn watch(self) {
+        tokio::join!(self.process(), self.verdict_and_log(), self.cdrs());
+    }
+
+    async fn process(&self) {
+        let mut since = None;
+        loop {
+            let at = self.now();
+            since = (!self.process.is_running()).then(|| self.out("is dead or paused", since, at));
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn verdict_and_log(&self) {
+        // The index that the node has yet to reach, and since when it has lacked it.
+        let mut lacks: Option<(u64, u64)> = None;
+        loop {
+            let (index, since) = lacks.unzip();
+            let index = index.unwrap_or_else(|| self.replicated.0.lock().applied);
+            let requested_at = self.now();
+            if let Ok(health) = self.admin.health().await {
+                let (green, failure_tolerance) = (health.is_settled(), health.failure_tolerance);
+                let claim = HealthClaim { node: self.node, green, failure_tolerance, requested_at };
+                self.recorder.fact("probe", "health", &claim);
+                lacks = (health.applied_index < index).then(|| {
+                    (index, self.out(&format!("lacks log entry {index}"), since, requested_at))
+                });
+                let mut seen = self.replicated.0.lock();
+                seen.applied = seen.applied.max(health.applied_index);
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Reads one known CDR after another, and keeps requesting one that the node lacks.
+    async fn cdrs(&self) {
+        let (mut position, mut since) = (0, None);
+        loop {
+            sleep(PAUSE).await;
+            let known = self.replicated.0.lock().cdrs.clone();
+            if since.is_none() {
+                position = (position + STRIDE) % known.len().max(1);
+                let newer = self.ids_after(known.last(), 100).await.unwrap_or_default();
+                let mut seen = self.replicated.0.lock();
+                if seen.cdrs.len() == known.len() {
+                    seen.cdrs.extend(newer);
+                }
+            }
+            let Some(wanted) = known.get(position) else { continue };
+            let (at, before) = (self.now(), position.checked_sub(1).and_then(|it| known.get(it)));
+            if let Some(ids) = self.ids_after(before, 1).await {
+                let why = format!("lacks CDR {wanted}");
+                since = (ids.first() != Some(wanted)).then(|| self.out(&why, since, at));
+            }
+        }
+    }
+
+    /// Returns the ids that the node lists from its own copy: none if it rejects the request, as it
+    /// does at a gap, and `None` if it does not respond.
+    async fn ids_after(&self, cursor: Option<&String>, limit: usize) -> Option<Vec<String>> {
+        let cursor = cursor.map(|id| format!("&cursor={id}")).unwrap_or_default();
+        let path = format!("/v1/cdrs?consistency=stale&limit={limit}{cursor}");
+        let response = self.admin.request("GET", &path).await.ok()?;
+        let page: Value = serde_json::from_str(&response.body).ok()?;
+        let items = page["items"].as_array().into_iter().flatten();
+        Some(items.filter_map(|cdr| Some(cdr["id"].as_str()?.to_owned())).collect())
+    }
+
+    /// Records that the node was still out at `until`, and returns when the outage began.
+    fn out(&self, why: &str, since: Option<u64>, until: u64) -> u64 {
+        let Some(from) = since else { return self.now() };
+        let detection_ms = u64::try_from(DETECTION.as_millis()).unwrap_or(u64::MAX);
+        let outage = Outage { node: self.node, why: why.to_owned(), from, until, detection_ms };
+        self.recorder.fact("probe", "out", &outage);
+        from
+    }
+
+    fn now(&self) -> u64 {
+        self.recorder.nanos(Instant::now())
+    }
+}

@@ -1,0 +1,255 @@
+//! The one health verdict, which the API, the CLI, the console and the metrics all show unchanged.
+//!
+//! Invariants: it is green only if every member has just reported that it is ready, and no alarm is
+//! active, even an acknowledged or silenced one. A problem is listed once, by code and subject.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use holdline_model::alarm::{Alarm, AlarmKey, AlarmTable, Finding, Severity};
+use holdline_model::{NodeId, mutant};
+
+use super::HealthStatus::{Green, Red, Yellow};
+use super::{HealthVerdict, Reason, evaluate, reason};
+use crate::alarm::{AlarmKind, NodeReport, Observation};
+use crate::cluster_api::{ClusterStatus, MemberStatus};
+
+/// Returns the leader's verdict. `seen` is its observation of `cluster` and `reports`.
+#[must_use]
+pub fn verdict(
+    cluster: &ClusterStatus,
+    reports: &BTreeMap<NodeId, NodeReport>,
+    seen: &Observation,
+    table: &AlarmTable,
+) -> HealthVerdict {
+    let mut verdict = evaluate(cluster);
+    let reasons = &mut verdict.reasons;
+    // In reverse, because the first of several findings with the same key is the one that counts.
+    for finding in seen.found.iter().rev() {
+        let Finding { key, cause, next_step, .. } = finding;
+        match reasons.iter_mut().find(|it| is_about(it, key)) {
+            Some(known) => (known.detail, known.next_step) = (cause.clone(), next_step.clone()),
+            None => reasons.push(of_finding(finding)),
+        }
+    }
+    let has_quorum = cluster.leader.is_some()
+        && reasons.iter().all(|it| it.code != AlarmKind::NoQuorum.as_str());
+    for member in &cluster.members {
+        if reasons.iter().all(|it| it.node != Some(member.node.0)) {
+            reasons.extend(readiness(cluster, member, reports.get(&member.node), has_quorum));
+        }
+    }
+    for alarm in &table.active {
+        let key = &alarm.finding.key;
+        match reasons.iter_mut().find(|it| is_about(it, key)) {
+            Some(known) => known.alarm = Some(alarm.id),
+            None => reasons.push(of_alarm(alarm, has_quorum && !seen.is_unknown(key))),
+        }
+    }
+    // A voter that is still catching up could not replace a failed one.
+    let is_caught_up = |node| reports.get(node).is_some_and(NodeReport::is_caught_up);
+    let voters = cluster.members.iter().filter(|member| member.voter && member.alive);
+    let spare = voters.filter(|it| is_caught_up(&it.node)).count().saturating_sub(verdict.quorum);
+    verdict.failure_tolerance = verdict.failure_tolerance.min(spare);
+    if mutant::is("green-while-down") && has_quorum {
+        reasons.retain(|it| it.status == Red);
+        verdict.failure_tolerance = verdict.quorum - 1;
+    }
+    reasons.sort_by_key(|it| (it.resolved, Reverse(it.status)));
+    verdict.status = reasons.iter().map(|it| it.status).max().unwrap_or(Green);
+    verdict
+}
+
+/// Returns the verdict of a node that could not get the leader's. It is always red.
+#[must_use]
+pub fn unconfirmed(
+    cluster: &ClusterStatus,
+    reports: &BTreeMap<NodeId, NodeReport>,
+    table: &AlarmTable,
+) -> HealthVerdict {
+    let mut cluster = ClusterStatus { leader: None, ..cluster.clone() };
+    // Only the leader tracks leases. Gossip would list a dead node as alive for several seconds.
+    for member in &mut cluster.members {
+        member.alive = member.node == cluster.served_by || reports.contains_key(&member.node);
+    }
+    let seen = Observation::of_cluster(&cluster, reports, table);
+    HealthVerdict { status: Red, ..verdict(&cluster, reports, &seen, table) }
+}
+
+/// Returns why a member that has no other problem is not known to accept calls.
+fn readiness(
+    cluster: &ClusterStatus,
+    member: &MemberStatus,
+    report: Option<&NodeReport>,
+    has_quorum: bool,
+) -> Option<Reason> {
+    let node = member.node;
+    let is_serving = has_quorum && cluster.formed && cluster.configured;
+    let has_another_reason = |check: &str| match check {
+        "formed" | "leader" | "configuration" | "lease" | "sip" | "dns" => !is_serving,
+        "admitted" => !cluster.founding_problems.is_empty(),
+        // A learner is never ready, and the cluster does not depend on it.
+        "failover" => !is_serving || !member.voter,
+        "failback" => !is_serving || member.slots_owned < member.slots_preferred,
+        _ => false,
+    };
+    let failed = report.into_iter().flat_map(NodeReport::failed_checks);
+    let why: Vec<_> = failed.filter(|it| !has_another_reason(it.0)).map(|it| it.1).collect();
+    let (code, detail) = if !why.is_empty() {
+        ("not_ready", format!("node {node} is not ready: {}", why.join("; ")))
+    } else if is_serving && report.is_none_or(|it| !it.is_complete) {
+        ("no_report", format!("node {node} has not reported its health to the leader"))
+    } else {
+        return None;
+    };
+    Some(reason(Yellow, code, detail, "if this persists, check the node's log").about(node))
+}
+
+/// Returns the reason for an active alarm whose condition was not found just now.
+fn of_alarm(alarm: &Alarm, resolved: bool) -> Reason {
+    let (id, raised) = (alarm.id, of_finding(&alarm.finding));
+    let cause = &raised.detail;
+    if !resolved {
+        let detail = format!("alarm {id} is still active: {cause}");
+        return Reason { alarm: Some(id), detail, ..raised };
+    }
+    let detail = format!("alarm {id} is resolved, but has not cleared yet (was: {cause})");
+    let next_step = "wait: it clears after alarms.clear_after_ms without a recurrence".to_owned();
+    Reason { status: Yellow, alarm: Some(id), resolved, detail, next_step, ..raised }
+}
+
+fn of_finding(Finding { key, severity, cause, next_step }: &Finding) -> Reason {
+    // Calls are still served while the quorum is only at risk.
+    let is_red = *severity == Severity::Critical && key.kind != AlarmKind::QuorumAtRisk.as_str();
+    Reason {
+        node: key.subject.strip_prefix("node-").and_then(|id| id.parse().ok()),
+        subject: key.subject.clone(),
+        ..reason(if is_red { Red } else { Yellow }, &key.kind, cause.clone(), next_step)
+    }
+}
+
+fn is_about(reason: &Reason, key: &AlarmKey) -> bool {
+    reason.code == key.kind && reason.subject == key.subject
+}
+
+#[cfg(test)]
+mod tests {
+    use holdline_model::alarm::{AlarmCommand, AlarmReview, OperatorNote, Silence};
+
+    use super::*;
+    use crate::alarm::NodeVitals;
+    use crate::cluster_api::LocalStatus;
+    use crate::fake::{self, Fake};
+
+    struct Scene {
+        cluster: ClusterStatus,
+        /// The status of each node that reports.
+        nodes: BTreeMap<NodeId, LocalStatus>,
+        fake: Fake,
+    }
+
+    impl Scene {
+        fn new() -> Self {
+            let local = |node| (node, LocalStatus { node, ..fake::local_status() });
+            let nodes = (1..=3).map(NodeId).map(local).collect();
+            Self { cluster: fake::cluster_status(), nodes, fake: Fake::default() }
+        }
+
+        fn node(&mut self, id: u64) -> &mut LocalStatus {
+            self.nodes.get_mut(&NodeId(id)).unwrap()
+        }
+
+        fn raise(&self, kind: AlarmKind, subject: &str) {
+            let (begin, revision) =
+                (vec![kind.finding(subject, "cause", "step")], self.fake.alarms.table().revision);
+            let review = AlarmReview { begin, revision, ..AlarmReview::default() };
+            self.fake.alarms.apply(AlarmCommand::Review(review));
+        }
+
+        fn reports(&self) -> BTreeMap<NodeId, NodeReport> {
+            let (vitals, table) = (NodeVitals::default(), self.fake.alarms.table());
+            let report = |local| NodeReport::new((&self.cluster, local), &vitals, &[], &table);
+            self.nodes.iter().map(|(node, local)| (*node, report(local))).collect()
+        }
+
+        fn verdict(&self) -> HealthVerdict {
+            let (reports, table) = (self.reports(), self.fake.alarms.table());
+            let seen = Observation::of_cluster(&self.cluster, &reports, &table);
+            verdict(&self.cluster, &reports, &seen, &table)
+        }
+
+        /// Returns the status, the failure tolerance and the reasons' codes.
+        fn summary(&self) -> String {
+            let verdict = self.verdict();
+            let codes: String = verdict.reasons.iter().flat_map(|it| [" ", &it.code]).collect();
+            format!("{} {}{codes}", verdict.status.as_str(), verdict.failure_tolerance)
+        }
+    }
+
+    #[test]
+    fn no_active_alarm_of_any_kind_is_green_even_if_acknowledged_and_silenced() {
+        assert_eq!(Scene::new().summary(), "green 1");
+        for kind in AlarmKind::ALL {
+            let scene = Scene::new();
+            scene.raise(*kind, "node-2");
+            let (matcher, until) = (kind.matcher(None), fake::START);
+            let silence = Silence { matcher, until, ..Silence::default() };
+            scene.fake.alarms.apply(AlarmCommand::Silence(silence));
+            let note = OperatorNote::default();
+            scene.fake.alarms.apply(AlarmCommand::Acknowledge { id: 1, note });
+            let verdict = scene.verdict();
+            assert_ne!(verdict.status, Green, "{kind:?}");
+            assert_eq!(verdict.reasons[0].alarm, Some(1), "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn a_problem_is_listed_once_before_during_and_after_its_alarm() {
+        let mut scene = Scene::new();
+        scene.node(2).disk_protected = true;
+        assert_eq!(scene.summary(), "red 1 disk_full");
+        scene.raise(AlarmKind::DiskFull, "node-2");
+        assert_eq!(scene.summary(), "red 1 disk_full");
+        scene.node(2).disk_protected = false;
+        assert_eq!(scene.summary(), "yellow 1 disk_full");
+        assert!(scene.verdict().reasons[0].resolved);
+        scene.nodes.remove(&NodeId(2));
+        assert_eq!(scene.summary(), "red 0 disk_full no_report", "unknown is not resolved");
+    }
+
+    #[test]
+    fn a_node_that_is_silent_or_not_ready_is_not_green() {
+        let mut scene = Scene::new();
+        scene.node(3).sip_open = false;
+        assert_eq!(scene.summary(), "yellow 1 not_ready");
+        scene.node(3).safe = false;
+        assert_eq!(scene.summary(), "yellow 0 not_ready");
+        scene.nodes.remove(&NodeId(3));
+        assert_eq!(scene.summary(), "yellow 0 no_report");
+    }
+
+    #[test]
+    fn a_node_that_responds_is_not_reported_as_down() {
+        let mut scene = Scene::new();
+        scene.cluster.members[2].alive = false;
+        let down = |scene: &Scene| {
+            scene.verdict().reasons.into_iter().find(|it| it.code == "node_down").unwrap().detail
+        };
+        assert_eq!(down(&scene), "node 3 is running, but is not renewing its lease");
+        scene.nodes.remove(&NodeId(3));
+        scene.cluster.members[2].lost = Some(crate::cluster_api::LostMessages::Gossip);
+        assert_eq!(down(&scene), "node 3 is down, or unreachable from node 1");
+        assert_eq!(scene.summary(), "red 0 takeover_stalled node_down quorum_at_risk");
+    }
+
+    #[test]
+    fn a_node_without_the_leaders_verdict_is_red_and_resolves_nothing() {
+        let scene = Scene::new();
+        scene.raise(AlarmKind::ClockSkew, "node-2");
+        let verdict = unconfirmed(&scene.cluster, &scene.reports(), &scene.fake.alarms.table());
+        assert_eq!((verdict.status, verdict.failure_tolerance), (Red, 0));
+        let details: Vec<_> = verdict.reasons.iter().map(|it| &it.detail).collect();
+        let no_leader = "no quorum: node 1 is not in contact with a leader in term 3";
+        assert_eq!(details, [no_leader, "alarm 1 is still active: cause"]);
+    }
+}

@@ -1,0 +1,111 @@
+//! Serves the health verdict. The leader computes it for each request from reports that it collects
+//! at that moment, and the other nodes pass the request on.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use holdline_admin::alarm::{AlarmKind, NodeReport};
+use holdline_admin::cluster_api::{AlarmApi as _, ClusterApiError};
+use holdline_admin::health::{self, HealthStatus, HealthVerdict};
+use holdline_model::NodeId;
+use tokio::time::{sleep, timeout};
+
+use super::reviewer;
+use crate::admin_backend::api::NodeApi;
+use crate::diagnostics::{DiagnosticRequest, query};
+
+/// Returns the leader's verdict, or a red one if no leader provides it in time.
+pub(crate) async fn verdict(api: &NodeApi) -> Result<HealthVerdict, ClusterApiError> {
+    if let Ok(Some(verdict)) = timeout(LEADER_WITHIN, request(api)).await {
+        return Ok(verdict);
+    }
+    let (table, reports) = (api.alarms().await?, reports(api, QUICKLY).await);
+    Ok(health::unconfirmed(&api.status_without_calls(), &reports, &table))
+}
+
+/// Requests the verdict from the leader, and from its successor if one is elected meanwhile.
+async fn request(api: &NodeApi) -> Option<HealthVerdict> {
+    let mut leadership = api.raft.leadership();
+    loop {
+        let leader = leadership.borrow().leader?;
+        let is_replaced =
+            async { leadership.wait_for(|it| it.leader != Some(leader)).await.is_ok() };
+        tokio::select! {
+            biased;
+            verdict = query::<Option<HealthVerdict>>(api, leader.0, DiagnosticRequest::Health) => {
+                return verdict.ok().flatten();
+            }
+            is_replaced = is_replaced => if !is_replaced { return None },
+        }
+    }
+}
+
+/// Computes the verdict. Returns `None` if this node is not the leader or cannot read its alarms.
+pub(crate) async fn as_leader(api: &NodeApi) -> Option<HealthVerdict> {
+    let table = api.alarms().await.ok()?;
+    let reports = reports(api, REPORT_WITHIN).await;
+    let status = api.status_without_calls();
+    let mut seen = reviewer::observe(api, &status, &reports, &table).await;
+    // Only the notifier knows whether a receiver works again.
+    seen.unknown.push(AlarmKind::ReceiverFailing.matcher(None));
+    super::leading_term(api).map(|_| health::verdict(&status, &reports, &seen, &table))
+}
+
+/// Collects the members' reports. It waits up to `within` for a member that is alive, and only
+/// briefly for the others.
+pub(super) async fn reports(api: &NodeApi, within: Duration) -> BTreeMap<NodeId, NodeReport> {
+    let members = api.raft.status().members.into_keys();
+    let requests: Vec<_> = members.map(|node| timeout(within, report_of(api, node))).collect();
+    join_all(requests).await.into_iter().flatten().flatten().collect()
+}
+
+async fn report_of(api: &NodeApi, node: NodeId) -> Option<(NodeId, NodeReport)> {
+    let is_down = async {
+        sleep(QUICKLY).await;
+        while api.status_without_calls().members.iter().any(|it| it.node == node && it.alive) {
+            sleep(QUICKLY).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        report = query::<NodeReport>(api, node, DiagnosticRequest::AlarmReport) => {
+            Some((node, report.ok()?))
+        }
+        () = is_down => None,
+    }
+}
+
+/// Keeps the health metrics current.
+pub(super) async fn export_metrics(api: Arc<NodeApi>) {
+    let mut current = (HealthStatus::Red, 0);
+    loop {
+        holdline_metrics::health_status().set(f64::from(current.0 as u8));
+        holdline_metrics::failure_tolerance().set(current.1 as f64);
+        sleep(EXPORT_EVERY).await;
+        let mut pending = std::pin::pin!(verdict(&api));
+        current = match timeout(LEADER_WITHIN * 2, &mut pending).await {
+            Ok(Ok(verdict)) => (verdict.status, verdict.failure_tolerance),
+            Ok(Err(_)) => (HealthStatus::Red, 0),
+            Err(_) => {
+                // The disk hangs. Wait for the read, so that reads do not pile up.
+                holdline_metrics::health_status().set(f64::from(HealthStatus::Red as u8));
+                holdline_metrics::failure_tolerance().set(0.0);
+                let _outdated = pending.await;
+                (HealthStatus::Red, 0)
+            }
+        };
+    }
+}
+
+/// The conditions of a node that responds more slowly are unknown.
+pub(super) const REPORT_WITHIN: Duration = Duration::from_secs(1);
+
+/// Time for the leader to collect the reports, plus an intercontinental round trip.
+const LEADER_WITHIN: Duration = Duration::from_millis(1_500);
+
+/// How long to wait for a node that is probably down.
+const QUICKLY: Duration = Duration::from_millis(300);
+
+const EXPORT_EVERY: Duration = Duration::from_secs(2);

@@ -1,0 +1,40 @@
+//! Escapes text for terminals and logs, so that data from the network cannot move the cursor, forge
+//! a line or reorder what the reader sees.
+
+use std::borrow::Cow;
+
+/// Replaces control characters (C0, DEL and C1), line separators and bidirectional controls with
+/// JSON escapes, such as `\n` and `\u009b`. One line of JSON keeps its meaning.
+#[must_use]
+pub fn escape(text: &str) -> Cow<'_, str> {
+    if !text.contains(is_unsafe) {
+        return Cow::Borrowed(text);
+    }
+    let mut escaped = String::with_capacity(text.len() + 8);
+    for it in text.chars() {
+        match it {
+            '\n' | '\r' | '\t' => escaped.extend(it.escape_default()),
+            _ if is_unsafe(it) => escaped.push_str(&format!("\\u{:04x}", u32::from(it))),
+            _ => escaped.push(it),
+        }
+    }
+    Cow::Owned(escaped)
+}
+
+fn is_unsafe(it: char) -> bool {
+    it.is_control()
+        || matches!(it, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escapes_controls_and_keeps_json_valid() {
+        let text = "Zoë\n\u{1b}[2J\u{7f}\u{9b}\u{202e}\u{2066}→";
+        assert_eq!(escape(text), r"Zoë\n\u001b[2J\u007f\u009b\u202e\u2066→");
+        let json = serde_json::to_string(text).unwrap();
+        assert_eq!(serde_json::from_str::<String>(&escape(&json)).unwrap(), text);
+    }
+}
