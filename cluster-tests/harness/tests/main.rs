@@ -19,6 +19,7 @@ mod console;
 mod decks;
 mod diagnostics;
 mod disk;
+mod duplicates;
 mod edges;
 mod encryption;
 mod format;

@@ -86,3 +86,54 @@ async fn byes_sent_while_all_nodes_are_down_are_answered_after_the_restart() {
     assert!(stage.strays().is_empty(), "{:#?}", stage.strays());
     stage.cluster.pass().unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn calls_that_ended_during_a_full_restart_are_billed_to_its_start() {
+    check_outage(true).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn calls_that_ended_during_a_loss_of_quorum_are_billed_to_its_start() {
+    check_outage(false).await;
+}
+
+/// Ends calls unnoticed while all nodes are killed, or while two are paused.
+async fn check_outage(is_restart: bool) {
+    const TALK: Duration = Duration::from_secs(5);
+    let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
+    let began = tokio::time::Instant::now();
+    let by_caller = stage.bring_up(10, 1).await.unwrap();
+    let by_callee = stage.bring_up(10, 2).await.unwrap();
+    let survivors = stage.bring_up(10, 3).await.unwrap();
+    tokio::time::sleep(TALK).await;
+    if is_restart {
+        kill_all(&mut stage.cluster);
+    } else {
+        for id in [2, 3] {
+            stage.cluster.node(id).unwrap().pause().await.unwrap();
+        }
+    }
+    let longest = began.elapsed() + Duration::from_secs(1);
+    Stage::trigger_all(&stage.caller, &by_caller, Trigger::Forget).await.unwrap();
+    Stage::trigger_all(&stage.callee, &by_callee, Trigger::Forget).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    if is_restart {
+        stage.cluster.start_all().await.unwrap();
+    } else {
+        for id in [2, 3] {
+            stage.cluster.node(id).unwrap().resume().unwrap();
+        }
+    }
+    let ended = [by_caller, by_callee].concat();
+    stage.wait_over(&ended).await.unwrap();
+    let cdrs = stage.cdrs_of(&ended).await.unwrap();
+    assert_eq!(cdrs.len(), ended.len(), "the other calls continue");
+    for cdr in cdrs {
+        let billed = Duration::from_millis(cdr.duration_ms);
+        assert!((TALK / 2..longest).contains(&billed), "{cdr:?}");
+    }
+    stage.hang_up(&survivors).await.unwrap();
+    let verdict = stage.verify_answered(survivors).await.unwrap();
+    assert!(verdict.clean(), "{verdict:#?}");
+    stage.cluster.pass().unwrap();
+}

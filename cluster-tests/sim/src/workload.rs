@@ -9,7 +9,7 @@ use crate::rng::SimRng;
 /// The call scenarios, each with the number prefix that selects the callee's script.
 const KINDS: [(&str, &str); 9] = [
     ("10", "answered immediately, hung up by the caller"),
-    ("11", "rings, then answered"),
+    ("11", "rings, then answered; the INVITE is duplicated at another node"),
     ("12", "rejected as busy"),
     ("13", "rings, then canceled"),
     ("14", "early media, then answered"),
@@ -74,6 +74,11 @@ impl Workload {
             "13" => plan.cancel = When::ms(self.rng.between(0, 1_500)),
             "15" => plan.hang_up = When::OnTrigger,
             "17" => plan.late_offer = true,
+            // The INVITE also reaches the next node.
+            "11" => {
+                let mut from_here = self.sip_addresses.iter().cycle().skip_while(|it| **it != to);
+                plan.duplicate_to = from_here.nth(1).copied();
+            }
             _ => {}
         }
         Some(Order::Place(plan))

@@ -10,6 +10,7 @@ mod clock_rate;
 mod delay;
 mod disk_full;
 mod drain;
+mod duplicate_invite;
 mod empty_majority;
 mod fsync;
 mod kill;
@@ -166,6 +167,7 @@ pub fn all() -> Vec<FaultSpec> {
         fsync::SPECS.as_slice(),
         &[disk_full::SPEC, bit_rot::SPEC],
         &[rolling::SPEC, drain::SPEC],
+        &[duplicate_invite::SPEC],
     ]
     .concat()
 }

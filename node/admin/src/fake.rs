@@ -548,6 +548,7 @@ fn answer(at: Millis) -> AnswerState {
     };
     AnswerState {
         at,
+        verified_at: at,
         response: Bytes::new(),
         caller: dialog("a"),
         callee: dialog("b"),

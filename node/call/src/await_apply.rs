@@ -22,6 +22,7 @@ use holdline_sip::message::{Message, Method};
 use crate::call::ReceivedRequest;
 use crate::messages::ErrorResponse;
 use crate::out_of_dialog::Caller;
+use crate::rejected_invites::Rejected;
 use crate::transfer::NamedDialogs;
 use crate::{CallEngine, DropReason, Output, RejectReason, rejected_invites};
 
@@ -146,7 +147,7 @@ impl CallEngine {
             let retry_after = self.env.options.retry_after;
             let request = waiting.request();
             if *request.message.method() == Method::Invite {
-                self.rejected.insert(now, &request.message, retry_after);
+                self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
             }
             self.reject(request, ErrorResponse::Unavailable(retry_after), RejectReason::NotCurrent);
             return;

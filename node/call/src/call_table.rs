@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use holdline_model::{CallId, Millis, Name, SlotId};
+use holdline_model::{CallId, Flow, Millis, Name, SlotId};
 use holdline_sip::message::Message;
 
 use crate::Output;
@@ -43,8 +43,8 @@ impl CallTable {
     }
 
     /// Returns the call whose INVITE a request retransmits, cancels or acknowledges.
-    pub(crate) fn find(&self, request: &Message) -> Option<CallId> {
-        self.index.find(request)
+    pub(crate) fn find(&self, flow: Flow, request: &Message) -> Option<CallId> {
+        self.index.find(flow, request)
     }
 
     pub(crate) fn of_slot(&self, slot: SlotId) -> Vec<CallId> {

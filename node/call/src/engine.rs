@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use holdline_guard::{Meter, MeterRate};
 use holdline_model::{
-    CallId, CallIdentifier, CallRecord, Epoch, Flow, IdentifierKind, Millis, Name, Rejection,
-    Reply, SlotId, Step, mutant,
+    CallId, CallIdentifier, CallRecord, Epoch, Flow, IdentifierKind, Millis, Name, Outage,
+    Rejection, Reply, SlotId, Step, mutant,
 };
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::{Message, Method, ParseError, ParseErrorKind, Via};
@@ -31,7 +31,7 @@ use crate::messages::{self, ErrorResponse};
 use crate::rate_limited::HeldRequests;
 use crate::redirect::is_redirection;
 use crate::registrar::{Directory, Registrar, RegistrarOptions};
-use crate::rejected_invites::RejectedInvites;
+use crate::rejected_invites::{Rejected, RejectedInvites};
 use crate::{
     CallOptions, DropReason, EmergencyRate, Event, Input, Output, RejectReason, Undecided,
 };
@@ -57,6 +57,7 @@ pub struct CallEngine {
     /// Requests waiting for this node to catch up with the log.
     pub(crate) read_barrier: ReadBarrier,
     pub(crate) rejected: RejectedInvites,
+    pub(crate) outages: Arc<[Outage]>,
     /// Set during [`CallEngine::shed`]: new calls are rejected with this Retry-After.
     pub(crate) shedding: Option<Duration>,
     /// Generates call identifiers and challenge salts, which a peer must not be able to guess.
@@ -74,7 +75,6 @@ const UNREADABLE: MeterRate = MeterRate::new(1, 10);
 /// Work deferred until the engine resumes.
 #[derive(Debug)]
 pub(crate) struct Suspension {
-    since: Millis,
     /// Proposal outcomes received while suspended.
     missed: Vec<(CallId, Step, Result<Reply, Undecided>)>,
     /// Slots gained while suspended.
@@ -101,6 +101,7 @@ impl CallEngine {
             held: HeldRequests::default(),
             read_barrier: ReadBarrier::default(),
             rejected: RejectedInvites::default(),
+            outages: Arc::default(),
             shedding: None,
             rng,
             unreadable: Meter::default(),
@@ -184,6 +185,10 @@ impl CallEngine {
                 self.env.trunks = Arc::clone(&view);
                 self.selector.set_view(view);
             }
+            Input::Outages(outages) => {
+                self.outages = outages;
+                self.verify_all(now);
+            }
             Input::Registered { ticket, outcome } if self.suspension.is_some() => {
                 self.registrar.decided_while_suspended(ticket, &outcome);
                 self.dropped(DropReason::Suspended);
@@ -196,6 +201,7 @@ impl CallEngine {
             | Input::Unsent { .. }
             | Input::Unreachable { .. }
             | Input::HangUp { .. }
+            | Input::InviteCopied { .. }
                 if self.suspension.is_some() =>
             {
                 self.dropped(DropReason::Suspended);
@@ -213,6 +219,12 @@ impl CallEngine {
             Input::Registered { ticket, outcome } => self.register_decided(now, ticket, outcome),
             Input::CaughtUp { ticket, is_current } => self.caught_up(now, ticket, is_current),
             Input::HangUp { call } => self.hang_up(now, call),
+            Input::InviteCopied { call, copy, is_served } => {
+                self.with_call(now, call, |call, ctx| {
+                    call.invite_copied(ctx, copy, is_served);
+                    CallFate::Keep
+                });
+            }
             Input::Tick => self.tick(now),
         }
     }
@@ -240,6 +252,12 @@ impl CallEngine {
     #[must_use]
     pub fn record(&self, call: CallId) -> Option<&CallRecord> {
         self.calls.get(call).filter(|call| call.is_admitted()).map(|call| call.record())
+    }
+
+    /// Returns the flow on which the caller of an admitted call expects the response to its INVITE.
+    #[must_use]
+    pub fn caller_flow(&self, call: CallId) -> Option<Flow> {
+        self.calls.get(call).filter(|call| call.is_admitted()).map(Call::caller_flow)
     }
 
     /// Returns whether a response's branch identifies a call that this engine owns.
@@ -284,11 +302,11 @@ impl CallEngine {
 
     fn suspend(&mut self, now: Millis, suspended: bool) {
         if suspended {
-            let suspension = Suspension { since: now, missed: Vec::new(), to_run: Vec::new() };
+            let suspension = Suspension { missed: Vec::new(), to_run: Vec::new() };
             self.suspension.get_or_insert(suspension);
             return;
         }
-        let Some(Suspension { since, mut missed, to_run }) = self.suspension.take() else { return };
+        let Some(Suspension { mut missed, to_run }) = self.suspension.take() else { return };
         // Handle lost ownership first, so that earlier commits send nothing for a slot that has a
         // new owner.
         let is_deposed = |outcome: &Result<Reply, Undecided>| {
@@ -301,17 +319,7 @@ impl CallEngine {
         for slot in to_run {
             self.run_slot(now, slot);
         }
-        if now.since(since) >= self.env.options.timers.transaction_timeout_ms() {
-            // A BYE sent during the suspension may have timed out, so probe the peers.
-            let slots = self.slots.keys();
-            let calls: Vec<CallId> = slots.flat_map(|slot| self.calls.of_slot(*slot)).collect();
-            for call in calls {
-                self.with_call(now, call, |call, ctx| {
-                    call.probe_soon(ctx);
-                    CallFate::Keep
-                });
-            }
-        }
+        self.verify_all(now);
         self.tick(now);
     }
 
@@ -342,6 +350,7 @@ impl CallEngine {
         }
         self.slots.insert(slot, epoch);
         self.recover(now, slot, epoch, calls);
+        self.verify_slot(now, slot);
         match &mut self.suspension {
             Some(suspension) => suspension.to_run.push(slot),
             None => self.run_slot(now, slot),
@@ -366,6 +375,11 @@ impl CallEngine {
         if let Ok(Reply::Rejected(Rejection::StaleEpoch { slot, proposed, .. })) = &outcome {
             self.deposed(*slot, *proposed);
             return;
+        }
+        if let Ok(Reply::Rejected(Rejection::Merged { .. })) = &outcome
+            && let Some(invite) = self.calls.get(call).and_then(Call::invite)
+        {
+            self.rejected.insert(now, invite, Rejected::Merged);
         }
         if !self.with_call(now, call, |call, ctx| call.decided(ctx, step, outcome)) {
             self.dropped(DropReason::StrayDecision);

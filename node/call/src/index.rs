@@ -4,18 +4,24 @@
 //!
 //! Tombstones are included. The branch is compared separately: an INVITE with the same key and a
 //! different branch is a merged request.
+//!
+//! The key includes the address that received the INVITE. Apply matches copies across addresses, so
+//! that the outcome does not depend on which engine owns them.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 
-use holdline_model::{Admission, CallId, CallRecord};
+use holdline_model::{Admission, CallId, CallRecord, Flow};
 use holdline_sip::message::Message;
 
 use crate::redirect::superseded;
 
+type InviteKey = (SocketAddr, Box<str>);
+
 /// One entry per call.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CallIndex {
-    calls: HashMap<Box<str>, CallId>,
+    calls: HashMap<InviteKey, CallId>,
 }
 
 impl CallIndex {
@@ -38,14 +44,14 @@ impl CallIndex {
     }
 
     /// Returns the call whose INVITE a request retransmits, cancels or acknowledges.
-    pub(crate) fn find(&self, request: &Message) -> Option<CallId> {
+    pub(crate) fn find(&self, flow: Flow, request: &Message) -> Option<CallId> {
         let tag = request.from().tag.unwrap_or_default();
-        self.calls.get(&key(request.call_id(), tag, request.cseq().number)).copied()
+        self.calls.get(&(flow.local, key(request.call_id(), tag, request.cseq().number))).copied()
     }
 }
 
-fn key_of(admission: &Admission) -> Box<str> {
-    key(&admission.call_id, &admission.from_tag, admission.cseq)
+fn key_of(admission: &Admission) -> InviteKey {
+    (admission.flow.local, key(&admission.call_id, &admission.from_tag, admission.cseq))
 }
 
 /// Call-IDs and tags cannot contain spaces, so the key is unambiguous.

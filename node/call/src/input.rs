@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdline_model::{CallId, CallRecord, Epoch, Flow, Reply, SlotId, Step};
+use holdline_model::{CallId, CallRecord, Epoch, Flow, Outage, Reply, SlotId, Step};
 use holdline_sip::message::{Message, ParseError};
 
 use holdline_routing::TrunksView;
@@ -52,6 +52,17 @@ pub enum Input {
     Lost { slot: SlotId },
     /// An administrator ends a call.
     HangUp { call: CallId },
+    /// A copy of an unanswered call's INVITE arrived at another address. This is repeated until the
+    /// call has rejected the copy or has been canceled.
+    InviteCopied {
+        call: CallId,
+        /// The [`holdline_model::Admit::copy_id`] of the copy.
+        copy: u64,
+        /// Whether the caller can still be reached on [`crate::CallEngine::caller_flow`].
+        is_served: bool,
+    },
+    /// The cluster's recent outages. The calls that they affect are probed.
+    Outages(Arc<[Outage]>),
     /// The current trunk health, used for new calls.
     Trunks(Arc<TrunksView>),
     /// Runs the timers that are due.

@@ -44,7 +44,7 @@ impl CallEngine {
             ),
             None => return None,
         };
-        if self.calls.find(message).is_some() || self.rejected.find(message).is_some() {
+        if self.calls.find(*flow, message).is_some() || self.rejected.find(message).is_some() {
             return None;
         }
         let to = message.request_uri().unwrap_or_default();

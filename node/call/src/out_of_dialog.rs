@@ -13,6 +13,7 @@ use crate::call::{CallFate, ReceivedRequest};
 use crate::capacity::Originator;
 use crate::messages::{self, ErrorResponse};
 use crate::registrar::{ChallengeScope, CheckedRequest, CredentialVerdict, USERS, hash_request};
+use crate::rejected_invites::Rejected;
 use crate::session_timer;
 use crate::{Authentication, CallEngine, DropReason, Event, RejectReason};
 use holdline_routing::{PeerSecret, Routing, Trunk};
@@ -127,7 +128,7 @@ impl CallEngine {
 
     /// Handles an initial INVITE or its retransmission.
     fn invite(&mut self, now: Millis, request: ReceivedRequest, slot: SlotId, is_current: bool) {
-        if let Some(id) = self.calls.find(&request.message) {
+        if let Some(id) = self.calls.find(request.flow, &request.message) {
             if self.transaction_of(&request).is_some() {
                 self.with_call(now, id, |call, ctx| {
                     call.invite_retransmitted(ctx, request.flow);
@@ -148,13 +149,19 @@ impl CallEngine {
             self.dropped(DropReason::Waiting);
             return;
         }
-        if let Some(retry_after) = self.rejected.find(&request.message) {
-            self.reject(&request, ErrorResponse::Unavailable(retry_after), RejectReason::Overload);
+        if let Some(rejected) = self.rejected.find(&request.message) {
+            let (error, reason) = match rejected {
+                Rejected::Unavailable(after) => {
+                    (ErrorResponse::Unavailable(after), RejectReason::Overload)
+                }
+                Rejected::Merged => (ErrorResponse::Merged, RejectReason::Merged),
+            };
+            self.reject(&request, error, reason);
             return;
         }
         if let Some(retry_after) = self.shedding {
             // Shed before authentication, which costs more than the rejection.
-            self.rejected.insert(now, &request.message, retry_after);
+            self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
             self.reject(&request, ErrorResponse::Unavailable(retry_after), RejectReason::Overload);
             return;
         }
@@ -175,7 +182,7 @@ impl CallEngine {
         }
         if !self.has_capacity(now, &request.message, &caller) {
             let retry_after = self.env.options.retry_after;
-            self.rejected.insert(now, &request.message, retry_after);
+            self.rejected.insert(now, &request.message, Rejected::Unavailable(retry_after));
             self.reject(
                 &request,
                 ErrorResponse::Unavailable(retry_after),

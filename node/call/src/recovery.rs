@@ -16,7 +16,7 @@ use std::num::NonZeroU32;
 use holdline_model::hash::mix;
 use holdline_model::{CallId, CallRecord, Epoch, Millis, Phase, SlotId, limits};
 
-use crate::call::Call;
+use crate::call::{Call, CallFate};
 use crate::{CallEngine, DropReason, Event};
 
 /// Assigns retransmission times to the calls of one slot.
@@ -94,6 +94,32 @@ const YOUNG_MS: u64 = 200;
 const OLDER_AFTER_MS: u64 = 2_000;
 
 impl CallEngine {
+    /// Runs [`Self::verify_slot`] for all slots.
+    pub(crate) fn verify_all(&mut self, now: Millis) {
+        for slot in self.slots.keys().copied().collect::<Vec<_>>() {
+            self.verify_slot(now, slot);
+        }
+    }
+
+    /// Schedules probes for the calls of a slot that may have ended during an outage, at
+    /// [`MIN_RESENDS_PER_S`] calls per second. A suspended engine does this when it resumes.
+    pub(crate) fn verify_slot(&mut self, now: Millis, slot: SlotId) {
+        if self.outages.is_empty() || self.suspension.is_some() {
+            return;
+        }
+        let max_rate = self.env.options.recovery_rate;
+        let mut pacer = ResendPacer::new(now, slot, EndedCalls::default(), max_rate);
+        for id in self.calls.of_slot(slot) {
+            let Some(record) = self.record(id) else { continue };
+            let affecting = self.outages.iter().filter(|outage| outage.affects(record));
+            let Some(until) = affecting.map(|outage| outage.until).max() else { continue };
+            self.with_call(now, id, |call, _| {
+                call.verify(until, pacer.next());
+                CallFate::Keep
+            });
+        }
+    }
+
     /// Rebuilds the calls of a slot that are not yet in the call table.
     pub(crate) fn recover(
         &mut self,

@@ -1,5 +1,5 @@
-//! Remembers INVITEs that were rejected with a temporary 503, so that retransmissions get the same
-//! response.
+//! Remembers INVITEs that were rejected with a temporary 503 or as merged requests, so that
+//! retransmissions get the same response.
 //!
 //! A stateless rejection keeps no transaction, and a retransmission can cross it. If that copy were
 //! admitted, the caller would see a failure while the callee rings.
@@ -14,23 +14,32 @@ use std::time::Duration;
 use holdline_model::{Millis, limits};
 use holdline_sip::message::Message;
 
+/// The reason why an INVITE was rejected.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Rejected {
+    /// 503, with this Retry-After value.
+    Unavailable(Duration),
+    /// 482: the same request was admitted at another address.
+    Merged,
+}
+
 /// Recently rejected INVITEs.
 #[derive(Debug, Default)]
 pub(crate) struct RejectedInvites {
-    /// The Retry-After value, by transaction key.
-    answers: HashMap<u64, Duration>,
+    /// The rejections, by transaction key.
+    answers: HashMap<u64, Rejected>,
     /// Rejection times and keys, oldest first.
     order: VecDeque<(Millis, u64)>,
 }
 
 impl RejectedInvites {
-    /// Returns the Retry-After value with which this INVITE was rejected, if it was.
-    pub(crate) fn find(&self, invite: &Message) -> Option<Duration> {
+    /// Returns how this INVITE was rejected, if it was.
+    pub(crate) fn find(&self, invite: &Message) -> Option<Rejected> {
         if self.answers.is_empty() { None } else { self.answers.get(&key(invite)).copied() }
     }
 
     /// Records a rejection and evicts expired or excess entries.
-    pub(crate) fn insert(&mut self, now: Millis, invite: &Message, retry_after: Duration) {
+    pub(crate) fn insert(&mut self, now: Millis, invite: &Message, rejected: Rejected) {
         while let Some((at, oldest)) = self.order.front().copied() {
             if self.order.len() < MAX_REJECTED && now.since(at) < limits::TOMBSTONE_MS {
                 break;
@@ -39,7 +48,7 @@ impl RejectedInvites {
             self.answers.remove(&oldest);
         }
         let key = key(invite);
-        if self.answers.insert(key, retry_after).is_none() {
+        if self.answers.insert(key, rejected).is_none() {
             self.order.push_back((now, key));
         }
     }

@@ -38,7 +38,7 @@ impl CallEngine {
     /// Returns the call whose INVITE transaction a request matches: same Call-ID, From tag, CSeq
     /// number and branch (RFC 3261 sections 17.2.3 and 9.1), from the same sender (section 9.2).
     pub(crate) fn transaction_of(&self, request: &ReceivedRequest) -> Option<CallId> {
-        let id = self.calls.find(&request.message)?;
+        let id = self.calls.find(request.flow, &request.message)?;
         let branch = request.message.top_via().branch.unwrap_or_default();
         let call = self.calls.get(id)?;
         (call.is_invite_branch(branch) && self.is_from(request.flow, call.caller_peer()))

@@ -63,6 +63,7 @@ impl CallEnding {
             (Routing, ..) => "no_route",
             (_, HangupBy::Timer, _) if record.cancel.is_some() => "no_answer",
             (_, HangupBy::Timer, _) => "no_response",
+            (_, HangupBy::Switch, 487) => "replaced",
             (_, HangupBy::Switch, 300..=399) => "redirected",
             (_, HangupBy::Switch, _) => "trunk_full",
             (_, HangupBy::Callee, 486 | 600 | 603) => "busy",

@@ -7,7 +7,7 @@ use holdline_limit::LimitState;
 use holdline_model::limit::{LimitPermit, LimitVerdict};
 use holdline_model::{Admit, CallCommand, CallRecord, NodeId, Rejection, Reply, Step, limits};
 
-use crate::ApplyOutcome;
+use crate::{Action, ApplyOutcome, merged};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
@@ -15,6 +15,7 @@ pub(crate) fn apply<S: LimitState>(
     command: &CallCommand,
     admit: &Admit,
     existing: Option<&CallRecord>,
+    actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     if let Some(existing) = existing {
         return Ok(repeated(existing, command, admit));
@@ -31,11 +32,15 @@ pub(crate) fn apply<S: LimitState>(
     }
     let mut record =
         CallRecord::admitted(command.call, command.step, command.epoch, command.at, admit);
+    if let Some(rejection) = merged::check(state, &record, admit, actions)? {
+        return Ok(Err(rejection));
+    }
     let verdict = state.limits(|table| {
         let verdict = table.admit(proposer, command.at, command.call, admit);
         if let LimitVerdict::Admitted(permit) = &verdict {
             record.set_permit(permit);
             table.track_call(&record);
+            table.invites().insert(&record);
         }
         verdict
     })?;

@@ -6,13 +6,14 @@ use holdline_model::{
     CallChange, CallCommand, CallRecord, CdrId, Phase, Rejection, Reply, SlotRecord, limits, mutant,
 };
 
-use crate::{ApplyOutcome, LogPosition};
+use crate::{Action, ApplyOutcome, LogPosition};
 use crate::{admit, answer, attempt, branch_failed, early, end, fail};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
     position: LogPosition,
     command: &CallCommand,
+    actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     let Some(slot) = state.slot(command.call.slot)? else {
         return Ok(Err(Rejection::UnknownSlot { slot: command.call.slot }));
@@ -22,7 +23,7 @@ pub(crate) fn apply<S: LimitState>(
     }
     let record = state.call(command.call)?;
     if let CallChange::Admit(admission) = &command.change {
-        return admit::apply(state, slot.owner, command, admission, record.as_ref());
+        return admit::apply(state, slot.owner, command, admission, record.as_ref(), actions);
     }
     let Some(mut record) = record else {
         return Ok(Err(Rejection::UnknownCall { call: command.call }));
@@ -51,6 +52,8 @@ pub(crate) fn apply<S: LimitState>(
         | CallChange::Updated(_)
         | CallChange::CseqAdvanced(_)
         | CallChange::Pracked(_)
+        | CallChange::Merged(_)
+        | CallChange::Verified(_)
         | CallChange::BranchesCanceled
         | CallChange::LocalRequest(_) => bounded(&command.change).map(|()| {
             record.change(&command.change, command.at, CdrId::default());
@@ -109,6 +112,7 @@ const fn possible(phase: Phase, change: &CallChange) -> bool {
         | CallChange::BranchFailed(_)
         | CallChange::Cancel(_)
         | CallChange::Answer(_)
+        | CallChange::Merged(_)
         | CallChange::Fail(_) => matches!(phase, Phase::Inviting),
         CallChange::AckSeen(_) => matches!(phase, Phase::Answered),
         CallChange::End(_)
@@ -117,6 +121,7 @@ const fn possible(phase: Phase, change: &CallChange) -> bool {
         | CallChange::ReinviteAcked(_)
         | CallChange::BranchesCanceled
         | CallChange::LocalRequest(_)
+        | CallChange::Verified(_)
         | CallChange::CseqAdvanced(_) => matches!(phase, Phase::Answered | Phase::Confirmed),
         CallChange::Updated(_) | CallChange::Pracked(_) => !matches!(phase, Phase::Finished),
     }
@@ -142,6 +147,8 @@ fn bounded(change: &CallChange) -> Result<(), Rejection> {
         | CallChange::Updated(_)
         | CallChange::CseqAdvanced(_)
         | CallChange::Pracked(_)
+        | CallChange::Merged(_)
+        | CallChange::Verified(_)
         | CallChange::BranchesCanceled
         | CallChange::LocalRequest(_) => return Ok(()),
     };

@@ -3,11 +3,12 @@
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    CallChange, CallRecord, Disposition, End, Millis, Reply, SlotRecord, limits, mutant,
+    CallChange, CallRecord, Disposition, End, EndReason, HangupBy, Millis, Reply, SlotRecord,
+    limits, mutant,
 };
 
 use crate::cdr::{self, CallEnding};
-use crate::{ApplyOutcome, LogPosition};
+use crate::{ApplyOutcome, LogPosition, outage};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
@@ -16,8 +17,20 @@ pub(crate) fn apply<S: LimitState>(
     slot: &SlotRecord,
     (at, change, end): (Millis, &CallChange, &End),
 ) -> Result<ApplyOutcome, S::Error> {
-    let ending =
-        CallEnding { at, by: end.by, cause: &end.cause, disposition: Disposition::Answered };
+    // Without a BYE, nothing shows that the call outlasted an outage. A restored call keeps its
+    // cause, by which billing systems recognize it.
+    let is_unseen = matches!(end.by, HangupBy::Timer | HangupBy::Switch)
+        && !end.ack_timed_out
+        && end.cause.text.as_str() != EndReason::Restored.text();
+    let estimate = if is_unseen { outage::last_activity(state, &record, at)? } else { None };
+    let cause =
+        estimate.map(|_| EndReason::EndEstimated.cause_with(end.cause.status, &end.cause.text));
+    let ending = CallEnding {
+        at: estimate.unwrap_or(at),
+        by: end.by,
+        cause: cause.as_ref().unwrap_or(&end.cause),
+        disposition: Disposition::Answered,
+    };
     let mut cdr = cdr::compose(position, &record, slot, &ending);
     if end.ack_timed_out {
         cdr.duration_ms = 0;

@@ -35,7 +35,9 @@ mod form_cluster;
 mod idempotency;
 mod limits;
 mod location;
+mod merged;
 mod node_up;
+mod outage;
 mod put_user;
 mod register;
 mod remove_bindings;
@@ -56,7 +58,7 @@ pub mod testing;
 mod tests;
 
 use holdline_limit::LimitState;
-use holdline_model::{Command, Epoch, NodeId, Rejection, Reply, SlotId, TransferReason};
+use holdline_model::{CallId, Command, Epoch, NodeId, Rejection, Reply, SlotId, TransferReason};
 
 /// The position of a command in the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -87,6 +89,16 @@ pub enum Action {
     NodeChanged(NodeId),
     /// The cluster was formed.
     Formed,
+    /// A copy of an unanswered call's INVITE arrived at another address. The call's owner must
+    /// reject the copy or cancel the call.
+    InviteCopied {
+        /// The unanswered call.
+        call: CallId,
+        /// The [`holdline_model::Admit::copy_id`] of the copy.
+        copy: u64,
+    },
+    /// An outage was added to the [`holdline_model::ServiceHistory`], or extended.
+    OutageRecorded,
     /// The limits were replaced, and now have this version.
     LimitsChanged(u64),
     /// The preferred owners of some slots changed.
@@ -108,12 +120,13 @@ pub fn apply<S: LimitState>(
     actions: &mut Vec<Action>,
 ) -> Result<Reply, S::Error> {
     let outcome = match command {
-        Command::Call(command) => call::apply(state, position, command)?,
+        Command::Call(command) => call::apply(state, position, command, actions)?,
         Command::TransferSlots(command) => transfer_slots::apply(state, command, actions)?,
         Command::NodeUp(command) => node_up::apply(state, command, actions)?,
         Command::SetDraining(command) => set_draining::apply(state, position, *command, actions)?,
         Command::FormCluster(command) => form_cluster::apply(state, command, actions)?,
         Command::Sweep(command) => sweep::apply(state, *command)?,
+        Command::InService(at) => outage::in_service(state, *at, actions)?,
         Command::PutUser(command) => put_user::apply(state, position, command)?,
         Command::RemoveUser(command) => remove_user::apply(state, position, command)?,
         Command::Register(command) => register::apply(state, position, command)?,

@@ -5,7 +5,7 @@ use holdline_limit::LimitState;
 use holdline_model::{NodeRecord, NodeUp, Rejection, Reply, TransferReason};
 
 use crate::transfer_slots::assign_owner;
-use crate::{Action, ApplyOutcome};
+use crate::{Action, ApplyOutcome, outage};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
@@ -42,11 +42,16 @@ pub(crate) fn apply<S: LimitState>(
     })?;
     state.limits(|table| table.node_up(up.node))?;
     actions.push(Action::NodeChanged(up.node));
+    let mut has_slots = false;
     for mut slot in state.slots()? {
         if slot.owner == up.node {
             actions.push(assign_owner(&mut slot, up.node, TransferReason::Restart, up.at));
             state.put_slot(&slot)?;
+            has_slots = true;
         }
+    }
+    if has_slots {
+        outage::restarted(state, up.at, actions)?;
     }
     Ok(Ok(Reply::Done))
 }

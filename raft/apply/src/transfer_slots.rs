@@ -7,7 +7,7 @@ use holdline_model::{
     limits, mutant,
 };
 
-use crate::{Action, ApplyOutcome};
+use crate::{Action, ApplyOutcome, outage};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
@@ -34,6 +34,7 @@ pub(crate) fn apply<S: LimitState>(
         }
         actions.push(assign_owner(&mut slot, slot_move.to, transfer.reason, transfer.at));
         state.put_slot(&slot)?;
+        outage::moved(state, &slot, actions)?;
         moved += 1;
     }
     if mutant::is("bucket-refilled-on-takeover") {

@@ -32,6 +32,8 @@ pub enum Keyspace {
     IdempotencyKeys = 5,
     /// [`crate::access::IdempotencyExpiry`], newest first.
     IdempotencyExpiry = 6,
+    /// [`crate::ServiceHistory`], under the empty key.
+    ServiceHistory = 20,
     /// [`crate::alarm::AlarmTable`], under the empty key.
     Alarms = 7,
     /// [`crate::alarm::AlarmEvent`], by sequence number.

@@ -14,6 +14,19 @@ pub const TOMBSTONE_MS: u64 = 32_000;
 /// The maximum number of tombstones that one [`crate::Sweep`] removes.
 pub const SWEEP_LIMIT: usize = 4096;
 
+/// The interval of [`crate::Command::InService`] while there are active calls, in milliseconds.
+pub const IN_SERVICE_MS: u64 = 1_000;
+
+/// A longer interruption of service is an outage, in milliseconds. The value exceeds
+/// [`IN_SERVICE_MS`] plus an election and a takeover.
+pub const OUTAGE_MS: u64 = 3_000;
+
+/// The number of outages that are remembered.
+pub const MAX_OUTAGES: usize = 16;
+
+/// The number of rejected copies of its INVITE that a call remembers.
+pub const MAX_MERGED: usize = 8;
+
 /// The number of owners in a slot's history, from which CDRs take the owners of a call.
 pub const SLOT_HISTORY: usize = 32;
 

@@ -121,7 +121,8 @@ impl UaCallee {
             Trigger::Ring => self.ring(cx),
             Trigger::Answer => self.last(cx),
             Trigger::HangUp => self.want_hang_up(cx),
-            Trigger::Ack | Trigger::Cancel => {}
+            Trigger::Forget => self.session.forget(cx),
+            Trigger::Ack | Trigger::Cancel | Trigger::Duplicate(_) => {}
         }
     }
 

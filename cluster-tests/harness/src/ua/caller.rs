@@ -17,6 +17,9 @@ use super::session::Session;
 /// The CSeq of the INVITE. The BYE uses the next one.
 const INVITE_CSEQ: u32 = 1;
 
+/// How the ledger records the requests of an [`InviteCopy`].
+const COPY: Kind = Kind::Request(UaMethod::Other);
+
 /// An outgoing call.
 #[derive(Debug)]
 pub(super) struct UaCaller {
@@ -30,9 +33,18 @@ pub(super) struct UaCaller {
     hang_up_at: Option<Instant>,
     hang_up_wanted: bool,
     session: Session,
+    copies: Vec<InviteCopy>,
 }
 
+/// A copy of the INVITE that was sent to another address.
 #[derive(Debug)]
+struct InviteCopy {
+    ids: InviteIds,
+    /// `None` once a response has arrived.
+    resend: Option<UaResend>,
+}
+
+#[derive(Clone, Debug)]
 struct InviteIds {
     branch: String,
     from: String,
@@ -76,14 +88,7 @@ impl UaCaller {
             call_id: call_id.to_owned(),
             uri: format!("sip:{}@{}", plan.number, plan.to),
         };
-        let contact = format!("<sip:caller-{}@{}>", plan.number, cx.local);
-        let offer = sdp(cx.local, "caller");
-        let bytes = ids
-            .draft(UaMethod::Invite, cx.local, &ids.to)
-            .line("Contact", &contact)
-            .line("Allow", "INVITE, ACK, BYE, CANCEL, OPTIONS")
-            .line("X-Holdline-Test", &plan.number)
-            .end((!plan.late_offer).then_some(offer.as_str()));
+        let bytes = ids.invite(cx.local, &plan);
         cx.send(plan.to, &bytes, Kind::Request(UaMethod::Invite), false);
         let invite = Invite::Calling(UaResend::invite(cx.now, plan.to, bytes));
         Self {
@@ -97,6 +102,7 @@ impl UaCaller {
             hang_up_at: None,
             hang_up_wanted: false,
             session: Session::default(),
+            copies: Vec::new(),
         }
     }
 
@@ -108,6 +114,18 @@ impl UaCaller {
         raw: &Bytes,
         from: SocketAddr,
     ) {
+        if let UaStartLine::Response { status } = message.start
+            && let Some(copy) = self.copies.iter_mut().find(|it| it.ids.branch == message.branch())
+        {
+            let kind = Kind::Response(status, UaMethod::Other);
+            cx.record_received(kind, copy.resend.take().is_none());
+            if status != 482 {
+                return cx.anomaly(Anomaly::Unexpected(kind));
+            }
+            let to = message.header("to").unwrap_or_default();
+            let ack = copy.ids.draft(UaMethod::Ack, cx.local, to).end(None);
+            return cx.send(from, &ack, COPY, true);
+        }
         if let (UaStartLine::Response { .. }, UaMethod::Invite | UaMethod::Cancel) =
             (&message.start, message.cseq().1)
             && from != self.plan.to
@@ -140,6 +158,8 @@ impl UaCaller {
             Trigger::Ack => self.send_ack(cx),
             Trigger::Cancel => self.want_cancel(cx),
             Trigger::HangUp => self.want_hang_up(cx),
+            Trigger::Duplicate(to) => self.duplicate(cx, to),
+            Trigger::Forget => self.session.forget(cx),
             Trigger::Ring | Trigger::Answer => {}
         }
     }
@@ -159,12 +179,14 @@ impl UaCaller {
         };
         let session = self.session.deadline();
         let all = [invite, cancel, session, self.cancel_at, self.ack_at, self.hang_up_at];
-        all.into_iter().flatten().min()
+        let copies = self.copies.iter().map(|copy| copy.resend.as_ref().map(UaResend::deadline));
+        all.into_iter().chain(copies).flatten().min()
     }
 
     pub(super) fn tick(&mut self, cx: &mut Cx<'_>) {
         self.tick_invite(cx);
         self.tick_cancel(cx);
+        self.tick_copies(cx);
         self.session.tick(cx);
         if due(&mut self.cancel_at, cx.now) {
             self.want_cancel(cx);
@@ -174,6 +196,33 @@ impl UaCaller {
         }
         if due(&mut self.hang_up_at, cx.now) {
             self.want_hang_up(cx);
+        }
+    }
+
+    fn duplicate(&mut self, cx: &mut Cx<'_>, to: SocketAddr) {
+        let is_admitted = matches!(self.invite, Invite::Proceeding | Invite::Answered { .. });
+        if to == self.plan.to || !is_admitted || cx.entry.over {
+            return;
+        }
+        let ids = InviteIds { branch: cx.ids.branch(), ..self.ids.clone() };
+        let bytes = ids.invite(cx.local, &self.plan);
+        cx.send(to, &bytes, COPY, false);
+        self.copies.push(InviteCopy { ids, resend: Some(UaResend::invite(cx.now, to, bytes)) });
+    }
+
+    fn tick_copies(&mut self, cx: &mut Cx<'_>) {
+        for copy in &mut self.copies {
+            let Some(resend) = &mut copy.resend else { continue };
+            match resend.due(cx.now) {
+                Due::Nothing => {}
+                // The switch forgets a call some time after its end.
+                Due::Again | Due::GaveUp if self.session.ended() => copy.resend = None,
+                Due::Again => cx.send(resend.to, &resend.bytes, COPY, true),
+                Due::GaveUp => {
+                    copy.resend = None;
+                    cx.anomaly(Anomaly::Unanswered(UaMethod::Other));
+                }
+            }
         }
     }
 
@@ -245,6 +294,9 @@ impl UaCaller {
         self.invite = Invite::Answered { response: raw.clone(), ack: None };
         let dialog = UaDialog::of_caller(message, INVITE_CSEQ, self.plan.in_dialog_to);
         self.session.dialog = Some(dialog);
+        if let Some(to) = self.plan.duplicate_to {
+            self.duplicate(cx, to);
+        }
         self.cancel_at = None;
         let crossed = !matches!(self.cancel, UaCancel::No);
         if matches!(self.cancel, UaCancel::Wanted | UaCancel::Answered(_)) {
@@ -418,6 +470,15 @@ impl UaCaller {
 }
 
 impl InviteIds {
+    fn invite(&self, local: SocketAddr, plan: &CallerPlan) -> Bytes {
+        let offer = sdp(local, "caller");
+        self.draft(UaMethod::Invite, local, &self.to)
+            .line("Contact", &format!("<sip:caller-{}@{local}>", plan.number))
+            .line("Allow", "INVITE, ACK, BYE, CANCEL, OPTIONS")
+            .line("X-Holdline-Test", &plan.number)
+            .end((!plan.late_offer).then_some(offer.as_str()))
+    }
+
     /// Starts a request with the INVITE's branch: the INVITE, a CANCEL or the ACK for a failure.
     fn draft(&self, method: UaMethod, local: SocketAddr, to: &str) -> Draft {
         Draft::request(method, &self.uri)

@@ -42,6 +42,8 @@ pub struct CallerPlan {
     pub late_offer: bool,
     /// Overrides the destination of in-dialog requests, ignoring Route and Contact.
     pub in_dialog_to: Option<SocketAddr>,
+    /// Performs [`Trigger::Duplicate`] with this address when the call is answered.
+    pub duplicate_to: Option<SocketAddr>,
 }
 
 impl CallerPlan {
@@ -56,6 +58,7 @@ impl CallerPlan {
             ack: When::AT_ONCE,
             late_offer: false,
             in_dialog_to: None,
+            duplicate_to: None,
         }
     }
 
@@ -143,6 +146,12 @@ pub enum Trigger {
     Cancel,
     /// Either: send BYE.
     HangUp,
+    /// Caller: send the INVITE of a ringing or active call again, to another address and with a new
+    /// branch. Any response but 482 is an anomaly. The ledger records the copy and its responses
+    /// with the method `Other`, to keep them apart from the call's own.
+    Duplicate(SocketAddr),
+    /// Either: drop the dialog without a BYE, so that OPTIONS gets 481.
+    Forget,
 }
 
 /// An order to an endpoint.

@@ -20,6 +20,7 @@ pub(super) struct Session {
     bye: Option<UaResend>,
     bye_branch: Option<(String, SocketAddr)>,
     served_bye: Option<Served>,
+    is_forgotten: bool,
 }
 
 /// A completed server transaction, kept to respond to retransmissions.
@@ -96,6 +97,7 @@ impl Session {
                 481
             }
             UaMethod::Bye => self.take_bye(cx, message),
+            UaMethod::Options if self.is_forgotten => 481,
             UaMethod::Options => 200,
             UaMethod::Invite => {
                 cx.anomaly(Anomaly::Unexpected(kind));
@@ -142,6 +144,11 @@ impl Session {
         }
     }
 
+    /// Ends the call without the peer's knowledge, as when a BYE times out.
+    pub(super) fn forget(&mut self, cx: &mut Cx<'_>) {
+        (self.bye, self.is_forgotten, cx.entry.over) = (None, true, true);
+    }
+
     /// Whether a BYE was sent or received.
     pub(super) fn ended(&self) -> bool {
         self.bye_branch.is_some() || self.served_bye.is_some()
@@ -161,8 +168,7 @@ impl Session {
                 cx.send(to, &bytes, Kind::Request(UaMethod::Bye), true);
             }
             Due::GaveUp => {
-                self.bye = None;
-                cx.entry.over = true;
+                self.forget(cx);
                 cx.anomaly(Anomaly::Unanswered(UaMethod::Bye));
             }
         }

@@ -34,6 +34,8 @@ struct Committed {
     declined: bool,
     /// The committed provisional responses with SDP.
     early: Vec<Bytes>,
+    /// Whether a copy of the INVITE was rejected.
+    merged: bool,
     cancelled: bool,
     answered: bool,
     ack_seen: bool,
@@ -76,6 +78,7 @@ impl CommitFirst {
                 call.declined |= over.best.as_ref().is_some_and(|best| best.status >= 600);
             }
             CallChange::Early(early) => call.early.push(early.response.clone()),
+            CallChange::Merged(_) => call.merged = true,
             CallChange::Cancel(_) => call.cancelled = true,
             CallChange::Answer(_) => call.answered = true,
             CallChange::AckSeen(_) => call.ack_seen = true,
@@ -91,6 +94,7 @@ impl CommitFirst {
             | CallChange::ReinviteAcked(_)
             | CallChange::Updated(_)
             | CallChange::CseqAdvanced(_)
+            | CallChange::Verified(_)
             | CallChange::BranchesCanceled
             | CallChange::LocalRequest(_)
             | CallChange::Pracked(_) => {}
@@ -142,6 +146,7 @@ fn for_response(call: &Committed, status: u16, message: &UaMessage) -> Option<&'
         }
         (100..=199, UaMethod::Invite) => (true, ""),
         (200..=299, UaMethod::Invite) => (call.answered, "the answer"),
+        (482, UaMethod::Invite) => (call.answered || call.merged, "the rejection of the copy"),
         (300..=699, UaMethod::Invite) => (call.failed, "the failure"),
         (200, UaMethod::Cancel) => (call.cancelled || over, "the cancellation"),
         (200, UaMethod::Bye) => (call.ended || call.cancelled || call.failed, "the end"),

@@ -324,5 +324,6 @@ pub(super) const fn cancel_reason(cause: CancelCause) -> &'static str {
         CancelCause::Caller => "caller",
         CancelCause::NoAnswer => "no_answer",
         CancelCause::Admin => "admin",
+        CancelCause::Replaced => "replaced",
     }
 }

@@ -50,7 +50,7 @@ enums! {
         Disposition::Failed,
         Disposition::Canceled,
     ].map(Disposition::as_str);
-    CancelReason = [CancelCause::Caller, CancelCause::NoAnswer, CancelCause::Admin].map(call::cancel_reason);
+    CancelReason = [CancelCause::Caller, CancelCause::NoAnswer, CancelCause::Admin, CancelCause::Replaced].map(call::cancel_reason);
     HangupSide = [
         HangupBy::Caller,
         HangupBy::Callee,

@@ -7,13 +7,19 @@
 //! A 481 or 408 ends the call at once, and so does a configured number of consecutive timeouts. Any
 //! other final response shows that the peer is alive. The timeout count is not replicated: a new
 //! owner starts from zero and staggers the probes of its calls.
+//!
+//! After an outage both sides are probed, with or without a keepalive. A 481 ends the call. Silence
+//! from one side does not, because some peers ignore OPTIONS: that side is left to its keepalive.
+//! Only a successful verification is committed, so a new owner repeats an incomplete one.
 
 use std::time::Duration;
 
 use holdline_model::hash::mix;
 use holdline_model::{CallChange, LocalRequest, Millis, Phase, Side, Updated};
 use holdline_sip::message::{Message, Method};
-use holdline_sip::transaction::{NonInviteClient, NonInviteClientInput, ResponseClass};
+use holdline_sip::transaction::{
+    NonInviteClient, NonInviteClientInput, NonInviteClientState, ResponseClass,
+};
 
 use super::call_event::CallEvent;
 use super::transact::drain_request;
@@ -42,6 +48,21 @@ pub(crate) struct SideWatch {
     no_update: bool,
     /// The CSeq number and client transaction of the outstanding probe.
     client: Option<(u32, NonInviteClient)>,
+    verification: Verification,
+    /// The number of probes after the last outage that timed out. They do not count as `missed`.
+    silent_rounds: u16,
+}
+
+/// What is known about a side since the last outage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Verification {
+    /// The side has responded, or there was no outage.
+    #[default]
+    Alive,
+    /// A probe is due or outstanding.
+    Probing,
+    /// The probe timed out.
+    Silent,
 }
 
 impl SideWatch {
@@ -95,11 +116,68 @@ impl Call {
         }
     }
 
-    /// Brings probes forward, staggered, after an outage in which a BYE may have been missed.
-    pub(crate) fn probe_soon(&mut self, ctx: &Ctx<'_>) {
-        let soon = ctx.now.plus_ms(1 + mix(self.record.call.nonce) % SOON_MS);
+    /// Probes both sides at `at`, because a BYE may have been missed in an outage that ended at
+    /// `until`.
+    pub(crate) fn verify(&mut self, until: Millis, at: Millis) {
+        self.transactions.verifying = Some(until);
+        for watch in &mut self.transactions.watches {
+            let watch = watch.get_or_insert_default();
+            // An outstanding probe may be about to time out because we could not receive.
+            (watch.client, watch.probe_at) = (None, Some(at));
+            (watch.verification, watch.silent_rounds) = (Verification::Probing, 0);
+        }
+    }
+
+    fn verification(&self, side: Side) -> Verification {
+        let watch = side.of(&self.transactions.watches).as_ref();
+        watch.map_or(Verification::Alive, |watch| watch.verification)
+    }
+
+    /// Proposes that the call has survived the outage, once one side has responded and the other
+    /// has too or has no keepalive that could show otherwise. Returns whether it did.
+    pub(super) fn conclude_verification(&mut self, ctx: &mut Ctx<'_>) -> bool {
+        let Some(until) = self.transactions.verifying else { return false };
+        let sides = [Side::Caller, Side::Callee];
+        let is_settled = |side| match self.verification(side) {
+            Verification::Alive => true,
+            Verification::Probing => false,
+            Verification::Silent => {
+                self.probe_schedule(ctx, side).is_none()
+                    && self.verification(side.other()) == Verification::Alive
+            }
+        };
+        if !sides.into_iter().all(is_settled) {
+            return false;
+        }
+        self.transactions.verifying = None;
+        for side in sides {
+            if self.probe_schedule(ctx, side).is_none() {
+                *self.watch(side) = None;
+            }
+        }
+        self.propose(ctx, CallChange::Verified(until), None);
+        true
+    }
+
+    /// Handles the timeout of a probe after an outage. If both sides are silent and one has a
+    /// keepalive, they are probed again at once, until that keepalive's limit ends the call.
+    fn verification_timed_out(&mut self, ctx: &mut Ctx<'_>, side: Side) {
+        let Some(watch) = self.watch(side) else { return };
+        watch.verification = Verification::Silent;
+        watch.silent_rounds = watch.silent_rounds.saturating_add(1);
+        let rounds = watch.silent_rounds;
+        self.schedule_next_probe(ctx, side);
+        if self.verification(side.other()) != Verification::Silent {
+            return;
+        }
+        let limit = |side| Some((self.probe_schedule(ctx, side)?.failures, side));
+        let Some((failures, side)) = limit(Side::Caller).max(limit(Side::Callee)) else { return };
+        if rounds >= failures.max(MIN_SILENT_ROUNDS) {
+            self.enqueue(ctx, CallEvent::Gone { side, status: 408 });
+            return;
+        }
         for watch in self.transactions.watches.iter_mut().flatten() {
-            watch.probe_at = watch.probe_at.map(|at| at.min(soon));
+            (watch.verification, watch.probe_at) = (Verification::Probing, Some(ctx.now));
         }
     }
 
@@ -119,7 +197,9 @@ impl Call {
             if !self.watch(to).as_deref().is_some_and(is_due) {
                 continue;
             }
-            if self.probe_schedule(ctx, to).is_none() {
+            if self.verification(to) != Verification::Probing
+                && self.probe_schedule(ctx, to).is_none()
+            {
                 // The configuration changed, or a peer has become the refresher.
                 *self.watch(to) = None;
                 continue;
@@ -199,12 +279,15 @@ impl Call {
         let status = status_of(message);
         let class = ResponseClass::of(status);
         let now = ctx.now;
+        // A 408 may come from a proxy in front of a peer that ignores OPTIONS.
+        let is_silence = status == 408 && self.verification(side) == Verification::Probing;
         let watch = self.watch(side).as_deref_mut();
         let local = watch.filter(|it| it.client.as_ref().is_some_and(|(cseq, _)| *cseq == number));
         let Some(SideWatch { client: Some((_, client)), missed, no_update, .. }) = local else {
             ctx.dropped(DropReason::StrayResponse);
             return;
         };
+        let is_repeated = client.state() == NonInviteClientState::Completed;
         client.handle(now, NonInviteClientInput::Response(class));
         let is_final = class != ResponseClass::Provisional;
         if is_final {
@@ -213,14 +296,24 @@ impl Call {
             *no_update |= is_update && matches!(status, 405 | 501);
         }
         self.drain_watch(ctx, side);
-        if is_final {
+        if !is_final || is_repeated {
+            return;
+        }
+        if is_silence {
+            self.verification_timed_out(ctx, side);
+        } else if matches!(status, 481 | 408) {
             self.schedule_next_probe(ctx, side);
-            if matches!(status, 481 | 408) {
-                self.push(ctx, CallEvent::Gone { side, status });
-            } else if *message.method() == Method::Update && class == ResponseClass::Success {
-                self.push(ctx, CallEvent::Refreshed { side, message: message.clone() });
+            self.enqueue(ctx, CallEvent::Gone { side, status });
+        } else {
+            if let Some(watch) = self.watch(side) {
+                watch.verification = Verification::Alive;
+            }
+            self.schedule_next_probe(ctx, side);
+            if *message.method() == Method::Update && class == ResponseClass::Success {
+                self.enqueue(ctx, CallEvent::Refreshed { side, message: message.clone() });
             }
         }
+        self.run(ctx);
     }
 
     /// Handles a 2xx to our session refresh, which may change the remote target (RFC 3311 section
@@ -258,20 +351,23 @@ impl Call {
         let Some(flow) = self.dialog(side).map(|dialog| self.flow_to(side, dialog.flow)) else {
             return;
         };
-        let Some(probe_schedule) = self.probe_schedule(ctx, side) else {
+        let probe_schedule = self.probe_schedule(ctx, side);
+        if probe_schedule.is_none() && self.transactions.verifying.is_none() {
             // The configuration changed, and this side is no longer probed.
             *self.watch(side) = None;
             return;
-        };
+        }
         let Some(watch) = self.watch(side) else { return };
         let Some((_, client)) = &mut watch.client else { return };
         let outcome = drain_request(client, |bytes| ctx.send(flow, bytes));
         if outcome.over || outcome.gave_up {
             watch.client = None;
         }
-        if outcome.gave_up {
+        if outcome.gave_up && watch.verification == Verification::Probing {
+            self.verification_timed_out(ctx, side);
+        } else if outcome.gave_up {
             watch.missed = watch.missed.saturating_add(1);
-            if watch.missed >= probe_schedule.failures {
+            if probe_schedule.is_some_and(|it| watch.missed >= it.failures) {
                 self.enqueue(ctx, CallEvent::Gone { side, status: 408 });
             } else {
                 self.schedule_next_probe(ctx, side);
@@ -280,9 +376,12 @@ impl Call {
     }
 
     fn schedule_next_probe(&mut self, ctx: &Ctx<'_>, side: Side) {
-        let interval = self
-            .probe_schedule(ctx, side)
-            .map(|probe_schedule| Millis::from(probe_schedule.interval).0);
+        let interval = match self.verification(side) {
+            Verification::Probing => Some(u64::from(ctx.options.timers.t2_ms())),
+            Verification::Alive | Verification::Silent => {
+                self.probe_schedule(ctx, side).map(|it| Millis::from(it.interval).0)
+            }
+        };
         let probe_at = interval.map(|interval_ms| ctx.now.plus_ms(interval_ms.max(1)));
         if let Some(watch) = self.watch(side) {
             watch.probe_at = probe_at;
@@ -290,5 +389,6 @@ impl Call {
     }
 }
 
-/// The window over which probes are spread after an outage.
-const SOON_MS: u64 = 30_000;
+/// The least number of timeouts on both sides that ends a call after an outage. The first probes
+/// may be lost while the network, too, is recovering.
+const MIN_SILENT_ROUNDS: u16 = 2;

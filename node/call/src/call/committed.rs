@@ -41,7 +41,7 @@ impl Call {
                 }
             }
             CallChange::BranchFailed(over) => self.on_branch_over(ctx, over.attempt, trigger),
-            CallChange::BranchesCanceled => {}
+            CallChange::BranchesCanceled | CallChange::Merged(_) | CallChange::Verified(_) => {}
             CallChange::LocalRequest(local) => match trigger {
                 None => self.send_probe(ctx, *local),
                 Some(trigger) => self.retry_with_credentials(ctx, trigger),

@@ -8,7 +8,7 @@ use crate::{DropReason, Event, RejectReason, Undecided};
 
 /// The maximum exponent of the backoff between retries of an undecided proposal. Backing off avoids
 /// adding load to a cluster that is already slow.
-const MAX_DOUBLINGS: u32 = 4;
+pub(super) const MAX_DOUBLINGS: u32 = 4;
 
 /// Whether the engine keeps the state machine of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +68,8 @@ impl Call {
 
     fn rejected(&mut self, ctx: &mut Ctx<'_>, rejection: &Rejection) -> CallFate {
         match rejection {
+            Rejection::Merged { .. } => self.merged(ctx),
+            Rejection::MergePending { .. } => self.merge_pending(ctx),
             // Another node owns the call or has advanced it, so our state is stale.
             Rejection::StaleEpoch { .. }
             | Rejection::UnknownSlot { .. }

@@ -126,7 +126,7 @@ impl Call {
             return true;
         }
         self.lazy_commit_at = self.lazy_commit_at.filter(|at| ctx.now < *at);
-        self.probe_if_due(ctx)
+        self.conclude_verification(ctx) || self.probe_if_due(ctx)
     }
 
     fn ack_missing(&mut self, ctx: &mut Ctx<'_>) {

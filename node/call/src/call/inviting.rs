@@ -246,7 +246,7 @@ impl Call {
         if self.record.cancel.is_none() {
             let trigger = trigger.or(match cause {
                 CancelCause::Admin => Some(CallEvent::HangUp),
-                CancelCause::Caller | CancelCause::NoAnswer => None,
+                CancelCause::Caller | CancelCause::NoAnswer | CancelCause::Replaced => None,
             });
             self.propose(ctx, CallChange::Cancel(Cancel { cause }), trigger);
         }
@@ -335,6 +335,9 @@ pub(super) fn given_up(cause: CancelCause, attempt: u16) -> Fail {
             (HangupBy::Timer, REQUEST_TIMEOUT, EndReason::NoAnswer, Disposition::NoAnswer)
         }
         CancelCause::Admin => (HangupBy::Admin, 480, EndReason::AdminHangup, Disposition::Failed),
+        CancelCause::Replaced => {
+            (HangupBy::Switch, 487, EndReason::Replaced, Disposition::Canceled)
+        }
     };
     Fail {
         attempt,

@@ -29,6 +29,7 @@ mod forks;
 mod in_dialog;
 mod inviting;
 mod limited;
+mod merged;
 mod party;
 mod prack;
 mod recover;

@@ -27,6 +27,8 @@ pub(crate) struct Transactions {
     pub(crate) reinvite: Option<Box<RelayedInvite>>,
     /// The liveness probes of the caller and the callee.
     pub(crate) watches: [Option<Box<SideWatch>>; 2],
+    /// The end of the outage after which the probes are verifying that the call is still up.
+    pub(crate) verifying: Option<Millis>,
     /// Relayed non-INVITE requests.
     pub(crate) relayed: Vec<RelayedRequest>,
 }

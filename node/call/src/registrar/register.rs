@@ -402,6 +402,8 @@ fn rejected(
         | Rejection::StillOwner { .. }
         | Rejection::CdrRetention { .. }
         | Rejection::Token(_)
+        | Rejection::Merged { .. }
+        | Rejection::MergePending { .. }
         | Rejection::CdrHeld { .. }
         | Rejection::CursorGoesBack { .. }
         | Rejection::CdrsPurged { .. }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_apply::{LogPosition, apply};
+use holdline_apply::{Action, LogPosition, apply};
 use holdline_model::{
     CallCommand, CallId, CallRecord, Cdr, ClusterId, Command, Epoch, Flow, FormCluster,
-    IdentifierKey, Incarnation, Millis, NodeId, NodeUp, Reply, SlotId, SlotMove, TransferReason,
-    TransferSlots, Transport,
+    IdentifierKey, Incarnation, Millis, NodeId, NodeUp, Rejection, Reply, ServiceHistory, SlotId,
+    SlotMove, TransferReason, TransferSlots, Transport,
 };
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::{Builder, HeaderName, Message};
@@ -30,6 +30,11 @@ pub(super) fn caller() -> SocketAddr {
 
 pub(super) fn switch() -> SocketAddr {
     "192.0.2.1:5060".parse().unwrap()
+}
+
+/// Returns another address of the cluster.
+pub(super) fn second_address() -> SocketAddr {
+    "192.0.2.2:5060".parse().unwrap()
 }
 
 pub(super) fn target(index: u8) -> SocketAddr {
@@ -86,6 +91,10 @@ pub(super) struct World {
     pub(super) proposed: usize,
     pub(super) events: Vec<Event>,
     pub(super) epoch: Epoch,
+    /// Whether a call's address is served when a copy of its INVITE arrives, or `None` if its owner
+    /// is not notified.
+    pub(super) is_served: Option<bool>,
+    actions: Vec<Action>,
     owner: NodeId,
     suspended: bool,
     sent: Vec<Sent>,
@@ -155,6 +164,8 @@ impl World {
             proposed: 0,
             events: Vec::new(),
             epoch: Epoch(1),
+            is_served: Some(true),
+            actions: Vec::new(),
             owner: NodeId(1),
             suspended: false,
             sent: Vec::new(),
@@ -200,7 +211,30 @@ impl World {
     fn command(&mut self, command: Command) -> Reply {
         self.index += 1;
         let position = LogPosition { index: self.index, position: 0 };
-        apply(&mut self.state, position, &command, &mut Vec::new()).unwrap()
+        apply(&mut self.state, position, &command, &mut self.actions).unwrap()
+    }
+
+    /// Notifies the engine of the applied actions, as the node does.
+    fn notify(&mut self) {
+        for action in std::mem::take(&mut self.actions) {
+            if let (Action::InviteCopied { call, copy }, Some(is_served)) = (action, self.is_served)
+            {
+                self.input(Input::InviteCopied { call, copy, is_served });
+            } else if action == Action::OutageRecorded {
+                self.load_outages();
+            }
+        }
+    }
+
+    fn load_outages(&mut self) {
+        let history = holdline_model::State::keyed::<ServiceHistory>(&self.state, &[]).unwrap();
+        self.input(Input::Outages(history.unwrap_or_default().outages.into()));
+    }
+
+    /// Records that the cluster is in service, as the leader does every second.
+    pub(super) fn in_service(&mut self) {
+        self.command(Command::InService(self.now));
+        self.notify();
     }
 
     /// Feeds an input to the engine and processes its outputs.
@@ -216,9 +250,8 @@ impl World {
         while let Some(output) = self.engine.poll() {
             match output {
                 Output::Send { flow, bytes } => {
-                    assert_eq!(
-                        flow.local,
-                        switch(),
+                    assert!(
+                        [switch(), second_address()].contains(&flow.local),
                         "messages must be sent from the call's address"
                     );
                     // Any other address belongs to one of these parties after a move.
@@ -257,7 +290,11 @@ impl World {
             let committed = self.state.calls.get(&call).map(|record| record.step);
             let late = committed.is_some_and(|committed| step < committed);
             let rejected = matches!(reply, Reply::Rejected(_));
-            assert!(!rejected || late, "{command:?} returned {reply:?}");
+            let is_copy = matches!(
+                reply,
+                Reply::Rejected(Rejection::Merged { .. } | Rejection::MergePending { .. })
+            );
+            assert!(!rejected || late || is_copy, "{command:?} returned {reply:?}");
             self.input(Input::Decided { call, step, outcome: Ok(reply) });
             if let Some(record) = self.engine.record(call)
                 && self.held.is_empty()
@@ -270,6 +307,7 @@ impl World {
                 );
             }
         }
+        self.notify();
     }
 
     /// Applies the withheld proposals without notifying the engine, as if the node crashed right
@@ -307,6 +345,7 @@ impl World {
         self.held.clear();
         self.sent.clear();
         self.decide = Decide::Commit;
+        self.load_outages();
         let calls: Vec<CallRecord> = self.state.calls.values().cloned().collect();
         let epoch = self.epoch;
         self.input(Input::Gained { slot: SLOT, epoch, calls });
@@ -320,7 +359,7 @@ impl World {
     /// Delivers a message over `flow`.
     pub(super) fn receive_over(&mut self, flow: Flow, bytes: impl Into<Bytes>) {
         let bytes = bytes.into();
-        let (whose, ours) = (flow.peer.ip().to_string(), switch().ip().to_string());
+        let (whose, ours) = (flow.peer.ip().to_string(), flow.local.ip().to_string());
         self.topology.record_received(&whose, &ours, &bytes);
         let message = Message::parse(bytes).unwrap();
         self.input(Input::Sip { flow, message, slot: SLOT });

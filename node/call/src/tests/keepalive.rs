@@ -18,7 +18,7 @@ fn keepalive_routing() -> Arc<Routing> {
     })
 }
 
-fn routing_with_keepalive(alive: DialogKeepalive) -> Arc<Routing> {
+pub(super) fn routing_with_keepalive(alive: DialogKeepalive) -> Arc<Routing> {
     let plain = routing_over(Transport::Udp);
     let trunks = plain.trunks().iter().cloned().map(|trunk| {
         let alive = (&*trunk.name != "pbx").then_some(alive);
@@ -32,22 +32,6 @@ fn up() -> (World, Message, Message) {
     world.engine.set_routing(keepalive_routing());
     let (invite, ok) = world.up();
     (world, invite, ok)
-}
-
-#[test]
-fn keepalive_is_sent_early_after_an_outage_longer_than_the_bye_timeout() {
-    let alive = DialogKeepalive { interval: Duration::from_secs(900), failures: NonZeroU16::MIN };
-    for (outage_ms, pings) in [(31_000, 0), (33_000, 1)] {
-        let mut world = World::new();
-        world.engine.set_routing(routing_with_keepalive(alive));
-        world.up();
-        world.input(crate::Input::Suspended(true));
-        world.pass(outage_ms);
-        world.input(crate::Input::Suspended(false));
-        world.pass(30_001);
-        let sent = world.summaries();
-        assert_eq!(sent.iter().filter(|sent| *sent == "OPTIONS > target0").count().min(1), pings);
-    }
 }
 
 #[test]

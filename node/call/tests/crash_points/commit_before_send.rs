@@ -119,7 +119,7 @@ fn commit(calls: &mut BTreeMap<String, Committed>, command: &CallCommand, reply:
             call.over.insert(over.attempt);
             call.declined |= over.best.as_ref().is_some_and(|best| best.status >= 600);
         }
-        CallChange::BranchesCanceled => {}
+        CallChange::BranchesCanceled | CallChange::Merged(_) | CallChange::Verified(_) => {}
         CallChange::LocalRequest(request) => {
             call.local_requests.insert((request.to, request.cseq));
         }

@@ -1,5 +1,5 @@
 //! The Raft leader's control loop. It forms the cluster, moves slots, sweeps tombstones, advances
-//! the clock of the rate limits and upgrades the format.
+//! the clock of the rate limits, records that the cluster is in service, and upgrades the format.
 //!
 //! The task runs on every node and is idle unless the node leads. Every command states its
 //! preconditions, such as slot epochs, so one that is late, duplicated or proposed by a former
@@ -62,6 +62,7 @@ pub(crate) async fn run(
     let mut waits_for_vote = None;
     let mut swept_at = leader_loop.clock.monotonic();
     let mut collected_at = swept_at;
+    let mut in_service_at = None;
     let mut leadership = leader_loop.raft.leadership();
     loop {
         tokio::select! {
@@ -88,6 +89,7 @@ pub(crate) async fn run(
         }
         let rejection = leader_loop.move_slots(&mut up, &mut deferred).await;
         rejected_moves.follow(leader_loop.clock.monotonic(), rejection.as_ref());
+        leader_loop.record_service(&mut up, &mut in_service_at).await;
         let now = leader_loop.clock.monotonic();
         if now.saturating_duration_since(collected_at) >= COLLECT_EVERY {
             collected_at = now;
@@ -213,6 +215,25 @@ impl LeaderLoop {
         nodes
     }
 
+    /// Records once a second that the active calls are being served, so that a gap reveals an outage
+    /// and its start.
+    async fn record_service(&self, up: &mut UpSince, last: &mut Option<Instant>) {
+        let now = self.clock.monotonic();
+        if last.is_some_and(|at| now.saturating_duration_since(at) < IN_SERVICE_EVERY)
+            || self.state.limits(|table| table.calls_after(None).next().is_none()).unwrap_or(true)
+        {
+            return;
+        }
+        let nodes = self.nodes(up);
+        let is_alive =
+            |owner| nodes.iter().any(|it| it.node == owner && it.verdict == Presence::Alive);
+        if self.state.slots().iter().all(|slot| is_alive(slot.owner)) {
+            *last = Some(now);
+            self.propose(Command::InService(self.clock.now()), "record that calls are served")
+                .await;
+        }
+    }
+
     async fn sweep(&self) {
         let now = self.clock.now();
         if self.state.has_expired(now).unwrap_or(false) {
@@ -305,6 +326,9 @@ const LOOP_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How often tombstones are swept and the clock of the rate limits is advanced.
 const SWEEP_EVERY: Duration = Duration::from_millis(holdline_model::limits::LIMIT_TICK_MS);
+
+/// How often the leader records that the cluster is in service.
+const IN_SERVICE_EVERY: Duration = Duration::from_millis(holdline_model::limits::IN_SERVICE_MS);
 
 /// How often unused rate tables are collected.
 const COLLECT_EVERY: Duration = Duration::from_secs(3);

@@ -17,7 +17,9 @@ use std::time::{Duration, Instant};
 
 use futures::stream::{self, StreamExt};
 use holdline_cluster::ownership::SlotTable;
-use holdline_model::{Command, Epoch, Incarnation, NodeId, NodeUp, SlotId, TransferReason};
+use holdline_model::{
+    Command, Epoch, Incarnation, NodeId, NodeUp, Outage, ServiceHistory, SlotId, TransferReason,
+};
 use holdline_raft::{Action, AppliedEffect, Lease, RaftHandle};
 use holdline_routing::Listeners;
 use holdline_storage::StateReader;
@@ -82,6 +84,7 @@ pub(crate) async fn run(mut reconciler: SlotReconciler, stop: CancellationToken)
     let mut checked_at = reconciler.clock.monotonic();
     // Load the limits first, so that they do not wait for slot recovery.
     let mut limits_read = reconciler.follow_limits(true);
+    let mut outages_read = reconciler.follow_outages(true).await;
     reconciler.reconcile(&mut holdings, &mut listeners).await;
     loop {
         let pause = reconciler.pause();
@@ -91,9 +94,13 @@ pub(crate) async fn run(mut reconciler: SlotReconciler, stop: CancellationToken)
             applied = reconciler.applied.recv() => match applied {
                 Some(applied) => {
                     let mut concerns = AppliedConcerns::default();
-                    concerns.add(&applied);
-                    while let Ok(applied) = reconciler.applied.try_recv() {
+                    let queued = std::iter::from_fn(|| reconciler.applied.try_recv().ok());
+                    for applied in std::iter::once(applied).chain(queued) {
                         concerns.add(&applied);
+                        report_copies(&reconciler.shards, &applied);
+                    }
+                    if concerns.outages {
+                        outages_read = reconciler.follow_outages(outages_read).await;
                     }
                     if concerns.limits {
                         limits_read = reconciler.follow_limits(limits_read);
@@ -111,6 +118,9 @@ pub(crate) async fn run(mut reconciler: SlotReconciler, stop: CancellationToken)
         }
         if !limits_read {
             limits_read = reconciler.follow_limits(false);
+        }
+        if !outages_read {
+            outages_read = reconciler.follow_outages(false).await;
         }
         reconciler.follow_interface(&mut checked_at);
         reconciler.follow_lease();
@@ -196,6 +206,26 @@ impl SlotReconciler {
                 false
             }
         }
+    }
+
+    /// Passes the recent outages to the shards, and returns whether they could be read. A failure is
+    /// logged only if the previous attempt succeeded (`could`).
+    async fn follow_outages(&self, could: bool) -> bool {
+        let outages: Arc<[Outage]> = match self.state.keyed::<ServiceHistory>(&[]) {
+            Ok(history) => history.unwrap_or_default().outages.into(),
+            Err(error) => {
+                if could {
+                    warn!(event = "outage.read_failed", %error, "cannot read the recent outages; retrying");
+                }
+                return false;
+            }
+        };
+        for shard in &self.shards {
+            let input = holdline_call::Input::Outages(Arc::clone(&outages));
+            // The channel closes only when the node is stopping.
+            let _closed = shard.send(ToShard::Engine(input)).await;
+        }
+        true
     }
 
     async fn reconcile(&mut self, holdings: &mut OwnedSlots, listeners: &mut Arc<Listeners>) {
@@ -369,13 +399,15 @@ struct AppliedConcerns {
     limits: bool,
     /// The cluster configuration.
     config: bool,
+    /// The recent outages.
+    outages: bool,
 }
 
 impl AppliedConcerns {
     fn add(&mut self, applied: &AppliedEffect) {
         match applied {
             AppliedEffect::Replaced { .. } => {
-                *self = Self { ownership: true, limits: true, config: true }
+                *self = Self { ownership: true, limits: true, config: true, outages: true }
             }
             AppliedEffect::Actions { actions, .. } => {
                 for action in actions {
@@ -386,9 +418,24 @@ impl AppliedConcerns {
                         | Action::Formed => self.ownership = true,
                         Action::LimitsChanged(_) => self.limits = true,
                         Action::ConfigChanged(_) | Action::RatesPinned => self.config = true,
+                        Action::OutageRecorded => self.outages = true,
+                        Action::InviteCopied { .. } => {}
                     }
                 }
             }
+        }
+    }
+}
+
+/// Notifies calls of copies of their INVITEs. Only the shard that owns a call reacts.
+fn report_copies(shards: &[mpsc::Sender<ToShard>], applied: &AppliedEffect) {
+    let AppliedEffect::Actions { actions, .. } = applied else { return };
+    for action in actions {
+        if let Action::InviteCopied { call, copy } = *action
+            && let Some(shard) = shards.get(shard_of(call.slot, shards.len()))
+        {
+            // The copy's admission is retried, which repeats the action.
+            let _full = shard.try_send(ToShard::InviteCopied { call, copy });
         }
     }
 }
@@ -440,7 +487,7 @@ mod tests {
             (actions(vec![Action::ConfigChanged(2)]), config),
             (
                 AppliedEffect::Replaced { index: 9 },
-                AppliedConcerns { ownership: true, limits: true, config: true },
+                AppliedConcerns { ownership: true, limits: true, config: true, outages: true },
             ),
         ] {
             let mut found = AppliedConcerns::default();
@@ -450,6 +497,6 @@ mod tests {
         let mut both = AppliedConcerns::default();
         both.add(&actions(vec![Action::LimitsChanged(2)]));
         both.add(&actions(vec![Action::Formed]));
-        assert_eq!(both, AppliedConcerns { ownership: true, limits: true, config: false });
+        assert_eq!(both, AppliedConcerns { ownership: true, limits: true, ..none });
     }
 }

@@ -52,6 +52,8 @@ pub(crate) enum ToShard {
     Engine(Input),
     /// The INVITE of a test call.
     TestCall(Box<holdline_call::TestInvite>),
+    /// A copy of an unanswered call's INVITE arrived at another address.
+    InviteCopied { call: CallId, copy: u64 },
     /// The new listeners at the cluster's addresses.
     Listeners(Arc<Listeners>),
     /// This node has gained these slots, and their calls will follow.
@@ -367,6 +369,10 @@ impl Shard {
                 self.parts.engine.test_call(now, *invite);
                 self.drain(now);
             }
+            ToShard::InviteCopied { call, copy } => {
+                let Some(flow) = self.parts.engine.caller_flow(call) else { return };
+                self.feed(now, Input::InviteCopied { call, copy, is_served: self.is_served(flow) });
+            }
             ToShard::Expect(slots) => self.expected.expect(slots),
             ToShard::Listeners(listeners) => self.parts.engine.set_listeners(listeners),
             ToShard::Gained { slot, epoch, calls, seen } => {
@@ -379,6 +385,21 @@ impl Shard {
                 }
             }
         }
+    }
+
+    /// Returns whether a peer can still be reached on a flow. Its connection must be open, or its
+    /// address must be held in that address's own PoP: a node elsewhere may be able to bind the
+    /// address without receiving its traffic.
+    fn is_served(&self, flow: Flow) -> bool {
+        let Egress { me, ports, table, .. } = &self.parts.egress;
+        let table = table.load();
+        let Some(holder) = table.holder_of(flow.local) else { return false };
+        if holder == *me && flow.transport.is_reliable() {
+            return ports.streams().is_some_and(|streams| streams.is_connected(&flow));
+        }
+        let pop = |node| self.state.node(node).map(|record| record.pop);
+        (holder != *me || ports.is_open(flow.transport, flow.local))
+            && pop(holder) == table.preferred_owner_of(flow.local).and_then(pop)
     }
 
     /// Buffers inputs that will not be repeated while the engine is suspended: responses over a

@@ -244,6 +244,8 @@ const fn name_of(change: &CallChange) -> &'static str {
         CallChange::Pracked(_) => "Pracked",
         CallChange::BranchFailed(_) => "BranchFailed",
         CallChange::LocalRequest(_) => "LocalRequest",
+        CallChange::Merged(_) => "Merged",
+        CallChange::Verified(_) => "Verified",
         CallChange::BranchesCanceled => "BranchesCanceled",
     }
 }

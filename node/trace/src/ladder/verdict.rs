@@ -67,6 +67,9 @@ fn admitted(cause: &str) -> Option<(Blame, &'static str)> {
         "busy" => (NoFault, "the callee was busy or declined the call ({status})"),
         "no_answer" => (NoFault, "the callee did not answer before the ring timeout"),
         "restored" => (Switch, "the call ended because the cluster was restored from a backup"),
+        "replaced" => {
+            (NoFault, "the caller sent the INVITE again to another node; trace that call next")
+        }
         "redirected" => (NoFault, "the call was {detail}; trace that number next"),
         "no_response" => (
             Trunk,

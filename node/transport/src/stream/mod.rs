@@ -255,6 +255,12 @@ impl Streams {
         self.inner.read().get(flow)?.identities.get().cloned()
     }
 
+    /// Returns whether this connection is open.
+    #[must_use]
+    pub fn is_connected(&self, flow: &Flow) -> bool {
+        self.inner.read().get(flow).is_some()
+    }
+
     /// Returns the TLS configuration.
     #[must_use]
     pub fn tls(&self) -> &Tls {

@@ -7,6 +7,7 @@ mod config;
 mod deck;
 mod fencing;
 mod members;
+mod outages;
 mod properties;
 mod registrar;
 mod session;

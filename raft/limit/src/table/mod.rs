@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::calls::{ActiveCall, ActiveCalls};
 use crate::change::LimitRecord;
+use crate::invites::InviteIndex;
 use crate::lease::{LeaseKey, TokenLease};
 use crate::per_key::{BucketKey, PerKeyBuckets};
 use crate::plan::LimitPlan;
@@ -46,6 +47,7 @@ pub struct LimitTable {
     levels: ClassLevels,
     buckets: PerKeyBuckets,
     calls: ActiveCalls,
+    invites: InviteIndex,
     rejections: RecentRejections,
     leases: BTreeMap<LeaseKey, TokenLease>,
     dirty: BTreeSet<LimitRecord>,
@@ -60,6 +62,7 @@ impl Default for LimitTable {
             levels: ClassLevels::default(),
             buckets: PerKeyBuckets::default(),
             calls: ActiveCalls::default(),
+            invites: InviteIndex::default(),
             rejections: RecentRejections::default(),
             leases: BTreeMap::new(),
             dirty: BTreeSet::new(),
@@ -248,6 +251,11 @@ impl LimitTable {
     /// Counts a call that was admitted or has moved to another outbound trunk.
     pub fn track_call(&mut self, record: &CallRecord) {
         self.calls.insert(&self.plan, record.call, ActiveCall::new(record));
+    }
+
+    /// Returns the index of all stored calls by their INVITE.
+    pub const fn invites(&mut self) -> &mut InviteIndex {
+        &mut self.invites
     }
 
     /// Updates the recorded attempts of an active call.

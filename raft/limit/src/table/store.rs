@@ -74,8 +74,9 @@ impl LimitTable {
         Ok(table)
     }
 
-    /// Counts a stored call, unless it has ended.
+    /// Indexes a stored call, and counts it unless it has ended.
     pub fn restore_call(&mut self, record: &CallRecord) {
+        self.invites.insert(record);
         if record.phase != Phase::Finished {
             self.track_call(record);
         }

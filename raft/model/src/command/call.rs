@@ -76,6 +76,11 @@ pub enum CallChange {
     /// Records an in-dialog request that the switch originates. Committed before the request is
     /// sent.
     LocalRequest(LocalRequest),
+    /// Rejects a copy of the INVITE that arrived at another address, identified by
+    /// [`Admit::copy_id`]. Committed before the 482 to that copy is sent.
+    Merged(u64),
+    /// Records that the call is still up after the outages that ended by this time.
+    Verified(Millis),
 }
 
 /// The admission of a new call.
@@ -122,6 +127,12 @@ pub struct Admit {
 }
 
 impl Admit {
+    /// Distinguishes this INVITE and its retransmissions from other copies of the same request.
+    #[must_use]
+    pub fn copy_id(&self) -> u64 {
+        crate::hash::fnv1a(format!("{} {}", self.flow.local, self.branch).as_bytes())
+    }
+
     /// Returns an empty admission on the given flow. Simulations and tests use it as a base and set
     /// the fields that they need.
     #[must_use]

@@ -56,6 +56,9 @@ pub enum Command {
     FormCluster(FormCluster),
     /// Removes expired tombstones.
     Sweep(Sweep),
+    /// Records that every slot had a live owner at this time. A gap between two such commands is
+    /// an [`crate::Outage`].
+    InService(crate::Millis),
     /// Adds or replaces a user.
     PutUser(Box<PutUser>),
     /// Removes a user and their bindings.

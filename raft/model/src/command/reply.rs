@@ -99,6 +99,19 @@ pub enum Rejection {
         /// The call's current phase.
         phase: Phase,
     },
+    /// The INVITE is a merged request (RFC 3261 section 8.2.2.2).
+    #[error("the same INVITE has already been admitted as call {call}")]
+    Merged {
+        /// The call that the first copy created.
+        call: CallId,
+    },
+    /// The INVITE is a copy of an unanswered call's. That call's owner decides which one continues,
+    /// so the admission must be proposed again.
+    #[error("the same INVITE is in progress as call {call}; waiting for the owner of that call")]
+    MergePending {
+        /// The call that the first copy created.
+        call: CallId,
+    },
     /// A value exceeds a bound in [`crate::limits`], or is otherwise out of range.
     #[error("{what} is out of bounds")]
     OutOfBounds {

@@ -144,6 +144,7 @@ impl CallRecord {
         self.early.clear();
         self.answer = Some(Box::new(AnswerState {
             at,
+            verified_at: at,
             response: change.response.clone(),
             caller: change.caller.clone(),
             callee: change.callee.clone(),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 
 use crate::limit::{Demand, LimitPermit};
 use crate::record::{Branches, Cause, Dialog, HangupBy, SessionState, Side};
@@ -53,6 +54,9 @@ pub struct CallRecord {
     pub session: Option<Box<SessionState>>,
     /// The state of forking, if there is any to remember.
     pub branches: Option<Box<Branches>>,
+    /// The [`Admit::copy_id`] of the latest copies of the INVITE that were rejected while the call
+    /// was unanswered. At most [`crate::limits::MAX_MERGED`].
+    pub merged: Vec<u64>,
 }
 
 impl CallRecord {
@@ -128,6 +132,7 @@ impl CallRecord {
             end: None,
             session: None,
             branches: None,
+            merged: Vec::new(),
         }
     }
 
@@ -193,6 +198,34 @@ pub struct Admission {
     /// What the configuration decided for the call. `None` if it was routed by a configuration
     /// that has neither a version nor rules.
     pub terms: Option<Arc<CallTerms>>,
+}
+
+impl Admission {
+    /// Returns what all copies of the INVITE have in common: the authenticated sender, and the
+    /// Call-ID, From tag and CSeq number (RFC 3261 section 8.2.2.2). The From URI as received
+    /// identifies the sender if that is a user.
+    #[must_use]
+    pub fn request(&self) -> ([&str; 5], u32) {
+        let received = self.terms.as_ref().and_then(|it| it.decision.received_from.as_ref());
+        let from = received.unwrap_or(&self.from);
+        (
+            [self.tenant.as_str(), self.trunk.as_str(), from, &self.call_id, &self.from_tag],
+            self.cseq,
+        )
+    }
+
+    /// Returns a hash of [`Self::request`], for which a peer cannot choose many collisions.
+    #[must_use]
+    pub fn request_hash(&self) -> u64 {
+        let (texts, cseq) = self.request();
+        let mut hasher = Sha256::new();
+        for text in texts {
+            hasher.update(text.as_bytes());
+            hasher.update([0xff]);
+        }
+        hasher.update(cseq.to_be_bytes());
+        hasher.finalize().iter().take(8).fold(0, |hash, byte| (hash << 8) | u64::from(*byte))
+    }
 }
 
 /// How the switch handles session timers (RFC 4028).
@@ -288,6 +321,8 @@ pub enum CancelCause {
     NoAnswer,
     /// An administrator hung up the call.
     Admin,
+    /// The caller sent the INVITE again to another address, and the first is no longer served.
+    Replaced,
 }
 
 /// The state of an answered call.
@@ -295,6 +330,9 @@ pub enum CancelCause {
 pub struct AnswerState {
     /// The time at which the answer was proposed. Billing starts here.
     pub at: Millis,
+    /// The time of the answer, or the end of the last outage that the call is known to have
+    /// survived.
+    pub verified_at: Millis,
     /// The callee's 2xx as received. It is emptied when the caller's ACK arrives.
     pub response: Bytes,
     /// The dialog with the caller.

@@ -26,6 +26,15 @@ impl CallRecord {
             CallChange::BranchFailed(change) => self.branch_failed(change),
             CallChange::BranchesCanceled => self.branches_canceled(),
             CallChange::LocalRequest(change) => self.local_request_sent(change),
+            CallChange::Merged(copy) => {
+                self.merged.insert(0, *copy);
+                self.merged.truncate(crate::limits::MAX_MERGED);
+            }
+            CallChange::Verified(until) => {
+                if let Some(answer) = &mut self.answer {
+                    answer.verified_at = answer.verified_at.max(*until);
+                }
+            }
             // The first cause wins.
             CallChange::Cancel(cancel) => {
                 self.cancel.get_or_insert(cancel.cause);

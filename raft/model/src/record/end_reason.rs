@@ -54,6 +54,10 @@ end_reasons! {
     CallerGone = "the caller's dialog no longer exists",
     /// An in-dialog request to the callee failed with 481 or 408, or timed out.
     CalleeGone = "the callee's dialog no longer exists",
+    /// The call was not confirmed to be up after an outage, and then ended without a BYE. `ended_at` is an estimate: the start of the outage.
+    EndEstimated = "end time estimated after an outage: <cause>",
+    /// The caller sent the INVITE again to another address, because the first was no longer served (status 487). The retry has its own CDR.
+    Replaced = "replaced by a retry at another address",
     /// The caller abandoned the call before it was answered (status 487).
     Canceled = "canceled",
     /// The callee did not answer before the ring timeout (status 408).

@@ -214,6 +214,7 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
         cancel: Some(CancelCause::NoAnswer),
         answer: Some(Box::new(AnswerState {
             at: Millis(2000),
+            verified_at: Millis(3000),
             response: Bytes::from_static(b"200"),
             caller: dialog(),
             callee: dialog(),
@@ -245,6 +246,7 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
             }],
         })),
         branches: Some(Box::new(Branches { over: vec![2], best: Some(best()), losers: vec![3] })),
+        merged: vec![77],
     }
 }
 
@@ -498,6 +500,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         ("set_draining", Command::SetDraining(SetDraining { node, draining: true, at })),
         ("form_cluster", Command::FormCluster(form)),
         ("sweep", Command::Sweep(Sweep { up_to: at })),
+        ("in_service", Command::InService(at)),
         ("reset_limits", Command::ResetLimits(ResetLimits { class: Some("all".into()), at })),
         ("lease_tokens", Command::LeaseTokens(lease_tokens(at))),
         ("limit_tick", Command::LimitTick(LimitTick { node, at })),

@@ -82,6 +82,8 @@ fn branch_changes() -> Vec<(&'static str, CallChange)> {
     let over = BranchFailed { attempt: 2, best: Some(best()) };
     vec![
         ("branch_over", CallChange::BranchFailed(Box::new(over))),
+        ("merged", CallChange::Merged(77)),
+        ("verified", CallChange::Verified(holdline_model::Millis(3000))),
         ("settled", CallChange::BranchesCanceled),
         ("asked", CallChange::LocalRequest(LocalRequest { to: Side::Callee, cseq: 7, seen: 5 })),
     ]

@@ -1,0 +1,131 @@
+//! One INVITE that arrives at two addresses.
+
+use holdline_model::{Disposition, Flow};
+
+use super::driver::*;
+
+/// Returns a copy of `invite("1")` in a new transaction.
+fn copy() -> String {
+    invite("1").replace("z9hG4bKcaller1", "z9hG4bKsecond")
+}
+
+/// Delivers an INVITE at the second address, and returns what is sent from there within 450 ms.
+fn at_second(world: &mut World, invite: &str) -> Vec<String> {
+    world.receive_over(Flow::udp(second_address(), caller()), invite.to_owned());
+    world.pass(450);
+    from_second(world)
+}
+
+fn from_second(world: &mut World) -> Vec<String> {
+    let sent = world.sent();
+    sent.iter().filter(|sent| sent.flow.local == second_address()).map(Sent::summary).collect()
+}
+
+const REJECTED: [&str; 1] = ["482 INVITE > caller"];
+const ADMITTED: [&str; 2] = ["100 INVITE > caller", "INVITE > target0"];
+
+#[test]
+fn a_copy_of_a_ringing_call_gets_482_with_either_branch() {
+    for text in [copy(), invite("1")] {
+        let mut world = World::new();
+        let outbound = world.ringing();
+        assert_eq!(at_second(&mut world, &text), REJECTED);
+        assert_eq!((world.state.calls.len(), world.state.cdrs.len()), (1, 0));
+        assert_eq!(world.state.limits.calls_after(None).count(), 1);
+        world.receive(target(0), response(&outbound, 200, SDP));
+        assert_eq!(world.summaries(), ["200 INVITE > caller", "ACK > target0"]);
+    }
+}
+
+#[test]
+fn simultaneous_copies_create_one_call() {
+    let mut world = World::new();
+    world.decide = Decide::Withhold;
+    world.receive(caller(), invite("1"));
+    world.receive_over(Flow::udp(second_address(), caller()), copy());
+    assert_eq!(world.held.len(), 2);
+    world.decide = Decide::Commit;
+    world.commit_held();
+    world.pass(450);
+    assert_eq!(world.summaries(), [ADMITTED.as_slice(), &REJECTED].concat());
+}
+
+#[test]
+fn a_rejected_copy_stays_rejected_after_the_first_call_fails_and_a_takeover() {
+    let mut world = World::new();
+    let outbound = world.ringing();
+    assert_eq!(at_second(&mut world, &copy()), REJECTED);
+    world.receive(target(0), response(&outbound, 503, ""));
+    let proposed = world.proposed;
+    assert_eq!(at_second(&mut world, &copy()), REJECTED);
+    assert_eq!(world.proposed, proposed, "a retransmission costs no commit");
+    world.take_over();
+    assert_eq!(at_second(&mut world, &copy()), REJECTED);
+}
+
+#[test]
+fn a_retry_is_admitted_only_after_a_failure_that_causes_failover() {
+    for (status, expected) in [(503, &ADMITTED[..]), (408, &ADMITTED), (486, &REJECTED)] {
+        let mut world = World::new();
+        let outbound = world.ringing();
+        world.receive(target(0), response(&outbound, status, ""));
+        assert_eq!(at_second(&mut world, &copy()), expected, "{status}");
+    }
+    let mut world = World::new();
+    world.ringing();
+    world.receive(caller(), cancel("1"));
+    assert_eq!(at_second(&mut world, &copy()), REJECTED, "the caller has canceled");
+}
+
+#[test]
+fn another_cseq_or_another_sender_is_another_call() {
+    let mut world = World::new();
+    world.ringing();
+    assert_eq!(at_second(&mut world, &copy().replace("CSeq: 1", "CSeq: 2")), ADMITTED);
+    let mut world = World::new();
+    world.ringing();
+    world.is_served = Some(false);
+    world.receive_over(Flow::udp(second_address(), target(1)), copy());
+    world.pass(450);
+    assert_eq!(world.state.calls.len(), 2);
+    assert!(world.state.calls.values().all(|call| call.cancel.is_none()));
+}
+
+#[test]
+fn a_retry_replaces_an_unanswered_call_whose_address_is_not_served() {
+    let mut world = World::new();
+    let outbound = world.ringing();
+    world.is_served = Some(false);
+    world.receive_over(Flow::udp(second_address(), caller()), copy());
+    assert_eq!(world.summaries(), ["CANCEL > target0"]);
+    world.pass(100);
+    assert_eq!(from_second(&mut world), ADMITTED);
+    // The first callee answers too late.
+    world.receive(target(0), response(&outbound, 200, SDP));
+    assert!(world.summaries().contains(&"BYE > target0".to_owned()));
+    let cdr = world.cdr();
+    assert_eq!((cdr.disposition, cdr.duration_ms), (Disposition::Canceled, 0));
+    assert_eq!(&*cdr.cause.text, "replaced by a retry at another address");
+}
+
+#[test]
+fn an_answered_call_is_never_replaced() {
+    let mut world = World::new();
+    world.answered();
+    world.is_served = Some(false);
+    assert_eq!(at_second(&mut world, &copy()), REJECTED);
+    assert!(world.state.cdrs.is_empty());
+}
+
+#[test]
+fn a_copy_gets_no_response_until_the_first_call_has_a_live_owner() {
+    for (is_served, expected) in [(true, &REJECTED[..]), (false, &ADMITTED)] {
+        let mut world = World::new();
+        world.ringing();
+        world.is_served = None;
+        assert_eq!(at_second(&mut world, &copy()), Vec::<String>::new());
+        world.is_served = Some(is_served);
+        world.pass(400);
+        assert_eq!(from_second(&mut world), expected);
+    }
+}

@@ -1,0 +1,83 @@
+//! Which events count as an outage, and the index of INVITEs.
+
+use holdline_limit::LimitTable;
+use holdline_model::{
+    CallChange, CallId, Command, HangupBy, Millis, NodeId, Outage, Rejection, Reply,
+    ServiceHistory, SlotId, SlotMove, State as _, Sweep, TransferReason, TransferSlots,
+};
+
+use super::calls::{answer, end};
+use super::{CALL, Cluster, admit, call_command, node_up};
+
+impl Cluster {
+    /// Returns a cluster with a call that was answered at 3,000, and was in service at 4,000.
+    fn with_call() -> Self {
+        let mut cluster = Self::new();
+        cluster.call(1, 1, 2_000, admit());
+        cluster.call(1, 2, 3_000, answer());
+        cluster.run(&Command::InService(Millis(4_000)));
+        cluster
+    }
+
+    fn outages(&self) -> Vec<Outage> {
+        self.state.keyed::<ServiceHistory>(&[]).unwrap().unwrap_or_default().outages
+    }
+
+    fn move_call(&mut self, to: u64, reason: TransferReason, at: u64) {
+        let expected = self.state.slots[&CALL.slot].epoch;
+        let moves = vec![SlotMove { slot: CALL.slot, expected, to: NodeId(to) }];
+        self.run(&Command::TransferSlots(TransferSlots { moves, reason, at: Millis(at) }));
+    }
+}
+
+#[test]
+fn a_gap_in_service_is_an_outage_unless_the_cluster_was_idle() {
+    let mut cluster = Cluster::with_call();
+    cluster.run(&Command::InService(Millis(7_000)));
+    assert_eq!(cluster.outages(), []);
+    cluster.run(&Command::InService(Millis(10_001)));
+    assert_eq!(
+        cluster.outages(),
+        [Outage { since: Millis(7_000), until: Millis(10_001), slots: None }]
+    );
+}
+
+#[test]
+fn a_restart_without_a_takeover_is_an_outage_however_short() {
+    let mut cluster = Cluster::with_call();
+    cluster.move_call(2, TransferReason::Failure, 4_100);
+    assert_eq!(cluster.outages(), []);
+    cluster.run(&node_up(NodeId(2), 2));
+    let outages = cluster.outages();
+    assert!(outages.len() == 1 && outages[0].affects(&cluster.state.calls[&CALL]), "{outages:?}");
+}
+
+#[test]
+fn the_return_of_a_slot_is_an_outage_only_from_another_pop() {
+    for (pop, count) in [("pop-a", 0), ("pop-b", 1)] {
+        let mut cluster = Cluster::with_call();
+        cluster.state.nodes.get_mut(&NodeId(2)).unwrap().pop = pop.into();
+        cluster.move_call(2, TransferReason::Failure, 5_000);
+        cluster.move_call(1, TransferReason::Failback, 65_000);
+        let outage =
+            Outage { since: Millis(5_000), until: Millis(65_000), slots: Some(vec![CALL.slot]) };
+        assert_eq!(cluster.outages(), vec![outage; count]);
+    }
+}
+
+#[test]
+fn the_index_of_invites_is_rebuilt_from_the_records_and_emptied_by_the_sweep() {
+    let mut cluster = Cluster::with_call();
+    cluster.call(1, 3, 5_000, end(HangupBy::Caller));
+    let mut rebuilt = LimitTable::default();
+    rebuilt.restore_call(&cluster.state.calls[&CALL]);
+    assert_eq!(rebuilt.invites(), cluster.state.limits.invites());
+    let CallChange::Admit(mut copy) = admit() else { panic!("not an admission") };
+    copy.flow.local = "127.0.0.12:5060".parse().unwrap();
+    let second = CallId { slot: SlotId(1), nonce: 1 };
+    let copy = call_command(second, 1, 1, 6_000, CallChange::Admit(copy));
+    assert_eq!(cluster.run(&copy), Reply::Rejected(Rejection::Merged { call: CALL }));
+    cluster.run(&Command::Sweep(Sweep { up_to: Millis(40_000) }));
+    assert_eq!(cluster.state.limits.invites(), LimitTable::default().invites());
+    assert_eq!(cluster.run(&copy), Reply::Done);
+}

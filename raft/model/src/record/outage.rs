@@ -1,0 +1,46 @@
+//! Outages: periods in which the switch may have missed a BYE.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{CallRecord, Keyed, Keyspace, Millis, SlotId, limits};
+
+/// When the cluster was last known to serve its calls, and its recent outages.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceHistory {
+    /// The time of the last [`crate::Command::InService`].
+    pub in_service_at: Millis,
+    /// The most recent outages, oldest first. At most [`limits::MAX_OUTAGES`].
+    pub outages: Vec<Outage>,
+}
+
+impl Keyed for ServiceHistory {
+    const KEYSPACE: Keyspace = Keyspace::ServiceHistory;
+}
+
+/// A period in which calls may have been hung up unnoticed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outage {
+    /// The last time at which a BYE would certainly have been received.
+    pub since: Millis,
+    /// The time at which service resumed.
+    pub until: Millis,
+    /// The slots whose addresses were away from their PoP, or `None` if the whole cluster was out.
+    pub slots: Option<Vec<SlotId>>,
+}
+
+impl Outage {
+    /// Returns whether an answered call may have ended during this outage, and has not been shown
+    /// to be up since.
+    #[must_use]
+    pub fn affects(&self, record: &CallRecord) -> bool {
+        let Some(answer) = record.answer.as_ref().filter(|_| record.end.is_none()) else {
+            return false;
+        };
+        let is_covered = self.slots.as_ref().is_none_or(|slots| {
+            // A call that was up in the middle of this period shows that its address did move.
+            answer.verified_at.since(self.since) <= limits::OUTAGE_MS
+                && slots.contains(&record.call.slot)
+        });
+        is_covered && answer.verified_at < self.until
+    }
+}
