@@ -12,6 +12,7 @@ mod bit_rot;
 mod calls;
 mod calls_over_connections;
 mod carriers;
+mod cdr_copies;
 mod clocks;
 mod configuration;
 mod connections_at_scale;

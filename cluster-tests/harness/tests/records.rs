@@ -74,10 +74,15 @@ fn put_records(data_dir: &Path) {
     state.flush().unwrap();
 }
 
-/// Starts three nodes with many CDRs.
-async fn cluster() -> Cluster {
+/// Returns the number of CDRs that [`cluster`] starts with.
+pub(crate) fn total() -> u64 {
+    ENTRIES * u64::from(records_per_entry())
+}
+
+/// Starts three nodes with many CDRs, which an empty node fetches at `bytes_per_s`.
+pub(crate) async fn cluster(bytes_per_s: u64) -> Cluster {
     let raft =
-        [("snapshot_threshold", 60), ("trailing_logs", 10), ("snapshot_bytes_per_s", 4 << 20)];
+        [("snapshot_threshold", 60), ("trailing_logs", 10), ("cdr_fetch_bytes_per_s", bytes_per_s)];
     let raft = raft.map(|(key, value)| (key.to_owned(), value)).to_vec();
     let mut cluster =
         Cluster::start(&ClusterOptions { raft, ..ClusterOptions::default() }).await.unwrap();
@@ -97,7 +102,7 @@ async fn cluster() -> Cluster {
 }
 
 /// Commits `count` entries sequentially.
-async fn commits(admin: &Admin, count: u64) {
+pub(crate) async fn commits(admin: &Admin, count: u64) {
     for _ in 0..count {
         assert_eq!(admin.request("POST", "/v1/limits/reset").await.unwrap().status, 200);
     }
@@ -148,7 +153,7 @@ async fn counts_them_once(cluster: &mut Cluster, id: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_node_causes_no_cdr_scans_and_an_empty_node_backfills_all_cdrs() {
-    let mut cluster = cluster().await;
+    let mut cluster = cluster(2 << 20).await;
     let leader = cluster.leader().await.unwrap();
     let away = (1..=3).find(|id| *id != leader).unwrap();
     let admin = cluster.admin(leader);

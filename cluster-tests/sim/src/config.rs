@@ -13,6 +13,8 @@ pub struct Cluster {
     pub slots: u16,
     /// Log entries between snapshots.
     pub snapshot_threshold: u64,
+    /// The rate at which a node fetches missing CDRs.
+    pub cdr_fetch_bytes_per_s: u64,
     /// How long a node must be up before its slots fail back.
     pub failback_delay_ms: u64,
 }
@@ -71,7 +73,8 @@ impl Cluster {
         writeln!(text, "failback_delay_ms = {}", self.failback_delay_ms)?;
         writeln!(text, "initial_config = \"{}\"", dir.with_file_name(CLUSTER_FILE).display())?;
         let (every, keep) = (self.snapshot_threshold, self.snapshot_threshold / 4);
-        writeln!(text, "raft = {{ snapshot_threshold = {every}, trailing_logs = {keep} }}")?;
+        writeln!(text, "[cluster.raft]\nsnapshot_threshold = {every}\ntrailing_logs = {keep}")?;
+        writeln!(text, "cdr_fetch_bytes_per_s = {}", self.cdr_fetch_bytes_per_s)?;
         writeln!(
             text,
             "[sip]\naddresses = [\"{}\"]\nvirtual_ip = \"bind\"\nshards = 2",

@@ -92,6 +92,12 @@ impl Disk {
         Self { host: self.host, engine, observer, shared: Arc::new(Mutex::new(shared)) }
     }
 
+    /// Returns an empty disk for the same host.
+    #[must_use]
+    pub fn replacement(&self) -> Self {
+        Self::new(self.host, Arc::clone(&self.observer))
+    }
+
     /// Acknowledges syncs without performing them from now on, to test the `committed` invariant.
     pub fn lie(&self) {
         self.shared.lock().lies = true;

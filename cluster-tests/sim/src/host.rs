@@ -210,6 +210,16 @@ impl Host {
         self.end(resets);
     }
 
+    /// Kills the process, and replaces the disk and the data directory with empty ones.
+    ///
+    /// # Errors
+    /// Fails if the data directory cannot be removed.
+    pub fn wipe(&mut self) -> anyhow::Result<()> {
+        self.end(true);
+        self.disk = self.disk.replacement();
+        Ok(std::fs::remove_dir_all(&self.config.node.data_dir)?)
+    }
+
     fn end(&mut self, resets: bool) {
         self.paused = false;
         let Some(run) = self.run.take() else { return };

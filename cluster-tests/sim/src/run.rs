@@ -92,6 +92,13 @@ pub struct Outcome {
     pub trace: (u64, u64),
 }
 
+impl Plan {
+    /// Returns whether the run ends by replacing every disk, as one in eight runs with faults does.
+    fn wipes(&self) -> bool {
+        self.faults && self.mutant.is_none() && self.seed.is_multiple_of(8)
+    }
+}
+
 /// Performs a run. Call it on a dedicated thread, which stays seeded afterwards.
 ///
 /// # Errors
@@ -107,6 +114,7 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
         nodes,
         slots: rng.pick(&[8, 16, 64]).unwrap_or(16),
         snapshot_threshold: rng.pick(&[120, 400, 200_000]).unwrap_or(400),
+        cdr_fetch_bytes_per_s: if plan.wipes() { 8_000 } else { 6 << 20 },
         failback_delay_ms: rng.between(300, 2_000),
     };
     // In a quarter of the runs, clocks drift by up to 3 %, which is within the lease's safety
@@ -172,7 +180,32 @@ impl Run {
         self.converge("heal")?;
         self.fresh_calls()?;
         self.settle()?;
+        if plan.wipes() {
+            self.wipe_in_turn()?;
+        }
         self.settle_alarms()
+    }
+
+    /// Empties each node in turn. The next follows as soon as the previous one reports that it is
+    /// ready, whatever it really holds. Afterwards every node must have all CDRs.
+    fn wipe_in_turn(&mut self) -> anyhow::Result<()> {
+        for node in 0..self.world.hosts.len() {
+            self.world.hosts.get_mut(node).map_or(Ok(()), crate::host::Host::wipe)?;
+            self.world.boot(node)?;
+            let is_ready = |world: &World| {
+                let local = world.hosts.get(node)?.within(|started, _| started.api.local())?;
+                let is_back = local.formed && local.votes && local.safe && local.lease_held;
+                (is_back && local.cdrs_to_fetch.is_none()).then_some(())
+            };
+            let deadline = self.world.now_ms() + CONVERGE_MS;
+            while is_ready(&self.world).is_none() && !self.failed() {
+                if self.world.now_ms() >= deadline {
+                    self.world.checker.report(format!("wipe: node {node} did not become ready"));
+                }
+                self.until(self.world.now_ms() + 10)?;
+            }
+        }
+        self.converge("wipe")
     }
 
     /// Waits until the active alarms are correct and all events are delivered.

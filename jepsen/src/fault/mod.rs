@@ -24,6 +24,7 @@ mod rolling;
 mod stale_virtual_ip;
 mod unplugged;
 mod vm_pause;
+mod wipe;
 
 use std::time::Duration;
 
@@ -165,7 +166,7 @@ pub fn all() -> Vec<FaultSpec> {
         unplugged::SPECS.as_slice(),
         power::SPECS.as_slice(),
         fsync::SPECS.as_slice(),
-        &[disk_full::SPEC, bit_rot::SPEC],
+        &[disk_full::SPEC, bit_rot::SPEC, wipe::SPEC],
         &[rolling::SPEC, drain::SPEC],
         &[duplicate_invite::SPEC],
     ]

@@ -93,7 +93,9 @@ impl Run<'_> {
     /// write in the history.
     async fn admin_clients(&mut self, spec: FaultSpec, target: FaultTarget) -> JoinSet<()> {
         let mut clients = JoinSet::new();
-        if self.plan.workload == Workload::Admin && spec.name != "rolling-restart" {
+        if self.plan.workload == Workload::Admin
+            && !["rolling-restart", "wipe-in-turn"].contains(&spec.name)
+        {
             let keys: Vec<u64> = self.world.ids().filter(|id| *id != target.node).collect();
             let key = keys.choose(&mut self.rng).copied().unwrap_or(1);
             for _ in 0..CLIENTS {

@@ -22,6 +22,8 @@ pub enum Needs {
     Queue,
     /// A maximum call duration of a few seconds.
     ShortCalls,
+    /// Very frequent snapshots, and a rate limit that makes fetching CDRs take many seconds.
+    SlowBackfill,
     /// Separate networks for cluster traffic and SIP.
     SeparateNetworks,
 }
@@ -92,7 +94,7 @@ impl Needs {
             Self::FakeTime => {
                 Err("libfaketime is not installed: apt-get install libfaketime".into())
             }
-            Self::ShortCalls | Self::SeparateNetworks => Ok(()),
+            Self::ShortCalls | Self::SlowBackfill | Self::SeparateNetworks => Ok(()),
             Self::Queue => executable("iptables", "iptables"),
             Self::ClockOffsets => {
                 as_root()?;

@@ -311,8 +311,13 @@ impl World {
 /// downtime.
 fn options(needs: &[Needs], caller_over: SipTransport) -> ClusterOptions {
     let short = needs.contains(&Needs::ShortCalls);
+    let raft: &[(&str, u64)] = if needs.contains(&Needs::SlowBackfill) {
+        &[("snapshot_threshold", 60), ("trailing_logs", 20), ("cdr_fetch_bytes_per_s", 8_000)]
+    } else {
+        &[("snapshot_threshold", 400), ("trailing_logs", 50)]
+    };
     ClusterOptions {
-        raft: vec![("snapshot_threshold".into(), 400), ("trailing_logs".into(), 50)],
+        raft: raft.iter().map(|(key, value)| ((*key).to_owned(), *value)).collect(),
         caller_over,
         max_call_duration_ms: short.then_some(SHORT_CALLS_MS),
         ..ClusterOptions::shipped()

@@ -389,6 +389,15 @@ pub fn cluster_status() -> ClusterStatus {
         configured: true,
         slots: 6,
         members: (1..=3).map(member).collect(),
+        cdr_copies: holdline_raft::CdrCopies {
+            ranges: vec![holdline_raft::RangeCopies {
+                range: holdline_model::CdrRange::ALL,
+                holders: (1..=3).map(NodeId).collect(),
+                missing: [].into(),
+                unknown: [].into(),
+            }],
+        },
+        lost_cdrs: Vec::new(),
         rejected_moves: None,
         roster: Roster::default(),
         round_trips: vec![RoundTrip { from: NodeId(1), to: NodeId(2), micros: 350 }],

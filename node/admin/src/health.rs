@@ -84,7 +84,7 @@ pub struct HealthVerdict {
     pub voters_alive: usize,
     /// The members that are not alive.
     pub down: Vec<NodeId>,
-    /// How many more voters can fail before the quorum is lost.
+    /// How many more nodes can fail without losing the quorum or the last copy of any CDRs.
     pub failure_tolerance: usize,
 }
 
@@ -106,6 +106,7 @@ pub fn evaluate(cluster: &ClusterStatus) -> HealthVerdict {
         let next_step = "see holdline member list and docs/how-to/deploy-a-cluster.md";
         reasons.push(reason(HealthStatus::Yellow, "quorum_in_one_pop", detail, next_step));
     }
+    reasons.extend(super::cdr_copies::reasons(cluster));
     if serving && failure_tolerance == 0 && voters_alive >= quorum {
         reasons.push(reason(
             HealthStatus::Yellow,
@@ -114,6 +115,8 @@ pub fn evaluate(cluster: &ClusterStatus) -> HealthVerdict {
             "start the members that are down, or add members",
         ));
     }
+    let copies = super::cdr_copies::fewest(cluster).unwrap_or(usize::MAX);
+    let failure_tolerance = failure_tolerance.min(copies.saturating_sub(1));
     reasons.sort_by_key(|reason| std::cmp::Reverse(reason.status));
     let status = reasons.iter().map(|reason| reason.status).max().unwrap_or(HealthStatus::Green);
     let down = cluster.members.iter().filter(|it| !it.alive).map(|it| it.node).collect();

@@ -10,6 +10,7 @@
 
 pub mod alarm;
 mod auth;
+pub mod cdr_copies;
 pub mod cluster_api;
 mod connection;
 mod consistency;

@@ -129,6 +129,7 @@ impl From<ClusterApiError> for Problem {
             ClusterApiError::Ban(error) => Self::of_ban(&error, detail),
             ClusterApiError::Key(error) => Self::of_key(&error, detail),
             ClusterApiError::Members(error) => Self::of_members(&error),
+            ClusterApiError::LostDuringExport => Unavailable::problem(detail, "repeat the request"),
             ClusterApiError::ExportEvicted | ClusterApiError::Stopping => {
                 Unavailable::problem(detail, "try another node")
             }
@@ -179,7 +180,7 @@ impl Problem {
             ),
             CdrReadError::Missing(_) | CdrReadError::State(_) => Unavailable::problem(
                 detail,
-                "try another node, or wait until holdline_cdr_backfill_active is 0 on this one",
+                "try another node, or wait; GET /v1/cluster/health shows which members have them",
             ),
         }
     }
@@ -226,7 +227,12 @@ impl Problem {
                 "start the members that are down, or promote another member first"
             }
             ChangeError::HasOnlyCopy { .. } => {
-                "wait until another member has copied them (holdline_cdr_backfill_active is 0 there), then retry"
+                "wait until another member has copied them (see holdline status), or use --force \
+                 (force=true) to lose them"
+            }
+            ChangeError::MayHaveOnlyCopy { .. } => {
+                "start the node and wait until another member has copied them, or use --force \
+                 (force=true) to lose them"
             }
             ChangeError::TooMany { .. } => "remove a member first",
             ChangeError::SlotsStay { .. } => {

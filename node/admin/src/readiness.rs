@@ -48,6 +48,12 @@ pub(super) fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
             }
         }
         }),
+        ReadinessCheck {
+            name: "cdrs",
+            failure: status.cdrs_to_fetch.map(|range| {
+                format!("the node is still fetching CDRs {range}: do not rebuild or remove another node yet")
+            }),
+        },
         check("disk", disk_low, &|| {
             let free = status.disk_free_bytes.unwrap_or_default();
             format!("{free} bytes are free, below the minimum of {}", status.disk_min_free_bytes)
@@ -108,6 +114,8 @@ mod tests {
         assert_eq!(failures(|status| status.leader = None), ["leader"]);
         assert_eq!(failures(|status| status.lease_held = false), ["lease"]);
         assert_eq!(failures(|status| status.apply_lag = 10_001), ["applied"]);
+        let all = failures(|status| status.cdrs_to_fetch = Some(holdline_model::CdrRange::ALL));
+        assert_eq!(all, ["cdrs"]);
         assert_eq!(failures(|status| status.disk_free_bytes = Some(1)), ["disk"]);
         assert_eq!(failures(|status| status.disk_protected = true), ["disk_full"]);
         assert_eq!(failures(|status| status.log_writable = false), ["log"]);

@@ -322,6 +322,9 @@ pub(super) enum MemberCommand {
         /// Node that inherits its preferred slots and SIP addresses
         #[arg(long, value_name = "ID")]
         successor: Option<u64>,
+        /// Remove the node even if it may have the only copy of some CDRs, which are then lost
+        #[arg(long)]
+        force: bool,
     },
     /// Replace a member, transferring its vote, preferred slots and SIP addresses
     Replace {
@@ -329,6 +332,9 @@ pub(super) enum MemberCommand {
         old: u64,
         /// ID of its replacement, which must have joined and caught up
         new: u64,
+        /// Remove the node even if it may have the only copy of some CDRs, which are then lost
+        #[arg(long)]
+        force: bool,
     },
 }
 

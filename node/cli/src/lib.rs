@@ -273,6 +273,6 @@ const EXIT_CODES: [(u8, &str); 8] = [
     (UNREACHABLE, "No node is reachable"),
     (NOT_FOUND, "The requested resource does not exist"),
     (UNHEALTHY, "`status` is red, or `doctor`, `selftest` or `stats compare` found a problem"),
-    (CDRS_MISSING, "CDRs after the cursor were purged, or lost in a restore"),
+    (CDRS_MISSING, "CDRs after the cursor were purged or lost"),
     (WAIT_TIMEOUT, "`--wait` timed out"),
 ];

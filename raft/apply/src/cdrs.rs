@@ -1,11 +1,12 @@
-//! `CdrCommand`: sink cursors and purges.
+//! `CdrCommand`: sink cursors, purges and lost ranges.
 //!
 //! Invariant: a purge removes only CDRs that every sink has processed, unless it is forced.
 //!
 //! Invariant: the floor never decreases.
 
 use holdline_model::{
-    CdrCommand, CdrCursor, CdrId, CdrRetention, CdrSink, PurgeCdrs, Rejection, Reply, State, limits,
+    CdrCommand, CdrCursor, CdrId, CdrRange, CdrRetention, CdrSink, LostCdrs, Millis, PurgeCdrs,
+    Rejection, Reply, State, limits,
 };
 
 use crate::{ApplyOutcome, LogPosition};
@@ -19,6 +20,13 @@ pub(crate) fn apply<S: State>(
     let outcome = match command {
         CdrCommand::Cursor(cursor) => set_cursor(&mut retention, position, cursor),
         CdrCommand::Purge(purge) => raise_floor(&mut retention, position, *purge),
+        CdrCommand::Lose { range, at } => lose(&mut retention, position, *range, *at),
+        CdrCommand::AcceptLoss(range) => {
+            for lost in &mut retention.lost {
+                lost.accepted |= range.intersection(lost.range) == Some(lost.range);
+            }
+            Ok(())
+        }
     };
     if let Err(rejection) = outcome {
         return Ok(Err(rejection));
@@ -28,6 +36,8 @@ pub(crate) fn apply<S: State>(
     {
         state.purge_cdrs(purge.before)?;
     }
+    let floor = retention.floor;
+    retention.lost.retain(|lost| !lost.accepted || lost.range.to > floor);
     state.put_cdr_retention(&retention)?;
     Ok(Ok(Reply::At(position.index)))
 }
@@ -67,6 +77,26 @@ fn set_cursor(
             retention.sinks.insert(place, CdrSink { name: sink, cursor, at: command.at });
         }
     }
+    Ok(())
+}
+
+/// Records the parts of `range` that are neither purged nor recorded already.
+fn lose(
+    retention: &mut CdrRetention,
+    position: LogPosition,
+    range: CdrRange,
+    at: Millis,
+) -> Result<(), Rejection> {
+    if range.to.index > position.index {
+        return Err(out_of_bounds("a lost range beyond the end of the log"));
+    }
+    let retained = range.intersection(CdrRange::starting_at(retention.floor));
+    let new = CdrRange::subtract(retained.as_slice(), retention.lost_ranges());
+    if retention.lost.len() + new.len() > limits::MAX_LOST_CDR_RANGES {
+        return Err(out_of_bounds("number of lost ranges of CDRs"));
+    }
+    retention.lost.extend(new.into_iter().map(|range| LostCdrs { range, at, accepted: false }));
+    retention.lost.sort_by_key(|lost| lost.range.from);
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! Fetches the CDRs that this node lacks after it has installed a snapshot. It reads them in
-//! batches from any member that has them, at half the snapshot transfer rate. Only queries for
-//! those CDRs depend on it.
+//! batches from the members that have them ([`crate::cdr_copies`]), and skips the ranges that no
+//! reachable member has. Calls do not depend on it.
 //!
 //! A batch is small enough to be written between two commits, and the sender reads it on a
 //! low-priority thread.
@@ -20,7 +20,7 @@ use tonic::{Response, Status};
 use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
 use crate::network::snapshot_stream::transfer_time;
-use crate::{RaftHandle, clock, low_priority, throttled};
+use crate::{RaftHandle, RaftTuning, clock, low_priority, throttled};
 
 /// The dependencies of the [`fill`] task.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub(crate) struct GapFiller {
 pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
     let mut source = None;
     let mut pause = POLL_INTERVAL;
-    let mut was_lacking = false;
+    let (mut was_lacking, mut stalled_since) = (false, None);
     loop {
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
@@ -47,7 +47,7 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
                 tracing::info!(event = "cdr.backfill_completed", "fetched all missing CDRs");
                 holdline_metrics::cdr_backfill_active().set(0.0);
             }
-            pause = POLL_INTERVAL;
+            (pause, stalled_since) = (POLL_INTERVAL, None);
             continue;
         };
         if !std::mem::replace(&mut was_lacking, true) {
@@ -55,34 +55,53 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
             holdline_metrics::cdr_backfill_active().set(1.0);
         }
         let began = clock::now();
-        pause = match filler.next_batch(gap, &mut source).await {
-            // Half the rate, because CDRs cost more than snapshot bytes: each is validated, and
-            // compressed twice.
-            Some(bytes) => transfer_time(bytes * 2, filler.peers.tuning().snapshot_bytes_per_s)
-                .saturating_sub(clock::now() - began),
-            None => RETRY_DELAY,
-        };
-    }
-}
-
-impl GapFiller {
-    /// Fetches the next batch of a gap, preferably from the previous source. Returns the number of
-    /// bytes received.
-    async fn next_batch(&self, gap: CdrRange, source: &mut Option<NodeId>) -> Option<u64> {
-        if !self.handle.has_free_space(1).await {
+        if !filler.handle.has_free_space(1).await {
             tracing::warn!(
                 event = "cdr.backfill_postponed", %gap,
                 "cannot fetch missing CDRs: free up disk space"
             );
-            return None;
+            pause = WARN_INTERVAL;
+        } else if let Some(bytes) = filler.next_batch(&mut source).await {
+            stalled_since = None;
+            pause = transfer_time(bytes, filler.peers.tuning().cdr_fetch_bytes_per_s)
+                .saturating_sub(clock::now() - began);
+        } else {
+            if began - *stalled_since.get_or_insert(began) >= WARN_INTERVAL {
+                stalled_since = Some(began);
+                tracing::warn!(
+                    event = "cdr.backfill_stalled", %gap,
+                    "no reachable node has the CDRs that this node lacks"
+                );
+            }
+            pause = RETRY_DELAY;
         }
-        let members = self.leadership.borrow().clone();
-        let leader = members.leader.map(|(leader, _)| leader);
-        let mut others: Vec<_> =
-            members.members.into_iter().filter(|(node, _)| *node != self.peers.node()).collect();
-        // Try the leader last, because it is the busiest node.
-        others.sort_by_key(|(node, _)| (Some(*node) != *source, Some(*node) == leader));
-        for (node, address) in others {
+    }
+}
+
+impl GapFiller {
+    /// Returns each missing range with each member that has it, in the order in which to try them.
+    fn sources(&self, previous: Option<NodeId>) -> Vec<(CdrRange, NodeId, SocketAddr)> {
+        let Leadership { leader, members, .. } = self.leadership.borrow().clone();
+        let leader = leader.map(|(leader, _)| leader);
+        let mut sources = Vec::new();
+        for copies in self.handle.cdr_copies().ranges {
+            if copies.missing.contains(&self.peers.node()) {
+                let holders = members.iter().filter(|(node, _)| copies.holders.contains(node));
+                let count = copies.holders.len();
+                sources.extend(holders.map(|(node, at)| (count, (copies.range, *node, *at))));
+            }
+        }
+        // The range with the fewest copies is the most urgent. The leader is the busiest node.
+        sources.sort_by_key(|(count, (range, node, _))| {
+            (*count, range.from, Some(*node) != previous, Some(*node) == leader)
+        });
+        sources.into_iter().map(|(_, source)| source).collect()
+    }
+
+    /// Fetches the next batch, preferably from the previous source. Returns the number of bytes
+    /// received.
+    async fn next_batch(&self, source: &mut Option<NodeId>) -> Option<u64> {
+        for (gap, node, address) in self.sources(*source) {
             let batch = match fetch(&self.peers, node, address, gap).await {
                 Ok(Some(batch)) => batch,
                 Ok(None) => continue,
@@ -93,7 +112,15 @@ impl GapFiller {
             };
             let (records, bytes) = (batch.records.len() as u64, batch.bytes());
             let state = self.handle.state();
-            match throttled(&self.tasks, move || state.fill_cdr_gap(&batch)).await {
+            let store = move || -> Result<(), CdrBatchError> {
+                state.fill_cdr_gap(&batch)?;
+                // The rest of the gap may be unavailable, in which case no other flush follows.
+                if batch.range.to == gap.to && state.cdr_gaps().iter().any(|it| it.from == gap.to) {
+                    state.flush_cdrs()?;
+                }
+                Ok(())
+            };
+            match throttled(&self.tasks, store).await {
                 Ok(Ok(())) => {
                     holdline_metrics::cdrs_fetched_total().increment(records);
                     *source = Some(node);
@@ -116,10 +143,6 @@ impl GapFiller {
                 Err(_) => return None,
             }
         }
-        tracing::warn!(
-            event = "cdr.backfill_stalled", %gap,
-            "no reachable node has the CDRs that this node lacks"
-        );
         None
     }
 }
@@ -141,6 +164,12 @@ pub(crate) async fn fetch(
         .map(Response::into_inner)
 }
 
+/// Returns the size of a batch: at most a quarter of a second's worth, so that the rate is even.
+pub(crate) fn batch_bytes(tuning: &RaftTuning) -> usize {
+    let paced = usize::try_from(tuning.cdr_fetch_bytes_per_s.get().div_ceil(4));
+    tuning.snapshot_chunk_bytes.get().min(paced.unwrap_or(usize::MAX))
+}
+
 /// Reads a batch of CDRs for a node that lacks them.
 pub(crate) async fn read_batch(
     state: StateReader,
@@ -157,7 +186,10 @@ pub(crate) async fn read_batch(
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The delay before a retry when no member could supply a batch.
-const RETRY_DELAY: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// The interval between warnings while nothing can be fetched.
+const WARN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The timeout for fetching one batch.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -9,6 +9,7 @@ use holdline_storage::StateReader;
 use tokio::sync::watch;
 
 use crate::RaftInstance;
+use crate::cdr_copies::CdrSurvey;
 use crate::clock;
 use crate::join::{Eviction, Founding, Participation, SyncHistory};
 use crate::leadership::{Leadership, RaftObserver, quorum_age};
@@ -45,6 +46,7 @@ pub(crate) struct RaftShared {
     pub(crate) sync_history: SyncHistory,
     pub(crate) fresh: Freshness,
     pub(crate) round_trips: RoundTrips,
+    pub(crate) cdr_survey: CdrSurvey,
     pub(crate) snapshots: crate::store::Snapshots,
 }
 

@@ -90,6 +90,11 @@ impl RaftObserver {
         self.metrics.borrow_watched().local_committed.map(|id| id.index)
     }
 
+    /// Returns the index of the last entry purged from this node's log.
+    pub(crate) fn purged(&self) -> Option<u64> {
+        self.metrics.borrow_watched().purged.map(|id| id.index)
+    }
+
     /// Returns the index of the last entry in this node's log.
     pub(crate) fn last_log(&self) -> Option<u64> {
         self.metrics.borrow_watched().last_log_index

@@ -21,6 +21,7 @@
 //! | `join` | founding, admission and rollback detection |
 //! | `read` | linearizable reads and staleness |
 //! | `restore` | starting a new cluster from a backup |
+//! | `cdr_copies` | counting the copies of each range of CDRs |
 //! | `cdr_gaps` | fetching CDRs that a snapshot omits |
 //! | `leadership`, `status` | this node's view of the group |
 //! | `placement` | moving leadership to where the calls are |
@@ -30,6 +31,7 @@
 //! - An accepted proposal gets exactly one outcome, unless its proposer has gone away.
 //! - A node's lease expires before any leader declares the node dead (`lease`).
 
+mod cdr_copies;
 mod cdr_gaps;
 mod clock;
 mod handle;
@@ -57,6 +59,7 @@ mod tests;
 
 pub use holdline_apply::Action;
 
+pub use cdr_copies::{CdrCopies, RangeCopies};
 pub use handle::{Fence, RaftHandle, RaftStopped, TransferError};
 pub use join::{
     CLOCK_LIMIT, Eviction, Founded, FoundingProblem, InitError, JoinClient, JoinError,

@@ -14,6 +14,7 @@ use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
 use crate::RaftInstance;
+use crate::cdr_copies::{self, CdrSurvey};
 use crate::cdr_gaps::{self, GapFiller};
 use crate::clock;
 use crate::handle::{RaftHandle, RaftShared};
@@ -214,6 +215,7 @@ impl RaftParts {
             sync_history: SyncHistory::default(),
             fresh: Freshness::default(),
             round_trips: RoundTrips::default(),
+            cdr_survey: CdrSurvey::default(),
             snapshots,
         };
         let handle = RaftHandle { shared: Arc::new(shared) };
@@ -254,7 +256,7 @@ fn failure_detector(tuning: &RaftTuning, max_lease: MaxLease) -> FailureDetector
     FailureDetector::new(LeaseTimes { lease, margin, lease_request_timeout }, max_lease)
 }
 
-/// Starts the tasks that measure round trips, fetch missing CDRs, make an unhealthy leader step
+/// Starts the tasks that measure round trips, count and fetch CDRs, make an unhealthy leader step
 /// down, and track staleness.
 fn start_monitors(
     handle: &RaftHandle,
@@ -268,6 +270,7 @@ fn start_monitors(
         leadership.clone(),
         cancel.clone(),
     ));
+    tasks.spawn(cancel.clone().run_until_cancelled_owned(cdr_copies::watch(handle.clone())));
     let filler = GapFiller {
         handle: handle.clone(),
         peers: handle.shared.peers.clone(),

@@ -155,6 +155,9 @@ pub struct RaftTuning {
     /// The rate limit for sending a snapshot to one node, which leaves network and disk capacity
     /// for calls.
     pub snapshot_bytes_per_s: NonZeroU64,
+    /// The rate limit for fetching missing CDRs. They cost more than snapshot bytes: each is
+    /// validated, and compressed twice.
+    pub cdr_fetch_bytes_per_s: NonZeroU64,
     /// The maximum number of entries in one append.
     pub append_entries: NonZeroUsize,
     /// The maximum size of the entries in one append. A single larger entry is still sent.
@@ -206,6 +209,7 @@ impl Default for RaftTuning {
             snapshot_timeout: Duration::from_secs(120),
             snapshot_chunk_bytes: NonZeroUsize::MIN.saturating_add((256 << 10) - 1),
             snapshot_bytes_per_s: NonZeroU64::MIN.saturating_add((12 << 20) - 1),
+            cdr_fetch_bytes_per_s: NonZeroU64::MIN.saturating_add((6 << 20) - 1),
             append_entries: NonZeroUsize::MIN.saturating_add(1_023),
             append_bytes: NonZeroUsize::MIN.saturating_add((4 << 20) - 1),
             append_timeout: Duration::from_secs(1),

@@ -317,6 +317,10 @@ declare_metrics! {
         cdrs_fetched_total(): Counter;
         /// 1 while this node is missing CDRs and fetches them from other nodes, otherwise 0.
         cdr_backfill_active(): Gauge;
+        /// The fewest copies that any range of CDRs has on the members that respond to this node.
+        cdr_copies(): Gauge;
+        /// Lost ranges of CDRs whose loss has not been accepted with `holdline cdr accept-loss`.
+        cdr_lost_ranges(): Gauge;
         /// CDR consumers for which the cluster stores a cursor. Reported by the leader.
         cdr_sinks(): Gauge;
     }

@@ -60,6 +60,7 @@ pub use record::{
     SessionState, SessionTimer, Side, SlotRecord, Target, TransferReason, UserRecord,
 };
 pub use record::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
+pub use record::{CdrRange, LostCdrs};
 pub use record::{Outage, ServiceHistory};
 pub use record::{TrunkAttempt, TrunkAttempts, TrunkIdentity};
 pub use state::State;

@@ -139,5 +139,8 @@ pub const MIN_CDR_KEEP_MS: u64 = 60_000;
 /// The maximum number of CDR sinks.
 pub const MAX_CDR_SINKS: usize = 64;
 
+/// The maximum number of lost ranges of CDRs that the cluster records.
+pub const MAX_LOST_CDR_RANGES: usize = 128;
+
 /// The maximum number of CDRs that one command purges.
 pub const PURGE_LIMIT: usize = 16_384;

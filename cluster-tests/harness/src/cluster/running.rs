@@ -265,6 +265,21 @@ impl Cluster {
         Ok(self.node(id)?.kill()?)
     }
 
+    /// Kills a node and empties its data directory, which may be a mount point.
+    pub fn wipe(&mut self, id: u64) -> Result<(), ClusterError> {
+        let node = self.node(id)?;
+        if node.started() {
+            node.kill()?;
+        }
+        let path = node.data_dir.clone();
+        let remove = |entry: io::Result<std::fs::DirEntry>| match entry?.path() {
+            path if path.is_dir() => std::fs::remove_dir_all(path),
+            path => std::fs::remove_file(path),
+        };
+        let emptied = std::fs::read_dir(&path).and_then(|mut all| all.try_for_each(remove));
+        emptied.map_err(|cause| ClusterError::File { path, cause })
+    }
+
     /// Waits up to 10 s until all running nodes agree on a running leader, and returns its ID.
     pub async fn leader(&mut self) -> Result<u64, ClusterError> {
         let limit = Duration::from_secs(10);

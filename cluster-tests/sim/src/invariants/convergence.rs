@@ -21,6 +21,9 @@ pub fn missing(hosts: &[Host], applied: u64) -> Option<String> {
         if let Some(gap) = started.raft.state().cdr_gaps().first() {
             return Some(format!("{} is missing CDRs {gap}", host.id));
         }
+        if let Some(lost) = started.raft.state().cdr_retention().lost.first() {
+            return Some(format!("CDRs {} are lost", lost.range));
+        }
         if !started.raft.state().audit_spool().is_ok_and(|spool| spool.waiting().len() == 0) {
             return Some(format!("{} has uncommitted audit events", host.id));
         }

@@ -51,6 +51,15 @@ alarm_kinds! {
             always true with one or two voters."
         => "Restart or replace the failed member, or add members. Do not restart any other node \
             meanwhile.";
+    CdrsLost "cdrs_lost" Critical:
+        "No member has a copy of a range of CDRs. Calls, and all other CDRs, are not affected."
+        => "Recover the CDRs from a backup or from your billing system. Then run `holdline cdr \
+            accept-loss`, which clears the alarm.";
+    CdrsUnavailable "cdrs_unavailable" Critical:
+        "No live member has a range of CDRs, but a member that is down may have it. Exports, \
+            backups and purges wait for that range."
+        => "Start that member with its data directory intact. If its data is gone, start it \
+            empty or run `holdline member remove --force`: the range is then recorded as lost.";
     TakeoverStalled "takeover_stalled" Critical:
         "A node that is not renewing its lease still owns slots: they have not been taken over."
         => "Undrain a node, or start one that can serve calls.";
@@ -90,6 +99,11 @@ alarm_kinds! {
         "A member is not renewing its lease: it has stopped, cannot reach the leader, or has \
             given up the lease."
         => "Check the node's log. Start the node if it has stopped, or else check the network.";
+    CdrCopiesLow "cdr_copies_low" Warning:
+        "Fewer members than a quorum have a range of CDRs, because the others are new or were \
+            rebuilt. This lowers the failure tolerance."
+        => "Do not rebuild or remove another node until the CDRs are copied. `holdline status` \
+            shows the remaining range.";
     Anomaly "anomaly" Warning:
         "The ASR, NER or PDD of a trunk or destination is much worse than its baseline."
         => "Run `holdline stats compare`. Route around the trunk, or contact the carrier.";

@@ -1,7 +1,7 @@
 //! The part of [`super::ClusterApi`] for CDR retention.
 
 use async_trait::async_trait;
-use holdline_model::{CallId, Cdr, CdrId, CdrRetention, Millis, Name};
+use holdline_model::{CallId, Cdr, CdrId, CdrRange, CdrRetention, Millis, Name};
 
 use super::ClusterApiError;
 
@@ -20,6 +20,10 @@ pub trait CdrApi: Send + Sync + 'static {
         sink: Name,
         cursor: Option<CdrId>,
     ) -> Result<u64, ClusterApiError>;
+
+    /// Commits that the loss of the lost ranges within `range` is accepted, and returns the log
+    /// index.
+    async fn accept_cdr_loss(&self, range: CdrRange) -> Result<u64, ClusterApiError>;
 
     /// Returns how many CDRs [`CdrApi::purge_cdrs`] would remove.
     async fn purgeable_cdrs(&self, before: Millis, forced: bool) -> Result<u64, ClusterApiError>;

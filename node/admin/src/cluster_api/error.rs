@@ -88,6 +88,9 @@ pub enum ClusterApiError {
     /// A stalled export was evicted in favour of a new one.
     #[error("the export was aborted because the client read nothing for a minute")]
     ExportEvicted,
+    /// A loss was recorded after an export had reported the lost ranges.
+    #[error("the export was aborted because CDRs were recorded as lost meanwhile")]
+    LostDuringExport,
     /// The node is shutting down.
     #[error("this node is shutting down")]
     Stopping,

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_model::{
-    ClusterId, Format, Listener, Millis, Name, NodeId, NodeRecord, NodeRole, Roster,
+    CdrRange, ClusterId, Format, Listener, LostCdrs, Millis, Name, NodeId, NodeRecord, NodeRole,
+    Roster,
 };
-use holdline_raft::FoundingProblem;
+use holdline_raft::{CdrCopies, FoundingProblem};
 use holdline_routing::TrunkHealth;
 use holdline_sip::locate::Location;
 use holdline_transport::CertificateInfo;
@@ -52,6 +53,8 @@ pub struct LocalStatus {
     pub disk_protected: bool,
     /// Whether the last write and sync of the Raft log succeeded.
     pub log_writable: bool,
+    /// The first range of CDRs that the node lacks and that a live member has or may have.
+    pub cdrs_to_fetch: Option<CdrRange>,
     /// The number of slots that the node owns.
     pub slots_owned: usize,
     /// The number of owned slots whose calls are still being recovered.
@@ -102,6 +105,10 @@ pub struct ClusterStatus {
     pub slots: usize,
     /// All members, alive or not, ordered by id.
     pub members: Vec<MemberStatus>,
+    /// Which members have which CDRs.
+    pub cdr_copies: CdrCopies,
+    /// The ranges of CDRs that the cluster has recorded as lost.
+    pub lost_cdrs: Vec<LostCdrs>,
     /// Why slot moves keep being rejected. Only the leader reports this.
     pub rejected_moves: Option<String>,
     /// Nodes that have joined, are expected, or were removed.

@@ -3,7 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
-use holdline_model::{CallId, Cdr, CdrId, CdrRetention, CdrSink, Millis, Name, Rejection};
+use holdline_model::{
+    CallId, Cdr, CdrId, CdrRange, CdrRetention, CdrSink, Millis, Name, Rejection,
+};
 
 use super::{Fake, LOG_INDEX, START};
 use crate::cluster_api::{
@@ -37,6 +39,14 @@ impl CdrApi for Fake {
         retention.sinks.retain(|known| known.name != sink);
         if let Some(cursor) = cursor {
             retention.sinks.push(CdrSink { name: sink, cursor, at: START });
+        }
+        Ok(LOG_INDEX)
+    }
+
+    async fn accept_cdr_loss(&self, range: CdrRange) -> Result<u64, ClusterApiError> {
+        self.check_quorum()?;
+        for lost in &mut self.retention.lock().lost {
+            lost.accepted |= range.intersection(lost.range) == Some(lost.range);
         }
         Ok(LOG_INDEX)
     }

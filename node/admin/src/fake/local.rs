@@ -24,6 +24,7 @@ pub fn local_status() -> LocalStatus {
         disk_min_free_bytes: 1 << 30,
         disk_protected: false,
         log_writable: true,
+        cdrs_to_fetch: None,
         slots_owned: 2,
         slots_recovering: 0,
         slots_away: 0,

@@ -17,13 +17,14 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::stream;
-use holdline_model::{Cdr, CdrId};
+use holdline_model::{Cdr, CdrId, CdrRange};
 use holdline_storage::CdrQuery;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::time::Instant;
 use utoipa::{IntoParams, ToSchema};
 
+use super::cdr_loss;
 use crate::cluster_api::{ClusterApi, ClusterApiError, Page};
 use crate::params::{self, QueryParams};
 use crate::problem::kind::{BadRequest, RecordsGone, Unavailable};
@@ -142,7 +143,8 @@ enum ExportFormat {
             content((String = "application/x-ndjson"), (String = "text/csv")),
             headers(("holdline-restored" = String, description = "Set only if the cluster has been restored from a backup since `after`: the \
              log index at which the ids of the restored cluster start. CDRs that were not in the backup are lost, and \
-             calls that were active in it get a new CDR"))),
+             calls that were active in it get a new CDR"),
+                ("holdline-lost" = String, description = "Set only if CDRs in the requested part of the log are lost: their ranges as `FROM-TO`, which excludes `TO`"))),
         BadRequest, RecordsGone,
     ),
 )]
@@ -174,8 +176,11 @@ pub(crate) async fn export(
     let generation = options.api.local().first_index;
     let restored = after.filter(|after| after.index < generation);
     let restored = restored.map(|_| [(RESTORED_HEADER, generation.to_string())]);
+    let retention = options.api.cdr_retention().await?;
+    let lost = cdr_loss::header(&cdr_loss::between(&retention, (after, None), from));
     let mut export = CdrExport {
         api: options.api,
+        lost: retention.lost_ranges().collect(),
         pages,
         format: query.format,
         left: query.limit.unwrap_or(u64::MAX),
@@ -198,12 +203,14 @@ pub(crate) async fn export(
         ExportFormat::Jsonl => "application/x-ndjson",
         ExportFormat::Csv => "text/csv; charset=utf-8; header=present",
     };
-    Ok(([(header::CONTENT_TYPE, kind)], restored, Body::from_stream(body)).into_response())
+    Ok(([(header::CONTENT_TYPE, kind)], restored, lost, Body::from_stream(body)).into_response())
 }
 
 /// The state of a running export.
 struct CdrExport {
     api: Arc<dyn ClusterApi>,
+    /// The ranges that were lost when the response header was written.
+    lost: Vec<CdrRange>,
     /// The query for the next page.
     pages: CdrQuery,
     format: ExportFormat,
@@ -249,6 +256,11 @@ impl CdrExport {
         self.permit.take()?;
         let began = Instant::now();
         let Page { items, next } = self.api.cdrs(&CdrQuery { limit, ..self.pages.clone() }).await?;
+        // The page may have skipped a range that the header does not name. The client resumes, and
+        // gets a new header.
+        if self.api.cdr_retention().await?.lost_ranges().any(|it| !self.lost.contains(&it)) {
+            return Err(ClusterApiError::LostDuringExport);
+        }
         self.left -= items.len() as u64;
         self.ended = next.is_none();
         self.pages.after = next.or(self.pages.after);

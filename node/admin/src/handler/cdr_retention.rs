@@ -8,6 +8,7 @@ use holdline_model::{CdrId, CdrRetention, CdrSink, Name, Rejection, limits};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::cdr_loss::LostCdrsView;
 use super::config::ConfigChangedView;
 use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, section};
 use crate::cluster_api::{ClusterApiError, NewConfig};
@@ -209,6 +210,8 @@ pub struct CdrRetentionView {
     pub held_by: Option<String>,
     /// All sinks.
     pub sinks: Vec<CdrSinkView>,
+    /// The ranges of CDRs that the cluster has lost.
+    pub lost: Vec<LostCdrsView>,
 }
 
 /// A sink: a named consumer of CDRs.
@@ -237,6 +240,7 @@ impl From<&CdrRetention> for CdrRetentionView {
             purged: retention.purged,
             held_by: retention.slowest().map(|sink| sink.name.to_string()),
             sinks: retention.sinks.iter().map(CdrSinkView::from).collect(),
+            lost: retention.lost.iter().map(LostCdrsView::from).collect(),
         }
     }
 }

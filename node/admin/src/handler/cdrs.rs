@@ -6,14 +6,15 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use holdline_model::CdrId;
 use holdline_storage::CdrQuery;
-use serde::Deserialize;
-use utoipa::IntoParams;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
+use super::cdr_loss::{self, LostCdrsView};
 use super::cdrs_reverse::newest;
 use crate::cluster_api::ClusterApiError;
 use crate::params::{self, QueryParams};
 use crate::problem::kind::{BadRequest, RecordsGone};
-use crate::view::{CdrView, PageView};
+use crate::view::CdrView;
 use crate::{AdminOptions, Caller, Problem};
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -46,13 +47,25 @@ pub(crate) struct CdrsQuery {
     cursor: Option<String>,
 }
 
+/// One page of CDRs.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct CdrPageView {
+    /// The CDRs. A page may be shorter than requested, or empty, although `next` is set.
+    pub items: Vec<CdrView>,
+    /// The next page's cursor; `null` at the end of the list.
+    pub next: Option<String>,
+    /// The lost ranges that this page skips. They may have contained matching CDRs.
+    pub lost: Vec<LostCdrsView>,
+}
+
 /// List CDRs in log order
 #[utoipa::path(
     get, path = "/v1/cdrs", operation_id = "listCdrs", tag = "cdrs", params(CdrsQuery),
     responses(
         (status = 200, description = "A page, which may be short although `next` is set",
-            content((PageView<CdrView> = "application/json"), (CdrView = "application/x-ndjson")),
-            headers(("holdline-next-cursor" = String, description = "The next page's cursor, for NDJSON"))),
+            content((CdrPageView = "application/json"), (CdrView = "application/x-ndjson")),
+            headers(("holdline-next-cursor" = String, description = "The next page's cursor, for NDJSON"),
+                ("holdline-lost" = String, description = "Set only if CDRs in the requested part of the log are lost: their ranges as `FROM-TO`, which excludes `TO`"))),
         BadRequest, RecordsGone,
     ),
 )]
@@ -66,6 +79,7 @@ pub(crate) async fn list(
     let mut query = query.read(options.api.now())?;
     query.tenant = caller.resolve_tenant(query.tenant)?;
     let (api, cursor, limit) = (&*options.api, query.after, query.limit);
+    let ended_from = query.ended_from;
     let page = match number {
         None if reverse => newest(api, &[query], cursor, limit).await?,
         None => api.cdrs(&query).await?,
@@ -84,10 +98,13 @@ pub(crate) async fn list(
     };
     let items: Vec<_> = page.items.iter().map(CdrView::from).collect();
     let next = page.next.map(|id| id.to_string());
+    let read = if reverse { (page.next, cursor) } else { (cursor, page.next) };
+    let lost = cdr_loss::between(&api.cdr_retention().await?, read, ended_from);
+    let header = cdr_loss::header(&lost);
     if accepts_lines(&headers) {
-        return Ok(lines(&items, next.as_deref()));
+        return Ok((header, lines(&items, next.as_deref())).into_response());
     }
-    Ok(Json(PageView { items, next }).into_response())
+    Ok((header, Json(CdrPageView { items, next, lost })).into_response())
 }
 
 impl CdrsQuery {

@@ -52,6 +52,10 @@ pub(crate) struct SuccessorQuery {
     /// The node that inherits the removed node's slots and SIP addresses
     #[param(value_type = Option<u64>, minimum = 1)]
     successor: Option<String>,
+    /// Remove the node even if it may have the only copy of some CDRs, which are then lost
+    #[param(default = false)]
+    #[serde(default)]
+    force: bool,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -61,6 +65,10 @@ pub(crate) struct ReplaceQuery {
     /// The replacement node
     #[param(value_type = u64, minimum = 1, example = 4)]
     with: String,
+    /// Remove the node even if it may have the only copy of some CDRs, which are then lost
+    #[param(default = false)]
+    #[serde(default)]
+    force: bool,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -167,7 +175,8 @@ pub(crate) async fn remove(
         .as_deref()
         .map(|successor| self::node("successor", successor))
         .transpose()?;
-    change_members(&options, &caller, MemberChange::Remove { node, successor }).await
+    change_members(&options, &caller, MemberChange::Remove { node, successor, force: query.force })
+        .await
 }
 
 /// Replace a node with another member
@@ -186,7 +195,7 @@ pub(crate) async fn replace(
     QueryParams(query): QueryParams<ReplaceQuery>,
 ) -> MembersChanged {
     let (old, new) = (path.node()?, node("with", &query.with)?);
-    change_members(&options, &caller, MemberChange::Replace { old, new }).await
+    change_members(&options, &caller, MemberChange::Replace { old, new, force: query.force }).await
 }
 
 /// Transfer leadership to another node
@@ -221,8 +230,13 @@ async fn change_members(
         ?change,
         "membership change requested by an administrator"
     );
-    let what =
-        if matches!(change, MemberChange::Transfer { .. }) { "leads" } else { "was changed" };
+    let what = match change {
+        MemberChange::Transfer { .. } => "leads",
+        MemberChange::Remove { force: true, .. } | MemberChange::Replace { force: true, .. } => {
+            "was changed without a check for the last copy of CDRs"
+        }
+        _ => "was changed",
+    };
     let changed = MembershipChangeView::from(options.api.change_members(change).await?);
     caller.audit([format!("node {} {what}", changed.node)]);
     caller.changed("members", &changed.before, &changed.after);
@@ -283,6 +297,8 @@ pub struct MemberView {
     pub manual_promotion: bool,
     /// Replication lag in log entries; `null` if the responding node does not know it.
     pub lag: Option<u64>,
+    /// Whether the member has a copy of all CDRs; `null` if it has not reported.
+    pub has_all_cdrs: Option<bool>,
     /// The number of slots that the member owns.
     pub slots_owned: usize,
     /// The number of slots whose preferred owner it is.
@@ -381,6 +397,7 @@ impl MemberView {
             failover_ready: member.safe,
             manual_promotion: held,
             lag: member.log_lag,
+            has_all_cdrs: crate::cdr_copies::has_all(cluster, member.node),
             slots_owned: member.slots_owned,
             slots_preferred: member.slots_preferred,
             calls: member.calls,
@@ -411,6 +428,7 @@ impl MemberView {
             failover_ready: false,
             manual_promotion: entry.manual_promotion,
             lag: None,
+            has_all_cdrs: None,
             slots_owned: 0,
             slots_preferred: 0,
             calls: 0,

@@ -10,6 +10,7 @@ mod bans;
 mod call;
 mod calls;
 pub(super) mod cdr_export;
+mod cdr_loss;
 mod cdr_retention;
 mod cdrs;
 mod cdrs_reverse;
@@ -47,7 +48,9 @@ mod trunk;
 mod trunks;
 pub(super) mod users;
 
+pub use cdr_loss::{AcceptedLossView, LOST_HEADER, LostCdrsView};
 pub use cdr_retention::{CdrRetentionView, CdrSinkView, PurgedView};
+pub use cdrs::CdrPageView;
 pub use cluster_init::ClusterInitView;
 pub use config::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
 pub use config_resources::ResourceView;
@@ -124,6 +127,7 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(cdr_export::export))
         .routes(routes!(cdr_retention::show, cdr_retention::retain))
         .routes(routes!(cdr_retention::purge))
+        .routes(routes!(cdr_loss::accept))
         .routes(routes!(cdr_retention::sink, cdr_retention::set_cursor, cdr_retention::remove))
         .routes(routes!(stats::show))
         .routes(routes!(stats::compare))

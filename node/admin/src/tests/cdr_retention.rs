@@ -85,3 +85,40 @@ async fn a_purge_stops_at_the_slowest_sink_unless_forced() {
     assert_eq!(purge("before=soon").await.status, 400);
     assert_eq!(purge("force=true").await.status, 400);
 }
+
+#[tokio::test]
+async fn reads_name_the_lost_ranges_that_they_skip_even_after_the_loss_is_accepted() {
+    use holdline_model::{CdrRange, LostCdrs};
+    let id = |number| crate::fake::cdr(number).id;
+    let cdrs = [0, 1, 5, 6].map(crate::fake::cdr).map(|it| (it.id, it)).into();
+    let fake = Fake { cdrs, ..Fake::populated() }.shared();
+    let range = CdrRange { from: id(2), to: id(5) };
+    fake.retention.lock().lost.push(LostCdrs { range, at: crate::fake::START, accepted: false });
+    let accept = async |to| {
+        let line = format!("POST /v1/cdrs/accept-loss?from={}&to={}", id(2), id(to));
+        let (method, uri) = line.split_once(' ').unwrap();
+        let request = Request::builder().method(method).uri(uri).body(Body::empty()).unwrap();
+        send(options(&fake), request).await.json()["accepted"].as_array().unwrap().len()
+    };
+    assert_eq!([accept(4).await, accept(5).await, accept(5).await], [0, 1, 0]);
+    for (path, is_named) in [
+        ("cdrs".to_owned(), true),
+        ("cdrs?limit=1".to_owned(), false),
+        (format!("cdrs?cursor={}", id(1)), true),
+        (format!("cdrs?cursor={}", id(5)), false),
+        ("cdrs?reverse=true".to_owned(), true),
+        ("cdrs?reverse=true&limit=1".to_owned(), false),
+        ("cdrs?from=2030-01-01".to_owned(), false),
+        ("cdrs/export".to_owned(), true),
+        (format!("cdrs/export?after={}", id(5)), false),
+    ] {
+        let response = get(&fake, &format!("/v1/{path}")).await;
+        let named = response.headers.get("holdline-lost").map(|it| it.to_str().unwrap().to_owned());
+        assert_eq!(named, is_named.then(|| format!("{}-{}", id(2), id(5))), "{path}");
+    }
+    let page = get(&fake, "/v1/cdrs").await.json();
+    assert_eq!(
+        (page["items"].as_array().unwrap().len(), &page["lost"][0]["accepted"]),
+        (4, &json!(true))
+    );
+}

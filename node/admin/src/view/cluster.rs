@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use holdline_model::NodeId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -37,8 +36,10 @@ pub struct ClusterHealthView {
     pub quorum: usize,
     /// The number of voters that are alive.
     pub voters_alive: usize,
-    /// How many more voters can fail before the quorum is lost.
+    /// How many more nodes can fail without losing the quorum or the last copy of any CDRs.
     pub failure_tolerance: usize,
+    /// The fewest copies that any range of CDRs has on live members, apart from lost ranges.
+    pub cdr_copies: Option<usize>,
     /// The index of the last entry known to be committed.
     pub committed_index: u64,
     /// The index of the last entry applied by the responding node.
@@ -74,6 +75,8 @@ pub struct NodeView {
     pub started_at: Option<Timestamp>,
     /// Replication lag in log entries; `null` if the responding node does not know it.
     pub lag: Option<u64>,
+    /// Whether the node has a copy of all CDRs; `null` if it has not reported.
+    pub has_all_cdrs: Option<bool>,
     /// The number of slots that the node owns.
     pub slots_owned: usize,
     /// The number of slots whose preferred owner it is.
@@ -115,6 +118,7 @@ impl ClusterHealthView {
             quorum: verdict.quorum,
             voters_alive: verdict.voters_alive,
             failure_tolerance: verdict.failure_tolerance,
+            cdr_copies: crate::cdr_copies::fewest(cluster),
             committed_index: cluster.committed_index,
             applied_index: cluster.applied_index,
             slots: cluster.slots,
@@ -135,22 +139,23 @@ impl NodeView {
     /// Returns all members, ordered by id.
     #[must_use]
     pub fn all(cluster: &ClusterStatus) -> Vec<Self> {
-        cluster.members.iter().map(|member| Self::new(member, cluster.leader)).collect()
+        cluster.members.iter().map(|member| Self::new(member, cluster)).collect()
     }
 
-    fn new(member: &MemberStatus, leader: Option<NodeId>) -> Self {
+    fn new(member: &MemberStatus, cluster: &ClusterStatus) -> Self {
         let record = member.record.as_ref();
         Self {
             id: member.node.0,
             pop: member.pop.to_string(),
             alive: member.alive,
-            leader: leader == Some(member.node),
+            leader: cluster.leader == Some(member.node),
             voter: member.voter,
             draining: record.is_some_and(|record| record.draining),
             version: record.map(|record| record.version.clone()),
             max_format: member.reads.map(|format| format.0),
             started_at: record.map(|record| time::format(record.up_at)),
             lag: member.log_lag,
+            has_all_cdrs: crate::cdr_copies::has_all(cluster, member.node),
             slots_owned: member.slots_owned,
             slots_preferred: member.slots_preferred,
             calls: member.calls,

@@ -11,7 +11,8 @@ use super::{PageArgs, PeriodArgs};
 pub(crate) enum CdrCommand {
     /// List CDRs, oldest first
     ///
-    /// The time options select calls by their end time.
+    /// The time options select calls by their end time. Exits with code 6 if the page skips lost
+    /// records.
     List(CdrListArgs),
     /// Export CDRs in commit order, one per line
     ///
@@ -35,6 +36,10 @@ pub(crate) enum CdrCommand {
         #[arg(long)]
         dry_run: bool,
     },
+    /// Accept the loss of the CDRs that no member has, and clear the alarm `cdrs_lost`
+    ///
+    /// Lists and exports still name the lost ranges until the retention period has passed them.
+    AcceptLoss,
     /// Manage sinks: the cursors of CDR consumers, such as a billing system
     Sink {
         #[command(subcommand)]

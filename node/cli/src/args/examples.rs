@@ -17,6 +17,7 @@ pub(crate) const EXAMPLES: &[(&str, &str)] = &[
         "cdr export --format csv --tenant acme --from 2026-12-01 --to 2027-01-01",
     ),
     ("Stream CDRs to billing, resuming after a restart", "cdr export --sink billing --follow"),
+    ("Clear the alarm for lost CDRs after reconciling them", "cdr accept-loss"),
     ("Count the CDRs that a purge would delete", "cdr purge --before 2026-01-01 --dry-run"),
     ("Silence a trunk's alarms during maintenance", "alarm silence --subject carrier-a --for 2h"),
     ("Start a cluster configuration from the example", "config example --cluster"),

@@ -2,10 +2,11 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::CdrView;
+use holdline_admin::view::{CdrPageView, CdrView};
 
 use super::paged;
 use crate::args::{CdrCommand, CdrListArgs, ClusterTarget};
+use crate::client::AdminClient;
 use crate::output::Console;
 use crate::{CliError, human};
 
@@ -23,6 +24,7 @@ pub(crate) fn run(
         CdrCommand::Purge { before, force, dry_run } => {
             super::cdr_retention::purge(target, *before, *force, *dry_run, output)
         }
+        CdrCommand::AcceptLoss => super::cdr_loss::accept(target, output),
         CdrCommand::Sink { command } => super::cdr_retention::sink(target, command, output),
     }
 }
@@ -39,8 +41,11 @@ fn list(
     ];
     let query = [args.filter.query().as_slice(), &selection, &args.page.query()].concat();
     let header = ["ID", "ENDED", "TENANT", "FROM", "TO", "DISPOSITION", "DURATION", "OWNERS"];
-    paged::print(target, ("/v1/cdrs", &query), (&header, &[6]), |cdr| vec![row(cdr)], output)?;
-    Ok(ExitCode::SUCCESS)
+    let response = AdminClient::new(target)?.get("/v1/cdrs", &query)?;
+    paged::show(target, &response, (&header, &[6]), |cdr| vec![row(cdr)], output)?;
+    let CdrPageView { lost, .. } = response.read()?;
+    lost.iter().for_each(|it| output.note(&super::cdr_loss::notice(&it.from, &it.to)));
+    Ok(if lost.is_empty() { ExitCode::SUCCESS } else { crate::CDRS_MISSING.into() })
 }
 
 fn row(cdr: &CdrView) -> Vec<String> {

@@ -3,10 +3,11 @@
 //! Records are fetched in batches. Each batch resumes after the last line written, on another node
 //! if necessary, so every record is written exactly once even if a node is killed.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use holdline_admin::view::RESTORED_HEADER;
+use holdline_admin::view::{LOST_HEADER, RESTORED_HEADER};
 use serde::Deserialize;
 
 use crate::CliError;
@@ -26,7 +27,8 @@ pub(crate) fn run(
         None => args.after.clone(),
     };
     let resumes = after.is_some();
-    let mut export = CdrDownload { args, after, resumes, restored: None, failures: 0 };
+    let mut export =
+        CdrDownload { args, after, resumes, restored: None, lost: BTreeSet::new(), failures: 0 };
     loop {
         let written = export.batch(&client, output)?;
         match written {
@@ -36,9 +38,8 @@ pub(crate) fn run(
                 pause(POLL_INTERVAL);
             }
             BatchOutcome::None | BatchOutcome::ReaderGone => {
-                return Ok(export
-                    .restored
-                    .map_or(ExitCode::SUCCESS, |_| crate::CDRS_MISSING.into()));
+                let is_whole = export.restored.is_none() && export.lost.is_empty();
+                return Ok(if is_whole { ExitCode::SUCCESS } else { crate::CDRS_MISSING.into() });
             }
         }
     }
@@ -53,6 +54,8 @@ struct CdrDownload<'a> {
     resumes: bool,
     /// Generation of the last restore that was reported.
     restored: Option<String>,
+    /// The lost ranges that were reported.
+    lost: BTreeSet<String>,
     /// Consecutive batches that were interrupted. Reset when a batch delivers records.
     failures: u32,
 }
@@ -80,6 +83,7 @@ impl CdrDownload<'_> {
         // Each failure moves on to the next node.
         let mut stream = client.stream("/v1/cdrs/export", &query, self.failures)?;
         self.warn_about_restore(&stream, output);
+        self.warn_about_losses(&stream, output);
         let mut records = 0_u64;
         let is_complete = loop {
             let mut line = Vec::new();
@@ -139,6 +143,19 @@ impl CdrDownload<'_> {
                  have been exported before. The following records are valid for billing"
             ));
             self.restored = Some(generation.to_owned());
+        }
+    }
+
+    /// Warns once about each lost range that the export skips.
+    fn warn_about_losses(&mut self, stream: &ResponseStream, output: &mut Console) {
+        let ranges = stream.headers.get(LOST_HEADER).and_then(|it| it.to_str().ok());
+        for range in ranges.unwrap_or_default().split(", ") {
+            if let Some((from, to)) = range.split_once('-')
+                && self.lost.insert(range.to_owned())
+            {
+                let notice = super::cdr_loss::notice(from, to);
+                output.note(&format!("{notice}; the export continues after them"));
+            }
         }
     }
 

@@ -43,6 +43,12 @@ pub(crate) fn retention(
     {
         output.line(&format!("{label:<10} {value}"))?;
     }
+    for lost in &retention.lost {
+        let (from, to, at) = (&lost.from, &lost.to, human::time(&lost.detected_at));
+        let state = if lost.accepted { "accepted" } else { "not accepted" };
+        let range = format!("from {from} up to but excluding {to}");
+        output.line(&format!("{:<10} {range} (detected {at} UTC, {state})", "lost"))?;
+    }
     if !retention.sinks.is_empty() {
         output.table(
             &["SINK", "CURSOR", "COMMITTED"],

@@ -40,27 +40,34 @@ pub(crate) fn run(
                 format!("node {id} demoted to learner; it owns no slots")
             })?;
         }
-        MemberCommand::Remove { id, successor } => {
+        MemberCommand::Remove { id, successor, force } => {
             require_confirmation(
                 target,
                 output,
-                &format!("Permanently remove node {id} from the cluster?"),
+                &format!("Permanently remove node {id} from the cluster?{}", warning(*force)),
             )?;
-            let query = successor.map(|id| format!("?successor={id}")).unwrap_or_default();
-            let response = client.delete(&format!("/v1/members/{id}{query}"))?;
+            let query = successor.map(|id| format!("&successor={id}")).unwrap_or_default();
+            let response = client.delete(&format!("/v1/members/{id}?force={force}{query}"))?;
             print_change(target, &response, output, |_| format!("node {id} removed"))?;
         }
-        MemberCommand::Replace { old, new } => {
-            let question =
-                format!("Replace node {old} with node {new}, and permanently remove node {old}?");
+        MemberCommand::Replace { old, new, force } => {
+            let question = format!(
+                "Replace node {old} with node {new}, and permanently remove node {old}?{}",
+                warning(*force)
+            );
             require_confirmation(target, output, &question)?;
-            let response = client.post(&format!("/v1/members/{old}/replace?with={new}"))?;
+            let response =
+                client.post(&format!("/v1/members/{old}/replace?with={new}&force={force}"))?;
             print_change(target, &response, output, |_| {
                 format!("node {old} removed and replaced by node {new}")
             })?;
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+const fn warning(force: bool) -> &'static str {
+    if force { " Any CDRs that only it has will be lost." } else { "" }
 }
 
 pub(crate) fn leader(
@@ -122,13 +129,14 @@ fn list(
         "POP",
         "STATE",
         "FAILOVER READY",
+        "ALL CDRS",
         "LAG",
         "SLOTS",
         "CALLS",
         "RTT",
         "RPC",
     ];
-    output.table(&header, &[0, 6, 7, 8, 9], view.members.iter().map(row).collect())?;
+    output.table(&header, &[0, 7, 8, 9, 10], view.members.iter().map(row).collect())?;
     if !view.changes.is_empty() {
         output.line("")?;
         let changes = view.changes.iter();
@@ -159,6 +167,7 @@ fn row(member: &MemberView) -> Vec<String> {
         member.pop.clone(),
         state.to_owned(),
         if member.failover_ready { "yes" } else { "no" }.to_owned(),
+        human::dash(member.has_all_cdrs.map(|all| if all { "yes" } else { "no" })),
         human::dash(member.lag),
         member.slots_owned.to_string(),
         member.calls.to_string(),

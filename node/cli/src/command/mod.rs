@@ -8,6 +8,7 @@ mod call;
 mod call_trace;
 mod cdr;
 mod cdr_export;
+mod cdr_loss;
 mod cdr_retention;
 mod certificate;
 mod cluster;

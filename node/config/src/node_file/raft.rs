@@ -53,6 +53,9 @@ pub(super) fn read(table: &Table<'_>) -> Option<RaftTuning> {
         snapshot_chunk_bytes: ty::int(1..=MAX) => raft.snapshot_chunk_bytes;
         /// The bandwidth limit for sending a snapshot to one node.
         snapshot_bytes_per_s: ty::int(1..=MAX) => raft.snapshot_bytes_per_s;
+        /// The bandwidth limit at which a new or rebuilt node fetches old CDRs from the others. The
+        /// node is not ready until it has them.
+        cdr_fetch_bytes_per_s: ty::int(1..=MAX) => raft.cdr_fetch_bytes_per_s;
         /// The maximum number of entries in one AppendEntries request.
         append_entries: ty::int(1..=MAX) => raft.append_entries;
         /// The maximum size of the entries in one AppendEntries request. A single larger entry is

@@ -1,6 +1,6 @@
 //! Lists of active calls, CDRs and traces of failed calls, all searchable by number.
 
-use holdline_admin::view::{CallView, CdrView, PageView, TracesView, number_of};
+use holdline_admin::view::{CallView, CdrPageView, PageView, TracesView, number_of};
 use maud::{Markup, html};
 
 use super::{PageQuery, older};
@@ -15,11 +15,14 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     let records =
         with_query("/v1/cdrs?reverse=true&limit=25", &[filter[0], ("cursor", &query.cursor)]);
     let (active, records) =
-        tokio::join!(active(user, &pattern), user.read::<PageView<CdrView>>(&records));
+        tokio::join!(active(user, &pattern), user.read::<CdrPageView>(&records));
     html! {
         (search(user, "calls", "Number or prefix", query))
         @if let Some(active) = active { (card("Active", &with_options("call list", &filter), &active)) }
         (card("Ended", &with_options("cdr list --reverse", &filter), &render(&records, |page| html! {
+            @for lost in &page.lost {
+                (notice(Tone::Warn, &format!("CDRs from {} up to but excluding {} are lost", lost.from, lost.to), ""))
+            }
             (ended(user, page))
             (older(&with_query("#/calls", &[("number", &number)]), page.next.as_deref()))
         })))
@@ -113,7 +116,7 @@ async fn active(user: &ConsoleUser, pattern: &str) -> Option<Markup> {
     })
 }
 
-fn ended(user: &ConsoleUser, page: &PageView<CdrView>) -> Markup {
+fn ended(user: &ConsoleUser, page: &CdrPageView) -> Markup {
     let if_empty = if page.next.is_some() { "None so far." } else { "None." };
     table(
         "To|From|Result|Ended|>Duration|Trunks|Tenant|Nodes",

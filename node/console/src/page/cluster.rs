@@ -88,6 +88,7 @@ fn node(
             dt { "Version" } dd { (dash(node.version.as_ref())) }
             @if let Some(at) = &node.started_at { dt { "Started" } dd { (timestamp(at, user.now())) } }
             dt { "Replication lag" } dd { (dash(node.lag)) }
+            dt { "CDRs" } dd { (dash(node.has_all_cdrs.map(|all| if all { "complete" } else { "incomplete" }))) }
         }
         div.slots role="img" aria-label={ (taken_over.clone().count()) " slots taken over, " (moved) " on other nodes" } {
             @for slot in preferred.chain(taken_over) {
@@ -97,7 +98,7 @@ fn node(
         }
         @if node.draining && node.alive { label {
             @if node.slots_owned > 0 { (counted(node.slots_owned, "slot")) " still to move" }
-            @else if node.voter && failure_tolerance == 0 { b { "Do not stop it: the quorum needs its vote." } }
+            @else if node.voter && failure_tolerance == 0 { b { "Do not stop it: the failure tolerance is 0." } }
             @else { "It owns no slots and can be stopped." }
             progress value=(moved) max=(moved + node.slots_owned) {}
         } }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
+use holdline_admin::cdr_copies;
 use holdline_admin::cluster_api::{
     CallQuery, ClusterApi, ClusterApiError, ClusterStatus, LimitStatus, ListenerStatus,
     LocalStatus, MemberStatus, NOT_RESOLVED_YET, NodeCertificate, Page, TrunkStatus,
@@ -16,8 +17,8 @@ use holdline_cluster::forward::{Forwarder, HangUpOutcome, PeerRequests as _};
 use holdline_cluster::gossip::{ClusterView, NodeTexts};
 use holdline_config::{Config, TrunkConfig};
 use holdline_model::{
-    Aor, CallId, CallRecord, Cdr, CdrId, ClusterId, Command, Listener, LocationRecord, Millis,
-    Name, NodeId, Rejection, SetTrunk, SlotRecord, Transport, UserRecord,
+    Aor, CallId, CallRecord, Cdr, CdrId, CdrRange, ClusterId, Command, Listener, LocationRecord,
+    Millis, Name, NodeId, Rejection, SetTrunk, SlotRecord, Transport, UserRecord,
 };
 use holdline_raft::{ChangedMembership, Founded, InitError, MemberChange, RaftHandle};
 use holdline_routing::{TrunkAddress, TrunksView};
@@ -114,6 +115,7 @@ impl ClusterApi for NodeApi {
                 .as_ref()
                 .is_some_and(|fill| *fill.borrow() >= DiskFill::Protect),
             log_writable: status.role != holdline_raft::Role::Stopped,
+            cdrs_to_fetch: self.cdrs_to_fetch(),
             slots_owned: progress.slots,
             slots_recovering: progress.recovering,
             slots_away: away.count(),
@@ -395,6 +397,8 @@ impl NodeApi {
             configured: self.state.config().is_some(),
             slots: slots.len(),
             members,
+            cdr_copies: self.raft.cdr_copies(),
+            lost_cdrs: self.state.cdr_retention().lost,
             rejected_moves: self.rejected_moves.borrow().clone(),
             roster: self.state.cluster().map(|record| record.roster).unwrap_or_default(),
             round_trips: round_trips::matrix(
@@ -443,6 +447,12 @@ impl NodeApi {
             Ok(Err(error)) => Err(error.into()),
             Err(_) => Err(ClusterApiError::Stopping),
         }
+    }
+
+    fn cdrs_to_fetch(&self) -> Option<CdrRange> {
+        let gaps = Some(self.state.cdr_gaps()).filter(|gaps| !gaps.is_empty())?;
+        let presence = self.presence();
+        cdr_copies::to_fetch(&gaps, &self.raft.cdr_copies(), |node| presence.is_alive(node))
     }
 
     fn presence(&self) -> Presence {

@@ -3,7 +3,8 @@
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{CdrApi, ClusterApi as _, ClusterApiError};
 use holdline_model::{
-    CallId, CallIdentifiers, Cdr, CdrCommand, CdrCursor, CdrId, CdrRetention, Command, Millis, Name,
+    CallId, CallIdentifiers, Cdr, CdrCommand, CdrCursor, CdrId, CdrRange, CdrRetention, Command,
+    Millis, Name,
 };
 use holdline_raft::{ProposeError, SubmitError, low_priority};
 use holdline_storage::CdrQuery;
@@ -40,6 +41,10 @@ impl CdrApi for NodeApi {
     ) -> Result<u64, ClusterApiError> {
         let at = self.clock.now();
         self.committed(&Command::Cdr(CdrCommand::Cursor(CdrCursor { sink, cursor, at }))).await
+    }
+
+    async fn accept_cdr_loss(&self, range: CdrRange) -> Result<u64, ClusterApiError> {
+        self.committed(&Command::Cdr(CdrCommand::AcceptLoss(range))).await
     }
 
     async fn purgeable_cdrs(&self, before: Millis, forced: bool) -> Result<u64, ClusterApiError> {

@@ -1,5 +1,5 @@
-//! CDR maintenance: every node indexes its own CDRs, and the leader purges those that are older
-//! than the retention period.
+//! CDR maintenance: every node indexes its own CDRs, and the leader records lost ones and purges
+//! those that are older than the retention period.
 //!
 //! The leader selects the expired records and proposes the purge as a log entry, so all nodes
 //! delete the same records at the same log position. A purge based on an outdated retention or
@@ -42,6 +42,9 @@ pub(crate) async fn run(maintenance: CdrMaintenance, stop: CancellationToken) {
         is_backlog =
             steps >= BACKLOG_FROM && maintenance.raft.has_free_space(BACKLOG_FREE_BYTES).await;
         steps = if maintenance.index(is_backlog).await { steps.saturating_add(1) } else { 0 };
+        if maintenance.clock.is_set() && maintenance.raft.leadership().borrow().is_me {
+            maintenance.raft.record_lost_cdrs(maintenance.clock.now()).await;
+        }
         let now = maintenance.clock.monotonic();
         if now.saturating_duration_since(purged_at) >= PURGE_EVERY {
             purged_at = now;
@@ -189,7 +192,7 @@ pub(crate) async fn purge(
     let retention = state.cdr_retention();
     let last = retention.slowest().map(|sink| sink.cursor).filter(|_| !forced);
     let reader = state.clone();
-    // Only a forced purge skips CDRs that no node has any more.
+    // Only a forced purge skips CDRs that this node has not fetched.
     let scan = move || reader.oldest_cdrs(cutoff, last, PURGE_BATCH, forced);
     let found = offload(tasks, scan).await.map_err(|_| PurgeError::Stopping)?;
     let OldestCdrs { before, records } = found?;

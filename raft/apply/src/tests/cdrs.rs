@@ -1,8 +1,8 @@
 //! CDR retention, sink cursors and purges.
 
 use holdline_model::{
-    CallChange, Cause, CdrCommand, CdrCursor, CdrId, Command, Disposition, Fail, HangupBy, Millis,
-    PurgeCdrs, Rejection, Reply, SetConfig, limits,
+    CallChange, Cause, CdrCommand, CdrCursor, CdrId, CdrRange, Command, Disposition, Fail,
+    HangupBy, Millis, PurgeCdrs, Rejection, Reply, SetConfig, limits,
 };
 
 use super::{Cluster, admit, call_command};
@@ -147,4 +147,28 @@ fn a_cursor_only_moves_forward_until_its_sink_is_removed() {
         assert!(took_effect(&cursor(&mut cluster, &format!("s{n}"), Some(all[0]))));
     }
     assert!(!took_effect(&cursor(&mut cluster, "one too many", Some(all[0]))));
+}
+
+#[test]
+fn a_loss_is_recorded_once_and_kept_until_it_is_accepted_and_expired() {
+    let mut cluster = with_cdrs(6);
+    let ids = ids(&cluster);
+    let range = |from: usize, to: usize| CdrRange { from: ids[from], to: ids[to] };
+    let lose = |range| Command::Cdr(CdrCommand::Lose { range, at: Millis(9_000) });
+    let accept = |range| Command::Cdr(CdrCommand::AcceptLoss(range));
+    let lost = |cluster: &Cluster| -> Vec<_> {
+        cluster.state.retention.lost.iter().map(|it| (it.range, it.accepted)).collect()
+    };
+    cluster.run(&lose(range(1, 2)));
+    cluster.run(&accept(range(1, 2)));
+    cluster.run(&lose(range(0, 4)));
+    cluster.run(&lose(range(0, 4)));
+    cluster.run(&accept(range(2, 3)));
+    assert_eq!(lost(&cluster), [(range(0, 1), false), (range(1, 2), true), (range(2, 4), false)]);
+    assert!(matches!(cluster.run(&lose(CdrRange::ALL)), Reply::Rejected(_)));
+    purge(&mut cluster, ids[5], false);
+    assert_eq!(lost(&cluster), [(range(0, 1), false), (range(2, 4), false)]);
+    cluster.run(&accept(CdrRange::ALL));
+    cluster.run(&lose(range(0, 4)));
+    assert_eq!(lost(&cluster), [], "purged CDRs cannot be lost");
 }

@@ -29,12 +29,16 @@ pub enum MemberChange {
         /// The node that inherits its preferred slots and virtual IPs. Chosen automatically if
         /// `None`.
         successor: Option<NodeId>,
+        /// Remove it even if it may have the only copy of some CDRs.
+        force: bool,
     },
     /// Replaces a node. The new one inherits its vote, preferred slots and virtual IPs.
     Replace {
         old: NodeId,
         /// Must already be a member.
         new: NodeId,
+        /// Remove `old` even if it may have the only copy of some CDRs.
+        force: bool,
     },
     /// Transfers leadership.
     Transfer {
@@ -50,7 +54,7 @@ impl fmt::Display for MemberChange {
             Self::Promote { node } => write!(f, "promote node {node}"),
             Self::Demote { node } => write!(f, "demote node {node}"),
             Self::Remove { node, .. } => write!(f, "remove node {node}"),
-            Self::Replace { old, new } => write!(f, "replace node {old} with node {new}"),
+            Self::Replace { old, new, .. } => write!(f, "replace node {old} with node {new}"),
             Self::Transfer { to: Some(node) } => write!(f, "transfer leadership to node {node}"),
             Self::Transfer { to: None } => write!(f, "transfer leadership to another node"),
         }
@@ -113,4 +117,7 @@ pub enum ChangeError {
     /// The node to be removed has CDRs that no other live member has.
     #[error("node {node} has the only copy of CDRs {records}")]
     HasOnlyCopy { node: NodeId, records: CdrRange },
+    /// The node to be removed has not reported its CDRs, and no other live member has these.
+    #[error("node {node} may have the only copy of CDRs {records}: no reachable member has them")]
+    MayHaveOnlyCopy { node: NodeId, records: CdrRange },
 }

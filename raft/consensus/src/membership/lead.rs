@@ -17,7 +17,7 @@ use crate::RaftInstance;
 use crate::clock;
 use crate::handle::{RaftHandle, RaftShared};
 use crate::lease::Liveness;
-use crate::membership::{ChangeError, ChangedMembership, MemberChange, Votes, records};
+use crate::membership::{ChangeError, ChangedMembership, MemberChange, Votes};
 use crate::proposal::ProposeError;
 use crate::status::{RaftStatus, Role};
 use crate::types::{Member, TypeConfig};
@@ -109,8 +109,10 @@ impl MembershipLeader {
             MemberChange::Expect { rpc, pop, role } => self.expect(rpc, pop, role).await,
             MemberChange::Promote { node } => self.promote(node).await,
             MemberChange::Demote { node } => self.demote(node).await,
-            MemberChange::Remove { node, successor } => self.remove(node, None, successor).await,
-            MemberChange::Replace { old, new } => self.replace(old, new).await,
+            MemberChange::Remove { node, successor, force } => {
+                self.remove(node, None, successor, force).await
+            }
+            MemberChange::Replace { old, new, force } => self.replace(old, new, force).await,
             MemberChange::Transfer { to } => self.transfer(to).await,
         }
     }
@@ -165,6 +167,7 @@ impl MembershipLeader {
         node: NodeId,
         replaced_by: Option<NodeId>,
         successor: Option<NodeId>,
+        force: bool,
     ) -> Result<ChangedMembership, ChangeError> {
         let status = self.status();
         let is_member = status.members.contains_key(&node);
@@ -176,8 +179,8 @@ impl MembershipLeader {
         let successor = self.successor(&status, node, successor)?;
         let add = replaced_by.filter(|new| !status.voters.contains(new));
         let (before, after) = self.check(add, Some(node))?;
-        if self.votes().alive.contains(&node) {
-            records::check_copies(&self.handle, &status, node).await?;
+        if is_member && !force {
+            self.check_cdr_copies(node).await?;
         }
         self.step_down_if_self(node, replaced_by).await?;
         self.drain_and_wait(node).await?;
@@ -202,7 +205,12 @@ impl MembershipLeader {
         Ok(ChangedMembership { node, before, after })
     }
 
-    async fn replace(&self, old: NodeId, new: NodeId) -> Result<ChangedMembership, ChangeError> {
+    async fn replace(
+        &self,
+        old: NodeId,
+        new: NodeId,
+        force: bool,
+    ) -> Result<ChangedMembership, ChangeError> {
         let status = self.status();
         let role = |node| status.members.get(&node).map(|member: &Member| member.role);
         let (Some(old_role), Some(new_role)) = (role(old), role(new)) else {
@@ -214,7 +222,7 @@ impl MembershipLeader {
         }
         self.check_eligible(&status, new)?;
         let successor = (new_role == NodeRole::Full).then_some(new);
-        let done = self.remove(old, Some(new), successor).await?;
+        let done = self.remove(old, Some(new), successor, force).await?;
         Ok(ChangedMembership { node: new, ..done })
     }
 
@@ -280,6 +288,17 @@ impl MembershipLeader {
             return Ok(());
         }
         Err(ChangeError::TooMany { limit: u32::try_from(limit).unwrap_or(u32::MAX) })
+    }
+
+    /// Fails if `node` has, or may have, CDRs that no other member is known to have.
+    async fn check_cdr_copies(&self, node: NodeId) -> Result<(), ChangeError> {
+        match self.handle.survey_cdrs().await.only_on(node) {
+            None => Ok(()),
+            Some(it) if it.holders.contains(&node) => {
+                Err(ChangeError::HasOnlyCopy { node, records: it.range })
+            }
+            Some(it) => Err(ChangeError::MayHaveOnlyCopy { node, records: it.range }),
+        }
     }
 
     fn check_voter(&self, node: NodeId) -> Result<(), ChangeError> {

@@ -6,20 +6,19 @@
 //! | `change` | the changes and their errors |
 //! | `lead` | executes a change on the leader |
 //! | `follow` | sends a change to the leader |
-//! | `records` | protects the last copy of CDRs |
 //!
 //! A change that would lose the quorum is rejected before anything is written. Joint consensus
 //! needs a live majority of both the old and the new voters. A node is drained before it is removed
 //! or demoted.
 //!
 //! Invariants:
+//! - Unless it is forced, no removal takes away the only known or possible copy of any CDRs.
 //! - Only one change is in progress at a time.
 //! - Node IDs come from the roster, which never reuses one (`raft/apply/src/admit_node.rs`).
 
 mod change;
 mod follow;
 mod lead;
-mod records;
 mod tolerance;
 
 pub use change::{ChangeError, ChangedMembership, MemberChange};

@@ -303,14 +303,14 @@ impl Raft for RaftService {
 
     async fn cdrs(&self, request: Request<CdrRequest>) -> Result<Response<CdrResponse>, Status> {
         let range = self.take(request)?;
-        let max_bytes = self.peers.tuning().snapshot_chunk_bytes.get();
+        let max_bytes = cdr_gaps::batch_bytes(self.peers.tuning());
         let batch = cdr_gaps::read_batch(self.handle.state(), &self.tasks, range, max_bytes).await;
         batch.map(Response::new)
     }
 
     async fn cdr_gaps(&self, request: Request<Probe>) -> Result<Response<CdrGaps>, Status> {
         self.take(request)?;
-        Ok(Response::new(self.handle.state().cdr_gaps()))
+        Ok(Response::new(self.handle.cdr_report()))
     }
 
     async fn read_index(

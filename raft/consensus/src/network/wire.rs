@@ -38,7 +38,7 @@ pub(crate) type MembershipRequest = Envelope<MemberChange>;
 pub(crate) type MembershipResponse = Result<ChangedMembership, ChangeError>;
 pub(crate) type CdrRequest = Envelope<CdrRange>;
 pub(crate) type CdrResponse = Option<CdrBatch>;
-pub(crate) type CdrGaps = Vec<CdrRange>;
+pub(crate) type CdrGaps = Option<crate::cdr_copies::CdrReport>;
 pub(crate) type ReadIndex = Envelope<ReadIndexRequest>;
 
 /// A frame of a snapshot transfer: one `Head`, then chunks, then `End`.

@@ -70,6 +70,7 @@ async fn a_node_fetches_the_records_that_it_lacks(kind: Kind) {
         trailing_logs: 5,
         snapshot_chunk_bytes: NonZeroUsize::new(1_000).unwrap(),
         snapshot_bytes_per_s: NonZeroU64::new(60_000).unwrap(),
+        cdr_fetch_bytes_per_s: NonZeroU64::new(30_000).unwrap(),
         ..slow_tuning()
     };
     let mut cluster = Cluster::formed(kind, 3, tuning).await;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CdrId, Millis, Name};
+use crate::{CdrId, CdrRange, Millis, Name};
 
 /// A change to the CDR bookkeeping.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -11,6 +11,14 @@ pub enum CdrCommand {
     Cursor(CdrCursor),
     /// Removes the oldest CDRs.
     Purge(PurgeCdrs),
+    /// Records that every member lacks these CDRs, so that the nodes stop waiting for them.
+    Lose {
+        range: CdrRange,
+        /// The proposer's time.
+        at: Millis,
+    },
+    /// Marks the lost ranges that lie within this range as accepted by an operator.
+    AcceptLoss(CdrRange),
 }
 
 /// The new cursor of a sink, an external consumer of CDRs.

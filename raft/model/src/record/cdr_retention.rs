@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CdrId, Millis, Name};
+use crate::{CdrId, CdrRange, LostCdrs, Millis, Name};
 
 /// The retention state of CDRs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +19,9 @@ pub struct CdrRetention {
     pub purged: u64,
     /// The sinks, sorted by their unique names. At most [`crate::limits::MAX_CDR_SINKS`].
     pub sinks: Vec<CdrSink>,
+    /// The lost ranges, sorted and disjoint. One is dropped when it has been accepted and `floor`
+    /// has passed it. At most [`crate::limits::MAX_LOST_CDR_RANGES`].
+    pub lost: Vec<LostCdrs>,
 }
 
 /// An external consumer of CDRs and its progress.
@@ -40,6 +43,7 @@ impl Default for CdrRetention {
             floor: CdrId { index: 0, position: 0 },
             purged: 0,
             sinks: Vec::new(),
+            lost: Vec::new(),
         }
     }
 }
@@ -49,6 +53,11 @@ impl CdrRetention {
     #[must_use]
     pub fn slowest(&self) -> Option<&CdrSink> {
         self.sinks.iter().min_by_key(|sink| sink.cursor)
+    }
+
+    /// Returns the ranges in [`Self::lost`].
+    pub fn lost_ranges(&self) -> impl Iterator<Item = CdrRange> {
+        self.lost.iter().map(|lost| lost.range)
     }
 
     /// Returns the sink with this name.

@@ -4,6 +4,7 @@ mod attempt;
 mod branches;
 mod call;
 mod cdr;
+mod cdr_range;
 mod cdr_retention;
 mod change;
 mod cluster;
@@ -27,6 +28,7 @@ pub use call::{
     Target,
 };
 pub use cdr::{Cause, Cdr, Disposition, HangupBy, InvalidPattern, NumberPattern};
+pub use cdr_range::{CdrRange, LostCdrs};
 pub use cdr_retention::{CdrRetention, CdrSink};
 pub use cluster::ClusterRecord;
 pub use config::ConfigVersion;

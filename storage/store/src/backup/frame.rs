@@ -293,6 +293,7 @@ fn no_header() -> BackupHeader {
         cluster: ClusterId(0),
         group: GroupId(0),
         metadata: BackupMetadata { cluster, applied_index, at, node, version, estimated_bytes },
+        lost_cdrs: Vec::new(),
         applied: bytes::Bytes::new(),
         encryption: None,
     }

@@ -1,7 +1,7 @@
 //! The header of a backup, which is never encrypted.
 
 use bytes::Bytes;
-use holdline_model::{ClusterId, GroupId, Millis, NodeId};
+use holdline_model::{CdrRange, ClusterId, GroupId, Millis, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::encryption::KeyId;
@@ -15,6 +15,8 @@ pub struct BackupHeader {
     pub group: GroupId,
     /// Descriptive information for operators.
     pub metadata: BackupMetadata,
+    /// The CDRs that the cluster had lost, and that the backup therefore lacks.
+    pub lost_cdrs: Vec<CdrRange>,
     /// The applied marker, as encoded by the Raft layer.
     pub applied: Bytes,
     /// How the remaining frames are encrypted, or `None` if they are plaintext.

@@ -11,7 +11,7 @@ use super::load::BackupCounts;
 use super::{BackupError, BackupFrame, BackupHeader, BackupMetadata, FrameWriter};
 use crate::engine::{Engine, KeyRange, ScanOrder, Table};
 use crate::snapshot::{BLOCK_BYTES, push_record};
-use crate::tables::{applied_key, cluster_key, first_gap, format_key, group_range};
+use crate::tables::{applied_key, cluster_key, first_gap, format_key, group_range, lost_cdrs};
 
 /// Writes a consistent view of the state without blocking apply, and returns the number of records.
 pub(crate) fn save(
@@ -21,8 +21,8 @@ pub(crate) fn save(
     out: &mut dyn Write,
 ) -> Result<u64, BackupError> {
     let view = engine.view();
-    let gap = first_gap(view.as_ref(), group);
-    if let Some(gap) = gap.map_err(|cause| BackupError::State { cause: Box::new(cause) })? {
+    let unreadable = |cause| BackupError::State { cause: Box::new(cause) };
+    if let Some(gap) = first_gap(view.as_ref(), group).map_err(unreadable)? {
         return Err(BackupError::MissingCdrs(gap));
     }
     let applied = view.get(Table::Meta, &applied_key(group))?.ok_or(BackupError::NoState)?;
@@ -32,6 +32,7 @@ pub(crate) fn save(
         cluster: codec::decode::<ClusterRecord>(&cluster)?.cluster,
         group,
         metadata,
+        lost_cdrs: lost_cdrs(view.as_ref(), group).map_err(unreadable)?,
         applied: Bytes::from(applied),
         encryption: None,
     };

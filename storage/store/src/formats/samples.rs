@@ -548,20 +548,25 @@ fn membership_commands(at: Millis) -> Vec<(&'static str, Command)> {
     ]
 }
 
-fn cdr_commands(at: Millis) -> [(&'static str, Command); 2] {
+fn cdr_commands(at: Millis) -> [(&'static str, Command); 4] {
     let (before, floor) = (CdrId { index: 5, position: 6 }, CdrId { index: 1, position: 2 });
     let cursor = CdrCursor { sink: "s1".into(), cursor: Some(before), at };
     let purge = PurgeCdrs { before, records: 7, floor, version: 3, forced: true, at };
+    let range = CdrRange { from: floor, to: before };
     [
         ("cdr_cursor", Command::Cdr(CdrCommand::Cursor(cursor))),
         ("purge_cdrs", Command::Cdr(CdrCommand::Purge(purge))),
+        ("lose_cdrs", Command::Cdr(CdrCommand::Lose { range, at })),
+        ("accept_cdr_loss", Command::Cdr(CdrCommand::AcceptLoss(range))),
     ]
 }
 
 pub(crate) fn cdr_retention() -> CdrRetention {
     let (floor, cursor) = (CdrId { index: 1, position: 2 }, CdrId { index: 5, position: 6 });
     let sinks = vec![CdrSink { name: "s1".into(), cursor, at: Millis(1000) }];
-    CdrRetention { version: 3, keep_ms: 90_000, floor, purged: 9, sinks }
+    let range = CdrRange { from: floor, to: cursor };
+    let lost = vec![LostCdrs { range, at: Millis(2000), accepted: true }];
+    CdrRetention { version: 3, keep_ms: 90_000, floor, purged: 9, sinks, lost }
 }
 
 fn attempts() -> TrunkAttempts {

@@ -111,8 +111,13 @@ impl StateBatch {
         }
         drop((unwritten, purging));
         self.limits_touched = false;
+        let lost = self.retention.as_ref().map(|it| it.lost_ranges().collect());
         if is_urgent {
             self.cache();
+        }
+        // After the cache, so that a read that passes a lost range also finds the record of it.
+        if let Some(lost) = lost {
+            self.shared.holdings().set_lost(lost);
         }
         *self.shared.applied() = Some(applied.to_vec());
         Ok(())

@@ -139,7 +139,8 @@ impl StateReader {
         cdr_index::search(&self.shared, query)
     }
 
-    /// Returns the ranges of CDRs that are missing on this node, in order.
+    /// Returns the ranges of CDRs that are missing on this node, in order, except those that the
+    /// cluster has lost. During a snapshot installation, that is [`CdrRange::ALL`].
     #[must_use]
     pub fn cdr_gaps(&self) -> Vec<CdrRange> {
         self.shared.holdings().gaps()
@@ -162,12 +163,17 @@ impl StateReader {
         cdr_gaps::read(&self.shared, wanted, max_bytes)
     }
 
-    /// Fills the start of a gap with CDRs from another node. Intended for a single background task.
+    /// Fills a part of a gap with CDRs from another node. Intended for a single background task.
     ///
     /// # Errors
     /// After [`CdrBatchError::Corrupt`] nothing was written.
     pub fn fill_cdr_gap(&self, batch: &CdrBatch) -> Result<(), CdrBatchError> {
         cdr_gaps::fill(&self.shared, batch)
+    }
+
+    /// Makes the fetched CDRs durable. Blocks on disk I/O.
+    pub fn flush_cdrs(&self) -> Result<(), StateError> {
+        Ok(self.shared.raw_engine().flush_state()?)
     }
 
     /// Returns the cluster's storage format.

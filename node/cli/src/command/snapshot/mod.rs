@@ -118,6 +118,7 @@ fn save(
         bytes
     };
     progress.end(output);
+    note_lost_cdrs(&header, output);
     output.note(&format!(
         "saved {} bytes, encrypted with key {}: cluster {} at log index {}, {}",
         bytes,
@@ -127,6 +128,12 @@ fn save(
         time::format(header.metadata.at),
     ));
     Ok(())
+}
+
+fn note_lost_cdrs(header: &BackupHeader, output: &mut Console) {
+    for range in &header.lost_cdrs {
+        output.note(&format!("the backup lacks CDRs {range}, which the cluster had lost"));
+    }
 }
 
 /// Copies a plaintext backup stream to `sink`, encrypting it. Returns the sink and the number of
@@ -166,6 +173,9 @@ fn inspect(file: &Path, key: &KeyArgs, output: &mut Console) -> Result<(), CliEr
     }
     for (table, count) in &contents.tables {
         output.line(&format!("{:<10} {count}", table.as_str()))?;
+    }
+    for range in &header.lost_cdrs {
+        output.line(&format!("{:<10} CDRs {range}", "lost"))?;
     }
     if contents.tables.is_empty() {
         output.line("checksums verified; provide the key to verify the records too")?;

@@ -86,6 +86,7 @@ pub(super) fn run(
     load(&mut reader, engine.as_ref()).map_err(|cause| invalid(file, cause))?;
     let restored = install(engine, &data_dir, &header, &config, secrets)?;
     data_dir.finish().map_err(BackupCommandError::DataDir)?;
+    super::note_lost_cdrs(&header, output);
     let records: u64 = contents.tables.iter().map(|(_, count)| count).sum();
     let Restored { calls_ended, slots_reassigned, .. } = restored;
     output.line(&format!(

@@ -5,6 +5,9 @@
 //! which it then fills from other nodes in batches ([`transfer`]). Gaps are not replicated, so they
 //! are stored in the node-local index table.
 //!
+//! A range that the cluster has recorded as lost ([`CdrRetention::lost`]) is not a gap, because it
+//! can never be filled. It is subtracted from the stored gaps, so nothing waits for it.
+//!
 //! | key in [`Table::CdrIndex`] | value |
 //! |---|---|
 //! | group, `0x00`, `0x01` | sorted, disjoint [`CdrRange`]s; absent if there are no gaps |
@@ -15,12 +18,11 @@
 mod tests;
 mod transfer;
 
-use std::fmt;
 use std::ops::ControlFlow;
 
 use holdline_codec as codec;
+pub use holdline_model::CdrRange;
 use holdline_model::{CdrId, CdrRetention, GroupId};
-use serde::{Deserialize, Serialize};
 
 use crate::engine::{EngineBatch, KeyRange, Read, ScanOrder, Table};
 use crate::tables::cache::decode;
@@ -30,38 +32,13 @@ use crate::tables::{StateError, TableKey, cdrs, group_range, meta};
 pub use transfer::{CdrBatch, CdrBatchError};
 pub(super) use transfer::{fill, read};
 
-/// The half-open range of CDR IDs `from..to`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CdrRange {
-    pub from: CdrId,
-    pub to: CdrId,
-}
-
-impl CdrRange {
-    /// The range of all IDs.
-    pub const ALL: Self = Self { from: FIRST, to: END };
-
-    /// Returns the intersection of two sorted lists of disjoint ranges.
-    #[must_use]
-    pub fn common(some: &[Self], others: &[Self]) -> Vec<Self> {
-        some.iter().flat_map(|bounds| cut(others, *bounds)).collect()
-    }
-}
-
-impl fmt::Display for CdrRange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.to {
-            END => write!(f, "from {} onward", self.from),
-            to => write!(f, "from {} up to but excluding {to}", self.from),
-        }
-    }
-}
-
 /// Which CDRs are available on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct CdrHoldings {
     /// Sorted and disjoint.
     gaps: Vec<CdrRange>,
+    /// The ranges that the cluster has lost.
+    lost: Vec<CdrRange>,
     /// A gap that has been filled but not flushed yet.
     unflushed: Option<CdrRange>,
     /// CDRs before this ID are purged or about to be.
@@ -74,8 +51,18 @@ pub(super) struct CdrHoldings {
 
 impl CdrHoldings {
     pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<Self, StateError> {
-        let floor = retention(engine, group)?.floor;
-        Ok(Self { gaps: load(engine, group)?, floor, ..Self::default() })
+        let retention = retention(engine, group)?;
+        let floor = retention.floor;
+        let gaps = cut(&load(engine, group)?, CdrRange::starting_at(floor));
+        let mut held = Self { gaps, floor, ..Self::default() };
+        held.set_lost(retention.lost_ranges().collect());
+        Ok(held)
+    }
+
+    /// Stops waiting for the ranges that the cluster has lost.
+    pub(super) fn set_lost(&mut self, lost: Vec<CdrRange>) {
+        self.gaps = CdrRange::subtract(&self.gaps, lost.iter().copied());
+        self.lost = lost;
     }
 
     /// Marks all CDRs as missing for the duration of a snapshot installation.
@@ -98,7 +85,7 @@ impl CdrHoldings {
     ) -> Result<(), StateError> {
         self.floor = self.floor.max(before);
         if self.gaps.first().is_some_and(|first| first.from < before) {
-            self.gaps = cut(&self.gaps, CdrRange { from: before, to: END });
+            self.gaps = cut(&self.gaps, CdrRange::starting_at(before));
             save(batch, group, &self.gaps)?;
         }
         Ok(())
@@ -136,7 +123,13 @@ pub(crate) fn omitted_cdrs(view: &dyn Read, group: GroupId) -> Result<CdrRange, 
 
 /// Returns the first gap in this view. A backup requires that there is none.
 pub(crate) fn first_gap(view: &dyn Read, group: GroupId) -> Result<Option<CdrRange>, StateError> {
-    Ok(load(view, group)?.first().copied())
+    Ok(CdrHoldings::load(view, group)?.next_gap(FIRST))
+}
+
+/// Returns the ranges that this view records as lost, without those that have expired since.
+pub(crate) fn lost_cdrs(view: &dyn Read, group: GroupId) -> Result<Vec<CdrRange>, StateError> {
+    let retention = retention(view, group)?;
+    Ok(retention.lost_ranges().filter(|lost| lost.to > retention.floor).collect())
 }
 
 /// Adds the CDR changes of a snapshot installation to its first batch. Existing CDRs within
@@ -163,7 +156,7 @@ pub(crate) fn reconcile_cdrs(
     save(batch, group, &cut(&gaps, omitted_cdrs))
 }
 
-/// Returns the ID after the last CDR that is either stored or in a gap.
+/// Returns the ID after the last CDR that is stored, in a gap or lost.
 fn end(view: &dyn Read, group: GroupId) -> Result<CdrId, StateError> {
     let (from, to) = group_range(group);
     let range = KeyRange { from: &from, to: &to };
@@ -173,7 +166,8 @@ fn end(view: &dyn Read, group: GroupId) -> Result<CdrId, StateError> {
         ControlFlow::Break(())
     })?;
     let gap = load(view, group)?.last().map_or(FIRST, |gap| gap.to);
-    Ok(last.map_or(FIRST, successor).max(gap))
+    let lost = lost_cdrs(view, group)?.last().map_or(FIRST, |lost| lost.to);
+    Ok(last.map_or(FIRST, successor).max(gap).max(lost))
 }
 
 fn retention(view: &dyn Read, group: GroupId) -> Result<CdrRetention, StateError> {
@@ -218,6 +212,3 @@ fn cut(gaps: &[CdrRange], bounds: CdrRange) -> Vec<CdrRange> {
     }
     out
 }
-
-/// An ID that sorts after all others.
-const END: CdrId = CdrId { index: u64::MAX, position: u32::MAX };

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdline_model::{Cdr, CdrId, CdrRetention, GroupId, Millis, State as _};
+use holdline_model::{Cdr, CdrId, CdrRange, CdrRetention, GroupId, LostCdrs, Millis, State as _};
 use proptest::prelude::*;
 use tempfile::TempDir;
 
@@ -23,6 +23,8 @@ enum Entry {
     Records(u32),
     /// Purges the CDRs before this ID.
     Purge(CdrId),
+    /// Records these CDRs as lost.
+    Lose(CdrRange),
 }
 
 struct GapsNode {
@@ -71,6 +73,11 @@ impl GapsNode {
                     batch
                         .put_cdr_retention(&CdrRetention { floor, ..CdrRetention::default() })
                         .unwrap();
+                }
+                Entry::Lose(range) => {
+                    let mut retention = batch.cdr_retention().unwrap();
+                    retention.lost.push(LostCdrs { range, at: Millis(1), accepted: false });
+                    batch.put_cdr_retention(&retention).unwrap();
                 }
             }
             batch.commit(&u16::try_from(at + 1).unwrap().to_be_bytes()).unwrap();
@@ -148,6 +155,7 @@ fn records(log: &[Entry]) -> Vec<Cdr> {
         match *entry {
             Entry::Records(records) => all.extend((0..records).map(|n| cdr(at as u64, n))),
             Entry::Purge(floor) => all.retain(|cdr: &Cdr| cdr.id >= floor),
+            Entry::Lose(range) => all.retain(|cdr: &Cdr| !range.contains(cdr.id)),
         }
     }
     all
@@ -369,4 +377,52 @@ fn a_filled_gap_survives_a_power_failure() {
     }
     let left = lacking.crash();
     assert_eq!((left.reader().cdr_gaps(), left.stored()), (Vec::new(), full.stored()));
+}
+
+fn range(from: u64, to: u64) -> CdrRange {
+    CdrRange { from: CdrId { index: from, position: 0 }, to: CdrId { index: to, position: 0 } }
+}
+
+fn fetch(node: &GapsNode, from: &GapsNode, wanted: CdrRange) {
+    from.state.write_out().unwrap();
+    let batch = from.reader().cdr_batch(wanted, usize::MAX).unwrap().unwrap();
+    node.reader().fill_cdr_gap(&batch).unwrap();
+}
+
+#[test]
+fn the_middle_of_a_gap_can_be_filled() {
+    let (full, lacking, _) = pair();
+    let whole = lacking.reader().cdr_gaps()[0];
+    fetch(&lacking, &full, range(3, 5));
+    lacking.reader().flush_cdrs().unwrap();
+    let lacking = lacking.crash();
+    let rest = CdrRange { from: range(3, 5).to, ..whole };
+    assert_eq!(lacking.reader().cdr_gaps(), [range(0, 3), rest]);
+    assert_eq!(lacking.stored().len(), 8);
+}
+
+#[test]
+fn a_lost_range_holds_up_no_list_index_purge_or_new_node() {
+    for kept in [range(0, 4), range(6, 10)] {
+        let (full, survivor, mut log) = pair();
+        fetch(&survivor, &full, kept);
+        let [lost] = survivor.reader().cdr_gaps()[..] else { panic!("expected one gap") };
+        log.push(Entry::Lose(lost));
+        survivor.apply(&log);
+        survivor.state.flush().unwrap();
+        let new = GapsNode::new();
+        new.install_from(&survivor);
+        while let Some(batch) = new.batch_from(&survivor, 500) {
+            new.reader().fill_cdr_gap(&batch).unwrap();
+        }
+        for node in [&survivor, &survivor.crash(), &new] {
+            let reader = node.reader();
+            assert_eq!(reader.cdr_gaps(), []);
+            assert_eq!(node.list().0, records(&log));
+            assert_eq!(reader.index_cdrs(99).unwrap().indexed, 16);
+            assert!(reader.is_settled());
+            assert_eq!(reader.oldest_cdrs(Millis(u64::MAX), None, 99, false).unwrap().records, 16);
+            assert_eq!(reader.cdr_batch(lost, 9).unwrap(), None, "not served as an empty range");
+        }
+    }
 }

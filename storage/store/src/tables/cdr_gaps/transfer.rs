@@ -79,7 +79,7 @@ fn checksum(range: CdrRange, records: &[(CdrId, Bytes)]) -> u32 {
 }
 
 /// Reads about `max_bytes` of CDRs from the start of a range. Returns `None` if this node cannot
-/// provide the first one because it is missing, purged or not yet applied.
+/// provide the first one because it is missing, lost, purged or not yet applied.
 pub(crate) fn read(
     shared: &StateShared,
     wanted: CdrRange,
@@ -90,8 +90,9 @@ pub(crate) fn read(
     let (engine, group) = (shared.raw_engine(), shared.group);
     let held = shared.holdings().clone();
     let mut to = wanted.to.min(end(engine, group)?);
-    if let Some(gap) = held.next_gap(wanted.from) {
-        to = to.min(gap.from);
+    // The requester may not have applied a loss yet, and must not take the range for an empty one.
+    for hole in held.gaps.iter().chain(&held.lost).filter(|hole| hole.to > wanted.from) {
+        to = to.min(hole.from);
     }
     if wanted.from < held.floor() || wanted.from >= to {
         return Ok(None);
@@ -115,8 +116,8 @@ pub(crate) fn read(
     Ok(Some(CdrBatch::new(CdrRange { from: wanted.from, to }, records)))
 }
 
-/// Stores a batch and shrinks the gap that it covers. A batch that matches no gap is ignored. A
-/// completely filled gap is reported as closed only after a flush.
+/// Stores the part of a batch that lies in a gap, which may split the gap. A batch that reaches the
+/// end of its gap is reported as present only after a flush.
 pub(crate) fn fill(shared: &StateShared, received: &CdrBatch) -> Result<(), CdrBatchError> {
     if !received.is_valid() {
         return Err(CdrBatchError::Corrupt(received.range.from));
@@ -125,27 +126,19 @@ pub(crate) fn fill(shared: &StateShared, received: &CdrBatch) -> Result<(), CdrB
     // Exclude concurrent snapshot installations and purges.
     let _guard = shared.indexing();
     let mut held = shared.holdings();
-    let is_covered = |gap: &CdrRange| {
-        (received.range.from..received.range.to).contains(&gap.from) && received.range.to <= gap.to
-    };
-    let Some(position) = held.gaps.iter().position(is_covered) else { return Ok(()) };
-    let mut gaps = held.gaps.clone();
-    let gap = gaps.remove(position);
-    let rest = CdrRange { from: received.range.to, to: gap.to };
-    let is_filled = rest.from == rest.to;
-    if !is_filled {
-        gaps.insert(position, rest);
-    }
+    let overlap = |gap: &CdrRange| Some((gap.intersection(received.range)?, gap.to));
+    let Some((filled, gap_end)) = held.gaps.iter().find_map(overlap) else { return Ok(()) };
+    let gaps = CdrRange::subtract(&held.gaps, [filled]);
     let mut batch = EngineBatch::with_capacity(received.records.len() + 1);
-    for (id, bytes) in received.records.iter().filter(|(id, _)| *id >= gap.from) {
+    for (id, bytes) in received.records.iter().filter(|(id, _)| filled.contains(*id)) {
         batch.put(Table::Cdrs, cdrs::key(group, *id), bytes.clone());
     }
     save(&mut batch, group, &gaps)?;
     let engine = shared.raw_engine();
     engine.write(batch, Durability::State).map_err(StateError::from)?;
     held.gaps = gaps;
-    if is_filled {
-        held.unflushed = Some(gap);
+    if filled.to == gap_end {
+        held.unflushed = Some(filled);
         drop(held);
         engine.flush_state().map_err(StateError::from)?;
         shared.holdings().unflushed = None;

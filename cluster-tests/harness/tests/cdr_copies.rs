@@ -1,0 +1,132 @@
+//! The copies of the CDRs while disks are replaced and members removed, with a slow backfill.
+
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Output;
+use std::time::Duration;
+
+use holdline_cluster_tests::cluster::{Admin, AdminError, Cluster};
+use serde_json::Value;
+
+use crate::records::{cluster, commits, total};
+use crate::until;
+
+const LIMIT: Duration = Duration::from_secs(90);
+
+/// Starts a cluster whose log no longer contains its CDRs.
+async fn start(bytes_per_s: u64) -> Cluster {
+    let cluster = cluster(bytes_per_s).await;
+    commits(&cluster.admin(1), 200).await;
+    cluster
+}
+
+fn run(cluster: &Cluster, args: &[&str]) -> (Option<i32>, String, String) {
+    let Output { status, stdout, stderr } = cluster.operator(args).output().unwrap();
+    (status.code(), String::from_utf8(stdout).unwrap(), String::from_utf8(stderr).unwrap())
+}
+
+async fn health(admin: &Admin) -> Value {
+    admin.document("/v1/cluster/health").await.unwrap_or_default()
+}
+
+async fn has_reason(admin: &Admin, code: &str) -> bool {
+    let health = health(admin).await;
+    health["reasons"].as_array().is_some_and(|all| all.iter().any(|it| it["code"] == code))
+}
+
+/// Empties a node, and waits only until it votes again.
+async fn rebuild(cluster: &mut Cluster, id: u64) {
+    cluster.wipe(id).unwrap();
+    cluster.restart(id).unwrap();
+    let admin = cluster.admin(id);
+    until("the node votes again", async || {
+        let checks = admin.request("GET", "/readyz?verbose").await;
+        checks.is_ok_and(|it| it.body.contains("[+] failover") && it.body.contains("[+] formed"))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wiping_each_node_in_turn_when_it_is_ready_loses_no_cdr() {
+    let mut cluster = start(1_500_000).await;
+    for id in 1..=3 {
+        rebuild(&mut cluster, id).await;
+        cluster.wait_healthy(LIMIT).await.unwrap();
+        let metrics = cluster.admin(id).metrics().await.unwrap();
+        let fetched = metrics.sum("holdline_cdrs_fetched_total", &[]);
+        assert!(fetched >= 0.9 * total() as f64, "node {id} is ready with {fetched} CDRs");
+    }
+    let (code, lines, errors) = run(&cluster, &["cdr", "export"]);
+    assert_eq!((code, lines.lines().count() as u64), (Some(0), total()), "{errors}");
+    cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_copy_is_removed_only_by_force_and_its_loss_blocks_nothing() {
+    let mut cluster = start(20_000).await;
+    for id in 1..=2 {
+        rebuild(&mut cluster, id).await;
+    }
+    let admin = cluster.admin(1);
+    let rejection = async || match admin.change_members("DELETE", "members/3").await {
+        Err(AdminError::Rejected { status: 409, body, .. }) => body,
+        other => panic!("the removal was not rejected: {other:?}"),
+    };
+    assert!(rejection().await.contains("node 3 has the only copy of CDRs from "));
+    cluster.kill(3).unwrap();
+    until("node 3 is down", async || admin.members().await.is_ok_and(|it| it.votes.alive == 2))
+        .await;
+    assert!(rejection().await.contains("node 3 may have the only copy of CDRs from "));
+    until("the CDRs are unavailable", async || has_reason(&admin, "cdrs_unavailable").await).await;
+    until("a stopped holder keeps no other node from being ready", async || admin.ready().await)
+        .await;
+
+    // Nothing was given up: the backfill continues when the holder is back.
+    cluster.restart(3).unwrap();
+    until("one copy is left", async || has_reason(&admin, "cdr_copies_low").await).await;
+    until("node 3 is ready", async || cluster.admin(3).ready().await).await;
+    let seen = health(&admin).await;
+    assert_eq!((&seen["cdr_copies"], &seen["failure_tolerance"]), (&1.into(), &0.into()), "{seen}");
+    assert!(!admin.ready().await);
+
+    let (code, _, errors) = run(&cluster, &["member", "remove", "3", "--force", "--yes"]);
+    assert_eq!(code, Some(0), "{errors}");
+    cluster.node(3).unwrap().wait_exit(LIMIT).await.unwrap();
+    cluster.forget(3);
+    loss_blocks_nothing(&mut cluster).await;
+    cluster.pass().unwrap();
+}
+
+async fn loss_blocks_nothing(cluster: &mut Cluster) {
+    let admin = cluster.admin(1);
+    let has_alarm = async || run(cluster, &["alarm", "list"]).1.contains("cdrs_lost");
+    until("the alarm is raised", &has_alarm).await;
+    for id in 1..=2 {
+        // Each node fetches what only the other one had received.
+        let admin = cluster.admin(id);
+        until("the node is ready", async || admin.ready().await).await;
+        crate::stats::once(&admin, "/v1/stats", |it| it["incomplete"].is_null()).await;
+    }
+    let (code, lines, errors) = run(cluster, &["cdr", "export"]);
+    assert!(code == Some(6) && errors.contains("are lost"), "{code:?}: {errors}");
+    let kept = lines.lines().count();
+    assert!((1..total()).contains(&(kept as u64)), "{kept}");
+    assert_eq!(cluster.admin(2).cdrs().await.unwrap().len(), kept);
+
+    let [key, file] = ["backup.key", "backup"].map(|it| cluster.dir().join(it));
+    std::fs::write(&key, "ab".repeat(32)).unwrap();
+    std::fs::set_permissions(&key, Permissions::from_mode(0o600)).unwrap();
+    let [key, file] = [&key, &file].map(|it| it.to_str().unwrap());
+    let (code, _, errors) = run(cluster, &["snapshot", "save", file, "--key-file", key]);
+    assert!(code == Some(0) && errors.contains("the backup lacks CDRs from "), "{errors}");
+
+    let (code, accepted, errors) = run(cluster, &["cdr", "accept-loss", "--yes"]);
+    assert!(code == Some(0) && accepted.contains("accepted the loss of CDRs from "), "{errors}");
+    until("the loss is no reason any more", async || !has_reason(&admin, "cdrs_lost").await).await;
+    until("the acceptance is audited", async || {
+        admin.document("/v1/audit").await.unwrap().to_string().contains("accepted the loss of CDRs")
+    })
+    .await;
+    let purged = admin.request("POST", "/v1/cdrs/purge?before=2100-01-01").await.unwrap();
+    assert!(purged.body.contains(&format!(":{kept}}}")), "{}", purged.body);
+}

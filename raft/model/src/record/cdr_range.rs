@@ -1,0 +1,69 @@
+//! Ranges of CDR IDs, and the record of a range that the cluster has lost.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{CdrId, Millis};
+
+/// The half-open range of CDR IDs `from..to`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CdrRange {
+    pub from: CdrId,
+    pub to: CdrId,
+}
+
+/// A range of CDRs of which no member had a copy any more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostCdrs {
+    pub range: CdrRange,
+    /// When the leader detected the loss. All of the calls had ended by then.
+    pub at: Millis,
+    /// Whether an operator has accepted the loss, which clears its alarm.
+    pub accepted: bool,
+}
+
+impl CdrRange {
+    /// The range of all IDs.
+    pub const ALL: Self = Self {
+        from: CdrId { index: 0, position: 0 },
+        to: CdrId { index: u64::MAX, position: u32::MAX },
+    };
+
+    /// Returns the range of all IDs at or after `from`.
+    #[must_use]
+    pub const fn starting_at(from: CdrId) -> Self {
+        Self { from, ..Self::ALL }
+    }
+
+    #[must_use]
+    pub fn contains(self, id: CdrId) -> bool {
+        (self.from..self.to).contains(&id)
+    }
+
+    /// Returns the IDs that are in both ranges, or `None` if there are none.
+    #[must_use]
+    pub fn intersection(self, other: Self) -> Option<Self> {
+        let (from, to) = (self.from.max(other.from), self.to.min(other.to));
+        (from < to).then_some(Self { from, to })
+    }
+
+    /// Returns the parts of `ranges` that are outside all `holes`, in the same order.
+    #[must_use]
+    pub fn subtract(ranges: &[Self], holes: impl IntoIterator<Item = Self>) -> Vec<Self> {
+        holes.into_iter().fold(ranges.to_vec(), |rest, hole| {
+            let outside = [Self { to: hole.from, ..Self::ALL }, Self::starting_at(hole.to)];
+            rest.iter().flat_map(|it| outside.map(|side| it.intersection(side))).flatten().collect()
+        })
+    }
+}
+
+impl fmt::Display for CdrRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.to == Self::ALL.to {
+            write!(f, "from {} onward", self.from)
+        } else {
+            write!(f, "from {} up to but excluding {}", self.from, self.to)
+        }
+    }
+}
