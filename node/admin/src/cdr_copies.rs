@@ -9,7 +9,7 @@ use holdline_model::{CdrRange, NodeId};
 use holdline_raft::{CdrCopies, RangeCopies};
 
 use crate::cluster_api::ClusterStatus;
-use crate::health::{HealthStatus, Reason, quorum_of};
+use crate::health::{HealthStatus, Reason, quorum_of, reason};
 
 /// Returns the first range in a node's `gaps` that it has to fetch before it is ready.
 ///
@@ -58,7 +58,7 @@ pub(crate) fn reasons(cluster: &ClusterStatus) -> Vec<Reason> {
         } else {
             continue;
         };
-        all.push(Reason { node: Some(node.0), ..found });
+        all.push(found.about(node));
     }
     all
 }
@@ -116,10 +116,6 @@ fn alive(cluster: &ClusterStatus, nodes: &BTreeSet<NodeId>) -> BTreeSet<NodeId> 
 fn named(nodes: &BTreeSet<NodeId>) -> String {
     let ids: Vec<_> = nodes.iter().map(ToString::to_string).collect();
     format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
-}
-
-fn reason(status: HealthStatus, code: &str, detail: String, next_step: &str) -> Reason {
-    Reason { status, code: code.to_owned(), node: None, detail, next_step: next_step.to_owned() }
 }
 
 const WAIT: &str = "do not rebuild or remove another node until the CDRs are copied; \

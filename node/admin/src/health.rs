@@ -66,7 +66,7 @@ pub struct Reason {
 }
 
 impl Reason {
-    fn about(self, node: NodeId) -> Self {
+    pub(super) fn about(self, node: NodeId) -> Self {
         Self { node: Some(node.0), subject: subject(Some(node)), ..self }
     }
 }
@@ -294,7 +294,7 @@ fn is_draining(member: &MemberStatus) -> bool {
     member.record.as_ref().is_some_and(|record| record.draining)
 }
 
-fn reason(status: HealthStatus, code: &str, detail: String, next_step: &str) -> Reason {
+pub(super) fn reason(status: HealthStatus, code: &str, detail: String, next_step: &str) -> Reason {
     let (code, subject, next_step) = (code.to_owned(), subject(None), next_step.to_owned());
     Reason { status, code, node: None, subject, alarm: None, resolved: false, detail, next_step }
 }
