@@ -6,7 +6,7 @@
 use tonic_build::manual::{Builder, Method, MethodBuilder, Service};
 
 /// The unary methods of the Raft service: name, route, request type, response type and comment.
-const UNARY: [[&str; 5]; 9] = [
+const UNARY: [[&str; 5]; 10] = [
     ["vote", "Vote", "VoteMessage", "VoteResult", "Requests a vote."],
     ["pre_vote", "PreVote", "VoteMessage", "VoteResult", "Checks whether a vote would be granted."],
     [
@@ -24,6 +24,7 @@ const UNARY: [[&str; 5]; 9] = [
         "Returns the offset at which a snapshot transfer should start.",
     ],
     ["probe", "Probe", "Probe", "ProbeResponse", "Checks liveness and returns the node's clocks."],
+    ["path_probe", "PathProbe", "PathProbe", "PathProbeResponse", "Receives and discards padding."],
     [
         "members",
         "Members",
@@ -72,7 +73,7 @@ const BOTH_WAYS: [[&str; 5]; 3] = [
         "Replicates log entries and heartbeats, in order.",
     ],
     ["proposals", "Proposals", "Propose", "ProposeResponse", "Forwards commands to the leader."],
-    ["leases", "Leases", "LeaseRequest", "LeaseResponse", "Renews the sender's lease."],
+    ["leases", "Leases", "LeaseRequest", "RenewalResponse", "Renews the sender's lease."],
 ];
 const CODEC: &str = "holdline_rpc::WireCodec";
 

@@ -19,6 +19,14 @@ pub enum Fault {
     Isolate(usize),
     /// Partitions a node from the other nodes and the user agents.
     Unplug(usize),
+    /// Drops large packets from this node to the others, as a path MTU black hole does.
+    BlackHole(usize),
+    /// Drops large packets from the other nodes to this one.
+    BlackHoleInbound(usize),
+    /// Drops large packets from the first node to the second.
+    BlackHoleOneWay(usize, usize),
+    /// Delivers the large segments from this node to the others this many milliseconds late.
+    LateDelivery(usize, u64),
     /// Drops this many datagrams per thousand on all links.
     Loss(u64),
     /// Sets the jitter of all links to this many milliseconds.
@@ -102,7 +110,7 @@ fn one(rng: &mut SimRng, nodes: usize) -> Fault {
     let mut node = || usize::try_from(rng.below(count)).unwrap_or(0);
     let (one, step) = (node(), node());
     let other = (one + 1 + step % nodes.saturating_sub(1).max(1)) % nodes.max(1);
-    match rng.below(24) {
+    match rng.below(27) {
         0 => Fault::CutOneWay(one, other),
         1 => Fault::Cut(one, other),
         2 => Fault::CutInbound(one),
@@ -125,6 +133,9 @@ fn one(rng: &mut SimRng, nodes: usize) -> Fault {
         }
         20 => Fault::Drain(one),
         21 | 22 => Fault::Pause(one),
+        23 => Fault::BlackHole(one),
+        24 => Fault::BlackHoleInbound(one),
+        25 => Fault::LateDelivery(one, rng.between(500, 5_000)),
         _ => Fault::HangUp(one),
     }
 }

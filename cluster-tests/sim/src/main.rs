@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use clap::Parser;
+use clap::{Parser, ValueEnum as _};
 use holdline_sim::invariants::SKIPPED;
 use holdline_sim::os;
-use holdline_sim::run::{self, Mutant, Plan};
+use holdline_sim::run::{self, Mutant, Plan, Scenario};
 use parking_lot::Mutex;
 
 /// Simulates Holdline clusters under faults on virtual time. A seed determines each run.
@@ -32,6 +32,9 @@ struct Args {
     /// Inject no faults.
     #[arg(long)]
     calm: bool,
+    /// Inject one scripted fault instead of random ones, and require that no call suffers.
+    #[arg(long, conflicts_with_all = ["seeds", "seconds"])]
+    scenario: Option<Scenario>,
     /// Step wall clocks by up to a minute instead of up to a second.
     #[arg(long)]
     wild_clocks: bool,
@@ -75,7 +78,8 @@ fn one(args: Args) -> anyhow::Result<ExitCode> {
     let plan = Plan {
         seed: args.seed,
         nodes: args.nodes,
-        faults: !args.calm,
+        faults: !args.calm && args.scenario.is_none(),
+        scenario: args.scenario,
         work_ms: args.work_ms,
         trace: args.trace,
         wild_clocks: args.wild_clocks,
@@ -109,9 +113,11 @@ fn replay(args: &Args) -> String {
     let calm = if args.calm { " --calm" } else { "" };
     let wild = if args.wild_clocks { " --wild-clocks" } else { "" };
     let mutant = args.mutant.map(|mutant| format!(" --mutant {mutant}")).unwrap_or_default();
+    let scenario = args.scenario.and_then(|scenario| scenario.to_possible_value());
+    let scenario = scenario.map(|it| format!(" --scenario {}", it.get_name())).unwrap_or_default();
     let Args { seed, work_ms, .. } = args;
     format!(
-        "cargo run --profile test -p holdline-sim -- --seed {seed}{nodes}{calm}{wild} --work-ms {work_ms}{mutant} --trace"
+        "cargo run --profile test -p holdline-sim -- --seed {seed}{nodes}{calm}{wild} --work-ms {work_ms}{mutant}{scenario} --trace"
     )
 }
 

@@ -1,6 +1,8 @@
 //! The phases of a run: form the cluster, place calls under faults, heal, place more calls, and
 //! check the result.
 
+mod scenario;
+
 use std::fmt;
 
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -15,6 +17,8 @@ use crate::rng::SimRng;
 use crate::trace::Trace;
 use crate::workload::{self, Workload};
 use crate::world::{SLOW, World};
+
+pub use scenario::Scenario;
 
 /// The parameters of a run.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +36,8 @@ pub struct Plan {
     pub wild_clocks: bool,
     /// A known bug to inject.
     pub mutant: Option<Mutant>,
+    /// A scripted fault that precedes the other work.
+    pub scenario: Option<Scenario>,
 }
 
 /// A known bug in the nodes' environment, which a run must detect.
@@ -175,7 +181,10 @@ impl Run {
         self.converge("form")?;
         // The fault schedule starts at this time.
         self.until(FORMED_MS)?;
-        self.work(plan)?;
+        if let Some(scenario) = plan.scenario {
+            self.play(scenario)?;
+        }
+        self.work(plan.work_ms)?;
         self.world.heal()?;
         self.converge("heal")?;
         self.fresh_calls()?;
@@ -255,8 +264,8 @@ impl Run {
     }
 
     /// Runs the workloads while injecting the scheduled faults.
-    fn work(&mut self, plan: &Plan) -> anyhow::Result<()> {
-        let until = self.world.now_ms() + plan.work_ms;
+    fn work(&mut self, ms: u64) -> anyhow::Result<()> {
+        let until = self.world.now_ms() + ms;
         let planned = self.planned.clone();
         while self.world.now_ms() < until && !self.failed() {
             let now = self.world.now_ms();
@@ -323,7 +332,8 @@ impl Run {
                 plan.faults,
             )?);
             for started in world.hosts.iter().filter_map(crate::host::Host::started) {
-                violations.extend(administrator.violations(&started.raft.state(), !plan.faults)?);
+                let is_calm = !plan.faults && plan.scenario.is_none();
+                violations.extend(administrator.violations(&started.raft.state(), is_calm)?);
             }
             violations.extend(convergence::fresh(&fresh, &world.caller.ledger));
         }

@@ -238,6 +238,12 @@ impl World {
             Fault::CutOutbound(node) => self.cut_all(node, (true, false), false),
             Fault::Isolate(node) => self.cut_all(node, (true, true), false),
             Fault::Unplug(node) => self.cut_all(node, (true, true), true),
+            Fault::BlackHole(_) | Fault::BlackHoleInbound(_) | Fault::BlackHoleOneWay(..) => {
+                self.set_links_of(fault, |link| link.black_hole = true);
+            }
+            Fault::LateDelivery(_, ms) => {
+                self.set_links_of(fault, |link| link.late_us = ms * 1_000)
+            }
             Fault::Loss(rate) => self.net.set_links(|link| link.loss = rate),
             Fault::Delay(ms) => self.net.set_links(|link| link.jitter_us = ms * 1_000),
             Fault::Disorder(rate) => self.net.set_links(|link| {
@@ -289,6 +295,10 @@ impl World {
             | Fault::Unplug(node) => {
                 self.reconnect(node);
             }
+            Fault::BlackHole(_) | Fault::BlackHoleInbound(_) | Fault::BlackHoleOneWay(..) => {
+                self.set_links_of(fault, |link| link.black_hole = false);
+            }
+            Fault::LateDelivery(..) => self.set_links_of(fault, |link| link.late_us = 0),
             Fault::Loss(_) => self.net.set_links(|link| link.loss = default_link.loss),
             Fault::Delay(_) => self.net.set_links(|link| link.jitter_us = default_link.jitter_us),
             Fault::Disorder(_) => self.net.set_links(|link| {
@@ -354,6 +364,21 @@ impl World {
             }
             if inbound {
                 self.cut(other, node, true);
+            }
+        }
+    }
+
+    /// Changes the links between nodes on which `fault` affects large packets.
+    fn set_links_of(&self, fault: Fault, change: impl Fn(&mut Link)) {
+        let nodes = || 0..self.hosts.len();
+        for (from, to) in nodes().flat_map(|from| nodes().map(move |to| (from, to))) {
+            let is_affected = match fault {
+                Fault::BlackHole(node) | Fault::LateDelivery(node, _) => from == node,
+                Fault::BlackHoleInbound(node) => to == node,
+                _ => fault == Fault::BlackHoleOneWay(from, to),
+            };
+            if is_affected && from != to {
+                self.net.set_link(HostId(from), HostId(to), &change);
             }
         }
     }

@@ -21,3 +21,31 @@ fn wall_clock_steps_of_a_minute_lose_no_call() {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
     }
 }
+
+fn play(scenario: &str) {
+    let args = ["--scenario", scenario, "--nodes", "3", "--work-ms", "1000"];
+    let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(args).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
+
+#[test]
+fn a_node_whose_large_packets_are_lost_gives_up_its_slots_and_loses_no_call() {
+    ["mtu-black-hole", "mtu-black-hole-leader", "mtu-black-hole-forwarding"]
+        .into_iter()
+        .for_each(play);
+}
+
+#[test]
+fn a_black_hole_is_detected_in_an_idle_cluster() {
+    ["mtu-black-hole-idle-inbound", "mtu-black-hole-idle-leader"].into_iter().for_each(play);
+}
+
+#[test]
+fn slow_disks_and_links_impair_no_node() {
+    play("slow-everywhere");
+}
+
+#[test]
+fn a_late_proposal_revives_no_call() {
+    play("late-delivery");
+}

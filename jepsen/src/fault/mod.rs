@@ -15,6 +15,7 @@ mod empty_majority;
 mod fsync;
 mod kill;
 mod loss;
+mod mtu;
 mod partition;
 mod pause;
 mod power;
@@ -157,6 +158,8 @@ pub fn all() -> Vec<FaultSpec> {
         quorum_loss::SPECS.as_slice(),
         partition::SPECS.as_slice(),
         &[loss::SPEC, delay::SPEC, bandwidth::SPEC],
+        mtu::SPECS.as_slice(),
+        &[delay::SPEC_LATE],
         &[clock_jump::SPEC, clock_rate::SPEC, clock_offsets::SPEC],
         clock_at_restart::SPECS.as_slice(),
         vm_pause::SPECS.as_slice(),

@@ -26,6 +26,8 @@ pub enum Rule {
     Cut,
     /// Drops 5 % of the frames.
     Lossy,
+    /// Drops the packets of more than 600 bytes.
+    Large,
 }
 
 impl Rule {
@@ -33,6 +35,7 @@ impl Rule {
         match self {
             Self::Cut => "cut",
             Self::Lossy => "lossy",
+            Self::Large => "large",
         }
     }
 }
@@ -207,7 +210,11 @@ impl Drop for Lan {
 
 fn rules() -> String {
     let mut text = "table bridge chaos {\n".to_owned();
-    for (rule, when) in [(Rule::Cut, ""), (Rule::Lossy, "numgen random mod 100 < 5 ")] {
+    for (rule, when) in [
+        (Rule::Cut, ""),
+        (Rule::Lossy, "numgen random mod 100 < 5 "),
+        (Rule::Large, "meta length > 600 "),
+    ] {
         let set = rule.set();
         // Writing to a string cannot fail.
         let _infallible = writeln!(

@@ -446,6 +446,7 @@ fn member(id: u8) -> MemberStatus {
         slots_preferred: 2,
         calls: if id == 3 { 1 } else { 2 },
         lost: None,
+        impairment: None,
     }
 }
 

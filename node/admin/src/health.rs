@@ -216,8 +216,13 @@ fn slots(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
 fn members(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
     for member in &cluster.members {
         let node = member.node;
-        // Missing gossip from a node that is not alive is only a symptom.
-        if let Some(lost) = member.lost.filter(|it| member.alive || *it == LostMessages::Rpc) {
+        if let Some(why) = member.impairment {
+            let (detail, next_step) = (format!("node {node} {why}"), why.next_step());
+            reasons
+                .push(reason(HealthStatus::Yellow, "node_impaired", detail, next_step).about(node));
+        } else if let Some(lost) = member.lost.filter(|it| member.alive || *it == LostMessages::Rpc)
+        {
+            // Missing gossip from a node that is not alive is only a symptom.
             reasons.push(traffic_lost(cluster.served_by, member, lost));
         } else if !member.alive {
             reasons.push(

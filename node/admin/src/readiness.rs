@@ -33,8 +33,11 @@ pub(super) fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
             "there is no cluster configuration yet: run `holdline config apply FILE`, or set cluster.initial_config"
                 .to_owned()
         }),
-        check("lease", !status.lease_held, &|| {
-            "no lease is held: this node must not act for its calls".to_owned()
+        check("lease", !status.lease_held || status.impairment.is_some(), &|| match status
+            .impairment
+        {
+            Some(why) => format!("this node {why}: {}", why.next_step()),
+            None => "no lease is held: this node must not act for its calls".to_owned(),
         }),
         check("applied", status.apply_lag > MAX_APPLY_LAG, &|| {
             format!("{} committed entries have not been applied yet", status.apply_lag)

@@ -12,6 +12,7 @@
 //!
 //! - A call command whose epoch differs from that of its slot changes nothing.
 //! - A duplicate command (same call, same step) changes nothing and gets the original reply.
+//! - A proposal takes effect at most once, however late a copy arrives ([`apply_proposal`]).
 //! - The command that ends a call writes its CDR, and no other command writes one.
 
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
@@ -38,6 +39,7 @@ mod location;
 mod merged;
 mod node_up;
 mod outage;
+mod proposal;
 mod put_user;
 mod register;
 mod remove_bindings;
@@ -59,6 +61,8 @@ mod tests;
 
 use holdline_limit::LimitState;
 use holdline_model::{CallId, Command, Epoch, NodeId, Rejection, Reply, SlotId, TransferReason};
+
+pub use proposal::{Proposal, apply_proposal};
 
 /// The position of a command in the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

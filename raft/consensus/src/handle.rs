@@ -13,7 +13,7 @@ use crate::cdr_copies::CdrSurvey;
 use crate::clock;
 use crate::join::{Eviction, Founding, Participation, SyncHistory};
 use crate::leadership::{Leadership, RaftObserver, quorum_age};
-use crate::lease::{Contacts, FailureDetector, Lease, Liveness};
+use crate::lease::{Contacts, FailureDetector, Impairment, Lease, Liveness};
 use crate::network::peers::Peers;
 use crate::options::WallClock;
 use crate::proposal::{Proposals, ProposeError, ReplyTo, SubmitError};
@@ -140,6 +140,12 @@ impl RaftHandle {
             node.verdict = node.verdict.min(Liveness::Suspect);
         }
         contacts
+    }
+
+    /// Returns the members that are running but cannot serve calls, according to the leader.
+    #[must_use]
+    pub fn impairments(&self) -> BTreeMap<NodeId, Impairment> {
+        self.shared.failure_detector.impairments(clock::now())
     }
 
     /// Fences a dead node before its slots are moved. The node gets no lease while the fence

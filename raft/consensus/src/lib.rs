@@ -67,8 +67,8 @@ pub use join::{
 };
 pub use leadership::Leadership;
 pub use lease::{
-    Contact, Contacts, Lease, LeaseTimes, Liveness, LivenessProbe, NodeContact, ProbeOutcome,
-    verdict,
+    Contact, Contacts, Impairment, Lease, LeaseTimes, Liveness, LivenessProbe, NodeContact,
+    ProbeOutcome, verdict,
 };
 pub use membership::{ChangeError, ChangedMembership, MemberChange, Tolerance, Votes};
 pub use node::{RaftNode, StartError, Storage};

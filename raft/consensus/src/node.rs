@@ -191,6 +191,7 @@ impl RaftParts {
         tasks.spawn(lease::tidy(peers.max_lease().clone(), tasks.clone(), cancel.clone()));
         tasks.spawn(lease::watch_nodes(
             failure_detector.clone(),
+            lease.clone(),
             peers.clone(),
             observer.clone(),
             leadership.clone(),
@@ -256,8 +257,8 @@ fn failure_detector(tuning: &RaftTuning, max_lease: MaxLease) -> FailureDetector
     FailureDetector::new(LeaseTimes { lease, margin, lease_request_timeout }, max_lease)
 }
 
-/// Starts the tasks that measure round trips, count and fetch CDRs, make an unhealthy leader step
-/// down, and track staleness.
+/// Starts the tasks that measure round trips, count and fetch CDRs, detect impairments, make an
+/// impaired leader step down, and track the horizon and staleness.
 fn start_monitors(
     handle: &RaftHandle,
     leadership: &watch::Receiver<Leadership>,
@@ -278,6 +279,10 @@ fn start_monitors(
         tasks: tasks.clone(),
     };
     tasks.spawn(cdr_gaps::fill(filler, cancel.clone()));
+    let RaftShared { peers, observer, .. } = &*handle.shared;
+    tasks.spawn(peers.horizon().clone().track(observer.clone(), cancel.clone()));
+    tasks.spawn(lease::probe_paths(peers.clone(), leadership.clone(), cancel.clone()));
+    tasks.spawn(lease::log_impairment(handle.clone(), cancel.clone()));
     tasks.spawn(lease::resign(handle.clone(), cancel.clone()));
     tasks.spawn(read::watch_freshness(handle.clone(), leadership.clone(), cancel.clone()));
 }

@@ -28,15 +28,19 @@ openraft::declare_raft_types!(
 /// [`holdline_model::limits::MAX_BATCH_BYTES`] when the batch is assembled.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommandBatch {
-    /// The commands, in the order in which they are applied.
-    pub commands: Vec<Bytes>,
+    /// The commit index that the proposer had seen when it first sent the commands.
+    pub seen: u64,
+    /// The leader's horizon. The leader sets it when it appends the batch.
+    pub horizon: u64,
+    /// The commands with their IDs, in the order in which they are applied.
+    pub commands: Vec<(u64, Bytes)>,
 }
 
 impl CommandBatch {
     /// Returns the total size of the commands, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.commands.iter().map(Bytes::len).sum()
+        self.commands.iter().map(|(_, command)| command.len()).sum()
     }
 }
 
@@ -46,10 +50,10 @@ impl fmt::Display for CommandBatch {
     }
 }
 
-/// The response from apply: one reply for each command of the batch, in order. Empty for an entry
-/// without commands.
+/// The response from apply: one reply for each command of the batch, in order. `None` if the batch
+/// has expired, or the entry is not a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Replies(pub Vec<Reply>);
+pub struct Replies(pub Option<Vec<Reply>>);
 
 /// A node's entry in the membership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -331,6 +331,9 @@ declare_metrics! {
         /// Requests to acquire or renew this node's lease. `outcome` is `granted`, `rejected`,
         /// `unreachable` or `timeout`.
         lease_requests_total(outcome): Counter;
+        /// 1 while this node is running but cannot serve calls, otherwise 0. `/readyz` states the
+        /// reason.
+        node_impaired(): Gauge;
         /// Slots that this node owns.
         slots_owned(): Gauge;
         /// Slots that this node gained. `reason` is `formed`, `failure`, `drain`, `failback` or
@@ -363,6 +366,9 @@ declare_metrics! {
         proposal_queue_full_total(): Counter;
         /// Commands that timed out with an unknown outcome.
         proposals_undecided_total(): Counter;
+        /// Commands that were not applied because they reached the leader more than 10 s late, or
+        /// came from a node that far behind the log.
+        proposals_expired_total(): Counter;
         /// Commands that were proposed again because their outcome was unknown.
         proposal_retries_total(): Counter;
         /// Batches of commands that this node forwarded to the leader.

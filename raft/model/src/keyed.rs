@@ -38,6 +38,11 @@ pub enum Keyspace {
     Alarms = 7,
     /// [`crate::alarm::AlarmEvent`], by sequence number.
     AlarmEvents = 8,
+    /// [`crate::proposal::Horizon`], under the empty key.
+    Horizon = 16,
+    /// [`crate::proposal::RememberedReply`], by the index that the proposer had seen and the
+    /// command's ID.
+    Replies = 17,
 }
 
 /// The result of a scan: records with their keys.

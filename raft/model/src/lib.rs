@@ -27,6 +27,7 @@ pub mod limit;
 pub mod limits;
 pub mod mutant;
 mod name;
+pub mod proposal;
 pub mod record;
 mod state;
 mod time;

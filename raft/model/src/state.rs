@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::{
     Aor, CallId, CallRecord, Cdr, CdrId, CdrRetention, ClusterRecord, ConfigVersion,
-    DisabledTrunks, Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
+    DisabledTrunks, Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord,
     RegistrarTotals, SlotId, SlotRecord, UserRecord,
 };
 
@@ -68,10 +68,6 @@ pub trait State {
 
     /// Returns an active call or a tombstone.
     fn call(&self, call: CallId) -> Result<Option<CallRecord>, Self::Error>;
-    /// Returns the phase of a call, or `None` if the call does not exist.
-    fn phase(&self, call: CallId) -> Result<Option<Phase>, Self::Error> {
-        Ok(self.call(call)?.map(|record| record.phase))
-    }
     /// Writes a call.
     fn put_call(&mut self, record: CallRecord) -> Result<(), Self::Error>;
     /// Removes a call.

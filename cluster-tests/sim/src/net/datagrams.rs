@@ -142,7 +142,7 @@ impl NetState {
             return None;
         };
         let (host, inbox) = (*host, inbox.clone());
-        if self.link(from_host, host).cut {
+        if self.link(from_host, host).drops(bytes.len()) {
             self.lose(from_host, from, to);
             return None;
         }

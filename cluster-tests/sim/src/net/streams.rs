@@ -112,7 +112,7 @@ impl NetState {
         let Some(it) = self.streams.connections.get_mut(&connection) else { return };
         let hosts = [it.ends[0].host, it.ends[1].host];
         let link = self.link(hosts[from], hosts[1 - from]);
-        let takes = link.segment(&mut self.rng);
+        let takes = link.segment(kind.bytes(), &mut self.rng);
         let Some(it) = self.streams.connections.get_mut(&connection) else { return };
         let way = &mut it.ways[from];
         let at_us = (self.now_us + takes).max(way.last_at_us);
@@ -133,16 +133,16 @@ impl NetState {
             if segment.at_us > self.now_us {
                 return;
             }
+            let bytes = segment.kind.bytes();
             let hosts = [it.ends[0].host, it.ends[1].host];
             let to_is_off = !self.runs.contains_key(&hosts[1 - from]) && !it.dead(1 - from);
-            if self.link(hosts[from], hosts[1 - from]).cut || to_is_off {
+            if self.link(hosts[from], hosts[1 - from]).drops(bytes) || to_is_off {
                 let again = self.now_us + RESEND_US;
                 self.push(again, super::NetEvent::Stream(event));
                 return;
             }
             let Some(it) = self.streams.connections.get_mut(&connection) else { return };
             let Some(Segment { kind, .. }) = it.ways[from].segments.pop_front() else { return };
-            let bytes = if let SegmentKind::Data(bytes) = &kind { bytes.len() } else { 0 };
             self.trace.note(
                 self.now_us,
                 format_args!(
@@ -265,6 +265,10 @@ impl SimStreamEnd {
 }
 
 impl SegmentKind {
+    fn bytes(&self) -> usize {
+        if let Self::Data(bytes) = self { bytes.len() } else { 0 }
+    }
+
     fn describe(&self, bytes: usize) -> String {
         match self {
             Self::Syn(_) => "syn".to_owned(),

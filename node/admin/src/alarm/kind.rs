@@ -96,9 +96,14 @@ alarm_kinds! {
         => "Run `holdline protection` to see what is slow and `holdline top tenants` to see \
             where the calls come from, then set a limit.";
     NodeDown "node_down" Warning:
-        "A member is not renewing its lease: it has stopped, cannot reach the leader, or has \
-            given up the lease."
+        "A member is not renewing its lease: it has stopped, or cannot reach the leader."
         => "Check the node's log. Start the node if it has stopped, or else check the network.";
+    NodeImpaired "node_impaired" Warning:
+        "A node is running but cannot serve calls: large packets are lost between it and another \
+            node, its disk has stalled, it is not keeping up with the log, or its SIP interface is \
+            down. Other nodes take over its slots, and it does not count toward the failure \
+            tolerance."
+        => "Follow the next step that the alarm states. The node recovers by itself.";
     CdrCopiesLow "cdr_copies_low" Warning:
         "Fewer members than a quorum have a range of CDRs, because the others are new or were \
             rebuilt. This lowers the failure tolerance."

@@ -10,7 +10,7 @@ use holdline_model::{
     CdrRange, ClusterId, Format, Listener, LostCdrs, Millis, Name, NodeId, NodeRecord, NodeRole,
     Roster,
 };
-use holdline_raft::{CdrCopies, FoundingProblem};
+use holdline_raft::{CdrCopies, FoundingProblem, Impairment};
 use holdline_routing::TrunkHealth;
 use holdline_sip::locate::Location;
 use holdline_transport::CertificateInfo;
@@ -41,6 +41,8 @@ pub struct LocalStatus {
     pub safe: bool,
     /// Whether the node holds its lease. Without it, it must not act for its calls.
     pub lease_held: bool,
+    /// Why the node cannot serve calls, according to the leader.
+    pub impairment: Option<Impairment>,
     /// The number of entries known to be committed but not yet applied here.
     pub apply_lag: u64,
     /// The index of the last applied entry.
@@ -212,8 +214,10 @@ pub struct MemberStatus {
     /// Whether calls can fail over to the member: it is a voter and is caught up.
     pub safe: bool,
     /// Whether the member is alive, according to the leader's heartbeats or, on other nodes, to
-    /// gossip.
+    /// gossip. An impaired member does not count as alive.
     pub alive: bool,
+    /// Why the member cannot serve calls although it is running.
+    pub impairment: Option<Impairment>,
     /// The record that the member announced at startup; `None` if it never has.
     pub record: Option<NodeRecord>,
     /// The newest format that the member supports; `None` if unknown.

@@ -18,6 +18,7 @@ pub fn local_status() -> LocalStatus {
         votes: true,
         safe: true,
         lease_held: true,
+        impairment: None,
         apply_lag: 0,
         applied_index: 4711,
         disk_free_bytes: Some(10 << 30),

@@ -61,6 +61,9 @@ pub struct NodeView {
     pub pop: String,
     /// Whether the node is alive.
     pub alive: bool,
+    /// Why the node cannot serve calls although it is running; `null` if it is not impaired.
+    #[serde(default)]
+    pub impairment: Option<String>,
     /// Whether the node is the leader.
     pub leader: bool,
     /// Whether the node counts towards the quorum.
@@ -148,6 +151,7 @@ impl NodeView {
             id: member.node.0,
             pop: member.pop.to_string(),
             alive: member.alive,
+            impairment: member.impairment.map(|why| why.to_string()),
             leader: cluster.leader == Some(member.node),
             voter: member.voter,
             draining: record.is_some_and(|record| record.draining),

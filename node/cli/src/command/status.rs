@@ -112,6 +112,7 @@ fn format_line(health: &ClusterHealthView) -> Option<String> {
 
 pub(crate) const fn state(node: &NodeView) -> &'static str {
     match (node.alive, node.draining, node.leader) {
+        (false, _, _) if node.impairment.is_some() => "impaired",
         (false, _, _) => "down",
         (true, true, _) => "draining",
         (true, false, true) => "leader",

@@ -106,6 +106,7 @@ impl ClusterApi for NodeApi {
             votes: status.voters.contains(&self.me),
             safe: self.raft.lease().is_safe(),
             lease_held: self.raft.lease().is_valid(self.clock.monotonic()),
+            impairment: self.raft.impairments().get(&self.me).copied(),
             applied_index: self.raft.applied_index().unwrap_or(0),
             apply_lag: committed.saturating_sub(status.applied.unwrap_or(0)),
             disk_free_bytes: self.data_dir.free_bytes().ok(),
@@ -369,6 +370,7 @@ impl NodeApi {
             rpc: member.rpc,
             safe: safe(*node),
             alive: presence.is_alive(*node),
+            impairment: presence.impairments.get(node).copied(),
             lost: presence.lost(ours.as_ref(), self.state.node(*node).as_ref(), now),
             record: self.state.node(*node),
             reads: reads.get(node).copied().flatten(),
@@ -459,6 +461,7 @@ impl NodeApi {
         Presence {
             me: self.me,
             contacts: self.raft.contacts(),
+            impairments: self.raft.impairments(),
             last_response: self.raft.last_response(),
             view: self.view.borrow().clone(),
             now: self.clock.monotonic(),

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use holdline_admin::cluster_api::LostMessages;
 use holdline_cluster::gossip::ClusterView;
 use holdline_model::{Millis, NodeId, NodeRecord};
-use holdline_raft::{Contacts, Liveness};
+use holdline_raft::{Contacts, Impairment, Liveness};
 
 /// This node's evidence that the other nodes are alive.
 #[derive(Clone, Debug)]
@@ -18,6 +18,8 @@ pub(super) struct Presence {
     pub(super) me: NodeId,
     /// Lease contacts, which only the leader has.
     pub(super) contacts: Contacts,
+    /// The nodes that are running but cannot serve calls.
+    pub(super) impairments: BTreeMap<NodeId, Impairment>,
     /// When each node last responded to an RPC.
     pub(super) last_response: BTreeMap<NodeId, Instant>,
     pub(super) view: ClusterView,
@@ -26,6 +28,9 @@ pub(super) struct Presence {
 
 impl Presence {
     pub(super) fn is_alive(&self, node: NodeId) -> bool {
+        if self.impairments.contains_key(&node) {
+            return false;
+        }
         if node == self.me {
             return true;
         }
@@ -127,8 +132,14 @@ mod tests {
             let live = gossips.then(|| (OTHER, member())).into_iter().collect();
             let last_response = BTreeMap::from([(OTHER, now - Duration::from_secs(responded_ago))]);
             let view = ClusterView { live, ..ClusterView::default() };
-            let presence =
-                Presence { me: ME, contacts: Contacts::default(), last_response, view, now };
+            let presence = Presence {
+                me: ME,
+                contacts: Contacts::default(),
+                impairments: BTreeMap::new(),
+                last_response,
+                view,
+                now,
+            };
             let (ours, theirs) = (record(ME), record(OTHER));
             let lost = presence.lost(Some(&ours), Some(&theirs), Millis(up_for_ms));
             (presence.is_alive(OTHER), lost)

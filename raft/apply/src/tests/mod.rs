@@ -9,6 +9,7 @@ mod fencing;
 mod members;
 mod outages;
 mod properties;
+mod proposals;
 mod registrar;
 mod session;
 mod slots;

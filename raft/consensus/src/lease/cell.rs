@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use holdline_model::mutant;
 
 use crate::clock::{self, ClockOffsets};
+use crate::lease::Impairment;
 use crate::store::PendingSyncs;
 
 /// The time until which this node may act as the owner of its slots. Clones share the lease.
@@ -85,7 +86,15 @@ impl Lease {
     /// stalled.
     #[must_use]
     pub fn is_declined(&self) -> bool {
-        self.cell.declined.load(Ordering::Acquire) || self.cell.pending.is_stalled()
+        self.declined().is_some()
+    }
+
+    /// Returns the impairment that this node has detected by itself.
+    pub(crate) fn declined(&self) -> Option<Impairment> {
+        if self.cell.declined.load(Ordering::Acquire) {
+            return Some(Impairment::InterfaceDown);
+        }
+        self.cell.pending.is_stalled().then_some(Impairment::DiskStalled)
     }
 
     pub(crate) fn set_safe(&self, safe: bool) {

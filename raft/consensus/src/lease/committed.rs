@@ -1,5 +1,5 @@
 //! A short history of the commit index, which determines how much a node must have applied to count
-//! as alive. Pure.
+//! as alive, and which proposals have expired. Pure.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};

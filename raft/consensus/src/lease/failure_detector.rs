@@ -9,7 +9,11 @@ use holdline_model::NodeId;
 use parking_lot::Mutex;
 
 use crate::lease::committed::CommitMarks;
-use crate::lease::{Contact, LeaseTimes, Liveness, LivenessProbe, MaxLease, ProbeOutcome, verdict};
+use crate::lease::exclusion::{Exclusion, Roles, Topology};
+use crate::lease::{
+    Contact, Impairment, LeaseTimes, Liveness, LivenessProbe, MaxLease, ProbeOutcome, SelfReport,
+    verdict,
+};
 
 /// The leader's record of its contact with each member. Clones share state. The lock is never held
 /// across an await.
@@ -35,6 +39,15 @@ struct DetectorState {
     /// The nodes whose slots are being moved, or were moved. A fence outlives the term, because a
     /// proposal can.
     fences: BTreeMap<NodeId, Fenced>,
+    /// The latest report of each member that is in contact, including this node.
+    reports: BTreeMap<NodeId, SelfReport>,
+    /// The nodes that are excluded because of black holes, and the topology that led to that.
+    exclusion: Exclusion,
+    topology: Topology,
+    /// Since when the reports have differed from `topology`.
+    topology_changed: Option<Instant>,
+    /// On a follower: the impairments in the leader's last response, and when it arrived.
+    announced: Option<(Instant, BTreeMap<NodeId, Impairment>)>,
 }
 
 /// The fence state of one node.
@@ -86,6 +99,9 @@ impl FailureDetector {
             state.leading = Some((term, now + self.max_lease.excess(now)));
             state.floor = last_log;
             state.committed = CommitMarks::default();
+            state.reports = BTreeMap::new();
+            state.exclusion = Exclusion::default();
+            (state.topology, state.topology_changed) = (Topology::default(), None);
         }
         state.nodes = others.map(|n| (n, known.get(&n).copied().unwrap_or_default())).collect();
     }
@@ -109,15 +125,90 @@ impl FailureDetector {
         &self,
         node: NodeId,
         applied: Option<u64>,
+        report: SelfReport,
         now: Instant,
     ) -> bool {
         let mut state = self.state.lock();
         let may = state.may_hold(node, applied);
         let keeps_up = applied >= state.committed.due(now, self.rules.applies_within());
+        let is_fit = keeps_up && report.declined.is_none() && !state.exclusion.denies(node);
         let Some(contact) = state.nodes.get_mut(&node) else { return false };
         contact.last_request = Some(now);
-        contact.behind = if keeps_up { None } else { contact.behind.or(Some(now)) };
-        may && keeps_up
+        contact.behind = if is_fit { None } else { contact.behind.or(Some(now)) };
+        state.reports.insert(node, report);
+        may && is_fit
+    }
+
+    /// Records the report of the leader itself, `me`, and decides again which nodes are excluded if
+    /// the black holes have changed.
+    pub(super) fn review(
+        &self,
+        me: NodeId,
+        report: SelfReport,
+        now: Instant,
+        roles: impl FnOnce() -> Roles,
+    ) {
+        let state = &mut *self.state.lock();
+        let timeout = self.rules.lease_request_timeout;
+        state.reports.retain(|node, _| {
+            let last_request = state.nodes.get(node).and_then(|contact| contact.last_request);
+            last_request.is_some_and(|at| now < at + timeout)
+        });
+        // A single node keeps its lease whatever it detects.
+        if !state.nodes.is_empty() {
+            state.reports.insert(me, report);
+        }
+        let mut topology =
+            Topology { present: state.reports.keys().copied().collect(), ..Topology::default() };
+        for (from, report) in &state.reports {
+            let to = report.black_holes.intersection(&topology.present);
+            topology.black_holes.extend(to.map(|to| (*from, *to)));
+        }
+        // The paths of one node are reported up to a probe interval apart. The first report alone
+        // does not show which end is at fault.
+        if topology == state.topology {
+            state.topology_changed = None;
+        } else if now >= *state.topology_changed.get_or_insert(now) + timeout * 3 / 8 {
+            state.exclusion = state.exclusion.next(&topology, &roles());
+            (state.topology, state.topology_changed) = (topology, None);
+        }
+    }
+
+    /// Returns the impairments that this node has found as the leader.
+    pub(crate) fn found_impairments(&self, now: Instant) -> BTreeMap<NodeId, Impairment> {
+        let state = self.state.lock();
+        let Some((_, since)) = state.leading else { return BTreeMap::new() };
+        let impairment = |(node, report): (&NodeId, &SelfReport)| {
+            let liveness = state.nodes.get(node).map(|it| verdict(&self.rules, since, it, now));
+            let peer = state.exclusion.nodes.get(node).copied();
+            let path = peer.map(|peer| Impairment::LargePacketsLost { peer });
+            let apply = (liveness == Some(Liveness::Stuck)).then_some(Impairment::ApplyStalled);
+            let found = report.declined.or(path).or(apply);
+            Some((*node, found.filter(|_| liveness != Some(Liveness::Dead))?))
+        };
+        state.reports.iter().filter_map(impairment).collect()
+    }
+
+    /// Records the impairments in a response from the leader.
+    pub(crate) fn announced(&self, impairments: BTreeMap<NodeId, Impairment>, now: Instant) {
+        self.state.lock().announced = Some((now, impairments));
+    }
+
+    /// Returns the impairments that the leader has found, whichever node that is.
+    pub(crate) fn impairments(&self, now: Instant) -> BTreeMap<NodeId, Impairment> {
+        let state = self.state.lock();
+        if state.leading.is_some() {
+            drop(state);
+            return self.found_impairments(now);
+        }
+        let timeout = self.rules.lease_request_timeout;
+        let recent = state.announced.as_ref().filter(|(at, _)| now < *at + timeout);
+        recent.map(|(_, impairments)| impairments.clone()).unwrap_or_default()
+    }
+
+    /// Returns whether the leader denies `node` its lease because of a black hole.
+    pub(crate) fn excludes(&self, node: NodeId) -> bool {
+        self.state.lock().exclusion.denies(node)
     }
 
     /// Returns whether the leader itself, `node`, may hold a lease. The same conditions apply as
@@ -127,7 +218,8 @@ impl FailureDetector {
         let due = state.committed.due(now, self.rules.applies_within());
         // A single node has no other node to take over its slots.
         let keeps_up = applied >= due || state.nodes.is_empty();
-        state.leading.is_some() && state.may_hold(node, applied) && keeps_up
+        let is_fit = keeps_up && !state.exclusion.denies(node);
+        state.leading.is_some() && state.may_hold(node, applied) && is_fit
     }
 
     /// Fences `node`, so that it gets no lease until the fence is lifted, and returns whether it

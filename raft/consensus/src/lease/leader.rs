@@ -4,19 +4,21 @@ use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use holdline_model::NodeId;
+use holdline_model::{NodeId, NodeRole};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::clock;
 use crate::leadership::{Leadership, RaftObserver};
-use crate::lease::{FailureDetector, ProbeOutcome};
+use crate::lease::exclusion::Roles;
+use crate::lease::{FailureDetector, Lease, ProbeOutcome, SelfReport};
 use crate::network::peers::{Lane, Peers};
 
 /// Monitors the members while this node is the leader, until `cancel` is triggered.
 pub(crate) async fn watch_nodes(
     failure_detector: FailureDetector,
+    lease: Lease,
     peers: Peers,
     observer: RaftObserver,
     mut leadership: watch::Receiver<Leadership>,
@@ -39,6 +41,8 @@ pub(crate) async fn watch_nodes(
             _ = tick.tick(), if leads => {
                 let now = clock::now();
                 failure_detector.committed(observer.committed(), now);
+                let (me, report) = (peers.node(), SelfReport::new(&lease, &peers));
+                failure_detector.review(me, report, now, || roles(me, &observer));
                 for node in failure_detector.nodes_to_probe(now) {
                     let address = leadership.borrow().members.get(&node).copied();
                     let Some(address) = address else { continue };
@@ -50,6 +54,14 @@ pub(crate) async fn watch_nodes(
             () = cancel.cancelled() => return,
         }
     }
+}
+
+fn roles(leader: NodeId, observer: &RaftObserver) -> Roles {
+    let metrics = observer.metrics();
+    let membership = metrics.membership_config.membership();
+    let witnesses = membership.nodes().filter(|(_, member)| member.role != NodeRole::Full);
+    let witnesses = witnesses.map(|(node, _)| *node).collect();
+    Roles { leader, voters: membership.voter_ids().collect(), witnesses }
 }
 
 fn record(

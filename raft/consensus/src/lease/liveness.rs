@@ -9,9 +9,8 @@ pub enum Liveness {
     Alive,
     /// The node has been silent for at least half a lease, or has started to fall behind.
     Suspect,
-    /// The node requests leases but is denied them, because it is not applying committed entries:
-    /// its disk has stalled, or it is far behind. Its lease has expired, and its slots must be
-    /// moved.
+    /// The node requests leases but is denied them, because it has an [`super::Impairment`]. Its
+    /// lease has expired, and its slots must be moved.
     Stuck,
     /// The node's lease has expired and it is unreachable. Its slots must be moved.
     Dead,
@@ -43,7 +42,7 @@ pub struct Contact {
     pub last_request: Option<Instant>,
     /// The last probe.
     pub probe: Option<LivenessProbe>,
-    /// Since when every request has been denied because the node's applied index lags.
+    /// Since when every request has been denied because the node is impaired.
     pub behind: Option<Instant>,
 }
 

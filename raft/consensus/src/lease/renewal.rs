@@ -12,10 +12,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::{self, ClockOffsets};
 use crate::leadership::{Leadership, RaftObserver, quorum_age};
-use crate::lease::{FailureDetector, Lease};
+use crate::lease::{FailureDetector, Lease, SelfReport};
 use crate::network::exchange::ExchangePool;
 use crate::network::peers::{Lane, Peers};
-use crate::network::wire::{LeaseRenewal, LeaseRequest, LeaseResponse};
+use crate::network::wire::{LeaseRenewal, LeaseRequest, LeaseResponse, RenewalResponse};
 use crate::placement::ProposalCount;
 use crate::round_trips::LatestRoundTrips;
 
@@ -51,14 +51,14 @@ pub(crate) async fn renew(
         } else if let Some((node, address)) = leader.leader.filter(|(id, _)| *id != peers.node()) {
             let applied = observer.applied();
             let stream = streams.entry(address).or_insert_with(LeaseStream::new);
-            let report = LeaseRenewal {
-                // Reporting no applied index declines the lease, and the leader soon classifies the
-                // node as stuck.
-                applied: applied.filter(|_| !lease.is_declined()),
+            let request = LeaseRenewal {
+                applied,
+                report: SelfReport::new(&lease, &peers),
                 proposed: proposed.take(),
                 round_trip_us: micros(stream.round_trip.best().unwrap_or_default()),
             };
-            let pending = request_lease(stream, &lease, &peers, node, address, report);
+            let pending =
+                request_lease(stream, &lease, &peers, &failure_detector, (node, address), request);
             tokio::select! {
                 granted = pending => pause = until_next(pause, granted),
                 () = cancel.cancelled() => return,
@@ -107,7 +107,7 @@ fn own(lease: &Lease, peers: &Peers, observer: &RaftObserver, failure_detector: 
 
 /// The stream to one leader, with its recent round-trip times.
 struct LeaseStream {
-    pool: ExchangePool<LeaseRequest, LeaseResponse>,
+    pool: ExchangePool<LeaseRequest, RenewalResponse>,
     round_trip: LatestRoundTrips,
 }
 
@@ -125,8 +125,8 @@ async fn request_lease(
     stream: &mut LeaseStream,
     lease: &Lease,
     peers: &Peers,
-    node: NodeId,
-    address: SocketAddr,
+    failure_detector: &FailureDetector,
+    (node, address): (NodeId, SocketAddr),
     request: LeaseRenewal,
 ) -> Option<Duration> {
     if peers.is_cut(node) {
@@ -141,16 +141,22 @@ async fn request_lease(
     let pending = stream.pool.call(request, open);
     let mut granted = None;
     let outcome = match timeout(limit, pending).await {
-        Ok(Ok(response)) => match response {
-            LeaseResponse::Granted { time, safe } => {
-                stream.round_trip.took(clock::now().saturating_duration_since(sent));
-                lease.extend(sent + time, ahead);
-                lease.set_safe(safe);
-                granted = Some(time);
-                "granted"
+        Ok(Ok(RenewalResponse { lease: response, impairments })) => {
+            if impairments.contains_key(&peers.node()) {
+                lease.set_safe(false);
             }
-            LeaseResponse::Rejected => "rejected",
-        },
+            failure_detector.announced(impairments, clock::now());
+            match response {
+                LeaseResponse::Granted { time, safe } => {
+                    stream.round_trip.took(clock::now().saturating_duration_since(sent));
+                    lease.extend(sent + time, ahead);
+                    lease.set_safe(safe);
+                    granted = Some(time);
+                    "granted"
+                }
+                LeaseResponse::Rejected => "rejected",
+            }
+        }
         Ok(Err(_)) => "unreachable",
         Err(_) => "timeout",
     };

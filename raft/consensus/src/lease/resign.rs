@@ -1,6 +1,7 @@
 //! Makes an unhealthy leader step down. A leader whose disk has stalled still sends heartbeats, so
 //! no other node would start an election. The leader therefore transfers leadership if its log is
-//! not being synced and applied, or if it has declined its own lease.
+//! not being synced and applied, or if it is impaired. A transfer also stops the heartbeats, so the
+//! others hold an election even if the request for the transfer cannot reach them.
 
 use std::time::Duration;
 
@@ -28,7 +29,10 @@ pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
         let (observer, now) = (&handle.shared.observer, clock::now());
         marks.record(now, observer.last_log().unwrap_or(0), within);
         let keeps_up = observer.applied() >= marks.due(now, within);
-        if (keeps_up && !handle.shared.lease.is_declined()) || Instant::now() < next_try {
+        let (me, impairments) = (handle.shared.peers.node(), handle.impairments());
+        let is_unfit =
+            handle.shared.lease.is_declined() || handle.shared.failure_detector.excludes(me);
+        if (keeps_up && !is_unfit) || Instant::now() < next_try {
             continue;
         }
         next_try = Instant::now() + PAUSE;
@@ -37,12 +41,12 @@ pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
         let leads =
             status.quorum_age.is_some_and(|age| age < handle.shared.peers.tuning().election_max);
         let others = status.lag.iter().filter(|(node, _)| status.voters.contains(node));
-        let Some((next, _)) = others.min_by_key(|(_, lag)| **lag).filter(|_| leads) else {
-            continue;
-        };
+        let best = others.min_by_key(|(node, lag)| (impairments.contains_key(node), **lag));
+        let Some((next, _)) = best.filter(|_| leads) else { continue };
+        let why = impairments.get(&me).map_or("cannot commit its log".into(), ToString::to_string);
         tracing::error!(
             event = "leader.resigning", to = %next,
-            "transferring leadership: this node's disk has stalled, or it cannot reach its SIP peers"
+            "transferring leadership: this node {why}"
         );
         if let Err(error) = handle.transfer_leader(*next).await {
             tracing::warn!(event = "leader.transfer_failed", %error, "failed to transfer leadership");

@@ -17,12 +17,13 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
 use crate::join::service::join_rpc_client::JoinRpcClient;
-use crate::lease::MaxLease;
+use crate::lease::{MaxLease, Paths};
 use crate::network::delayed_followers::Followers;
 use crate::network::exchange::ExchangePool;
 use crate::network::service::raft_client::RaftClient;
 use crate::network::wire::{Envelope, Propose, ProposeResponse};
 use crate::options::{RaftOptions, RaftTuning};
+use crate::proposal::LocalHorizon;
 use crate::time::ClusterTime;
 
 /// Adds this node's credentials and lease duration to every request.
@@ -71,6 +72,8 @@ struct PeersShared {
     /// Bounded, because addresses come only from the membership and the configuration.
     channels: Mutex<HashMap<(SocketAddr, Lane), Channel>>,
     followers: Followers,
+    horizon: LocalHorizon,
+    paths: Paths,
     /// One pool for each member.
     proposals: Mutex<HashMap<SocketAddr, ExchangePool<Propose, ProposeResponse>>>,
     #[cfg(test)]
@@ -99,6 +102,8 @@ impl Peers {
             time: ClusterTime::new(options.wall.clone()),
             channels: Mutex::default(),
             followers: Followers::default(),
+            horizon: LocalHorizon::default(),
+            paths: Paths::new(options.tuning.lease_request_timeout / 2),
             proposals: Mutex::default(),
             #[cfg(test)]
             cut: Mutex::default(),
@@ -121,6 +126,14 @@ impl Peers {
 
     pub(crate) fn time(&self) -> &ClusterTime {
         &self.shared.time
+    }
+
+    pub(crate) fn horizon(&self) -> &LocalHorizon {
+        &self.shared.horizon
+    }
+
+    pub(crate) fn paths(&self) -> &Paths {
+        &self.shared.paths
     }
 
     pub(crate) fn followers(&self) -> &Followers {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::BoxStream;
-use holdline_model::CertifiedNode;
+use holdline_model::{CertifiedNode, NodeId};
 use holdline_rpc::{ActiveFormat, ClusterSecret, RpcAuthenticator, certified};
 use openraft::raft;
 use tokio::sync::Semaphore;
@@ -117,17 +117,20 @@ impl RaftService {
             holdline_metrics::proposal_forwards_rejected_total().increment(1);
             return Ok(ProposeResponse::Busy);
         };
-        let limit = self.peers.tuning().propose_timeout;
-        Ok(proposal::write_forwarded(&self.raft, proposal, limit).await)
+        Ok(proposal::write_forwarded(&self.raft, &self.peers, proposal).await)
     }
 
     fn lease(
         &self,
         identity: Option<CertifiedNode>,
         request: LeaseRequest,
-    ) -> Result<LeaseResponse, Status> {
-        let from = request.from;
-        let request = self.open(identity, request)?;
+    ) -> Result<wire::RenewalResponse, Status> {
+        let lease = self.decide_lease(request.from, self.open(identity, request)?);
+        let impairments = self.failure_detector.found_impairments(clock::now());
+        Ok(wire::RenewalResponse { lease, impairments })
+    }
+
+    fn decide_lease(&self, from: NodeId, request: wire::LeaseRenewal) -> LeaseResponse {
         let acked = self.observer.quorum_acked();
         // A quorum acknowledgement from before this machine was paused is older than the monotonic
         // clock shows.
@@ -135,8 +138,8 @@ impl RaftService {
         let now = clock::now();
         // Record the request before granting it, so that no lease outlasts what the failure
         // detector assumes.
-        if !self.failure_detector.on_lease_request(from, request.applied, now) {
-            return Ok(LeaseResponse::Rejected);
+        if !self.failure_detector.on_lease_request(from, request.applied, request.report, now) {
+            return LeaseResponse::Rejected;
         }
         self.origins.record_proposals(
             from,
@@ -147,7 +150,7 @@ impl RaftService {
         let tuning = self.peers.tuning();
         let votes = self.observer.leadership().voters.contains(&from);
         let safe = votes && ready(self.observer.last_log(), request.applied);
-        Ok(grant(acked, now, tuning.election_max, tuning.lease, safe))
+        grant(acked, now, tuning.election_max, tuning.lease, safe)
     }
 }
 
@@ -276,7 +279,7 @@ impl Raft for RaftService {
         Ok(Response::new(exchange::serve(request.into_inner(), handler)))
     }
 
-    type LeasesStream = BoxStream<'static, Result<LeaseResponse, Status>>;
+    type LeasesStream = BoxStream<'static, Result<wire::RenewalResponse, Status>>;
 
     async fn leases(
         &self,
@@ -285,6 +288,10 @@ impl Raft for RaftService {
         let (this, identity) = (self.clone(), certified(&request));
         let handler = move |request| std::future::ready(this.lease(identity, request));
         Ok(Response::new(exchange::serve(request.into_inner(), handler)))
+    }
+
+    async fn path_probe(&self, request: Request<wire::PathProbe>) -> Result<Response<()>, Status> {
+        self.take(request).map(|_padding| Response::new(()))
     }
 
     async fn members(

@@ -2,6 +2,7 @@
 //!
 //! Invariant: the order of fields and variants defines the wire format.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use holdline_storage::{CdrBatch, CdrRange};
 use openraft::raft;
 use serde::{Deserialize, Serialize};
 
+use crate::lease::{Impairment, SelfReport};
 use crate::membership::{ChangeError, ChangedMembership, MemberChange};
 use crate::time::TimeCertainty;
 use crate::types::{self, TypeConfig};
@@ -34,6 +36,9 @@ pub(crate) type SnapshotResult = raft::SnapshotResponse<TypeConfig>;
 pub(crate) type Propose = Envelope<Proposal>;
 pub(crate) type LeaseRequest = Envelope<LeaseRenewal>;
 pub(crate) type Probe = Envelope<()>;
+/// The body is padding.
+pub(crate) type PathProbe = Envelope<Bytes>;
+pub(crate) type PathProbeResponse = ();
 pub(crate) type MembershipRequest = Envelope<MemberChange>;
 pub(crate) type MembershipResponse = Result<ChangedMembership, ChangeError>;
 pub(crate) type CdrRequest = Envelope<CdrRange>;
@@ -83,8 +88,10 @@ pub(crate) struct SnapshotWanted {
 pub(crate) struct Proposal {
     /// How long the sender waits for the response, in milliseconds.
     pub(crate) budget_ms: u64,
-    /// The encoded commands.
-    pub(crate) commands: Vec<Bytes>,
+    /// The commit index that the sender had seen when it first sent the commands.
+    pub(crate) seen: u64,
+    /// The encoded commands, with their IDs.
+    pub(crate) commands: Vec<(u64, Bytes)>,
 }
 
 /// The leader's response to a [`Proposal`].
@@ -93,6 +100,8 @@ pub(crate) enum ProposeResponse {
     /// One reply for each command. `None` or a missing element means that the command must be
     /// retried.
     Decided(Vec<Option<Reply>>),
+    /// The proposal was too old when it was committed at `index`, and had no effect.
+    Expired { index: u64 },
     /// This node is not the leader. Nothing was proposed.
     NotLeader,
     /// The leader is overloaded. Nothing was proposed.
@@ -100,17 +109,27 @@ pub(crate) enum ProposeResponse {
 }
 
 /// A request to renew the sender's lease.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LeaseRenewal {
-    /// The sender's applied index, or `None` if it has applied nothing or declines a lease.
+    /// The sender's applied index, or `None` if it has applied nothing.
     pub(crate) applied: Option<u64>,
+    pub(crate) report: SelfReport,
     /// The number of commands that the sender has proposed since its last request.
     pub(crate) proposed: u64,
     /// The sender's minimum recent round-trip time to the leader, in microseconds.
     pub(crate) round_trip_us: u64,
 }
 
-/// The leader's response to a lease request.
+/// The leader's response to a [`LeaseRenewal`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RenewalResponse {
+    pub(crate) lease: LeaseResponse,
+    /// All impaired members. They are sent here because this message is small enough to arrive when
+    /// gossip does not.
+    pub(crate) impairments: BTreeMap<NodeId, Impairment>,
+}
+
+/// The leader's decision on a lease request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum LeaseResponse {
     Granted {
@@ -119,8 +138,8 @@ pub(crate) enum LeaseResponse {
         /// The node is a voter and caught up, so calls may fail over to it.
         safe: bool,
     },
-    /// This node is not the leader or has not reached a quorum recently, or the requester is fenced
-    /// or has not applied the entries that a lease requires.
+    /// This node is not the leader or has not reached a quorum recently, or the requester is fenced,
+    /// is impaired or has not applied the entries that a lease requires.
     Rejected,
 }
 

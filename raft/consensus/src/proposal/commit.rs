@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::RaftInstance;
 use crate::clock;
-use crate::leadership::Leadership;
+use crate::leadership::{Leadership, RaftObserver};
 use crate::network::peers::Peers;
 use crate::proposal::queue::PendingProposal;
 use crate::proposal::{UnknownOutcome, local, to_leader};
@@ -19,6 +19,7 @@ use crate::types::CommandBatch;
 #[derive(Clone)]
 pub(super) struct Decider {
     raft: RaftInstance,
+    observer: RaftObserver,
     peers: Peers,
     leadership: watch::Receiver<Leadership>,
 }
@@ -28,6 +29,10 @@ pub(super) enum CommitAttempt {
     /// One reply for each command. `None` or a missing element means that the command must be
     /// retried.
     Decided(Vec<Option<Reply>>),
+    /// The batch was too old when it was committed at `index`, so this attempt had no effect.
+    Expired { index: u64 },
+    /// No leader was known, so nothing was sent.
+    NoLeader,
     /// The outcome is unknown. Retry after a pause or a leader change.
     Unknown,
     /// This node's Raft has stopped.
@@ -43,7 +48,7 @@ impl Decider {
         peers: Peers,
         leadership: watch::Receiver<Leadership>,
     ) -> Self {
-        Self { raft, peers, leadership }
+        Self { observer: RaftObserver::new(&raft), raft, peers, leadership }
     }
 
     /// Retries until every proposal in the batch has a reply or has timed out.
@@ -54,15 +59,30 @@ impl Decider {
     ) {
         // The proposer of an expired proposal has either retried it or no longer needs it.
         batch = drop_overdue(batch).await;
+        // Apply recognizes copies only if they carry the same `seen`, so it must not change once an
+        // attempt may have taken effect.
+        let (mut seen, mut in_doubt) = (0, false);
         while !batch.is_empty() {
+            if !in_doubt {
+                seen = self.observer.committed().unwrap_or(0).max(seen);
+            }
             let attempt = tokio::select! {
                 biased;
-                attempt = self.attempt(&batch) => attempt,
+                attempt = self.attempt(seen, &batch) => attempt,
                 () = cancel.cancelled() => CommitAttempt::Stopped,
             };
+            in_doubt |= matches!(attempt, CommitAttempt::Decided(_) | CommitAttempt::Unknown);
             batch = match attempt {
+                CommitAttempt::Expired { .. } if in_doubt => {
+                    give_up(batch, |_| Some(UnknownOutcome::Expired)).await
+                }
+                // This node lags behind the log.
+                CommitAttempt::Expired { index } => {
+                    seen = index;
+                    batch
+                }
                 CommitAttempt::Decided(replies) => complete(batch, replies).await,
-                CommitAttempt::Unknown => batch,
+                CommitAttempt::NoLeader | CommitAttempt::Unknown => batch,
                 CommitAttempt::Stopped => give_up(batch, |_| Some(UnknownOutcome::Stopped)).await,
             };
             batch = drop_overdue(batch).await;
@@ -75,32 +95,35 @@ impl Decider {
         }
     }
 
-    async fn attempt(&mut self, batch: &[PendingProposal]) -> CommitAttempt {
+    async fn attempt(&mut self, seen: u64, batch: &[PendingProposal]) -> CommitAttempt {
         let now = clock::now();
         let limit = batch.iter().map(|pending| pending.deadline).max();
         let limit = limit.map_or(Duration::ZERO, |at| at.saturating_duration_since(now));
         let Leadership { term, leader, is_me, .. } = *self.leadership.borrow_and_update();
-        let commands = batch.iter().map(|pending| pending.command.clone()).collect();
-        let batch = CommandBatch { commands };
+        let commands = batch.iter().map(|it| (it.id, it.command.clone())).collect();
+        let batch = CommandBatch { seen, horizon: 0, commands };
         let mut watch = self.leadership.clone();
         // Stop waiting for the old leader as soon as the term or the leader changes.
         let moved = watch.wait_for(|seen| seen.term != term || seen.leader != leader);
+        let unknown = || {
+            if leader.is_some() || is_me { CommitAttempt::Unknown } else { CommitAttempt::NoLeader }
+        };
         let tried = async {
             match leader {
-                _ if is_me => local::write(&self.raft, batch, limit).await,
+                _ if is_me => local::write(&self.raft, &self.peers, batch, limit).await,
                 Some((node, address)) => {
                     to_leader::send(&self.peers, node, address, limit, batch).await
                 }
                 None => {
                     tokio::time::sleep(limit).await;
-                    CommitAttempt::Unknown
+                    unknown()
                 }
             }
         };
         tokio::select! {
             biased;
             attempt = tried => attempt,
-            _ = moved => CommitAttempt::Unknown,
+            _ = moved => unknown(),
         }
     }
 }

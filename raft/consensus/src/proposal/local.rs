@@ -8,6 +8,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use tokio::time::timeout;
 
 use crate::RaftInstance;
+use crate::network::peers::Peers;
 use crate::proposal::commit::CommitAttempt;
 use crate::types::CommandBatch;
 
@@ -17,17 +18,22 @@ use crate::types::CommandBatch;
 /// committed.
 pub(super) async fn write(
     raft: &RaftInstance,
-    batch: CommandBatch,
+    peers: &Peers,
+    mut batch: CommandBatch,
     limit: Duration,
 ) -> CommitAttempt {
     if let Some(replies) = reject_malformed(&batch) {
         return CommitAttempt::Decided(replies);
     }
+    batch.horizon = peers.horizon().get();
     let Ok(written) = timeout(limit, raft.client_write(batch)).await else {
         return CommitAttempt::Unknown;
     };
     match written {
-        Ok(written) => CommitAttempt::Decided(written.data.0.into_iter().map(Some).collect()),
+        Ok(written) => match written.data.0 {
+            Some(replies) => CommitAttempt::Decided(replies.into_iter().map(Some).collect()),
+            None => CommitAttempt::Expired { index: written.log_id.index },
+        },
         Err(RaftError::Fatal(_)) => CommitAttempt::Stopped,
         Err(RaftError::APIError(error)) => match error {
             ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_) => {
@@ -46,13 +52,13 @@ pub(super) async fn write(
 /// A committed entry that cannot be decoded would stop every replica, so this check covers the
 /// leader's own commands as well as those from peers.
 fn reject_malformed(batch: &CommandBatch) -> Option<Vec<Option<Reply>>> {
-    let error = batch.commands.iter().find_map(|bytes| decode_command(bytes).err())?;
+    let error = batch.commands.iter().find_map(|(_, bytes)| decode_command(bytes).err())?;
     tracing::error!(
         event = "proposal.malformed", %error,
         "rejected a proposed command that this node cannot decode: check that all nodes run compatible versions"
     );
     let what = "the encoding of a command".to_owned();
     let rejection = Reply::Rejected(Rejection::OutOfBounds { what });
-    let replies = batch.commands.iter().map(|bytes| decode_command(bytes).err());
+    let replies = batch.commands.iter().map(|(_, bytes)| decode_command(bytes).err());
     Some(replies.map(|error| error.map(|_| rejection.clone())).collect())
 }

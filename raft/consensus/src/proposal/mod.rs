@@ -10,12 +10,14 @@
 //!
 //! If the outcome of a write is unknown (the leader died, was deposed or does not respond), the
 //! write is retried until `propose_timeout`, at the new leader if there is one. This is safe
-//! because apply returns the original reply for a duplicate command.
+//! because apply returns the original reply for a duplicate command, and rejects a copy that
+//! arrives too late to be recognized ([`horizon`]).
 //!
 //! On the leader, batches forwarded by followers bypass the queue (`from_peer`).
 
 mod commit;
 mod from_peer;
+mod horizon;
 mod interval;
 mod local;
 mod queue;
@@ -24,5 +26,6 @@ mod to_leader;
 mod writer;
 
 pub(crate) use from_peer::write_forwarded;
+pub(crate) use horizon::LocalHorizon;
 pub(crate) use queue::Proposals;
 pub use reply::{DecidedProposal, ProposeError, ReplyTo, SubmitError, UnknownOutcome};

@@ -1,5 +1,8 @@
 //! The bounded queue in front of the proposal writer.
 
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -25,11 +28,15 @@ pub(crate) struct Proposals {
     limit: usize,
     timeout: Duration,
     proposed: ProposalCount,
+    /// The ID of the next command. It starts at a random value, so that nodes and restarts differ.
+    next_id: Arc<AtomicU64>,
 }
 
 /// A proposal that is queued or being written.
 #[derive(Debug)]
 pub(super) struct PendingProposal {
+    /// Identifies the command in all attempts to commit it.
+    pub(super) id: u64,
     /// The encoded command.
     pub(super) command: Bytes,
     pub(super) reply_to: ReplyTo,
@@ -54,7 +61,8 @@ impl Proposals {
         let decider = Decider::new(raft.clone(), peers.clone(), leadership.clone());
         let writer = ProposalWriter::new(decider, tuning.propose_writes, tuning.propose_interval);
         tasks.spawn(writer.run(waiting, cancel.clone()));
-        Self { queue, limit, timeout: tuning.propose_timeout, proposed }
+        let next_id = Arc::new(AtomicU64::new(RandomState::new().hash_one(peers.node())));
+        Self { queue, limit, timeout: tuning.propose_timeout, proposed, next_id }
     }
 
     /// Queues a command without waiting. Its outcome is sent to `reply_to`.
@@ -65,6 +73,7 @@ impl Proposals {
         let encoded = codec::encode_command(command)?.into();
         let submitted = clock::now();
         self.push(PendingProposal {
+            id: self.next_id.fetch_add(1, Ordering::Relaxed),
             command: encoded,
             reply_to,
             submitted,

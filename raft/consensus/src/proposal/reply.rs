@@ -33,6 +33,9 @@ pub enum UnknownOutcome {
     /// No leader responded in time.
     #[error("no quorum committed the command within {after:?}; it may still take effect")]
     TimedOut { after: Duration },
+    /// A retry was too old to be applied, and an earlier attempt has no known outcome.
+    #[error("the command expired while it was being retried; it may have taken effect before")]
+    Expired,
     /// This node is stopping.
     #[error("the node is stopping; the command may still take effect")]
     Stopped,

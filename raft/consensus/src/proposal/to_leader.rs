@@ -23,11 +23,13 @@ pub(super) async fn send(
     if peers.is_cut(leader) {
         return CommitAttempt::Unknown;
     }
-    let proposal = Proposal { budget_ms: millis::whole(limit), commands: batch.commands };
+    let proposal =
+        Proposal { budget_ms: millis::whole(limit), seen: batch.seen, commands: batch.commands };
     let call = peers.propose(address, peers.envelope(leader, proposal));
     let (attempt, label) = match timeout(limit, call).await {
         Ok(Ok(response)) => match response {
             ProposeResponse::Decided(replies) => (CommitAttempt::Decided(replies), "decided"),
+            ProposeResponse::Expired { index } => (CommitAttempt::Expired { index }, "expired"),
             ProposeResponse::NotLeader => (CommitAttempt::Unknown, "not_leader"),
             ProposeResponse::Busy => (CommitAttempt::Unknown, "busy"),
         },

@@ -6,8 +6,9 @@
 
 use std::io;
 
+use holdline_apply::Proposal;
 use holdline_codec::{CodecError, decode_command};
-use holdline_model::{Command, limits};
+use holdline_model::limits;
 
 use crate::types::CommandBatch;
 
@@ -31,14 +32,16 @@ enum Defect {
 }
 
 /// Decodes all commands of the entry at `index`, or fails with [`io::ErrorKind::InvalidData`].
-pub(super) fn commands(index: u64, batch: &CommandBatch) -> io::Result<Vec<Command>> {
+pub(super) fn proposal(index: u64, batch: &CommandBatch) -> io::Result<Proposal> {
     let fail =
         |defect| io::Error::new(io::ErrorKind::InvalidData, UndecodableEntry { index, defect });
     if batch.commands.len() > limits::MAX_BATCH_COMMANDS {
         return Err(fail(Defect::TooManyCommands(batch.commands.len())));
     }
-    let decoded = batch.commands.iter().enumerate().map(|(position, bytes)| {
-        decode_command(bytes).map_err(|error| fail(Defect::Command { position, error }))
+    let decoded = batch.commands.iter().enumerate().map(|(position, (id, bytes))| {
+        let command = decode_command(bytes).map(|command| (*id, command));
+        command.map_err(|error| fail(Defect::Command { position, error }))
     });
-    decoded.collect()
+    let commands = decoded.collect::<io::Result<_>>()?;
+    Ok(Proposal { seen: batch.seen, horizon: batch.horizon, commands })
 }

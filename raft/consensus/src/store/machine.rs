@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{Stream, TryStreamExt};
-use holdline_apply::{Action, LogPosition, apply};
+use holdline_apply::{Action, apply_proposal};
 use holdline_metrics::{Counter, Histogram};
 use holdline_storage::{StateBatch, StateStore};
 use openraft::entry::RaftEntry;
@@ -136,13 +136,15 @@ impl ApplyWork {
 
     fn apply(&mut self, batch: &CommandBatch) -> io::Result<Replies> {
         let index = self.last.index;
-        let mut replies = Vec::with_capacity(batch.commands.len());
-        for (position, command) in (0_u32..).zip(&decode::commands(index, batch)?) {
-            let position = LogPosition { index, position };
-            let reply = apply(&mut self.batch, position, command, &mut self.actions);
-            replies.push(reply.map_err(io::Error::other)?);
+        let proposal = decode::proposal(index, batch)?;
+        let replies = apply_proposal(&mut self.batch, index, &proposal, &mut self.actions)
+            .map_err(io::Error::other)?;
+        match &replies {
+            Some(replies) => self.commands += replies.len(),
+            None => {
+                holdline_metrics::proposals_expired_total().increment(batch.commands.len() as u64);
+            }
         }
-        self.commands += replies.len();
         Ok(Replies(replies))
     }
 }

@@ -44,8 +44,9 @@ mod tests {
 
     #[test]
     fn log_entries_round_trip() {
-        let commands = vec![Bytes::from_static(b"ab"), Bytes::from_static(b"c")];
-        let entry = LogEntry::new(log_id(), EntryPayload::Normal(CommandBatch { commands }));
+        let commands = vec![(1, Bytes::from_static(b"ab")), (2, Bytes::from_static(b"c"))];
+        let batch = CommandBatch { seen: 290, horizon: 100, commands };
+        let entry = LogEntry::new(log_id(), EntryPayload::Normal(batch));
         let bytes = to_bytes(&entry).unwrap();
         assert_eq!(from_bytes::<LogEntry>(&bytes).unwrap(), entry);
     }

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use holdline_apply::{LogPosition, apply};
+use holdline_apply::apply_proposal;
 use holdline_model::{Command, Reply};
 use holdline_storage::{StateReader, StateStore};
 use openraft::EntryPayload;
@@ -22,7 +22,7 @@ pub struct Replay {
 #[derive(Clone, Debug)]
 pub struct ReplayedEntry {
     pub index: u64,
-    /// The entry's commands, each with its reply.
+    /// The entry's commands, each with its reply. Empty if they had expired.
     pub commands: Vec<(Command, Reply)>,
 }
 
@@ -51,11 +51,11 @@ impl Replay {
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(entries) => {
-                for (position, command) in (0_u32..).zip(decode::commands(id.index, &entries)?) {
-                    let position = LogPosition { index: id.index, position };
-                    let reply = apply(&mut batch, position, &command, &mut Vec::new());
-                    commands.push((command, reply.map_err(io::Error::other)?));
-                }
+                let proposal = decode::proposal(id.index, &entries)?;
+                let replies = apply_proposal(&mut batch, id.index, &proposal, &mut Vec::new());
+                let replies = replies.map_err(io::Error::other)?.unwrap_or_default();
+                let proposed = proposal.commands.into_iter().map(|(_, command)| command);
+                commands.extend(proposed.zip(replies));
             }
             EntryPayload::Membership(membership) => {
                 let stored = StoredMembership::new(Some(id), membership);

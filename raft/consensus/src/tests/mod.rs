@@ -8,6 +8,7 @@ mod access;
 mod calls;
 mod cluster;
 mod founding;
+mod late;
 mod latency;
 mod leases;
 mod members;

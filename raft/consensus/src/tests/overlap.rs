@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use crate::clock::{self, ClockOffsets};
 use crate::lease::{
     Contact, FailureDetector, Lease, LeaseTimes, Liveness, LivenessProbe, MaxLease, ProbeOutcome,
-    grant, verdict,
+    SelfReport, grant, verdict,
 };
 use crate::network::wire::LeaseResponse;
 use crate::options::RaftTuning;
@@ -172,8 +172,8 @@ proptest! {
         let kept = NumberFile::new(directory.path(), "LEASE");
         let failure_detector = FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap());
         failure_detector.lead(3, at(0), Some(10), [NODE].into_iter());
-        prop_assert!(!failure_detector.on_lease_request(NODE, Some(9), at(1)), "it has not applied the entries of earlier terms");
-        prop_assert!(failure_detector.on_lease_request(NODE, Some(10), at(2)));
+        prop_assert!(!failure_detector.on_lease_request(NODE, Some(9), SelfReport::default(), at(1)), "it has not applied the entries of earlier terms");
+        prop_assert!(failure_detector.on_lease_request(NODE, Some(10), SelfReport::default(), at(2)));
         let probed_at = 2 + 150;
         prop_assert_eq!(failure_detector.nodes_to_probe(at(probed_at)), vec![NODE]);
         failure_detector.probed(NODE, at(probed_at), ProbeOutcome::Failed);
@@ -181,9 +181,9 @@ proptest! {
         let fenced = failure_detector.fence(NODE, false, now);
         prop_assert_eq!(fenced, silent >= 350, "silent for {} ms", silent);
         if fenced {
-            prop_assert!(!failure_detector.on_lease_request(NODE, Some(1_000), now), "the fence is active");
+            prop_assert!(!failure_detector.on_lease_request(NODE, Some(1_000), SelfReport::default(), now), "the fence is active");
             failure_detector.unfence(NODE, Some(20));
-            prop_assert_eq!(failure_detector.on_lease_request(NODE, Some(applied), now), applied >= 20);
+            prop_assert_eq!(failure_detector.on_lease_request(NODE, Some(applied), SelfReport::default(), now), applied >= 20);
         }
     }
 }

@@ -26,13 +26,17 @@ fn admit(number: u64) -> Bytes {
     holdline_codec::encode_command(&calls::admit(number)).unwrap().into()
 }
 
+fn batch(commands: Vec<Bytes>) -> CommandBatch {
+    CommandBatch { commands: (0..).zip(commands).collect(), ..CommandBatch::default() }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_undecodable_entry_stops_the_node_without_being_applied() {
     let cluster = Cluster::formed(Kind::Memory, 1, slow_tuning()).await;
     let node = cluster.handle(cluster.leader().await);
     let before = node.applied_index().unwrap();
     // Writing to openraft directly bypasses the leader's validation.
-    let batch = CommandBatch { commands: vec![admit(1), Bytes::from_static(MALFORMED)] };
+    let batch = batch(vec![admit(1), Bytes::from_static(MALFORMED)]);
     let written = timeout(TIMEOUT, node.shared.raft.client_write(batch)).await.unwrap();
     assert!(written.is_err(), "{written:?}");
     let stopped = timeout(TIMEOUT, node.fatal()).await.unwrap().to_string();
@@ -50,8 +54,8 @@ async fn the_leader_rejects_a_malformed_proposal_from_a_peer() {
     let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let peers = &cluster.handle(follower).shared.peers;
-    let commands = vec![admit(1), Bytes::from_static(MALFORMED)];
-    let proposal = peers.envelope(leader, Proposal { budget_ms: 10_000, commands });
+    let commands = vec![(1, admit(1)), (2, Bytes::from_static(MALFORMED))];
+    let proposal = peers.envelope(leader, Proposal { budget_ms: 10_000, seen: 0, commands });
     let response = peers.propose(cluster.members[&leader].rpc, proposal).await.unwrap();
     let ProposeResponse::Decided(replies) = response else { panic!("{response:?}") };
     let what = "the encoding of a command".to_owned();
@@ -72,7 +76,7 @@ fn replay_fails_on_an_undecodable_or_oversized_entry() {
     let oversized = vec![admit(1); limits::MAX_BATCH_COMMANDS + 1];
     for commands in [vec![Bytes::from_static(MALFORMED)], oversized] {
         let id = LogId::new(LeaderId { term: 1, node_id: NodeId(1) }, 7);
-        let entry = LogEntry::new(id, EntryPayload::Normal(CommandBatch { commands }));
+        let entry = LogEntry::new(id, EntryPayload::Normal(batch(commands)));
         let error = replay.apply(&to_bytes(&entry).unwrap()).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidData);
         assert!(error.to_string().contains("cannot decode Raft log entry 7"), "{error}");

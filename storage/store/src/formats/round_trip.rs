@@ -32,6 +32,8 @@ fn records_round_trip() {
     check(&samples::alarm::table());
     check(&samples::alarm::event());
     check(&user());
+    check(&proposal::Horizon(7));
+    check(&proposal::RememberedReply(Reply::At(7)));
     check(&cdr_retention());
     check(&RegistrarTotals { users: 3, bindings: 4 });
     let former = FormerContact { key: "k".to_owned(), contact: "sip:b@h".to_owned() };

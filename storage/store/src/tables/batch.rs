@@ -12,14 +12,14 @@ use holdline_codec as codec;
 use holdline_limit::{LimitState, LimitTable};
 use holdline_model::{
     Aor, CallId, CallRecord, Cdr, CdrId, CdrRetention, ClusterRecord, ConfigVersion,
-    DisabledTrunks, Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
+    DisabledTrunks, Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord,
     RegistrarTotals, SlotId, SlotRecord, State, UserRecord,
 };
 use serde::Serialize;
 
 use crate::engine::{EngineBatch, KeyRange, ScanOrder, Table};
 use crate::tables::keyed::KeyedWrites;
-use crate::tables::reader::{read_phase, read_written_call};
+use crate::tables::reader::read_written_call;
 use crate::tables::registrar::RegistrarWrites;
 use crate::tables::store::StateShared;
 use crate::tables::unwritten::BatchWrites;
@@ -307,13 +307,6 @@ impl State for StateBatch {
         match self.shared.recent().take(call) {
             Some(recent) => Ok(Some(*recent)),
             None => read_written_call(&self.shared, call),
-        }
-    }
-
-    fn phase(&self, call: CallId) -> Result<Option<Phase>, StateError> {
-        match self.writes.calls.get(&call) {
-            Some(written) => Ok(written.as_ref().map(|record| record.phase)),
-            None => read_phase(&self.shared, call),
         }
     }
 

@@ -9,7 +9,7 @@ use holdline_codec::decode_prefix;
 use holdline_limit::LimitTable;
 use holdline_model::{
     Aor, CallId, CallRecord, CdrId, CdrRetention, ClusterRecord, ConfigVersion, DisabledTrunks,
-    Format, IdentifierKey, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
+    Format, IdentifierKey, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord,
     RegistrarTotals, SlotId, SlotRecord, State as _, UserRecord,
 };
 
@@ -404,19 +404,6 @@ pub(super) fn read_written_call(
     let key = calls::key(shared.group, call);
     let bytes = shared.raw_engine().get(Table::Calls, &key)?;
     bytes.map(|bytes| calls::decode(&key, &bytes)).transpose()
-}
-
-/// Reads the committed phase of a call without decoding the rest of its record.
-pub(super) fn read_phase(shared: &StateShared, call: CallId) -> Result<Option<Phase>, StateError> {
-    if let Some(unwritten) = shared.unwritten().phase(call) {
-        return Ok(unwritten);
-    }
-    let key = calls::key(shared.group, call);
-    let Some(bytes) = shared.raw_engine().get(Table::Calls, &key)? else { return Ok(None) };
-    match decode_prefix::<CallHead>(&bytes) {
-        Ok(head) => Ok(Some(head.phase)),
-        Err(cause) => Err(StateError::Corrupt { table: Table::Calls, key: key.to_vec(), cause }),
-    }
 }
 
 /// Returns the smallest key after `key`.

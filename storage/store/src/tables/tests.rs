@@ -112,7 +112,6 @@ proptest! {
             };
             let id = call_id(7, nonce);
             let mut batch = store.batch();
-            prop_assert_eq!(batch.phase(id).unwrap(), expected.get(&nonce).copied());
             let known = batch.call(id).unwrap().map(|record| record.phase);
             prop_assert_eq!(known, expected.get(&nonce).copied());
             match step {
@@ -501,22 +500,20 @@ fn a_call_is_identical_in_memory_and_on_disk() {
         batch.put_call(call(id, phase)).unwrap();
         batch.commit(b"1").unwrap();
         assert_eq!(store.batch().call(id).unwrap(), Some(call(id, phase)), "while buffered");
-        assert_eq!(store.batch().phase(id).unwrap(), Some(phase));
         store.write_out().unwrap();
         // The first read may take the record from the cache. Later reads go to the engine.
         let abandoned = store.batch();
         assert_eq!(abandoned.call(id).unwrap(), Some(call(id, phase)));
         assert_eq!(abandoned.call(id).unwrap(), Some(call(id, phase)));
-        assert_eq!(abandoned.phase(id).unwrap(), Some(phase));
         assert_eq!(store.batch().call(id).unwrap(), Some(call(id, phase)));
         assert_eq!(open(&engine).0.batch().call(id).unwrap(), Some(call(id, phase)));
     }
     let mut batch = store.batch();
     batch.delete_call(id).unwrap();
-    assert_eq!((batch.call(id).unwrap(), batch.phase(id).unwrap()), (None, None));
+    assert_eq!(batch.call(id).unwrap(), None);
     batch.commit(b"2").unwrap();
     let after = store.batch();
-    assert_eq!((after.call(id).unwrap(), after.phase(id).unwrap()), (None, None));
+    assert_eq!(after.call(id).unwrap(), None);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use holdline_limit::{LimitRecord, TableChange};
-use holdline_model::{CallId, CallRecord, CdrId, GroupId, Millis, Phase};
+use holdline_model::{CallId, CallRecord, CdrId, GroupId, Millis};
 
 use crate::engine::{EngineBatch, Table};
 use crate::tables::{StateError, applied_key, calls, cdrs, expiry, limits};
@@ -149,10 +149,5 @@ impl UnwrittenState {
     /// Returns a buffered call, or `Some(None)` if its deletion is buffered.
     pub(super) fn call(&self, call: CallId) -> Option<Option<&CallRecord>> {
         self.writes.calls.get(&call).map(Option::as_deref)
-    }
-
-    /// Returns the phase of a buffered call, or `Some(None)` if its deletion is buffered.
-    pub(super) fn phase(&self, call: CallId) -> Option<Option<Phase>> {
-        self.call(call).map(|record| record.map(|record| record.phase))
     }
 }

@@ -28,6 +28,10 @@ fn each_condition_is_found_with_its_subject() {
             "node_down node-3, quorum_at_risk cluster, takeover_stalled cluster",
         ),
         (|it, _, _| it.members[1].log_lag = Some(10_001), "replication_lag node-2"),
+        (
+            |it, _, _| it.members[1].impairment = Some(holdline_raft::Impairment::DiskStalled),
+            "node_impaired node-2",
+        ),
         (|it, _, _| it.members[1].lost = Some(LostMessages::Rpc), "rpc_unreachable node-2"),
         (|it, _, _| it.members[1].lost = Some(LostMessages::Gossip), "gossip_unreachable node-2"),
         (

@@ -1,0 +1,109 @@
+//! Applies a proposal at most once, however late or often the network delivers it.
+//!
+//! Age is measured in log positions, so no clock step can affect it. A proposal carries the commit
+//! index that its proposer had seen when it first sent it. It has expired if that index is below
+//! the [`Horizon`]. Until then a copy is recognized: a command for a call by the call's step or
+//! tombstone, and any other command by its ID.
+//!
+//! Invariant: a tombstone or a remembered reply is removed only together with an advance of the
+//! horizon beyond the proposals that it deduplicates.
+
+use holdline_limit::LimitState;
+use holdline_model::proposal::{Horizon, RememberedReply};
+use holdline_model::{Command, Reply, State};
+
+use crate::{Action, LogPosition, apply};
+
+/// The contents of a log entry.
+#[derive(Clone, Debug)]
+pub struct Proposal {
+    /// The commit index that the proposer had seen when it first sent the commands.
+    pub seen: u64,
+    /// The index to which the leader advances the horizon.
+    pub horizon: u64,
+    /// The commands, each with an ID that all of its copies share.
+    pub commands: Vec<(u64, Command)>,
+}
+
+/// Applies the entry at `index`. Returns a reply for each command, or `None` if the proposal has
+/// expired and no command was applied.
+///
+/// # Errors
+/// As for [`apply`].
+pub fn apply_proposal<S: LimitState>(
+    state: &mut S,
+    index: u64,
+    proposal: &Proposal,
+    actions: &mut Vec<Action>,
+) -> Result<Option<Vec<Reply>>, S::Error> {
+    // An index from the future belongs to another history.
+    if !(advance_horizon(state, proposal.horizon)?..index).contains(&proposal.seen) {
+        return Ok(None);
+    }
+    let mut replies = Vec::with_capacity(proposal.commands.len());
+    for (position, (id, command)) in (0_u32..).zip(&proposal.commands) {
+        let position = LogPosition { index, position };
+        replies.push(if matches!(command, Command::Call(_)) {
+            apply(state, position, command, actions)?
+        } else {
+            apply_once(state, position, (proposal.seen, *id), command, actions)?
+        });
+    }
+    Ok(Some(replies))
+}
+
+fn apply_once<S: LimitState>(
+    state: &mut S,
+    position: LogPosition,
+    (seen, id): (u64, u64),
+    command: &Command,
+    actions: &mut Vec<Action>,
+) -> Result<Reply, S::Error> {
+    let key = reply_key(seen, id);
+    if let Some(RememberedReply(reply)) = state.keyed(&key)? {
+        return Ok(reply);
+    }
+    let remembered = RememberedReply(apply(state, position, command, actions)?);
+    // A sweep in this entry may have advanced the horizon. A reply below it would never be removed.
+    if seen >= horizon(state)? {
+        state.put_keyed(&key, &remembered)?;
+    }
+    Ok(remembered.0)
+}
+
+/// Advances the horizon to at least `to`, removes the replies to the proposals that thereby expire,
+/// and returns the horizon.
+pub(crate) fn advance_horizon<S: State>(state: &mut S, to: u64) -> Result<u64, S::Error> {
+    let before = horizon(state)?;
+    if to <= before {
+        return Ok(before);
+    }
+    state.put_keyed(&[], &Horizon(to))?;
+    // Scanning from the old horizon skips the storage engine's markers of earlier deletions.
+    let (mut from, end) = (reply_key(before, 0), reply_key(to, 0));
+    loop {
+        let replies = state.scan_keyed::<RememberedReply>(&from, SCAN_LIMIT)?;
+        let is_last = replies.len() < SCAN_LIMIT;
+        for (key, _) in replies {
+            if key >= end {
+                return Ok(to);
+            }
+            state.delete_keyed::<RememberedReply>(&key)?;
+            from = key;
+        }
+        if is_last {
+            return Ok(to);
+        }
+    }
+}
+
+fn horizon<S: State>(state: &S) -> Result<u64, S::Error> {
+    Ok(state.keyed::<Horizon>(&[])?.unwrap_or_default().0)
+}
+
+fn reply_key(seen: u64, id: u64) -> Vec<u8> {
+    [seen.to_be_bytes(), id.to_be_bytes()].concat()
+}
+
+/// The number of remembered replies that are read at a time.
+const SCAN_LIMIT: usize = 64;

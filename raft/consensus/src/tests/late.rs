@@ -1,0 +1,36 @@
+//! Proposals that reach the leader late.
+
+use holdline_model::Reply;
+
+use super::calls;
+use super::cluster::{Cluster, Kind, eventually, slow_tuning};
+use crate::network::wire::{Proposal, ProposeResponse};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proposal_expires_by_age_and_a_new_leader_knows_it() {
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let (old, leader) = (cluster.leader().await, cluster.follower().await);
+    let seen = cluster.handle(old).applied_index().unwrap();
+    cluster.handle(old).propose(&calls::admit(1)).await.unwrap();
+    let horizon = cluster.handle(leader).shared.peers.horizon();
+    eventually("the horizon", || (horizon.get() > seen).then_some(())).await;
+    cluster.handle(old).transfer_leader(leader).await.unwrap();
+    assert_eq!(cluster.leader().await, leader);
+    let peers = &cluster.handle(old).shared.peers;
+    let commands = vec![(1, holdline_codec::encode_command(&calls::admit(2)).unwrap().into())];
+    let late = peers.envelope(leader, Proposal { budget_ms: 10_000, seen, commands });
+    let response = peers.propose(cluster.members[&leader].rpc, late).await.unwrap();
+    assert!(matches!(response, ProposeResponse::Expired { .. }), "{response:?}");
+    assert!(cluster.handle(leader).state().call(calls::call(2)).unwrap().is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proposal_that_expires_at_its_first_attempt_is_renewed() {
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    // No node has seen this index yet, as if the follower lagged far behind.
+    let next = cluster.handle(leader).applied_index().unwrap() + 1;
+    cluster.handle(leader).shared.peers.horizon().advance(next);
+    assert_eq!(cluster.handle(follower).propose(&calls::admit(1)).await.unwrap(), Reply::Done);
+    assert_eq!(cluster.handle(leader).applied_index(), Some(next + 1));
+}
