@@ -84,6 +84,10 @@ async fn documents(cluster: &Cluster) -> Vec<(&'static str, Value)> {
     for (path, document) in &mut all {
         if *path == "/v1/trunks/backup" {
             *document = document["disabled_since"].clone();
+        } else if *path == "/v1/cdrs/retention" {
+            // A restore pauses purging, and a grace period does not run while the cluster is down.
+            document["paused"].take();
+            document["pending"] = document["pending"]["retention_s"].take();
         }
     }
     all

@@ -9,6 +9,8 @@ use holdline_cluster_tests::stage::Stage;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use crate::configuration::{cli, write};
+
 const LIMIT: Duration = Duration::from_secs(30);
 const DAY_MS: i64 = 86_400_000;
 
@@ -20,15 +22,38 @@ const STILL: Duration = Duration::from_secs(20);
 
 /// Starts three nodes, each with its own fake clocks.
 async fn open(options: &ClusterOptions) -> (Stage, Vec<FakeClocks>) {
+    open_with(options, "", 0).await
+}
+
+/// Like [`open`], with `config` added to the initial configuration and all clocks `ahead_ms` ahead.
+pub(crate) async fn open_with(
+    options: &ClusterOptions,
+    config: &str,
+    ahead_ms: i64,
+) -> (Stage, Vec<FakeClocks>) {
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), options, 1).unwrap();
+    stage.cluster.seed(config).unwrap();
     let mut all = Vec::new();
     for id in 1..=3 {
         let clocks = FakeClocks::make(stage.cluster.dir(), id).unwrap();
         stage.cluster.node(id).unwrap().env = clocks.env().into();
+        clocks.set_ahead(ahead_ms).unwrap();
         all.push(clocks);
     }
     stage.cluster.start_all().await.unwrap();
     (stage, all)
+}
+
+/// Kills all nodes, and restarts them with their clocks `ahead_ms` ahead.
+pub(crate) async fn restart_all(stage: &mut Stage, clocks: &[FakeClocks], ahead_ms: i64) {
+    for id in 1..=3 {
+        stage.cluster.kill(id).unwrap();
+    }
+    clocks.iter().for_each(|clocks| clocks.set_ahead(ahead_ms).unwrap());
+    for id in 1..=3 {
+        stage.cluster.restart(id).unwrap();
+    }
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
 }
 
 /// Ends the calls and checks that each has one CDR with the correct duration.
@@ -109,18 +134,86 @@ async fn no_cdr_is_deleted_when_all_clocks_step_forward() {
     let (mut stage, clocks) = open(&ClusterOptions::default()).await;
     let old = stage.bring_up(6, 1).await.unwrap();
     end(&stage, old.clone()).await;
-    for id in 1..=3 {
-        stage.cluster.kill(id).unwrap();
-    }
-    clocks.iter().for_each(|clocks| clocks.set_ahead(91 * DAY_MS).unwrap());
-    for id in 1..=3 {
-        stage.cluster.restart(id).unwrap();
-    }
-    stage.cluster.wait_healthy(LIMIT).await.unwrap();
+    restart_all(&mut stage, &clocks, 91 * DAY_MS).await;
     // The leader checks for expired records every ten seconds.
     tokio::time::sleep(Duration::from_secs(12)).await;
     assert_eq!(stage.cdrs_of(&old).await.unwrap().len(), 6);
     stage.cluster.pass().unwrap();
+}
+
+/// What happens to the nodes when their clocks are corrected.
+#[derive(Clone, Copy, PartialEq)]
+enum Restart {
+    None,
+    Rolling,
+    All,
+}
+
+/// Founds a cluster whose clocks are `ahead_ms` ahead, and corrects them during calls.
+async fn correct_clocks(ahead_ms: i64, restart: Restart) {
+    let options = ClusterOptions { registrar: true, ..ClusterOptions::default() };
+    let (mut stage, clocks) = open_with(&options, "", ahead_ms).await;
+    write(&stage.cluster, "users.csv", "alice@users.test,correct horse,acme\n");
+    cli(&stage.cluster, "user import users.csv");
+    stage.cluster.settle().await.unwrap();
+    let local = stage.cluster.site().phones();
+    let mut phone = Phone::new(local, "alice", "users.test", "correct horse", local).await.unwrap();
+    assert_eq!(phone.register(stage.cluster.sip(2), 600).await.unwrap().status, 200);
+    let old = stage.bring_up(2, 2).await.unwrap();
+    end(&stage, old.clone()).await;
+    let held = stage.bring_up(4, 1).await.unwrap();
+
+    if restart == Restart::All {
+        restart_all(&mut stage, &clocks, 0).await;
+    }
+    clocks.iter().for_each(|clocks| clocks.set_ahead(0).unwrap());
+    for id in (1..=3).filter(|_| restart == Restart::Rolling) {
+        stage.cluster.kill(id).unwrap();
+        stage.cluster.restart(id).unwrap();
+        stage.cluster.wait_healthy(LIMIT).await.unwrap();
+    }
+    // The leader checks for expired records every ten seconds.
+    tokio::time::sleep(Duration::from_secs(12)).await;
+    end(&stage, held).await;
+    let from = unix_ms() - 2_000;
+    for node in 1..=3 {
+        let numbers = stage.bring_up(1, node).await.unwrap();
+        end(&stage, numbers).await;
+    }
+    let admin = stage.cluster.admin(1);
+    let new =
+        admin.document(&format!("/v1/cdrs?from={from}&to={}", unix_ms() + 2_000)).await.unwrap();
+    assert_eq!(
+        new["items"].as_array().map(Vec::len),
+        Some(3),
+        "new CDRs have the right time: {new}"
+    );
+    assert_eq!(stage.cdrs_of(&old).await.unwrap().len(), 9, "no CDR may be deleted");
+    let page = admin.document("/v1/registrations").await.unwrap();
+    assert_eq!(page["items"].as_array().map(Vec::len), Some(1), "{page}");
+    stage.cluster.pass().unwrap();
+}
+
+#[expect(clippy::disallowed_methods, reason = "the test's own clock is the correct one")]
+fn unix_ms() -> u128 {
+    std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn corrected_clocks_date_new_cdrs_without_a_restart() {
+    correct_clocks(-3_653 * DAY_MS, Restart::None).await;
+    correct_clocks(3_600_000, Restart::None).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn corrected_clocks_date_new_cdrs_after_a_rolling_restart() {
+    correct_clocks(3_653 * DAY_MS, Restart::Rolling).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn corrected_clocks_date_new_cdrs_after_a_full_restart() {
+    correct_clocks(-3_600_000, Restart::All).await;
+    correct_clocks(3_653 * DAY_MS, Restart::All).await;
 }
 
 /// Suspends the machine of a node that owns calls, including its clocks.

@@ -161,7 +161,7 @@ async fn unconfirmed_change_is_rolled_back_even_if_the_leader_dies() {
     assert!(now["text"].as_str().unwrap().ends_with("# 2\n"), "{now}");
     assert_eq!(now["comment"], "version 3 was not confirmed");
     let kept = cluster.admin(other).document("/v1/cdrs/retention").await.unwrap();
-    assert_eq!(kept["retention_s"], 200 * 86_400, "{kept}");
+    assert_eq!(kept["pending"]["retention_s"], 200 * 86_400, "{kept}");
     cluster.restart(leader).unwrap();
     wait_active(&cluster, 4).await;
     cluster.pass().unwrap();
@@ -464,7 +464,7 @@ async fn limit_and_retention_commands_create_versions_that_can_be_rolled_back() 
     let enforced = async || {
         let limits = admin.document("/v1/limits").await.unwrap();
         let retention = admin.document("/v1/cdrs/retention").await.unwrap();
-        (limits["config"].clone(), retention["retention_s"].clone())
+        (limits["config"].clone(), retention)
     };
     let initial = enforced().await;
     assert_rejected(&cluster, "cdr retention set 30d", "--force");

@@ -53,6 +53,7 @@ fn record(id: CdrId) -> Cdr {
         pop: "fra".into(),
         decision: None,
         attempts: [].into(),
+        utc_offset: holdline_model::UtcOffset(0),
     }
 }
 

@@ -59,7 +59,7 @@ impl Administrator {
         let call_limit = state.limits(|table| {
             table.settings().config.concurrent.first().map(|it| u64::from(it.calls))
         })?;
-        let hours = state.cdr_retention().keep_ms / 3_600_000;
+        let hours = state.cdr_retention().configured_ms() / 3_600_000;
         if !kept.last().filter(|it| it.text.contains(MARKED)).map_or(call_limit.is_none(), |it| {
             call_limit == Some(hours) && it.text.contains(&marked(hours))
         }) {

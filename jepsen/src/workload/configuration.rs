@@ -98,10 +98,13 @@ async fn read(admin: &Admin, base: &mut String, fact: &mut ConfigFact) -> Result
     unmarked.clone_into(base);
     (fact.version, fact.mark) = (number(&config["version"]), number(&marked.lines().next().into()));
     if fact.mark > 0 {
+        let retention = admin.document("/v1/cdrs/retention").await?;
+        let configured =
+            Some(&retention["pending"]).filter(|it| !it.is_null()).unwrap_or(&retention);
         let parts = vec![
             number(&admin.document("/v1/trunks/marked").await?["tenant"]),
             number(&admin.document("/v1/limits").await?["config"]["concurrent"][0]["name"]),
-            number(&admin.document("/v1/cdrs/retention").await?["retention_s"]),
+            number(&configured["retention_s"]),
         ];
         // The parts belong to this version only if the version has not changed in the meantime.
         if admin.document("/v1/config").await?["version"] == fact.version {

@@ -24,8 +24,8 @@ mod traces;
 
 use async_trait::async_trait;
 use holdline_model::{
-    Aor, CallId, CallRecord, Cdr, CdrId, LocationRecord, Millis, Name, NodeId, SlotRecord,
-    UserRecord,
+    Aor, CallId, CallRecord, Cdr, CdrId, ClockReading, LocationRecord, Millis, Name, NodeId,
+    SlotRecord, UserRecord,
 };
 use holdline_storage::CdrQuery;
 
@@ -103,8 +103,13 @@ pub trait ClusterApi:
     /// which is before the call has ended.
     async fn hang_up(&self, call: CallId) -> Result<(), ClusterApiError>;
 
-    /// Returns the time on this node's clock.
-    fn now(&self) -> Millis;
+    /// Reads this node's clock.
+    fn clock(&self) -> ClockReading;
+
+    /// Returns the time in UTC.
+    fn now(&self) -> Millis {
+        self.clock().utc()
+    }
 
     /// Returns a page of users, ordered by address of record.
     async fn users(

@@ -23,10 +23,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use holdline_model::{
     Admit, AnswerState, Aor, Binding, CallId, CallRecord, Cause, Cdr, CdrId, CdrRetention, CdrSink,
-    Cidr, ClusterId, ConfigVersion, CseqShift, Dialog, Disposition, EndState, Epoch, Flow, Format,
-    Ha1, HangupBy, Incarnation, Listener, LocationRecord, Millis, Name, NodeId, NodeRecord,
-    NodeRole, OwnerSpan, Phase, Roster, SlotId, SlotRecord, Step, Target, TransferReason,
-    Transport, UserRecord,
+    Cidr, ClockReading, ClusterId, ConfigVersion, CseqShift, Dialog, Disposition, EndState, Epoch,
+    Flow, Format, Ha1, HangupBy, Incarnation, Listener, LocationRecord, Millis, Name, NodeId,
+    NodeRecord, NodeRole, OwnerSpan, Phase, Roster, SlotId, SlotRecord, Step, Target,
+    TransferReason, Transport, UserRecord, UtcOffset,
 };
 use holdline_raft::{ChangeError, ChangedMembership, Founded, InitError, MemberChange, Tolerance};
 use holdline_routing::{Reachability, TrunkHealth, TrunkState};
@@ -184,8 +184,8 @@ impl ClusterApi for Fake {
         Ok(())
     }
 
-    fn now(&self) -> Millis {
-        START
+    fn clock(&self) -> ClockReading {
+        ClockReading { now: START, offset: UtcOffset(0) }
     }
 
     async fn users(
@@ -621,5 +621,6 @@ pub fn cdr(n: u64) -> Cdr {
             status: Some(if answered { 200 } else { 486 }),
         }]
         .into(),
+        utc_offset: holdline_model::UtcOffset(0),
     }
 }

@@ -49,7 +49,7 @@ pub(super) async fn check(
     let claim = IdempotencyRecord {
         attempt: getrandom::u64().map_err(|it| Unavailable::problem(it.to_string(), "retry"))?,
         fingerprint: hash(&head.uri.to_string(), &body),
-        at: options.api.now(),
+        at: options.api.clock().now,
         state: AttemptState::InProgress,
     };
     let (request, within) =
@@ -79,14 +79,16 @@ async fn once(
         Ok::<_, Problem>(options.api.attempt(key).await?.filter(|it| it.holds(claim.at)))
     };
     if let Some(first) = holder().await? {
-        return replay(first, &claim);
+        return replay(first, &claim, options.api.clock().offset);
     }
     let claimed = async {
         commit(AttemptState::InProgress).await?;
         holder().await?.ok_or_else(|| Problem::from(ClusterApiError::Overloaded))
     };
     let (response, state) = match claimed.await {
-        Ok(first) if first.attempt != claim.attempt => return replay(first, &claim),
+        Ok(first) if first.attempt != claim.attempt => {
+            return replay(first, &claim, options.api.clock().offset);
+        }
         Ok(_) => buffer_response(next.run(request).await).await?,
         Err(problem) => (problem.into_response(), AttemptState::Released),
     };
@@ -114,8 +116,12 @@ async fn buffer_response(response: Response) -> Result<(Response, AttemptState),
     Ok((Response::from_parts(head, bytes.into()), state))
 }
 
-fn replay(first: IdempotencyRecord, again: &IdempotencyRecord) -> Result<Response, Problem> {
-    let at = time::format(first.at);
+fn replay(
+    first: IdempotencyRecord,
+    again: &IdempotencyRecord,
+    offset: holdline_model::UtcOffset,
+) -> Result<Response, Problem> {
+    let at = time::format(offset.to_utc(first.at));
     if first.fingerprint != again.fingerprint {
         count("reused");
         let detail = format!("this Idempotency-Key was used at {at} for a different path or body");

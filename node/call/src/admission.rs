@@ -18,6 +18,7 @@ use rand::Rng as _;
 
 use crate::await_apply::IdentifiedCall;
 use crate::call::{Call, ReceivedRequest};
+use crate::environment::Environment;
 use crate::messages::ErrorResponse;
 use crate::out_of_dialog::Caller;
 use crate::registrar::{LocatedUri, USERS};
@@ -52,9 +53,10 @@ impl Caller {
     pub(crate) fn origin<'a>(
         &'a self,
         now: Millis,
-        pop: &'a str,
+        env: &'a Environment,
         caller: &'a str,
     ) -> CallOrigin<'a> {
+        let (now, pop) = (env.utc_offset.to_utc(now), &env.options.pop);
         CallOrigin { now, pop, tenant: &self.tenant, trunk: &self.trunk, caller }
     }
 }
@@ -157,7 +159,7 @@ impl CallEngine {
         // A user name may look like a number, but number translation must not touch it.
         let is_user = routing.has_rules() && self.registrar.tenant_of(uri).is_some();
         let dialled_by = if is_user { Some(Rules::NONE) } else { dialled_by };
-        let origin = caller.origin(now, &self.env.options.pop, &number);
+        let origin = caller.origin(now, &self.env, &number);
         let call = InboundCall { origin, uri, asserted: &asserted, dialled_by };
         let screened = routing.screen(&call, &mut self.steps);
         CallNumbers { caller: screened.caller.clone().unwrap_or(number), screened }
@@ -184,7 +186,7 @@ impl CallEngine {
             local: flow.local,
             from: self.env.routing.trunk(&caller.trunk),
             is_emergency: numbers.screened.is_emergency,
-            origin: caller.origin(now, &self.env.options.pop, &numbers.caller),
+            origin: caller.origin(now, &self.env, &numbers.caller),
         };
         self.selector.explain(&self.env.routing, &*self.env.names, &trunk_request, &mut self.steps);
         match self.selector.choose(&self.env.routing, &*self.env.names, &trunk_request) {
@@ -283,6 +285,7 @@ impl CallEngine {
             invite: message.bytes().clone(),
             targets,
             answer_by: now + self.env.options.answer_timeout,
+            utc_offset: self.env.utc_offset,
             demand: Demand {
                 pop: self.env.options.pop.clone(),
                 caller: calling,

@@ -16,7 +16,7 @@ use std::time::Duration;
 use holdline_guard::{Meter, MeterRate};
 use holdline_model::{
     CallId, CallIdentifier, CallRecord, Epoch, Flow, IdentifierKind, Millis, Name, Outage,
-    Rejection, Reply, SlotId, Step, mutant,
+    Rejection, Reply, SlotId, Step, UtcOffset, mutant,
 };
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::{Message, Method, ParseError, ParseErrorKind, Via};
@@ -171,6 +171,12 @@ impl CallEngine {
     /// Replaces the listeners for new calls.
     pub fn set_listeners(&mut self, listeners: Arc<Listeners>) {
         self.env.listeners = listeners;
+    }
+
+    /// Sets how the engine's time converts to UTC. It dates new calls, and selects their rates and
+    /// scheduled rules.
+    pub const fn set_utc_offset(&mut self, offset: UtcOffset) {
+        self.env.utc_offset = offset;
     }
 
     /// Handles one input. Drain [`CallEngine::poll`] afterwards.

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use holdline_model::{Flow, Millis, Target, Transport};
+use holdline_model::{Flow, Millis, Target, Transport, UtcOffset};
 use holdline_routing::{
     Certificates, Listeners, Names, NoCertificates, NoNames, Routing, Sender, Trunk,
 };
@@ -24,6 +24,7 @@ pub(crate) struct Environment {
     pub(crate) trunks: Arc<holdline_routing::TrunksView>,
     pub(crate) listeners: Arc<Listeners>,
     pub(crate) without_tcp: WithoutTcp,
+    pub(crate) utc_offset: UtcOffset,
 }
 
 impl Environment {
@@ -38,6 +39,7 @@ impl Environment {
             trunks: Arc::default(),
             listeners: Arc::default(),
             without_tcp: WithoutTcp::default(),
+            utc_offset: UtcOffset::default(),
         }
     }
 

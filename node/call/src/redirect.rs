@@ -150,8 +150,7 @@ impl CallEngine {
                 });
             }
             if is_same && !is_over {
-                let route =
-                    routing.route(to, &caller.origin(now, &self.env.options.pop, &numbers.caller));
+                let route = routing.route(to, &caller.origin(now, &self.env, &numbers.caller));
                 let rewriter = Rewriter { routing: &routing, route, record, invite: &invite };
                 targets
                     .extend(found.into_iter().filter_map(|target| self.further(rewriter, target)));
@@ -225,7 +224,7 @@ impl CallEngine {
             local: flow.local,
             from: self.env.routing.trunk(from),
             is_emergency: numbers.screened.is_emergency,
-            origin: caller.origin(now, &self.env.options.pop, &numbers.caller),
+            origin: caller.origin(now, &self.env, &numbers.caller),
         };
         let named = self.trunk_of(flow, uri, from);
         if let Some(target) = named.clone().filter(|_| is_same) {

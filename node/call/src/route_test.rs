@@ -90,7 +90,7 @@ impl CallEngine {
         self.slots.insert(slot, Epoch(1));
         let named = NamedDialogs::default();
         self.route_call(
-            call.at.unwrap_or(now),
+            call.at.map_or(now, |at| self.env.utc_offset.to_cluster(at)),
             IdentifiedCall { request, slot, caller, named },
             true,
         );

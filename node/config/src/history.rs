@@ -168,7 +168,7 @@ impl ConfigHistory {
         if shortens_retention {
             let time = format_retention(cdr_keep_ms);
             warnings.push(format!(
-                "CDRs older than {time} will be deleted, and a rollback does not restore them"
+                "CDRs older than {time} will be deleted after a grace period of 24 hours"
             ));
         }
         let (version, author, comment) = (self.current() + 1, String::new(), String::new());
@@ -183,6 +183,7 @@ impl ConfigHistory {
             trunks: trunks.collect(),
             cdr_keep_ms,
             if_unconfirmed: false,
+            at,
         };
         Ok(ConfigPlan { command, shared, changes, warnings, shortens_retention, active })
     }

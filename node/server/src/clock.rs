@@ -1,23 +1,23 @@
 //! The node's clock: the only code that reads the time from the operating system.
 //!
-//! Time in the replicated state ([`Millis`]) starts from the wall clock and then advances with a
-//! clock that never steps and keeps counting during suspend. A step of the wall clock therefore
-//! affects no deadline and no bill. Before the node acts, `holdline-raft` sets the clock to the
-//! cluster's time and keeps it synchronized ([`Timekeeper`]), because a call may start on one node
-//! and end on another.
+//! The cluster clock ([`Clock::now`]) advances with a system clock that never steps and keeps
+//! counting during suspend. Before the node acts, `holdline-raft` sets it to the cluster's time and
+//! keeps it synchronized ([`Timekeeper`]), because a call may start on one node and end on another.
+//! Dates ([`Clock::utc`]) add an offset to it, and may step in either direction.
 //!
 //! The clock does not order events between nodes; the Raft log does.
 //!
-//! Invariant: [`Clock::now`] never decreases, except when it is set to the cluster's time.
+//! Invariant: [`Clock::now`] never decreases, except when it is set to the cluster's time. It starts
+//! low, so that setting it for the first time postpones no deadline.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use holdline_model::Millis;
-use holdline_raft::{Timekeeper, offload};
-use holdline_storage::NumberFile;
+use holdline_model::{ClockReading, Millis, UtcOffset};
+use holdline_raft::{CLOCK_SAVE_INTERVAL, Timekeeper, offload};
+use holdline_storage::ClockFile;
 use nix::time::{ClockId, clock_gettime};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -33,17 +33,29 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Starts the clock at the current wall-clock time.
+    /// Starts the clock. Until it is set, its date is that of the system clock.
     #[must_use]
     pub fn start() -> Self {
-        let time = Arc::new(Mutex::new(OffsetClock::new(wall_ms(), boot_ms())));
+        let time = Arc::new(Mutex::new(OffsetClock::unset(Millis(0))));
         Self { started: monotonic(), time, is_set: Arc::default() }
     }
 
-    /// Returns the time to use for timestamps and deadlines.
+    /// Returns the cluster clock, for deadlines, ages and durations.
     #[must_use]
     pub fn now(&self) -> Millis {
-        Millis(self.time.lock().read(boot_ms()))
+        self.read().now
+    }
+
+    /// Returns the date. Do not measure durations with it.
+    #[must_use]
+    pub fn utc(&self) -> Millis {
+        self.read().utc()
+    }
+
+    /// Returns both the cluster clock and the date.
+    #[must_use]
+    pub fn read(&self) -> ClockReading {
+        self.time.lock().read(boot_ms())
     }
 
     /// Returns whether the clock has been set to the cluster's time. Until then it must not be used
@@ -55,7 +67,7 @@ impl Clock {
 
     /// Returns how far the host's wall clock is ahead of this clock.
     pub(crate) fn host_ahead_ms(&self) -> i64 {
-        wall_ms().wrapping_sub(self.now().0).cast_signed()
+        wall_ms().wrapping_sub(self.utc().0).cast_signed()
     }
 
     /// Waits until the clock is set to the cluster's time. Cancel-safe.
@@ -63,15 +75,6 @@ impl Clock {
         while !self.is_set() {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-    }
-
-    /// Returns the time to use when permanently deleting old data. It lags [`Clock::now`] by the
-    /// amount that the cluster's time stepped forward when all nodes restarted, so that wrong host
-    /// clocks cannot cause everything to be deleted.
-    #[must_use]
-    pub fn for_removal(&self) -> Millis {
-        let stepped_ms = self.time.lock().stepped_ms;
-        Millis(self.now().0.saturating_sub(stepped_ms))
     }
 
     /// Returns the monotonic milliseconds since the clock was started.
@@ -95,23 +98,23 @@ impl Clock {
     }
 
     /// Writes the time to the data directory periodically until `stop` is cancelled, so that the
-    /// next start knows how long the node was down.
+    /// cluster clock can continue after a restart of all nodes.
     pub(crate) async fn persist(
         self,
         directory: &Path,
         tasks: TaskTracker,
         stop: CancellationToken,
     ) {
-        let time_file = time_file(directory);
+        let time_file = ClockFile::new(directory);
         let mut pause = Duration::ZERO;
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = async { tokio::time::sleep(pause).await; self.wait_until_set().await } => {}
             }
-            pause = PERSIST_INTERVAL;
-            let (time_file, now) = (time_file.clone(), self.for_removal());
-            if let Ok(Err(error)) = offload(&tasks, move || time_file.write(now.0)).await {
+            pause = CLOCK_SAVE_INTERVAL;
+            let (time_file, now) = (time_file.clone(), self.read());
+            if let Ok(Err(error)) = offload(&tasks, move || time_file.write(now)).await {
                 warn!(event = "clock.write_failed", %error, "cannot store the current time in the data directory");
             }
         }
@@ -122,35 +125,42 @@ impl Clock {
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterClock {
     clock: Clock,
-    last: Millis,
+    saved: Option<ClockReading>,
 }
 
 impl ClusterClock {
     pub(crate) fn new(clock: Clock, directory: &Path) -> Self {
-        let last = time_file(directory).read().unwrap_or_else(|error| {
+        let saved = ClockFile::new(directory).read().unwrap_or_else(|error| {
             warn!(event = "clock.read_failed", %error, "cannot read the time at which this node last ran");
             None
         });
-        Self { clock, last: Millis(last.unwrap_or(0)) }
+        if let Some(saved) = saved {
+            *clock.time.lock() = OffsetClock::unset(saved.now);
+        }
+        Self { clock, saved }
     }
 }
 
 impl Timekeeper for ClusterClock {
-    fn now(&self) -> Millis {
-        self.clock.now()
+    fn read(&self) -> ClockReading {
+        self.clock.read()
     }
 
     fn machine(&self) -> Millis {
         Millis(wall_ms())
     }
 
-    fn last(&self) -> Millis {
-        self.last
+    fn saved(&self) -> Option<ClockReading> {
+        self.saved
     }
 
-    fn set(&self, now: Millis, stepped_ms: u64) {
-        self.clock.time.lock().set(now.0, stepped_ms, boot_ms());
+    fn set(&self, reading: ClockReading) {
+        *self.clock.time.lock() = OffsetClock::new(reading, boot_ms());
         self.clock.is_set.store(true, Ordering::Release);
+    }
+
+    fn set_offset(&self, offset: UtcOffset) {
+        self.clock.time.lock().last.offset = offset;
     }
 
     fn steer(&self, by_ms: i64) {
@@ -158,35 +168,28 @@ impl Timekeeper for ClusterClock {
     }
 }
 
-fn time_file(directory: &Path) -> NumberFile {
-    NumberFile::new(directory, "TIME")
-}
-
-/// The pure part of the clock: an offset from the boot-time clock.
+/// The cluster clock as an offset from the boot-time clock.
 #[derive(Clone, Copy, Debug)]
 struct OffsetClock {
     ahead_ms: i64,
     /// The last reading, which later readings never fall below.
-    last_ms: u64,
-    /// See [`Timekeeper::set`].
-    stepped_ms: u64,
+    last: ClockReading,
 }
 
 impl OffsetClock {
-    const fn new(now_ms: u64, boot_ms: u64) -> Self {
-        let mut time = Self { ahead_ms: 0, last_ms: 0, stepped_ms: 0 };
-        time.set(now_ms, 0, boot_ms);
-        time
+    const fn new(reading: ClockReading, boot_ms: u64) -> Self {
+        Self { ahead_ms: reading.now.0.wrapping_sub(boot_ms).cast_signed(), last: reading }
     }
 
-    const fn set(&mut self, now_ms: u64, stepped_ms: u64, boot_ms: u64) {
-        self.ahead_ms = now_ms.wrapping_sub(boot_ms).cast_signed();
-        (self.last_ms, self.stepped_ms) = (now_ms, stepped_ms);
+    /// Returns a clock that starts at `now`, with the date of the system clock.
+    fn unset(now: Millis) -> Self {
+        let offset = UtcOffset::between(now, Millis(wall_ms()));
+        Self::new(ClockReading { now, offset }, boot_ms())
     }
 
-    fn read(&mut self, boot_ms: u64) -> u64 {
-        self.last_ms = self.last_ms.max(boot_ms.saturating_add_signed(self.ahead_ms));
-        self.last_ms
+    fn read(&mut self, boot_ms: u64) -> ClockReading {
+        self.last.now = self.last.now.max(Millis(boot_ms.saturating_add_signed(self.ahead_ms)));
+        self.last
     }
 }
 
@@ -211,41 +214,30 @@ fn boot_ms() -> u64 {
 /// How often to check whether the clock has been set.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How often the time is written to the data directory.
-const PERSIST_INTERVAL: Duration = Duration::from_secs(30);
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn follows_the_boot_clock_and_can_be_set_to_an_earlier_cluster_time() {
-        let mut time = OffsetClock::new(1_000_000, 500);
-        assert_eq!(time.read(1_500), 1_001_000);
-        time.set(400_000, 0, 1_500);
-        assert_eq!(time.read(1_600), 400_100);
-    }
-
-    #[test]
-    fn never_decreases_when_steered() {
-        let mut time = OffsetClock::new(1_000_000, 0);
-        assert_eq!(time.read(1_000), 1_001_000);
+    fn follows_the_boot_clock_and_never_decreases_when_steered() {
+        let start = ClockReading { now: Millis(1_000_000), offset: UtcOffset(-9) };
+        let mut time = OffsetClock::new(start, 0);
+        assert_eq!(time.read(1_000), ClockReading { now: Millis(1_001_000), ..start });
         time.ahead_ms -= 5;
-        assert_eq!(time.read(1_002), 1_001_000, "the clock pauses briefly");
-        assert_eq!(time.read(1_010), 1_001_005);
+        assert_eq!(time.read(1_002).now.0, 1_001_000, "the clock pauses briefly");
+        assert_eq!(time.read(1_010).now.0, 1_001_005);
     }
 
     #[test]
-    fn removal_time_lags_by_the_size_of_the_step() {
+    fn an_unset_clock_starts_at_the_saved_time_and_shows_the_system_date() {
         let directory = tempfile::tempdir().unwrap();
+        let saved = ClockReading { now: Millis(7_000_000), offset: UtcOffset(5) };
+        ClockFile::new(directory.path()).write(saved).unwrap();
         let clock = Clock::start();
-        assert!(clock.now() <= clock.now() && !clock.is_set());
-        let cluster_clock = ClusterClock::new(clock.clone(), directory.path());
-        assert_eq!(cluster_clock.last(), Millis(0));
-        assert!(cluster_clock.machine().0.abs_diff(clock.now().0) < 1_000);
-        let now = clock.now();
-        cluster_clock.set(now, 7_000_000);
-        assert!(clock.is_set());
-        assert!(clock.for_removal().since(Millis(now.0 - 7_000_000)) < 1_000);
+        assert!(clock.now() < saved.now);
+        let keeper = ClusterClock::new(clock.clone(), directory.path());
+        assert_eq!(keeper.saved(), Some(saved));
+        assert!(clock.now().0.abs_diff(saved.now.0) < 60_000 && !clock.is_set());
+        assert!(clock.host_ahead_ms().abs() < 60_000);
     }
 }

@@ -103,7 +103,8 @@ impl From<&CallRecord> for RecoveredCall {
             targets: target_addresses(&record.targets),
         };
         let (invite, ending) = (record.invite.clone(), CallEnding::of(record));
-        Self { admitted, started: admission.at, attempt: record.attempt, invite, ending }
+        let started = admission.utc_offset.to_utc(admission.at);
+        Self { admitted, started, attempt: record.attempt, invite, ending }
     }
 }
 

@@ -102,6 +102,7 @@ impl RingWriter {
         plain: &[u8],
         budget: u64,
     ) -> io::Result<()> {
+        self.remove_after(at.plus_ms(MAX_AHEAD_MS))?;
         let mut block = self.compressor.compress(plain)?;
         let length = block.len() + AES_256_GCM.tag_len();
         let mut line = at.0.to_le_bytes().to_vec();
@@ -127,6 +128,19 @@ impl RingWriter {
         open.index.write_all(&line)?;
         open.offset += length as u64;
         self.open = Some(open);
+        Ok(())
+    }
+
+    /// Removes segments that wrong clocks dated in the future. New segments are named after them,
+    /// so none would expire.
+    fn remove_after(&mut self, latest: Millis) -> io::Result<()> {
+        while let Some((segment, _)) = self.segments.back().filter(|(it, _)| it.first > latest) {
+            self.open = None;
+            for file in segment.files() {
+                unless_gone(fs::remove_file(file))?;
+            }
+            self.segments.pop_back();
+        }
         Ok(())
     }
 
@@ -245,6 +259,9 @@ fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 const SEGMENTS: u64 = 16;
 const MAX_SEGMENT_BYTES: u64 = 64 << 20;
 const SEGMENT_MS: u64 = 600_000;
+
+/// How far in the future a segment may be dated before it is removed.
+const MAX_AHEAD_MS: u64 = 86_400_000;
 
 /// Negative levels skip entropy coding of literals. SIP compresses well through repetition alone.
 const ZSTD_LEVEL: i32 = -1;

@@ -78,7 +78,7 @@ fn audit<S: State>(
     let known = events.iter().position(|event| log.spooled.get(&node) == Some(&event.id()));
     for event in events.iter().skip(known.map_or(0, |at| at + 1)) {
         log.spooled.insert(node, event.id());
-        append(state, &mut log, event.clone())?;
+        append(state, &mut log, event.clone(), now)?;
     }
     if log.spooled.len() > limits::MAX_ROSTER {
         log.spooled.pop_first();
@@ -91,7 +91,11 @@ fn audit<S: State>(
 
 /// Audits a configuration version that the cluster created itself, since it did not pass through
 /// the API.
-pub(crate) fn audit_config<S: State>(state: &mut S, new: &ConfigVersion) -> Result<(), S::Error> {
+pub(crate) fn audit_config<S: State>(
+    state: &mut S,
+    new: &ConfigVersion,
+    now: Millis,
+) -> Result<(), S::Error> {
     if new.author != ApiToken::CLUSTER {
         return Ok(());
     }
@@ -105,18 +109,24 @@ pub(crate) fn audit_config<S: State>(state: &mut S, new: &ConfigVersion) -> Resu
         ..AuditEvent::default()
     };
     let mut log = state.keyed(&[])?.unwrap_or_default();
-    append(state, &mut log, event)?;
+    append(state, &mut log, event, now)?;
     state.put_keyed(&[], &log)
 }
 
-fn append<S: State>(state: &mut S, log: &mut AuditLog, event: AuditEvent) -> Result<(), S::Error> {
+fn append<S: State>(
+    state: &mut S,
+    log: &mut AuditLog,
+    event: AuditEvent,
+    logged_at: Millis,
+) -> Result<(), S::Error> {
     log.last += 1;
     let (seq, chain) = (log.last, &mut log.chains[event.kind as usize]);
     let (previous, hash) = (chain.head, event.hash(seq, &chain.head));
     chain.head = hash;
     chain.entries += 1;
     chain.bytes += event.bytes();
-    state.put_keyed(&AuditEntry::key(event.kind, seq), &AuditEntry { seq, event, previous, hash })
+    let key = AuditEntry::key(event.kind, seq);
+    state.put_keyed(&key, &AuditEntry { seq, event, logged_at, previous, hash })
 }
 
 fn purge<S: State>(
@@ -129,7 +139,7 @@ fn purge<S: State>(
     for _ in 0..chain.entries.min(PURGE_LIMIT) {
         let first = AuditEntry::key(kind, chain.purged + 1);
         let Some((key, oldest)) = state.scan_keyed::<AuditEntry>(&first, 1)?.pop() else { break };
-        if now.since(oldest.event.at) <= log.retention.keep_ms {
+        if now.since(oldest.logged_at) <= log.retention.keep_ms {
             if chain.bytes <= log.retention.max_bytes {
                 break;
             }

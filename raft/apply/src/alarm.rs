@@ -61,7 +61,8 @@ fn review<S: State>(
 ) -> Result<(), S::Error> {
     let at = review.at;
     table.revision += 1;
-    table.silences.retain(|_, silence| silence.until > at);
+    // A silence that was set while the clocks were ahead would otherwise last until that date.
+    table.silences.retain(|_, it| it.until > at && it.note.at.since(at) < SILENCE_AHEAD_MS);
     table.receivers.retain(|name, _| review.receivers.contains(name));
     for name in &review.receivers {
         table.receivers.entry(name.clone()).or_insert_with(|| ReceiverCursor {
@@ -156,3 +157,6 @@ fn out_of_bounds(table: &AlarmTable, command: &AlarmCommand) -> Option<&'static 
     };
     has_long_text.then_some("the length of a text")
 }
+
+/// How far in the future a silence may have been set before it is dropped.
+const SILENCE_AHEAD_MS: u64 = 60_000;

@@ -21,7 +21,10 @@ pub(crate) fn compose(
     ending: &CallEnding<'_>,
 ) -> Cdr {
     let answered_at = record.answer.as_ref().map(|answer| answer.at);
-    let owners = owners_since(slot, record.admit_epoch);
+    let utc_offset = record.admission.utc_offset;
+    let mut owners = owners_since(slot, record.admit_epoch);
+    owners.iter_mut().for_each(|span| span.since = utc_offset.to_utc(span.since));
+    let started_at = utc_offset.to_utc(record.admission.at);
     Cdr {
         id: CdrId { index: position.index, position: position.position },
         call: record.call,
@@ -35,10 +38,11 @@ pub(crate) fn compose(
         to: record.admission.to.clone(),
         caller_call_id: record.admission.call_id.clone(),
         callee_call_id: record.identifiers().callee_call_id(),
-        started_at: record.admission.at,
-        admitted_at: record.admission.at.plus_ms(record.admission.permit.late_ms),
-        answered_at,
-        ended_at: ending.at,
+        started_at,
+        admitted_at: started_at.plus_ms(record.admission.permit.late_ms),
+        answered_at: answered_at.map(|at| utc_offset.to_utc(at)),
+        ended_at: utc_offset.to_utc(ending.at),
+        utc_offset,
         duration_ms: answered_at.map_or(0, |answered| ending.at.since(answered)),
         disposition: ending.disposition,
         cause: ending.cause.clone(),

@@ -1,12 +1,15 @@
-//! `CdrCommand`: sink cursors, purges and lost ranges.
+//! `CdrCommand`: the retention, sink cursors, purges and lost ranges.
 //!
 //! Invariant: a purge removes only CDRs that every sink has processed, unless it is forced.
 //!
 //! Invariant: the floor never decreases.
+//!
+//! Invariant: after the first configuration, the retention becomes shorter only when the same value
+//! has been configured for a whole grace period.
 
 use holdline_model::{
-    CdrCommand, CdrCursor, CdrId, CdrRange, CdrRetention, CdrSink, LostCdrs, Millis, PurgeCdrs,
-    Rejection, Reply, State, limits,
+    CdrCommand, CdrCursor, CdrId, CdrRange, CdrRetention, CdrSink, LostCdrs, Millis,
+    PendingRetention, PurgeCdrs, Rejection, Reply, State, limits,
 };
 
 use crate::{ApplyOutcome, LogPosition};
@@ -27,6 +30,16 @@ pub(crate) fn apply<S: State>(
             }
             Ok(())
         }
+        CdrCommand::Shorten { at } => {
+            if let Some(pending) = retention.pending.filter(|pending| pending.due <= *at) {
+                activate(&mut retention, pending.keep_ms);
+            }
+            Ok(())
+        }
+        CdrCommand::Resume => {
+            retention.is_paused = false;
+            Ok(())
+        }
     };
     if let Err(rejection) = outcome {
         return Ok(Err(rejection));
@@ -40,6 +53,24 @@ pub(crate) fn apply<S: State>(
     retention.lost.retain(|lost| !lost.accepted || lost.range.to > floor);
     state.put_cdr_retention(&retention)?;
     Ok(Ok(Reply::At(position.index)))
+}
+
+/// Adopts the retention of a new configuration version. A shorter one starts its grace period,
+/// unless that is already running for the same value.
+pub(crate) fn configure(retention: &mut CdrRetention, keep_ms: u64, at: Millis, is_first: bool) {
+    let is_shorter = keep_ms != 0 && (retention.keep_ms == 0 || keep_ms < retention.keep_ms);
+    if is_first || !is_shorter {
+        activate(retention, keep_ms);
+    } else if retention.configured_ms() != keep_ms {
+        let due = at.plus_ms(limits::RETENTION_GRACE_MS);
+        retention.pending = Some(PendingRetention { keep_ms, due });
+    }
+}
+
+fn activate(retention: &mut CdrRetention, keep_ms: u64) {
+    // A new version number invalidates purges that were computed with the old retention.
+    retention.version += u64::from(retention.keep_ms != keep_ms);
+    (retention.keep_ms, retention.pending) = (keep_ms, None);
 }
 
 fn set_cursor(

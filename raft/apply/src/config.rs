@@ -4,7 +4,7 @@
 //! from the same entry. The proposer validates the text, and passes the limits and the CDR retention
 //! alongside it.
 //!
-//! Invariant: limits and CDR retention change only with a new version.
+//! Invariant: limits and the configured CDR retention change only with a new version.
 
 use holdline_limit::LimitState;
 use holdline_model::{ConfigVersion, ConfirmConfig, Rejection, Reply, SetConfig, State, limits};
@@ -41,7 +41,7 @@ pub(crate) fn set<S: LimitState>(
     }
     follow_trunks(state, set)?;
     state.put_config(new)?;
-    crate::access::audit_config(state, new)?;
+    crate::access::audit_config(state, new, set.at)?;
     if let Some(old) = proposed.checked_sub(limits::MAX_CONFIG_VERSIONS).filter(|old| *old > 0) {
         state.delete_config(old)?;
     }
@@ -80,12 +80,8 @@ fn set_limits_and_retention<S: LimitState>(
         actions.push(Action::LimitsChanged(state.limits(|table| table.settings().version)?));
     }
     let mut retention = state.cdr_retention()?;
-    if retention.keep_ms != keep_ms {
-        // The new version number invalidates purges that were computed with the old retention.
-        retention.version += 1;
-        retention.keep_ms = keep_ms;
-        state.put_cdr_retention(&retention)?;
-    }
+    crate::cdrs::configure(&mut retention, keep_ms, set.at, set.config.version == 1);
+    state.put_cdr_retention(&retention)?;
     Ok(Ok(()))
 }
 

@@ -79,6 +79,7 @@ pub use read::ReadError;
 pub use restore::{Restore, RestoreError, Restored};
 pub use status::{RaftStatus, Role};
 pub use store::{AppliedEffect, Replay, ReplayedEntry, applied_index};
+pub use time::CLOCK_SAVE_INTERVAL;
 pub use types::{CommandBatch, Member, Replies, TypeConfig};
 
 /// openraft, instantiated with Holdline's types.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_codec as codec;
-use holdline_model::{GroupId, Millis, NodeId, limits};
+use holdline_model::{ClockReading, GroupId, Millis, NodeId, UtcOffset, limits};
 use holdline_rpc::{ClusterIdCell, ClusterSecret, Connect};
 use openraft::{Config, SnapshotPolicy};
 
@@ -46,37 +46,39 @@ pub struct RaftOptions {
     pub connect: Connect,
 }
 
-/// The clock that timestamps commands. It starts from the system clock and is then synchronised
-/// with the cluster time (see `time`).
+/// The node's clock, which is synchronised with the cluster's (see `time`).
 pub trait Timekeeper: Send + Sync + 'static {
-    /// Returns this node's estimate of the cluster time.
-    fn now(&self) -> Millis;
+    /// Returns this node's estimate of the cluster clock and of UTC.
+    fn read(&self) -> ClockReading;
 
     /// Returns the time of the system clock.
     fn machine(&self) -> Millis {
-        self.now()
+        self.read().utc()
     }
 
-    /// Returns the latest time that an earlier run of this node persisted, or 0 if there is none.
-    fn last(&self) -> Millis {
-        Millis(0)
+    /// Returns the last reading that an earlier run of this node saved. Readings must be saved
+    /// every [`crate::CLOCK_SAVE_INTERVAL`].
+    fn saved(&self) -> Option<ClockReading> {
+        None
     }
 
-    /// Sets the clock, possibly backwards. `stepped_ms` is how far the cluster time has jumped past
-    /// the last persisted time, because the whole cluster was down or because the clocks are wrong.
-    fn set(&self, _now: Millis, _stepped_ms: u64) {}
+    /// Sets the clock, possibly backwards.
+    fn set(&self, _reading: ClockReading) {}
+
+    /// Corrects UTC without moving the cluster clock.
+    fn set_offset(&self, _offset: UtcOffset) {}
 
     /// Applies a small correction.
     fn steer(&self, _by_ms: i64) {}
 }
 
 impl<F: Fn() -> Millis + Send + Sync + 'static> Timekeeper for F {
-    fn now(&self) -> Millis {
-        self()
+    fn read(&self) -> ClockReading {
+        ClockReading { now: self(), offset: UtcOffset::default() }
     }
 }
 
-/// A shared [`Timekeeper`], in milliseconds since the Unix epoch.
+/// A shared [`Timekeeper`].
 #[derive(Clone)]
 pub struct WallClock(Arc<dyn Timekeeper>);
 
@@ -85,8 +87,8 @@ impl WallClock {
         Self(Arc::new(timekeeper))
     }
 
-    pub(crate) fn now(&self) -> Millis {
-        self.0.now()
+    pub(crate) fn utc(&self) -> Millis {
+        self.0.read().utc()
     }
 
     pub(crate) fn timekeeper(&self) -> &dyn Timekeeper {

@@ -14,6 +14,7 @@
 //!
 //! Invariants:
 //! - No call is billed beyond the time of the backup.
+//! - The retention purges nothing until an administrator resumes it.
 //! - New CDR IDs are higher than those in the backup, and than those of every earlier restore.
 
 use std::collections::BTreeMap;
@@ -23,9 +24,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdline_apply::{LogPosition, apply};
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, ClusterId, ClusterRecord, Command, ConfigVersion,
-    Disposition, End, EndReason, Fail, GroupId, HangupBy, Millis, NodeId, NodeRole, OwnerSpan,
-    Phase, Reply, SlotRecord, State as _, Sweep, TransferReason, limits,
+    CallChange, CallCommand, CallRecord, CdrRetention, ClockReading, ClusterId, ClusterRecord,
+    Command, ConfigVersion, Disposition, End, EndReason, Fail, GroupId, HangupBy, Millis, NodeId,
+    NodeRole, OwnerSpan, Phase, Reply, SlotRecord, State as _, Sweep, TransferReason, limits,
 };
 use holdline_storage::{Engine, LogOptions, LogStore, SnapshotStore, StateBatch, StateStore};
 use openraft::Membership;
@@ -49,7 +50,7 @@ pub struct Restore<'a> {
     /// The configuration versions that replace the backup's, encrypted with the new cluster's key.
     pub configs: Vec<ConfigVersion>,
     /// When the backup was taken.
-    pub at: Millis,
+    pub at: ClockReading,
     /// The current time, which determines the generation.
     pub now: Millis,
 }
@@ -93,12 +94,14 @@ impl Restore<'_> {
             .map_err(storage)?;
         let applied = store.applied().ok_or(RestoreError::NotFormed)?;
         let applied: LogId = from_bytes(&applied).map_err(storage)?;
-        let formed_at = formation_time(self.now, self.at, applied.index)?;
+        let formed_at = formation_time(self.now, self.at.utc(), applied.index)?;
         let first = LogId::new(applied.leader_id, first_index_at(formed_at));
         let mut batch = store.batch();
         let cluster = batch.cluster().map_err(storage)?.ok_or(RestoreError::NotFormed)?;
         self.take_members(&mut batch, ClusterRecord { formed_at, ..cluster })?;
         self.configs.iter().try_for_each(|config| batch.put_config(config)).map_err(storage)?;
+        let retention = batch.cdr_retention().map_err(storage)?;
+        batch.put_cdr_retention(&CdrRetention { is_paused: true, ..retention }).map_err(storage)?;
         let slots_reassigned = self.reassign_slots(&mut batch)?;
         commit(batch, &applied)?;
         let (mut index, calls_ended) = self.end_calls(&store, &first)?;
@@ -155,7 +158,7 @@ impl Restore<'_> {
     fn handed_to(&self, mut slot: SlotRecord, node: NodeId) -> SlotRecord {
         (slot.preferred_owner, slot.owner) = (node, node);
         slot.epoch.0 += 1;
-        let (epoch, since, reason) = (slot.epoch, self.at, TransferReason::Failure);
+        let (epoch, since, reason) = (slot.epoch, self.at.now, TransferReason::Failure);
         slot.history.push(OwnerSpan { node, epoch, since, reason });
         let excess = slot.history.len().saturating_sub(limits::SLOT_HISTORY);
         slot.history.drain(..excess);
@@ -226,7 +229,7 @@ impl Restore<'_> {
                 callee_cseq: 0,
             }),
         };
-        let (epoch, step, at) = (slot.epoch, record.step.next(), self.at);
+        let (epoch, step, at) = (slot.epoch, record.step.next(), self.at.now);
         let command = Command::Call(CallCommand { call, epoch, step, at, change, attempts: None });
         match apply(batch, position, &command, &mut Vec::new()).map_err(storage)? {
             Reply::Ended(_) => Ok(()),

@@ -61,8 +61,9 @@ pub use record::{
     SessionState, SessionTimer, Side, SlotRecord, Target, TransferReason, UserRecord,
 };
 pub use record::{CallTerms, DialogKeepalive, RouteDecision, TrunkTerms, Trust};
+pub use record::{CdrCutoff, PendingRetention};
 pub use record::{CdrRange, LostCdrs};
 pub use record::{Outage, ServiceHistory};
 pub use record::{TrunkAttempt, TrunkAttempts, TrunkIdentity};
 pub use state::State;
-pub use time::Millis;
+pub use time::{ClockReading, Millis, UtcOffset};

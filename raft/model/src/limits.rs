@@ -136,6 +136,9 @@ pub const DEFAULT_CDR_KEEP_MS: u64 = 90 * 24 * 3_600 * 1_000;
 /// The minimum CDR retention in milliseconds: one minute.
 pub const MIN_CDR_KEEP_MS: u64 = 60_000;
 
+/// How long a shorter CDR retention waits before it takes effect, in milliseconds: one day.
+pub const RETENTION_GRACE_MS: u64 = 24 * 3_600 * 1_000;
+
 /// The maximum number of CDR sinks.
 pub const MAX_CDR_SINKS: usize = 64;
 

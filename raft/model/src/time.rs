@@ -1,5 +1,8 @@
-//! Time in the replicated state: milliseconds since the Unix epoch, stamped by the proposing node.
-//! Pure code receives the time as an argument and never reads a clock.
+//! Time in the replicated state, stamped by the proposing node. Pure code receives the time as an
+//! argument and never reads a clock.
+//!
+//! Deadlines, ages and durations use the *cluster clock*, which never steps. Dates use *UTC*, which
+//! is the cluster clock plus a [`UtcOffset`] that changes when the system clocks are corrected.
 
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -7,7 +10,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// Milliseconds since 1970-01-01T00:00:00Z.
+/// A time on the cluster clock, or milliseconds since 1970-01-01T00:00:00Z. The two are equal when
+/// a cluster is founded.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -54,5 +58,47 @@ impl Sub for Millis {
 impl fmt::Display for Millis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
+    }
+}
+
+/// How far UTC is ahead of the cluster clock, in milliseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct UtcOffset(pub i64);
+
+impl UtcOffset {
+    /// Returns the offset at which `at` on the cluster clock is the date `utc`.
+    #[must_use]
+    pub const fn between(at: Millis, utc: Millis) -> Self {
+        Self(utc.0.wrapping_sub(at.0).cast_signed())
+    }
+
+    /// Converts a time on the cluster clock to UTC.
+    #[must_use]
+    pub const fn to_utc(self, at: Millis) -> Millis {
+        Millis(at.0.saturating_add_signed(self.0))
+    }
+
+    /// Converts UTC to a time on the cluster clock.
+    #[must_use]
+    pub const fn to_cluster(self, utc: Millis) -> Millis {
+        Millis(utc.0.saturating_sub_signed(self.0))
+    }
+}
+
+/// One moment, on the cluster clock and in UTC.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ClockReading {
+    /// The time on the cluster clock.
+    pub now: Millis,
+    /// The offset of UTC at that time.
+    pub offset: UtcOffset,
+}
+
+impl ClockReading {
+    /// Returns the date.
+    #[must_use]
+    pub const fn utc(self) -> Millis {
+        self.offset.to_utc(self.now)
     }
 }

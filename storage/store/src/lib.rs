@@ -31,7 +31,7 @@ pub mod snapshot;
 pub mod tables;
 
 pub use data_dir::{
-    DataDir, DataDirError, DataDirIdentity, DiskUsage, NumberFile, Space, mark_corrupt,
+    ClockFile, DataDir, DataDirError, DataDirIdentity, DiskUsage, NumberFile, Space, mark_corrupt,
 };
 pub use engine::{
     EncryptedEngine, Engine, EngineError, MemoryEngine, RocksEngine, RocksOptions, ScanOrder,

@@ -63,6 +63,7 @@ fn cdr(index: u64) -> Cdr {
         pop: "fra".into(),
         decision: None,
         attempts: [].into(),
+        utc_offset: holdline_model::UtcOffset(0),
     }
 }
 

@@ -205,5 +205,6 @@ fn cdr(n: u64, count: u64, now: Millis) -> Cdr {
         decision: None,
         pop: "fra".into(),
         attempts: [].into(),
+        utc_offset: holdline_model::UtcOffset(0),
     }
 }

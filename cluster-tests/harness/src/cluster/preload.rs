@@ -42,6 +42,11 @@ impl FakeClocks {
         self.write(0, &format!("{:020}", before + ms))
     }
 
+    /// Advances the monotonic clocks by `ms` milliseconds from their true time.
+    pub fn skip(&self, ms: i64) -> io::Result<()> {
+        self.write(0, &format!("{:020}", -ms))
+    }
+
     /// Sets the offset of the wall clock in milliseconds.
     pub fn set_ahead(&self, ms: i64) -> io::Result<()> {
         self.write(20, &format!("{ms:020}"))

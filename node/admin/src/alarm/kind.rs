@@ -89,8 +89,8 @@ alarm_kinds! {
         => "Replace the certificate file. The node reloads it without a restart.";
     DiskFull "disk_full" Critical:
         "Disk usage has reached `storage.reject_percent`, so the node admits no new calls."
-        => "Free disk space now, or shorten the CDR retention. A node stops when its disk is \
-            completely full.";
+        => "Free disk space now, for example with `holdline cdr purge`. A node stops when its \
+            disk is completely full.";
     Overload "overload" Critical:
         "A node is overloaded and limits the rate of new calls. Calls above the limit get 503."
         => "Run `holdline protection` to see what is slow and `holdline top tenants` to see \
@@ -121,7 +121,7 @@ alarm_kinds! {
         => "Restore the certificate and key files.";
     DiskSpaceLow "disk_space_low" Warning:
         "Disk usage has reached `storage.warn_percent`."
-        => "Free disk space, or shorten the CDR retention.";
+        => "Free disk space, for example with `holdline cdr purge`, and check the CDR retention.";
     SnapshotPostponed "snapshot_postponed" Warning:
         "A node lacks the disk space for a snapshot, so its Raft log keeps growing."
         => "Free at least the amount of disk space that the alarm states.";
@@ -129,6 +129,14 @@ alarm_kinds! {
         "A node's system clock differs from cluster time by more than 1 s. The alarm clears \
             at 0.5 s."
         => "Synchronize the clock with NTP. Calls use cluster time meanwhile.";
+    RetentionPending "retention_pending" Warning:
+        "A shorter CDR retention will purge existing CDRs when its grace period of 24 hours ends."
+        => "Run `holdline cdr retention show`. If the change was a mistake, set the previous \
+            period again.";
+    RetentionPaused "retention_paused" Warning:
+        "The cluster was restored from a backup, so expired CDRs are not purged and keep using \
+            disk space."
+        => "Check the retention and the export, then run `holdline cdr retention resume`.";
     ReplicationLag "replication_lag" Warning:
         "A member is more than 10,000 log entries behind the leader. The alarm clears at \
             5,000."

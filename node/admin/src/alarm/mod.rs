@@ -6,6 +6,7 @@ mod delivery;
 mod hysteresis;
 mod kind;
 mod observation;
+mod retention;
 #[cfg(test)]
 mod tests;
 
@@ -14,3 +15,4 @@ pub use hysteresis::Hysteresis;
 pub use kind::AlarmKind;
 pub(crate) use observation::subject;
 pub use observation::{NodeReport, NodeVitals, Observation};
+pub use retention::of_retention;

@@ -248,7 +248,7 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
         }
     }
     let free_space =
-        "free disk space, or shorten the CDR retention (`holdline cdr retention show`)";
+        "free disk space (`holdline cdr purge`), and check `holdline cdr retention show`";
     if vitals.is_disk_filling {
         let free = local.disk_free_bytes.map(|bytes| format!(": {} MiB free", bytes >> 20));
         let problem = format!("is low on disk space{}", free.unwrap_or_default());

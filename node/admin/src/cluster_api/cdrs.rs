@@ -1,7 +1,7 @@
 //! The part of [`super::ClusterApi`] for CDR retention.
 
 use async_trait::async_trait;
-use holdline_model::{CallId, Cdr, CdrId, CdrRange, CdrRetention, Millis, Name};
+use holdline_model::{CallId, Cdr, CdrCutoff, CdrId, CdrRange, CdrRetention, Name};
 
 use super::ClusterApiError;
 
@@ -25,10 +25,14 @@ pub trait CdrApi: Send + Sync + 'static {
     /// index.
     async fn accept_cdr_loss(&self, range: CdrRange) -> Result<u64, ClusterApiError>;
 
-    /// Returns how many CDRs [`CdrApi::purge_cdrs`] would remove.
-    async fn purgeable_cdrs(&self, before: Millis, forced: bool) -> Result<u64, ClusterApiError>;
+    /// Ends the pause in purging that a restore started. Returns the index of the entry.
+    async fn resume_cdr_retention(&self) -> Result<u64, ClusterApiError>;
 
-    /// Purges the CDRs of calls that ended before `before`, in bounded batches, and returns their
+    /// Returns how many CDRs [`CdrApi::purge_cdrs`] would remove.
+    async fn purgeable_cdrs(&self, cutoff: CdrCutoff, forced: bool)
+    -> Result<u64, ClusterApiError>;
+
+    /// Purges the CDRs that `cutoff` includes, in bounded batches, and returns their
     /// number. With `forced`, it also purges CDRs that a sink has not consumed.
-    async fn purge_cdrs(&self, before: Millis, forced: bool) -> Result<u64, ClusterApiError>;
+    async fn purge_cdrs(&self, cutoff: CdrCutoff, forced: bool) -> Result<u64, ClusterApiError>;
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
 use holdline_model::{
-    CallId, Cdr, CdrId, CdrRange, CdrRetention, CdrSink, Millis, Name, Rejection,
+    CallId, Cdr, CdrCutoff, CdrId, CdrRange, CdrRetention, CdrSink, Name, Rejection,
 };
 
 use super::{Fake, LOG_INDEX, START};
@@ -51,18 +51,28 @@ impl CdrApi for Fake {
         Ok(LOG_INDEX)
     }
 
-    async fn purgeable_cdrs(&self, before: Millis, forced: bool) -> Result<u64, ClusterApiError> {
+    async fn resume_cdr_retention(&self) -> Result<u64, ClusterApiError> {
+        self.check_quorum()?;
+        self.retention.lock().is_paused = false;
+        Ok(LOG_INDEX)
+    }
+
+    async fn purgeable_cdrs(
+        &self,
+        cutoff: CdrCutoff,
+        forced: bool,
+    ) -> Result<u64, ClusterApiError> {
         let held = self.retention.lock().slowest().map(|sink| sink.cursor);
         let old = self.cdrs.values().filter(|cdr| {
-            cdr.ended_at < before && (forced || held.is_none_or(|held| cdr.id <= held))
+            cutoff.includes(cdr) && (forced || held.is_none_or(|held| cdr.id <= held))
         });
         Ok(old.count() as u64)
     }
 
-    async fn purge_cdrs(&self, before: Millis, forced: bool) -> Result<u64, ClusterApiError> {
+    async fn purge_cdrs(&self, cutoff: CdrCutoff, forced: bool) -> Result<u64, ClusterApiError> {
         self.check_quorum()?;
         self.purges.fetch_add(1, Ordering::Relaxed);
-        self.purgeable_cdrs(before, forced).await
+        self.purgeable_cdrs(cutoff, forced).await
     }
 }
 

@@ -4,7 +4,9 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use holdline_model::{CdrId, CdrRetention, CdrSink, Name, Rejection, limits};
+use holdline_model::{
+    CdrCutoff, CdrId, CdrRetention, CdrSink, ClockReading, Millis, Name, Rejection, limits,
+};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -27,12 +29,12 @@ use crate::{AdminOptions, Caller, Problem};
 pub(crate) async fn show(
     State(options): State<AdminOptions>,
 ) -> Result<Json<CdrRetentionView>, Problem> {
-    Ok(Json(CdrRetentionView::from(&options.api.cdr_retention().await?)))
+    Ok(Json(CdrRetentionView::new(&options.api.cdr_retention().await?, options.api.clock())))
 }
 
 /// Replace the `[retention]` section of the configuration
 ///
-/// A shorter retention deletes CDRs permanently, so it requires `force=true` or a confirmation time.
+/// A shorter retention takes effect after 24 hours. It deletes CDRs permanently, so it requires `force=true` or a confirmation time.
 #[utoipa::path(
     put, path = "/v1/cdrs/retention", operation_id = "setCdrRetention", tag = "cdrs",
     params(ConfigQuery, ConfigHeaders),
@@ -79,11 +81,12 @@ pub(crate) async fn purge(
     QueryParams(query): QueryParams<PurgeQuery>,
 ) -> Result<Json<PurgedView>, Problem> {
     let before = params::time("before", &query.before)?;
+    let cutoff = CdrCutoff::Date { before, clock: options.api.clock() };
     if query.dry_run {
-        let purged = options.api.purgeable_cdrs(before, query.force).await?;
+        let purged = options.api.purgeable_cdrs(cutoff, query.force).await?;
         return Ok(Json(PurgedView { purged }));
     }
-    let purged = options.api.purge_cdrs(before, query.force).await.map_err(to_problem)?;
+    let purged = options.api.purge_cdrs(cutoff, query.force).await.map_err(to_problem)?;
     caller.audit([format!("purged {purged} CDRs")]);
     tracing::info!(
         event = "cdr.purge_requested",
@@ -92,6 +95,20 @@ pub(crate) async fn purge(
         "CDRs purged by an administrator"
     );
     Ok(Json(PurgedView { purged }))
+}
+
+/// Resume purging by retention, which a restore pauses
+#[utoipa::path(
+    post, path = "/v1/cdrs/retention/resume", operation_id = "resumeCdrRetention", tag = "cdrs",
+    responses((status = 200, description = "The retention", body = CdrRetentionView)),
+)]
+pub(crate) async fn resume(
+    State(options): State<AdminOptions>,
+    caller: Caller,
+) -> Result<Json<CdrRetentionView>, Problem> {
+    options.api.resume_cdr_retention().await?;
+    caller.audit(["resumed purging expired CDRs".to_owned()]);
+    show(State(options)).await
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -202,6 +219,10 @@ fn to_problem(error: ClusterApiError) -> Problem {
 pub struct CdrRetentionView {
     /// How long a record is kept after its call's end, in seconds; 0: for ever.
     pub retention_s: u64,
+    /// A shorter retention that is configured, and takes effect after a grace period of 24 hours.
+    pub pending: Option<PendingRetentionView>,
+    /// True after a restore, until purging is resumed. The retention then purges nothing.
+    pub paused: bool,
     /// CDRs before this id have been purged.
     pub purged_before: String,
     /// The total number of purged CDRs.
@@ -212,6 +233,17 @@ pub struct CdrRetentionView {
     pub sinks: Vec<CdrSinkView>,
     /// The ranges of CDRs that the cluster has lost.
     pub lost: Vec<LostCdrsView>,
+}
+
+/// A shorter retention in its grace period.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PendingRetentionView {
+    /// The new retention, in seconds.
+    pub retention_s: u64,
+    /// When it takes effect, if the cluster keeps running.
+    pub effective_at: Timestamp,
+    /// The CDRs of calls that ended before this time will then be purged.
+    pub purges_before: Timestamp,
 }
 
 /// A sink: a named consumer of CDRs.
@@ -232,16 +264,48 @@ pub struct PurgedView {
     pub purged: u64,
 }
 
-impl From<&CdrRetention> for CdrRetentionView {
-    fn from(retention: &CdrRetention) -> Self {
+impl CdrRetentionView {
+    /// Returns the view of the retention at the time `clock`.
+    #[must_use]
+    pub fn new(retention: &CdrRetention, clock: ClockReading) -> Self {
+        let pending = retention.pending.map(|pending| {
+            let due = clock.offset.to_utc(pending.due);
+            PendingRetentionView {
+                retention_s: pending.keep_ms / 1_000,
+                effective_at: time::format(due),
+                purges_before: time::format(Millis(due.0.saturating_sub(pending.keep_ms))),
+            }
+        });
         Self {
             retention_s: retention.keep_ms / 1_000,
+            pending,
+            paused: retention.is_paused,
             purged_before: retention.floor.to_string(),
             purged: retention.purged,
             held_by: retention.slowest().map(|sink| sink.name.to_string()),
             sinks: retention.sinks.iter().map(CdrSinkView::from).collect(),
             lost: retention.lost.iter().map(LostCdrsView::from).collect(),
         }
+    }
+
+    /// Describes a pause or a pending retention, and what to do about it.
+    #[must_use]
+    pub fn warning(&self) -> Option<(String, &'static str)> {
+        if self.paused {
+            return Some((
+                "expired CDRs are not purged, because the cluster was restored from a backup"
+                    .into(),
+                "check the retention and the export, then run `holdline cdr retention resume`",
+            ));
+        }
+        let PendingRetentionView { effective_at, purges_before, .. } = self.pending.as_ref()?;
+        Some((
+            format!(
+                "a shorter CDR retention takes effect at {effective_at}, and will purge the CDRs of \
+                 calls that ended before {purges_before}"
+            ),
+            "to keep them, restore the previous period with `holdline cdr retention set`",
+        ))
     }
 }
 

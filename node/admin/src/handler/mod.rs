@@ -49,7 +49,7 @@ mod trunks;
 pub(super) mod users;
 
 pub use cdr_loss::{AcceptedLossView, LOST_HEADER, LostCdrsView};
-pub use cdr_retention::{CdrRetentionView, CdrSinkView, PurgedView};
+pub use cdr_retention::{CdrRetentionView, CdrSinkView, PendingRetentionView, PurgedView};
 pub use cdrs::CdrPageView;
 pub use cluster_init::ClusterInitView;
 pub use config::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
@@ -126,6 +126,7 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(cdrs::list))
         .routes(routes!(cdr_export::export))
         .routes(routes!(cdr_retention::show, cdr_retention::retain))
+        .routes(routes!(cdr_retention::resume))
         .routes(routes!(cdr_retention::purge))
         .routes(routes!(cdr_loss::accept))
         .routes(routes!(cdr_retention::sink, cdr_retention::set_cursor, cdr_retention::remove))

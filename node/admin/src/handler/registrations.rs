@@ -43,7 +43,7 @@ pub(crate) async fn list(
         let (after, limit) = query.page()?;
         options.api.registrations(after, limit).await?
     };
-    let now = options.api.now();
+    let now = options.api.clock();
     let views = page.items.iter().map(|record| RegistrationView::new(record, now));
     // Omit registrations whose bindings have all expired but have not been removed yet.
     let items = views.filter(|view| !view.bindings.is_empty()).collect();
@@ -65,7 +65,7 @@ pub(crate) async fn show(
 ) -> Result<Json<RegistrationView>, Problem> {
     let aor = users::find(&options, &caller, path.aor()?).await?.aor;
     if let Some(record) = options.api.registration(aor.clone()).await? {
-        return Ok(Json(RegistrationView::new(&record, options.api.now())));
+        return Ok(Json(RegistrationView::new(&record, options.api.clock())));
     }
     Ok(Json(RegistrationView { aor: aor.to_string(), bindings: Vec::new() }))
 }

@@ -66,7 +66,7 @@ impl AuditEntryView {
 }
 
 impl From<AuditEntry> for AuditEntryView {
-    fn from(AuditEntry { seq, event, previous, hash }: AuditEntry) -> Self {
+    fn from(AuditEntry { seq, event, previous, hash, .. }: AuditEntry) -> Self {
         let given = |text: String| (!text.is_empty()).then_some(text);
         Self {
             seq,

@@ -147,6 +147,7 @@ impl CallView {
     pub fn new(record: &CallRecord, slot: Option<&SlotRecord>) -> Self {
         let admission = &record.admission;
         let target = record.targets.get(usize::from(record.attempt));
+        let date = |at| time::format(admission.utc_offset.to_utc(at));
         Self {
             id: record.call.to_string(),
             state: phase(record.phase).to_owned(),
@@ -157,9 +158,9 @@ impl CallView {
             trunk_out: target.map(|target| target.trunk.to_string()),
             from: admission.from.clone(),
             to: admission.to.clone(),
-            started_at: time::format(admission.at),
-            answered_at: record.answer.as_ref().map(|answer| time::format(answer.at)),
-            ended_at: record.end.as_ref().map(|end| time::format(end.at)),
+            started_at: date(admission.at),
+            answered_at: record.answer.as_ref().map(|answer| date(answer.at)),
+            ended_at: record.end.as_ref().map(|end| date(end.at)),
         }
     }
 }
@@ -169,6 +170,7 @@ impl CallDetailView {
     #[must_use]
     pub fn new(record: &CallRecord, slot: Option<&SlotRecord>) -> Self {
         let answer = record.answer.as_deref();
+        let utc = |at| record.admission.utc_offset.to_utc(at);
         let decision = record.terms().map(|terms| &terms.decision);
         Self {
             call: CallView::new(record, slot),
@@ -182,12 +184,12 @@ impl CallDetailView {
             targets: targets(record),
             early_status: record.early.last().map(|early| early.status),
             cancel_reason: record.cancel.map(|cause| cancel_reason(cause).to_owned()),
-            answer_deadline: Some(time::format(record.answer_by)),
-            end_deadline: answer.and_then(|answer| answer.end_by).map(time::format),
+            answer_deadline: Some(time::format(utc(record.answer_by))),
+            end_deadline: answer.and_then(|answer| answer.end_by).map(utc).map(time::format),
             end: record
                 .end
                 .as_ref()
-                .map(|end| CallEndView::new(end.at, end.by, &end.cause, end.cdr)),
+                .map(|end| CallEndView::new(utc(end.at), end.by, &end.cause, end.cdr)),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Users and registrations. Password hashes are never returned.
 
-use holdline_model::{Binding, LocationRecord, Millis, UserRecord};
+use holdline_model::{Binding, ClockReading, LocationRecord, UserRecord, UtcOffset};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -73,14 +73,15 @@ impl From<&UserRecord> for UserView {
 impl RegistrationView {
     /// Returns the view of the bindings that have not expired.
     #[must_use]
-    pub fn new(record: &LocationRecord, now: Millis) -> Self {
-        let bindings = record.live(now).map(BindingView::from).collect();
+    pub fn new(record: &LocationRecord, clock: ClockReading) -> Self {
+        let bindings =
+            record.live(clock.now).map(|it| BindingView::new(it, clock.offset)).collect();
         Self { aor: record.aor.to_string(), bindings }
     }
 }
 
-impl From<&Binding> for BindingView {
-    fn from(binding: &Binding) -> Self {
+impl BindingView {
+    fn new(binding: &Binding, offset: UtcOffset) -> Self {
         Self {
             key: binding.key.clone(),
             contact: binding.contact.clone(),
@@ -91,9 +92,9 @@ impl From<&Binding> for BindingView {
             transport: binding.flow.transport.param().to_owned(),
             peer: binding.flow.peer.to_string(),
             local: binding.flow.local.to_string(),
-            registered_at: time::format(binding.at),
+            registered_at: time::format(offset.to_utc(binding.at)),
             granted_s: binding.granted_s,
-            expires_at: time::format(binding.until),
+            expires_at: time::format(offset.to_utc(binding.until)),
         }
     }
 }

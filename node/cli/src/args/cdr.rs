@@ -109,7 +109,11 @@ impl std::fmt::Debug for KeyArgs {
 pub(crate) enum RetentionCommand {
     /// Show the retention period, and which sink delays purging
     Show,
+    /// Resume purging expired CDRs, which a restore pauses
+    Resume,
     /// Set the retention period of CDRs. Shortening it requires --force
+    ///
+    /// A shorter period takes effect after 24 hours. Use `cdr purge` to free space now.
     Set {
         /// Retention period, such as 90d or 36h, or `forever`
         period: String,

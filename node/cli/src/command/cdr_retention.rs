@@ -24,23 +24,39 @@ pub(crate) fn retention(
         config::print_change(target, &response, options.dry_run, output)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let response = client.get("/v1/cdrs/retention", &[])?;
+    let mut response = client.get("/v1/cdrs/retention", &[])?;
+    if matches!(command, RetentionCommand::Resume) {
+        let CdrRetentionView { retention_s, pending, .. } = response.read()?;
+        let kept = period(pending.map_or(retention_s, |it| it.retention_s));
+        let question =
+            format!("Resume purging? CDRs are kept {kept}; older ones are deleted permanently.");
+        require_confirmation(target, output, &question)?;
+        response = client.post("/v1/cdrs/retention/resume")?;
+    }
     if target.output == OutputFormat::Json {
         output.line(&response.body)?;
         return Ok(ExitCode::SUCCESS);
     }
     let retention: CdrRetentionView = response.read()?;
-    let kept = match retention.retention_s {
-        0 => "forever".to_owned(),
-        seconds => format!("{} after the end of the call", human::long(seconds)),
-    };
     let purged = match retention.purged {
         0 => "none".to_owned(),
         count => format!("{count} CDRs, all before {}", retention.purged_before),
     };
-    for (label, value) in
-        [("retention", kept), ("purged", purged), ("blocked by", human::dash(retention.held_by))]
-    {
+    let mut lines = vec![("retention", period(retention.retention_s))];
+    lines.extend(retention.pending.as_ref().map(|it| {
+        (
+            "pending",
+            format!("{} from {} UTC", human::long(it.retention_s), human::time(&it.effective_at)),
+        )
+    }));
+    if let Some((warning, next_step)) = retention.warning() {
+        lines.push((
+            if retention.paused { "paused" } else { "warning" },
+            format!("{warning}; {next_step}"),
+        ));
+    }
+    lines.extend([("purged", purged), ("blocked by", human::dash(retention.held_by))]);
+    for (label, value) in lines {
         output.line(&format!("{label:<10} {value}"))?;
     }
     for lost in &retention.lost {
@@ -57,6 +73,13 @@ pub(crate) fn retention(
         )?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn period(seconds: u64) -> String {
+    match seconds {
+        0 => "forever".to_owned(),
+        seconds => format!("{} after the end of the call", human::long(seconds)),
+    }
 }
 
 pub(crate) fn purge(

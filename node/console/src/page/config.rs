@@ -1,18 +1,20 @@
 //! The configuration page: the active version and its history.
 
 use axum::http::Method;
-use holdline_admin::view::{ConfigView, PageView};
+use holdline_admin::view::{CdrRetentionView, ConfigView, PageView};
 use maud::{Markup, html};
 
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
-use crate::widget::{card, render, table, timestamp};
+use crate::widget::{Tone, card, notice, render, table, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
-    let (config, history) = tokio::join!(
+    let (retention, config, history) = tokio::join!(
+        user.part::<CdrRetentionView>("/v1/cdrs/retention"),
         user.read::<ConfigView>("/v1/config"),
         user.read::<PageView<ConfigView>>("/v1/config/versions"),
     );
+    let warning = retention.and_then(Result::ok).and_then(|it| it.warning());
     render(&config, |config| {
         html! {
             div.heading {
@@ -23,6 +25,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
                 p { "This version will be rolled back at " (timestamp(by, user.now())) " UTC unless it is confirmed." }
                 (ConsoleAction::Confirm(config.version).button(user))
             } }
+            @if let Some((what, next_step)) = &warning { div #retention { (notice(Tone::Warn, what, next_step)) } }
             div #config .columns {
                 (card("Active", "config show", &html! { pre { (config.text) } }))
                 (card("History", "config history", &render(&history, |it| versions(user, &it.items, config.version))))

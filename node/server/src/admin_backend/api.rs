@@ -17,11 +17,11 @@ use holdline_cluster::forward::{Forwarder, HangUpOutcome, PeerRequests as _};
 use holdline_cluster::gossip::{ClusterView, NodeTexts};
 use holdline_config::{Config, TrunkConfig};
 use holdline_model::{
-    Aor, CallId, CallRecord, Cdr, CdrId, CdrRange, ClusterId, Command, Listener, LocationRecord,
-    Millis, Name, NodeId, Rejection, SetTrunk, SlotRecord, Transport, UserRecord,
+    Aor, CallId, CallRecord, Cdr, CdrId, CdrRange, ClockReading, ClusterId, Command, Listener,
+    LocationRecord, Name, NodeId, Rejection, SetTrunk, SlotRecord, Transport, UserRecord,
 };
 use holdline_raft::{ChangedMembership, Founded, InitError, MemberChange, RaftHandle};
-use holdline_routing::{TrunkAddress, TrunksView};
+use holdline_routing::{TrunkAddress, TrunkState, TrunksView};
 use holdline_sip::locate::Location;
 use holdline_storage::{CdrQuery, DataDir, StateError, StateReader};
 use holdline_transport::dns::Locator;
@@ -172,7 +172,8 @@ impl ClusterApi for NodeApi {
         call: CallId,
     ) -> Result<Option<(CallRecord, Option<SlotRecord>)>, ClusterApiError> {
         let record = self.read(move |state| state.call(call)).await?;
-        Ok(record.map(|record| (record, self.state.slot(call.slot))))
+        Ok(record
+            .map(|record| (record, self.state.slot(call.slot).map(|slot| self.slot_in_utc(slot)))))
     }
 
     async fn cdrs(&self, query: &CdrQuery) -> Result<Page<Cdr, CdrId>, ClusterApiError> {
@@ -186,7 +187,7 @@ impl ClusterApi for NodeApi {
     }
 
     async fn slots(&self) -> Result<Vec<SlotRecord>, ClusterApiError> {
-        Ok(self.state.slots())
+        Ok(self.state.slots().into_iter().map(|slot| self.slot_in_utc(slot)).collect())
     }
 
     async fn hang_up(&self, call: CallId) -> Result<(), ClusterApiError> {
@@ -209,8 +210,8 @@ impl ClusterApi for NodeApi {
         }
     }
 
-    fn now(&self) -> Millis {
-        self.clock.now()
+    fn clock(&self) -> ClockReading {
+        self.clock.read()
     }
 
     async fn users(
@@ -258,7 +259,7 @@ impl ClusterApi for NodeApi {
     }
 
     async fn set_draining(&self, node: NodeId, draining: bool) -> Result<u64, ClusterApiError> {
-        self.change(&leader::drain(node, draining, self.clock.now())).await
+        self.change(&leader::drain(node, draining, self.clock.utc())).await
     }
 
     async fn init_cluster(&self, force: bool) -> Result<Founded, InitError> {
@@ -274,7 +275,7 @@ impl ClusterApi for NodeApi {
         // The change runs in its own task, so a step in progress survives a client disconnect.
         let client_gone = CancellationToken::new();
         let _cancel_on_drop = client_gone.clone().drop_guard();
-        let number = changes.begin(self.clock.now(), &change);
+        let number = changes.begin(self.clock.utc(), &change);
         let task = self.tasks.spawn(async move {
             let outcome = raft.change_members(change, &client_gone).await;
             changes.finish(number, &outcome);
@@ -296,7 +297,12 @@ impl ClusterApi for NodeApi {
             address: trunk.next().0.to_string(),
             resolves_to: self.resolves_to(trunk),
             is_probed: trunk.probe,
-            health: view.trunks.get(&trunk.name).cloned(),
+            health: view.trunks.get(&trunk.name).cloned().map(|mut health| {
+                if let TrunkState::Down { until: Some(until) } = &mut health.state {
+                    *until = self.clock.read().offset.to_utc(*until);
+                }
+                health
+            }),
             disabled_since: disabled.since(&trunk.name),
         });
         Ok(status.collect())
@@ -348,7 +354,7 @@ impl ClusterApi for NodeApi {
         trunk: &Name,
         enabled: bool,
     ) -> Result<(u64, Vec<NodeId>), ClusterApiError> {
-        let set = SetTrunk { trunk: trunk.clone(), enabled, at: self.clock.now() };
+        let set = SetTrunk { trunk: trunk.clone(), enabled, at: self.clock.utc() };
         let index = self.change(&Command::SetTrunk(set)).await?;
         Ok((index, self.nodes_behind_trunk(trunk, enabled).await))
     }
@@ -372,7 +378,10 @@ impl NodeApi {
             alive: presence.is_alive(*node),
             impairment: presence.impairments.get(node).copied(),
             lost: presence.lost(ours.as_ref(), self.state.node(*node).as_ref(), now),
-            record: self.state.node(*node),
+            record: self.state.node(*node).map(|mut record| {
+                record.up_at = self.clock.read().offset.to_utc(record.up_at);
+                record
+            }),
             reads: reads.get(node).copied().flatten(),
             log_lag: if *node == self.me {
                 Some(status.last_log.unwrap_or(0).saturating_sub(status.applied.unwrap_or(0)))
@@ -419,6 +428,12 @@ impl NodeApi {
         let (ours, all) = (table.addresses_of(self.me), table.listeners().flat_map(|(_, all)| all));
         let mut wanted = all.filter(|it| ours.contains(&it.addr));
         wanted.all(|it| self.ports.is_open(it.transport, it.addr))
+    }
+
+    fn slot_in_utc(&self, mut slot: SlotRecord) -> SlotRecord {
+        let offset = self.clock.read().offset;
+        slot.history.iter_mut().for_each(|span| span.since = offset.to_utc(span.since));
+        slot
     }
 
     /// Returns the last DNS result for a trunk, or `None` if its address is not a host name.

@@ -55,7 +55,7 @@ impl ProtectionApi for NodeApi {
     }
 
     fn bans(&self) -> Vec<Ban> {
-        self.protection.bans.load().active(self.clock.now()).copied().collect()
+        self.protection.bans.load().active(self.clock.now()).map(|ban| self.in_utc(*ban)).collect()
     }
 
     async fn ban(&self, request: BanRequest) -> Result<Ban, ClusterApiError> {
@@ -63,12 +63,19 @@ impl ProtectionApi for NodeApi {
         let until = self.clock.now().plus_ms(for_ms);
         let (reply, outcome) = oneshot::channel();
         self.protection.submit(BanEvent::Add { block, until, scope, reply });
-        Ok(outcome.await.map_err(|_| ClusterApiError::Overloaded)??)
+        Ok(self.in_utc(outcome.await.map_err(|_| ClusterApiError::Overloaded)??))
     }
 
     async fn lift_ban(&self, block: Cidr) -> Result<(), ClusterApiError> {
         let (reply, outcome) = oneshot::channel();
         self.protection.submit(BanEvent::Remove { block, reply });
         Ok(outcome.await.map_err(|_| ClusterApiError::Overloaded)??)
+    }
+}
+
+impl NodeApi {
+    fn in_utc(&self, ban: Ban) -> Ban {
+        let offset = self.clock.read().offset;
+        Ban { at: offset.to_utc(ban.at), until: offset.to_utc(ban.until), ..ban }
     }
 }

@@ -16,10 +16,14 @@ use super::api::NodeApi;
 #[async_trait]
 impl BackupApi for NodeApi {
     async fn back_up(&self) -> Result<BackupStream, ClusterApiError> {
+        if !self.clock.is_set() {
+            // A restored cluster continues from the backup's time.
+            return Err(ClusterApiError::NoQuorum);
+        }
         let metadata = BackupMetadata {
             cluster: self.cluster.to_string(),
             applied_index: self.raft.applied_index().unwrap_or(0),
-            at: self.clock.now(),
+            at: self.clock.read(),
             node: self.me,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             estimated_bytes: 0,

@@ -3,8 +3,8 @@
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{CdrApi, ClusterApi as _, ClusterApiError};
 use holdline_model::{
-    CallId, CallIdentifiers, Cdr, CdrCommand, CdrCursor, CdrId, CdrRange, CdrRetention, Command,
-    Millis, Name,
+    CallId, CallIdentifiers, Cdr, CdrCommand, CdrCursor, CdrCutoff, CdrId, CdrRange, CdrRetention,
+    Command, Name,
 };
 use holdline_raft::{ProposeError, SubmitError, low_priority};
 use holdline_storage::CdrQuery;
@@ -39,7 +39,7 @@ impl CdrApi for NodeApi {
         sink: Name,
         cursor: Option<CdrId>,
     ) -> Result<u64, ClusterApiError> {
-        let at = self.clock.now();
+        let at = self.clock.utc();
         self.committed(&Command::Cdr(CdrCommand::Cursor(CdrCursor { sink, cursor, at }))).await
     }
 
@@ -47,22 +47,30 @@ impl CdrApi for NodeApi {
         self.committed(&Command::Cdr(CdrCommand::AcceptLoss(range))).await
     }
 
-    async fn purgeable_cdrs(&self, before: Millis, forced: bool) -> Result<u64, ClusterApiError> {
+    async fn resume_cdr_retention(&self) -> Result<u64, ClusterApiError> {
+        self.committed(&Command::Cdr(CdrCommand::Resume)).await
+    }
+
+    async fn purgeable_cdrs(
+        &self,
+        cutoff: CdrCutoff,
+        forced: bool,
+    ) -> Result<u64, ClusterApiError> {
         let retention = self.state.cdr_retention();
         let last = retention.slowest().map(|sink| sink.cursor).filter(|_| !forced);
         let reader = self.state.clone();
         let count =
-            low_priority(&self.tasks, move || reader.oldest_cdrs(before, last, usize::MAX, forced))
+            low_priority(&self.tasks, move || reader.oldest_cdrs(cutoff, last, usize::MAX, forced))
                 .await;
         let found = count.map_err(|_| ClusterApiError::Stopping)?;
         Ok(found.map_err(|error| to_api_error(error.into()))?.records.into())
     }
 
-    async fn purge_cdrs(&self, before: Millis, forced: bool) -> Result<u64, ClusterApiError> {
-        let at = self.clock.now();
+    async fn purge_cdrs(&self, cutoff: CdrCutoff, forced: bool) -> Result<u64, ClusterApiError> {
+        let at = self.clock.utc();
         let mut purged = 0;
         loop {
-            let batch = cdrs::purge(&self.raft, &self.state, &self.tasks, before, forced, at).await;
+            let batch = cdrs::purge(&self.raft, &self.state, &self.tasks, cutoff, forced, at).await;
             match batch.map_err(to_api_error)?.records {
                 0 => return Ok(purged),
                 records => purged += records as u64,

@@ -12,7 +12,7 @@ use holdline_admin::cluster_api::{
 use holdline_cluster::forward::QueryRejection;
 use holdline_config::ConfigHistory;
 use holdline_model::deck::RatesId;
-use holdline_model::{Command, ConfirmConfig, Name, NodeId, Rejection, SetConfig};
+use holdline_model::{Command, ConfirmConfig, Millis, Name, NodeId, Rejection, SetConfig};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -23,14 +23,19 @@ use crate::active_config::{ActiveConfig, wait_for_version};
 impl ConfigApi for NodeApi {
     async fn configs(&self) -> Result<Vec<ConfigRevision>, ClusterApiError> {
         let history = self.config_history();
-        self.read(move |_| ConfigRevision::all(&history)).await
+        let mut all = self.read(move |_| ConfigRevision::all(&history)).await?;
+        all.iter_mut().for_each(|revision| self.deadline_in_utc(&mut revision.config.confirm_by));
+        Ok(all)
     }
 
     async fn config(&self) -> Result<ConfigRevision, ClusterApiError> {
         let history = self.config_history();
         // Wait, so that data displayed next to it, such as trunk state, is at least as new.
         wait_for_version(&self.config, history.current(), ACTIVATION_TIMEOUT).await;
-        self.read(move |_| ConfigRevision::of(&history, history.current())).await
+        let mut active =
+            self.read(move |_| ConfigRevision::of(&history, history.current())).await?;
+        self.deadline_in_utc(&mut active.config.confirm_by);
+        Ok(active)
     }
 
     async fn config_diff(
@@ -51,6 +56,10 @@ impl ConfigApi for NodeApi {
         &self,
         mut change: ConfigChange,
     ) -> Result<ConfigOutcome, ClusterApiError> {
+        // The deadline for confirming and the grace period of a retention start at this node's time.
+        if !change.dry_run && !self.clock.is_set() {
+            return Err(ClusterApiError::NoQuorum);
+        }
         for _ in 0..MAX_ATTEMPTS {
             let history = self.config_history();
             // A partial edit can be reapplied on top of a concurrent change. A whole document would
@@ -58,7 +67,8 @@ impl ConfigApi for NodeApi {
             if !change.to.is_partial() {
                 change.expected.get_or_insert_with(|| history.current());
             }
-            if let Some(outcome) = self.try_change(change.clone(), history).await? {
+            if let Some(mut outcome) = self.try_change(change.clone(), history).await? {
+                self.deadline_in_utc(&mut outcome.confirm_by);
                 return Ok(outcome);
             }
         }
@@ -72,6 +82,10 @@ impl ConfigApi for NodeApi {
 }
 
 impl NodeApi {
+    fn deadline_in_utc(&self, confirm_by: &mut Option<Millis>) {
+        *confirm_by = confirm_by.map(|at| self.clock.read().offset.to_utc(at));
+    }
+
     fn config_history(&self) -> ConfigHistory {
         ConfigHistory::read(&self.node_config, &self.state)
     }
@@ -108,7 +122,8 @@ impl NodeApi {
         Ok(Some(outcome))
     }
 
-    async fn commit_config(&self, set: SetConfig) -> Result<Option<u64>, ClusterApiError> {
+    async fn commit_config(&self, mut set: SetConfig) -> Result<Option<u64>, ClusterApiError> {
+        set.config.at = self.clock.utc();
         let ours = set.config.clone();
         match self.committed(&Command::SetConfig(Box::new(set))).await {
             Err(ClusterApiError::Rejected(Rejection::ConfigVersion { .. })) => {

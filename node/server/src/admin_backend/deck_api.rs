@@ -28,7 +28,7 @@ impl DeckApi for NodeApi {
             ActiveDeck { config: config.clone(), table }
         };
         let decks = active.shared.decks.iter().map(to_active_deck).collect();
-        Ok(ActiveDecks { version: active.version, now: self.clock.now(), decks })
+        Ok(ActiveDecks { version: active.version, now: self.clock.utc(), decks })
     }
 
     async fn import_rates(

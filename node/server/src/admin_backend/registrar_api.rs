@@ -34,7 +34,7 @@ impl NodeApi {
         record: UserRecord,
         replace: bool,
     ) -> Result<u64, ClusterApiError> {
-        let record = UserRecord { changed_at: self.clock.now(), ..record };
+        let record = UserRecord { changed_at: self.clock.utc(), ..record };
         let command = Command::PutUser(Box::new(PutUser { record, replace }));
         self.index_of(&command).await
     }

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use holdline_admin::cluster_api::{ClusterApiError, ConfigOutcome, RouteApi};
 use holdline_admin::view::{CallMoveView, ReroutedView};
 use holdline_call::{CallEngine, CallOptions, RouteExplanation, TestedCall, USERS};
-use holdline_model::{Cdr, Cidr, Flow, Millis};
+use holdline_model::{Cdr, Cidr, ClockReading, Flow, Millis};
 use holdline_routing::{Destination, Listeners, Routing};
 use holdline_sip::digest::NonceKey;
 use holdline_storage::{CdrQuery, CdrReadError, StateError, StateReader};
@@ -41,7 +41,8 @@ impl RouteApi for NodeApi {
         let listeners_by_node =
             self.table.load().listeners().map(|(_, listeners)| listeners.to_vec()).collect();
         engine.set_listeners(Arc::new(Listeners::new(listeners_by_node)));
-        let now = self.clock.now();
+        let ClockReading { now, offset } = self.clock.read();
+        engine.set_utc_offset(offset);
         self.read(move |state| {
             let mut found = engine.test_route(now, flow, &view, &call);
             if let Some(record) = &found.record {
@@ -58,7 +59,7 @@ impl NodeApi {
     /// only adds a warning.
     pub(super) async fn count_rerouted(&self, planned: Routing, outcome: &mut ConfigOutcome) {
         let active = Arc::clone(&self.config.borrow().routing);
-        let now = self.clock.now();
+        let now = self.clock.utc();
         let destinations =
             move |cdr: &Cdr| [&*active, &planned].map(|it| it.destination(cdr, USERS));
         match self.read(move |state| rerouted(state, now, destinations)).await {

@@ -64,7 +64,7 @@ impl Notifier {
                 continue;
             }
             let is_stale = state.refresh_at <= Some(now)
-                && Notification::refresh(&api.cluster, receiver, table, api.clock.now()).is_some();
+                && Notification::refresh(&api.cluster, receiver, table, api.clock.utc()).is_some();
             if cursor.delivered < table.last_event || is_stale {
                 let attempt = self.relay.clone().attempt(receiver.clone());
                 state.attempt = Some(AbortOnDropHandle::new(api.tasks.spawn(attempt)));
@@ -128,7 +128,7 @@ impl OutboxRelay {
         // Refresh only when the receiver has exactly the events in `table`, so that the refresh
         // contradicts none of them.
         if outcome.is_ok() && up_to == table.last_event {
-            let all = Notification::refresh(&api.cluster, &receiver, &table, api.clock.now());
+            let all = Notification::refresh(&api.cluster, &receiver, &table, api.clock.utc());
             outcome = self.post(&receiver, all).await;
         }
         Some(outcome)
@@ -169,7 +169,7 @@ impl OutboxRelay {
 
     async fn post(&self, to: &AlarmReceiver, notification: Option<Notification>) -> io::Result<()> {
         let Some(notification) = notification else { return Ok(()) };
-        let sent = self.sender.post(to, notification, self.api.clock.now()).await;
+        let sent = self.sender.post(to, notification, self.api.clock.utc()).await;
         count(to, if sent.is_ok() { "delivered" } else { "failed" });
         sent
     }

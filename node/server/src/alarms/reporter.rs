@@ -58,7 +58,7 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
         problems.iter().filter(|it| !is_disabled(it)).map(ToString::to_string).collect()
     };
     NodeVitals {
-        now: api.clock.now(),
+        now: api.clock.utc(),
         certificates: all
             .map(|(path, it)| (path.display().to_string(), it.not_after.into()))
             .collect(),

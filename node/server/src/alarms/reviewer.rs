@@ -42,7 +42,7 @@ async fn lead(api: &Arc<NodeApi>, sender: &Arc<dyn AlarmSender>, term: u64) {
             observation = Observation { found: Vec::new(), unknown: vec![Default::default()] };
         }
         notifier.observe(&mut observation);
-        let review = hysteresis.review(api.clock.now(), &observation, &table, config);
+        let review = hysteresis.review(api.clock.utc(), &observation, &table, config);
         holdline_metrics::alarms_suppressed().set(hysteresis.suppressed() as f64);
         // A partitioned leader sees all other nodes as down, so confirm leadership after observing.
         if let Some(mut review) = review
@@ -61,12 +61,23 @@ async fn lead(api: &Arc<NodeApi>, sender: &Arc<dyn AlarmSender>, term: u64) {
 
 /// Returns the conditions that hold now. Both the alarms and the health verdict derive from it.
 pub(super) async fn observe(
-    _api: &NodeApi,
+    api: &NodeApi,
     status: &ClusterStatus,
     reports: &BTreeMap<NodeId, NodeReport>,
     table: &AlarmTable,
 ) -> Observation {
-    Observation::of_cluster(status, reports, table)
+    let mut observation = Observation::of_cluster(status, reports, table);
+    observation.found.extend(of_retention(api).await);
+    observation
+}
+
+/// Returns a finding if a pause or a grace period keeps CDRs that the configured retention purges.
+async fn of_retention(api: &NodeApi) -> Option<Finding> {
+    let (retention, clock) = (api.state.cdr_retention(), api.clock.read());
+    let finding = holdline_admin::alarm::of_retention(&retention, clock)?;
+    let cutoff = retention.configured_cutoff(clock.now)?;
+    let oldest = api.read(move |state| state.oldest_cdrs(cutoff, None, 1, true)).await.ok()?;
+    (oldest.records > 0).then_some(finding)
 }
 
 /// Proposes a review. If it is not committed, the next round decides again.

@@ -139,7 +139,7 @@ impl AuditTrail {
             return Ok(false);
         }
         let Some(events) = self.on_disk(Self::next).await? else { return Ok(false) };
-        let (count, at) = (events.len(), self.clock.for_removal());
+        let (count, at) = (events.len(), self.clock.now());
         let command = Command::Access(Box::new(AccessCommand::Audit { node: self.me, events, at }));
         let reply = self.raft.propose(&command).await.map_err(|_| ClusterApiError::Undecided)?;
         if let Reply::Rejected(rejection) = reply {
@@ -162,7 +162,7 @@ impl AuditTrail {
     }
 
     fn is_purge_due(&self) -> Result<bool, StateError> {
-        let (state, now) = (self.raft.state(), self.clock.for_removal());
+        let (state, now) = (self.raft.state(), self.clock.now());
         let AuditLog { chains, retention, .. } = state.keyed(&[])?.unwrap_or_default();
         let mut is_due = false;
         for (kind, chain) in AuditKind::ALL.into_iter().zip(chains).filter(|it| it.1.entries > 0) {
@@ -170,7 +170,7 @@ impl AuditTrail {
             let oldest =
                 state.scan_keyed::<AuditEntry>(&AuditEntry::key(kind, chain.purged + 1), 1)?;
             is_due |= chain.bytes > retention.max_bytes
-                || oldest.iter().any(|(_, entry)| now.since(entry.event.at) > retention.keep_ms);
+                || oldest.iter().any(|(_, entry)| now.since(entry.logged_at) > retention.keep_ms);
         }
         Ok(is_due)
     }

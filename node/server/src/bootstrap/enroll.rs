@@ -73,7 +73,7 @@ pub(super) async fn enroll<M: Machine>(
     };
     let revocations = links.revocations();
     let joined = tokio::select! {
-        joined = holdline_raft::join(&callers, &seeds, &joining, || clock.now()) => joined?,
+        joined = holdline_raft::join(&callers, &seeds, &joining, || clock.utc()) => joined?,
         by = revocations.revoked() => return Err(NodeError::Revoked { node: config.node.id, by }),
     };
     config.node.id = joined.node;

@@ -44,7 +44,7 @@ pub(super) async fn start(
     keys.keyring.subscribe(move |ring| subscriber.set(&secrets(ring)));
     // A restart normally has a higher generation. If the clock has stepped backward, no harm
     // results, because other nodes treat the incarnation in the replicated state as authoritative.
-    let generation = context.clock.now().0;
+    let generation = context.clock.utc().0;
     let mut options = GossipOptions::new(node, generation, keyring, config.cluster.gossip);
     options.network = network;
     // The configured seeds may be out of date, so add the nodes in the replicated state.

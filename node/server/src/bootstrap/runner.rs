@@ -117,7 +117,7 @@ impl RunningNode {
             return;
         }
         info!(event = "node.draining", "draining slots before shutdown");
-        let at = self.clock.now();
+        let at = self.clock.utc();
         let drain = Command::SetDraining(SetDraining { node: me, draining: true, at });
         if let Err(error) = self.raft.propose(&drain).await {
             warn!(event = "node.drain_failed", %error, "cannot commit the drain request");

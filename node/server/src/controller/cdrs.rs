@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use holdline_model::{CdrCommand, CdrId, Command, Millis, PurgeCdrs, limits};
+use holdline_model::{CdrCommand, CdrCutoff, CdrId, Command, Millis, PurgeCdrs, limits};
 use holdline_raft::{RaftHandle, low_priority, offload, throttled};
 use holdline_storage::{IndexState, OldestCdrs, StateError, StateReader};
 use tokio_util::sync::CancellationToken;
@@ -43,13 +43,13 @@ pub(crate) async fn run(maintenance: CdrMaintenance, stop: CancellationToken) {
             steps >= BACKLOG_FROM && maintenance.raft.has_free_space(BACKLOG_FREE_BYTES).await;
         steps = if maintenance.index(is_backlog).await { steps.saturating_add(1) } else { 0 };
         if maintenance.clock.is_set() && maintenance.raft.leadership().borrow().is_me {
-            maintenance.raft.record_lost_cdrs(maintenance.clock.now()).await;
+            maintenance.raft.record_lost_cdrs(maintenance.clock.utc()).await;
         }
         let now = maintenance.clock.monotonic();
         if now.saturating_duration_since(purged_at) >= PURGE_EVERY {
             purged_at = now;
             peak_bytes = peak_bytes.max(maintenance.state.estimated_cdr_bytes());
-            if maintenance.clock.is_set() && maintenance.raft.leadership().borrow().is_me {
+            if maintenance.raft.knows_time() && maintenance.raft.leadership().borrow().is_me {
                 maintenance.purge_old().await;
             }
         }
@@ -105,13 +105,25 @@ impl CdrMaintenance {
         let retention = self.state.cdr_retention();
         holdline_metrics::cdr_sinks().set(count(retention.sinks.len()));
         // Delete nothing under a retention period that may still be rolled back.
-        if retention.keep_ms == 0 || self.state.config().is_some_and(|it| it.confirm_by.is_some()) {
+        if self.state.config().is_some_and(|it| it.confirm_by.is_some()) {
             return;
         }
-        let now = self.clock.now();
-        let cutoff = Millis(self.clock.for_removal().0.saturating_sub(retention.keep_ms));
-        loop {
-            match purge(&self.raft, &self.state, &self.tasks, cutoff, false, now).await {
+        let clock = self.clock.read();
+        if let Some(pending) = retention.pending.filter(|it| it.due <= clock.now) {
+            // A failure is retried in the next round, which also purges with the new retention.
+            let shorten = Command::Cdr(CdrCommand::Shorten { at: clock.now });
+            if self.raft.propose(&shorten).await.is_ok() {
+                let retention_s = pending.keep_ms / 1_000;
+                warn!(
+                    event = "cdr.retention_shortened",
+                    retention_s, "the shorter CDR retention is now in effect"
+                );
+            }
+            return;
+        }
+        // The retention is read again for each batch, so that lengthening it stops a long purge.
+        while let Some(cutoff) = self.state.cdr_retention().cutoff(clock.now) {
+            match purge(&self.raft, &self.state, &self.tasks, cutoff, false, clock.utc()).await {
                 Ok(PurgedBatch { records, .. }) if records < PURGE_BATCH => return,
                 Ok(_) => {}
                 Err(error) => {
@@ -180,12 +192,12 @@ pub(crate) enum PurgeError {
     Unknown,
 }
 
-/// Purges one batch of the oldest CDRs whose calls ended before `cutoff`.
+/// Purges one batch of the oldest CDRs that `cutoff` includes.
 pub(crate) async fn purge(
     raft: &RaftHandle,
     state: &StateReader,
     tasks: &TaskTracker,
-    cutoff: Millis,
+    cutoff: CdrCutoff,
     forced: bool,
     at: Millis,
 ) -> Result<PurgedBatch, PurgeError> {

@@ -27,6 +27,7 @@ impl LeaderLoop {
                 ApiToken::CLUSTER.clone_into(&mut set.config.author);
                 set.config.comment = format!("version {version} was not confirmed");
                 set.if_unconfirmed = true;
+                set.config.at = self.clock.utc();
                 self.propose(Command::SetConfig(set), "roll back the configuration").await;
             }
             Ok(Err(cause)) => error!(

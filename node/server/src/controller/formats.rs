@@ -53,7 +53,7 @@ impl LeaderLoop {
                 event = "format.upgraded", %now, %format,
                 "all members support a newer format; upgrading the cluster"
             );
-            let set = SetFormat { format, at: self.clock.now() };
+            let set = SetFormat { format, at: self.clock.utc() };
             self.propose(Command::SetFormat(set), "upgrade the format").await;
         }
     }

@@ -122,7 +122,7 @@ impl LeaderLoop {
             cluster,
             slots: self.slots,
             members: self.owners.clone(),
-            at: self.clock.now(),
+            at: self.clock.utc(),
         };
         self.propose(Command::FormCluster(form), "form the cluster").await;
     }
@@ -239,9 +239,8 @@ impl LeaderLoop {
         if self.state.has_expired(now).unwrap_or(false) {
             self.propose(Command::Sweep(Sweep { up_to: now }), "sweep tombstones").await;
         }
-        let up_to = self.clock.for_removal();
-        if self.state.has_ended_bindings(up_to).unwrap_or(false) {
-            let sweep = SweepBindings { up_to };
+        if self.state.has_ended_bindings(now).unwrap_or(false) {
+            let sweep = SweepBindings { up_to: now };
             self.propose(Command::SweepBindings(sweep), "sweep bindings").await;
         }
     }

@@ -60,7 +60,7 @@ impl LeaderLoop {
             slots = preferred_owners.len(),
             "rebalancing preferred owners so that every member has an equal share of slots"
         );
-        let set = SetPreferredOwners { preferred_owners, at: self.clock.now() };
+        let set = SetPreferredOwners { preferred_owners, at: self.clock.utc() };
         self.propose(Command::SetPreferredOwners(set), "rebalance the slots").await;
     }
 
@@ -124,7 +124,7 @@ impl LeaderLoop {
         let successor = eligible
             .map(|state| state.node)
             .min_by_key(|successor| (preferred_slots(*successor), *successor));
-        let remove = RemoveNode { node, successor, at: self.clock.now() };
+        let remove = RemoveNode { node, successor, at: self.clock.utc() };
         self.propose(Command::RemoveNode(remove), "finish the removal of a node").await;
         true
     }

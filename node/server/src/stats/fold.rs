@@ -9,6 +9,7 @@ use holdline_stats::{
 use holdline_storage::{RollupTable, StateError, StateReader};
 
 use super::batch::StatsBatch;
+use super::expiry::ExpiryClock;
 use super::meters::StatsMeters;
 use crate::clock::Clock;
 
@@ -18,6 +19,7 @@ pub(super) struct CdrFold {
     state: StateReader,
     clock: Clock,
     rollups: Rollups<DiskRollups>,
+    expiry: ExpiryClock,
     meters: StatsMeters,
     live: Vec<Seizure>,
     read_at: Millis,
@@ -34,9 +36,14 @@ impl CdrFold {
     pub(super) fn open(state: StateReader, clock: Clock) -> Result<Self, StateError> {
         Ok(Self {
             rollups: Rollups::open(DiskRollups(state.rollups()))?,
+            expiry: or_fallback(
+                state.rollups().read(EXPIRY_TIER, Millis(0)),
+                ExpiryClock::default,
+            )?
+            .unwrap_or_default(),
             meters: StatsMeters::default(),
             live: Vec::new(),
-            read_at: clock.now(),
+            read_at: clock.utc(),
             fresh_until_ms: 0,
             is_behind: false,
             unsaved: None,
@@ -61,7 +68,17 @@ impl CdrFold {
     /// Writes a small part of the checkpoint. A large write would slow down the next sync of the
     /// Raft log.
     pub(super) fn save_some(&mut self) -> Result<(), StateError> {
-        self.rollups.save_some(self.clock.for_removal(), SAVED_AT_ONCE)
+        let now = self.expiry_date();
+        self.rollups.save_some(now, SAVED_AT_ONCE)?;
+        if self.is_saving() || !self.clock.is_set() {
+            return Ok(());
+        }
+        self.state.rollups().write(EXPIRY_TIER, Millis(0), &self.expiry)
+    }
+
+    /// Returns the date by which rollups expire. None do until the clock is set.
+    fn expiry_date(&mut self) -> Millis {
+        if self.clock.is_set() { self.expiry.date(self.clock.read()) } else { Millis(0) }
     }
 
     /// Reads the next batch, unless the last one is still fresh. A query also reads the active
@@ -73,17 +90,19 @@ impl CdrFold {
         let mut batch = StatsBatch { has_more: true, ..StatsBatch::default() };
         if is_query {
             batch.read_calls(&self.state)?;
+            let offset = self.clock.read().offset;
+            batch.up.iter_mut().for_each(|(_, up)| up.started_at = offset.to_utc(up.started_at));
         }
         // Catching up pauses while CDRs are missing, until they have been fetched from other nodes.
         if !self.is_behind || (!is_query && self.state.cdr_gaps().is_empty()) {
             let limit = if self.is_behind { BATCH } else { BEHIND_FROM };
             batch.read_records(&self.state, self.rollups.progress().cursor, limit)?;
         }
-        Ok(Some(StatsBatch { at: self.clock.now(), ..batch }))
+        Ok(Some(StatsBatch { at: self.clock.utc(), ..batch }))
     }
 
     pub(super) fn count(&mut self, batch: StatsBatch) -> Result<(), StateError> {
-        let (now, elapsed_ms) = (self.clock.for_removal(), self.clock.elapsed_ms());
+        let (now, elapsed_ms) = (self.expiry_date(), self.clock.elapsed_ms());
         if let Some(last) = batch.purged {
             self.rollups.skip_purged(last, batch.cdrs.first().map_or(batch.at, |cdr| cdr.ended_at));
         }
@@ -173,6 +192,7 @@ fn or_fallback<T>(
 }
 
 const ANOMALY_TIER: u8 = FoldProgress::TIER + 1;
+const EXPIRY_TIER: u8 = FoldProgress::TIER + 2;
 
 /// Rollup entries written per step of a checkpoint, at about 100 bytes each.
 const SAVED_AT_ONCE: usize = 2_000;

@@ -4,6 +4,7 @@
 //! priority. Counting and queries run one at a time on a low-priority thread.
 
 mod batch;
+mod expiry;
 mod fold;
 mod meters;
 

@@ -209,6 +209,7 @@ impl Shard {
             }
             self.await_config().await;
             self.measure(!inputs.is_empty());
+            self.parts.engine.set_utc_offset(self.parts.clock.read().offset);
             self.follow_trunks();
             self.follow_lease();
             for outcome in decided.drain(..) {

@@ -133,6 +133,9 @@ impl Traces {
     /// Queues the observations of one shard iteration, or drops them if the queue is full.
     fn offer(&self, turn: &mut Vec<(Millis, Observation)>) {
         let Some(&(at, _)) = turn.last() else { return };
+        let offset = self.clock.read().offset;
+        let at = offset.to_utc(at);
+        turn.iter_mut().for_each(|(at, _)| *at = offset.to_utc(*at));
         let bytes: usize = turn.iter().map(|(_, it)| it.bytes()).sum();
         let mut queue = self.queue.lock();
         if queue.bytes < QUEUE_BYTES {
@@ -151,7 +154,7 @@ impl Traces {
     }
 
     fn oldest(&self, options: &TraceOptions) -> Millis {
-        Millis(self.clock.now().since(Millis::from(options.keep)))
+        Millis(self.clock.utc().since(Millis::from(options.keep)))
     }
 }
 

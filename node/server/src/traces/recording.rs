@@ -70,7 +70,7 @@ impl Recording {
         done: Option<oneshot::Sender<()>>,
     ) -> Option<Box<Recorder>> {
         let observed = std::mem::take(&mut *self.traces.queue.lock()).items;
-        let now = self.traces.clock.now();
+        let now = self.traces.clock.utc();
         self.bound(now, &recorder.options);
         if !observed.is_empty() || !recorder.is_idle() {
             let state = self.traces.state.clone();
@@ -104,10 +104,9 @@ impl Recording {
             DiskFill::Warn => self.ring_bytes / 4,
             DiskFill::Protect | DiskFill::Last => 0,
         };
-        if self
-            .last_bound
-            .is_none_or(|(last_bound, at)| last_bound != bytes || now.since(at) >= TRIM_EVERY_MS)
-        {
+        if self.last_bound.is_none_or(|(last_bound, at)| {
+            last_bound != bytes || now.0.abs_diff(at.0) >= TRIM_EVERY_MS
+        }) {
             // Until the clock is set, it may be wrong by years.
             let oldest =
                 if self.traces.clock.is_set() { self.traces.oldest(options) } else { Millis(0) };

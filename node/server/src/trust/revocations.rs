@@ -60,10 +60,11 @@ impl Revocations {
 
     pub(super) fn follow_roster(&self, roster: &Roster, now: Millis) {
         let grace_ms = Millis::from(GRACE).0;
-        let removed = roster
-            .entries
-            .iter()
-            .filter(|it| it.state == MemberState::Removed && it.at.plus_ms(grace_ms) <= now);
+        // The date can step in either direction, which must neither prolong nor repeat the grace.
+        let removed = roster.entries.iter().filter(|it| {
+            it.state == MemberState::Removed
+                && (it.at.0.abs_diff(now.0) >= grace_ms || self.is_removed(it.node))
+        });
         let removed: BTreeSet<NodeId> = removed.map(|entry| entry.node).collect();
         if **self.removed.load() != removed {
             self.removed.store(Arc::new(removed));
@@ -74,7 +75,7 @@ impl Revocations {
     pub(crate) async fn follow(self, state: StateReader, clock: Clock, stop: CancellationToken) {
         loop {
             if let Some(cluster) = state.cluster() {
-                self.follow_roster(&cluster.roster, clock.now());
+                self.follow_roster(&cluster.roster, clock.utc());
             }
             tokio::select! {
                 () = stop.cancelled() => return,

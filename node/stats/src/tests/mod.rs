@@ -54,6 +54,7 @@ fn call(after_ms: u64, number: &str, tried: &[(&str, u16)]) -> Cdr {
         decision: None,
         pop: "fra".into(),
         attempts: attempts.collect(),
+        utc_offset: holdline_model::UtcOffset(0),
     }
 }
 

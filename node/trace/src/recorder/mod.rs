@@ -274,7 +274,8 @@ impl Recorder {
     }
 
     fn sweep(&mut self, now: Millis) {
-        if now < self.sweep_at {
+        // The date may have stepped backward.
+        if (1..=SWEEP_EVERY_MS).contains(&self.sweep_at.since(now)) {
             return;
         }
         self.sweep_at = now.plus_ms(SWEEP_EVERY_MS);

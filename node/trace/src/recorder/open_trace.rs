@@ -171,7 +171,7 @@ impl OpenTrace {
     }
 
     pub(super) fn is_over(&self, now: Millis) -> bool {
-        now.since(self.last_entry)
+        now.0.abs_diff(self.last_entry.0)
             > if self.is_active { SILENT_CALL_MS } else { limits::TOMBSTONE_MS }
     }
 }

@@ -2,7 +2,7 @@
 
 use holdline_model::{
     CallChange, Cause, CdrCommand, CdrCursor, CdrId, CdrRange, Command, Disposition, Fail,
-    HangupBy, Millis, PurgeCdrs, Rejection, Reply, SetConfig, limits,
+    HangupBy, Millis, PurgeCdrs, Rejection, Reply, SetConfig, UtcOffset, limits,
 };
 
 use super::{Cluster, admit, call_command};
@@ -12,7 +12,11 @@ fn with_cdrs(calls: u64) -> Cluster {
     let mut cluster = Cluster::new();
     for nonce in 0..calls {
         let call = holdline_model::CallId { slot: super::CALL.slot, nonce };
-        cluster.run(&call_command(call, 1, 1, 2_000, admit()));
+        let mut change = admit();
+        if let CallChange::Admit(admit) = &mut change {
+            admit.utc_offset = UtcOffset(-500);
+        }
+        cluster.run(&call_command(call, 1, 1, 2_000, change));
         let fail = Fail {
             attempt: 0,
             cause: Cause { status: 486, text: "busy".into() },
@@ -32,8 +36,12 @@ fn ids(cluster: &Cluster) -> Vec<CdrId> {
 }
 
 fn retain(cluster: &mut Cluster, cdr_keep_ms: u64) -> Reply {
+    retain_at(cluster, cdr_keep_ms, 0)
+}
+
+fn retain_at(cluster: &mut Cluster, cdr_keep_ms: u64, at: u64) -> Reply {
     let next = super::config::version(cluster.state.configs.len() as u64 + 1);
-    let set = SetConfig { cdr_keep_ms, ..super::config::command(next) };
+    let set = SetConfig { cdr_keep_ms, at: Millis(at), ..super::config::command(next) };
     cluster.run(&Command::SetConfig(Box::new(set)))
 }
 
@@ -64,6 +72,59 @@ fn the_retention_defaults_to_90_days_and_follows_the_configuration() {
     let short = retain(&mut cluster, limits::MIN_CDR_KEEP_MS - 1);
     assert!(matches!(short, Reply::Rejected(Rejection::OutOfBounds { .. })));
     assert!(took_effect(&retain(&mut cluster, 0)), "forever");
+}
+
+const DAY: u64 = limits::RETENTION_GRACE_MS;
+
+/// Returns the retention in effect after the leader has tried to shorten it at the time `at`.
+fn effective_at(cluster: &mut Cluster, at: u64) -> u64 {
+    cluster.run(&Command::Cdr(CdrCommand::Shorten { at: Millis(at) }));
+    cluster.state.retention.keep_ms
+}
+
+#[test]
+fn a_shorter_retention_takes_effect_after_a_day() {
+    for before in [0, 90 * DAY] {
+        let mut cluster = Cluster::new();
+        retain(&mut cluster, before);
+        retain_at(&mut cluster, 60_000, 5);
+        retain_at(&mut cluster, 60_000, DAY / 2);
+        assert_eq!(effective_at(&mut cluster, DAY + 4), before);
+        assert_eq!(effective_at(&mut cluster, DAY + 5), 60_000, "other edits do not delay it");
+        assert_eq!(cluster.state.retention.pending, None);
+    }
+}
+
+#[test]
+fn a_pending_retention_is_canceled_by_a_longer_one_and_restarted_by_another_short_one() {
+    for (second, after_a_day) in
+        [(90 * DAY, 90 * DAY), (0, 0), (DAY, 90 * DAY), (60 * DAY, 90 * DAY)]
+    {
+        let mut cluster = Cluster::new();
+        retain(&mut cluster, 90 * DAY);
+        retain_at(&mut cluster, 30 * DAY, 0);
+        retain_at(&mut cluster, second, DAY - 1);
+        assert_eq!(effective_at(&mut cluster, 2 * DAY - 2), after_a_day, "{second}");
+        assert_eq!(effective_at(&mut cluster, 2 * DAY - 1), second);
+    }
+}
+
+#[test]
+fn a_paused_retention_expires_nothing_until_it_is_resumed() {
+    let mut cluster = Cluster::new();
+    cluster.state.retention.is_paused = true;
+    retain(&mut cluster, DAY);
+    assert_eq!(cluster.state.retention.cutoff(Millis(9 * DAY)), None);
+    cluster.run(&Command::Cdr(CdrCommand::Resume));
+    let cutoff = cluster.state.retention.cutoff(Millis(9 * DAY));
+    assert_eq!(cutoff, Some(holdline_model::CdrCutoff::Expired(Millis(8 * DAY))));
+}
+
+#[test]
+fn a_cdr_is_dated_with_the_offset_of_its_admission() {
+    let cdr = &with_cdrs(1).state.cdrs[0];
+    assert_eq!((cdr.started_at, cdr.ended_at), (Millis(1_500), Millis(2_500)));
+    assert_eq!(cdr.ended_on_cluster_clock(), Millis(3_000));
 }
 
 #[test]

@@ -25,6 +25,7 @@ pub(super) fn command(config: ConfigVersion) -> SetConfig {
         trunks: Vec::new(),
         cdr_keep_ms: limits::DEFAULT_CDR_KEEP_MS,
         if_unconfirmed: false,
+        at: Millis(1_000),
     }
 }
 

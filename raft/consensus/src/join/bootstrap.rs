@@ -175,7 +175,7 @@ impl Bootstrap {
         let had_store = self.founding().holding() == Holding::Quarantined;
         let joining = Joining { had_store, ..self.joining.clone() };
         let seeds: Vec<_> = self.others().into_keys().collect();
-        let now = || self.wall.now();
+        let now = || self.wall.utc();
         let joined = try_join(&self.join_client, &seeds, &joining, &now, attempts).await;
         Ok(joined.map_err(|error| error.to_string())?.map(|joined| joined.id))
     }
@@ -184,7 +184,7 @@ impl Bootstrap {
     pub(super) async fn request_demotion(&self) -> Result<(), JoinError> {
         let seeds: Vec<_> = self.others().into_keys().collect();
         let joining = Joining { had_store: true, ..self.joining.clone() };
-        join(&self.join_client, &seeds, &joining, || self.wall.now()).await.map(drop)
+        join(&self.join_client, &seeds, &joining, || self.wall.utc()).await.map(drop)
     }
 }
 

@@ -37,7 +37,7 @@ impl JoinService {
         if request.cluster.as_ref().is_some_and(|name| name != self.name()) {
             return reject(JoinRejection::OtherCluster { ours: self.name().to_owned() }, &request);
         }
-        if let Some(rejection) = JoinRejection::of_clock(request.at, self.wall.now()) {
+        if let Some(rejection) = JoinRejection::of_clock(request.at, self.wall.utc()) {
             return reject(rejection, &request);
         }
         let Some(id) = self.handle.cluster_id().get() else {
@@ -99,7 +99,7 @@ impl JoinService {
             pop: request.pop.clone(),
             role: request.role,
             manual_promotion: false,
-            at: self.wall.now(),
+            at: self.wall.utc(),
         };
         let node = admit(&self.handle, admit_node).await.map_err(|error| to_response(&error))?;
         let member = Member { rpc: request.rpc, pop: request.pop.clone(), role: request.role };

@@ -124,7 +124,7 @@ impl MembershipLeader {
         role: NodeRole,
     ) -> Result<ChangedMembership, ChangeError> {
         self.check_capacity()?;
-        let at = self.shared().wall.now();
+        let at = self.shared().wall.utc();
         let admit =
             AdmitNode { node: None, expected: true, rpc, pop, role, manual_promotion: false, at };
         let node = admit_node(&self.handle, admit).await?;
@@ -256,7 +256,7 @@ impl MembershipLeader {
         node: NodeId,
         successor: Option<NodeId>,
     ) -> Result<(), ChangeError> {
-        let at = self.shared().wall.now();
+        let at = self.shared().wall.utc();
         let remove = RemoveNode { node, successor, at };
         self.propose(&Command::RemoveNode(remove)).await.map(drop)
     }
@@ -426,12 +426,12 @@ impl MembershipLeader {
         if self.state().node(node).is_none_or(|record| record.draining == draining) {
             return Ok(());
         }
-        let at = self.shared().wall.now();
+        let at = self.shared().wall.utc();
         self.propose(&Command::SetDraining(SetDraining { node, draining, at })).await.map(drop)
     }
 
     async fn hold(&self, node: NodeId, manual_promotion: bool) -> Result<(), ChangeError> {
-        let at = self.shared().wall.now();
+        let at = self.shared().wall.utc();
         self.propose(&Command::SetManualPromotion(SetManualPromotion {
             node,
             manual_promotion,

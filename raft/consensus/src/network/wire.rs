@@ -149,11 +149,11 @@ pub(crate) struct ProbeResponse {
     /// How sure the node is of the cluster time.
     pub(crate) certainty: TimeCertainty,
     /// The cluster time according to the node.
-    pub(crate) now: Millis,
+    pub(crate) clock: holdline_model::ClockReading,
     /// The node's system clock.
     pub(crate) machine: Millis,
-    /// See [`crate::Timekeeper::set`].
-    pub(crate) stepped_ms: u64,
+    /// See [`crate::Timekeeper::saved`].
+    pub(crate) saved: Option<holdline_model::ClockReading>,
 }
 
 /// A request for the index that a read must wait for.

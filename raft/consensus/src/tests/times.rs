@@ -2,10 +2,10 @@
 //! time.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Instant;
 
-use holdline_model::{Millis, NodeId};
+use holdline_model::{ClockReading, Millis, NodeId, UtcOffset};
 
 use super::cluster::{Cluster, Kind, eventually, slow_tuning};
 use crate::clock;
@@ -14,16 +14,16 @@ use crate::options::Timekeeper;
 /// A settable clock on a machine whose system clock is wrong by `off_ms`.
 #[derive(Debug)]
 pub(super) struct TestClock {
-    off_ms: i64,
+    off_ms: AtomicI64,
     base: Instant,
     set_ms: AtomicI64,
-    stepped_ms: AtomicU64,
+    utc_offset: AtomicI64,
 }
 
 impl TestClock {
     pub(super) fn new(base: Instant, off_ms: i64) -> Arc<Self> {
-        let set_ms = AtomicI64::new(off_ms);
-        Arc::new(Self { off_ms, base, set_ms, stepped_ms: AtomicU64::new(0) })
+        let [off_ms, set_ms, utc_offset] = [off_ms, off_ms, 0].map(AtomicI64::new);
+        Arc::new(Self { off_ms, base, set_ms, utc_offset })
     }
 
     fn reading(&self, off_ms: i64) -> Millis {
@@ -38,18 +38,22 @@ impl TestClock {
 pub(super) struct SharedClock(pub(super) Arc<TestClock>);
 
 impl Timekeeper for SharedClock {
-    fn now(&self) -> Millis {
-        self.0.reading(self.0.set_ms.load(Ordering::SeqCst))
+    fn read(&self) -> ClockReading {
+        let now = self.0.reading(self.0.set_ms.load(Ordering::SeqCst));
+        ClockReading { now, offset: UtcOffset(self.0.utc_offset.load(Ordering::SeqCst)) }
     }
 
     fn machine(&self) -> Millis {
-        self.0.reading(self.0.off_ms)
+        self.0.reading(self.0.off_ms.load(Ordering::SeqCst))
     }
 
-    fn set(&self, now: Millis, stepped_ms: u64) {
-        let off = i64::try_from(now.0).unwrap() - i64::try_from(self.0.reading(0).0).unwrap();
-        self.0.set_ms.store(off, Ordering::SeqCst);
-        self.0.stepped_ms.store(stepped_ms, Ordering::SeqCst);
+    fn set(&self, reading: ClockReading) {
+        self.0.set_ms.store(UtcOffset::between(self.0.reading(0), reading.now).0, Ordering::SeqCst);
+        self.set_offset(reading.offset);
+    }
+
+    fn set_offset(&self, offset: UtcOffset) {
+        self.0.utc_offset.store(offset.0, Ordering::SeqCst);
     }
 
     fn steer(&self, by_ms: i64) {
@@ -110,5 +114,21 @@ async fn a_node_with_a_wrong_clock_keeps_the_cluster_time_even_as_leader() {
     let other = cluster.running().into_iter().find(|id| *id != off && *id != leader).unwrap();
     cluster.kill(other);
     cluster.boot(other);
+    all_right(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn correcting_the_system_clocks_of_a_quorum_changes_the_date_but_not_the_cluster_clock() {
+    let base = clock::now();
+    let clocks = [1, 2, 3].map(|id| (NodeId(id), TestClock::new(base, 0)));
+    let cluster = Cluster::with_clocks(Kind::Memory, slow_tuning(), clocks.into()).await;
+    all_right(&cluster).await;
+    for id in [1, 2].map(NodeId) {
+        cluster.clocks[&id].off_ms.store(-HOUR_MS, Ordering::SeqCst);
+    }
+    for clock in cluster.clocks.values() {
+        let is_corrected = || (clock.utc_offset.load(Ordering::SeqCst) + HOUR_MS).abs() < 1_000;
+        eventually("the corrected date", || is_corrected().then_some(())).await;
+    }
     all_right(&cluster).await;
 }

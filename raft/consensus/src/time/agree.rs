@@ -1,6 +1,11 @@
 //! Derives the cluster time from the voters' reports. Pure.
 
+use std::time::Duration;
+
+use holdline_model::{ClockReading, Millis, UtcOffset};
 use serde::{Deserialize, Serialize};
+
+use crate::network::wire::ProbeResponse;
 
 /// How sure a node is of the cluster time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -13,148 +18,153 @@ pub(crate) enum TimeCertainty {
     Certain,
 }
 
-/// A node's clocks, as offsets from this node's clock in milliseconds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TimeReport {
-    pub(crate) certainty: TimeCertainty,
-    /// The cluster time according to that node.
-    pub(crate) now: i64,
-    /// That node's system clock.
-    pub(crate) machine: i64,
-    /// See [`crate::Timekeeper::set`].
-    pub(crate) stepped_ms: u64,
-}
-
-/// The correction to apply to this node's clock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct AgreedTime {
-    /// How far to set the clock forward, in milliseconds.
-    pub(crate) by_ms: i64,
-    pub(crate) stepped_ms: u64,
-}
-
-/// The context of one round of time requests.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct TimePoll {
-    pub(crate) voters: usize,
-    /// The latest time known to have passed, as an offset like those in [`TimeReport`].
-    pub(crate) last: Option<i64>,
-    /// Stop waiting for voters that have not responded.
-    pub(crate) is_late: bool,
-}
-
-/// Derives the cluster time from the voters' reports, including this node's if it is a voter.
+/// Derives the cluster time from the voters' reports, including this node's if it is a voter. All
+/// reports must describe the same moment.
 ///
 /// Synchronised voters are trusted. If there are none, a majority must report. The latest time of
-/// any formerly synchronised voter then wins, because a paused node is behind. After a restart of
-/// all nodes, the median system clock wins, ignoring clocks that are earlier than the last
-/// persisted time.
-pub(crate) fn agree(reported: &[TimeReport], poll: TimePoll) -> Option<AgreedTime> {
+/// any formerly synchronised voter then wins, because a paused node is behind. If there is none
+/// either, all nodes have restarted. `is_late` stops the wait for voters whose system clocks could
+/// then settle a disagreement.
+pub(crate) fn agree(
+    reported: &[ProbeResponse],
+    voters: usize,
+    is_late: bool,
+) -> Option<ClockReading> {
     let of = |certainty| reported.iter().filter(move |it| it.certainty == certainty);
-    let mut certain: Vec<_> = of(TimeCertainty::Certain).collect();
-    certain.sort_unstable_by_key(|it| it.now);
-    if let Some(it) = certain.get(certain.len() / 2) {
-        return Some(AgreedTime { by_ms: it.now, stepped_ms: it.stepped_ms });
+    let mut certain: Vec<_> = of(TimeCertainty::Certain).map(|it| it.clock).collect();
+    certain.sort_unstable();
+    if let Some(clock) = certain.get(certain.len() / 2) {
+        return Some(*clock);
     }
-    if reported.len() * 2 <= poll.voters {
+    if reported.len() * 2 <= voters {
         return None;
     }
-    if let Some(it) = of(TimeCertainty::Suspect).max_by_key(|it| it.now) {
-        return Some(AgreedTime { by_ms: it.now, stepped_ms: it.stepped_ms });
+    if let Some(clock) = of(TimeCertainty::Suspect).map(|it| it.clock).max() {
+        return Some(clock);
     }
-    let mut machines: Vec<i64> = reported.iter().map(|it| it.machine).collect();
-    machines.sort_unstable();
-    let spread = machines.last()?.saturating_sub(*machines.first()?);
-    if spread > OFF_MS && reported.len() < poll.voters && !poll.is_late {
-        return None;
-    }
-    let last = poll.last.unwrap_or(i64::MIN);
-    let behind = machines.partition_point(|at| *at < last.saturating_sub(OFF_MS));
-    let possible = machines.get(behind..).filter(|left| !left.is_empty()).unwrap_or(&machines);
-    let by_ms = *possible.get((possible.len() - 1) / 2)?;
-    let stepped = poll.last.map_or(0, |last| by_ms.saturating_sub(last));
-    let stepped_ms = u64::try_from(stepped).unwrap_or(0);
-    Some(AgreedTime { by_ms, stepped_ms: if stepped_ms > STEP_MS { stepped_ms } else { 0 } })
+    let saved = reported.iter().filter_map(|it| it.saved).max();
+    let utc = system_time(reported, voters).or_else(|| {
+        // The earliest clock that is not behind the saved time is the least likely to be wrong.
+        let machines = reported.iter().map(|it| it.machine);
+        let possible = machines.clone().filter(|at| saved.is_none_or(|it| *at >= it.utc()));
+        possible.min().or(machines.max()).filter(|_| is_late || reported.len() >= voters)
+    })?;
+    Some(resume(saved, utc))
 }
 
-/// Returns the median of the system clocks, towards which the leader slews the cluster time.
-pub(crate) fn median(mut machines: Vec<i64>) -> i64 {
+/// Continues the cluster clock after a restart of all nodes. Only the system clocks know how long
+/// that took, and a long outage looks the same as wrong clocks, so only a short one is counted.
+fn resume(saved: Option<ClockReading>, utc: Millis) -> ClockReading {
+    let now = match saved {
+        None => utc,
+        Some(it) if (it.utc()..=it.utc() + MAX_OUTAGE).contains(&utc) => it.offset.to_cluster(utc),
+        // The cluster may have kept running until the next save was due.
+        Some(it) => it.now + CLOCK_SAVE_INTERVAL,
+    };
+    ClockReading { now, offset: UtcOffset::between(now, utc) }
+}
+
+/// Returns the median system clock, if those of a majority of the voters are close to it.
+pub(crate) fn system_time(reported: &[ProbeResponse], voters: usize) -> Option<Millis> {
+    let mut machines: Vec<_> = reported.iter().map(|it| it.machine).collect();
     machines.sort_unstable();
-    machines.get(machines.len().saturating_sub(1) / 2).copied().unwrap_or(0)
+    let median = *machines.get(machines.len().saturating_sub(1) / 2)?;
+    let close = machines.iter().filter(|at| at.0.abs_diff(median.0) <= OFF_MS);
+    (close.count() * 2 > voters).then_some(median)
 }
 
 /// A clock with a larger offset than this is considered wrong. NTP keeps clocks much closer.
-pub(crate) const OFF_MS: i64 = 1_000;
+pub(crate) const OFF_MS: u64 = 1_000;
 
-/// A gap of up to this length between the last persisted time and a restart is not reported as a
-/// step.
-const STEP_MS: u64 = 600_000;
+/// How often every node saves the cluster time.
+pub const CLOCK_SAVE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The longest outage of the whole cluster that the cluster clock counts. It allows for a reboot,
+/// and bounds the error that wrong system clocks can cause in a duration.
+const MAX_OUTAGE: Duration = Duration::from_secs(300);
 
 #[cfg(test)]
 mod tests {
+    use TimeCertainty::{Certain, Suspect, Unknown};
+
     use super::*;
 
     const HOUR: i64 = 3_600_000;
-    const ALL: TimePoll = TimePoll { voters: 3, last: Some(-60_000), is_late: false };
+    const DECADE: i64 = 87_660 * HOUR;
+    /// The reading that was saved a minute ago.
+    const SAVED: ClockReading =
+        ClockReading { now: Millis(1_700_000_000_000), offset: UtcOffset(7 * HOUR) };
 
-    fn reported(certainty: TimeCertainty, ahead: i64) -> TimeReport {
-        TimeReport { certainty, now: ahead, machine: ahead, stepped_ms: 0 }
+    /// Returns the correct time plus `ahead`.
+    fn time(ahead: i64) -> ClockReading {
+        ClockReading { now: Millis(SAVED.now.0.saturating_add_signed(60_000 + ahead)), ..SAVED }
     }
 
-    fn by(reported: &[TimeReport], poll: TimePoll) -> Option<i64> {
-        agree(reported, poll).map(|agreed| agreed.by_ms)
+    fn report(certainty: TimeCertainty, ahead: i64) -> ProbeResponse {
+        let clock = time(ahead);
+        ProbeResponse { certainty, clock, machine: clock.utc(), saved: Some(SAVED) }
     }
 
     #[test]
     fn a_synchronised_voter_overrides_the_system_clocks() {
-        let off = reported(TimeCertainty::Unknown, 0);
-        let right = reported(TimeCertainty::Certain, -HOUR);
-        assert_eq!(by(&[off, right], ALL), Some(-HOUR));
-        assert_eq!(
-            by(&[right], TimePoll { voters: 5, ..ALL }),
-            Some(-HOUR),
-            "one synchronised voter is enough"
-        );
+        let (off, right) = (report(Unknown, HOUR), report(Certain, 0));
+        assert_eq!(agree(&[off, right], 3, false), Some(time(0)));
+        assert_eq!(agree(&[right], 5, false), Some(time(0)), "one synchronised voter is enough");
         // A voter that was paused and has not noticed yet is behind.
-        assert_eq!(
-            by(&[reported(TimeCertainty::Certain, -2 * HOUR), right, off], ALL),
-            Some(-HOUR)
-        );
+        assert_eq!(agree(&[report(Certain, -HOUR), right, off], 3, false), Some(time(0)));
     }
 
     #[test]
     fn there_is_no_agreement_without_a_majority() {
-        assert_eq!(by(&[reported(TimeCertainty::Unknown, 0)], ALL), None);
-        assert_eq!(by(&[reported(TimeCertainty::Suspect, 0)], ALL), None);
-        assert_eq!(by(&[], TimePoll { voters: 0, ..ALL }), None);
+        assert_eq!(agree(&[report(Unknown, 0)], 3, true), None);
+        assert_eq!(agree(&[report(Suspect, 0)], 3, true), None);
+        assert_eq!(agree(&[], 0, true), None);
     }
 
     #[test]
     fn among_possibly_paused_voters_the_latest_time_wins() {
-        let all = [0, 3_000, -7].map(|at| reported(TimeCertainty::Suspect, at));
-        assert_eq!(by(&all, ALL), Some(3_000));
-        assert_eq!(by(&[all[0], reported(TimeCertainty::Unknown, HOUR)], ALL), Some(0));
+        let all = [0, 3_000, -7].map(|at| report(Suspect, at));
+        assert_eq!(agree(&all, 3, false), Some(time(3_000)));
+        assert_eq!(agree(&[all[0], report(Unknown, HOUR)], 3, false), Some(time(0)));
     }
 
     #[test]
     fn one_wrong_clock_is_outvoted_after_a_full_restart() {
-        for (wrong, right) in [(HOUR, 0), (-HOUR, 0), (90 * 24 * HOUR, 5)] {
-            let [wrong, right] = [wrong, right].map(|at| reported(TimeCertainty::Unknown, at));
-            assert_eq!(by(&[wrong, right, right], ALL), Some(right.now));
-            assert_eq!(by(&[wrong, right], ALL), None, "waits for the third voter");
-            assert_eq!(by(&[wrong, right], TimePoll { is_late: true, ..ALL }), Some(right.now));
+        for wrong in [HOUR, -HOUR, DECADE, 30_000] {
+            let [wrong, right] = [wrong, 0].map(|at| report(Unknown, at));
+            assert_eq!(agree(&[wrong, right, right], 3, false), Some(time(0)));
+            assert_eq!(agree(&[wrong, right], 3, false), None, "waits for the third voter");
+            assert_eq!(agree(&[wrong, right], 3, true), Some(time(0)));
         }
     }
 
     #[test]
-    fn a_step_since_the_last_entry_is_reported() {
-        let alone = |ahead| {
-            agree(&[reported(TimeCertainty::Unknown, ahead)], TimePoll { voters: 1, ..ALL })
+    fn after_a_long_outage_or_a_correction_only_the_date_changes() {
+        for ahead in [HOUR, -HOUR, DECADE, -DECADE] {
+            let fresh = report(Unknown, ahead);
+            let stale = ClockReading { now: Millis(5), ..SAVED };
+            let all = [fresh, ProbeResponse { saved: Some(stale), ..fresh }];
+            let agreed = agree(&all, 3, false).unwrap();
+            assert_eq!(agreed.now, SAVED.now + CLOCK_SAVE_INTERVAL);
+            assert_eq!(agreed.utc(), time(ahead).utc());
+        }
+    }
+
+    #[test]
+    fn a_new_cluster_starts_at_the_system_time() {
+        let new = ProbeResponse { saved: None, ..report(Unknown, 0) };
+        let expected = ClockReading { now: new.machine, offset: UtcOffset(0) };
+        assert_eq!(agree(&[new], 1, false), Some(expected));
+    }
+
+    #[test]
+    fn the_system_time_needs_a_majority_of_agreeing_clocks() {
+        let of = |ahead: &[i64]| {
+            let all: Vec<_> = ahead.iter().map(|ahead| report(Certain, *ahead)).collect();
+            system_time(&all, 3)
         };
-        assert_eq!(alone(0), Some(AgreedTime { by_ms: 0, stepped_ms: 0 }));
-        let stepped_ms = 3_660_000;
-        assert_eq!(alone(HOUR), Some(AgreedTime { by_ms: HOUR, stepped_ms }));
-        let behind = Some(AgreedTime { by_ms: -HOUR, stepped_ms: 0 });
-        assert_eq!(alone(-HOUR), behind, "there is no other clock to use");
+        assert_eq!(of(&[-HOUR, 0, 5]), Some(time(0).utc()));
+        assert_eq!(of(&[HOUR, 0, HOUR]), Some(time(HOUR).utc()));
+        assert_eq!([of(&[-HOUR, 0]), of(&[0]), of(&[-HOUR, 0, HOUR])], [None; 3]);
     }
 }

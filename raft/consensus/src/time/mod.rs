@@ -1,23 +1,26 @@
-//! The cluster time: the single clock that all nodes use to timestamp commands.
+//! The cluster time: the clock that all nodes use to timestamp commands, and its offset from UTC.
 //!
-//! One node may record a call's answer and another its end, so the nodes' system clocks, which may
-//! be wrong, only seed the cluster time. Every probe response carries the responder's clocks. A
-//! node that has just started, has been paused, or is more than a second off synchronises with the
-//! voters ([`agree`]), and gets no lease until it has. It then tracks the leader. The leader keeps
-//! the time that it was tracking, and slowly slews it towards the median system clock.
+//! One node may record a call's answer and another its end, so durations need a shared clock that
+//! no system clock can step. Every probe response carries the responder's clocks. A node that has
+//! just started, has been paused, or is more than a second off synchronises with the voters
+//! ([`agree`]), and gets no lease until it has. It then tracks the leader. The leader keeps UTC
+//! equal to the system clocks of a quorum: it slews away a small difference, and adds a large one
+//! to the offset.
 //!
 //! Invariant: a node that holds a lease uses the cluster time, whatever its system clock shows.
+//!
+//! Invariant: correcting UTC does not step the cluster clock.
 
 mod agree;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use holdline_model::{Millis, NodeId};
+use holdline_model::{ClockReading, Millis, NodeId, UtcOffset};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -26,8 +29,26 @@ use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
 use crate::network::wire::ProbeResponse;
 use crate::options::WallClock;
-use agree::{AgreedTime, OFF_MS, TimePoll, agree, median};
-pub(crate) use agree::{TimeCertainty, TimeReport};
+pub use agree::CLOCK_SAVE_INTERVAL;
+pub(crate) use agree::TimeCertainty;
+use agree::{OFF_MS, agree, system_time};
+
+/// Another node's clocks, and when they were read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TimeReport {
+    response: ProbeResponse,
+    at: Instant,
+}
+
+impl TimeReport {
+    /// Returns what the node would report now.
+    fn current(self) -> ProbeResponse {
+        let ProbeResponse { clock, machine, .. } = self.response;
+        let age_ms = Millis::from(clock::now().saturating_duration_since(self.at)).0;
+        let clock = ClockReading { now: clock.now.plus_ms(age_ms), ..clock };
+        ProbeResponse { clock, machine: machine.plus_ms(age_ms), ..self.response }
+    }
+}
 
 /// This node's knowledge of the cluster time. Clones share state.
 #[derive(Clone, Debug)]
@@ -42,7 +63,6 @@ struct TimeState {
     certainty: TimeCertainty,
     /// When the clock was last set.
     set: Instant,
-    stepped_ms: u64,
     /// When the current series of unsuccessful synchronisation attempts started.
     unsynced_since: Option<Instant>,
     /// The wrong system clock has already been logged.
@@ -54,7 +74,6 @@ impl ClusterTime {
         let state = TimeState {
             certainty: TimeCertainty::Unknown,
             set: clock::now(),
-            stepped_ms: 0,
             unsynced_since: None,
             warned: false,
         };
@@ -68,7 +87,7 @@ impl ClusterTime {
 
     /// Returns whether this node is synchronised with the cluster time.
     pub(crate) fn is_known(&self) -> bool {
-        self.knowledge().0 == TimeCertainty::Certain
+        self.certainty() == TimeCertainty::Certain
     }
 
     /// Forces a resynchronisation, because this node may have been paused without noticing.
@@ -77,39 +96,20 @@ impl ClusterTime {
         state.certainty = state.certainty.min(TimeCertainty::Suspect);
     }
 
-    fn knowledge(&self) -> (TimeCertainty, u64) {
+    fn certainty(&self) -> TimeCertainty {
         let awake = self.awake.since();
         let mut state = self.state.lock();
         if awake > state.set {
             state.certainty = state.certainty.min(TimeCertainty::Suspect);
         }
-        (state.certainty, state.stepped_ms)
+        state.certainty
     }
 
     /// Returns this node's clocks, as the response to a probe.
     pub(crate) fn probe_response(&self) -> ProbeResponse {
-        let (certainty, stepped_ms) = self.knowledge();
-        let (now, machine) = (self.wall.now(), self.wall.timekeeper().machine());
-        ProbeResponse { certainty, now, machine, stepped_ms }
-    }
-
-    /// Converts a probe response to offsets, compensating for half of the round-trip time `took`.
-    pub(crate) fn to_report(&self, response: &ProbeResponse, took: Duration) -> TimeReport {
-        let ProbeResponse { certainty, now, machine, stepped_ms } = *response;
-        let ours = self.wall.now();
-        let way_ms = i64::try_from(took.as_millis() / 2).unwrap_or(0);
-        let ahead = |theirs| ahead(theirs, ours).saturating_add(way_ms);
-        TimeReport { certainty, now: ahead(now), machine: ahead(machine), stepped_ms }
-    }
-
-    /// Returns how far the system clock is ahead of the cluster time.
-    fn machine(&self) -> i64 {
-        ahead(self.wall.timekeeper().machine(), self.wall.now())
-    }
-
-    fn own(&self) -> TimeReport {
-        let (certainty, stepped_ms) = self.knowledge();
-        TimeReport { certainty, now: 0, machine: self.machine(), stepped_ms }
+        let keeper = self.wall.timekeeper();
+        let (certainty, clock, machine) = (self.certainty(), keeper.read(), keeper.machine());
+        ProbeResponse { certainty, clock, machine, saved: keeper.saved() }
     }
 
     /// Polls the voters and sets this node's clock from their reports. Returns whether the node is
@@ -123,8 +123,7 @@ impl ClusterTime {
     ) -> bool {
         let me = peers.node();
         let voters = &leadership.voters;
-        let mut reported: Vec<TimeReport> =
-            voters.contains(&me).then(|| self.own()).into_iter().collect();
+        let mut reports: Vec<TimeReport> = Vec::new();
         let others = voters.iter().filter(|node| **node != me);
         let others = others.filter_map(|node| Some((*node, *leadership.members.get(node)?)));
         let mut poll: FuturesUnordered<_> =
@@ -133,33 +132,26 @@ impl ClusterTime {
         // One synchronised voter is enough, so stop at the first.
         let responses = async {
             while let Some(response) = poll.next().await {
-                reported.extend(response.map(|(it, _)| it));
-                if reported.last().is_some_and(|it| it.certainty == TimeCertainty::Certain) {
+                reports.extend(response.map(|(it, _)| it));
+                if reports.last().is_some_and(|it| it.response.certainty == TimeCertainty::Certain)
+                {
                     break;
                 }
             }
         };
         let _late = timeout(limit, responses).await;
         let since = *self.state.lock().unsynced_since.get_or_insert_with(clock::now);
-        let last = self.wall.timekeeper().last();
-        let poll = TimePoll {
-            voters: voters.len(),
-            last: (last.0 > 0).then(|| ahead(last, self.wall.now())),
-            is_late: clock::now().saturating_duration_since(since) > VOTER_TIMEOUT,
-        };
-        let Some(agreed) = agree(&reported, poll) else { return false };
-        if agreed.by_ms < -OFF_MS && acts() {
+        let is_late = clock::now().saturating_duration_since(since) > VOTER_TIMEOUT;
+        let own = self.probe_response();
+        let reported = reports.iter().map(|it| it.current());
+        let reported: Vec<_> = reported.chain(voters.contains(&me).then_some(own)).collect();
+        let Some(agreed) = agree(&reported, voters.len(), is_late) else { return false };
+        if own.clock.now.since(agreed.now) > OFF_MS && acts() {
             return false;
         }
-        self.set(agreed);
-        true
-    }
-
-    fn set(&self, agreed: AgreedTime) {
-        let AgreedTime { by_ms, stepped_ms } = agreed;
-        let now = Millis(self.wall.now().0.saturating_add_signed(by_ms));
-        self.wall.timekeeper().set(now, stepped_ms);
-        if by_ms.abs() > OFF_MS {
+        self.wall.timekeeper().set(agreed);
+        let by_ms = ahead(agreed.utc(), own.clock.utc());
+        if by_ms.unsigned_abs() > OFF_MS {
             tracing::warn!(
                 event = "clock.adjusted",
                 by_ms,
@@ -167,57 +159,71 @@ impl ClusterTime {
             );
         }
         let mut state = self.state.lock();
-        if stepped_ms > state.stepped_ms {
-            tracing::warn!(
-                event = "clock.stepped",
-                stepped_ms,
-                "the time has jumped since the last log entry, so retention is extended by \
-                 the same amount; if the system clocks are wrong, synchronize them (NTP) and \
-                 restart"
-            );
-        }
-        (state.certainty, state.stepped_ms, state.unsynced_since) =
-            (TimeCertainty::Certain, stepped_ms, None);
-        state.set = clock::now();
+        (state.certainty, state.set, state.unsynced_since) =
+            (TimeCertainty::Certain, clock::now(), None);
+        true
     }
 
     /// Adjusts the clock after a round of probes. A follower tracks the leader, and the leader
-    /// slews towards the median system clock.
+    /// tracks the system clocks.
     pub(crate) fn follow(
         &self,
         leadership: &Leadership,
         reports: &BTreeMap<NodeId, (TimeReport, Duration)>,
     ) {
-        let own = self.own();
+        let own = self.probe_response();
         if own.certainty != TimeCertainty::Certain {
             return;
         }
-        self.check_system_clock(own.machine);
-        if leadership.is_me {
-            let voters: &BTreeSet<NodeId> = &leadership.voters;
-            let others = reports.iter().filter(|(node, _)| voters.contains(node));
-            let machines =
-                others.map(|(_, (reported, _))| reported.machine).chain([own.machine]).collect();
-            self.wall.timekeeper().steer(median(machines).clamp(-SLEW_MS, SLEW_MS));
+        // A report from before a pause would be behind by the length of the pause.
+        if reports.values().any(|(report, _)| report.at < self.awake.since()) {
             return;
         }
-        let Some((reported, took)) = leadership.leader.and_then(|(leader, _)| reports.get(&leader))
+        self.check_system_clock(ahead(own.machine, own.clock.utc()));
+        if leadership.is_me {
+            let others = reports.iter().filter(|(node, _)| leadership.voters.contains(node));
+            let all: Vec<_> = others.map(|(_, it)| it.0.current()).chain([own]).collect();
+            if let Some(utc) = system_time(&all, leadership.voters.len()) {
+                self.correct(own.clock, utc);
+            }
+            return;
+        }
+        let Some((report, took)) = leadership.leader.and_then(|(leader, _)| reports.get(&leader))
         else {
             return;
         };
-        let unsure_ms = i64::try_from(took.as_millis() / 2).unwrap_or(i64::MAX).saturating_add(1);
-        match reported.now {
-            _ if reported.certainty != TimeCertainty::Certain => {}
-            off if off.abs() > OFF_MS => self.mark_suspect(),
-            off if off.abs() > unsure_ms => self.wall.timekeeper().steer(off),
-            _ => {}
+        let ProbeResponse { certainty, clock, .. } = report.current();
+        let off_ms = ahead(clock.now, own.clock.now);
+        if certainty != TimeCertainty::Certain {
+            return;
         }
+        if off_ms.unsigned_abs() > OFF_MS {
+            return self.mark_suspect();
+        }
+        self.wall.timekeeper().set_offset(clock.offset);
+        if off_ms.unsigned_abs() > Millis::from(*took / 2).0 + 1 {
+            self.wall.timekeeper().steer(off_ms);
+        }
+    }
+
+    /// Moves the leader's time `clock` towards `utc`, the time of a quorum's system clocks.
+    fn correct(&self, clock: ClockReading, utc: Millis) {
+        let by_ms = ahead(utc, clock.utc());
+        if by_ms.unsigned_abs() <= OFF_MS {
+            return self.wall.timekeeper().steer(by_ms.clamp(-SLEW_MS, SLEW_MS));
+        }
+        self.wall.timekeeper().set_offset(UtcOffset::between(clock.now, utc));
+        tracing::warn!(
+            event = "clock.stepped",
+            by_ms,
+            "the system clocks of a quorum were stepped, and the dates of new records follow them"
+        );
     }
 
     fn check_system_clock(&self, off_ms: i64) {
         #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
         holdline_metrics::clock_offset_seconds().set(off_ms as f64 / 1_000.0);
-        let is_off = off_ms.abs() > OFF_MS;
+        let is_off = off_ms.unsigned_abs() > OFF_MS;
         let mut state = self.state.lock();
         if is_off && !state.warned {
             tracing::warn!(
@@ -243,7 +249,7 @@ pub(crate) async fn probe(
     let sent = clock::now();
     let response = client.probe(peers.envelope(node, ())).await.ok()?;
     let took = clock::now().saturating_duration_since(sent);
-    Some((peers.time().to_report(response.get_ref(), took), took))
+    Some((TimeReport { response: response.into_inner(), at: sent + took / 2 }, took))
 }
 
 fn ahead(theirs: Millis, ours: Millis) -> i64 {

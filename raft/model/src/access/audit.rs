@@ -89,6 +89,8 @@ pub struct AuditEntry {
     pub seq: u64,
     /// The recorded event.
     pub event: AuditEvent,
+    /// When the entry was appended, on the cluster clock. Its retention starts then.
+    pub logged_at: Millis,
     /// The hash of the previous entry of the same kind, or zeros for the first entry.
     pub previous: Sha256Hash,
     /// The result of [`AuditEvent::hash`] when the entry was appended.

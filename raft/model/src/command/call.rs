@@ -13,7 +13,7 @@ use crate::record::{
 };
 use crate::{
     CallId, CallKey, CseqAdvanced, Epoch, Flow, Listener, LocalRequest, Millis, Name, Pracked,
-    Reinvited, Reinviting, Step, TrunkAttempts, Updated,
+    Reinvited, Reinviting, Step, TrunkAttempts, Updated, UtcOffset,
 };
 
 /// A change to one call. The slot's epoch fences it, and the step makes it idempotent.
@@ -111,6 +111,8 @@ pub struct Admit {
     pub targets: Vec<Target>,
     /// The time at which the call is canceled if it is still unanswered.
     pub answer_by: Millis,
+    /// Converts the call's times to UTC.
+    pub utc_offset: UtcOffset,
     /// Further attributes that limits match on.
     pub demand: Demand,
     /// The session timer mode.
@@ -150,6 +152,7 @@ impl Admit {
             invite: Bytes::new(),
             targets: Vec::new(),
             answer_by: Millis(u64::MAX),
+            utc_offset: UtcOffset::default(),
             demand: Demand::default(),
             timer: SessionTimer::default(),
             advertised: Vec::new(),

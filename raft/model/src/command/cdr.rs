@@ -19,6 +19,13 @@ pub enum CdrCommand {
     },
     /// Marks the lost ranges that lie within this range as accepted by an operator.
     AcceptLoss(CdrRange),
+    /// Activates the pending retention, if its grace period has ended.
+    Shorten {
+        /// The proposer's cluster clock.
+        at: Millis,
+    },
+    /// Ends the pause in purging that a restore started.
+    Resume,
 }
 
 /// The new cursor of a sink, an external consumer of CDRs.

@@ -19,6 +19,8 @@ pub struct SetConfig {
     pub cdr_keep_ms: u64,
     /// Whether to apply the command only if the current version is still unconfirmed.
     pub if_unconfirmed: bool,
+    /// The proposer's cluster clock. The grace period of a shorter retention starts then.
+    pub at: Millis,
 }
 
 /// Confirms a configuration version, so that it is not rolled back automatically.

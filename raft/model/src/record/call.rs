@@ -14,7 +14,7 @@ use crate::limit::{Demand, LimitPermit};
 use crate::record::{Branches, Cause, Dialog, HangupBy, SessionState, Side};
 use crate::{
     Admit, CallId, CallIdentifiers, CallKey, CallTerms, CdrId, Epoch, Flow, Listener, Millis, Name,
-    Step, TrunkAttempts,
+    Step, TrunkAttempts, UtcOffset,
 };
 
 /// Everything that a successor needs to continue a call.
@@ -104,6 +104,7 @@ impl CallRecord {
             phase: Phase::Inviting,
             admission: Admission {
                 at,
+                utc_offset: admit.utc_offset,
                 tenant: admit.tenant.clone(),
                 trunk: admit.trunk.clone(),
                 from: admit.from.clone(),
@@ -162,6 +163,9 @@ pub enum Phase {
 pub struct Admission {
     /// The time at which the admission was proposed.
     pub at: Millis,
+    /// Converts the call's times to UTC. It is fixed, so that they stay consistent with each other
+    /// if the system clocks are corrected during the call.
+    pub utc_offset: UtcOffset,
     /// The tenant that the call belongs to.
     pub tenant: Name,
     /// The inbound trunk.

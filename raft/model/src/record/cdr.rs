@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::record::{OwnerSpan, RouteDecision, TrunkAttempts};
-use crate::{CallId, CdrId, Millis, Name};
+use crate::{CallId, CdrId, Millis, Name, UtcOffset};
 
 /// The billing record of one finished call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +38,8 @@ pub struct Cdr {
     pub answered_at: Option<Millis>,
     /// The time at which the call ended.
     pub ended_at: Millis,
+    /// The offset with which the times in this record were converted to UTC.
+    pub utc_offset: UtcOffset,
     /// The time from answer to end, in milliseconds. It is 0 if the call was not answered or if the
     /// caller never acknowledged the 2xx.
     pub duration_ms: u64,
@@ -60,6 +62,12 @@ pub struct Cdr {
 }
 
 impl Cdr {
+    /// Returns the end of the call on the cluster clock.
+    #[must_use]
+    pub const fn ended_on_cluster_clock(&self) -> Millis {
+        self.utc_offset.to_cluster(self.ended_at)
+    }
+
     /// Returns the calling number: the user part of the caller's URI.
     #[must_use]
     pub fn caller(&self) -> &str {

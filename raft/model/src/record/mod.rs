@@ -29,7 +29,7 @@ pub use call::{
 };
 pub use cdr::{Cause, Cdr, Disposition, HangupBy, InvalidPattern, NumberPattern};
 pub use cdr_range::{CdrRange, LostCdrs};
-pub use cdr_retention::{CdrRetention, CdrSink};
+pub use cdr_retention::{CdrCutoff, CdrRetention, CdrSink, PendingRetention};
 pub use cluster::ClusterRecord;
 pub use config::ConfigVersion;
 pub use dialog::{CseqShift, Dialog, Side};

@@ -285,8 +285,8 @@ fn checksum(kind: u8, length: [u8; 4], payload: &[u8]) -> u32 {
 
 /// Returns a placeholder that is used until the header has been read.
 fn no_header() -> BackupHeader {
-    use holdline_model::{ClusterId, GroupId, Millis, NodeId};
-    let (cluster, at, node) = (String::new(), Millis(0), NodeId(0));
+    use holdline_model::{ClockReading, ClusterId, GroupId, NodeId};
+    let (cluster, at, node) = (String::new(), ClockReading::default(), NodeId(0));
     let (applied_index, version, estimated_bytes) = (0, String::new(), 0);
     BackupHeader {
         format: 0,

@@ -1,7 +1,7 @@
 //! The header of a backup, which is never encrypted.
 
 use bytes::Bytes;
-use holdline_model::{CdrRange, ClusterId, GroupId, Millis, NodeId};
+use holdline_model::{CdrRange, ClockReading, ClusterId, GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::encryption::KeyId;
@@ -31,7 +31,7 @@ pub struct BackupMetadata {
     /// The node's applied index, read just before the backup's view was taken.
     pub applied_index: u64,
     /// The time at which the view was taken.
-    pub at: Millis,
+    pub at: ClockReading,
     /// The node that produced the backup.
     pub node: NodeId,
     /// That node's Holdline version.

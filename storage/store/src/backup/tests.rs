@@ -24,7 +24,7 @@ fn metadata() -> BackupMetadata {
     BackupMetadata {
         cluster: "test".to_owned(),
         applied_index: 7,
-        at: Millis(1_000),
+        at: holdline_model::ClockReading { now: Millis(1_000), ..Default::default() },
         node: NodeId(2),
         version: "0.1.0".to_owned(),
         estimated_bytes: 0,

@@ -12,6 +12,7 @@
 //! | `SYNCED` | the number of synced log writes ([`crate::log`]) |
 //! | `LEASE` | the longest lease of this node or its leader that may still be held, in ms ([`NumberFile`]) |
 //! | `ROUND_TRIP` | the round-trip time for which the next start tunes its timeouts, in ms |
+//! | `TIME` | the cluster clock and its offset from UTC when they were last saved, in ms ([`ClockFile`]) |
 //! | `RESERVE` | reserved space that is released when the disk is full |
 //! | `CORRUPT` | describes detected corruption; the store is quarantined before it is opened again |
 //! | `quarantine/` | a quarantined store |
@@ -19,6 +20,7 @@
 //! Invariant: no stored data is touched before the identity has been verified and the lock
 //! acquired.
 
+mod clock_file;
 mod error;
 mod identity;
 mod number_file;
@@ -27,6 +29,7 @@ mod quarantine;
 mod restore;
 mod space;
 
+pub use clock_file::ClockFile;
 pub use error::DataDirError;
 pub use identity::DataDirIdentity;
 pub use number_file::NumberFile;

@@ -106,6 +106,7 @@ fn set_config() -> holdline_model::SetConfig {
         trunks: vec![holdline_model::TrunkIdentity { name: "t1".into(), address: "h".into() }],
         cdr_keep_ms: 2,
         if_unconfirmed: true,
+        at: Millis(1_000),
     }
 }
 
@@ -151,6 +152,7 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
         pop: "fra".into(),
         decision: None,
         attempts: attempts(),
+        utc_offset: holdline_model::UtcOffset(0),
     }
 }
 
@@ -204,6 +206,7 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
             signing_key: identifier_key().for_call(id),
             redirect: Some(Bytes::from_static(b"302")),
             terms: Some(terms().into()),
+            utc_offset: holdline_model::UtcOffset(0),
         },
         invite: Bytes::from_static(b"INVITE"),
         targets: vec![target()],
@@ -566,7 +569,17 @@ pub(crate) fn cdr_retention() -> CdrRetention {
     let sinks = vec![CdrSink { name: "s1".into(), cursor, at: Millis(1000) }];
     let range = CdrRange { from: floor, to: cursor };
     let lost = vec![LostCdrs { range, at: Millis(2000), accepted: true }];
-    CdrRetention { version: 3, keep_ms: 90_000, floor, purged: 9, sinks, lost }
+    let pending = Some(holdline_model::PendingRetention { keep_ms: 60_000, due: Millis(7) });
+    CdrRetention {
+        version: 3,
+        keep_ms: 90_000,
+        pending,
+        is_paused: true,
+        floor,
+        purged: 9,
+        sinks,
+        lost,
+    }
 }
 
 fn attempts() -> TrunkAttempts {

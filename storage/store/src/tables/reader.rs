@@ -8,9 +8,9 @@ use std::sync::Arc;
 use holdline_codec::decode_prefix;
 use holdline_limit::LimitTable;
 use holdline_model::{
-    Aor, CallId, CallRecord, CdrId, CdrRetention, ClusterRecord, ConfigVersion, DisabledTrunks,
-    Format, IdentifierKey, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord,
-    RegistrarTotals, SlotId, SlotRecord, State as _, UserRecord,
+    Aor, CallId, CallRecord, CdrCutoff, CdrId, CdrRetention, ClusterRecord, ConfigVersion,
+    DisabledTrunks, Format, IdentifierKey, Keyed, KeyedRecords, LocationRecord, Millis, NodeId,
+    NodeRecord, RegistrarTotals, SlotId, SlotRecord, State as _, UserRecord,
 };
 
 use crate::backup::{self, BackupError, BackupMetadata};
@@ -244,7 +244,7 @@ impl StateReader {
     /// `last`, and at the first gap unless `over_gaps` is set.
     pub fn oldest_cdrs(
         &self,
-        cutoff: Millis,
+        cutoff: CdrCutoff,
         last: Option<CdrId>,
         limit: usize,
         over_gaps: bool,

@@ -125,7 +125,7 @@ fn save(
         key.id(),
         header.metadata.cluster,
         header.metadata.applied_index,
-        time::format(header.metadata.at),
+        time::format(header.metadata.at.utc()),
     ));
     Ok(())
 }
@@ -193,7 +193,7 @@ fn fields(header: &BackupHeader, contents: &BackupContents) -> Vec<(&'static str
         ("cluster id", header.cluster.to_string()),
         ("format", header.format.to_string()),
         ("log index", fields.applied_index.to_string()),
-        ("taken at", time::format(fields.at).to_string()),
+        ("taken at", time::format(fields.at.utc()).to_string()),
         ("taken by", format!("node {}, holdline {}", fields.node, fields.version)),
         ("encrypted", encryption),
         ("bytes", contents.bytes.to_string()),

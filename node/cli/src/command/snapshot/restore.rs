@@ -94,8 +94,12 @@ pub(super) fn run(
          {calls_ended} calls ended, {slots_reassigned} slots reassigned",
         config.node.data_dir.display(),
         header.metadata.cluster,
-        time::format(header.metadata.at),
+        time::format(header.metadata.at.utc()),
     ))?;
+    output.line(
+        "Purging of expired CDRs is paused. Once the cluster is verified, run \
+         `holdline cdr retention resume`.",
+    )?;
     output.line(&format!(
         "Restore no other node. Start all members, the others with empty data directories, and \
          then run on node {}: holdline cluster init",
@@ -126,6 +130,9 @@ fn install(
     let cipher = SecretCipher::new(&config.cluster.key);
     let configs =
         saved.iter().map(|it| secrets.reencrypt(it, &cipher)).collect::<Result<_, _>>()?;
+    // The ages of CDRs and all deadlines in the backup are measured on its cluster clock.
+    let clock_file = holdline_storage::ClockFile::new(data_dir.path());
+    clock_file.write(header.metadata.at).map_err(|error| failed(&error))?;
     let restore = Restore {
         configs,
         engine,
@@ -134,7 +141,7 @@ fn install(
         cluster: ClusterId(getrandom::u64().map_err(|error| failed(&error))?),
         members,
         at: header.metadata.at,
-        now: Clock::start().now(),
+        now: Clock::start().utc(),
     };
     restore.run().map_err(|error| failed(&error))
 }

@@ -30,7 +30,13 @@ pub(crate) fn audit_entry() -> AuditEntry {
         count: 5,
         details: vec!["e".into()],
     };
-    AuditEntry { seq: 6, previous: [7; 32], hash: event.hash(6, &[7; 32]), event }
+    AuditEntry {
+        seq: 6,
+        logged_at: event.at,
+        previous: [7; 32],
+        hash: event.hash(6, &[7; 32]),
+        event,
+    }
 }
 
 pub(crate) fn audit_log() -> AuditLog {

@@ -26,6 +26,7 @@ pub(super) fn changes() -> Vec<(&'static str, CallChange)> {
         signing_key: identifier_key().for_call(super::call_id(7, 1)),
         redirect: Some(Bytes::from_static(b"302")),
         terms: Some(terms().into()),
+        utc_offset: holdline_model::UtcOffset(0),
     };
     let response = Bytes::from_static(b"200");
     let answer = CalleeAnswer {

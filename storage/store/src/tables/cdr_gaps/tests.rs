@@ -365,7 +365,8 @@ fn retention_stops_at_a_gap_unless_forced() {
     let (_, lacking, mut log) = pair();
     log.push(Entry::Records(2));
     lacking.apply(&log);
-    let oldest = |forced| lacking.reader().oldest_cdrs(Millis(u64::MAX), None, 9, forced).unwrap();
+    let all = holdline_model::CdrCutoff::Expired(Millis(u64::MAX));
+    let oldest = |forced| lacking.reader().oldest_cdrs(all, None, 9, forced).unwrap();
     assert_eq!((oldest(false).records, oldest(true).records), (0, 2));
 }
 
@@ -421,7 +422,8 @@ fn a_lost_range_holds_up_no_list_index_purge_or_new_node() {
             assert_eq!(node.list().0, records(&log));
             assert_eq!(reader.index_cdrs(99).unwrap().indexed, 16);
             assert!(reader.is_settled());
-            assert_eq!(reader.oldest_cdrs(Millis(u64::MAX), None, 99, false).unwrap().records, 16);
+            let all = holdline_model::CdrCutoff::Expired(Millis(u64::MAX));
+            assert_eq!(reader.oldest_cdrs(all, None, 99, false).unwrap().records, 16);
             assert_eq!(reader.cdr_batch(lost, 9).unwrap(), None, "not served as an empty range");
         }
     }

@@ -3,8 +3,9 @@
 use std::ops::ControlFlow;
 
 use holdline_codec as codec;
-use holdline_model::{Cdr, CdrId, Millis};
+use holdline_model::{Cdr, CdrCutoff, CdrId, Millis};
 
+use super::dates::Dates;
 use super::terms::{ENTRY, HINTS, TermHasher};
 use super::{FIRST, IndexProgress, id_bytes, progress, progress_key, successor, time_key};
 use crate::engine::{Durability, EngineBatch, StagedIndex, Table};
@@ -164,7 +165,13 @@ fn resume(shared: &StateShared) -> Result<IndexProgress, StateError> {
     let mut batch = EngineBatch::new();
     // Start at the time entries, to preserve the gaps, which sort before them.
     batch.delete_range(Table::CdrIndex, time_key(shared.group, 0), group_range(shared.group).1);
-    let begun = IndexProgress { fingerprint, next: FIRST, latest: Millis(0), disorder_ms: 0 };
+    let begun = IndexProgress {
+        fingerprint,
+        next: FIRST,
+        latest: Millis(0),
+        disorder_ms: 0,
+        dates: Dates::default(),
+    };
     begun.write(shared, batch).map(|()| begun)
 }
 
@@ -180,7 +187,7 @@ fn first_missing(shared: &StateShared) -> Vec<u8> {
 /// Implements [`crate::StateReader::oldest_cdrs`].
 pub(crate) fn oldest(
     shared: &StateShared,
-    cutoff: Millis,
+    cutoff: CdrCutoff,
     last: Option<CdrId>,
     limit: usize,
     over_gaps: bool,
@@ -191,7 +198,7 @@ pub(crate) fn oldest(
     let mut oldest = OldestCdrs { before: floor, records: 0 };
     let mut left = limit;
     cdrs::scan(engine, &cdrs::key(group, floor), &to, |cdr: Cdr| {
-        if left == 0 || cdr.ended_at >= cutoff || last.is_some_and(|last| cdr.id > last) {
+        if left == 0 || !cutoff.includes(&cdr) || last.is_some_and(|last| cdr.id > last) {
             return ControlFlow::Break(());
         }
         left -= 1;
@@ -214,8 +221,10 @@ impl IndexProgress {
         let is_first = self.latest == Millis(0);
         let before = self.latest.0 / super::BUCKET_MS;
         self.next = successor(cdr.id);
-        self.disorder_ms = self.disorder_ms.max(self.latest.since(cdr.ended_at));
-        self.latest = self.latest.max(cdr.ended_at);
+        let ended = cdr.ended_on_cluster_clock();
+        self.dates.add(cdr.utc_offset, ended);
+        self.disorder_ms = self.disorder_ms.max(self.latest.since(ended));
+        self.latest = self.latest.max(ended);
         let now = self.latest.0 / super::BUCKET_MS;
         (is_first || now > before).then_some(now)
     }

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | group, `0x00` | [`IndexProgress`] |
 //! | group, `0x00`, `0x01` | see [`crate::tables::cdr_gaps`] |
-//! | group, `0x01`, 10-second bucket (u64) | ID of the first CDR that ended in or after the bucket (index u64, position u32) |
+//! | group, `0x01`, 10-second bucket of the cluster clock (u64) | ID of the first CDR that ended in or after the bucket (index u64, position u32) |
 //! | group, kind (u8), hash (6 bytes), index (6 bytes), position (u16) | one hash byte for each longer prefix |
 //!
 //! Numbers, names and Call-IDs appear only as keyed hashes ([`terms`]). The entries of a term are
@@ -16,6 +16,7 @@
 //! intersected with a leapfrog join.
 
 mod build;
+mod dates;
 mod search;
 mod terms;
 #[cfg(test)]
@@ -33,17 +34,18 @@ pub(super) use build::{index, ingest, oldest, sort_backlog};
 pub(super) use search::search;
 
 /// The indexing progress.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct IndexProgress {
     /// Identifies the hash key and the index layout.
     fingerprint: u64,
     /// The ID of the first CDR that is not indexed.
     next: CdrId,
-    /// The latest end time of any indexed call.
+    /// The latest end time of any indexed call, on the cluster clock.
     latest: Millis,
     /// The most by which a CDR's end time precedes that of an earlier CDR, in milliseconds. Node
     /// clocks differ, so end times are not monotonic.
     disorder_ms: u64,
+    dates: dates::Dates,
 }
 
 /// The width of a time bucket, in milliseconds.

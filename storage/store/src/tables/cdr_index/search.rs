@@ -1,6 +1,7 @@
 //! Searches CDRs, using the index as far as it goes and scanning the rest.
 //!
-//! A time filter is translated into ID bounds. No CDR before a time entry `(bucket, id)` ended in
+//! A time filter is translated to the cluster clock, and then into ID bounds.
+//! No CDR before a time entry `(bucket, id)` ended in
 //! or after that bucket, which gives the lower bound. No CDR from `id` onward ended more than
 //! `disorder_ms` before the bucket, which gives the upper bound.
 
@@ -47,7 +48,7 @@ fn read(
     let (last, found) = (query.after, CdrPage::default());
     let mut page = PageWalk { query, begin, page: found, seen: 0, last, is_full: false };
     if let Some(at) = progress(engine, group, hash.fingerprint())? {
-        page.indexed(shared, &hash, at)?;
+        page.indexed(shared, &hash, &at)?;
         page.begin = page.begin.max(at.next);
     }
     if !page.is_full {
@@ -80,14 +81,16 @@ impl PageWalk<'_> {
         &mut self,
         shared: &StateShared,
         hash: &TermHasher,
-        at: IndexProgress,
+        at: &IndexProgress,
     ) -> Result<(), StateError> {
         let engine = shared.raw_engine();
-        if let Some(from) = self.query.ended_from {
-            self.begin = self.begin.max(first_of(shared, from)?);
+        let (from, before_date) = (self.query.ended_from, self.query.ended_before);
+        let Some(ended) = at.dates.on_cluster_clock(from, before_date) else { return Ok(()) };
+        if from.is_some() {
+            self.begin = self.begin.max(first_of(shared, ended.start)?);
         }
-        let end = match self.query.ended_before {
-            Some(to) => first_beyond(shared, to.plus_ms(at.disorder_ms))?.unwrap_or(at.next),
+        let end = match before_date {
+            Some(_) => first_beyond(shared, ended.end.plus_ms(at.disorder_ms))?.unwrap_or(at.next),
             None => at.next,
         };
         let end = end.min(at.next);

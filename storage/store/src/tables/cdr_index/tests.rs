@@ -3,7 +3,9 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use holdline_model::{Cdr, CdrId, CdrRetention, GroupId, Millis, State as _};
+use holdline_model::{
+    Cdr, CdrCutoff, CdrId, CdrRetention, ClockReading, GroupId, Millis, State as _, UtcOffset,
+};
 use proptest::prelude::*;
 use tempfile::TempDir;
 
@@ -268,13 +270,57 @@ fn the_oldest_cdrs_respect_the_cutoff_the_limit_and_the_sink_cursor() {
     let records: Vec<_> = (0..20).map(record).collect();
     put(&store, records.clone());
     let reader = store.reader();
-    let cutoff = records[4].ended_at;
+    let cutoff = CdrCutoff::Expired(records[4].ended_at);
     let oldest = reader.oldest_cdrs(cutoff, None, 100, false).unwrap();
     assert_eq!((oldest.records, oldest.before > records[3].id), (4, true));
     assert!(oldest.before <= records[4].id);
     assert_eq!(reader.oldest_cdrs(cutoff, None, 2, false).unwrap().records, 2, "the limit applies");
     assert_eq!(reader.oldest_cdrs(cutoff, Some(records[1].id), 9, false).unwrap().records, 2);
-    assert_eq!(reader.oldest_cdrs(Millis(0), None, 9, false).unwrap().records, 0);
+    assert_eq!(
+        reader.oldest_cdrs(CdrCutoff::Expired(Millis(0)), None, 9, false).unwrap().records,
+        0
+    );
+}
+
+const DECADE_MS: i64 = 315_576_000_000;
+
+/// Returns a CDR that was written while UTC was `offset_ms` ahead of the cluster clock.
+fn dated(n: u64, offset_ms: i64) -> Cdr {
+    let (cdr, utc_offset) = (record(n), UtcOffset(offset_ms));
+    Cdr { ended_at: utc_offset.to_utc(cdr.ended_at), utc_offset, ..cdr }
+}
+
+#[test]
+fn cdrs_dated_in_the_future_block_neither_purges_nor_the_time_index() {
+    let (store, _dir) = open(&MemoryEngine::new());
+    let records: Vec<_> = (0..600).map(|n| dated(n, if n < 3 { DECADE_MS } else { 0 })).collect();
+    put(&store, records.clone());
+    let reader = store.reader();
+    let (before, now) = (records[4].ended_at, records[599].ended_at);
+    let clock = ClockReading { now, offset: UtcOffset(0) };
+    for cutoff in [CdrCutoff::Expired(before), CdrCutoff::Date { before, clock }] {
+        assert_eq!(reader.oldest_cdrs(cutoff, None, 100, false).unwrap().records, 4);
+    }
+    reader.index_cdrs(1_000).unwrap();
+    let (ended_from, ended_before) = (Some(records[500].ended_at), Some(records[503].ended_at));
+    let query = CdrQuery { ended_from, ended_before, scan_limit: 100, ..CdrQuery::default() };
+    let page = reader.cdrs(&query).unwrap();
+    assert_eq!((&page.cdrs[..], page.next), (&records[500..503], None));
+}
+
+#[test]
+fn searches_by_date_are_complete_after_many_clock_steps() {
+    let (store, _dir) = open(&MemoryEngine::new());
+    let offset = |n: u64| i64::try_from(n / 10 * 7_919 % 41).unwrap() * 9_000 - 150_000;
+    let records: Vec<_> = (0..600).map(|n| dated(n, offset(n))).collect();
+    put(&store, records.clone());
+    store.reader().index_cdrs(1_000).unwrap();
+    for from in (800_000..1_700_000).step_by(13_000) {
+        let (ended_from, ended_before) = (Some(Millis(from)), Some(Millis(from + 20_000)));
+        let query = CdrQuery { ended_from, ended_before, ..CdrQuery::default() };
+        let expected = records.iter().filter(|cdr| query.matches(cdr)).map(|cdr| cdr.id);
+        assert_eq!(ids(&store.reader(), query.clone()), expected.collect::<Vec<_>>());
+    }
 }
 
 /// Measures the disk usage and query latency of a million CDRs.

@@ -1,0 +1,20 @@
+//! The alarms about the CDR retention.
+
+use holdline_model::alarm::Finding;
+use holdline_model::{CdrRetention, ClockReading};
+
+use super::AlarmKind::{RetentionPaused, RetentionPending};
+use crate::view::CdrRetentionView;
+
+/// Returns a finding if the configured retention is not in effect.
+#[must_use]
+pub fn of_retention(retention: &CdrRetention, clock: ClockReading) -> Option<Finding> {
+    let (cause, next_step) = CdrRetentionView::new(retention, clock).warning()?;
+    // An alarm keeps its text, so each pending retention gets its own.
+    Some(match retention.pending.filter(|_| !retention.is_paused) {
+        Some(it) => {
+            RetentionPending.finding(&format!("{}s", it.keep_ms / 1_000), &cause, next_step)
+        }
+        None => RetentionPaused.finding("cluster", &cause, next_step),
+    })
+}
