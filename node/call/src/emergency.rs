@@ -21,7 +21,7 @@ impl CallEngine {
     /// Returns whether routing will find an emergency call, for the checks that precede routing.
     pub(crate) fn is_emergency(&self, now: Millis, caller: &Caller, invite: &Message) -> bool {
         let number = Routing::number(invite.from().uri);
-        let origin = caller.origin(now, &self.env.options.pop, &number);
+        let origin = caller.origin(now, &self.env, &number);
         let uri = invite.request_uri().unwrap_or_default();
         let call = InboundCall { origin, uri, asserted: &[], dialled_by: None };
         // An INVITE with Replaces may go to the replaced party, whatever its Request-URI.

@@ -49,7 +49,7 @@ impl CallEngine {
             return;
         }
         let TestInvite { flow, message, slot, routing, is_loopback } = invite;
-        if let Some(id) = self.calls.find(&message) {
+        if let Some(id) = self.calls.find(flow, &message) {
             self.with_call(now, id, |call, ctx| {
                 call.invite_retransmitted(ctx, flow);
                 CallFate::Keep

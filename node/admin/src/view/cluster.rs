@@ -104,7 +104,7 @@ impl ClusterHealthView {
         let checks = crate::readiness::checks(local).into_iter();
         let mut members = NodeView::all(cluster);
         for member in &mut members {
-            member.alive = !verdict.down.contains(&NodeId(member.id));
+            member.alive = !verdict.down.contains(&holdline_model::NodeId(member.id));
         }
         Self {
             status: verdict.status,
