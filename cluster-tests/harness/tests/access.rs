@@ -94,7 +94,7 @@ async fn tokens_and_certificates_work_on_every_node_until_expired_or_revoked() {
     .await;
     as_user("token renew ann --context b").unwrap();
     assert!(as_user("whoami").unwrap().starts_with("ann: viewer for all tenants, expires"));
-    as_user("token revoke ann --context b").unwrap();
+    as_user("token revoke ann --context b --yes").unwrap();
     assert_rejected("whoami", "has been revoked");
     fs::set_permissions(&contexts, fs::Permissions::from_mode(0o644)).unwrap();
     assert_rejected("whoami", "chmod 600");

@@ -114,7 +114,7 @@ async fn prepare(stage: &mut Stage, dir: &Path) {
     let limits = dir.join("limits.toml");
     fs::write(&limits, LIMITS).unwrap();
     stdout(&holdline(cluster, &["limit", "set", limits.to_str().unwrap()]));
-    stdout(&holdline(cluster, &["cdr", "retention", "set", "30d", "--force"]));
+    stdout(&holdline(cluster, &["cdr", "retention", "set", "30d", "--yes"]));
     stdout(&holdline(cluster, &["trunk", "disable", "backup"]));
     let two = |page: &Value| page["items"].as_array().is_some_and(|items| items.len() == 2);
     wait_known(cluster, "/v1/users", two).await;

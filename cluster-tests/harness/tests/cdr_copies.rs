@@ -127,6 +127,6 @@ async fn loss_blocks_nothing(cluster: &mut Cluster) {
         admin.document("/v1/audit").await.unwrap().to_string().contains("accepted the loss of CDRs")
     })
     .await;
-    let purged = admin.request("POST", "/v1/cdrs/purge?before=2100-01-01").await.unwrap();
+    let purged = admin.request("POST", "/v1/cdrs/purge?before=2100-01-01&yes=true").await.unwrap();
     assert!(purged.body.contains(&format!(":{kept}}}")), "{}", purged.body);
 }

@@ -30,10 +30,18 @@ pub(crate) fn cli(cluster: &Cluster, line: &str) -> String {
 
 /// Checks that a CLI command fails with an error that contains `why`.
 pub(crate) fn assert_rejected(cluster: &Cluster, line: &str, why: &str) {
-    let mut command = cluster.operator(&line.split(' ').collect::<Vec<_>>());
+    assert_fails(cluster, cluster.operator(&line.split(' ').collect::<Vec<_>>()), why);
+}
+
+/// Checks that a CLI command needs `--yes` because of this effect.
+fn assert_needs_confirmation(cluster: &Cluster, line: &str, effect: &str) {
+    assert_fails(cluster, cluster.unconfirmed(&line.split(' ').collect::<Vec<_>>()), effect);
+}
+
+fn assert_fails(cluster: &Cluster, mut command: Command, why: &str) {
     let output = command.current_dir(cluster.dir()).output().unwrap();
     let printed = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && printed.contains(why), "{line}: {printed}");
+    assert!(!output.status.success() && printed.contains(why), "{command:?}: {printed}");
 }
 
 pub(crate) fn write(cluster: &Cluster, name: &str, text: &str) {
@@ -248,8 +256,11 @@ async fn changes_beside_calls(rate: u32, seconds: u32) {
 async fn apply(cluster: &Cluster, turn: u32, text: &str) -> Option<u64> {
     let running: Vec<u64> = cluster.running().collect();
     let admin = cluster.admin(running[turn as usize % running.len()]);
-    let set =
-        admin.put("/v1/config", &json!({"text": text})).await.ok().filter(|it| it.status == 200)?;
+    let set = admin
+        .put_confirmed("/v1/config", &json!({"text": text}))
+        .await
+        .ok()
+        .filter(|it| it.status == 200)?;
     let set: Value = serde_json::from_str(&set.body).unwrap();
     let (version, behind) =
         (set["version"].as_u64().unwrap(), set["nodes_behind"].as_array().unwrap());
@@ -321,7 +332,7 @@ async fn domains_timers_protection_and_limits_change_without_a_restart() {
     assert_eq!(phone.register(cluster.sip(1), 600).await.unwrap().status, 423);
     let starved = "[[limits.class]]\nname = \"x\"\nassured = \"1/h\"\nburst = 1\nmatch.operation = [\"api\"]\n";
     write(cluster, "c.toml", &(text + starved));
-    assert_rejected(cluster, "config apply c.toml", "Lockout: ");
+    assert_needs_confirmation(cluster, "config apply c.toml", "locks you out");
     cli(cluster, "config apply c.toml --confirm 5m");
     cli(cluster, "config rollback");
     let after = stage.bring_up(1, 1).await.unwrap();
@@ -467,12 +478,12 @@ async fn limit_and_retention_commands_create_versions_that_can_be_rolled_back() 
         (limits["config"].clone(), retention)
     };
     let initial = enforced().await;
-    assert_rejected(&cluster, "cdr retention set 30d", "--force");
+    assert_needs_confirmation(&cluster, "cdr retention set 30d", "from 90d to 30d");
     write(&cluster, "limits.toml", "[[class]]\nname = \"all\"\nassured = \"10/s\"\nburst = 10\n");
     for (command, change, version) in [
         ("limit set limits.toml", "limits.class \"all\"", 2),
         ("limit concurrent add lines calls=7", "\"lines\": calls 7", 4),
-        ("cdr retention set 30d --force", "[retention]", 6),
+        ("cdr retention set 30d", "[retention]", 6),
     ] {
         cli(&cluster, &format!("{command} --comment why --if-version {}", version - 1));
         assert_ne!(enforced().await, initial, "{command}");
@@ -483,4 +494,50 @@ async fn limit_and_retention_commands_create_versions_that_can_be_rolled_back() 
         assert_eq!(enforced().await, initial, "{command}");
     }
     cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slip_in_a_script_destroys_nothing() {
+    let mut stage =
+        Stage::open(&ClusterOptions { nodes: 1, ..Default::default() }, 1).await.unwrap();
+    let calls = stage.bring_up(2, 1).await.unwrap();
+    stage.hang_up(&calls).await.unwrap();
+    stage.cdrs_of(&calls).await.unwrap();
+    let cluster = &stage.cluster;
+    let deck = |rows: u32| {
+        (0..rows).fold("prefix,rate\n".to_owned(), |all, row| format!("{all}49{row:02},0.01\n"))
+    };
+    write(cluster, "all.csv", &deck(100));
+    write(cluster, "two.csv", &deck(2));
+    write(cluster, "users.csv", &format!("8001@users.test,{PASSWORD}\n"));
+    write(cluster, "part.toml", "[[tenant]]\nname = \"new\"\n");
+    for line in [
+        "domain add users.test tenant=acme",
+        "user import users.csv --replace",
+        "cdr sink commit billing 1.0",
+        "deck apply callee all.csv --currency EUR",
+    ] {
+        let words: Vec<_> = line.split(' ').collect();
+        run_ok(cluster.unconfirmed(&words).current_dir(cluster.dir()));
+    }
+    let before = cli(cluster, "config show");
+    for (line, effect) in [
+        ("config apply part.toml", "trunks: \""),
+        ("config apply part.toml --confirm 5m", "resets [protection]"),
+        ("deck apply callee two.csv", "removes 98 of 100 prefixes"),
+        ("config rollback 2", "removes 100 of 100 prefixes"),
+        ("domain remove users.test", "its 1 users can no longer register"),
+        ("cdr retention set 60s --confirm 5m", "from 90d to 1m"),
+        ("cdr purge --before 2126-01-01 --force", "deletes 2 CDRs"),
+        ("cdr sink remove billing", "removes sink"),
+        ("user import users.csv --replace", "1 existing users"),
+    ] {
+        assert_needs_confirmation(cluster, line, effect);
+    }
+    let misspelled = "limit concurrent add x calls=1 match.trunk=caler";
+    assert_rejected(cluster, misspelled, "did you mean \"caller\"?");
+    assert_eq!(cli(cluster, "config show"), before);
+    assert_eq!(cli(cluster, "cdr export").lines().count(), 2);
+    assert!(cli(cluster, "deck apply callee two.csv").contains("confirmed: removes 98 of 100"));
+    stage.cluster.pass().unwrap();
 }

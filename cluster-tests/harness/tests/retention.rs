@@ -63,7 +63,7 @@ async fn shorter_retention_waits_for_a_day_that_wrong_clocks_cannot_shorten() {
     let (mut stage, clocks) = crate::clocks::open_with(&ClusterOptions::default(), "", 0).await;
     finish_calls(&mut stage, 3).await;
     let ended = Instant::now();
-    cli(&stage.cluster, "cdr retention set 1min --force");
+    cli(&stage.cluster, "cdr retention set 1min");
     clocks.iter().for_each(|clocks| clocks.set_ahead(2 * 86_400_000).unwrap());
     tokio::time::sleep_until(ended + KEEP + LOOKS_WITHIN).await;
     let shown = retention(&stage).await;

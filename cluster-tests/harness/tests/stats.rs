@@ -147,7 +147,8 @@ async fn statistics_match_sipp_on_every_node_across_a_kill_and_outlive_the_cdrs(
         }
     }
 
-    let purged = admin.request("POST", "/v1/cdrs/purge?before=2100-01-01T00:00:00Z").await.unwrap();
+    let purged =
+        admin.request("POST", "/v1/cdrs/purge?before=2100-01-01T00:00:00Z&yes=true").await.unwrap();
     assert!(admin.cdrs().await.unwrap().is_empty(), "{purged:?}");
     assert_eq!(rows(&cluster.admin(victim), "trunk").await, by_trunk);
     cluster.kill(victim).unwrap();

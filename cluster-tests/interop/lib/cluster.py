@@ -243,7 +243,7 @@ reserve_bytes = 0
                 for name in "abc":
                     file.write("%s@%s,%s\n" % case.user(name))
         for _ in range(10):
-            result = self.command(self.hosts[0], "user", "import", "--replace", path)
+            result = self.command(self.hosts[0], "user", "import", "--replace", "--yes", path)
             if result.returncode == 0:
                 return
             time.sleep(1)

@@ -33,6 +33,8 @@ impl Administrator {
                 let base = newest.config.text.split(MARKED).next().unwrap_or_default();
                 let mut change =
                     ConfigChange::new(NewConfig::Text(format!("{base}{}", marked(mark))));
+                // Each document removes the route of the previous one.
+                change.yes = true;
                 let needs_confirmation = turn.is_multiple_of(3);
                 change.confirm_within = needs_confirmation.then_some(Duration::from_millis(100));
                 if let Ok(outcome) = started.api.change_config(change).await {

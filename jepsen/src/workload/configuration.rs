@@ -68,12 +68,14 @@ async fn write(
         "{base}{MARKED}{mark}\n[[trunk]]\nname = \"marked\"\naddress = \"127.0.0.1:9\"\nsources = []\n\
          tenant = \"{mark}\"\n[[limits.concurrent]]\nname = \"{mark}\"\ncalls = 100000\n[retention]\ncdrs = \"{mark}s\"\n"
     );
-    let only = fact.expected.map(|version| format!("&version={version}")).unwrap_or_default();
+    let only = fact.expected.map(|version| format!("?version={version}")).unwrap_or_default();
     let response =
-        admin.put(&format!("/v1/config?force=true{only}"), &json!({ "text": text })).await;
+        admin.put_confirmed(&format!("/v1/config{only}"), &json!({ "text": text })).await;
     let response = response.map_err(|error| (OpType::Info, error.to_string()))?;
     let set: Value = match response.status {
         200 => serde_json::from_str(&response.body).map_err(|it| (OpType::Info, it.to_string()))?,
+        // A node rejects a write only before it proposes it, or after it has seen another write
+        // take that version. It reports every other outcome as 5xx.
         400..=499 => return Err((OpType::Fail, response.body)),
         _ => return Err((OpType::Info, response.body)),
     };

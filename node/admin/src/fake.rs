@@ -16,7 +16,7 @@ mod traces;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -57,6 +57,8 @@ pub struct Fake {
     /// Simulates a purge up to this CDR after the first page has been read.
     pub overtaken_to: Option<CdrId>,
     pub retention: Mutex<CdrRetention>,
+    /// How far the clock has advanced from [`START`].
+    pub elapsed_ms: AtomicU64,
     /// The number of purges performed.
     pub purges: AtomicUsize,
     /// The bytes streamed as a backup.
@@ -185,7 +187,10 @@ impl ClusterApi for Fake {
     }
 
     fn clock(&self) -> ClockReading {
-        ClockReading { now: START, offset: UtcOffset(0) }
+        ClockReading {
+            now: START.plus_ms(self.elapsed_ms.load(Ordering::Relaxed)),
+            offset: UtcOffset(0),
+        }
     }
 
     async fn users(

@@ -34,12 +34,15 @@ pub struct Problem {
     pub detail: String,
     /// How to fix it.
     pub next_step: String,
+    /// If a configuration change needs confirmation, the version that it was planned against.
+    pub version: Option<u64>,
 }
 
 impl Problem {
     fn new(status: StatusCode, slug: &str, title: &str, detail: String, next_step: String) -> Self {
         let kind = format!("{KIND}{slug}");
-        Self { kind, title: title.to_owned(), status: status.as_u16(), detail, next_step }
+        let (title, status) = (title.to_owned(), status.as_u16());
+        Self { kind, title, status, detail, next_step, version: None }
     }
 
     fn of_ban(error: &BanError, detail: String) -> Self {
@@ -113,7 +116,9 @@ impl From<ClusterApiError> for Problem {
                 "check that the id is from this cluster; if you used consistency=stale, retry without it",
             ),
             ClusterApiError::Config(_)
-            | ClusterApiError::Lockout(_)
+            | ClusterApiError::ConfirmationRequired { .. }
+            | ClusterApiError::AwaitingConfirmation { .. }
+            | ClusterApiError::SectionForbidden { .. }
             | ClusterApiError::ConfigChanged { .. }
             | ClusterApiError::Rejected(Rejection::ConfigVersion { .. }) => {
                 Self::of_config(&error, detail)
@@ -149,15 +154,25 @@ impl Problem {
             ClusterApiError::Config(PlanError::Edit(EditError::Exists(..))) => {
                 AlreadyExists::problem(detail, "change it with set (PATCH), or choose another name")
             }
-            ClusterApiError::Lockout(_) => kind::Lockout::problem(
+            ClusterApiError::ConfirmationRequired { version, .. } => {
+                let bound = version.map(|it| format!("&version={it}")).unwrap_or_default();
+                let next_step = format!(
+                    "nothing was changed; if this is intended, repeat the request with yes=true{bound}"
+                );
+                Self { version: *version, ..kind::ConfirmationRequired::problem(detail, next_step) }
+            }
+            ClusterApiError::AwaitingConfirmation { .. } => kind::AwaitingConfirmation::problem(
                 detail,
-                "nothing was changed; use --confirm 5m (confirm_within_s) for an automatic \
-                 rollback, or --force (force=true)",
+                "run `holdline config confirm` or `holdline config rollback`, or wait for its \
+                 automatic rollback (see `holdline config history`)",
             ),
             ClusterApiError::Config(PlanError::Unusable(_)) => InvalidConfig::problem(
                 detail,
                 "nothing was changed; prepare these nodes first, or correct the configuration",
             ),
+            ClusterApiError::SectionForbidden { .. } => {
+                kind::Forbidden::problem(detail, "have an admin make or confirm this change")
+            }
             ClusterApiError::Config(PlanError::UnknownVersion(_)) => {
                 NotFound::problem(detail, "GET /v1/config/versions lists the retained versions")
             }
@@ -183,6 +198,13 @@ impl Problem {
                 "try another node, or wait; GET /v1/cluster/health shows which members have them",
             ),
         }
+    }
+
+    /// Returns whether the request was rejected only for lack of confirmation. `detail` then lists
+    /// its destructive effects, one per line.
+    #[must_use]
+    pub fn needs_confirmation(&self) -> bool {
+        self.kind.ends_with(kind::ConfirmationRequired::SLUG)
     }
 
     /// Returns whether the problem means that a CDR consumer has missed records.

@@ -61,7 +61,7 @@ pub(super) struct ClusterTarget {
     /// Allow stale reads from the node's local state. Use this when the cluster has no quorum
     #[arg(long, global = true)]
     pub(super) stale: bool,
-    /// Skip confirmation of destructive actions. Implied when there is no terminal
+    /// Confirm destructive actions without a prompt. Required for them when there is no terminal
     #[arg(short, long, global = true)]
     pub(super) yes: bool,
     /// Repeat a read-only command until Ctrl-C, every 2s or at the given interval

@@ -67,13 +67,42 @@ pub fn main(runner: &dyn NodeRunner) -> ExitCode {
     }
 }
 
-/// Asks the user to confirm a destructive action, unless `--yes` was given.
+/// Asks the user to confirm a destructive action, unless `--yes` was given. Fails without a
+/// terminal.
 fn require_confirmation(
     target: &ClusterTarget,
     output: &mut Console,
     question: &str,
 ) -> Result<(), CliError> {
-    if target.yes || output.confirm(question)? { Ok(()) } else { Err(CliError::Declined) }
+    if target.yes || output.confirm(question)? {
+        Ok(())
+    } else if output.is_interactive() {
+        Err(CliError::Declined)
+    } else {
+        Err(CliError::Unconfirmed(question.to_owned()))
+    }
+}
+
+/// Sends a request that may be destructive. If the node requires confirmation, obtains it for the
+/// effects that the node reports, and repeats the request for the version that it planned against.
+fn send_confirmed(
+    target: &ClusterTarget,
+    output: &mut Console,
+    path: &str,
+    send: impl Fn(&str) -> Result<client::ApiResponse, ClientError>,
+) -> Result<client::ApiResponse, CliError> {
+    let separator = if path.contains('?') { '&' } else { '?' };
+    let problem = match send(&format!("{path}{separator}yes={}", target.yes)) {
+        Err(ClientError::Rejected(problem)) if problem.needs_confirmation() => problem,
+        other => return Ok(other?),
+    };
+    let effects: Vec<_> = problem.detail.lines().collect();
+    let question = format!("This {}. Continue?", effects.join("; "));
+    require_confirmation(target, output, &question)?;
+    // With --if-version the path names the same version already.
+    let version = problem.version.filter(|_| !path.contains("&version="));
+    let version = version.map(|it| format!("&version={it}")).unwrap_or_default();
+    Ok(send(&format!("{path}{separator}yes=true{version}"))?)
 }
 
 /// A failed command.
@@ -201,6 +230,11 @@ pub enum CliError {
     /// The user declined the confirmation.
     #[error("cancelled; nothing was changed")]
     Declined,
+    /// A destructive action needs confirmation, and there is no terminal to ask on.
+    #[error(
+        "{0} There is no terminal to confirm this on, so nothing was changed; to confirm, add --yes"
+    )]
+    Unconfirmed(String),
     /// The output could not be written.
     #[error("cannot write the output: {0}")]
     Output(#[from] std::io::Error),
@@ -251,6 +285,7 @@ impl CliError {
             | Self::Editor(_)
             | Self::KeyFile { .. }
             | Self::Declined
+            | Self::Unconfirmed(_)
             | Self::NoEarlierVersion
             | Self::Output(_) => FAILED,
         }

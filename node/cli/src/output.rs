@@ -58,12 +58,12 @@ impl Console {
         Self { input: Some(input), ..self }
     }
 
-    /// Asks a yes/no question. Without a terminal it returns true, so that scripts are not blocked.
+    /// Asks a yes/no question. Without a terminal the reply is no.
     ///
     /// # Errors
     /// The prompt cannot be written or the reply cannot be read.
     pub fn confirm(&mut self, question: &str) -> io::Result<bool> {
-        let Some(input) = &mut self.input else { return Ok(true) };
+        let Some(input) = &mut self.input else { return Ok(false) };
         write!(self.err, "{} [y/N] ", indented(question))?;
         self.err.flush()?;
         let mut reply = String::new();

@@ -342,7 +342,7 @@ fn stale_reads_work_without_a_quorum() {
 }
 
 #[test]
-fn destructive_actions_need_confirmation_on_a_terminal() {
+fn destructive_actions_need_confirmation_with_and_without_a_terminal() {
     let fake = Fake::populated().shared();
     let served = serve_shared(&fake);
     let purge = ["cdr", "purge", "--before", "2126-01-01T00:00:00Z", "--force"];
@@ -358,7 +358,14 @@ fn destructive_actions_need_confirmation_on_a_terminal() {
         &["member", "remove", "3"],
         &["member", "replace", "3", "2"],
         &["user", "remove", "alice@example.com"],
+        &["token", "revoke", "grafana"],
+        &["route", "remove", "any"],
+        &["deck", "remove", "carrier-a"],
+        &["cdr", "retention", "set", "1h"],
+        &["audit", "retention", "set", "--max-mib", "1"],
     ] {
+        let (code, text) = holdline(&[command, &["--url", &served.url]].concat()).error();
+        assert!(code == FAILED && text.ends_with("add --yes"), "{command:?}: {text}");
         for no in ["n\n", "\n", ""] {
             let (code, text) = with_input(command, no).error();
             assert_eq!(
@@ -371,8 +378,51 @@ fn destructive_actions_need_confirmation_on_a_terminal() {
     assert_eq!(fake.purges.load(Ordering::Relaxed), 0);
     with_input(&purge, "y\n").result.unwrap();
     with_input(&[&purge[..], &["--yes"]].concat(), "").result.unwrap();
-    shown(&served, &purge);
-    assert_eq!(fake.purges.load(Ordering::Relaxed), 3, "a script is not prompted");
+    assert_eq!((fake.purges.load(Ordering::Relaxed), fake.configs.lock().len()), (2, 1));
+    let removed = with_input(&["route", "remove", "any"], "y\n").out;
+    assert!(removed.contains("confirmed: removes 1 of 1 routes: \"any\"\nversion 2 "), "{removed}");
+}
+
+#[test]
+fn a_confirmation_does_not_apply_to_a_later_version() {
+    /// Replies yes after another administrator has made a change.
+    struct SlowReply(Arc<Fake>);
+    impl std::io::Read for SlowReply {
+        fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+            let mut configs = self.0.configs.lock();
+            let next = configs[0].clone();
+            configs.push(holdline_model::ConfigVersion { version: 2, confirm_by: None, ..next });
+            (&b"y\n"[..]).read(buffer)
+        }
+    }
+    let fake = Fake::populated().shared();
+    let (served, reply) = (serve_shared(&fake), std::io::BufReader::new(SlowReply(fake)));
+    let remove = ["route", "remove", "any", "--url", &served.url];
+    let (_, text) = run_with(&remove, |output| output.with_input(Box::new(reply))).error();
+    assert!(text.contains("this change was made for version 1"), "{text}");
+}
+
+#[test]
+fn validation_rejects_an_empty_file_and_unknown_names() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("cluster.toml");
+    let trunk = "[[trunk]]\nname = 'office'\naddress = '192.0.2.7'\n";
+    let limit = "[[limits.concurrent]]\nname = 'x'\ncalls = 1\nmatch.trunk = ['ofice']\n";
+    for (text, expected) in [
+        ("", "is empty"),
+        ("\n# later\n", "is empty"),
+        (&format!("{trunk}{limit}"), "did you mean \"office\"?"),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        let (code, error) = holdline(&["config", "validate", file.to_str().unwrap()]).error();
+        assert!(code == USAGE && error.contains(expected), "{error}");
+    }
+    // The placeholder is valid in a later version, but would be the password in the first.
+    let secret = "credentials = { username = 'u', password = '<unchanged>' }";
+    std::fs::write(&file, format!("{trunk}{secret}")).unwrap();
+    holdline(&["config", "validate", file.to_str().unwrap()]).result.unwrap();
+    let error = holdline_config::read_cluster_file(&file).unwrap_err().to_string();
+    assert!(error.contains("no current secret"), "{error}");
 }
 
 #[test]
@@ -381,22 +431,25 @@ fn retention_purge_and_sink_commands_print_their_results() {
     let text = shown(&served, &["cdr", "retention", "show"]);
     assert!(text.starts_with("retention  90d after the end of the call\n"), "{text}");
     assert!(text.contains("blocked by billing\n"), "{text}");
-    let text = shown(&served, &["cdr", "retention", "set", "36h", "--if-version", "1", "--force"]);
-    assert!(text.contains("[retention]: cdrs (not set) → 36h\nversion 2 "), "{text}");
+    let text = shown(&served, &["cdr", "retention", "set", "36h", "--if-version", "1", "--yes"]);
+    assert!(
+        text.contains("cdrs (not set) → 36h\nconfirmed: shortens the CDR retention from 90d"),
+        "{text}"
+    );
     let text = shown(&served, &["cdr", "retention", "show"]);
-    assert!(text.starts_with("retention  1d12h after"), "{text}");
-    let purge = ["cdr", "purge", "--before", "2026-11-24T00:00:00Z", "--force"];
+    assert!(text.contains("\npending    1d12h from"), "{text}");
+    let purge = ["cdr", "purge", "--before", "2026-11-24T00:00:00Z", "--force", "--yes"];
     assert_eq!(shown(&served, &purge), "3 CDRs purged\n");
     let text = shown(&served, &["cdr", "sink", "commit", "audit", "4701.0"]);
     assert!(text.starts_with("sink audit is at CDR 4701.0, committed 2026-"), "{text}");
     let export = ["cdr", "export", "--sink", "billing", "--format", "csv", "-o", "json"];
     assert_eq!(shown(&served, &export).lines().count(), 2, "after 4700.0");
     assert!(shown(&served, &["cdr", "sink", "show", "billing"]).contains("is at CDR 4702.0"));
-    shown(&served, &["cdr", "sink", "remove", "billing"]);
+    shown(&served, &["cdr", "sink", "remove", "billing", "--yes"]);
     let (code, _) = holdline(&["cdr", "sink", "show", "billing", "--url", &served.url]).error();
     assert_eq!(code, NOT_FOUND);
     for wrong in ["90", "30s", "0m", "d", "soon"] {
-        let arguments = ["cdr", "retention", "set", wrong, "--force", "--url", &served.url];
+        let arguments = ["cdr", "retention", "set", wrong, "--yes", "--url", &served.url];
         let (_, error) = holdline(&arguments).error();
         assert!(error.contains("retention.cdrs"), "{wrong}: {error}");
     }
@@ -511,7 +564,7 @@ fn concurrent_call_limits_are_added_listed_and_removed() {
     let wrong = ["limit", "concurrent", "set", "lines", "by=weather"];
     let (_, error) = holdline(&[&wrong[..], &url].concat()).error();
     assert!(error.contains("weather"), "{error}");
-    let remove = ["limit", "concurrent", "remove", "lines"];
+    let remove = ["limit", "concurrent", "remove", "lines", "--yes"];
     assert!(shown(&served, &remove).contains("\nversion 3 "));
     let (code, error) = holdline(&[&remove[..], &url].concat()).error();
     assert_eq!(code, NOT_FOUND, "{error}");

@@ -40,6 +40,58 @@ pub(crate) fn between(old: &str, new: &str) -> Vec<String> {
     lines
 }
 
+/// Returns the top-level sections, such as `trunk` or `limits`, in which two documents differ.
+pub(crate) fn changed_sections(old: &str, new: &str) -> BTreeSet<String> {
+    let [old, new] = [old, new].map(|text| text.parse::<Table>().unwrap_or_default());
+    old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key)).cloned().collect()
+}
+
+/// Describes what `new` removes from `old`: one line for each kind of resource, and one for each
+/// section that loses all its settings.
+pub(crate) fn removals(old: &str, new: &str) -> Vec<String> {
+    let [old, new] = [old, new].map(|text| {
+        let mut all = BTreeMap::<String, BTreeSet<String>>::new();
+        for (title, keys) in resources(text) {
+            let is_set = |value: &Value| value.as_array().is_none_or(|list| !list.is_empty());
+            if let Some((kind, name)) = title.split_once(' ') {
+                all.entry(kind.to_owned()).or_default().insert(name.to_owned());
+            } else if title == "[emergency]" {
+                let numbers = keys.values().filter_map(Value::as_array).flatten();
+                let numbers = numbers.filter_map(Value::as_str).map(|it| format!("\"{it}\""));
+                all.insert("emergency number".to_owned(), numbers.collect());
+            } else if keys.values().any(is_set) {
+                all.insert(title, BTreeSet::new());
+            }
+        }
+        all
+    });
+    let line = |(kind, names): (&String, &BTreeSet<String>)| {
+        let kept = new.get(kind);
+        if kind.starts_with('[') {
+            return kept.is_none().then(|| format!("resets {kind} to its defaults"));
+        }
+        let gone = names.iter().filter(|name| kept.is_none_or(|kept| !kept.contains(*name)));
+        let gone: Vec<&str> = gone.map(String::as_str).collect();
+        let listed = gone.chunks(MAX_LISTED).next()?.join(", ").replace(char::is_control, " ");
+        let more = if gone.len() > MAX_LISTED { ", …" } else { "" };
+        Some(format!("removes {} of {} {}: {listed}{more}", gone.len(), names.len(), plural(kind)))
+    };
+    old.iter().filter_map(line).collect()
+}
+
+/// The number of removed resources that are named in one line.
+const MAX_LISTED: usize = 5;
+
+fn plural(kind: &str) -> String {
+    match kind {
+        "limits.class" => "limit classes".to_owned(),
+        "limits.per_key" => "per-key limits".to_owned(),
+        "limits.concurrent" => "concurrent call limits".to_owned(),
+        "alarms.receiver" => "alarm receivers".to_owned(),
+        other => format!("{}s", other.replace(['_', '.'], " ")),
+    }
+}
+
 /// Returns the resources and sections of a document with their titles, such as `trunk "a"`,
 /// `[probe]` or `limits.class "all"`.
 pub(crate) fn resources(text: &str) -> Vec<(String, Keys)> {

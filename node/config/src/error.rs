@@ -24,6 +24,12 @@ pub enum ConfigError {
     /// The file has one or more errors, sorted by line.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
     Invalid(Vec<LocatedError>),
+    /// The document has no keys, which usually means that the first command of a pipeline failed.
+    #[error("{}: the document is empty; check the file or the command that produced it", .0.display())]
+    Empty(PathBuf),
+    /// The document refers to names that do not exist. There is one message for each.
+    #[error("{}", .0.join("\n"))]
+    UnknownNames(Vec<String>),
 }
 
 fn fix_for(error: &std::io::Error) -> &'static str {

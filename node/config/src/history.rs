@@ -9,6 +9,7 @@ mod fuzz;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -22,8 +23,8 @@ use crate::edit::{self, ConfigEdit, EditError};
 use crate::error::ConfigError;
 use crate::node_file::Config;
 use crate::shared::SharedConfig;
-use crate::shared::limits::{Quotas, format_retention};
-use crate::{diff, secret};
+use crate::shared::limits::Quotas;
+use crate::{diff, load, secret};
 
 /// The stored versions of the cluster configuration.
 #[derive(Clone, Debug)]
@@ -58,10 +59,12 @@ pub struct ConfigPlan {
     pub changes: Vec<String>,
     /// Settings that are valid but probably unintended.
     pub warnings: Vec<String>,
-    /// Whether it shortens the CDR retention, which deletes records permanently.
-    pub shortens_retention: bool,
+    /// What the new document lacks: removed resources, and sections that return to their defaults.
+    pub removals: Vec<String>,
+    /// The top-level sections that differ, such as `trunk` or `limits`.
+    pub sections: BTreeSet<String>,
     /// The configuration that it replaces, unless there is none or this binary cannot parse it.
-    active: Option<SharedConfig>,
+    pub active: Option<SharedConfig>,
 }
 
 /// Why a change was rejected.
@@ -82,23 +85,11 @@ pub enum PlanError {
     /// The version does not exist or is no longer retained.
     #[error("there is no version {0} of the configuration")]
     UnknownVersion(u64),
-    /// The document is empty, which usually means that the first command of a pipeline failed.
-    #[error("the document is empty and would remove every trunk and route")]
-    Empty,
     /// The change needs a version to edit or to roll back to, and there is none yet.
     #[error(
         "the cluster has no configuration yet: create version 1 with `holdline config apply FILE`, without --confirm"
     )]
     NotConfigured,
-    /// The version to roll back to would drop out of the history.
-    #[error("too many versions are awaiting confirmation: confirm them or roll them back first")]
-    TooManyUnconfirmed,
-    /// The change shortens the CDR retention to this many milliseconds and was not forced.
-    #[error(
-        "CDRs older than {} would be deleted permanently: use --force (force=true) if that is intended",
-        format_retention(*.0)
-    )]
-    LosesRecords(u64),
 }
 
 impl NewConfig {
@@ -122,11 +113,12 @@ impl ConfigHistory {
         self.versions.last().map_or(0, |newest| newest.version)
     }
 
-    /// Returns the version that is restored if the active one is not confirmed in time.
+    /// Returns the active version if it awaits confirmation. Without one, the version before it is
+    /// restored.
     #[must_use]
-    pub fn last_confirmed(&self) -> u64 {
-        let confirmed = self.versions.iter().rfind(|config| config.confirm_by.is_none());
-        confirmed.or(self.versions.first()).map_or(0, |config| config.version)
+    pub fn unconfirmed(&self) -> Option<&ConfigVersion> {
+        let [.., _, newest] = self.versions.as_slice() else { return None };
+        newest.confirm_by.map(|_| &**newest)
     }
 
     /// Returns the text of a version, with its secrets encrypted. Version 0 is the empty document.
@@ -147,7 +139,17 @@ impl ConfigHistory {
         Ok(diff::between(self.text(from)?, self.text(to)?))
     }
 
-    /// Validates a change and describes its effects.
+    /// Returns the top-level sections in which two versions differ.
+    ///
+    /// # Errors
+    /// A version is not retained, or cannot be decrypted.
+    pub fn changed_sections(&self, from: u64, to: u64) -> Result<BTreeSet<String>, PlanError> {
+        // A key rotation changes the ciphertext of every secret.
+        let (from, to) = (self.text(from)?, self.text(to)?);
+        Ok(diff::changed_sections(&self.cipher.decrypt(from)?, &self.cipher.decrypt(to)?))
+    }
+
+    /// Validates a change and compares it with the active version.
     ///
     /// # Errors
     /// See [`PlanError`].
@@ -155,22 +157,14 @@ impl ConfigHistory {
         let (path, stored) = (Path::new(NAME), self.text(self.current())?);
         let before = self.cipher.decrypt(stored)?;
         let text = self.new_text(to, &before)?;
-        let (shared, mut warnings) = SharedConfig::from_toml(&text, path)?;
+        let (shared, warnings) = SharedConfig::from_toml(&text, path)?;
+        let (removals, sections) =
+            (diff::removals(&before, &text), diff::changed_sections(&before, &text));
         let text = self.cipher.encrypt(&text);
         let changes = diff::between(stored, &text);
         let active = self.versions.last().and_then(|_| SharedConfig::from_toml(&before, path).ok());
         let active = active.map(|(active, _)| active);
         let Quotas { limits, cdr_keep_ms } = shared.quotas.clone();
-        // 0 means "forever". The same is assumed of an active version that cannot be parsed.
-        let active_ms = active.as_ref().map_or(0, |active| active.quotas.cdr_keep_ms);
-        let shortens_retention =
-            self.current() > 0 && cdr_keep_ms != 0 && (active_ms == 0 || cdr_keep_ms < active_ms);
-        if shortens_retention {
-            let time = format_retention(cdr_keep_ms);
-            warnings.push(format!(
-                "CDRs older than {time} will be deleted after a grace period of 24 hours"
-            ));
-        }
         let (version, author, comment) = (self.current() + 1, String::new(), String::new());
         let config = ConfigVersion { version, text, at, author, comment, confirm_by: None };
         let trunks = shared.trunks.iter().map(|trunk| TrunkIdentity {
@@ -185,7 +179,7 @@ impl ConfigHistory {
             if_unconfirmed: false,
             at,
         };
-        Ok(ConfigPlan { command, shared, changes, warnings, shortens_retention, active })
+        Ok(ConfigPlan { command, shared, changes, warnings, removals, sections, active })
     }
 
     /// Returns the new document. Both it and `before` have their secrets in plaintext.
@@ -193,8 +187,8 @@ impl ConfigHistory {
         match to {
             // An edit that created version 1 would prevent `cluster.initial_config` from being applied.
             _ if to.is_partial() && self.versions.is_empty() => Err(PlanError::NotConfigured),
-            NewConfig::Text(text) if text.trim().is_empty() => Err(PlanError::Empty),
             NewConfig::Text(text) => {
+                load::reject_empty(text, Path::new(NAME))?;
                 let text = restore_secrets(text, before)?;
                 Ok(edit::keep_rates(text, before)?)
             }

@@ -11,6 +11,7 @@ use toml::de::DeTable;
 use crate::error::ConfigError;
 use crate::node_file::{self, Config};
 use crate::reader::{ConfigKey, Reader, Schema, describe};
+use crate::references::NameKind;
 use crate::secret;
 use crate::shared::{self, SharedConfig};
 
@@ -73,15 +74,68 @@ impl SharedConfig {
     }
 }
 
-/// Reads and validates a cluster configuration file. Returns its text and its warnings.
+/// Reads and validates the initial configuration of a cluster. Returns its text and its warnings.
 ///
 /// # Errors
 /// The file is unreadable or invalid.
 pub fn read_cluster_file(path: &Path) -> Result<(String, Vec<String>), ConfigError> {
     let (text, warning) = read_file(path)?;
-    let (_, mut warnings) = SharedConfig::from_toml(&text, path)?;
+    // A new cluster has no secrets to keep, and no users or tokens that define a tenant.
+    let (_, placeholders) = secret::restore_secrets(&text, "", path);
+    if !placeholders.is_empty() {
+        return Err(ConfigError::Invalid(placeholders));
+    }
+    let (_, mut warnings) = validate(&text, path, &[NameKind::Transit])?;
     warnings.extend(warning);
     Ok((text, warnings))
+}
+
+/// Validates a new version of the cluster configuration as far as that is possible without the
+/// cluster, and returns it with its warnings.
+///
+/// # Errors
+/// The text is empty or invalid.
+pub fn validate_cluster_text(
+    text: &str,
+    path: &Path,
+) -> Result<(SharedConfig, Vec<String>), ConfigError> {
+    let dummies = secret::with_dummy_secrets(text);
+    let (shared, mut warnings) = validate(&dummies, path, &[NameKind::Transit, NameKind::Tenant])?;
+    if dummies != text {
+        warnings.push(format!(
+            "{} keeps a secret of the running cluster, so this file cannot be the first configuration of a new one",
+            secret::UNCHANGED
+        ));
+    }
+    Ok((shared, warnings))
+}
+
+/// Unknown names of the `tolerated` kinds are only warnings. Only the cluster knows its PoPs.
+fn validate(
+    text: &str,
+    path: &Path,
+    tolerated: &[NameKind],
+) -> Result<(SharedConfig, Vec<String>), ConfigError> {
+    reject_empty(text, path)?;
+    let (shared, mut warnings) = SharedConfig::from_toml(text, path)?;
+    let defined = shared.defined_names();
+    let unknown = shared.unknown_names(&defined);
+    let (warned, rejected): (Vec<_>, Vec<_>) = (unknown.iter())
+        .filter(|it| it.kind != NameKind::Pop)
+        .partition(|it| tolerated.contains(&it.kind));
+    if !rejected.is_empty() {
+        return Err(ConfigError::UnknownNames(defined.describe(rejected)));
+    }
+    warnings.extend(defined.describe(warned));
+    Ok((shared, warnings))
+}
+
+/// Rejects a document that has only whitespace and comments.
+pub(crate) fn reject_empty(text: &str, path: &Path) -> Result<(), ConfigError> {
+    match DeTable::parse(text).is_ok_and(|table| table.get_ref().is_empty()) {
+        true => Err(ConfigError::Empty(path.to_owned())),
+        false => Ok(()),
+    }
 }
 
 /// Returns whether `text` is a node file rather than a cluster configuration.

@@ -80,8 +80,7 @@ pub fn hide_secrets(text: &str) -> String {
 
 /// Replaces each [`UNCHANGED`] by a well-formed dummy, so that a document can be validated without
 /// access to the cluster.
-#[must_use]
-pub fn with_dummy_secrets(text: &str) -> String {
+pub(crate) fn with_dummy_secrets(text: &str) -> String {
     let Ok(text) = rewrite::<Infallible>(text, |path, secret| match secret.contains(UNCHANGED) {
         true => Ok(from_hex_digits(path, "0".repeat(64))),
         false => Ok(secret.to_owned()),

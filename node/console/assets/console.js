@@ -283,7 +283,7 @@ const submits = {
       plan.textContent = explain(error);
     }
     const [, line] = /:(\d+):\d+: /.exec(plan.querySelector(".bad")?.textContent) ?? [];
-    if (line) selectLine($("text"), line - 1);
+    if (line && $("text")) selectLine($("text"), line - 1);
     else plan.focus();
   },
 };

@@ -29,7 +29,6 @@ pub(crate) enum ConsoleAction {
     Unsilence(u64),
     Apply(ConfigDraft),
     Confirm(u64),
-    RollBack { to: u64, from: u64 },
 }
 
 pub(crate) async fn act(user: ConsoleUser, body: Body) -> Result<Json<Value>, Problem> {
@@ -72,7 +71,7 @@ impl ConsoleAction {
             Self::Acknowledge(id) => (Method::POST, "/v1/alarms/{id}/ack", id.to_string()),
             Self::Silence { .. } => (Method::POST, "/v1/silences", String::new()),
             Self::Unsilence(id) => (Method::DELETE, "/v1/silences/{id}", id.to_string()),
-            Self::Apply(_) | Self::RollBack { .. } => (Method::PUT, "/v1/config", String::new()),
+            Self::Apply(_) => (Method::PUT, "/v1/config", String::new()),
             Self::Confirm(_) => (Method::POST, "/v1/config/confirm", String::new()),
         }
     }
@@ -85,11 +84,10 @@ impl ConsoleAction {
                 let time = format!("?duration_s={}", u64::from(*hours) * 3_600);
                 (with_query(&time, &[("kind", kind), ("subject", subject)]), String::new())
             }
-            Self::Apply(draft) => (format!("?version={}", draft.version), draft.body()),
-            Self::Confirm(version) => (format!("?version={version}"), String::new()),
-            Self::RollBack { to, from } => {
-                (format!("?version={from}"), json!({ "rollback_to": to }).to_string())
+            Self::Apply(draft) => {
+                (format!("?version={}&yes={}", draft.version, draft.yes), draft.body())
             }
+            Self::Confirm(version) => (format!("?version={version}"), String::new()),
             _ => Default::default(),
         }
     }
@@ -111,7 +109,6 @@ impl ConsoleAction {
             Self::Unsilence(id) => format!("alarm unsilence {id}"),
             Self::Apply(draft) => draft.command(),
             Self::Confirm(_) => "config confirm".to_owned(),
-            Self::RollBack { to, from } => format!("config rollback {to} --if-version {from}"),
         }
     }
 
@@ -131,7 +128,6 @@ impl ConsoleAction {
             Self::Unsilence(id) => ("End", format!("silence {id}")),
             Self::Apply(_) => ("Apply", "this plan".to_owned()),
             Self::Confirm(version) => ("Confirm", format!("version {version}")),
-            Self::RollBack { to, .. } => ("Roll back", format!("to version {to}")),
         }
     }
 
@@ -151,11 +147,11 @@ impl ConsoleAction {
                 "No notifications are sent for it during this time. It stays in the list."
             }
             Self::Unsilence(_) => "Notifications resume.",
+            Self::Apply(draft) if draft.yes => {
+                "This plan is destructive. Applying it confirms the effects that it lists."
+            }
             Self::Apply(_) => "It becomes active on all nodes immediately. Active calls continue.",
             Self::Confirm(_) => "It stays active and is not rolled back.",
-            Self::RollBack { .. } => {
-                "Its text becomes a new version, which reverts all later changes."
-            }
         }
     }
 }

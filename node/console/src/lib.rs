@@ -95,6 +95,7 @@ fn problem(status: StatusCode, detail: impl std::fmt::Display, next_step: &str) 
         status: status.as_u16(),
         detail: detail.to_string(),
         next_step: next_step.to_owned(),
+        version: None,
     }
 }
 

@@ -33,6 +33,7 @@ mod controller;
 mod diagnostics;
 pub mod node_runner;
 pub mod open_files;
+mod plan_context;
 mod protect;
 mod rate_cache;
 mod stats;

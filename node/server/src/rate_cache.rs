@@ -74,7 +74,8 @@ impl RateCache {
         });
     }
 
-    fn table(&self, id: RatesId) -> Result<Arc<RateTable>, RatesError> {
+    /// Returns one rate table.
+    pub(crate) fn table(&self, id: RatesId) -> Result<Arc<RateTable>, RatesError> {
         if let Some(table) = self.tables.lock().get(&id).and_then(Weak::upgrade) {
             return Ok(table);
         }

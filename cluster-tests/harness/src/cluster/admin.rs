@@ -140,6 +140,18 @@ impl Admin {
         tokio::task::spawn_blocking(run).await.map_err(|_| AdminError::Abandoned)?
     }
 
+    /// Sends a PUT request that changes the configuration, and confirms its destructive effects for
+    /// the version that the node planned against. Returns the response whatever its status.
+    pub async fn put_confirmed(&self, path: &str, body: &Value) -> Result<ApiResponse, AdminError> {
+        let path = format!("{path}{}yes=true", if path.contains('?') { '&' } else { '?' });
+        let response = self.put(&path, body).await?;
+        let problem: Value = serde_json::from_str(&response.body).unwrap_or_default();
+        match problem["version"].as_u64().filter(|_| response.status == 409) {
+            Some(version) => self.put(&format!("{path}&version={version}"), body).await,
+            None => Ok(response),
+        }
+    }
+
     /// Sends a POST request with an idempotency key. Returns the response whatever its status.
     pub async fn post_once(
         &self,

@@ -206,8 +206,17 @@ impl Cluster {
     }
 
     /// Returns a CLI command that connects to the running nodes.
+    /// It confirms destructive actions.
     #[must_use]
     pub fn operator(&self, args: &[&str]) -> Command {
+        let mut command = self.unconfirmed(args);
+        command.args((!args.contains(&"--yes")).then_some("--yes"));
+        command
+    }
+
+    /// Like [`Cluster::operator`], but without `--yes`.
+    #[must_use]
+    pub fn unconfirmed(&self, args: &[&str]) -> Command {
         let urls: Vec<String> = self.running().map(|id| self.admin(id).url().to_owned()).collect();
         let mut command = self.command();
         command.args(args).args(["--url", &urls.join(",")]);

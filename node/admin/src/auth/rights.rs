@@ -57,6 +57,20 @@ impl Right {
         }
     }
 
+    /// Returns the right to change a top-level section of the configuration by any means. It is
+    /// that of the section's own endpoint, or else that of the whole document.
+    pub(crate) fn of_section(section: &str) -> Self {
+        let path = match section {
+            "route" => "/v1/routes/{name}",
+            "trunk_group" => "/v1/groups/{name}",
+            "barring" => "/v1/barrings/{name}",
+            "deck" => "/v1/decks/{name}",
+            "limits" | "emergency" => "/v1/limits",
+            _ => "/v1/config",
+        };
+        Self::of(&Method::PUT, path)
+    }
+
     pub(crate) fn allows(self, role: AccessRole, tenant: Option<&str>) -> bool {
         (tenant.is_none() || self.scope == OwnTenant) && self.roles.contains(&role)
     }

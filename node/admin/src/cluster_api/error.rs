@@ -1,6 +1,7 @@
 //! Errors of [`super::ClusterApi`].
 
 use holdline_config::PlanError;
+use holdline_model::access::AccessRole;
 use holdline_model::{CallId, CdrId, Name, NodeId, Rejection};
 use holdline_raft::ChangeError;
 use holdline_storage::{CdrReadError, StateError};
@@ -63,9 +64,32 @@ pub enum ClusterApiError {
     /// The configuration change is invalid.
     #[error("{0}")]
     Config(#[from] PlanError),
-    /// The change would lock the client out, for these reasons.
-    #[error("{}", .0.join("; "))]
-    Lockout(Vec<String>),
+    /// The change is destructive, and the caller has not confirmed it.
+    #[error("{}", .effects.join("\n"))]
+    ConfirmationRequired {
+        /// What the change would remove or shorten.
+        effects: Vec<String>,
+        /// For a configuration change, the version that it was planned against.
+        version: Option<u64>,
+    },
+    /// The active version awaits confirmation, so no other change is accepted.
+    #[error(
+        "version {version} by \"{author}\" awaits confirmation, and no other change is accepted until then"
+    )]
+    AwaitingConfirmation {
+        /// The active version.
+        version: u64,
+        /// Its author.
+        author: String,
+    },
+    /// The change affects a section that the caller may not change.
+    #[error("the role {} may not change the section `{section}` of the configuration", .role.as_str())]
+    SectionForbidden {
+        /// The top-level section.
+        section: String,
+        /// The caller's role.
+        role: AccessRole,
+    },
     /// The configuration has changed since the client read it.
     #[error("{}", config_changed(*.expected, *.current, .since))]
     ConfigChanged {
@@ -94,6 +118,13 @@ pub enum ClusterApiError {
     /// The node is shutting down.
     #[error("this node is shutting down")]
     Stopping,
+}
+
+impl ClusterApiError {
+    /// Returns the rejection of a destructive request that is not a configuration change.
+    pub(crate) fn unconfirmed(effect: String) -> Self {
+        Self::ConfirmationRequired { effects: vec![effect], version: None }
+    }
 }
 
 fn config_changed(expected: u64, current: u64, since: &[String]) -> String {

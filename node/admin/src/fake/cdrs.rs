@@ -4,10 +4,11 @@ use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
 use holdline_model::{
-    CallId, Cdr, CdrCutoff, CdrId, CdrRange, CdrRetention, CdrSink, Name, Rejection,
+    CallId, Cdr, CdrCommand, CdrCursor, CdrCutoff, CdrId, CdrRange, CdrRetention, Command, Name,
+    PurgeCdrs,
 };
 
-use super::{Fake, LOG_INDEX, START};
+use super::{Fake, START};
 use crate::cluster_api::{
     BackupApi, BackupStream, CdrApi, ClusterApiError, ConsistencyApi, KeyApi, KeyStatus,
 };
@@ -27,34 +28,15 @@ impl CdrApi for Fake {
         sink: Name,
         cursor: Option<CdrId>,
     ) -> Result<u64, ClusterApiError> {
-        self.check_quorum()?;
-        let mut retention = self.retention.lock();
-        if let (Some(known), Some(proposed)) = (retention.sink(&sink), cursor)
-            && proposed < known.cursor
-        {
-            let committed = known.cursor;
-            let rejection = Rejection::CursorGoesBack { sink, committed, proposed };
-            return Err(ClusterApiError::Rejected(rejection));
-        }
-        retention.sinks.retain(|known| known.name != sink);
-        if let Some(cursor) = cursor {
-            retention.sinks.push(CdrSink { name: sink, cursor, at: START });
-        }
-        Ok(LOG_INDEX)
+        self.commit(&Command::Cdr(CdrCommand::Cursor(CdrCursor { sink, cursor, at: START })))
     }
 
     async fn accept_cdr_loss(&self, range: CdrRange) -> Result<u64, ClusterApiError> {
-        self.check_quorum()?;
-        for lost in &mut self.retention.lock().lost {
-            lost.accepted |= range.intersection(lost.range) == Some(lost.range);
-        }
-        Ok(LOG_INDEX)
+        self.commit(&Command::Cdr(CdrCommand::AcceptLoss(range)))
     }
 
     async fn resume_cdr_retention(&self) -> Result<u64, ClusterApiError> {
-        self.check_quorum()?;
-        self.retention.lock().is_paused = false;
-        Ok(LOG_INDEX)
+        self.commit(&Command::Cdr(CdrCommand::Resume))
     }
 
     async fn purgeable_cdrs(
@@ -62,17 +44,32 @@ impl CdrApi for Fake {
         cutoff: CdrCutoff,
         forced: bool,
     ) -> Result<u64, ClusterApiError> {
-        let held = self.retention.lock().slowest().map(|sink| sink.cursor);
-        let old = self.cdrs.values().filter(|cdr| {
-            cutoff.includes(cdr) && (forced || held.is_none_or(|held| cdr.id <= held))
-        });
-        Ok(old.count() as u64)
+        Ok(self.next_purge(cutoff, forced).map_or(0, |purge| purge.records.into()))
     }
 
     async fn purge_cdrs(&self, cutoff: CdrCutoff, forced: bool) -> Result<u64, ClusterApiError> {
         self.check_quorum()?;
         self.purges.fetch_add(1, Ordering::Relaxed);
-        self.purgeable_cdrs(cutoff, forced).await
+        let Some(purge) = self.next_purge(cutoff, forced) else { return Ok(0) };
+        self.commit(&Command::Cdr(CdrCommand::Purge(purge)))?;
+        Ok(purge.records.into())
+    }
+}
+
+impl Fake {
+    /// Returns the command that purges the CDRs before `cutoff`. It raises the floor, but the
+    /// records stay in `cdrs`.
+    fn next_purge(&self, cutoff: CdrCutoff, forced: bool) -> Option<PurgeCdrs> {
+        let retention = self.retention.lock();
+        let (floor, version) = (retention.floor, retention.version);
+        let held = retention.slowest().map(|sink| sink.cursor).filter(|_| !forced);
+        let old: Vec<CdrId> = (self.cdrs.range(floor..))
+            .take_while(|(id, cdr)| cutoff.includes(cdr) && held.is_none_or(|held| **id <= held))
+            .map(|(id, _)| *id)
+            .collect();
+        let before = old.last().map(|last| CdrId { position: last.position + 1, ..*last })?;
+        let records = old.len().try_into().unwrap();
+        Some(PurgeCdrs { before, records, floor, version, forced, at: START })
     }
 }
 

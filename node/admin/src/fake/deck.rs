@@ -29,16 +29,17 @@ impl DeckApi for Fake {
         &self,
         upload: DeckUpload,
     ) -> Result<Result<ImportedRates, ImportError>, ClusterApiError> {
-        Ok(upload.import())
+        // As on a node, a plan can read the rates before they are staged.
+        Ok(upload.import().inspect(|rates| {
+            self.rates.lock().insert(rates.id, Arc::clone(&rates.table));
+        }))
     }
 
-    async fn stage_rates(&self, _deck: Name, rates: &ImportedRates) -> Result<(), ClusterApiError> {
-        self.check_quorum()?;
-        self.rates.lock().insert(rates.id, Arc::clone(&rates.table));
-        Ok(())
+    async fn stage_rates(&self, _deck: Name, _: &ImportedRates) -> Result<(), ClusterApiError> {
+        self.check_quorum()
     }
 }
 
-/// The staged rates, by id.
+/// The imported rates, by id.
 pub(super) type StagedRates =
     std::collections::BTreeMap<holdline_model::deck::RatesId, Arc<holdline_deck::RateTable>>;

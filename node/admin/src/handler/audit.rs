@@ -7,8 +7,9 @@ use holdline_storage::ScanOrder;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use crate::cluster_api::ClusterApiError;
 use crate::params::{self, QueryParams};
-use crate::problem::kind::BadRequest;
+use crate::problem::kind::{BadRequest, ConfirmationRequired};
 use crate::view::{AuditEntryView, AuditLogView, PageView, enums};
 use crate::{AdminOptions, Caller, ClusterApi, Problem, auth};
 
@@ -133,13 +134,17 @@ pub(crate) struct AuditRetentionQuery {
     /// Maximum size per kind of entry, in MiB; unchanged if omitted
     #[param(minimum = 1, maximum = 1024)]
     max_mib: Option<u64>,
+    /// Confirm a shorter retention or a smaller size, which deletes entries permanently
+    #[param(default = false)]
+    #[serde(default)]
+    yes: bool,
 }
 
 /// Set the audit log's retention period and maximum size
 #[utoipa::path(
     put, path = "/v1/audit/retention", operation_id = "setAuditRetention", tag = "access",
     params(AuditRetentionQuery),
-    responses((status = 200, description = "The new retention", body = AuditLogView), BadRequest),
+    responses((status = 200, description = "The new retention", body = AuditLogView), BadRequest, ConfirmationRequired),
 )]
 pub(crate) async fn retain(
     State(options): State<AdminOptions>,
@@ -154,6 +159,16 @@ pub(crate) async fn retain(
     if !new.is_within_bounds() {
         let next_step = "use 1 to 36500 days, and 1 to 1024 MiB";
         return Err(BadRequest::problem("the retention is out of range", next_step));
+    }
+    if !query.yes && (new.keep_ms < old.keep_ms || new.max_bytes < old.max_bytes) {
+        let [old, new] = [&old, &new].map(|it| {
+            let time = holdline_model::duration::format_approx_ms(it.keep_ms);
+            format!("{time} and {} MiB", it.max_bytes >> 20)
+        });
+        let effect = format!(
+            "changes the audit retention from {old} to {new}: entries beyond that are deleted permanently"
+        );
+        return Err(ClusterApiError::unconfirmed(effect).into());
     }
     options.api.change_access(AccessCommand::RetainAudit(new)).await?;
     caller.changed("retention", &old, &new);

@@ -16,7 +16,8 @@ use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, se
 use crate::cluster_api::{ClusterApiError, NewConfig};
 use crate::params::{self, PathParams, QueryParams, RequestBody};
 use crate::problem::kind::{
-    BadRequest, CdrsHeld, ConfigChanged, InvalidConfig, Lockout, NotFound, PreconditionFailed,
+    AwaitingConfirmation, BadRequest, CdrsHeld, ConfigChanged, ConfirmationRequired, InvalidConfig,
+    NotFound, PreconditionFailed,
 };
 use crate::view::time::{self, Timestamp};
 use crate::{AdminOptions, Caller, Problem};
@@ -34,14 +35,14 @@ pub(crate) async fn show(
 
 /// Replace the `[retention]` section of the configuration
 ///
-/// A shorter retention takes effect after 24 hours. It deletes CDRs permanently, so it requires `force=true` or a confirmation time.
+/// A shorter retention takes effect after 24 hours. It deletes CDRs permanently, so it requires confirmation with `yes=true`.
 #[utoipa::path(
     put, path = "/v1/cdrs/retention", operation_id = "setCdrRetention", tag = "cdrs",
     params(ConfigQuery, ConfigHeaders),
     request_body(content = Object, description = "The keys of the `[retention]` section", example = json!({"cdrs": "365d"})),
     responses(
         (status = 200, description = "The changes and the new version", body = ConfigChangedView),
-        BadRequest, ConfigChanged, PreconditionFailed, Lockout, InvalidConfig,
+        BadRequest, ConfigChanged, PreconditionFailed, ConfirmationRequired, AwaitingConfirmation, InvalidConfig,
     ),
 )]
 pub(crate) async fn retain(
@@ -68,12 +69,17 @@ pub(crate) struct PurgeQuery {
     #[param(default = false)]
     #[serde(default)]
     dry_run: bool,
+    /// Confirm that the CDRs are deleted permanently
+    #[param(default = false)]
+    #[serde(default)]
+    yes: bool,
 }
 
 /// Purge old CDRs now, up to the slowest sink's cursor unless forced
 #[utoipa::path(
     post, path = "/v1/cdrs/purge", operation_id = "purgeCdrs", tag = "cdrs", params(PurgeQuery),
-    responses((status = 200, description = "The number of purged CDRs", body = PurgedView), BadRequest, CdrsHeld),
+    responses((status = 200, description = "The number of purged CDRs", body = PurgedView),
+        BadRequest, CdrsHeld, ConfirmationRequired),
 )]
 pub(crate) async fn purge(
     State(options): State<AdminOptions>,
@@ -82,8 +88,14 @@ pub(crate) async fn purge(
 ) -> Result<Json<PurgedView>, Problem> {
     let before = params::time("before", &query.before)?;
     let cutoff = CdrCutoff::Date { before, clock: options.api.clock() };
-    if query.dry_run {
+    if query.dry_run || !query.yes {
         let purged = options.api.purgeable_cdrs(cutoff, query.force).await?;
+        if purged > 0 && !query.dry_run {
+            let before = time::format(before);
+            let effect =
+                format!("permanently deletes {purged} CDRs of calls that ended before {before}");
+            return Err(ClusterApiError::unconfirmed(effect).into());
+        }
         return Ok(Json(PurgedView { purged }));
     }
     let purged = options.api.purge_cdrs(cutoff, query.force).await.map_err(to_problem)?;
@@ -100,12 +112,20 @@ pub(crate) async fn purge(
 /// Resume purging by retention, which a restore pauses
 #[utoipa::path(
     post, path = "/v1/cdrs/retention/resume", operation_id = "resumeCdrRetention", tag = "cdrs",
-    responses((status = 200, description = "The retention", body = CdrRetentionView)),
+    params(YesQuery),
+    responses((status = 200, description = "The retention", body = CdrRetentionView), BadRequest, ConfirmationRequired),
 )]
 pub(crate) async fn resume(
     State(options): State<AdminOptions>,
     caller: Caller,
+    QueryParams(query): QueryParams<YesQuery>,
 ) -> Result<Json<CdrRetentionView>, Problem> {
+    let retention = options.api.cdr_retention().await?;
+    if retention.is_paused && retention.configured_ms() > 0 && !query.yes {
+        let kept = holdline_model::duration::format_approx_ms(retention.configured_ms());
+        let effect = format!("resumes purging: CDRs older than {kept} are deleted permanently");
+        return Err(ClusterApiError::unconfirmed(effect).into());
+    }
     options.api.resume_cdr_retention().await?;
     caller.audit(["resumed purging expired CDRs".to_owned()]);
     show(State(options)).await
@@ -158,19 +178,37 @@ pub(crate) async fn set_cursor(
     self::sink(State(options), PathParams(SinkPath { name })).await
 }
 
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct YesQuery {
+    /// Confirm that CDRs may be purged as a result
+    #[param(default = false)]
+    #[serde(default)]
+    yes: bool,
+}
+
 /// Remove a sink, so that it no longer delays purging
 #[utoipa::path(
     delete, path = "/v1/cdrs/sinks/{name}", operation_id = "removeCdrSink", tag = "cdrs",
-    params(SinkPath),
-    responses((status = 204, description = "Done"), NotFound, CdrsHeld),
+    params(SinkPath, YesQuery),
+    responses((status = 204, description = "Done"), BadRequest, NotFound, CdrsHeld, ConfirmationRequired),
 )]
 pub(crate) async fn remove(
     State(options): State<AdminOptions>,
     caller: Caller,
     PathParams(SinkPath { name }): PathParams<SinkPath>,
+    QueryParams(query): QueryParams<YesQuery>,
 ) -> Result<StatusCode, Problem> {
     let retention = options.api.cdr_retention().await?;
     let before = retention.sink(&name).ok_or_else(|| unknown(&name))?;
+    if !query.yes {
+        let cursor = before.cursor;
+        let effect = format!(
+            "removes sink \"{name}\": CDRs after {cursor} can then be purged before it consumes them"
+        );
+        return Err(ClusterApiError::unconfirmed(effect).into());
+    }
     options.api.set_cdr_cursor(sink_name(&name)?, None).await.map_err(to_problem)?;
     caller.changed("sink", &CdrSinkView::from(before), &());
     tracing::info!(

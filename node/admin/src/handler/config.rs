@@ -11,7 +11,8 @@ use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, ta
 use crate::cluster_api::{ConfigRevision, NewConfig};
 use crate::params::{QueryParams, RequestBody};
 use crate::problem::kind::{
-    BadRequest, ConfigChanged, InvalidConfig, Lockout, NotFound, PreconditionFailed,
+    AwaitingConfirmation, BadRequest, ConfigChanged, ConfirmationRequired, InvalidConfig, NotFound,
+    PreconditionFailed,
 };
 use crate::view::time::{self, Timestamp};
 use crate::view::{PageView, ReroutedView};
@@ -44,6 +45,8 @@ pub struct ConfigChangedView {
     pub version: u64,
     /// What the change does; empty if it has no effect.
     pub changes: Vec<String>,
+    /// The destructive effects, such as removed resources. A change that has any needs `yes=true`.
+    pub effects: Vec<String>,
     /// Settings that are valid but probably unintended.
     pub warnings: Vec<String>,
     /// The version is rolled back unless it is confirmed by this time.
@@ -150,7 +153,7 @@ pub struct ConfigBody {
     })),
     responses(
         (status = 200, description = "The changes", body = ConfigChangedView),
-        BadRequest, NotFound, ConfigChanged, PreconditionFailed, Lockout, InvalidConfig,
+        BadRequest, NotFound, ConfigChanged, PreconditionFailed, ConfirmationRequired, AwaitingConfirmation, InvalidConfig,
     ),
 )]
 pub(crate) async fn replace(
@@ -186,6 +189,8 @@ pub(crate) struct ConfirmQuery {
 }
 
 /// Confirm a configuration version, so that it is not rolled back
+///
+/// The caller's role must permit the changes that the version made.
 #[utoipa::path(
     post, path = "/v1/config/confirm", operation_id = "confirmConfig", tag = "configuration",
     params(ConfirmQuery),
@@ -198,7 +203,7 @@ pub(crate) async fn confirm(
     caller: Caller,
     QueryParams(query): QueryParams<ConfirmQuery>,
 ) -> Result<Tagged<ConfigView>, Problem> {
-    options.api.confirm_config(query.version).await?;
+    options.api.confirm_config(query.version, caller.role).await?;
     caller.audit([format!("confirmed version {}", query.version)]);
     show(State(options)).await
 }

@@ -40,9 +40,10 @@ pub(crate) struct ConfigQuery {
     /// Return the plan without applying it
     #[serde(default)]
     pub(super) dry_run: bool,
-    /// Apply the change even if it locks out the client or purges CDRs
+    /// Confirm the change's destructive effects; counts only together with `version` or an ETag in
+    /// `If-Match`
     #[serde(default)]
-    force: bool,
+    yes: bool,
     /// For a PUT of one resource: whether to replace an existing one; defaults to true
     replace: Option<bool>,
     /// A comment for the history
@@ -98,6 +99,7 @@ impl ChangeRequest {
         mut to: NewConfig,
     ) -> Result<Tagged<ConfigChangedView>, Problem> {
         let expected = self.expected(&mut to).await?;
+        let yes = self.is_confirmed();
         let Self { options, query, headers, source, caller } = self;
         if query.confirm_within_s.is_some_and(|within| !(1..=86_400).contains(&within)) {
             return Err(BadRequest::problem("confirm_within_s is out of range", "give 1 to 86400"));
@@ -111,9 +113,18 @@ impl ChangeRequest {
         }
         let (confirm_within, dry_run) =
             (query.confirm_within_s.map(Duration::from_secs), query.dry_run);
-        let (source, author) = (source.filter(|_| !query.force), caller.name.to_string());
-        let change =
-            ConfigChange { to, expected, author, comment, confirm_within, dry_run, source };
+        let (author, role) = (caller.name.to_string(), caller.role);
+        let change = ConfigChange {
+            to,
+            expected,
+            author,
+            role,
+            comment,
+            confirm_within,
+            dry_run,
+            yes,
+            source,
+        };
         let outcome = options.api.change_config(change).await.map_err(|error| match error {
             ClusterApiError::ConfigChanged { .. } if headers.if_match.is_some() => unmet(&error),
             ClusterApiError::Config(PlanError::Edit(EditError::Exists(..)))
@@ -123,8 +134,16 @@ impl ChangeRequest {
             }
             error => error.into(),
         })?;
-        let ConfigOutcome { version, changes, warnings, confirm_by, index, nodes_behind, rerouted } =
-            outcome;
+        let ConfigOutcome {
+            version,
+            changes,
+            effects,
+            warnings,
+            confirm_by,
+            index,
+            nodes_behind,
+            rerouted,
+        } = outcome;
         if let Some(index) = index {
             tracing::info!(
                 event = "config.change_requested",
@@ -135,14 +154,31 @@ impl ChangeRequest {
         }
         if !dry_run {
             caller.audit([format!("version {version}")]);
+            caller.audit(effects.iter().map(|effect| format!("confirmed: {effect}")));
             caller.audit(changes.clone());
         }
         let confirm_by = confirm_by.map(time::format);
         let nodes_behind = nodes_behind.into_iter().map(|node| node.0).collect();
         Ok(tagged(
             version,
-            ConfigChangedView { version, changes, warnings, confirm_by, nodes_behind, rerouted },
+            ConfigChangedView {
+                version,
+                changes,
+                effects,
+                warnings,
+                confirm_by,
+                nodes_behind,
+                rerouted,
+            },
         ))
+    }
+
+    /// Returns whether the caller has confirmed the destructive effects. They depend on the active
+    /// version, so a confirmation must name the one that they were planned against.
+    pub(super) fn is_confirmed(&self) -> bool {
+        let names_version = self.query.version.is_some()
+            || self.headers.if_match.as_ref().is_some_and(|tags| tags != "*");
+        self.query.yes && names_version
     }
 
     /// Returns whether a PUT must not replace an existing resource.

@@ -17,8 +17,8 @@ use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, ta
 use crate::cluster_api::{ClusterApiError, NewConfig};
 use crate::params::{PathParams, RequestBody};
 use crate::problem::kind::{
-    AlreadyExists, BadRequest, ConfigChanged, InUse, InvalidConfig, Lockout, NotFound,
-    PreconditionFailed,
+    AlreadyExists, AwaitingConfirmation, BadRequest, ConfigChanged, ConfirmationRequired, InUse,
+    InvalidConfig, NotFound, PreconditionFailed,
 };
 use crate::view::PageView;
 use crate::{AdminOptions, Problem};
@@ -86,7 +86,8 @@ macro_rules! resources {
                 request_body(content = Object, description = "The resource's keys (docs/reference/configuration.md)", example = json!($keys)),
                 responses(
                     (status = 200, description = "The changes", body = ConfigChangedView),
-                    BadRequest, AlreadyExists, ConfigChanged, PreconditionFailed, Lockout, InvalidConfig,
+                    BadRequest, AlreadyExists, ConfigChanged, PreconditionFailed,
+                    ConfirmationRequired, AwaitingConfirmation, InvalidConfig,
                 ),
             )]
             async fn put(
@@ -104,7 +105,8 @@ macro_rules! resources {
                 request_body(content = Object, description = "A JSON merge patch (RFC 7396)", example = json!($keys)),
                 responses(
                     (status = 200, description = "The changes", body = ConfigChangedView),
-                    BadRequest, NotFound, ConfigChanged, PreconditionFailed, Lockout, InvalidConfig,
+                    BadRequest, NotFound, ConfigChanged, PreconditionFailed,
+                    ConfirmationRequired, AwaitingConfirmation, InvalidConfig,
                 ),
             )]
             async fn set(
@@ -121,7 +123,8 @@ macro_rules! resources {
                 params(("name" = String, Path, description = "Which", example = $name), ConfigQuery, ConfigHeaders),
                 responses(
                     (status = 200, description = "The changes", body = ConfigChangedView),
-                    BadRequest, NotFound, InUse, ConfigChanged, PreconditionFailed, Lockout, InvalidConfig,
+                    BadRequest, NotFound, InUse, ConfigChanged, PreconditionFailed,
+                    ConfirmationRequired, AwaitingConfirmation, InvalidConfig,
                 ),
             )]
             async fn remove(

@@ -19,11 +19,11 @@ use utoipa::{IntoParams, ToSchema};
 use super::config::ConfigChangedView;
 use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged};
 use super::decks::DeckPath;
-use crate::cluster_api::{DeckUpload, ImportedRates, NewConfig};
+use crate::cluster_api::{ClusterApiError, DeckUpload, ImportedRates, NewConfig};
 use crate::params::{PathParams, QueryParams, parse};
 use crate::problem::kind::{
-    BadRequest, ChangeRejected, ConfigChanged, InvalidConfig, InvalidDeck, NotFound,
-    PreconditionFailed,
+    AwaitingConfirmation, BadRequest, ChangeRejected, ConfigChanged, ConfirmationRequired,
+    InvalidConfig, InvalidDeck, NotFound, PreconditionFailed,
 };
 use crate::view::DeckFileView;
 use crate::{AdminOptions, Problem, guard};
@@ -72,7 +72,8 @@ pub(crate) struct DeckQuery {
         example = "prefix,rate (EUR)\n49,0.0035\n"),
     responses(
         (status = 200, description = "How the file was interpreted, and the changes", body = DeckChangedView),
-        BadRequest, NotFound, ConfigChanged, ChangeRejected, PreconditionFailed, InvalidConfig, InvalidDeck,
+        BadRequest, NotFound, ConfigChanged, ChangeRejected, PreconditionFailed,
+        ConfirmationRequired, AwaitingConfirmation, InvalidConfig, InvalidDeck,
     ),
 )]
 pub(crate) async fn put(
@@ -105,7 +106,11 @@ pub(crate) async fn put(
         // Plan first, so that rates are not staged for a change that will be rejected.
         let mut trial = change_request(&options, &parts).await?;
         trial.query.dry_run = true;
-        let _planned = trial.make(to.clone()).await?;
+        let (_, Json(ConfigChangedView { version, effects, .. })) = trial.make(to.clone()).await?;
+        if !effects.is_empty() && !request.is_confirmed() {
+            let version = Some(version);
+            return Err(ClusterApiError::ConfirmationRequired { effects, version }.into());
+        }
         options.api.stage_rates(name.into(), &rates).await?;
     }
     let (tag, Json(mut config)) = request.make(to).await?;

@@ -12,7 +12,8 @@ use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, ta
 use crate::cluster_api::{ActiveDeck, NewConfig};
 use crate::params::{self, PathParams, QueryParams};
 use crate::problem::kind::{
-    BadRequest, ConfigChanged, InvalidConfig, NotFound, PreconditionFailed,
+    AwaitingConfirmation, BadRequest, ConfigChanged, ConfirmationRequired, InvalidConfig, NotFound,
+    PreconditionFailed,
 };
 use crate::view::{DeckRateView, DeckView, PageView, RatedCall};
 use crate::{AdminOptions, Problem};
@@ -57,7 +58,8 @@ pub(crate) async fn show(
     params(DeckPath, ConfigQuery, ConfigHeaders),
     responses(
         (status = 200, description = "The changes", body = ConfigChangedView),
-        BadRequest, NotFound, ConfigChanged, PreconditionFailed, InvalidConfig,
+        BadRequest, NotFound, ConfigChanged, PreconditionFailed,
+        ConfirmationRequired, AwaitingConfirmation, InvalidConfig,
     ),
 )]
 pub(crate) async fn remove(

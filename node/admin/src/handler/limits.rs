@@ -11,7 +11,8 @@ use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, se
 use crate::cluster_api::{ClusterApiError, NewConfig};
 use crate::params::{QueryParams, RequestBody};
 use crate::problem::kind::{
-    BadRequest, ConfigChanged, InvalidConfig, InvalidLimits, Lockout, PreconditionFailed,
+    AwaitingConfirmation, BadRequest, ConfigChanged, ConfirmationRequired, InvalidConfig,
+    InvalidLimits, PreconditionFailed,
 };
 use crate::view::LimitsView;
 use crate::{AdminOptions, Caller, Problem};
@@ -37,7 +38,7 @@ pub(crate) async fn show(State(options): State<AdminOptions>) -> Result<Json<Lim
     })),
     responses(
         (status = 200, description = "The changes and the new version", body = ConfigChangedView),
-        BadRequest, ConfigChanged, PreconditionFailed, Lockout, InvalidConfig,
+        BadRequest, ConfigChanged, PreconditionFailed, ConfirmationRequired, AwaitingConfirmation, InvalidConfig,
     ),
 )]
 pub(crate) async fn replace(

@@ -81,8 +81,10 @@ problem_kinds! {
     InUse: CONFLICT "in-use" "Resource in use";
     /// The active configuration version is not the one named in `version`.
     ConfigChanged: CONFLICT "version-conflict" "Version conflict";
-    /// The change would lock the client out of the API. Use `confirm_within_s` or `force`.
-    Lockout: CONFLICT "lockout" "Lockout";
+    /// The request would remove or shorten something. Repeat it with `yes=true`, and with the problem's `version` if it has one.
+    ConfirmationRequired: CONFLICT "confirmation-required" "Confirmation required";
+    /// The active configuration version must be confirmed or rolled back before the next change.
+    AwaitingConfirmation: CONFLICT "unconfirmed-version" "Unconfirmed version";
     /// `If-Match` or `If-None-Match` does not hold.
     PreconditionFailed: PRECONDITION_FAILED "precondition-failed" "Precondition failed";
     /// A request with the same `Idempotency-Key` has started but has no response yet.

@@ -45,13 +45,13 @@ async fn setting_the_retention_creates_a_version_that_can_be_rolled_back() {
     assert_eq!((&set["version"], retention_s().await), (&json!(2), json!(0)));
     for (query, body, status) in [
         ("version=1", r#"{"cdrs": "100d"}"#, 409),
-        ("force=true", r#"{"cdrs": "59s"}"#, 422),
-        ("force=true", "[]", 400),
+        ("yes=true", r#"{"cdrs": "59s"}"#, 422),
+        ("yes=true", "[]", 400),
     ] {
         let response = put(&fake, &format!("/v1/cdrs/retention?{query}"), body).await;
         assert_eq!(response.status, status, "{}", response.body);
     }
-    let back = put(&fake, "/v1/config?force=true", r#"{"rollback_to": 1}"#).await.json();
+    let back = put(&fake, "/v1/config?yes=true&version=2", r#"{"rollback_to": 1}"#).await.json();
     assert_eq!((&back["version"], retention_s().await), (&json!(3), json!(7_776_000)));
 }
 
@@ -69,7 +69,8 @@ async fn sinks_are_created_advanced_and_removed() {
     assert_eq!(send_empty(&fake, Method::PUT, "/v1/cdrs/sinks/new?cursor=1.0").await.status, 200);
     let long = format!("/v1/cdrs/sinks/{}?cursor=1.0", "x".repeat(65));
     assert_eq!(send_empty(&fake, Method::PUT, &long).await.status, 400);
-    assert_eq!(send_empty(&fake, Method::DELETE, sink).await.status, 204);
+    let confirmed = format!("{sink}?yes=true");
+    assert_eq!(send_empty(&fake, Method::DELETE, &confirmed).await.status, 204);
     assert_eq!(send_empty(&fake, Method::DELETE, sink).await.problem().status, 404);
 }
 
@@ -78,10 +79,10 @@ async fn a_purge_stops_at_the_slowest_sink_unless_forced() {
     let fake = Fake::populated().shared();
     let purge = |query: &'static str| {
         let fake = &fake;
-        async move { send_empty(fake, Method::POST, &format!("/v1/cdrs/purge?{query}")).await }
+        async move { send_empty(fake, Method::POST, &format!("/v1/cdrs/purge?yes=true&{query}")).await }
     };
     assert_eq!(purge("before=2026-11-24T00:00:00Z").await.json()["purged"], 1);
-    assert_eq!(purge("before=2026-11-24T00:00:00Z&force=true").await.json()["purged"], 3);
+    assert_eq!(purge("before=2026-11-24T00:00:00Z&force=true").await.json()["purged"], 2);
     assert_eq!(purge("before=soon").await.status, 400);
     assert_eq!(purge("force=true").await.status, 400);
 }

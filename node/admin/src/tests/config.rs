@@ -54,32 +54,8 @@ async fn a_secret_is_written_and_replaced_and_never_read_back() {
 }
 
 #[tokio::test]
-async fn a_configuration_that_purges_cdrs_needs_force() {
-    let fake = Fake::populated().shared();
-    let body = json!({"text": "[retention]\ncdrs = \"1d\"\n"}).to_string();
-    for (query, is_done) in [("", false), ("?dry_run=true", true), ("?force=true", true)] {
-        let source = crate::metered::RequestSource(std::net::Ipv4Addr::LOCALHOST.into());
-        let request = Request::put(format!("/v1/config{query}")).extension(source);
-        let response = send(options(&fake), request.body(Body::from(body.clone())).unwrap()).await;
-        assert_eq!(response.status.is_success(), is_done, "{}", response.body);
-        assert!(response.body.contains("older than 1d"), "{}", response.body);
-    }
-}
-
-#[tokio::test]
-async fn an_unconfirmed_version_can_always_be_rolled_back() {
-    let fake = Fake::populated().shared();
-    assert_eq!(send_empty(&fake, Method::POST, "/v1/config/confirm?version=1").await.status, 200);
-    for number in 1..holdline_model::limits::MAX_CONFIG_VERSIONS {
-        let response =
-            put(&fake, &format!("/v1/tenants/t{number}?confirm_within_s=60"), "{}").await;
-        assert_eq!(response.status, 200, "{}", response.body);
-    }
-    let rejected = put(&fake, "/v1/tenants/last", "{}").await.problem();
-    assert!(rejected.detail.contains("too many versions"), "{rejected:?}");
-    // Version 1 cannot await confirmation, because there is no version to roll back to.
-    fake.configs.lock().clear();
+async fn version_1_cannot_await_confirmation() {
     let body = json!({"text": "[retention]\ncdrs = \"1d\"\n", "confirm_within_s": 60});
-    let rejected = put(&fake, "/v1/config", &body.to_string()).await.problem();
+    let rejected = put(&Fake::default().shared(), "/v1/config", &body.to_string()).await.problem();
     assert!(rejected.detail.contains("has no configuration yet"), "{rejected:?}");
 }

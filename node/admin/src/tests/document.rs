@@ -45,6 +45,10 @@ pub(super) fn example(
             uri = uri.replace(&format!("{{{name}}}"), &example);
         } else if parameter["required"] == true {
             query.push(format!("{name}={example}"));
+        } else if name == "yes" {
+            query.push("yes=true".to_owned());
+        } else if name == "version" && method != Method::GET {
+            query.push("version=1".to_owned());
         }
     }
     query.extend(and.map(|(name, value)| format!("{name}={value}")));

@@ -62,16 +62,17 @@ async fn each_change_of_the_limits_creates_a_version_that_can_be_rolled_back() {
     assert_eq!(shown["classes"].as_array().unwrap().len(), 2);
     assert_eq!(shown["concurrent"][0]["fullest"][0]["calls"], 1);
     let lines = format!("{CONCURRENT}/lines");
-    assert_eq!(send_empty(&fake, Method::DELETE, &lines).await.json()["version"], 5);
+    let confirmed = format!("{lines}?yes=true&version=4");
+    assert_eq!(send_empty(&fake, Method::DELETE, &confirmed).await.json()["version"], 5);
     assert_eq!(active(), [("acme".into(), 30)]);
     let gone = send_empty(&fake, Method::DELETE, &lines).await.problem();
     assert!(gone.status == 404 && gone.detail.contains("lines"), "{gone:?}");
 
     let history = get(&fake, "/v1/config/versions").await.json();
     assert_eq!(history["items"][2]["changes"], set["changes"]);
-    put(&fake, "/v1/config", r#"{"rollback_to": 2}"#).await;
+    put(&fake, "/v1/config?yes=true&version=5", r#"{"rollback_to": 2}"#).await;
     assert_eq!(active(), [("lines".into(), 480)]);
-    put(&fake, "/v1/config", r#"{"rollback_to": 1}"#).await;
+    put(&fake, "/v1/config?yes=true&version=6", r#"{"rollback_to": 1}"#).await;
     assert_eq!(active(), []);
 }
 
@@ -110,14 +111,14 @@ async fn an_invalid_concurrent_call_limit_is_rejected_and_changes_nothing() {
     assert_eq!(fake.configs.lock().len(), 2);
 }
 
-/// As many classes as there can be, each with a list of tenants.
+/// As many classes as there can be, each with a list of callers.
 fn large() -> String {
     let name = |n: usize| format!("class-{n:04}-with-a-name-as-long-as-they-come-in-practice");
-    let tenants = |n: usize| -> Vec<String> { (0..4).map(|m| format!("tenant-{n}-{m}")).collect() };
+    let callers = |n: usize| -> Vec<String> { (0..4).map(|m| format!("+49301{n}0{m}")).collect() };
     let root = json!({"name": "all", "assured": "5000/s", "burst": 5_000});
     let child = |n| {
         json!({
-            "name": name(n), "parent": "all", "match": {"tenant": tenants(n)},
+            "name": name(n), "parent": "all", "match": {"caller": callers(n)},
             "assured": "3/s", "burst": 3, "ceiling": "100/s", "ceiling_burst": 10,
         })
     };

@@ -10,10 +10,12 @@ mod document;
 mod export;
 mod idempotency;
 mod limits;
+mod plan;
 mod protection;
 mod reads;
 mod reference;
 mod roles;
+mod slips;
 mod writes;
 
 use std::sync::Arc;

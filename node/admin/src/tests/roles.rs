@@ -8,13 +8,17 @@ use crate::auth::rights::{AuditRule, RIGHTS, Right, TenantScope};
 use crate::server::plaintext_security;
 
 /// Builds a request from `METHOD PATH [BODY]`.
-fn request(line: &str) -> Request<Body> {
+pub(super) fn request(line: &str) -> Request<Body> {
     let mut words = line.splitn(3, ' ');
     let request = Request::builder().method(words.next().unwrap()).uri(words.next().unwrap());
     request.body(Body::from(words.next().unwrap_or_default().to_owned())).unwrap()
 }
 
-async fn send_as(fake: &Arc<Fake>, secret: &str, mut request: Request<Body>) -> TestResponse {
+pub(super) async fn send_as(
+    fake: &Arc<Fake>,
+    secret: &str,
+    mut request: Request<Body>,
+) -> TestResponse {
     request.headers_mut().insert("authorization", format!("Bearer {secret}").parse().unwrap());
     send_without_token(options(fake), request).await
 }

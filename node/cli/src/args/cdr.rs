@@ -111,7 +111,7 @@ pub(crate) enum RetentionCommand {
     Show,
     /// Resume purging expired CDRs, which a restore pauses
     Resume,
-    /// Set the retention period of CDRs. Shortening it requires --force
+    /// Set the retention period of CDRs. Shortening it requires confirmation
     ///
     /// A shorter period takes effect after 24 hours. Use `cdr purge` to free space now.
     Set {

@@ -75,15 +75,13 @@ pub(crate) struct ApplyArgs {
     /// Comment to record in the configuration history
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub(crate) comment: String,
-    /// Roll back automatically unless `config confirm` is run within this time, such as 5m
+    /// Roll back automatically unless `config confirm` is run within this time, such as 5m. No
+    /// other change is accepted meanwhile
     #[arg(long, value_name = "DURATION", value_parser = confirm_time)]
     pub(crate) confirm: Option<u64>,
     /// Show the changes without applying them
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Apply the change even if it locks you out or deletes CDRs
-    #[arg(long)]
-    pub(crate) force: bool,
 }
 
 fn confirm_time(text: &str) -> Result<u64, String> {

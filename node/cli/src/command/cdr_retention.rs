@@ -9,7 +9,7 @@ use super::config;
 use crate::args::{ClusterTarget, OutputFormat, RetentionCommand, SinkCommand};
 use crate::client::{AdminClient, ClientError, encoded};
 use crate::output::Console;
-use crate::{CliError, human, require_confirmation};
+use crate::{CliError, human, send_confirmed};
 
 pub(crate) fn retention(
     target: &ClusterTarget,
@@ -19,20 +19,16 @@ pub(crate) fn retention(
     let client = AdminClient::new(target)?;
     if let RetentionCommand::Set { period, options } = command {
         let body = serde_json::json!({ "cdrs": period }).to_string();
-        let response =
-            client.put(&format!("/v1/cdrs/retention?{}", config::query(options)), &body)?;
-        config::print_change(target, &response, options.dry_run, output)?;
+        let path = "/v1/cdrs/retention";
+        config::change(target, path, options, output, |client, path| client.put(path, &body))?;
         return Ok(ExitCode::SUCCESS);
     }
-    let mut response = client.get("/v1/cdrs/retention", &[])?;
-    if matches!(command, RetentionCommand::Resume) {
-        let CdrRetentionView { retention_s, pending, .. } = response.read()?;
-        let kept = period(pending.map_or(retention_s, |it| it.retention_s));
-        let question =
-            format!("Resume purging? CDRs are kept {kept}; older ones are deleted permanently.");
-        require_confirmation(target, output, &question)?;
-        response = client.post("/v1/cdrs/retention/resume")?;
-    }
+    let response = match command {
+        RetentionCommand::Resume => {
+            send_confirmed(target, output, "/v1/cdrs/retention/resume", |path| client.post(path))?
+        }
+        _ => client.get("/v1/cdrs/retention", &[])?,
+    };
     if target.output == OutputFormat::Json {
         output.line(&response.body)?;
         return Ok(ExitCode::SUCCESS);
@@ -91,26 +87,16 @@ pub(crate) fn purge(
 ) -> Result<ExitCode, CliError> {
     let client = AdminClient::new(target)?;
     let before = holdline_admin::view::time::format(before);
-    let path = format!("/v1/cdrs/purge?before={}&force={force}", encoded(&before));
-    // Counting is slow, so do it only if the count will be shown.
-    if dry_run || (!target.yes && output.is_interactive()) {
-        let preview = client.post(&format!("{path}&dry_run=true"))?;
-        let PurgedView { purged } = preview.read()?;
-        if dry_run {
-            let text = format!("{purged} CDRs would be purged");
-            output.line(if target.output == OutputFormat::Json { &preview.body } else { &text })?;
-            return Ok(ExitCode::SUCCESS);
-        }
-        let selection = format!("{purged} CDRs of calls that ended before {before}");
-        require_confirmation(target, output, &format!("Permanently delete {selection}?"))?;
-    }
-    let response = client.post(&path)?;
+    let path =
+        format!("/v1/cdrs/purge?before={}&force={force}&dry_run={dry_run}", encoded(&before));
+    let response = send_confirmed(target, output, &path, |path| client.post(path))?;
     if target.output == OutputFormat::Json {
         output.line(&response.body)?;
         return Ok(ExitCode::SUCCESS);
     }
     let PurgedView { purged } = response.read()?;
-    output.line(&format!("{purged} CDRs purged"))?;
+    output
+        .line(&format!("{purged} CDRs {}", if dry_run { "would be purged" } else { "purged" }))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -124,10 +110,7 @@ pub(crate) fn sink(
         SinkCommand::Show { name } => client.get(&path(name), &[])?,
         SinkCommand::Commit { name, id } => client.put(&cursor_path(name, id), "")?,
         SinkCommand::Remove { name } => {
-            let question =
-                format!("Remove sink {name}? CDRs that it has not consumed can then be purged.");
-            require_confirmation(target, output, &question)?;
-            client.delete(&path(name))?;
+            send_confirmed(target, output, &path(name), |path| client.delete(path))?;
             output.line(&format!("sink {name} removed"))?;
             return Ok(ExitCode::SUCCESS);
         }

@@ -8,12 +8,13 @@ use std::process::{Command, ExitCode};
 use holdline_admin::view::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
 use holdline_config::{
     CLUSTER_EXAMPLE, Config, EXAMPLE, SharedConfig, is_node_file, read_cluster_file,
+    validate_cluster_text,
 };
 
 use crate::args::{ApplyArgs, ClusterTarget, ConfigCommand, OutputFormat};
-use crate::client::{AdminClient, ApiResponse, encoded};
+use crate::client::{AdminClient, ApiResponse, ClientError, encoded};
 use crate::output::Console;
-use crate::{CliError, human};
+use crate::{CliError, human, send_confirmed};
 
 pub(crate) fn run(
     target: &ClusterTarget,
@@ -67,10 +68,8 @@ fn validate(file: &Path, output: &mut Console) -> Result<(), CliError> {
         }
     };
     // A read error is reported by `Config::load` below.
-    let text = std::fs::read_to_string(file).unwrap_or_default();
-    if !text.is_empty() && !is_node_file(&text) {
-        let (shared, warnings) =
-            SharedConfig::from_toml(&holdline_config::with_dummy_secrets(&text), file)?;
+    if let Some(text) = std::fs::read_to_string(file).ok().filter(|text| !is_node_file(text)) {
+        let (shared, warnings) = validate_cluster_text(&text, file)?;
         warn(output, &warnings);
         let SharedConfig { trunks, routes, .. } = &shared;
         let (trunks, routes) = (trunks.len(), routes.len());
@@ -198,17 +197,30 @@ fn send(
     options: &ApplyArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let response =
-        AdminClient::new(target)?.put(&format!("{PATH}?{}", query(options)), &json_text(body)?)?;
+    let body = json_text(body)?;
+    change(target, PATH, options, output, |client, path| client.put(path, &body))
+}
+
+/// Sends a configuration change to `path`, has its destructive effects confirmed, and prints the
+/// outcome.
+pub(super) fn change(
+    target: &ClusterTarget,
+    path: &str,
+    options: &ApplyArgs,
+    output: &mut Console,
+    send: impl Fn(&AdminClient, &str) -> Result<ApiResponse, ClientError>,
+) -> Result<(), CliError> {
+    let (client, path) = (AdminClient::new(target)?, format!("{path}?{}", query(options)));
+    let response = send_confirmed(target, output, &path, |path| send(&client, path))?;
     print_change(target, &response, options.dry_run, output)
 }
 
 /// Returns the options of a change as a query string.
 pub(super) fn query(options: &ApplyArgs) -> String {
-    let ApplyArgs { if_version, comment, confirm, dry_run, force } = options;
+    let ApplyArgs { if_version, comment, confirm, dry_run } = options;
     let version = if_version.map(|it| format!("&version={it}")).unwrap_or_default();
     let confirm = confirm.map(|it| format!("&confirm_within_s={it}")).unwrap_or_default();
-    format!("dry_run={dry_run}&force={force}&comment={}{version}{confirm}", encoded(comment))
+    format!("dry_run={dry_run}&comment={}{version}{confirm}", encoded(comment))
 }
 
 /// Prints the plan and the outcome of a configuration change.
@@ -227,6 +239,12 @@ pub(super) fn print_change(
     }
     for change in &changed.changes {
         output.line(change)?;
+    }
+    for effect in &changed.effects {
+        output.line(&format!(
+            "{}: {effect}",
+            if is_dry_run { "needs confirmation" } else { "confirmed" }
+        ))?;
     }
     if let Some(hour) = changed.rerouted.filter(|_| !changed.changes.is_empty()) {
         let sampled = if hour.sampled { " sampled" } else { "" };

@@ -10,14 +10,14 @@ use holdline_admin::view::{
 use holdline_deck::{DeckImport, DeckLayout, Jurisdiction, MAX_FILE_BYTES};
 use serde_json::{Value, json};
 
-use super::config::{print_change, query};
-use crate::CliError;
+use super::config::{change, print_change, query};
 use crate::args::{
     ApplyArgs, ClusterTarget, DeckFileArgs, LookupArgs, OutputFormat, RateDeckCommand,
 };
 use crate::client::{AdminClient, encoded};
 use crate::human::{self, dash};
 use crate::output::Console;
+use crate::{CliError, send_confirmed};
 
 pub(super) fn run(
     target: &ClusterTarget,
@@ -53,9 +53,7 @@ pub(super) fn run(
             if is_json { output.line(&response.body)? } else { show(&response.read()?, output)? }
         }
         RateDeckCommand::Remove { name, options } => {
-            let response =
-                AdminClient::new(target)?.delete(&format!("{}?{}", path(name), query(options)))?;
-            print_change(target, &response, options.dry_run, output)?;
+            change(target, &path(name), options, output, AdminClient::delete)?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -81,7 +79,8 @@ fn upload(
         ));
     }
     let path = format!("{}?{}", path(&deck.name), pairs.join("&"));
-    let response = AdminClient::new(target)?.upload(&path, &file)?;
+    let client = AdminClient::new(target)?;
+    let response = send_confirmed(target, output, &path, |path| client.upload(path, &file))?;
     if target.output != OutputFormat::Json {
         show_file(&response.read::<DeckChangedView>()?.file, output)?;
     }

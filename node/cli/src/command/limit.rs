@@ -62,9 +62,7 @@ fn set(
         return Err(invalid(file, &NO_KEYS));
     }
     let body = keys.to_string();
-    let response =
-        AdminClient::new(target)?.put(&format!("{PATH}?{}", config::query(options)), &body)?;
-    config::print_change(target, &response, options.dry_run, output)
+    config::change(target, PATH, options, output, |client, path| client.put(path, &body))
 }
 
 fn print_result(

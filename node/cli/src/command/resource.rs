@@ -9,7 +9,7 @@ use holdline_admin::view::{PageView, ResourceView};
 use holdline_config::{ConfigSection, is_secret};
 use toml::Value;
 
-use super::config::{json_text, print_change, query, read};
+use super::config::{self, json_text, read};
 use crate::args::{ClusterTarget, OutputFormat, ResourceArgs, ResourceCommand, SectionCommand};
 use crate::client::{AdminClient, encoded};
 use crate::output::Console;
@@ -44,16 +44,16 @@ pub(super) fn change(
     let (ResourceCommand::Add(ResourceArgs { name, options, .. })
     | ResourceCommand::Set(ResourceArgs { name, options, .. })
     | ResourceCommand::Remove { name, options }) = command;
-    let path = format!("{}/{}?{}", path(section), encoded(name), query(options));
-    let client = AdminClient::new(target)?;
-    let response = match command {
-        ResourceCommand::Add(args) => {
-            client.put(&format!("{path}&replace=false"), &body(section, &args.keys)?)?
-        }
-        ResourceCommand::Set(args) => client.patch(&path, &body(section, &args.keys)?)?,
-        ResourceCommand::Remove { .. } => client.delete(&path)?,
+    let body = match command {
+        ResourceCommand::Add(args) | ResourceCommand::Set(args) => body(section, &args.keys)?,
+        ResourceCommand::Remove { .. } => String::new(),
     };
-    print_change(target, &response, options.dry_run, output)?;
+    let path = format!("{}/{}", path(section), encoded(name));
+    config::change(target, &path, options, output, |client, path| match command {
+        ResourceCommand::Add(_) => client.put(&format!("{path}&replace=false"), &body),
+        ResourceCommand::Set(_) => client.patch(path, &body),
+        ResourceCommand::Remove { .. } => client.delete(path),
+    })?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -35,7 +35,10 @@ pub(crate) fn run(
     let calls = args.calls(&groups);
     let (nodes, idle): (Vec<_>, Vec<_>) =
         health.members.iter().partition(|node| !node.alive || node.slots_owned > 0);
-    if let count @ 1.. = (calls.len() - 1) * nodes.len() {
+    // Test calls destroy nothing, so a script needs no --yes.
+    if let count @ 1.. = (calls.len() - 1) * nodes.len()
+        && output.is_interactive()
+    {
         require_confirmation(
             target,
             output,

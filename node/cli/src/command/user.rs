@@ -193,6 +193,21 @@ fn import(
         users.push((aor, password, tenant.filter(|tenant| !tenant.is_empty())));
     }
     let client = AdminClient::new(target)?;
+    if replace && !target.yes {
+        let mut existing = 0;
+        for (aor, ..) in &users {
+            match client.get(&path(aor.as_str()), &[]) {
+                Ok(_) => existing += 1,
+                Err(error) if error.is_not_found() => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if existing > 0 {
+            let question =
+                format!("Replace the passwords and settings of {existing} existing users?");
+            require_confirmation(target, output, &question)?;
+        }
+    }
     for (aor, password, tenant) in &users {
         let user = NewUser { password, tenant: *tenant, max_bindings: None, replace };
         user.send(&client, aor)?;

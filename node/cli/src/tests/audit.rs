@@ -12,7 +12,7 @@ fn audited() -> (Arc<Fake>, Served) {
     let fake = Fake::populated().shared();
     let served = serve_shared(&fake);
     shown(&served, &["node", "drain", "2"]);
-    shown(&served, &["token", "revoke", "grafana"]);
+    shown(&served, &["token", "revoke", "grafana", "--yes"]);
     (fake, served)
 }
 

@@ -24,9 +24,15 @@ fn every_command_shown_in_the_console_parses() {
         .header("authorization", &bearer)
         .send(limits)
         .unwrap();
-    let plan = agent.post(format!("{}/console/plan", served.url)).header("authorization", &bearer);
-    let plan = plan.send("version=2&text=%23&comment=-why&confirm_within_s=300");
-    let mut html = plan.unwrap().into_body().read_to_string().unwrap();
+    let plan = |form: &str| {
+        let plan = agent.post(format!("{}/console/plan", served.url));
+        let plan = plan.header("authorization", &bearer).send(form);
+        plan.unwrap().into_body().read_to_string().unwrap()
+    };
+    let rollback = plan("version=2&rollback_to=1");
+    assert!(rollback.contains("removes 1 of 1 limit classes"), "{rollback}");
+    assert!(rollback.contains("&quot;yes&quot;:true"), "{rollback}");
+    let mut html = rollback + &plan("version=2&text=%5Bsip%5D&comment=-why&confirm_within_s=300");
     let mut read = |page: &str| {
         let request = agent
             .get(format!("{}/console/live/{page}", served.url))

@@ -46,13 +46,13 @@ fn the_column_mapping_is_remembered_and_config_apply_keeps_the_rates() {
     assert!(planned.contains("explicit: rate") && planned.contains("1 increased"), "{planned}");
     assert!(price().ends_with("0.1000 EUR\n"), "a plan changes nothing");
     with(&["deck", "apply", "a"], "Y;X\n0,2;49");
-    with(&["config", "apply"], "[[deck]]\nname = \"a\"\n");
+    with(&["config", "apply", "--yes"], "[[deck]]\nname = \"a\"\n");
     assert!(price().ends_with("0.2000 EUR\n"));
     let damaged = sample("damaged-by-a-spreadsheet");
     let (_, error) = holdline(&["deck", "apply", "a", &damaged, "--url", &served.url]).error();
     assert_eq!(error.matches("\nline ").count(), 4, "{error}");
     assert!(price().ends_with("0.2000 EUR\n"), "a damaged file changes nothing");
-    shown(&served, &["deck", "remove", "a"]);
+    shown(&served, &["deck", "remove", "a", "--yes"]);
     assert_eq!(shown(&served, &["deck", "list"]).lines().count(), 1);
 }
 

@@ -145,12 +145,17 @@ fn replacing_sections_keeps_the_rest_and_a_document_without_them_resets_them() {
             "removed: limits.concurrent \"old\": calls 1"
         ]
     );
-    assert_eq!((plan.command.cdr_keep_ms, plan.shortens_retention), (0, false));
+    assert_eq!(plan.command.cdr_keep_ms, 0);
     assert!(history.cipher.decrypt(history.text(3).unwrap()).unwrap().starts_with(TEXT));
     for to in [NewConfig::Text(TEXT.to_owned()), NewConfig::Version(1)] {
         let plan = history.plan(&to, Millis(1)).unwrap();
-        assert_eq!((&plan.shared.quotas, plan.shortens_retention), (&defaults, true));
-        assert!(plan.warnings[0].contains("older than 90d"), "{:?}", plan.warnings);
+        assert_eq!(plan.shared.quotas, defaults);
+        let expected = [
+            "resets [retention] to its defaults",
+            "removes 1 of 1 concurrent call limits: \"new\"",
+        ];
+        assert_eq!(plan.removals, expected);
+        assert!(plan.sections.iter().eq(["limits", "retention"]), "{:?}", plan.sections);
     }
 }
 
@@ -188,7 +193,8 @@ fn only_a_whole_document_can_be_version_1() {
     }
     let first =
         apply(&mut empty, &NewConfig::Text(format!("{TEXT}[retention]\ncdrs = '1h'"))).unwrap();
-    assert_eq!((first.command.config.version, first.shortens_retention), (1, false));
+    assert_eq!(first.command.config.version, 1);
+    assert!(first.warnings.concat().contains("deleted 1h after"), "{:?}", first.warnings);
     let back = empty.plan(&NewConfig::Version(0), Millis(1));
     assert!(matches!(back, Err(PlanError::UnknownVersion(0))));
 }

@@ -255,6 +255,10 @@ pub(super) fn read_retention(table: &Table<'_>) -> Option<u64> {
         /// How long call detail records (CDRs) are kept. Older records are deleted permanently.
         cdrs: ty::text("duration or `\"forever\"`", parse), defaults_to(&default);
     }
+    if let Some(short) = cdrs.filter(|ms| (1..ty::DAY_MS).contains(ms)) {
+        let time = format_retention(short);
+        table.warn(format!("CDRs are deleted {time} after the call ends: check retention.cdrs"));
+    }
     Some(cdrs.unwrap_or(DEFAULT_CDR_KEEP_MS))
 }
 

@@ -15,17 +15,21 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
         user.read::<PageView<ConfigView>>("/v1/config/versions"),
     );
     let warning = retention.and_then(Result::ok).and_then(|it| it.warning());
+    let may_edit = user.identity.may(&Method::PUT, "/v1/config");
     render(&config, |config| {
         html! {
             div.heading {
                 h2 { @if config.version == 0 { "No configuration yet" } @else { "Version " (config.version) } }
-                @if user.identity.may(&Method::PUT, "/v1/config") { a.button href="#/config/edit" { "Edit" } }
+                @if may_edit { a.button href="#/config/edit" { "Edit" } }
             }
             @if let Some(by) = &config.confirm_by { div #unconfirmed .notice.warn.heading {
                 p { "This version will be rolled back at " (timestamp(by, user.now())) " UTC unless it is confirmed." }
                 (ConsoleAction::Confirm(config.version).button(user))
             } }
             @if let Some((what, next_step)) = &warning { div #retention { (notice(Tone::Warn, what, next_step)) } }
+            @if config.version > 1 && may_edit { div id={ "rollback-" (config.version) } data-keep {
+                (card("Rollback plan", "", &html! { div #plan tabindex="-1" role="status" {} }))
+            } }
             div #config .columns {
                 (card("Active", "config show", &html! { pre { (config.text) } }))
                 (card("History", "config history", &render(&history, |it| versions(user, &it.items, config.version))))
@@ -46,7 +50,13 @@ fn versions(user: &ConsoleUser, versions: &[ConfigView], from: u64) -> Markup {
                     @for change in it.changes.iter().take(CHANGES) { div { (change) } }
                     @if it.changes.len() > CHANGES { div.muted { "And " (it.changes.len() - CHANGES) " more." } }
                 }
-                td.num { @if it.version != from { (ConsoleAction::RollBack { to: it.version, from }.button(user)) } }
+                td.num { @if it.version != from && user.identity.may(&Method::PUT, "/v1/config") {
+                    form data-submit="plan" {
+                        input type="hidden" name="version" value=(from);
+                        input type="hidden" name="rollback_to" value=(it.version);
+                        button aria-label={ "Plan a rollback to version " (it.version) } { "Plan a rollback" }
+                    }
+                } }
             }
         } },
     )

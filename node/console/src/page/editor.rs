@@ -21,7 +21,12 @@ use crate::widget::{Tone, card, notice, render, select, table};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ConfigDraft {
     pub(crate) version: u64,
-    text: String,
+    text: Option<String>,
+    /// The version to restore, instead of `text`.
+    rollback_to: Option<u64>,
+    /// Whether the plan that the user saw listed destructive effects.
+    #[serde(default)]
+    pub(crate) yes: bool,
     #[serde(default)]
     comment: String,
     confirm_within_s: Option<u64>,
@@ -29,12 +34,14 @@ pub(crate) struct ConfigDraft {
 
 impl ConfigDraft {
     pub(crate) fn body(&self) -> String {
-        json!({ "text": self.text, "comment": self.comment, "confirm_within_s": self.confirm_within_s }).to_string()
+        json!({ "text": self.text, "rollback_to": self.rollback_to, "comment": self.comment, "confirm_within_s": self.confirm_within_s }).to_string()
     }
 
     pub(crate) fn command(&self) -> String {
         let confirm = self.confirm_within_s.map(|it| format!("{it}s")).unwrap_or_default();
-        let command = format!("config apply cluster.toml --if-version {}", self.version);
+        let verb =
+            self.rollback_to.map_or("apply cluster.toml".into(), |to| format!("rollback {to}"));
+        let command = format!("config {verb} --if-version {}", self.version);
         with_options(&command, &[("comment", &self.comment), ("confirm", &confirm)])
     }
 }
@@ -78,12 +85,13 @@ pub(crate) async fn plan(user: ConsoleUser, body: Body) -> Result<Html<String>, 
             (table("Planned changes", "No changes that affect calls.", &html! {
                 @for change in &plan.changes { tr { td.wrap { (visible(change)) } } }
             }))
+            @for effect in &plan.effects { (notice(Tone::Warn, &format!("this change {}", visible(effect)), "")) }
             @for warning in &plan.warnings { (notice(Tone::Warn, warning, "")) }
             @if let Some(calls) = plan.rerouted.as_ref().filter(|it| it.calls > 0) { div.more {
                 p { "Of " (calls.calls) " calls in the last hour, " (calls.changed) " would have been routed differently." }
                 @for it in &calls.moves { p { (it.from) " → " (it.to) ": " (it.calls) } }
             } }
-            div.more { (ConsoleAction::Apply(draft).button(&user)) }
+            div.more { (ConsoleAction::Apply(ConfigDraft { yes: !plan.effects.is_empty(), ..draft }).button(&user)) }
         }
     });
     Ok(Html(planned.0))

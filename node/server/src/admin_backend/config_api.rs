@@ -8,16 +8,21 @@ use bytes::Bytes;
 use futures::future::join_all;
 use holdline_admin::cluster_api::{
     ClusterApiError, ConfigApi, ConfigChange, ConfigOutcome, ConfigRevision, ConsistencyApi as _,
+    check_confirmation,
 };
 use holdline_cluster::forward::QueryRejection;
 use holdline_config::ConfigHistory;
+use holdline_model::access::AccessRole;
 use holdline_model::deck::RatesId;
-use holdline_model::{Command, ConfirmConfig, Millis, Name, NodeId, Rejection, SetConfig};
+use holdline_model::{
+    Command, ConfigVersion, ConfirmConfig, Millis, Name, NodeId, Rejection, SetConfig,
+};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::api::NodeApi;
 use crate::active_config::{ActiveConfig, wait_for_version};
+use crate::plan_context::ReplicaContext;
 
 #[async_trait]
 impl ConfigApi for NodeApi {
@@ -75,7 +80,9 @@ impl ConfigApi for NodeApi {
         Err(ClusterApiError::Overloaded)
     }
 
-    async fn confirm_config(&self, version: u64) -> Result<u64, ClusterApiError> {
+    async fn confirm_config(&self, version: u64, role: AccessRole) -> Result<u64, ClusterApiError> {
+        let history = self.config_history();
+        self.read(move |_| check_confirmation(&history, version, role)).await?;
         let at = self.clock.now();
         self.committed(&Command::ConfirmConfig(ConfirmConfig { version, at })).await
     }
@@ -97,12 +104,20 @@ impl NodeApi {
         change: ConfigChange,
         history: ConfigHistory,
     ) -> Result<Option<ConfigOutcome>, ClusterApiError> {
-        let (pop, at, dry_run) = (self.pop.clone(), self.clock.now(), change.dry_run);
+        let (at, dry_run) = (self.clock.now(), change.dry_run);
+        let context = ReplicaContext {
+            config: Arc::clone(&self.node_config),
+            state: self.state.clone(),
+            rates: Arc::clone(&self.config.borrow().rates),
+            now: at,
+        };
         let current = history.current();
         let kept: Vec<_> =
             history.versions.last().iter().flat_map(|it| RatesId::named_in(&it.text)).collect();
         let (mut outcome, plan) = self
-            .read(move |_| change.plan(&history, &pop, at).map(|(it, plan)| (it, Box::new(plan))))
+            .read(move |_| {
+                change.plan(&history, &context, at).map(|(it, plan)| (it, Box::new(plan)))
+            })
             .await?;
         self.validate_on_nodes(&plan, &mut outcome).await?;
         if dry_run {
@@ -129,7 +144,10 @@ impl NodeApi {
             Err(ClusterApiError::Rejected(Rejection::ConfigVersion { .. })) => {
                 // The proposal may have been submitted twice and conflicted with itself.
                 self.linearize().await.map_err(|_| ClusterApiError::Undecided)?;
-                let is_committed = self.state.configs().iter().any(|kept| **kept == ours);
+                // It may have been confirmed since, which clears its deadline.
+                let is_committed = self.state.configs().iter().any(|kept| {
+                    ConfigVersion { confirm_by: ours.confirm_by, ..(**kept).clone() } == ours
+                });
                 Ok(self.raft.applied_index().filter(|_| is_committed))
             }
             decided => decided.map(Some),

@@ -16,7 +16,7 @@ use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::{AdminClient, query_string};
 use crate::command::paged;
 use crate::output::Console;
-use crate::{CliError, ClientError, human, require_confirmation};
+use crate::{CliError, ClientError, human, send_confirmed};
 
 pub(super) fn run(
     target: &ClusterTarget,
@@ -126,14 +126,10 @@ fn retention(
     let response = match command {
         AuditRetentionCommand::Show => client.get(RETENTION, &[])?,
         AuditRetentionCommand::Set { keep, max_mib } => {
-            require_confirmation(
-                target,
-                output,
-                "Permanently delete the audit entries that fall outside the new retention?",
-            )?;
             let query = [("retention_s", keep), ("max_mib", max_mib)]
                 .map(|(key, it)| (key, it.map(|it| it.to_string())));
-            client.put(&format!("{RETENTION}{}", query_string(&query)), "")?
+            let path = format!("{RETENTION}{}", query_string(&query));
+            send_confirmed(target, output, &path, |path| client.put(path, ""))?
         }
     };
     if target.output == OutputFormat::Json {

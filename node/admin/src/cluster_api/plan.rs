@@ -1,0 +1,355 @@
+//! The plan that every configuration change goes through, whichever command, endpoint or timer
+//! requested it. The checks look at the difference between the two versions, never at the request.
+//!
+//! Invariant: at most one version awaits confirmation, and only its confirmation or its revert can
+//! follow it. A revert therefore undoes exactly one change.
+//!
+//! Invariant: apart from a revert, a plan with destructive effects yields a new version only if the
+//! caller has confirmed them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdline_config::{
+    ConfigError, ConfigHistory, ConfigPlan, NameKind, NewConfig, PlanError, SharedConfig,
+};
+use holdline_deck::RateTable;
+use holdline_model::access::{AccessRole, ApiToken};
+use holdline_model::deck::RatesId;
+use holdline_model::{Millis, Name, SetConfig, UserRecord, duration};
+
+use super::{ClusterApiError, ConfigOutcome};
+use crate::auth::rights::Right;
+
+/// The state outside the document that a plan is checked against. The methods may block.
+pub trait PlanContext {
+    /// Returns the PoP of the node that plans the change.
+    fn pop(&self) -> Name;
+
+    /// Returns the PoPs of all nodes.
+    fn pops(&self) -> BTreeSet<Name>;
+
+    /// Counts the users and tokens. Called only if a domain or tenant is removed or unknown.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    fn dependents(&self) -> Result<Dependents, ClusterApiError>;
+
+    /// Returns a rate table.
+    ///
+    /// # Errors
+    /// The table is not stored.
+    fn rates(&self, id: RatesId) -> Result<Arc<RateTable>, ClusterApiError>;
+
+    /// Counts the CDRs that are older than `age_ms`, up to `limit`.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    fn cdrs_older_than(&self, age_ms: u64, limit: usize) -> Result<usize, ClusterApiError>;
+}
+
+/// The numbers of users and tokens that depend on each domain and tenant.
+#[derive(Debug, Default)]
+pub struct Dependents {
+    users_by_domain: BTreeMap<Name, usize>,
+    /// Users and tokens.
+    by_tenant: BTreeMap<Name, (usize, usize)>,
+}
+
+impl Dependents {
+    /// Counts a user.
+    pub fn add_user(&mut self, user: &UserRecord) {
+        *self.users_by_domain.entry(user.aor.domain().into()).or_default() += 1;
+        self.by_tenant.entry(user.tenant.clone()).or_default().0 += 1;
+    }
+
+    /// Counts a token.
+    pub fn add_token(&mut self, token: &ApiToken) {
+        if let Some(tenant) = &token.tenant {
+            self.by_tenant.entry(tenant.clone()).or_default().1 += 1;
+        }
+    }
+}
+
+/// A requested configuration change.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ConfigChange {
+    /// The new configuration.
+    pub to: NewConfig,
+    /// Reject the change unless this is the active version.
+    pub expected: Option<u64>,
+    /// The name of the requesting token.
+    pub author: String,
+    /// The author's role, which must permit a change to every section that differs.
+    pub role: AccessRole,
+    /// The author's comment for the history.
+    pub comment: String,
+    /// Roll the change back unless it is confirmed within this time.
+    pub confirm_within: Option<Duration>,
+    /// Only plan the change.
+    pub dry_run: bool,
+    /// Whether the author has confirmed the change's destructive effects.
+    pub yes: bool,
+    /// The client's address. Locking it out is destructive, unless the change rolls back
+    /// automatically.
+    pub source: Option<IpAddr>,
+}
+
+impl ConfigChange {
+    /// Returns an unconditional change by an admin, who has confirmed nothing.
+    #[must_use]
+    pub const fn new(to: NewConfig) -> Self {
+        Self {
+            to,
+            expected: None,
+            author: String::new(),
+            role: AccessRole::Admin,
+            comment: String::new(),
+            confirm_within: None,
+            dry_run: false,
+            yes: false,
+            source: None,
+        }
+    }
+
+    /// Returns the command that reverts the active version, if it was not confirmed by `now`.
+    ///
+    /// # Errors
+    /// The previous version cannot be decrypted or parsed.
+    pub fn overdue_revert(
+        history: &ConfigHistory,
+        context: &dyn PlanContext,
+        now: Millis,
+    ) -> Result<Option<SetConfig>, ClusterApiError> {
+        let overdue = history.unconfirmed().filter(|it| it.confirm_by.is_some_and(|by| now >= by));
+        let Some(version) = overdue.map(|config| config.version) else { return Ok(None) };
+        let change = Self {
+            author: ApiToken::CLUSTER.to_owned(),
+            comment: format!("version {version} was not confirmed"),
+            ..Self::new(NewConfig::Version(version - 1))
+        };
+        Ok(Some(change.plan(history, context, now)?.1.command))
+    }
+
+    /// Plans the change. If the outcome has a new version, the caller must commit the plan's
+    /// command.
+    ///
+    /// # Errors
+    /// Fails if the change was made for another version, is invalid, exceeds the author's rights,
+    /// follows an unconfirmed version, or is destructive and not confirmed.
+    pub fn plan(
+        self,
+        history: &ConfigHistory,
+        context: &dyn PlanContext,
+        at: Millis,
+    ) -> Result<(ConfigOutcome, ConfigPlan), ClusterApiError> {
+        let current = history.current();
+        self.expected.map_or(Ok(()), |expected| check_version(history, expected))?;
+        let mut plan = history.plan(&self.to, at)?;
+        check_rights(self.role, &plan.sections)?;
+        if self.confirm_within.is_some() && current == 0 {
+            return Err(PlanError::NotConfigured.into());
+        }
+        let unconfirmed = history.unconfirmed();
+        let is_revert = unconfirmed.is_some()
+            && self.to == NewConfig::Version(current - 1)
+            && self.confirm_within.is_none();
+        // The text is compared, so that an edit to a comment also creates a version.
+        let is_new = is_revert || plan.command.config.text != history.text(current)?;
+        let mut effects = Vec::new();
+        // The timer would revert without asking, so nothing may prevent a revert.
+        if is_new && !is_revert {
+            if let Some(config) = unconfirmed {
+                let author = config.author.clone();
+                return Err(ClusterApiError::AwaitingConfirmation { version: current, author });
+            }
+            effects = self.effects(history, &mut plan, context)?;
+        }
+        if !effects.is_empty() && !self.dry_run && !self.yes {
+            return Err(ClusterApiError::ConfirmationRequired { effects, version: Some(current) });
+        }
+        let (mut version, mut confirm_by) = (current, unconfirmed.and_then(|it| it.confirm_by));
+        if is_new && !self.dry_run {
+            let new = &mut plan.command.config;
+            (version, confirm_by) = (new.version, self.confirm_within.map(|within| at + within));
+            (new.author, new.comment, new.confirm_by) = (self.author, self.comment, confirm_by);
+        }
+        plan.command.if_unconfirmed = is_revert;
+        let (changes, warnings) =
+            (std::mem::take(&mut plan.changes), std::mem::take(&mut plan.warnings));
+        let outcome = ConfigOutcome {
+            version,
+            changes,
+            effects,
+            warnings,
+            confirm_by,
+            ..ConfigOutcome::default()
+        };
+        Ok((outcome, plan))
+    }
+
+    /// Checks the names that the new version refers to, and returns its destructive effects.
+    fn effects(
+        &self,
+        history: &ConfigHistory,
+        plan: &mut ConfigPlan,
+        context: &dyn PlanContext,
+    ) -> Result<Vec<String>, ClusterApiError> {
+        let mut effects = plan.removals.clone();
+        effects.extend(check_names(plan, context)?);
+        if let Some(active) = &plan.active {
+            effects.extend(removed_prefixes(active, &plan.shared, context)?);
+        }
+        if history.current() > 0 {
+            effects.extend(shorter_retention(plan, context)?);
+        }
+        let lockouts = self.source.map(|source| plan.lockouts(source, &context.pop()));
+        let lockouts = lockouts.into_iter().flatten().map(|how| format!("locks you out: {how}"));
+        if self.confirm_within.is_some() {
+            plan.warnings.extend(lockouts.map(|effect| format!("this change {effect}")));
+            return Ok(effects);
+        }
+        effects.extend(lockouts);
+        let restored = history.versions.iter().find(|it| self.to == NewConfig::Version(it.version));
+        // Version 1 has no predecessor to return to, so it never awaits confirmation.
+        if let Some(config) = restored.filter(|it| it.confirm_by.is_some() && it.version > 1) {
+            let version = config.version;
+            effects.push(format!("makes version {version} permanent, which was never confirmed"));
+        }
+        Ok(effects)
+    }
+}
+
+/// Checks that `version` is active, and that `role` could have made its changes. Confirming a
+/// version makes them permanent.
+///
+/// # Errors
+/// Another version is active, or the role lacks a right.
+pub fn check_confirmation(
+    history: &ConfigHistory,
+    version: u64,
+    role: AccessRole,
+) -> Result<(), ClusterApiError> {
+    check_version(history, version)?;
+    match history.unconfirmed() {
+        Some(_) if role != AccessRole::Admin => {
+            check_rights(role, &history.changed_sections(version - 1, version)?)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_version(history: &ConfigHistory, expected: u64) -> Result<(), ClusterApiError> {
+    let current = history.current();
+    if expected == current {
+        return Ok(());
+    }
+    let since = history.diff(expected, current).unwrap_or_default();
+    Err(ClusterApiError::ConfigChanged { expected, current, since })
+}
+
+fn check_rights(role: AccessRole, sections: &BTreeSet<String>) -> Result<(), ClusterApiError> {
+    match sections.iter().find(|section| !Right::of_section(section).allows(role, None)) {
+        Some(section) => Err(ClusterApiError::SectionForbidden { section: section.clone(), role }),
+        None => Ok(()),
+    }
+}
+
+/// Rejects references to names that do not exist, and returns the effects on the users and tokens
+/// whose domain or tenant is removed.
+fn check_names(
+    plan: &mut ConfigPlan,
+    context: &dyn PlanContext,
+) -> Result<Vec<String>, ClusterApiError> {
+    let (new, old) = (&plan.shared, plan.active.as_ref());
+    let (mut defined, mut was_defined) = (new.defined_names(), old.unwrap_or(new).defined_names());
+    let tenants: Vec<Name> = was_defined.tenants.difference(&defined.tenants).cloned().collect();
+    let kept: BTreeSet<&str> = new.domains.iter().map(|domain| domain.name.as_str()).collect();
+    let domains = old.iter().flat_map(|old| &old.domains).map(|domain| domain.name.as_str());
+    let domains: Vec<&str> = domains.filter(|name| !kept.contains(name)).collect();
+    let needs_dependents = !tenants.is_empty()
+        || !domains.is_empty()
+        || new.unknown_names(&defined).iter().any(|it| it.kind == NameKind::Tenant);
+    let dependents = if needs_dependents { context.dependents()? } else { Dependents::default() };
+    for names in [&mut defined, &mut was_defined] {
+        names.tenants.extend(dependents.by_tenant.keys().cloned());
+        names.pops = context.pops();
+    }
+    // A name that was unknown already, such as the PoP of a removed node, blocks no other change.
+    let tolerated = old.map(|old| old.unknown_names(&was_defined)).unwrap_or_default();
+    let unknown = new.unknown_names(&defined);
+    let (warned, rejected): (Vec<_>, Vec<_>) = unknown.iter().partition(|it| {
+        // Version 1 may be committed before all nodes have announced their PoPs.
+        let is_early = it.kind == NameKind::Pop && old.is_none();
+        is_early || it.kind == NameKind::Transit || tolerated.contains(*it)
+    });
+    if !rejected.is_empty() {
+        return Err(PlanError::from(ConfigError::UnknownNames(defined.describe(rejected))).into());
+    }
+    let of_domains = domains.into_iter().filter_map(|name| {
+        let users = dependents.users_by_domain.get(&Name::from(name))?;
+        Some(format!("removes domain \"{name}\": its {users} users can no longer register"))
+    });
+    let of_tenants = tenants.iter().filter_map(|name| {
+        let (users, tokens) = dependents.by_tenant.get(name)?;
+        Some(format!(
+            "removes tenant \"{name}\", which still has {users} users and {tokens} tokens"
+        ))
+    });
+    let effects = of_domains.chain(of_tenants).collect();
+    plan.warnings.extend(defined.describe(warned));
+    Ok(effects)
+}
+
+/// Describes the decks that lose more prefixes than a carrier's routine update removes.
+fn removed_prefixes(
+    old: &SharedConfig,
+    new: &SharedConfig,
+    context: &dyn PlanContext,
+) -> Result<Vec<String>, ClusterApiError> {
+    let mut effects = Vec::new();
+    for was in &old.decks {
+        let is = new.decks.iter().find(|deck| deck.name == was.name);
+        let is = is.and_then(|deck| deck.rates);
+        // An unreadable table must not prevent its replacement.
+        let before = was.rates.filter(|id| Some(*id) != is).and_then(|id| context.rates(id).ok());
+        let Some(before) = before else { continue };
+        let after = is.map(|id| context.rates(id)).transpose()?.unwrap_or_default();
+        let (name, removed, all) = (&was.name, before.changes(&after).removed, before.prefixes());
+        if removed * 100 > all * ROUTINE_REMOVAL_PERCENT {
+            effects.push(format!("removes {removed} of {all} prefixes from deck \"{name}\""));
+        }
+    }
+    Ok(effects)
+}
+
+fn shorter_retention(
+    plan: &ConfigPlan,
+    context: &dyn PlanContext,
+) -> Result<Option<String>, ClusterApiError> {
+    // 0 means "forever". The same is assumed of an active version that cannot be parsed.
+    let old_ms = plan.active.as_ref().map_or(0, |active| active.quotas.cdr_keep_ms);
+    let new_ms = plan.command.cdr_keep_ms;
+    if new_ms == 0 || (old_ms != 0 && new_ms >= old_ms) {
+        return Ok(None);
+    }
+    let [old, new] = [old_ms, new_ms].map(|ms| match ms {
+        0 => "forever".to_owned(),
+        ms => duration::format(Duration::from_millis(ms)),
+    });
+    let count = context.cdrs_older_than(new_ms, MAX_COUNTED_CDRS)?;
+    let about = if count < MAX_COUNTED_CDRS { "about" } else { "at least" };
+    Ok(Some(format!(
+        "shortens the CDR retention from {old} to {new}: {about} {count} CDRs are older than that \
+         and will be deleted permanently after a grace period of 24 hours"
+    )))
+}
+
+/// The share of a deck's prefixes that an update may remove without confirmation. Carriers retire a
+/// few with most updates, and a confirmation that every import needs protects nothing.
+const ROUTINE_REMOVAL_PERCENT: usize = 5;
+
+/// Counting reads each CDR, so it stops here to keep a plan fast.
+const MAX_COUNTED_CDRS: usize = 250_000;

@@ -1,0 +1,230 @@
+//! The checks of a plan: confirmation, names, rights and unconfirmed versions.
+
+use std::sync::atomic::Ordering;
+
+use holdline_model::Command;
+use holdline_model::access::AccessRole::{Operator, Viewer};
+use serde_json::json;
+
+use super::roles::{request, send_as};
+use super::*;
+use crate::ClusterApi as _;
+use crate::cluster_api::ConfigChange;
+
+/// Sends `METHOD PATH [BODY]` as an admin.
+async fn run(fake: &Arc<Fake>, line: &str) -> TestResponse {
+    send_as(fake, TOKEN, request(line)).await
+}
+
+async fn accepted(fake: &Arc<Fake>, line: &str) -> Value {
+    let response = run(fake, line).await;
+    assert_eq!(response.status, 200, "{line}: {}", response.body);
+    response.json()
+}
+
+fn text(fake: &Fake) -> String {
+    fake.configs.lock().last().unwrap().text.clone()
+}
+
+fn document(text: &str) -> String {
+    format!("PUT /v1/config {}", json!({ "text": text }))
+}
+
+/// Adds parameters to the path of `METHOD PATH [BODY]`.
+pub(super) fn with_query(line: &str, query: &str) -> String {
+    let mut words: Vec<String> = line.splitn(3, ' ').map(str::to_owned).collect();
+    let separator = if words[1].contains('?') { '&' } else { '?' };
+    words[1] += &format!("{separator}{query}");
+    words.join(" ")
+}
+
+/// Advances the clock, and reverts an overdue version as the leader does.
+pub(super) fn advance(fake: &Fake, ms: u64) {
+    fake.elapsed_ms.fetch_add(ms, Ordering::Relaxed);
+    if let Some(set) = ConfigChange::overdue_revert(&fake.history(), fake, fake.now()).unwrap() {
+        fake.commit(&Command::SetConfig(Box::new(set))).unwrap();
+    }
+}
+
+fn deck(prefixes: u32) -> String {
+    let rows: String = (0..prefixes).map(|row| format!("49{row:02},0.01\n")).collect();
+    format!("PUT /v1/decks/carrier-a prefix,rate (EUR)\n{rows}")
+}
+
+/// Returns a cluster at version 4, with limits, emergency numbers, a long retention and a deck.
+async fn configured() -> Arc<Fake> {
+    let fake = Fake::populated().shared();
+    let limits = r#"{"emergency": ["110", "112"], "concurrent": [{"name": "all", "calls": 9}]}"#;
+    accepted(&fake, &format!("PUT /v1/limits {limits}")).await;
+    accepted(&fake, r#"PUT /v1/cdrs/retention {"cdrs": "400d"}"#).await;
+    accepted(&fake, &deck(100)).await;
+    fake.elapsed_ms.store(40 * 86_400_000, Ordering::Relaxed);
+    fake
+}
+
+#[tokio::test]
+async fn a_destructive_effect_needs_confirmation_whichever_request_causes_it() {
+    let original = text(&Fake::populated());
+    let shorter = "shortens the CDR retention from 400d to 30d: about 3 CDRs";
+    for (line, effect) in [
+        (document("[[tenant]]\nname = 'new'"), "removes 2 of 2 trunks: \"a\", \"carrier-a\""),
+        (document(&original), "removes 1 of 1 concurrent call limits"),
+        (document(&original), "removes 2 of 2 emergency numbers"),
+        (document(&original), "resets [retention] to its defaults"),
+        (document(&format!("{original}[retention]\ncdrs = '30d'")), shorter),
+        (r#"PUT /v1/cdrs/retention {"cdrs": "30d"}"#.into(), shorter),
+        (r#"PUT /v1/cdrs/retention?confirm_within_s=60 {"cdrs": "30d"}"#.into(), shorter),
+        ("PUT /v1/cdrs/retention {}".into(), "from 400d to 90d"),
+        (r#"PUT /v1/config {"rollback_to": 2}"#.into(), "from 400d to 90d"),
+        (r#"PUT /v1/config {"rollback_to": 3}"#.into(), "removes 100 of 100 prefixes"),
+        (deck(2), "removes 98 of 100 prefixes from deck \"carrier-a\""),
+        ("DELETE /v1/decks/carrier-a".into(), "removes 100 of 100 prefixes"),
+        (r#"PUT /v1/limits {"class": []}"#.into(), "1 of 1 concurrent call limits: \"all\""),
+        ("DELETE /v1/routes/any".into(), "removes 1 of 1 routes"),
+        ("DELETE /v1/domains/example.com".into(), "its 1 users can no longer register"),
+        ("DELETE /v1/tenants/acme".into(), "still has 1 users and 1 tokens"),
+    ] {
+        let fake = configured().await;
+        fake.access.grant("look", Viewer, Some("acme"));
+        // A confirmation that names no version could apply to effects that its sender never saw.
+        for line in [line.clone(), with_query(&line, "yes=true"), with_query(&line, "version=4")] {
+            let problem = run(&fake, &line).await.problem();
+            assert!(problem.needs_confirmation() && problem.detail.contains(effect), "{problem:?}");
+            assert_eq!(problem.version, Some(4));
+        }
+        assert_eq!(run(&fake, &with_query(&line, "yes=true&version=3")).await.status, 409);
+        let planned = accepted(&fake, &with_query(&line, "dry_run=true")).await;
+        assert_eq!(fake.configs.lock().len(), 4, "{line}");
+        let applied = accepted(&fake, &with_query(&line, "yes=true&version=4")).await;
+        assert_eq!((&applied["version"], &applied["effects"]), (&json!(5), &planned["effects"]));
+    }
+}
+
+#[tokio::test]
+async fn an_ordinary_change_needs_no_confirmation() {
+    let fake = configured().await;
+    for line in [
+        &deck(97),
+        r#"PATCH /v1/trunks/a {"probe": true}"#,
+        r#"PUT /v1/config {"rollback_to": 5}"#,
+        r#"PUT /v1/routes/+33 {"trunks": ["a"], "tenants": ["acme"], "pops": ["fra"]}"#,
+        r#"PATCH /v1/limits/concurrent/all {"calls": 5}"#,
+        r#"PUT /v1/cdrs/retention {"cdrs": "forever"}"#,
+    ] {
+        assert_eq!(accepted(&fake, line).await["effects"], json!([]), "{line}");
+    }
+    accepted(&fake, "PUT /v1/audit/retention?retention_s=3153600000").await;
+    accepted(&fake, "POST /v1/cdrs/purge?before=2020-01-01").await;
+}
+
+#[tokio::test]
+async fn deleting_records_needs_confirmation() {
+    let fake = Fake::populated().shared();
+    fake.retention.lock().is_paused = true;
+    for (line, effect) in [
+        ("POST /v1/cdrs/retention/resume", "older than 90d"),
+        ("POST /v1/cdrs/purge?before=2126-01-01&force=true", "deletes 3 CDRs"),
+        ("DELETE /v1/cdrs/sinks/billing", "CDRs after 4700.0"),
+        ("PUT /v1/audit/retention?retention_s=86400", "to 1d and"),
+        ("PUT /v1/audit/retention?max_mib=1", "and 1 MiB"),
+    ] {
+        let before = fake.retention.lock().clone();
+        let problem = run(&fake, line).await.problem();
+        assert!(problem.needs_confirmation() && problem.detail.contains(effect), "{problem:?}");
+        assert_eq!(*fake.retention.lock(), before);
+        assert!(run(&fake, &with_query(line, "yes=true")).await.status.is_success(), "{line}");
+    }
+}
+
+#[tokio::test]
+async fn a_name_that_does_not_exist_is_rejected_with_a_suggestion() {
+    let fake = Fake::populated().shared();
+    let limit =
+        |matches| format!(r#"PUT /v1/limits/concurrent/x {{"calls": 1, "match": {matches}}}"#);
+    let traced = text(&fake) + "[trace]\ntrunks = ['carier-a']";
+    for (line, expected) in [
+        (limit(r#"{"trunk": ["carier-a"]}"#), "did you mean \"carrier-a\"?"),
+        (limit(r#"{"trunk_out": ["carier-a"]}"#), "did you mean \"carrier-a\"?"),
+        (limit(r#"{"tenant": ["acne"]}"#), "did you mean \"acme\"?"),
+        (limit(r#"{"pop": ["far"]}"#), "did you mean \"fra\"?"),
+        (limit(r#"{"operation": ["register"]}"#), "applies only to calls"),
+        (r#"PATCH /v1/barrings/premium {"tenants": ["acne"]}"#.into(), "did you mean \"acme\"?"),
+        (r#"PATCH /v1/routes/any {"pops": ["paris"]}"#.into(), "PoP \"paris\""),
+        (document(&traced), "did you mean \"carrier-a\"?"),
+        (document("# nothing\n"), "the document is empty"),
+    ] {
+        let problem = run(&fake, &with_query(&line, "yes=true&version=1")).await.problem();
+        assert!(problem.status == 422 && problem.detail.contains(expected), "{problem:?}");
+    }
+    // A user or a token is enough to define a tenant.
+    fake.access.grant("look", Viewer, Some("globex"));
+    accepted(&fake, &limit(r#"{"tenant": ["globex"], "trunk": ["carrier-a"]}"#)).await;
+    // A document cannot remove a trunk that a limit still refers to.
+    let renamed = document(&text(&fake).replace("name = \"carrier-a\"", "name = \"b\""));
+    assert_eq!(run(&fake, &with_query(&renamed, "yes=true&version=2")).await.status, 422);
+    // A name that has disappeared since does not block other changes.
+    assert!(run(&fake, "DELETE /v1/tokens/look").await.status.is_success());
+    let changed = accepted(&fake, r#"PATCH /v1/trunks/a {"probe": true}"#).await;
+    assert!(changed["warnings"].to_string().contains("globex"), "{changed}");
+}
+
+#[tokio::test]
+async fn a_timed_rollback_reverts_only_its_own_change() {
+    let fake = Fake::populated().shared();
+    let (operator, before) = (fake.access.grant("ops", Operator, None), text(&fake));
+    let timed = r#"PUT /v1/routes/+33?confirm_within_s=60 {"trunks": ["a"]}"#;
+    let deadline = send_as(&fake, &operator, request(timed)).await.json()["confirm_by"].clone();
+    for line in [
+        r#"PUT /v1/cdrs/retention {"cdrs": "400d"}"#,
+        r#"PUT /v1/routes/+44?confirm_within_s=1 {"trunks": ["a"]}"#,
+        r#"PUT /v1/config?confirm_within_s=600 {"rollback_to": 1}"#,
+        &document(&(text(&fake) + "# edited\n")),
+    ] {
+        let problem = run(&fake, &with_query(line, "yes=true&version=2")).await.problem();
+        assert!(problem.detail.contains("version 2 by \"ops\" awaits"), "{line}: {problem:?}");
+    }
+    // Requests that change nothing neither confirm the version nor move its deadline.
+    for line in [&timed.replace("=60", "=1"), r#"PUT /v1/config {"rollback_to": 2}"#] {
+        assert_eq!(accepted(&fake, line).await["confirm_by"], deadline, "{line}");
+    }
+    advance(&fake, 59_000);
+    assert_ne!(text(&fake), before);
+    advance(&fake, 1_000);
+    assert_eq!(text(&fake), before);
+    let again = run(&fake, r#"PUT /v1/config {"rollback_to": 2}"#).await.problem();
+    assert_eq!(again.detail, "makes version 2 permanent, which was never confirmed");
+    // Reverting early needs no confirmation, although it removes the route.
+    accepted(&fake, timed).await;
+    let reverted = accepted(&fake, r#"PUT /v1/config {"rollback_to": 3}"#).await;
+    assert_eq!((&reverted["confirm_by"], text(&fake)), (&Value::Null, before));
+}
+
+#[tokio::test]
+async fn an_operator_confirms_only_changes_that_an_operator_may_make() {
+    let fake = Fake::populated().shared();
+    let operator = fake.access.grant("ops", Operator, None);
+    for (version, line, status) in [
+        (2, r#"PUT /v1/routes/+33 {"trunks": ["a"]}"#, 200),
+        (3, r#"PUT /v1/cdrs/retention {"cdrs": "30d"}"#, 403),
+        (4, r#"PATCH /v1/trunks/a {"probe": true}"#, 403),
+    ] {
+        let query = format!("confirm_within_s=60&yes=true&version={}", version - 1);
+        accepted(&fake, &with_query(line, &query)).await;
+        let confirm = format!("POST /v1/config/confirm?version={version}");
+        assert_eq!(send_as(&fake, &operator, request(&confirm)).await.status, status, "{line}");
+        assert_eq!(fake.history().unconfirmed().is_some(), status == 403);
+        accepted(&fake, &confirm).await;
+    }
+}
+
+#[test]
+fn rights_follow_the_effect_and_not_the_form_of_the_change() {
+    let fake = Fake::populated();
+    let plan = |more: &str| {
+        let to = crate::cluster_api::NewConfig::Text(text(&fake) + more);
+        let change = ConfigChange { role: Operator, ..ConfigChange::new(to) };
+        change.plan(&fake.history(), &fake, fake.now()).map(drop).map_err(|it| it.to_string())
+    };
+    assert_eq!(plan("[[route]]\nprefix = '+33'\ntrunks = ['a']"), Ok(()));
+    assert!(plan("[retention]\ncdrs = '400d'").unwrap_err().contains("section `retention`"));
+}

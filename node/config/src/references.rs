@@ -1,0 +1,143 @@
+//! Checks the names in limits, conditions and trace filters. A misspelled one would be accepted and
+//! never match.
+//!
+//! This is not part of parsing: tenants and PoPs also exist outside the document, and a stored
+//! version must stay readable after they are gone.
+
+use std::collections::BTreeSet;
+
+use holdline_call::USERS;
+use holdline_model::Name;
+use holdline_model::limit::Operation;
+
+use crate::error::suggest;
+use crate::shared::SharedConfig;
+use crate::shared::route::ANY;
+
+/// The kind of resource that a name refers to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum NameKind {
+    Trunk,
+    Tenant,
+    /// A tenant in a trunk's `transit`. Two trunks name each other's tenants, so the first one must
+    /// be able to name a tenant that does not exist yet.
+    Transit,
+    Pop,
+    /// An operation in a limit that applies only to calls.
+    Operation,
+}
+
+/// A name, and the resource that uses it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Reference {
+    pub kind: NameKind,
+    pub name: Name,
+    /// The resource, such as `limit "lines"`.
+    owner: String,
+}
+
+/// The names that a configuration can refer to.
+#[derive(Clone, Debug)]
+pub struct DefinedNames {
+    pub tenants: BTreeSet<Name>,
+    pub pops: BTreeSet<Name>,
+    trunks: BTreeSet<Name>,
+    operations: BTreeSet<Name>,
+}
+
+impl DefinedNames {
+    fn of(&self, kind: NameKind) -> &BTreeSet<Name> {
+        match kind {
+            NameKind::Trunk => &self.trunks,
+            NameKind::Tenant | NameKind::Transit => &self.tenants,
+            NameKind::Pop => &self.pops,
+            NameKind::Operation => &self.operations,
+        }
+    }
+
+    /// Describes the first references, one per line, each with the most similar name.
+    pub fn describe<'a>(&self, unknown: impl IntoIterator<Item = &'a Reference>) -> Vec<String> {
+        let line = |Reference { kind, name, owner }: &Reference| {
+            let (noun, fix) = match kind {
+                NameKind::Trunk => ("trunk", "add the trunk first"),
+                NameKind::Tenant | NameKind::Transit => {
+                    ("tenant", "add a [[tenant]] with this name")
+                }
+                NameKind::Pop => ("PoP", "add a node in that PoP first"),
+                NameKind::Operation => {
+                    return format!(
+                        "{owner} applies only to calls, so it cannot match the operation \"{name}\"; use a class"
+                    );
+                }
+            };
+            let fix = suggest(name, self.of(*kind).iter().map(Name::as_str), fix);
+            format!("{owner} refers to {noun} {:?}, which does not exist; {fix}", name.as_str())
+        };
+        unknown.into_iter().take(MAX_DESCRIBED).map(line).collect()
+    }
+}
+
+impl SharedConfig {
+    /// Returns the names that the document itself defines. It defines no PoPs.
+    #[must_use]
+    pub fn defined_names(&self) -> DefinedNames {
+        let tenants = (self.tenants.iter().map(|tenant| &tenant.name))
+            .chain(self.trunks.iter().map(|trunk| &trunk.tenant))
+            .chain(self.domains.iter().flat_map(|domain| &domain.tenant));
+        DefinedNames {
+            tenants: tenants.cloned().chain(["default".into()]).collect(),
+            pops: BTreeSet::new(),
+            trunks: self.trunks.iter().map(|it| it.name.clone()).chain([USERS.into()]).collect(),
+            operations: [Operation::Invite.as_str().into()].into(),
+        }
+    }
+
+    /// Returns the references to names that are not in `defined`.
+    #[must_use]
+    pub fn unknown_names(&self, defined: &DefinedNames) -> BTreeSet<Reference> {
+        let mut unknown = BTreeSet::new();
+        let mut check = |owner: &str, kind, names: &[Name]| {
+            let names = names.iter().filter(|name| !defined.of(kind).contains(*name));
+            let names = names.filter(|name| kind != NameKind::Transit || name.as_str() != "*");
+            unknown.extend(names.map(|it| Reference {
+                kind,
+                name: it.clone(),
+                owner: owner.into(),
+            }));
+        };
+        let limits = &self.quotas.limits;
+        let classes = limits.class.iter().map(|it| (&it.name, &it.matches, false));
+        let per_key = limits.per_key.iter().map(|it| (&it.name, &it.matches, true));
+        let concurrent = limits.concurrent.iter().map(|it| (&it.name, &it.matches, true));
+        for (name, matches, is_for_calls) in classes.chain(per_key).chain(concurrent) {
+            let owner = format!("limit {:?}", name.as_str());
+            check(&owner, NameKind::Trunk, &matches.trunk);
+            check(&owner, NameKind::Trunk, &matches.trunk_out);
+            check(&owner, NameKind::Tenant, &matches.tenant);
+            check(&owner, NameKind::Pop, &matches.pop);
+            for operation in matches.operation.iter().filter(|_| is_for_calls) {
+                check(&owner, NameKind::Operation, &[operation.as_str().into()]);
+            }
+        }
+        let routes = self.routes.iter().map(|route| {
+            let id = if route.id().is_empty() { ANY } else { route.id() };
+            (format!("route \"{id}\""), &route.when)
+        });
+        let barrings =
+            self.barrings.iter().map(|it| (format!("barring \"{}\"", it.name), &it.when));
+        for (owner, when) in routes.chain(barrings) {
+            check(&owner, NameKind::Tenant, &when.tenants);
+            check(&owner, NameKind::Pop, &when.pops);
+        }
+        for trunk in &self.trunks {
+            let owner = format!("the transit of trunk \"{}\"", trunk.name);
+            check(&owner, NameKind::Transit, &trunk.policy.transit);
+        }
+        check("[trace]", NameKind::Trunk, &self.trace.trunks);
+        check("[trace]", NameKind::Tenant, &self.trace.tenants);
+        unknown
+    }
+}
+
+/// Bounds the length of a message, and the search for similar names.
+const MAX_DESCRIBED: usize = 20;
