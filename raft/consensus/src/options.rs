@@ -76,6 +76,10 @@ impl<F: Fn() -> Millis + Send + Sync + 'static> Timekeeper for F {
     fn read(&self) -> ClockReading {
         ClockReading { now: self(), offset: UtcOffset::default() }
     }
+
+    fn saved(&self) -> Option<ClockReading> {
+        Some(self.read())
+    }
 }
 
 /// A shared [`Timekeeper`].

@@ -23,8 +23,8 @@ pub(crate) enum TimeCertainty {
 ///
 /// Synchronised voters are trusted. If there are none, a majority must report. The latest time of
 /// any formerly synchronised voter then wins, because a paused node is behind. If there is none
-/// either, all nodes have restarted. `is_late` stops the wait for voters whose system clocks could
-/// then settle a disagreement.
+/// either, all nodes have restarted. `is_late` stops the wait for voters that could then settle a
+/// disagreement or supply a saved time.
 pub(crate) fn agree(
     reported: &[ProbeResponse],
     voters: usize,
@@ -43,11 +43,16 @@ pub(crate) fn agree(
         return Some(clock);
     }
     let saved = reported.iter().filter_map(|it| it.saved).max();
+    let is_final = is_late || reported.len() >= voters;
+    // After a restore, only one voter has a saved time.
+    if saved.is_none() && !is_final {
+        return None;
+    }
     let utc = system_time(reported, voters).or_else(|| {
         // The earliest clock that is not behind the saved time is the least likely to be wrong.
         let machines = reported.iter().map(|it| it.machine);
         let possible = machines.clone().filter(|at| saved.is_none_or(|it| *at >= it.utc()));
-        possible.min().or(machines.max()).filter(|_| is_late || reported.len() >= voters)
+        possible.min().or(machines.max()).filter(|_| is_final)
     })?;
     Some(resume(saved, utc))
 }
@@ -155,6 +160,8 @@ mod tests {
         let new = ProbeResponse { saved: None, ..report(Unknown, 0) };
         let expected = ClockReading { now: new.machine, offset: UtcOffset(0) };
         assert_eq!(agree(&[new], 1, false), Some(expected));
+        assert_eq!(agree(&[new, new], 3, false), None, "the third voter may have been restored");
+        assert_eq!(agree(&[new, new, report(Unknown, 0)], 3, false), Some(time(0)));
     }
 
     #[test]

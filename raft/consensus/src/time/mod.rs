@@ -63,7 +63,7 @@ struct TimeState {
     certainty: TimeCertainty,
     /// When the clock was last set.
     set: Instant,
-    /// When the current series of unsuccessful synchronisation attempts started.
+    /// Since when a majority has been reporting without an agreement.
     unsynced_since: Option<Instant>,
     /// The wrong system clock has already been logged.
     warned: bool,
@@ -140,11 +140,10 @@ impl ClusterTime {
             }
         };
         let _late = timeout(limit, responses).await;
-        let since = *self.state.lock().unsynced_since.get_or_insert_with(clock::now);
-        let is_late = clock::now().saturating_duration_since(since) > VOTER_TIMEOUT;
         let own = self.probe_response();
         let reported = reports.iter().map(|it| it.current());
         let reported: Vec<_> = reported.chain(voters.contains(&me).then_some(own)).collect();
+        let is_late = self.has_waited(reported.len() * 2 > voters.len());
         let Some(agreed) = agree(&reported, voters.len(), is_late) else { return false };
         if own.clock.now.since(agreed.now) > OFF_MS && acts() {
             return false;
@@ -162,6 +161,14 @@ impl ClusterTime {
         (state.certainty, state.set, state.unsynced_since) =
             (TimeCertainty::Certain, clock::now(), None);
         true
+    }
+
+    /// Returns whether a majority has been reporting for so long that the other voters are not
+    /// worth waiting for.
+    fn has_waited(&self, has_majority: bool) -> bool {
+        let (mut state, now) = (self.state.lock(), clock::now());
+        state.unsynced_since = has_majority.then(|| state.unsynced_since.unwrap_or(now));
+        state.unsynced_since.is_some_and(|at| now.saturating_duration_since(at) > VOTER_TIMEOUT)
     }
 
     /// Adjusts the clock after a round of probes. A follower tracks the leader, and the leader
