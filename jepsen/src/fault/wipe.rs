@@ -21,6 +21,10 @@ pub(super) const SPEC: FaultSpec = FaultSpec {
     )
 };
 
+/// How long the first node stays down, while the calls produce enough CDRs for a long backfill.
+const LEAD_IN: Duration = Duration::from_secs(15);
+/// Fetching this many CDRs takes longer than everything else that a rebuilt node has to do.
+const ENOUGH: f64 = 50.0;
 /// Time limit for a node to get its data back.
 const BACK_LIMIT: Duration = Duration::from_secs(180);
 
@@ -37,6 +41,7 @@ impl Fault for WipeInTurn {
     }
 
     async fn proceed(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
+        tokio::time::sleep(LEAD_IN).await;
         for id in (0..NODES).map(|step| (target.node - 1 + step) % NODES + 1) {
             world.cluster.wipe(id)?;
             world.cluster.restart(id)?;
@@ -53,9 +58,9 @@ impl Fault for WipeInTurn {
         _world: &mut World,
         _target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        // A node that fetched nothing got its CDRs from the log, which proves nothing.
+        // A backfill that ends before the node votes again proves nothing.
         let detail = format!("the emptied nodes fetched {:?} CDRs", self.fetched);
-        Ok(Evidence::new(self.fetched.iter().all(|count| *count > 0.0), detail))
+        Ok(Evidence::new(self.fetched.iter().all(|count| *count >= ENOUGH), detail))
     }
 
     async fn heal(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {

@@ -312,7 +312,7 @@ impl World {
 fn options(needs: &[Needs], caller_over: SipTransport) -> ClusterOptions {
     let short = needs.contains(&Needs::ShortCalls);
     let raft: &[(&str, u64)] = if needs.contains(&Needs::SlowBackfill) {
-        &[("snapshot_threshold", 60), ("trailing_logs", 20), ("cdr_fetch_bytes_per_s", 8_000)]
+        &[("snapshot_threshold", 60), ("trailing_logs", 20), ("cdr_fetch_bytes_per_s", 5_000)]
     } else {
         &[("snapshot_threshold", 400), ("trailing_logs", 50)]
     };
