@@ -21,7 +21,7 @@ use crate::rate_cache::{RatesError, by_trunk};
 impl DeckApi for NodeApi {
     async fn decks(&self) -> Result<ActiveDecks, ClusterApiError> {
         let (mut active, newest) = (self.config.clone(), self.newest_version());
-        let active = active.wait_for(|active| active.version >= newest).await;
+        let active = active.wait_for(|active| active.newest >= newest).await;
         let active = active.map_err(|_| ClusterApiError::Stopping)?;
         let to_active_deck = |config: &DeckConfig| {
             let table = active.tables.get(&config.name).cloned().unwrap_or_default();
