@@ -116,6 +116,11 @@ impl TraceTap {
             Reply::Limited(LimitRejection { class, .. }) => {
                 self.remark(now, call, format!("limit {class} is reached on the next trunk"));
             }
+            Reply::Rejected(holdline_model::Rejection::Merged { .. }) => {
+                let ending =
+                    CallEnding::rejected(482, RejectReason::Merged.as_str(), Name::default());
+                self.ended(now, call, trunk.as_ref(), ending);
+            }
             Reply::Rejected(why) => self.remark(now, call, format!("{change} was rejected: {why}")),
             _ => self.note(
                 now,
@@ -127,6 +132,8 @@ impl TraceTap {
 
     pub(crate) fn event(&mut self, now: Millis, engine: &CallEngine, event: &Event) {
         match event {
+            // A merged request that apply detected was already recorded when it was decided.
+            Event::RequestRejected { reason: RejectReason::Merged, .. } if !self.has_message => {}
             // A rejection by a limit was already recorded when it was decided.
             Event::RequestRejected { reason, method: "INVITE", .. }
                 if *reason != RejectReason::Limited =>
