@@ -67,6 +67,12 @@ impl Checker {
         self.0.lock().committed.reader()
     }
 
+    /// Returns the number of admissions that reached the log after they had expired.
+    #[must_use]
+    pub fn expired_admissions(&self) -> usize {
+        self.0.lock().committed.expired_admissions
+    }
+
     /// Returns the highest index that any node has applied.
     #[must_use]
     pub fn applied(&self) -> u64 {

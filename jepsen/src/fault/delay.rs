@@ -1,5 +1,6 @@
 //! Delays packets between nodes: all of them a little, as between sites, or a few for longer than a
-//! tombstone is kept.
+//! tombstone is kept. A node's keepalive normally closes such a connection before the packets are
+//! released, so only the simulation's `late-delivery` gets a stale proposal into the log.
 //!
 //! The kernel passes packets through NFQUEUE to a thread that releases each one when it is due.
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_model::{Command, GroupId, Reply};
+use holdline_model::{CallChange, Command, GroupId, Reply};
 use holdline_raft::{Replay, applied_index};
 use holdline_storage::{SnapshotStore, StateReader, StateStore};
 use tempfile::TempDir;
@@ -31,8 +31,14 @@ pub struct Committed {
     replayed: BTreeMap<u64, Bytes>,
     /// The reference state's hash after each entry.
     hashes: BTreeMap<u64, StateHash>,
+    /// The number of admissions that reached the log after they had expired.
+    pub expired_admissions: usize,
     /// The snapshot directory that the state store requires.
     _dir: TempDir,
+}
+
+fn is_admission(command: &Command) -> bool {
+    matches!(command, Command::Call(call) if matches!(call.change, CallChange::Admit(_)))
 }
 
 /// Ignores the writes of the reference state.
@@ -63,6 +69,7 @@ impl Committed {
             entries: BTreeMap::new(),
             replayed: BTreeMap::new(),
             hashes: BTreeMap::new(),
+            expired_admissions: 0,
             _dir: dir,
         })
     }
@@ -123,6 +130,8 @@ impl Committed {
             })?;
             let replayed = self.replay.apply(&entry);
             let replayed = replayed.map_err(|error| format!("committed: entry {next}: {error}"))?;
+            self.expired_admissions +=
+                replayed.expired.iter().filter(|it| is_admission(it)).count();
             accepted.extend(replayed.accepted().cloned());
             self.index = Some(replayed.index);
             self.hashes.insert(replayed.index, self.disk.state_hash());

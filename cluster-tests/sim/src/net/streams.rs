@@ -114,8 +114,17 @@ impl NetState {
         let link = self.link(hosts[from], hosts[1 - from]);
         let takes = link.segment(kind.bytes(), &mut self.rng);
         let Some(it) = self.streams.connections.get_mut(&connection) else { return };
+        let is_late = |way: &Way| way.last_at_us > self.now_us + LATE_US;
+        if let Some(pong) = kind.pong().filter(|_| from == 1 && is_late(&it.ways[0])) {
+            // The server would close the connection after 2 s and never read the late segments, so
+            // respond to its keepalive as a proxy does.
+            it.ways[0].bytes += pong.len();
+            return self.segment_arrives(connection, 1, SegmentKind::Data(pong));
+        }
         let way = &mut it.ways[from];
-        let at_us = (self.now_us + takes).max(way.last_at_us);
+        // Late segments are paced, so that the server handles a request before its cancellation.
+        let pace_us = if is_late(way) { 5_000 } else { 0 };
+        let at_us = (self.now_us + takes).max(way.last_at_us + pace_us);
         way.last_at_us = at_us;
         if let SegmentKind::Data(bytes) = &kind {
             way.bytes += bytes.len();
@@ -265,6 +274,14 @@ impl SimStreamEnd {
 }
 
 impl SegmentKind {
+    /// Returns the response if this is an HTTP/2 PING frame (RFC 9113 section 6.7).
+    fn pong(&self) -> Option<Bytes> {
+        let Self::Data(bytes) = self else { return None };
+        let payload =
+            bytes.strip_prefix(&[0, 0, 8, 6, 0, 0, 0, 0, 0]).filter(|it| it.len() == 8)?;
+        Some([&[0, 0, 8, 6, 1, 0, 0, 0, 0], payload].concat().into())
+    }
+
     fn bytes(&self) -> usize {
         if let Self::Data(bytes) = self { bytes.len() } else { 0 }
     }
@@ -467,6 +484,9 @@ impl Drop for Acceptor {
         }
     }
 }
+
+/// Only `Link::late_us` delays a segment by more than this.
+const LATE_US: u64 = 1_000_000;
 
 /// The maximum number of unread bytes in each direction.
 const WINDOW_BYTES: usize = 1 << 20;

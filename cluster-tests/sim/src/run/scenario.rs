@@ -65,7 +65,11 @@ impl Run {
             self.world.end(fault)?;
             self.work(4_000)?;
         }
-        self.work(LATE_MS)
+        self.work(LATE_MS)?;
+        if self.world.checker.expired_admissions() == 0 {
+            self.world.checker.report("scenario: no late admission was rejected".to_owned());
+        }
+        Ok(())
     }
 
     fn slow_down(&mut self) -> anyhow::Result<()> {

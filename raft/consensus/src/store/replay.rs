@@ -22,8 +22,10 @@ pub struct Replay {
 #[derive(Clone, Debug)]
 pub struct ReplayedEntry {
     pub index: u64,
-    /// The entry's commands, each with its reply. Empty if they had expired.
+    /// The commands that were applied, each with its reply.
     pub commands: Vec<(Command, Reply)>,
+    /// The commands that had expired and were not applied.
+    pub expired: Vec<Command>,
 }
 
 impl Replay {
@@ -47,15 +49,17 @@ impl Replay {
         let entry: LogEntry = from_bytes(entry)?;
         let id = entry.log_id();
         let mut batch = self.state.batch();
-        let mut commands = Vec::new();
+        let (mut commands, mut expired) = (Vec::new(), Vec::new());
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(entries) => {
                 let proposal = decode::proposal(id.index, &entries)?;
                 let replies = apply_proposal(&mut batch, id.index, &proposal, &mut Vec::new());
-                let replies = replies.map_err(io::Error::other)?.unwrap_or_default();
                 let proposed = proposal.commands.into_iter().map(|(_, command)| command);
-                commands.extend(proposed.zip(replies));
+                match replies.map_err(io::Error::other)? {
+                    Some(replies) => commands.extend(proposed.zip(replies)),
+                    None => expired.extend(proposed),
+                }
             }
             EntryPayload::Membership(membership) => {
                 let stored = StoredMembership::new(Some(id), membership);
@@ -63,7 +67,7 @@ impl Replay {
             }
         }
         batch.commit(&to_bytes(&id)?).map_err(io::Error::other)?;
-        Ok(ReplayedEntry { index: id.index, commands })
+        Ok(ReplayedEntry { index: id.index, commands, expired })
     }
 }
 
