@@ -147,7 +147,7 @@ async fn follower_conditions_raise_alarms_that_outlast_the_follower() {
     }
     let disk = raised(&cluster, "disk_space_low", "node-2").await;
     raised(&cluster, "certificate_expiring", "node-2").await;
-    certify(&cluster, &key, 11);
+    certify(&cluster, &key, 15);
     let outsider = UdpSocket::bind(cluster.site().unknown_source()).unwrap();
     let flood = async || {
         for _ in 0..200 {

@@ -76,7 +76,7 @@ async fn call_when_ready(cluster: &Cluster, node: u64, round: u8) {
         assert!(Instant::now() < deadline, "node {node} is not ready");
     }
     let id = format!("ready-{node}-{round}");
-    caller.send(sip, &caller.invite(&format!("sip:+4930{node}{round}@{sip}"), &id, "")).await;
+    caller.send(sip, &caller.invite(&format!("sip:1000{node}{round}@{sip}"), &id, "")).await;
     // 100 Trying follows the commit of the admission.
     while !caller.receive("SIP/2.0 100").await.0.contains(&id) {}
 }

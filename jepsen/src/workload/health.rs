@@ -13,8 +13,9 @@ use crate::checker::DETECTION;
 use crate::fact::{HealthClaim, Outage};
 use crate::history::Recorder;
 
-/// The sampling interval.
-const PAUSE: Duration = Duration::from_millis(250);
+/// The sampling interval. Each sample costs TLS handshakes, so it is only a fraction of
+/// [`DETECTION`].
+const PAUSE: Duration = Duration::from_millis(500);
 /// A prime, so that successive samples are spread over all known CDRs.
 const STRIDE: usize = 7_919;
 
@@ -79,7 +80,7 @@ impl HealthProbe {
     async fn cdrs(&self) {
         let (mut position, mut since) = (0, None);
         loop {
-            sleep(PAUSE).await;
+            sleep(PAUSE * 2).await;
             let known = self.replicated.0.lock().cdrs.clone();
             if since.is_none() {
                 position = (position + STRIDE) % known.len().max(1);

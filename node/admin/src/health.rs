@@ -82,7 +82,7 @@ pub struct HealthVerdict {
     pub quorum: usize,
     /// The number of voters that are alive.
     pub voters_alive: usize,
-    /// The members that are not alive.
+    /// The members that are not alive, or do not respond.
     pub down: Vec<NodeId>,
     /// How many more nodes can fail without losing the quorum or the last copy of any CDRs.
     pub failure_tolerance: usize,

@@ -68,7 +68,7 @@ pub(super) fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
         check("slots", status.slots_recovering > 0, &|| {
             format!("the calls of {} slots are being recovered", status.slots_recovering)
         }),
-        check("sip", !status.sip_open, &|| {
+        check("sip", status.lease_held && !status.sip_open, &|| {
             "the node is not yet serving its slots and their SIP addresses".to_owned()
         }),
         // Until then another node serves the address, and moving it back can lose a datagram.

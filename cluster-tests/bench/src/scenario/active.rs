@@ -178,7 +178,7 @@ async fn watch_recovery(system: &System, active: f64) -> Result<Vec<Progress>> {
     }
 }
 
-/// Restarts the killed node and returns the time until it is ready.
+/// Restarts the killed node and returns the time until it is ready, which includes the failback.
 async fn restart(system: &mut System, node: u64) -> Result<Duration> {
     let (cluster, start) = (system.cluster()?, Instant::now());
     cluster.restart(node)?;

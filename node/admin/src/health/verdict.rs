@@ -35,8 +35,15 @@ pub fn verdict(
     let has_quorum = cluster.leader.is_some()
         && reasons.iter().all(|it| it.code != AlarmKind::NoQuorum.as_str());
     for member in &cluster.members {
-        if reasons.iter().all(|it| it.node != Some(member.node.0)) {
-            reasons.extend(readiness(cluster, member, reports.get(&member.node), has_quorum));
+        let (node, report) = (member.node, reports.get(&member.node));
+        if member.alive && report.is_none() {
+            // A lease outlasts its node, and a new leader assumes that every member has one.
+            let detail = format!("node {node} does not respond to node {}", cluster.served_by);
+            reasons.push(reason(Yellow, "no_report", detail, CHECK_LOG).about(node));
+            verdict.down.push(node);
+            verdict.voters_alive -= usize::from(member.voter);
+        } else if reasons.iter().all(|it| it.node != Some(node.0)) {
+            reasons.extend(report.and_then(|it| readiness(cluster, member, it, has_quorum)));
         }
     }
     for alarm in &table.active {
@@ -80,7 +87,7 @@ pub fn unconfirmed(
 fn readiness(
     cluster: &ClusterStatus,
     member: &MemberStatus,
-    report: Option<&NodeReport>,
+    report: &NodeReport,
     has_quorum: bool,
 ) -> Option<Reason> {
     let node = member.node;
@@ -93,16 +100,16 @@ fn readiness(
         "failback" => !is_serving || member.slots_owned < member.slots_preferred,
         _ => false,
     };
-    let failed = report.into_iter().flat_map(NodeReport::failed_checks);
+    let failed = report.failed_checks();
     let why: Vec<_> = failed.filter(|it| !has_another_reason(it.0)).map(|it| it.1).collect();
     let (code, detail) = if !why.is_empty() {
         ("not_ready", format!("node {node} is not ready: {}", why.join("; ")))
-    } else if is_serving && report.is_none_or(|it| !it.is_complete) {
+    } else if is_serving && !report.is_complete {
         ("no_report", format!("node {node} has not reported its health to the leader"))
     } else {
         return None;
     };
-    Some(reason(Yellow, code, detail, "if this persists, check the node's log").about(node))
+    Some(reason(Yellow, code, detail, CHECK_LOG).about(node))
 }
 
 /// Returns the reason for an active alarm whose condition was not found just now.
@@ -131,6 +138,8 @@ fn of_finding(Finding { key, severity, cause, next_step }: &Finding) -> Reason {
 fn is_about(reason: &Reason, key: &AlarmKey) -> bool {
     reason.code == key.kind && reason.subject == key.subject
 }
+
+const CHECK_LOG: &str = "if this persists, check the node's log";
 
 #[cfg(test)]
 mod tests {
@@ -226,6 +235,7 @@ mod tests {
         assert_eq!(scene.summary(), "yellow 0 not_ready");
         scene.nodes.remove(&NodeId(3));
         assert_eq!(scene.summary(), "yellow 0 no_report");
+        assert_eq!(scene.verdict().down, [NodeId(3)]);
     }
 
     #[test]
