@@ -329,7 +329,7 @@ impl Run {
                 &world.caller.ledger,
                 &callees,
                 &state,
-                plan.faults,
+                plan.faults || plan.scenario == Some(Scenario::EmptyMajority),
             )?);
             for started in world.hosts.iter().filter_map(crate::host::Host::started) {
                 let is_calm = !plan.faults && plan.scenario.is_none();

@@ -49,3 +49,8 @@ fn slow_disks_and_links_impair_no_node() {
 fn a_late_proposal_revives_no_call() {
     play("late-delivery");
 }
+
+#[test]
+fn an_empty_majority_starts_no_second_history() {
+    play("empty-majority");
+}

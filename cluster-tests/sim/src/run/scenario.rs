@@ -26,6 +26,8 @@ pub enum Scenario {
     LateDelivery,
     /// All disks and links are slow, which must not impair any node.
     SlowEverywhere,
+    /// All nodes restart, all but one without their data, and the cluster must stay down.
+    EmptyMajority,
 }
 
 impl Run {
@@ -49,6 +51,7 @@ impl Run {
             }
             Scenario::LateDelivery => return self.deliver_late(follower),
             Scenario::SlowEverywhere => return self.slow_down(),
+            Scenario::EmptyMajority => return self.empty_majority(follower),
         };
         self.world.begin(fault);
         self.pass(REACTION_MS, is_idle)?;
@@ -78,6 +81,25 @@ impl Run {
         faults.iter().for_each(|fault| self.world.begin(*fault));
         self.expect(None, false)?;
         faults.into_iter().try_for_each(|fault| self.world.end(fault))
+    }
+
+    fn empty_majority(&mut self, survivor: usize) -> anyhow::Result<()> {
+        let fault = Fault::EmptyMajority(survivor);
+        self.work(1_000)?;
+        self.world.begin(fault);
+        self.pass(REACTION_MS, true)?;
+        for (node, host) in self.world.hosts.iter().enumerate() {
+            let expected = if node == survivor { "members_empty" } else { "not_admitted" };
+            let local = host.within(|started, _| started.api.local());
+            let is_waiting = local.as_ref().is_some_and(|local| {
+                let codes = local.founding_problems.iter().map(|problem| problem.code());
+                !local.takes_part && codes.eq([expected])
+            });
+            if !is_waiting {
+                self.world.checker.report(format!("scenario: {} reports {local:?}", host.id));
+            }
+        }
+        self.world.end(fault)
     }
 
     fn pass(&mut self, ms: u64, is_idle: bool) -> anyhow::Result<()> {
