@@ -261,9 +261,12 @@ async fn a_plan_is_not_applied_over_a_concurrent_change() {
         String::from_utf8(to_bytes(plan.into_body(), 1 << 20).await.unwrap().into()).unwrap();
     let apply =
         format!("POST /console/act {}", attributes(&plan, "data-action").first().expect(&plan));
-    assert_eq!(send(&console, ROOT, "DELETE /v1/barrings/premium").await.status(), 200);
+    assert_eq!(
+        send(&console, ROOT, "DELETE /v1/barrings/premium?yes=true&version=1").await.status(),
+        200
+    );
     assert_eq!(send(&console, ROOT, &apply).await.status(), 409);
-    let back = r#"POST /console/act {"roll_back": {"to": 1, "from": 2}}"#;
+    let back = r#"POST /console/act {"apply": {"rollback_to": 1, "version": 2}}"#;
     assert_eq!(send(&console, ROOT, back).await.status(), 200);
 }
 

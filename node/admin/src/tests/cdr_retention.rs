@@ -52,7 +52,8 @@ async fn setting_the_retention_creates_a_version_that_can_be_rolled_back() {
         assert_eq!(response.status, status, "{}", response.body);
     }
     let back = put(&fake, "/v1/config?yes=true&version=2", r#"{"rollback_to": 1}"#).await.json();
-    assert_eq!((&back["version"], retention_s().await), (&json!(3), json!(7_776_000)));
+    let pending = get(&fake, "/v1/cdrs/retention").await.json()["pending"].clone();
+    assert_eq!((&back["version"], &pending["retention_s"]), (&json!(3), &json!(7_776_000)));
 }
 
 #[tokio::test]
