@@ -29,6 +29,7 @@ use crate::capacity::CallCapacity;
 use crate::environment::Environment;
 use crate::messages::{self, ErrorResponse};
 use crate::rate_limited::HeldRequests;
+use crate::recovery::LeaseGaps;
 use crate::redirect::is_redirection;
 use crate::registrar::{Directory, Registrar, RegistrarOptions};
 use crate::rejected_invites::{Rejected, RejectedInvites};
@@ -58,6 +59,7 @@ pub struct CallEngine {
     pub(crate) read_barrier: ReadBarrier,
     pub(crate) rejected: RejectedInvites,
     pub(crate) outages: Arc<[Outage]>,
+    pub(crate) lease_gaps: LeaseGaps,
     /// Set during [`CallEngine::shed`]: new calls are rejected with this Retry-After.
     pub(crate) shedding: Option<Duration>,
     /// Generates call identifiers and challenge salts, which a peer must not be able to guess.
@@ -75,6 +77,7 @@ const UNREADABLE: MeterRate = MeterRate::new(1, 10);
 /// Work deferred until the engine resumes.
 #[derive(Debug)]
 pub(crate) struct Suspension {
+    since: Millis,
     /// Proposal outcomes received while suspended.
     missed: Vec<(CallId, Step, Result<Reply, Undecided>)>,
     /// Slots gained while suspended.
@@ -102,6 +105,7 @@ impl CallEngine {
             read_barrier: ReadBarrier::default(),
             rejected: RejectedInvites::default(),
             outages: Arc::default(),
+            lease_gaps: LeaseGaps::default(),
             shedding: None,
             rng,
             unreadable: Meter::default(),
@@ -308,11 +312,11 @@ impl CallEngine {
 
     fn suspend(&mut self, now: Millis, suspended: bool) {
         if suspended {
-            let suspension = Suspension { missed: Vec::new(), to_run: Vec::new() };
+            let suspension = Suspension { since: now, missed: Vec::new(), to_run: Vec::new() };
             self.suspension.get_or_insert(suspension);
             return;
         }
-        let Some(Suspension { mut missed, to_run }) = self.suspension.take() else { return };
+        let Some(Suspension { since, mut missed, to_run }) = self.suspension.take() else { return };
         // Handle lost ownership first, so that earlier commits send nothing for a slot that has a
         // new owner.
         let is_deposed = |outcome: &Result<Reply, Undecided>| {
@@ -325,6 +329,7 @@ impl CallEngine {
         for slot in to_run {
             self.run_slot(now, slot);
         }
+        self.lease_gaps.add(since, now, self.slots.keys().copied());
         self.verify_all(now);
         self.tick(now);
     }

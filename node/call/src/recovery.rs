@@ -14,7 +14,7 @@ use std::cmp::Reverse;
 use std::num::NonZeroU32;
 
 use holdline_model::hash::mix;
-use holdline_model::{CallId, CallRecord, Epoch, Millis, Phase, SlotId, limits};
+use holdline_model::{CallId, CallRecord, Epoch, Millis, Outage, Phase, SlotId, limits};
 
 use crate::call::{Call, CallFate};
 use crate::{CallEngine, DropReason, Event};
@@ -76,6 +76,40 @@ impl EndedCalls {
     }
 }
 
+/// Detects a lease that is lost so often that every retransmission of a BYE may be dropped, even
+/// though the leader records no outage. The calls are probed, but their end is not estimated.
+#[derive(Debug, Default)]
+pub(crate) struct LeaseGaps {
+    /// The total length of the current series of gaps.
+    total_ms: u64,
+    last_end: Millis,
+    /// Set when the total reaches [`MAX_LEASE_GAPS_MS`].
+    outage: Option<Outage>,
+}
+
+impl LeaseGaps {
+    /// Adds a period without a lease. A series ends after a transaction's lifetime without a gap.
+    pub(crate) fn add(
+        &mut self,
+        since: Millis,
+        until: Millis,
+        slots: impl Iterator<Item = SlotId>,
+    ) {
+        if since.since(self.last_end) > limits::TOMBSTONE_MS {
+            self.total_ms = 0;
+        }
+        self.total_ms = self.total_ms.saturating_add(until.since(since));
+        self.last_end = until;
+        if self.total_ms >= MAX_LEASE_GAPS_MS {
+            self.total_ms = 0;
+            self.outage = Some(Outage { since: until, until, slots: Some(slots.collect()) });
+        }
+    }
+}
+
+/// The total time without a lease after which calls are probed: a quarter of Timer F.
+const MAX_LEASE_GAPS_MS: u64 = 8_000;
+
 /// The shortest period over which a call rate is estimated.
 const MIN_SPAN_MS: u64 = 2_000;
 
@@ -104,14 +138,16 @@ impl CallEngine {
     /// Schedules probes for the calls of a slot that may have ended during an outage, at
     /// [`MIN_RESENDS_PER_S`] calls per second. A suspended engine does this when it resumes.
     pub(crate) fn verify_slot(&mut self, now: Millis, slot: SlotId) {
-        if self.outages.is_empty() || self.suspension.is_some() {
+        let has_outages = !self.outages.is_empty() || self.lease_gaps.outage.is_some();
+        if !has_outages || self.suspension.is_some() {
             return;
         }
         let max_rate = self.env.options.recovery_rate;
         let mut pacer = ResendPacer::new(now, slot, EndedCalls::default(), max_rate);
         for id in self.calls.of_slot(slot) {
             let Some(record) = self.record(id) else { continue };
-            let affecting = self.outages.iter().filter(|outage| outage.affects(record));
+            let outages = self.outages.iter().chain(&self.lease_gaps.outage);
+            let affecting = outages.filter(|outage| outage.affects(record));
             let Some(until) = affecting.map(|outage| outage.until).max() else { continue };
             self.with_call(now, id, |call, _| {
                 call.verify(until, pacer.next());

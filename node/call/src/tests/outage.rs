@@ -89,6 +89,19 @@ fn a_takeover_or_an_election_is_no_outage() {
 }
 
 #[test]
+fn a_lease_that_is_lost_again_and_again_causes_probes() {
+    let mut world = World::new();
+    world.up();
+    for _ in 0..4 {
+        serve(&mut world, 1_000);
+        assert_eq!(world.summaries(), Vec::<String>::new());
+        outage(&mut world, 2_000);
+    }
+    respond(&mut world, [Some(200), Some(481)]);
+    assert_eq!(&*world.cdr().cause.text, "the callee's dialog no longer exists");
+}
+
+#[test]
 fn a_call_that_survives_is_not_probed_again_and_is_billed_in_full() {
     for caller in [Some(200), Some(405), Some(408), None] {
         let mut world = after_outage(routing());
