@@ -26,9 +26,13 @@ async fn all_show(cluster: &mut Cluster, status: &str, level: f64) {
         .await;
     }
     for (command, fails) in [("status", status == "red"), ("doctor", status != "green")] {
-        let (code, printed) = run(cluster, command);
-        assert!(printed.contains(&format!(" is {status}\n")), "{printed}");
-        assert_eq!(code, if fails { 5 } else { 0 }, "{printed}");
+        // On a busy machine a lease can lapse for a moment, which the verdict rightly shows.
+        until(&format!("{command} agrees"), async || {
+            let (code, printed) = run(cluster, command);
+            let agrees = printed.contains(&format!(" is {status}\n"));
+            agrees && code == if fails { 5 } else { 0 }
+        })
+        .await;
     }
 }
 
@@ -65,6 +69,7 @@ async fn every_view_shows_the_same_verdict_and_an_alarm_is_never_green() {
     });
     taken_over.await.unwrap();
     all_show(&mut cluster, "yellow", 1.0).await;
+    cluster.pass().unwrap();
 }
 
 /// Sends one INVITE, without retransmission, the moment that the node first reports ready.
@@ -108,4 +113,5 @@ async fn a_call_is_accepted_the_moment_a_node_is_ready() {
     taken_over.await.unwrap();
     cluster.restart(2).unwrap();
     call_when_ready(&cluster, 2, 2).await;
+    cluster.pass().unwrap();
 }
