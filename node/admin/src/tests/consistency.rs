@@ -56,8 +56,16 @@ async fn without_a_quorum_only_stale_reads_succeed() {
 
 #[tokio::test]
 async fn every_change_catches_up_before_it_reads() {
-    // These are forwarded to the leader or the named node, or spread by gossip.
-    let passed_on = ["/v1/members", "/v1/leader", "/v1/key", "/v1/bans", "/v1/nodes/{id}/test"];
+    // These are forwarded to the leader or the named node, or spread by gossip, or precede the
+    // cluster.
+    let passed_on = [
+        "/v1/members",
+        "/v1/leader",
+        "/v1/key",
+        "/v1/bans",
+        "/v1/nodes/{id}/test",
+        "/v1/cluster/init",
+    ];
     for operation in document::operations().iter().filter(|it| it.0 != Method::GET) {
         let fake = document::populated(false).await;
         *fake.old_limits.lock() = Some(fake.limits().await.unwrap());

@@ -99,7 +99,7 @@ fn unknown_commands_and_options_are_detected() {
                 holdline --url URL stats --by pop | less\n```\n";
     let errors: Vec<_> = command_lines(text).iter().map(|line| unknown_word(line)).collect();
     let errors: Vec<_> = errors.iter().map(Option::as_deref).collect();
-    assert_eq!(errors, [Some("unknown command cluster"), Some("unknown option --all"), None]);
+    assert_eq!(errors, [Some("unknown command health"), Some("unknown option --all"), None]);
 }
 
 #[test]
