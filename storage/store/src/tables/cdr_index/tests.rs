@@ -302,10 +302,10 @@ fn cdrs_dated_in_the_future_block_neither_purges_nor_the_time_index() {
         assert_eq!(reader.oldest_cdrs(cutoff, None, 100, false).unwrap().records, 4);
     }
     reader.index_cdrs(1_000).unwrap();
-    let (ended_from, ended_before) = (Some(records[500].ended_at), Some(records[503].ended_at));
+    let (ended_from, ended_before) = (Some(records[504].ended_at), Some(records[507].ended_at));
     let query = CdrQuery { ended_from, ended_before, scan_limit: 100, ..CdrQuery::default() };
     let page = reader.cdrs(&query).unwrap();
-    assert_eq!((&page.cdrs[..], page.next), (&records[500..503], None));
+    assert_eq!((&page.cdrs[..], page.next), (&records[504..507], None));
 }
 
 #[test]
