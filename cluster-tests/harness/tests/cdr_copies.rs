@@ -31,7 +31,9 @@ async fn health(admin: &Admin) -> Value {
 
 async fn has_reason(admin: &Admin, code: &str) -> bool {
     let health = health(admin).await;
-    health["reasons"].as_array().is_some_and(|all| all.iter().any(|it| it["code"] == code))
+    // A resolved problem stays listed until its alarm has cleared.
+    let is_it = |reason: &Value| reason["code"] == code && reason["resolved"] == false;
+    health["reasons"].as_array().is_some_and(|all| all.iter().any(is_it))
 }
 
 /// Empties a node, and waits only until it votes again.

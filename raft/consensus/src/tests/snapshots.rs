@@ -105,7 +105,8 @@ async fn a_node_fetches_the_records_that_it_lacks(kind: Kind) {
     eventually("all records", || gaps(&cluster).is_empty().then_some(())).await;
     let wanted = records(&cluster, leader).unwrap();
     assert_eq!(wanted.len(), 100);
-    let has_all = || records(&cluster, follower).unwrap() == wanted;
+    // The restarted node may install another snapshot, during which it lists nothing.
+    let has_all = || records(&cluster, follower).is_ok_and(|all| all == wanted);
     eventually("the newest records", || has_all().then_some(())).await;
 }
 

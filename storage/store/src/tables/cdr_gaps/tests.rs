@@ -416,7 +416,7 @@ fn a_lost_range_holds_up_no_list_index_purge_or_new_node() {
         while let Some(batch) = new.batch_from(&survivor, 500) {
             new.reader().fill_cdr_gap(&batch).unwrap();
         }
-        for node in [&survivor, &survivor.crash(), &new] {
+        let check = |node: &GapsNode| {
             let reader = node.reader();
             assert_eq!(reader.cdr_gaps(), []);
             assert_eq!(node.list().0, records(&log));
@@ -425,6 +425,9 @@ fn a_lost_range_holds_up_no_list_index_purge_or_new_node() {
             let all = holdline_model::CdrCutoff::Expired(Millis(u64::MAX));
             assert_eq!(reader.oldest_cdrs(all, None, 99, false).unwrap().records, 16);
             assert_eq!(reader.cdr_batch(lost, 9).unwrap(), None, "not served as an empty range");
-        }
+        };
+        check(&survivor);
+        check(&survivor.crash());
+        check(&new);
     }
 }
