@@ -42,8 +42,9 @@ const END_LIMIT: Duration = Duration::from_secs(45);
 const WARM_UP: Duration = Duration::from_secs(3);
 /// The number of calls placed after the last fault is healed.
 const FRESH: usize = 12;
-/// Time limit for all nodes to report the same final state.
-const SAME_LIMIT: Duration = Duration::from_secs(20);
+/// Time limit for all nodes to report the same final state. It exceeds the lifetime of tombstones,
+/// because on a busy host a sweep falls between any two reads until they are gone.
+const SAME_LIMIT: Duration = Duration::from_secs(50);
 
 /// A callback for progress messages.
 pub type Progress<'a> = &'a mut (dyn FnMut(&str) + Send);
