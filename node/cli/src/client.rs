@@ -249,6 +249,9 @@ impl AdminClient {
         let request = self.head(method, url, path);
         let response = match body {
             None => {
+                // Without a length, ureq sends an empty chunked body, which would need a media type.
+                let is_post = *method == Method::POST;
+                let request = if is_post { request.header("content-length", 0) } else { request };
                 let request = self.agent.configure_request(request.body(())?);
                 self.agent.run(request.timeout_global(Some(self.timeout)).build())
             }

@@ -93,7 +93,7 @@ async fn every_change_logs_its_intent_and_then_its_effects() {
     }
     assert_eq!(
         silent,
-        ["setAuditRetention", "rotateKey", "undrainNode", "enableTrunk"],
+        ["setAuditRetention", "acceptCdrLoss", "rotateKey", "undrainNode", "enableTrunk"],
         "only requests that change nothing have no details"
     );
 }

@@ -290,7 +290,7 @@ fn a_trunk_recovers_when_its_files_appear_and_keeps_a_loaded_certificate() {
 async fn a_node_starts_with_the_newest_version_that_it_can_parse_and_without_a_missing_deck() {
     let mut node = Node::new();
     let from_a_later_release = |node: &mut Node| {
-        let mut set = node.plan("# valid").unwrap();
+        let mut set = node.plan("[emergency]\nnumbers = [\"999\"]").unwrap();
         set.config.text = "[unknown]".to_owned();
         node.commit(set);
     };
