@@ -258,7 +258,7 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
     let new = exported(&stage.cluster, seen.last());
     assert!(new.len() == 15 && !new.iter().any(|id| seen.contains(id)), "{new:?} after {seen:?}");
     for (after, words) in [
-        (seen[0].as_str(), "was restored from a backup after record"),
+        (seen[0].as_str(), "was restored from a backup since your cursor"),
         ("280000000000000.0", "is from this cluster"),
     ] {
         let output = holdline(&stage.cluster, &["cdr", "export", "--after", after]);

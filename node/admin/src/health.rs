@@ -99,21 +99,26 @@ pub fn evaluate(cluster: &ClusterStatus) -> HealthVerdict {
     let failure_tolerance = if serving { voters_alive.saturating_sub(quorum) } else { 0 };
     let mut reasons = Vec::new();
     founding(cluster, &mut reasons);
-    check_quorum(cluster, voters_alive, quorum, &mut reasons);
-    slots(cluster, &mut reasons);
-    members(cluster, &mut reasons);
+    // A node that is not part of a cluster yet knows nothing about the other members.
+    if cluster.cluster_id.is_some() || reasons.is_empty() {
+        check_quorum(cluster, voters_alive, quorum, &mut reasons);
+        slots(cluster, &mut reasons);
+        members(cluster, &mut reasons);
+    }
     for detail in super::placement::pops(cluster) {
         let next_step = "see holdline member list and docs/how-to/deploy-a-cluster.md";
         reasons.push(reason(HealthStatus::Yellow, "quorum_in_one_pop", detail, next_step));
     }
     reasons.extend(super::cdr_copies::reasons(cluster));
     if serving && failure_tolerance == 0 && voters_alive >= quorum {
-        reasons.push(reason(
-            HealthStatus::Yellow,
-            "quorum_at_risk",
-            "quorum at risk: failure tolerance is 0".to_owned(),
-            "start the members that are down, or add members",
-        ));
+        let is_joining = cluster.members.iter().any(|it| it.alive && !it.voter);
+        let next_step = if is_joining {
+            "wait until the learner has caught up and is promoted (see holdline member list)"
+        } else {
+            "start the members that are down, or add members"
+        };
+        let detail = "quorum at risk: failure tolerance is 0".to_owned();
+        reasons.push(reason(HealthStatus::Yellow, "quorum_at_risk", detail, next_step));
     }
     let copies = super::cdr_copies::fewest(cluster).unwrap_or(usize::MAX);
     let failure_tolerance = failure_tolerance.min(copies.saturating_sub(1));
@@ -140,9 +145,6 @@ fn founding(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
 }
 
 fn check_quorum(cluster: &ClusterStatus, alive: usize, quorum: usize, reasons: &mut Vec<Reason>) {
-    if cluster.cluster_id.is_none() && !cluster.founding_problems.is_empty() {
-        return;
-    }
     if cluster.leader.is_none() || alive < quorum {
         let (node, term) = (cluster.served_by, cluster.term);
         let detail = if alive < quorum {

@@ -182,7 +182,7 @@ impl Problem {
             ),
             _ => ConfigChanged::problem(
                 detail,
-                "read GET /v1/config, and repeat the change for that version",
+                "read the active version (holdline config show), and repeat the change for it",
             ),
         }
     }

@@ -79,7 +79,7 @@ fn require_confirmation(
     } else if output.is_interactive() {
         Err(CliError::Declined)
     } else {
-        Err(CliError::Unconfirmed(question.to_owned()))
+        Err(CliError::Unconfirmed(question.trim_end_matches(" Continue?").to_owned()))
     }
 }
 

@@ -430,7 +430,7 @@ fn retention_purge_and_sink_commands_print_their_results() {
     let served = serve(Fake::populated());
     let text = shown(&served, &["cdr", "retention", "show"]);
     assert!(text.starts_with("retention  90d after the end of the call\n"), "{text}");
-    assert!(text.contains("blocked by billing\n"), "{text}");
+    assert!(text.contains("last sink  billing\n"), "{text}");
     let text = shown(&served, &["cdr", "retention", "set", "36h", "--if-version", "1", "--yes"]);
     assert!(
         text.contains("cdrs (not set) → 36h\nconfirmed: shortens the CDR retention from 90d"),

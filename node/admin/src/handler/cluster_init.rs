@@ -54,7 +54,7 @@ fn to_problem(error: InitError) -> Problem {
              docs/how-to/recover-from-data-loss.md"
         }
         InitError::Restored { .. } => {
-            "restore only one node, start the others empty, and send this request to the restored node"
+            "send this request to the restored node (--url); all other nodes must be empty"
         }
         InitError::Quarantined { .. } => {
             "start the other members; to start over or restore a backup, empty its data directory"

@@ -138,9 +138,10 @@ impl CdrDownload<'_> {
             && self.restored.as_deref() != Some(generation)
         {
             output.note(&format!(
-                "the cluster was restored from a backup after record {after}: newer records \
-                 that were not in the backup are lost, and calls that the restore ended may \
-                 have been exported before. The following records are valid for billing"
+                "the cluster was restored from a backup since your cursor, {after}, was written: \
+                 records written between that backup and the restore are lost, and calls that \
+                 the restore ended may have been exported before. The following records are \
+                 valid for billing"
             ));
             self.restored = Some(generation.to_owned());
         }

@@ -51,7 +51,7 @@ pub(crate) fn retention(
             format!("{warning}; {next_step}"),
         ));
     }
-    lines.extend([("purged", purged), ("blocked by", human::dash(retention.held_by))]);
+    lines.extend([("purged", purged), ("last sink", human::dash(retention.held_by))]);
     for (label, value) in lines {
         output.line(&format!("{label:<10} {value}"))?;
     }

@@ -257,7 +257,7 @@ pub(super) fn read_retention(table: &Table<'_>) -> Option<u64> {
     }
     if let Some(short) = cdrs.filter(|ms| (1..ty::DAY_MS).contains(ms)) {
         let time = format_retention(short);
-        table.warn(format!("CDRs are deleted {time} after the call ends: check retention.cdrs"));
+        table.warn(format!("retention.cdrs is only {time}: check that the unit is right"));
     }
     Some(cdrs.unwrap_or(DEFAULT_CDR_KEEP_MS))
 }

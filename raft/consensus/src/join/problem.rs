@@ -61,7 +61,8 @@ impl FoundingProblem {
         match self {
             Self::NotInitialized { .. } => {
                 "for a new cluster, run holdline cluster init; if this node had data, check that \
-                 its volume is mounted and start the other members"
+                 its volume is mounted and start the other members; if the data is lost, restore a \
+                 backup first (docs/how-to/backup-and-restore.md)"
             }
             Self::Quarantined { .. } => {
                 "start the other members; if none has data, restore a backup \

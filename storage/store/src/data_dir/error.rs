@@ -67,7 +67,7 @@ pub enum DataDirError {
     },
     #[error(
         "{} is not empty (it contains \"{found}\"): a backup can only be restored into an \
-         empty directory; nothing was changed",
+         empty directory; nothing was changed. Stop the node and move the directory away",
         path.display()
     )]
     NotEmpty {
