@@ -515,7 +515,7 @@ async fn a_slip_in_a_script_destroys_nothing() {
         "domain add users.test tenant=acme",
         "user import users.csv --replace",
         "cdr sink commit billing 1.0",
-        "deck apply callee all.csv --currency EUR",
+        "deck apply callee all.csv --currency EUR --yes",
     ] {
         let words: Vec<_> = line.split(' ').collect();
         run_ok(cluster.unconfirmed(&words).current_dir(cluster.dir()));
@@ -527,7 +527,7 @@ async fn a_slip_in_a_script_destroys_nothing() {
         ("deck apply callee two.csv", "removes 98 of 100 prefixes"),
         ("config rollback 2", "removes 100 of 100 prefixes"),
         ("domain remove users.test", "its 1 users can no longer register"),
-        ("cdr retention set 60s --confirm 5m", "from 90d to 1m"),
+        ("cdr retention set 60s --confirm 5m", "from 90d to 1min: about 2 CDRs"),
         ("cdr purge --before 2126-01-01 --force", "deletes 2 CDRs"),
         ("cdr sink remove billing", "removes sink"),
         ("user import users.csv --replace", "1 existing users"),

@@ -47,7 +47,7 @@ pub use secret::{UNCHANGED, hide_secrets, is_secret, read_secret};
 pub use shared::SharedConfig;
 pub use shared::alarms::{AlarmReceiver, AlarmsConfig, ReceiverFormat};
 pub use shared::deck::DeckConfig;
-pub use shared::limits::Quotas;
+pub use shared::limits::{Quotas, format_retention};
 pub use shared::protection::ProtectionConfig;
 pub use shared::tenant::{DomainConfig, TenantConfig};
 pub use shared::trunk::{TrunkConfig, TrunkTls};

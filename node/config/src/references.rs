@@ -10,7 +10,7 @@ use holdline_call::USERS;
 use holdline_model::Name;
 use holdline_model::limit::Operation;
 
-use crate::error::suggest;
+use crate::error::{nearest, suggest};
 use crate::shared::SharedConfig;
 use crate::shared::route::ANY;
 
@@ -90,6 +90,20 @@ impl SharedConfig {
             trunks: self.trunks.iter().map(|it| it.name.clone()).chain([USERS.into()]).collect(),
             operations: [Operation::Invite.as_str().into()].into(),
         }
+    }
+
+    /// Returns the tenant that `tenant` resembles, unless the document names `tenant` itself.
+    #[must_use]
+    pub fn misspelled_tenant(&self, tenant: &Name) -> Option<Name> {
+        let defined = self.defined_names();
+        if defined.tenants.contains(tenant) {
+            return None;
+        }
+        let others = self.unknown_names(&defined).into_iter();
+        let mut named = defined.tenants;
+        named.extend(others.filter(|it| it.kind == NameKind::Tenant).map(|it| it.name));
+        let similar = nearest(tenant, named.iter().map(Name::as_str))?;
+        (similar != tenant.as_str()).then(|| similar.into())
     }
 
     /// Returns the references to names that are not in `defined`.

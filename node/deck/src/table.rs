@@ -51,13 +51,22 @@ pub struct DeckRate<'a> {
     destination: u32,
 }
 
-/// The differences between two decks, in numbers of prefixes, comparing the latest rate of each
-/// prefix.
+struct PricedPrefix<'a> {
+    prefix: DialPrefix,
+    latest: &'a Tariff,
+    is_priced_now: bool,
+    /// Whether its last rate is a price, and not an announced block or deletion.
+    ends_priced: bool,
+}
+
+/// The differences between two decks, in numbers of prefixes. Prices are compared by the latest rate
+/// of each prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RateChanges {
     /// Prefixes that only the new deck has a price for.
     pub added: usize,
-    /// Prefixes that the new deck omits, deletes or blocks.
+    /// Prefixes that the new deck omits, deletes or blocks, or whose rate has expired or is not
+    /// effective yet.
     pub removed: usize,
     /// Prefixes for which a one-minute call costs more.
     pub increased: usize,
@@ -115,33 +124,57 @@ impl RateTable {
         lists + size_of_val(&*self.index) + self.destinations.len()
     }
 
-    /// Compares this table with its replacement.
+    /// Returns the number of prefixes that have a price at the time `at` or later.
     #[must_use]
-    pub fn changes(&self, new: &Self) -> RateChanges {
-        let minute = |rate: DeckRate<'_>| {
+    pub fn priced_prefixes(&self, at: Millis) -> usize {
+        self.prices(at).count()
+    }
+
+    /// Compares this table with one that replaces it at the time `at`.
+    #[must_use]
+    pub fn changes(&self, new: &Self, at: Millis) -> RateChanges {
+        let minute = |tariff: &Tariff| {
             [Jurisdiction::Interstate, Jurisdiction::Intrastate, Jurisdiction::Indeterminate]
-                .map(|jurisdiction| rate.tariff.price(jurisdiction, 60))
+                .map(|jurisdiction| tariff.price(jurisdiction, 60))
         };
-        let (mut changes, mut old) = (RateChanges::default(), self.last_prices().peekable());
-        for is in new.last_prices() {
+        let (mut changes, mut old) = (RateChanges::default(), self.prices(at).peekable());
+        for is in new.prices(at) {
             while old.next_if(|was| was.prefix < is.prefix).is_some() {
                 changes.removed += 1;
             }
-            let was = old.next_if(|was| was.prefix == is.prefix);
-            match was.map(|was| minute(is).cmp(&minute(was))) {
-                None => changes.added += 1,
-                Some(Ordering::Greater) => changes.increased += 1,
-                Some(Ordering::Less) => changes.decreased += 1,
-                Some(Ordering::Equal) => {}
+            let Some(was) = old.next_if(|was| was.prefix == is.prefix) else {
+                changes.added += 1;
+                continue;
+            };
+            if (was.is_priced_now && !is.is_priced_now) || (was.ends_priced && !is.ends_priced) {
+                changes.removed += 1;
+                continue;
+            }
+            match minute(is.latest).cmp(&minute(was.latest)) {
+                Ordering::Greater => changes.increased += 1,
+                Ordering::Less => changes.decreased += 1,
+                Ordering::Equal => {}
             }
         }
         changes.removed += old.count();
         changes
     }
 
-    fn last_prices(&self) -> impl Iterator<Item = DeckRate<'_>> {
-        let last = self.by_prefix().filter_map(|rows| self.rate(rows.last()?));
-        last.filter(|rate| rate.tariff.status == RateStatus::Priced)
+    /// Returns the prefixes that are priced at the time `at`, or by a last rate that has not expired.
+    fn prices(&self, at: Millis) -> impl Iterator<Item = PricedPrefix<'_>> {
+        let is_priced = |tariff: &&Tariff| tariff.status == RateStatus::Priced;
+        self.by_prefix().filter_map(move |rows| {
+            let newest_first = rows.iter().rev().filter_map(|row| Some(self.rate(row)?.tariff));
+            let mut unexpired = newest_first.filter(|tariff| at < tariff.until).peekable();
+            let last = unexpired.peek().copied().filter(is_priced);
+            let now = unexpired.find(|tariff| tariff.from <= at).filter(is_priced);
+            Some(PricedPrefix {
+                prefix: rows.first()?.prefix,
+                latest: last.or(now)?,
+                is_priced_now: now.is_some(),
+                ends_priced: last.is_some(),
+            })
+        })
     }
 
     pub(crate) fn by_prefix(&self) -> impl Iterator<Item = &[RateRow]> {

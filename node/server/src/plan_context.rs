@@ -20,6 +20,7 @@ pub(crate) struct ReplicaContext {
     pub(crate) rates: Arc<RateCache>,
     /// The cluster clock, from which the age of a CDR is measured.
     pub(crate) now: Millis,
+    pub(crate) utc: Millis,
 }
 
 impl PlanContext for ReplicaContext {
@@ -45,6 +46,10 @@ impl PlanContext for ReplicaContext {
                 return Ok(dependents);
             }
         }
+    }
+
+    fn utc_now(&self) -> Millis {
+        self.utc
     }
 
     fn rates(&self, id: RatesId) -> Result<Arc<RateTable>, ClusterApiError> {

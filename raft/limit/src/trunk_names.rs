@@ -2,6 +2,10 @@
 //!
 //! A trunk is identified by its name. A new name is a rename if it has the address of a trunk that was
 //! removed, in the same configuration version or in an earlier one.
+//!
+//! The calls of a removed trunk that has no successor count against the only trunk at its address. That
+//! covers adding the new name before removing the old one. The two may also be separate accounts with
+//! one carrier, so this is not a rename: no other state is carried over.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,14 +32,20 @@ struct FormerTrunk {
 }
 
 impl TrunkNames {
-    /// Returns the latest name of the trunk that a call record names.
+    /// Returns the trunk that a call counts against, given the name in its record.
     #[must_use]
     pub fn resolve<'a>(&'a self, name: &'a str) -> &'a str {
         if self.former.is_empty() {
             return name;
         }
         let former = self.former.get(&Name::from(name));
-        former.and_then(|it| it.renamed_to.as_deref()).unwrap_or(name)
+        let latest = former.and_then(|it| it.renamed_to.as_deref()).unwrap_or(name);
+        let Some(removed) = self.former.get(&Name::from(latest)) else { return latest };
+        let mut survivors = self.current.iter().filter(|it| it.address == removed.address);
+        match (survivors.next(), survivors.next()) {
+            (Some(only), None) => only.name.as_str(),
+            _ => latest,
+        }
     }
 
     pub(crate) fn is_current(&self, trunks: &[TrunkIdentity]) -> bool {

@@ -26,6 +26,9 @@ pub trait ConfigApi: Send + Sync + 'static {
     /// Returns the tenant of a domain's users, if one is configured.
     fn tenant_of_domain(&self, domain: &str) -> Option<Name>;
 
+    /// Returns the configured tenant that `tenant` is probably a misspelling of.
+    fn misspelled_tenant(&self, tenant: &Name) -> Option<Name>;
+
     /// Validates and plans a change, and commits it unless it is a dry run. On return it is active
     /// on all nodes except those in `nodes_behind`.
     async fn change_config(&self, change: ConfigChange) -> Result<ConfigOutcome, ClusterApiError>;

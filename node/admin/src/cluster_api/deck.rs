@@ -88,7 +88,7 @@ impl DeckUpload {
         let DeckImport { table, report } =
             holdline_deck::import(&file, layout, Some(&before), now)?;
         drop(file);
-        let (bytes, changes) = (Bytes::from(table.encode()), before.changes(&table));
+        let (bytes, changes) = (Bytes::from(table.encode()), before.changes(&table, now));
         let id = holdline_deck::rates_id(&bytes);
         Ok(ImportedRates { id, bytes, table: Arc::new(table), report, changes })
     }

@@ -18,7 +18,8 @@ use holdline_config::{
 use holdline_deck::RateTable;
 use holdline_model::access::{AccessRole, ApiToken};
 use holdline_model::deck::RatesId;
-use holdline_model::{Millis, Name, SetConfig, UserRecord, duration};
+use holdline_model::limits::RETENTION_GRACE_MS;
+use holdline_model::{Millis, Name, SetConfig, UserRecord};
 
 use super::{ClusterApiError, ConfigOutcome};
 use crate::auth::rights::Right;
@@ -36,6 +37,9 @@ pub trait PlanContext {
     /// # Errors
     /// The state cannot be read.
     fn dependents(&self) -> Result<Dependents, ClusterApiError>;
+
+    /// Returns the UTC time, which decides which rates are in effect.
+    fn utc_now(&self) -> Millis;
 
     /// Returns a rate table.
     ///
@@ -201,6 +205,7 @@ impl ConfigChange {
         effects.extend(check_names(plan, context)?);
         if let Some(active) = &plan.active {
             effects.extend(removed_prefixes(active, &plan.shared, context)?);
+            effects.extend(restricted_trunks(active, &plan.shared, context)?);
         }
         if history.current() > 0 {
             effects.extend(shorter_retention(plan, context)?);
@@ -312,17 +317,67 @@ fn removed_prefixes(
     let mut effects = Vec::new();
     for was in &old.decks {
         let is = new.decks.iter().find(|deck| deck.name == was.name);
-        let is = is.and_then(|deck| deck.rates);
-        // An unreadable table must not prevent its replacement.
-        let before = was.rates.filter(|id| Some(*id) != is).and_then(|id| context.rates(id).ok());
-        let Some(before) = before else { continue };
-        let after = is.map(|id| context.rates(id)).transpose()?.unwrap_or_default();
-        let (name, removed, all) = (&was.name, before.changes(&after).removed, before.prefixes());
-        if removed * 100 > all * ROUTINE_REMOVAL_PERCENT {
-            effects.push(format!("removes {removed} of {all} prefixes from deck \"{name}\""));
+        if let Some(lost) = lost_prefixes(was.rates, is.and_then(|deck| deck.rates), context)? {
+            effects.push(format!("removes {lost} from deck \"{}\"", was.name));
         }
     }
     Ok(effects)
+}
+
+/// Describes the trunks that lose destinations because they get their first deck, or another one.
+fn restricted_trunks(
+    old: &SharedConfig,
+    new: &SharedConfig,
+    context: &dyn PlanContext,
+) -> Result<Vec<String>, ClusterApiError> {
+    let (mut effects, now) = (Vec::new(), context.utc_now());
+    for deck in &new.decks {
+        let (name, Some(rates)) = (&deck.name, deck.rates) else { continue };
+        for trunk in &deck.trunks {
+            match old.decks.iter().find(|it| it.rates.is_some() && it.trunks.contains(trunk)) {
+                Some(was) if was.name == *name => {}
+                Some(was) => {
+                    let lost = lost_prefixes(was.rates, deck.rates, context)?;
+                    effects.extend(lost.map(|lost| {
+                        format!("switches trunk \"{trunk}\" to deck \"{name}\", which lacks {lost}")
+                    }));
+                }
+                None if is_routed(old, trunk) => {
+                    let count = context.rates(rates)?.priced_prefixes(now);
+                    effects.push(format!(
+                        "restricts trunk \"{trunk}\", which a route uses, to the {count} prefixes \
+                         of deck \"{name}\""
+                    ));
+                }
+                None => {}
+            }
+        }
+    }
+    Ok(effects)
+}
+
+fn is_routed(config: &SharedConfig, trunk: &Name) -> bool {
+    let groups = config.groups.iter().filter(|it| it.members.iter().any(|it| it.trunk == *trunk));
+    let groups: BTreeSet<&Name> = groups.map(|group| &group.name).collect();
+    config.routes.iter().any(|route| {
+        route.trunks.contains(trunk) || route.group.as_ref().is_some_and(|it| groups.contains(it))
+    })
+}
+
+/// Returns "N of M prefixes" if replacing the rates removes more than a routine update does.
+fn lost_prefixes(
+    old: Option<RatesId>,
+    new: Option<RatesId>,
+    context: &dyn PlanContext,
+) -> Result<Option<String>, ClusterApiError> {
+    // An unreadable table must not prevent its replacement.
+    let before = old.filter(|_| old != new).and_then(|id| context.rates(id).ok());
+    let Some(before) = before else { return Ok(None) };
+    let after = new.map(|id| context.rates(id)).transpose()?.unwrap_or_default();
+    let now = context.utc_now();
+    let (removed, all) = (before.changes(&after, now).removed, before.priced_prefixes(now));
+    let is_routine = removed * 100 <= all * ROUTINE_REMOVAL_PERCENT;
+    Ok((!is_routine).then(|| format!("{removed} of {all} prefixes")))
 }
 
 fn shorter_retention(
@@ -337,13 +392,15 @@ fn shorter_retention(
     }
     let [old, new] = [old_ms, new_ms].map(|ms| match ms {
         0 => "forever".to_owned(),
-        ms => duration::format(Duration::from_millis(ms)),
+        ms => holdline_config::format_retention(ms),
     });
-    let count = context.cdrs_older_than(new_ms, MAX_COUNTED_CDRS)?;
+    // The CDRs keep aging during the grace period.
+    let age_ms = new_ms.saturating_sub(RETENTION_GRACE_MS);
+    let count = context.cdrs_older_than(age_ms, MAX_COUNTED_CDRS)?;
     let about = if count < MAX_COUNTED_CDRS { "about" } else { "at least" };
     Ok(Some(format!(
-        "shortens the CDR retention from {old} to {new}: {about} {count} CDRs are older than that \
-         and will be deleted permanently after a grace period of 24 hours"
+        "shortens the CDR retention from {old} to {new}: {about} {count} CDRs will be older than \
+         that after a grace period of 24 hours, and are then deleted permanently"
     )))
 }
 

@@ -10,12 +10,12 @@ use holdline_config::{ClusterKey, ConfigHistory, SecretCipher};
 use holdline_deck::RateTable;
 use holdline_model::access::{AccessRole, ApiToken};
 use holdline_model::deck::RatesId;
-use holdline_model::{Command, ConfirmConfig, Name, Rejection, State as _};
+use holdline_model::{Command, ConfirmConfig, Millis, Name, Rejection, State as _};
 
 use super::{Fake, LOG_INDEX};
 use crate::cluster_api::{
     ClusterApi as _, ClusterApiError, ConfigApi, ConfigChange, ConfigOutcome, ConfigRevision,
-    Dependents, PlanContext, check_confirmation,
+    Dependents, NewConfig, PlanContext, check_confirmation,
 };
 
 impl Fake {
@@ -65,6 +65,10 @@ impl PlanContext for Fake {
         Ok(dependents)
     }
 
+    fn utc_now(&self) -> Millis {
+        self.now()
+    }
+
     fn rates(&self, id: RatesId) -> Result<Arc<RateTable>, ClusterApiError> {
         let table = self.rates.lock().get(&id).cloned();
         table.ok_or(ClusterApiError::Rejected(Rejection::UnknownRates(id)))
@@ -104,6 +108,12 @@ impl ConfigApi for Fake {
 
     fn tenant_of_domain(&self, domain: &str) -> Option<Name> {
         (domain == "example.com").then(|| "acme".into())
+    }
+
+    fn misspelled_tenant(&self, tenant: &Name) -> Option<Name> {
+        let history = self.history();
+        let plan = history.plan(&NewConfig::Version(history.current()), self.now()).ok()?;
+        plan.shared.misspelled_tenant(tenant)
     }
 
     async fn change_config(&self, change: ConfigChange) -> Result<ConfigOutcome, ClusterApiError> {

@@ -122,7 +122,7 @@ pub(crate) async fn resume(
 ) -> Result<Json<CdrRetentionView>, Problem> {
     let retention = options.api.cdr_retention().await?;
     if retention.is_paused && retention.configured_ms() > 0 && !query.yes {
-        let kept = holdline_model::duration::format_approx_ms(retention.configured_ms());
+        let kept = holdline_config::format_retention(retention.configured_ms());
         let effect = format!("resumes purging: CDRs older than {kept} are deleted permanently");
         return Err(ClusterApiError::unconfirmed(effect).into());
     }

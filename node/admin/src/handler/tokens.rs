@@ -169,6 +169,9 @@ pub(crate) async fn create(
         created_by: caller.name.clone(),
         expires_at: expiry(now, body.ttl_s)?,
     };
+    if let Some(tenant) = &token.tenant {
+        super::users::check_tenant(&options, &caller, tenant)?;
+    }
     Ok((StatusCode::CREATED, put(&options, &caller, None, token, secret).await?))
 }
 

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use hex::FromHex;
-use holdline_model::{Aor, Ha1, Millis, UserRecord};
+use holdline_model::{Aor, Ha1, Millis, Name, UserRecord};
 use holdline_sip::digest::ha1;
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
@@ -131,6 +131,9 @@ pub(crate) async fn put(
     // A tenant may replace only its own users.
     let replace = written.replace && (before.is_some() || caller.tenant.is_none());
     let record = written.record(aor, &caller)?;
+    if before.as_ref().is_none_or(|user| user.tenant != record.tenant) {
+        check_tenant(&options, &caller, &record.tenant)?;
+    }
     let index = options.api.put_user(record.clone(), replace).await?;
     tracing::info!(event = "user.saved", index, replace, "user written by an administrator");
     let written = options.api.user(record.aor.clone()).await?.unwrap_or(record);
@@ -190,6 +193,26 @@ impl UserBody {
             .unwrap_or_else(|| DEFAULT_TENANT.into());
         let (max_bindings, changed_at) = (self.max_bindings, Millis(0));
         Ok(UserRecord { aor, tenant, ha1, max_bindings, changed_at })
+    }
+}
+
+/// Rejects a tenant that looks like a misspelling. Naming a tenant creates it, so its users would
+/// escape the limits of the intended one.
+pub(super) fn check_tenant(
+    options: &AdminOptions,
+    caller: &Caller,
+    tenant: &Name,
+) -> Result<(), Problem> {
+    // A tenant's token can name only its own tenant, and must not learn the names of others.
+    match options.api.misspelled_tenant(tenant).filter(|_| caller.tenant.is_none()) {
+        Some(meant) => Err(BadRequest::problem(
+            format!(
+                "tenant \"{}\" is not in the configuration; did you mean \"{meant}\"?",
+                params::shortened(tenant)
+            ),
+            "correct the name, or first add the tenant with holdline tenant add",
+        )),
+        None => Ok(()),
     }
 }
 

@@ -51,6 +51,13 @@ fn deck(prefixes: u32) -> String {
     format!("PUT /v1/decks/carrier-a prefix,rate (EUR)\n{rows}")
 }
 
+/// Returns the prefixes of `deck(100)`, of which all but two have expired.
+fn expired_deck() -> String {
+    let row = |row| format!("49{row:02},0.01,{}-01-01\n", if row < 2 { 2120 } else { 2020 });
+    let rows: String = (0..100_u32).map(row).collect();
+    format!("PUT /v1/decks/carrier-a prefix,rate (EUR),expires\n{rows}")
+}
+
 /// Returns a cluster at version 4, with limits, emergency numbers, a long retention and a deck.
 async fn configured() -> Arc<Fake> {
     let fake = Fake::populated().shared();
@@ -73,11 +80,16 @@ async fn a_destructive_effect_needs_confirmation_whichever_request_causes_it() {
         (document(&original), "resets [retention] to its defaults"),
         (document(&format!("{original}[retention]\ncdrs = '30d'")), shorter),
         (r#"PUT /v1/cdrs/retention {"cdrs": "30d"}"#.into(), shorter),
+        // The CDRs are 40 days old, and reach this age during the grace period.
+        (r#"PUT /v1/cdrs/retention {"cdrs": "40d12h"}"#.into(), "to 40d12h: about 3 CDRs"),
+        (r#"PUT /v1/cdrs/retention {"cdrs": "90min"}"#.into(), "to 1h30min: about 3 CDRs"),
         (r#"PUT /v1/cdrs/retention?confirm_within_s=60 {"cdrs": "30d"}"#.into(), shorter),
         ("PUT /v1/cdrs/retention {}".into(), "from 400d to 90d"),
         (r#"PUT /v1/config {"rollback_to": 2}"#.into(), "from 400d to 90d"),
         (r#"PUT /v1/config {"rollback_to": 3}"#.into(), "removes 100 of 100 prefixes"),
         (deck(2), "removes 98 of 100 prefixes from deck \"carrier-a\""),
+        (expired_deck(), "removes 98 of 100 prefixes from deck \"carrier-a\""),
+        (deck(2).replace("carrier-a", "a"), "restricts trunk \"a\", which a route uses, to the 2"),
         ("DELETE /v1/decks/carrier-a".into(), "removes 100 of 100 prefixes"),
         (r#"PUT /v1/limits {"class": []}"#.into(), "1 of 1 concurrent call limits: \"all\""),
         ("DELETE /v1/routes/any".into(), "removes 1 of 1 routes"),
@@ -115,6 +127,39 @@ async fn an_ordinary_change_needs_no_confirmation() {
     }
     accepted(&fake, "PUT /v1/audit/retention?retention_s=3153600000").await;
     accepted(&fake, "POST /v1/cdrs/purge?before=2020-01-01").await;
+}
+
+#[tokio::test]
+async fn switching_a_trunk_to_a_smaller_deck_needs_confirmation() {
+    let fake = configured().await;
+    accepted(&fake, &deck(2).replace("carrier-a", "small")).await;
+    let decks = "[[deck]]\nname = 'carrier-a'\ntrunks = []\n\
+        [[deck]]\nname = 'small'\ntrunks = ['carrier-a']";
+    let mut switched: toml::Table = text(&fake).parse().unwrap();
+    switched.extend(decks.parse::<toml::Table>().unwrap());
+    let problem = run(&fake, &document(&switched.to_string())).await.problem();
+    let effect = "switches trunk \"carrier-a\" to deck \"small\", which lacks 98 of 100 prefixes";
+    assert!(problem.needs_confirmation() && problem.detail.contains(effect), "{problem:?}");
+}
+
+#[tokio::test]
+async fn a_misspelled_tenant_of_a_user_or_token_is_rejected() {
+    let fake = Fake::populated().shared();
+    let lines = |tenant: &str| {
+        let user = json!({"password": "correct horse", "tenant": tenant});
+        let token = json!({"name": tenant, "role": "viewer", "tenant": tenant});
+        [format!("PUT /v1/users/{tenant}@example.com {user}"), format!("POST /v1/tokens {token}")]
+    };
+    for (tenant, meant) in [("defualt", "default"), ("acne", "acme")] {
+        for line in lines(tenant) {
+            let problem = run(&fake, &line).await.problem();
+            assert!(problem.detail.contains(&format!("did you mean \"{meant}\"?")), "{problem:?}");
+        }
+    }
+    accepted(&fake, "PUT /v1/tenants/acne {}").await;
+    for line in ["acne", "default", "globex"].into_iter().flat_map(lines) {
+        assert!(run(&fake, &line).await.status.is_success(), "{line}");
+    }
 }
 
 #[tokio::test]

@@ -42,7 +42,7 @@ pub(crate) fn retention(
     lines.extend(retention.pending.as_ref().map(|it| {
         (
             "pending",
-            format!("{} from {} UTC", human::long(it.retention_s), human::time(&it.effective_at)),
+            format!("{} from {} UTC", duration(it.retention_s), human::time(&it.effective_at)),
         )
     }));
     if let Some((warning, next_step)) = retention.warning() {
@@ -71,10 +71,14 @@ pub(crate) fn retention(
     Ok(ExitCode::SUCCESS)
 }
 
+fn duration(seconds: u64) -> String {
+    holdline_config::format_retention(seconds.saturating_mul(1_000))
+}
+
 fn period(seconds: u64) -> String {
     match seconds {
         0 => "forever".to_owned(),
-        seconds => format!("{} after the end of the call", human::long(seconds)),
+        seconds => format!("{} after the end of the call", duration(seconds)),
     }
 }
 

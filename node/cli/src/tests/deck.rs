@@ -41,7 +41,7 @@ fn the_column_mapping_is_remembered_and_config_apply_keeps_the_rates() {
         shown(&served, &[words, &[written(text).path().to_str().unwrap()]].concat())
     };
     let price = || shown(&served, &["deck", "lookup", "+4930", "--deck", "a"]);
-    with(&["deck", "apply", "a", "--column=prefix=X", "--column=rate=Y"], "X,Y\n49,0.1 €");
+    with(&["deck", "apply", "a", "--yes", "--column=prefix=X", "--column=rate=Y"], "X,Y\n49,0.1 €");
     let planned = with(&["deck", "plan", "a"], "Y;X\n0,2;49");
     assert!(planned.contains("explicit: rate") && planned.contains("1 increased"), "{planned}");
     assert!(price().ends_with("0.1000 EUR\n"), "a plan changes nothing");
@@ -62,7 +62,8 @@ fn a_trunk_has_one_deck_and_mixed_currencies_need_an_exchange_rate() {
     shown(&served, &["group", "add", "lcr", "members=a,carrier-a", "policy=least_cost"]);
     shown(&served, &["deck", "apply", "carrier-a", &sample("az-spreadsheet")]);
     let dollars = sample("us-jurisdiction");
-    let apply = |option| holdline(&["deck", "apply", "a", &dollars, option, "--url", &served.url]);
+    let apply =
+        |option| holdline(&["deck", "apply", "a", &dollars, option, "--yes", "--url", &served.url]);
     for (option, expected) in [
         ("--trunk=a", "would compare prices in USD with prices in EUR"),
         ("--trunk=carrier-a", "already has the deck \"carrier-a\""),

@@ -280,6 +280,12 @@ pub(super) fn parse_retention(text: &str) -> Result<Duration, InvalidValue> {
         })
 }
 
-pub(crate) fn format_retention(ms: u64) -> String {
-    duration::format(Duration::from_millis(ms))
+/// Formats a CDR retention in a form that is accepted as input: minutes are `min`, never `m`.
+#[must_use]
+pub fn format_retention(ms: u64) -> String {
+    let text = duration::format(Duration::from_millis(ms));
+    match text.split_once('m') {
+        Some((minutes, rest)) if !rest.starts_with('s') => format!("{minutes}min{rest}"),
+        _ => text,
+    }
 }

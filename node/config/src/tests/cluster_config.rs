@@ -358,6 +358,9 @@ fn a_retention_needs_an_unambiguous_unit_and_at_least_a_minute() {
     {
         assert_eq!(retention(time), Ok(ms), "{time}");
     }
+    for ms in [60_000, 65_250, 3_600_250, 5_400_000, 86_460_000] {
+        assert_eq!(retention(&crate::format_retention(ms)).ok(), Some(ms));
+    }
     for time in ["1m", "1M", "1h 30m"] {
         assert!(retention(time).unwrap_err().contains("could mean minutes or months"), "{time}");
     }

@@ -34,7 +34,7 @@ proptest! {
         if let Ok(table) = RateTable::decode(&mutated(&read(US).unwrap().table.encode(), edits)) {
             let rate = lookup(&table, "12052010123", TODAY);
             let _used = rate.map(|it| (it.destination(), it.tariff.price(Interstate, u32::MAX)));
-            prop_assert_eq!(table.changes(&table), RateChanges::default());
+            prop_assert_eq!(table.changes(&table, at(TODAY)), RateChanges::default());
         }
     }
 

@@ -119,8 +119,21 @@ fn the_old_price_stays_effective_until_an_announced_price_starts() {
     assert_eq!(describe(&new, "+49151", "2026-12-31T23:59"), "4915 0.0200 60/60");
     assert_eq!(describe(&new, "+49151", "2027-01-01"), "4915 0.0500 60/60");
     assert_eq!([describe(&new, "+34", TODAY), describe(&new, "+39", TODAY)], ["none", "none"]);
-    assert_eq!(old.changes(&new), RateChanges { added: 1, removed: 1, increased: 1, decreased: 1 });
+    assert_eq!(
+        old.changes(&new, at(TODAY)),
+        RateChanges { added: 1, removed: 1, increased: 1, decreased: 1 }
+    );
     assert_eq!(after(&new), new, "importing the same file again changes nothing");
+}
+
+#[test]
+fn a_prefix_whose_rate_is_not_in_effect_counts_as_removed() {
+    let old = read("code,rate\n49,0.01\n33,0.01\n34,0.01\n").unwrap().table;
+    let file = "code,rate,effective,expires\n49,0.01,2020-01-01,2120-01-01\n\
+        33,0.01,2020-01-01,2021-01-01\n34,0.01,2119-01-01,2120-01-01\n";
+    let new = read(file).unwrap().table;
+    assert_eq!(old.changes(&new, at(TODAY)), RateChanges { removed: 2, ..RateChanges::default() });
+    assert_eq!(new.changes(&new, at(TODAY)), RateChanges::default());
 }
 
 #[test]

@@ -57,6 +57,10 @@ impl ConfigApi for NodeApi {
         active.shared.domains.iter().find(|it| it.name == domain)?.tenant.clone()
     }
 
+    fn misspelled_tenant(&self, tenant: &Name) -> Option<Name> {
+        self.config.borrow().shared.misspelled_tenant(tenant)
+    }
+
     async fn change_config(
         &self,
         mut change: ConfigChange,
@@ -110,6 +114,7 @@ impl NodeApi {
             state: self.state.clone(),
             rates: Arc::clone(&self.config.borrow().rates),
             now: at,
+            utc: self.clock.utc(),
         };
         let current = history.current();
         let kept: Vec<_> =

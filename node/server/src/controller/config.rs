@@ -23,7 +23,8 @@ impl LeaderLoop {
         );
         let history = ConfigHistory::read(&self.config, &self.state);
         let (config, state) = (Arc::clone(&self.config), self.state.clone());
-        let context = ReplicaContext { config, rates: RateCache::new(state.clone()), state, now };
+        let (rates, utc) = (RateCache::new(state.clone()), self.clock.utc());
+        let context = ReplicaContext { config, rates, state, now, utc };
         let plan = move || ConfigChange::overdue_revert(&history, &context, now);
         match holdline_raft::offload(&self.tasks, plan).await {
             Ok(Ok(Some(mut set))) => {

@@ -112,7 +112,11 @@ fn a_renamed_trunk_keeps_its_active_calls_also_after_a_restart() {
         (&["a@1 x@1", "b@1 y@1"], Some("b")),
         (&["a@1 x@1", "", "x@1 a@1"], Some("a")),
         (&["a@1 b@1 x@2"], Some("a")),
-        (&["x@1"], None),
+        (&["a@1 b@1 x@2", "b@1 x@2"], Some("b")),
+        (&["a@1 b@1 x@2", "b@1 x@2", "a@1 b@1 x@2"], Some("a")),
+        (&["b@1 x@2", "b@1 c@1 x@2", "c@1 x@2"], Some("c")),
+        (&["a@1 b@1 x@1", "b@1 x@1"], None),
+        (&["x@1"], Some("x")),
         (&["b@3 x@2"], None),
     ] {
         let mut world = World::new(&limited(Some(Dimension::TrunkOut), 1));
