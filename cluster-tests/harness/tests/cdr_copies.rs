@@ -126,7 +126,12 @@ async fn loss_blocks_nothing(cluster: &mut Cluster) {
     assert!(code == Some(0) && accepted.contains("accepted the loss of CDRs from "), "{errors}");
     until("the loss is no reason any more", async || !has_reason(&admin, "cdrs_lost").await).await;
     until("the acceptance is audited", async || {
-        admin.document("/v1/audit").await.unwrap().to_string().contains("accepted the loss of CDRs")
+        admin
+            .document("/v1/audit?reverse=true")
+            .await
+            .unwrap()
+            .to_string()
+            .contains("accepted the loss of CDRs")
     })
     .await;
     let purged = admin.request("POST", "/v1/cdrs/purge?before=2100-01-01&yes=true").await.unwrap();
