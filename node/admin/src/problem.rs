@@ -170,6 +170,10 @@ impl Problem {
                 detail,
                 "nothing was changed; prepare these nodes first, or correct the configuration",
             ),
+            ClusterApiError::SectionForbidden { section, .. } if section == "emergency" => {
+                let next_step = "have an admin change the emergency numbers and emergency routes";
+                kind::Forbidden::problem(detail, next_step)
+            }
             ClusterApiError::SectionForbidden { .. } => {
                 kind::Forbidden::problem(detail, "have an admin make or confirm this change")
             }

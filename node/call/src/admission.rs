@@ -22,7 +22,7 @@ use crate::environment::Environment;
 use crate::messages::ErrorResponse;
 use crate::out_of_dialog::Caller;
 use crate::registrar::{LocatedUri, USERS};
-use crate::{CallEngine, DropReason, RejectReason, rewrite, session_timer};
+use crate::{CallEngine, DropReason, RejectReason, emergency, rewrite, session_timer};
 
 /// How many random call ids are tried before a new call is rejected. A draw collides with a
 /// probability of (number of calls) / 2^64.
@@ -83,6 +83,8 @@ impl CallEngine {
             Some(Vec::new())
         } else if let Some(target) = &call.named.target {
             Some(self.env.reached_from(request.flow, vec![target.clone()]))
+        } else if self.is_routed_emergency(now, (&call.caller, &numbers), dialled) {
+            self.by_trunks(now, request, &call.caller, &mut numbers)
         } else {
             match self.locate(now, dialled) {
                 LocatedUri::Foreign => self.by_trunks(now, request, &call.caller, &mut numbers),
@@ -156,11 +158,14 @@ impl CallEngine {
         let (routing, number) = (&self.env.routing, Routing::number(invite.from().uri));
         let asserted =
             if routing.has_rules() { rewrite::asserted_numbers(invite) } else { Vec::new() };
-        // A user name may look like a number, but number translation must not touch it.
-        let is_user = routing.has_rules() && self.registrar.tenant_of(uri).is_some();
-        let dialled_by = if is_user { Some(Rules::NONE) } else { dialled_by };
         let origin = caller.origin(now, &self.env, &number);
-        let call = InboundCall { origin, uri, asserted: &asserted, dialled_by };
+        let mut call = InboundCall { origin, uri, asserted: &asserted, dialled_by };
+        // A user name may look like a number, but number translation must not touch it. The
+        // exception is a number such as 9911 that the rules turn into an emergency number.
+        let is_user = routing.has_rules() && self.registrar.tenant_of(uri).is_some();
+        if is_user && !routing.is_emergency_call(&call) {
+            call.dialled_by = Some(Rules::NONE);
+        }
         let screened = routing.screen(&call, &mut self.steps);
         CallNumbers { caller: screened.caller.clone().unwrap_or(number), screened }
     }
@@ -271,12 +276,20 @@ impl CallEngine {
         let dialled =
             reached.or(screened.uri.as_deref()).or(message.request_uri()).unwrap_or_default();
         let called = Routing::number(dialled);
+        // Normalized, so that CDRs can be searched and rated by number.
+        let (from, mut to) = (plain(message.from().uri).into_owned(), plain(dialled).into_owned());
+        let mut emergency_throttled = false;
+        if screened.is_emergency {
+            to = emergency::without_parameters(&to);
+            let rate = self.env.emergency_rate.as_ref();
+            emergency_throttled =
+                rate.is_some_and(|it| !it.passes_limits(&caller.tenant, flow.peer.ip()));
+        }
         let mut admit = Admit {
             tenant: caller.tenant,
             trunk: caller.trunk,
-            // Normalized, so that CDRs can be searched and rated by number.
-            from: plain(message.from().uri).into_owned(),
-            to: plain(dialled).into_owned(),
+            from,
+            to,
             call_id: message.call_id().to_owned(),
             from_tag: message.from().tag.unwrap_or_default().to_owned(),
             cseq: message.cseq().number,
@@ -290,12 +303,7 @@ impl CallEngine {
                 pop: self.env.options.pop.clone(),
                 caller: calling,
                 is_emergency: screened.is_emergency,
-                emergency_throttled: screened.is_emergency
-                    && self
-                        .env
-                        .emergency_rate
-                        .as_ref()
-                        .is_some_and(|it| !it.passes_limits(flow.peer.ip())),
+                emergency_throttled,
                 called,
             },
             timer: self.env.options.session_timer,

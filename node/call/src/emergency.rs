@@ -3,18 +3,19 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use holdline_model::Millis;
+use holdline_model::{Millis, Name};
 use holdline_routing::{InboundCall, Routing};
-use holdline_sip::message::{HeaderName, Message};
+use holdline_sip::message::{HeaderName, Message, Uri};
 
 use crate::CallEngine;
+use crate::admission::CallNumbers;
 use crate::out_of_dialog::Caller;
 
 /// Bounds the rate at which emergency calls bypass limits.
 pub trait EmergencyRate: fmt::Debug + Send + Sync {
-    /// Returns whether another emergency call from `source` may bypass limits. Each invocation
-    /// counts towards the bypass rate.
-    fn passes_limits(&self, source: IpAddr) -> bool;
+    /// Returns whether another emergency call of `tenant` from `source` may bypass limits. Each
+    /// invocation counts towards the bypass rate.
+    fn passes_limits(&self, tenant: &Name, source: IpAddr) -> bool;
 }
 
 impl CallEngine {
@@ -27,4 +28,30 @@ impl CallEngine {
         // An INVITE with Replaces may go to the replaced party, whatever its Request-URI.
         self.env.routing.is_emergency_call(&call) && invite.header(HeaderName::Replaces).is_none()
     }
+
+    /// Returns whether the call to `uri` is an emergency call that has a route. It takes that route
+    /// even if a local user has the same number.
+    pub(crate) fn is_routed_emergency(
+        &self,
+        now: Millis,
+        (caller, numbers): (&Caller, &CallNumbers),
+        uri: &str,
+    ) -> bool {
+        let origin = caller.origin(now, &self.env, &numbers.caller);
+        numbers.screened.is_emergency && self.env.routing.route(uri, &origin).is_some()
+    }
+}
+
+/// Removes all parameters but `user=phone` from the URI of an emergency call. A carrier that routes
+/// by To could otherwise be sent to another number, for example with `rn`.
+pub(crate) fn without_parameters(uri: &str) -> String {
+    let is_sip = Uri::parse(uri).is_ok_and(|it| it.is_sip());
+    let Some((user, host)) = uri.split_once('@').filter(|_| is_sip) else {
+        return uri.split([';', '?']).next().unwrap_or_default().to_owned();
+    };
+    let user = user.split(';').next().unwrap_or_default();
+    let mut parts = host.split([';', '?']);
+    let host = parts.next().unwrap_or_default();
+    let is_phone = parts.any(|part| part.eq_ignore_ascii_case("user=phone"));
+    format!("{user}@{host}{}", if is_phone { ";user=phone" } else { "" })
 }

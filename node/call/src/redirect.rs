@@ -232,7 +232,9 @@ impl CallEngine {
             let target = self.env.routing.redirected_to(target, &trunk_request);
             return self.env.reached_from(flow, target.into_iter().collect());
         }
+        let is_emergency = self.is_routed_emergency(now, (caller, numbers), uri);
         match self.locate(now, uri) {
+            LocatedUri::Targets(_) | LocatedUri::Absent if is_emergency => {}
             LocatedUri::Targets(targets) if self.reaches_user(from, uri) => return targets,
             LocatedUri::Targets(_) => return Vec::new(),
             LocatedUri::Unknown if is_number(uri) => {}

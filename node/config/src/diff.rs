@@ -43,7 +43,25 @@ pub(crate) fn between(old: &str, new: &str) -> Vec<String> {
 /// Returns the top-level sections, such as `trunk` or `limits`, in which two documents differ.
 pub(crate) fn changed_sections(old: &str, new: &str) -> BTreeSet<String> {
     let [old, new] = [old, new].map(|text| text.parse::<Table>().unwrap_or_default());
-    old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key)).cloned().collect()
+    let differs = |key: &&String| *key != EMERGENCY && old.get(*key) != new.get(*key);
+    let emergency = (emergency_calls(&old) != emergency_calls(&new)).then(|| EMERGENCY.to_owned());
+    old.keys().chain(new.keys()).filter(differs).cloned().chain(emergency).collect()
+}
+
+/// The section that counts as changed if the emergency numbers or the emergency routes do.
+const EMERGENCY: &str = "emergency";
+
+/// Returns what defines emergency calls: the numbers, and the emergency routes apart from the trunks
+/// that they lead to.
+fn emergency_calls(document: &Table) -> BTreeSet<String> {
+    let numbers = document.get(EMERGENCY).and_then(|section| section.get("numbers")?.as_array());
+    let routes = document.get("route").and_then(Value::as_array).into_iter().flatten();
+    let routes = routes.filter_map(Value::as_table).filter_map(|route| {
+        route.get(EMERGENCY)?.as_bool().filter(|is_set| *is_set)?;
+        let keys = route.iter().filter(|(key, _)| !matches!(key.as_str(), "trunks" | "group"));
+        Some(format!("{:?}", keys.collect::<BTreeMap<_, _>>()))
+    });
+    numbers.into_iter().flatten().map(Value::to_string).chain(routes).collect()
 }
 
 /// Describes what `new` removes from `old`: one line for each kind of resource, and one for each

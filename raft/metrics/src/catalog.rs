@@ -194,6 +194,9 @@ declare_metrics! {
         /// Messages from a banned or rate-limited source that were accepted because they belong to
         /// an active call or an emergency call.
         source_limit_exempted_total(): Counter;
+        /// Emergency calls that exceeded the emergency rate of their source or tenant, and so were
+        /// treated like ordinary calls. `stage` is `source_limit`, `overload` or `limits`.
+        emergency_calls_throttled_total(stage): Counter;
         /// Active bans.
         bans_active(): Gauge;
         /// Bans that this node created. `reason` is `operator`, or the per-source limit that was

@@ -58,14 +58,15 @@ impl Right {
     }
 
     /// Returns the right to change a top-level section of the configuration by any means. It is
-    /// that of the section's own endpoint, or else that of the whole document.
+    /// that of the section's own endpoint, or else that of the whole document. The latter includes
+    /// `emergency`, because emergency calls override the policy of trunks.
     pub(crate) fn of_section(section: &str) -> Self {
         let path = match section {
             "route" => "/v1/routes/{name}",
             "trunk_group" => "/v1/groups/{name}",
             "barring" => "/v1/barrings/{name}",
             "deck" => "/v1/decks/{name}",
-            "limits" | "emergency" => "/v1/limits",
+            "limits" => "/v1/limits",
             _ => "/v1/config",
         };
         Self::of(&Method::PUT, path)

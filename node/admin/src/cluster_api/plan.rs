@@ -210,6 +210,7 @@ impl ConfigChange {
         if history.current() > 0 {
             effects.extend(shorter_retention(plan, context)?);
         }
+        effects.extend(new_emergency_wildcards(plan));
         let lockouts = self.source.map(|source| plan.lockouts(source, &context.pop()));
         let lockouts = lockouts.into_iter().flatten().map(|how| format!("locks you out: {how}"));
         if self.confirm_within.is_some() {
@@ -260,6 +261,20 @@ fn check_rights(role: AccessRole, sections: &BTreeSet<String>) -> Result<(), Clu
         Some(section) => Err(ClusterApiError::SectionForbidden { section: section.clone(), role }),
         None => Ok(()),
     }
+}
+
+/// Describes the wildcards that the plan adds to the emergency numbers of an active version.
+fn new_emergency_wildcards(plan: &ConfigPlan) -> Vec<String> {
+    let Some(active) = &plan.active else { return Vec::new() };
+    let old = &active.quotas.limits.emergency;
+    let added = plan.command.limits.emergency.iter().filter(|number| !old.contains(*number));
+    let describe = |prefix: &str| {
+        format!(
+            "exempts calls to all numbers that start with {prefix} from barring, limits, transit \
+             restrictions and caller ID screening, as emergency calls"
+        )
+    };
+    added.filter_map(|number| number.strip_suffix('*')).map(describe).collect()
 }
 
 /// Rejects references to names that do not exist, and returns the effects on the users and tokens

@@ -28,7 +28,7 @@ pub(crate) async fn show(State(options): State<AdminOptions>) -> Result<Json<Lim
 
 /// Replace the `[limits]` section of the configuration
 ///
-/// Buckets that keep their name keep their tokens. The emergency numbers are replaced only if the body has the key `emergency`.
+/// Buckets that keep their name keep their tokens. The emergency numbers are replaced only if the body has the key `emergency`. Only an admin may change them.
 #[utoipa::path(
     put, path = "/v1/limits", operation_id = "setLimits", tag = "limits",
     params(ConfigQuery, ConfigHeaders),

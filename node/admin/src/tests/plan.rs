@@ -92,6 +92,7 @@ async fn a_destructive_effect_needs_confirmation_whichever_request_causes_it() {
         (deck(2).replace("carrier-a", "a"), "restricts trunk \"a\", which a route uses, to the 2"),
         ("DELETE /v1/decks/carrier-a".into(), "removes 100 of 100 prefixes"),
         (r#"PUT /v1/limits {"class": []}"#.into(), "1 of 1 concurrent call limits: \"all\""),
+        (r#"PUT /v1/limits {"emergency": ["110", "112", "+*"]}"#.into(), "that start with + from"),
         ("DELETE /v1/routes/any".into(), "removes 1 of 1 routes"),
         ("DELETE /v1/domains/example.com".into(), "its 1 users can no longer register"),
         ("DELETE /v1/tenants/acme".into(), "still has 1 users and 1 tokens"),
@@ -252,6 +253,7 @@ async fn an_operator_confirms_only_changes_that_an_operator_may_make() {
         (2, r#"PUT /v1/routes/+33 {"trunks": ["a"]}"#, 200),
         (3, r#"PUT /v1/cdrs/retention {"cdrs": "30d"}"#, 403),
         (4, r#"PATCH /v1/trunks/a {"probe": true}"#, 403),
+        (5, r#"PATCH /v1/routes/+33 {"emergency": true}"#, 403),
     ] {
         let query = format!("confirm_within_s=60&yes=true&version={}", version - 1);
         accepted(&fake, &with_query(line, &query)).await;
@@ -259,6 +261,26 @@ async fn an_operator_confirms_only_changes_that_an_operator_may_make() {
         assert_eq!(send_as(&fake, &operator, request(&confirm)).await.status, status, "{line}");
         assert_eq!(fake.history().unconfirmed().is_some(), status == 403);
         accepted(&fake, &confirm).await;
+    }
+}
+
+#[tokio::test]
+async fn only_an_admin_changes_what_counts_as_an_emergency_call() {
+    let fake = Fake::populated().shared();
+    let operator = fake.access.grant("ops", Operator, None);
+    let police = r#"PUT /v1/routes/110 {"trunks": ["a"], "emergency": true, "pops": ["fra"]}"#;
+    accepted(&fake, police).await;
+    for (line, status) in [
+        (r#"PUT /v1/limits?yes=true&version=2 {"emergency": ["+*"]}"#, 403),
+        (r#"PUT /v1/limits {"emergency": ["+33123"]}"#, 403),
+        (r#"PUT /v1/routes/+33 {"trunks": ["a"], "emergency": true}"#, 403),
+        (r#"PUT /v1/routes/110 {"trunks": ["a"], "emergency": true}"#, 403),
+        (r#"PATCH /v1/routes/any {"emergency": true}"#, 403),
+        (r#"PATCH /v1/routes/110 {"trunks": ["carrier-a"]}"#, 200),
+        (r#"PUT /v1/limits {"emergency": [], "concurrent": [{"name": "a", "calls": 9}]}"#, 200),
+    ] {
+        let response = send_as(&fake, &operator, request(line)).await;
+        assert_eq!(response.status, status, "{line}: {}", response.body);
     }
 }
 

@@ -166,6 +166,20 @@ fn an_emergency_route_bypasses_full_limits_on_every_attempt_and_is_recorded() {
 }
 
 #[test]
+fn an_emergency_call_carries_no_routing_parameter_in_to() {
+    for (uri, to) in [
+        ("sip:110;rn=+49900123;npdi@192.0.2.1", "sip:110@192.0.2.1"),
+        ("sip:110@192.0.2.1;rn=+49900123;user=phone", "sip:110@192.0.2.1;user=phone"),
+        ("tel:110;RN=+49900123", "tel:110"),
+        ("urn:service:sos.fire;rn=+49900123", "urn:service:sos.fire"),
+    ] {
+        let mut world = with_emergency_route();
+        world.receive(caller(), invite_to("1", "110", SDP).replacen("sip:110@192.0.2.1", uri, 1));
+        assert_eq!(world.expect_sent("INVITE > target0").message().to().uri, to);
+    }
+}
+
+#[test]
 fn emergency_calls_have_a_bounded_reserve_above_max_calls() {
     let mut world = with_emergency_route();
     world.engine.env.options.max_calls = std::num::NonZeroUsize::MIN;

@@ -10,6 +10,7 @@ mod cancel;
 mod commit_before_send;
 mod driver;
 mod early_dialogs;
+mod emergency;
 mod failover;
 mod floods;
 mod forking;

@@ -132,7 +132,7 @@ fn an_emergency_call_to_a_sips_uri_does_not_require_tls() {
     let mut world = World::new();
     let trunks = world.engine.env.routing.trunks().to_vec();
     let mut routes = routes();
-    routes[0].emergency = true;
+    (routes[0].prefix, routes[0].emergency) = ("+1555".into(), true);
     world.engine.set_routing(Arc::new(Routing::new(trunks, routes).unwrap()));
     world.receive(caller(), invite("1").replacen("sip:", "sips:", 1));
     world.expect_sent("INVITE > target0");

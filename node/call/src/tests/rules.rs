@@ -211,7 +211,11 @@ fn caller_id_rules_exclude_no_trunk_for_112_even_if_it_is_not_configured() {
 
 #[test]
 fn a_long_number_with_an_emergency_prefix_is_still_barred() {
-    for (to, expected) in [("1100", "INVITE > target0"), ("110123456789", "607 INVITE > caller")] {
+    for (to, expected) in [
+        ("110", "INVITE > target0"),
+        ("1100", "607 INVITE > caller"),
+        ("110123456789", "607 INVITE > caller"),
+    ] {
         let mut world = ruled(|_| {});
         dial(&mut world, "030666", to, "");
         world.expect_sent(expected);

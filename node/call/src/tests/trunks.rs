@@ -101,7 +101,7 @@ fn a_call_is_rejected_with_retry_after_when_all_trunks_are_down() {
 struct Exhausted;
 
 impl EmergencyRate for Exhausted {
-    fn passes_limits(&self, _source: std::net::IpAddr) -> bool {
+    fn passes_limits(&self, _tenant: &Name, _source: std::net::IpAddr) -> bool {
         false
     }
 }

@@ -20,7 +20,7 @@ pub struct ProtectionConfig {
     pub ban_for: Duration,
     /// Sources that are never limited or banned. [`crate::SharedConfig::sources`] adds the trunks.
     pub allow: Vec<Cidr>,
-    /// The rates of emergency calls that bypass all limits: per source, and in total.
+    /// The rates of emergency calls that bypass all limits: per source, and per tenant.
     pub emergencies: (MeterRate, MeterRate),
     /// `None` disables overload control.
     pub overload: Option<OverloadOptions>,
@@ -40,8 +40,8 @@ pub(super) fn read(table: &Table<'_>) -> Option<ProtectionConfig> {
         /// The rate of emergency calls from one source that bypass bans, overload control and
         /// limits. It applies to trunks, and to users calling from a registered address.
         emergency_cps_per_source: ty::int::<u32>(1..=MAX_RATE), or(10);
-        /// The same rate for all sources together.
-        emergency_cps_total: ty::int(1..=MAX_RATE), defaults_to("10 × `emergency_cps_per_source`");
+        /// The same rate for all sources of one tenant together.
+        emergency_cps_per_tenant: ty::int(1..=MAX_RATE), defaults_to("10 × `emergency_cps_per_source`");
         /// Enables overload control: a saturated node rejects new calls with 503 to protect active
         /// calls.
         overload: ty::boolean(), or(true);
@@ -55,9 +55,11 @@ pub(super) fn read(table: &Table<'_>) -> Option<ProtectionConfig> {
         /// twice as long.
         overload_retry_after_ms: ty::int::<u32>(1_000..=600_000), or(2_000);
     }
-    let (per_source, total) =
-        (emergency_cps_per_source, emergency_cps_total.unwrap_or(emergency_cps_per_source * 10));
-    table.ordered(("emergency_cps_per_source", per_source), ("emergency_cps_total", total));
+    let (per_source, total) = (
+        emergency_cps_per_source,
+        emergency_cps_per_tenant.unwrap_or(emergency_cps_per_source * 10),
+    );
+    table.ordered(("emergency_cps_per_source", per_source), ("emergency_cps_per_tenant", total));
     targets.queue_target_ns = overload_queue_ms * NS_PER_MS;
     targets.lag_target_ns = overload_lag_ms * NS_PER_MS;
     targets.commit_target_ns = overload_commit_ms * NS_PER_MS;

@@ -33,8 +33,8 @@ pub(super) fn read(
         strip: ty::int(0..=64), or(0);
         /// Among matching routes with the same prefix, the lowest value wins.
         priority: ty::int(0..=65_535), or(1);
-        /// Treat these calls as emergency calls: they are never barred or limited, and trunks that are down are
-        /// tried too.
+        /// Treat a call to exactly `prefix` as an emergency call: it is never barred or limited, and
+        /// trunks that are down are tried too. For longer numbers, add a wildcard to `[emergency]`.
         emergency: ty::boolean(), or(false);
     }
     let when = rules::read_conditions(table, origins);

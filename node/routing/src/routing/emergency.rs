@@ -15,7 +15,8 @@ impl Routing {
     }
 
     /// Returns whether a call to `uri`, as it is after the inbound rules, is an emergency call: one
-    /// to `urn:service:sos`, 112, 911 or a configured number, or over an emergency route.
+    /// to `urn:service:sos`, 112, 911 or a configured number, or to exactly the prefix of an
+    /// emergency route.
     #[must_use]
     pub fn is_emergency(&self, uri: &str, origin: &CallOrigin<'_>) -> bool {
         self.is_emergency_by(uri, |number| {
@@ -24,13 +25,11 @@ impl Routing {
     }
 
     /// Returns whether `uri` is an emergency number for some caller. This is for screening messages
-    /// before their sender is known, so it ignores inbound rules and route conditions. It also
-    /// ignores a route without a prefix, which would match every number.
+    /// before their sender is known, so it ignores inbound rules and route conditions.
     #[must_use]
     pub fn is_emergency_number(&self, uri: &str) -> bool {
         self.is_emergency_by(uri, |number| {
-            let mut routes = self.routes_of(number).map(|it| &it.route);
-            routes.any(|route| !route.prefix.is_empty() && route.is_emergency(number))
+            self.routes_of(number).any(|it| it.route.is_emergency(number))
         })
     }
 
@@ -57,13 +56,14 @@ impl Routing {
 }
 
 impl Route {
-    pub(super) fn is_emergency(&self, number: &str) -> bool {
-        self.emergency && covers(&self.prefix, number)
+    /// Longer numbers also take the route, but as ordinary calls.
+    fn is_emergency(&self, number: &str) -> bool {
+        self.emergency && !number.is_empty() && number == self.prefix
     }
 }
 
-/// Returns whether an emergency prefix applies to `number`. 911 is also a prefix of 911123456789, but
-/// a carrier would deliver that as an ordinary call to Delhi.
+/// Returns whether the pattern `prefix*` applies to `number`. 911 is also a prefix of 911123456789,
+/// but a carrier would deliver that as an ordinary call to Delhi.
 fn covers(prefix: &str, number: &str) -> bool {
     let is_short_code = (1..=SHORT_CODE_DIGITS).contains(&prefix.len()) && !prefix.starts_with('+');
     number.starts_with(prefix) && !(is_short_code && number.len() >= FULL_NUMBER_DIGITS)

@@ -17,7 +17,7 @@ pub struct Route {
     pub group: Option<Name>,
     /// Number of leading characters to remove from the number.
     pub strip: usize,
-    /// Makes matching calls emergency calls.
+    /// Makes a call to exactly `prefix` an emergency call.
     pub emergency: bool,
     /// Distinguishes routes that have the same prefix.
     pub name: Option<Name>,

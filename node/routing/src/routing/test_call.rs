@@ -14,7 +14,7 @@ impl Routing {
     pub fn may_be_emergency(&self, number: &str) -> bool {
         number.trim_start_matches('+').len() < 7
             || self.is_emergency_number(&format!("tel:{number}"))
-            || self.routes_of(number).any(|it| it.route.is_emergency(number))
+            || self.routes_of(number).any(|it| it.route.emergency)
     }
 
     /// Routes every number to the group `name`. The group's own routes and their rules still apply

@@ -1,81 +1,99 @@
 //! The emergency bypass: which emergency calls are exempt from per-source rate limits, bans,
 //! overload control and call limits.
 //!
-//! Only calls from trunks and registered users are exempt, up to a rate per source and a total
-//! rate. Calls above those rates are treated like any other call.
+//! Only calls from trunks and registered users are exempt, up to a rate per source and a rate per
+//! tenant. Calls above those rates are treated like any other call.
+//!
+//! Invariant: no meter is shared between tenants, so one cannot use up the rate of another.
 //!
 //! An attacker can forge a datagram with an emergency number, a user's name and that user's
 //! address. A request from an unverified source therefore does not count against these rates. It
 //! only receives a digest challenge.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
-use holdline_guard::{
-    HashSeed, Meter, MeterRate, SourceLimitOptions, SourceLimiter, SourceVerdict, Traffic,
-};
-use holdline_model::{Aor, Millis};
+use holdline_guard::{Meter, MeterRate};
+use holdline_model::{Aor, Millis, Name};
 use holdline_sip::message::Uri;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
 
 /// Looks up where users are registered.
 pub(crate) trait RegisteredSources: fmt::Debug + Send + Sync {
-    /// Returns whether `user` has a live binding at `source`.
-    fn is_at(&self, now: Millis, user: &Aor, source: IpAddr) -> bool;
+    /// Returns the tenant of `user`, if the user has a live binding at `source`.
+    fn tenant_at(&self, now: Millis, user: &Aor, source: IpAddr) -> Option<Name>;
 }
 
 impl RegisteredSources for StateReader {
-    fn is_at(&self, now: Millis, user: &Aor, source: IpAddr) -> bool {
+    fn tenant_at(&self, now: Millis, user: &Aor, source: IpAddr) -> Option<Name> {
         // A read error counts as not registered.
-        let known = self.location(user).ok().flatten();
-        known.is_some_and(|known| {
-            known.live(now).any(|binding| binding.flow.peer.ip().to_canonical() == source)
-        })
+        let known = self.location(user).ok()??;
+        if !known.live(now).any(|binding| binding.flow.peer.ip().to_canonical() == source) {
+            return None;
+        }
+        Some(self.user(user).ok()??.tenant)
     }
 }
 
 impl dyn RegisteredSources {
-    /// Returns whether the user named by the URI `from` is registered at `source`.
-    pub(super) fn is_registered(&self, now: Millis, from: &str, source: IpAddr) -> bool {
-        let uri = Uri::parse(from).ok().filter(Uri::is_sip);
-        let user = uri.and_then(|uri| Aor::new(uri.user?, uri.host).ok());
-        user.is_some_and(|user| self.is_at(now, &user, source.to_canonical()))
+    /// Returns the tenant of the user named by the URI `from`, if it is registered at `source`.
+    pub(super) fn tenant_of(&self, now: Millis, from: &str, source: IpAddr) -> Option<Name> {
+        let uri = Uri::parse(from).ok().filter(Uri::is_sip)?;
+        self.tenant_at(now, &Aor::new(uri.user?, uri.host).ok()?, source.to_canonical())
     }
 }
 
-/// Limits the rate of emergency calls, per source and in total.
-#[derive(Debug)]
-pub(crate) struct EmergencyLimiter {
-    /// The per-source limiter, the total meter and the total rate.
-    taken: Mutex<(SourceLimiter, Meter, MeterRate)>,
+/// Limits the rate of each tenant's emergency calls, per source and in total.
+#[derive(Debug, Default)]
+pub(crate) struct EmergencyLimiter(Mutex<Meters>);
+
+/// Only a call that passes adds a source, and idle meters are removed, so the rates bound the size.
+#[derive(Debug, Default)]
+struct Meters {
+    tenants: BTreeMap<Name, Meter>,
+    sources: BTreeMap<(Name, IpAddr), Meter>,
+    sweeps: Meter,
 }
 
 impl EmergencyLimiter {
-    pub(super) fn new((each, all): (MeterRate, MeterRate), seed: HashSeed) -> Self {
-        let options = SourceLimitOptions {
-            packets: Some(each),
-            untracked: Some(each),
-            ban_after: None,
-            sources: SOURCES,
-            ..SourceLimitOptions::default()
-        };
-        Self { taken: Mutex::new((SourceLimiter::new(options, seed), Meter::default(), all)) }
+    pub(super) fn reset(&self) {
+        *self.0.lock() = Meters::default();
     }
 
-    pub(super) fn replace(&self, other: Self) {
-        let other = other.taken.into_inner();
-        *self.taken.lock() = other;
-    }
-
-    /// Counts one call. Returns false if it exceeds the per-source or total rate.
-    pub(super) fn take(&self, now_ns: u64, source: IpAddr) -> bool {
-        let mut taken = self.taken.lock();
-        let (each, all, rate) = &mut *taken;
-        each.datagram(now_ns, source, Traffic::Other) == SourceVerdict::Pass
-            && all.take(now_ns, *rate)
+    /// Counts one call. Returns false if it exceeds the rate per source or per tenant.
+    pub(super) fn take(
+        &self,
+        now_ns: u64,
+        (per_source, per_tenant): (MeterRate, MeterRate),
+        tenant: &Name,
+        source: IpAddr,
+    ) -> bool {
+        let mut meters = self.0.lock();
+        let Meters { tenants, sources, sweeps } = &mut *meters;
+        if sweeps.take(now_ns, SWEEP_RATE) {
+            tenants.retain(|_, meter| !meter.is_idle(now_ns));
+            sources.retain(|_, meter| !meter.is_idle(now_ns));
+        }
+        let key = (tenant.clone(), source.to_canonical());
+        let mut of_source = sources.get(&key).copied().unwrap_or_default();
+        let passes = of_source.take(now_ns, per_source)
+            && tenants.entry(tenant.clone()).or_default().take(now_ns, per_tenant);
+        if passes {
+            sources.insert(key, of_source);
+        }
+        passes
     }
 }
 
-/// The maximum number of sources tracked.
-const SOURCES: usize = 4_096;
+const SWEEP_RATE: MeterRate = MeterRate::new(1, 1);
+
+/// What an emergency call bypasses. Each stage has its own meters.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Bypass {
+    /// Bans and per-source rate limits.
+    Screen,
+    Overload,
+    Limits,
+}

@@ -43,13 +43,13 @@ use std::sync::{Arc, OnceLock};
 use allowances::Allowances;
 use arc_swap::ArcSwap;
 use ban_sync::BanEvent;
-use emergency::{EmergencyLimiter, RegisteredSources};
+use emergency::{Bypass, EmergencyLimiter, RegisteredSources};
 use holdline_config::ProtectionConfig;
 use holdline_guard::{
     AdmissionGate, Bans, CidrSet, GateClosed, HashSeed, Meter, MeterRate, MinDelays, OverloadState,
     SourceVerdict,
 };
-use holdline_model::{Cidr, IdentifierKey, NodeId};
+use holdline_model::{Cidr, IdentifierKey, Name, NodeId};
 use holdline_routing::Routing;
 use holdline_sip::digest::NonceKey;
 use holdline_storage::{StateError, StateReader};
@@ -79,6 +79,8 @@ pub(crate) struct Protection {
     pub(crate) routing: ArcSwap<Routing>,
     /// The emergency rates for bypassing, in order: the screen, overload control and call limits.
     emergency_bypass: [EmergencyLimiter; 3],
+    /// Limits how often an emergency call above those rates is logged.
+    throttle_logs: Mutex<Meter>,
     /// Limits how many otherwise dropped emergency calls are parsed to identify the caller.
     inspections: Mutex<Meter>,
     /// Limits emergency calls that claim to be from a registered user but are unverified, and so
@@ -119,9 +121,9 @@ impl Protection {
             allow: ArcSwap::from_pointee(allow),
             routing: ArcSwap::default(),
             inspections: Mutex::default(),
-            challenged: EmergencyLimiter::new(CHALLENGE_RATES, HashSeed::new(!seed)),
-            emergency_bypass: [1, 2, 3]
-                .map(|n| EmergencyLimiter::new(config.emergencies, HashSeed::new(seed ^ n))),
+            challenged: EmergencyLimiter::default(),
+            emergency_bypass: Default::default(),
+            throttle_logs: Mutex::default(),
             registered: OnceLock::new(),
             identifier_key: OnceLock::new(),
             dropped: AtomicU64::new(0),
@@ -139,16 +141,41 @@ impl Protection {
     }
 
     /// Passes a new call through overload control. The error carries the Retry-After for its 503.
-    /// Set `is_emergency` only if the caller is a trunk or a user registered at `source`; credentials
-    /// are checked later.
-    pub(crate) fn enter(&self, source: IpAddr, is_emergency: bool) -> Result<(), GateClosed> {
-        let [_, gate, _] = &self.emergency_bypass;
-        let emergency = is_emergency && gate.take(self.clock.elapsed_ns(), source);
-        let entered = self.gate.enter(self.clock.elapsed_ns(), emergency);
+    /// `emergency` is the tenant of an emergency call. Set it only if the caller is a trunk or a user
+    /// registered at `source`; credentials are checked later.
+    pub(crate) fn enter(&self, source: IpAddr, emergency: Option<&Name>) -> Result<(), GateClosed> {
+        let bypasses = emergency.is_some_and(|it| self.may_bypass(Bypass::Overload, it, source));
+        let entered = self.gate.enter(self.clock.elapsed_ns(), bypasses);
         if entered.is_err() {
             holdline_metrics::overload_calls_rejected_total().increment(1);
         }
         entered
+    }
+
+    /// Counts an emergency call. Returns false if it exceeds its rate and is treated as ordinary.
+    fn may_bypass(&self, bypass: Bypass, tenant: &Name, source: IpAddr) -> bool {
+        let [screen, overload, limits] = &self.emergency_bypass;
+        let (limiter, stage) = match bypass {
+            Bypass::Screen => (screen, "source_limit"),
+            Bypass::Overload => (overload, "overload"),
+            Bypass::Limits => (limits, "limits"),
+        };
+        let now_ns = self.clock.elapsed_ns();
+        if limiter.take(now_ns, self.config.load().emergencies, tenant, source) {
+            return true;
+        }
+        holdline_metrics::emergency_calls_throttled_total(stage).increment(1);
+        if self.throttle_logs.lock().take(now_ns, THROTTLE_LOG_RATE) {
+            tracing::warn!(
+                event = "emergency.throttled",
+                %tenant,
+                %source,
+                stage,
+                "emergency calls above protection.emergency_cps_per_source or \
+                 emergency_cps_per_tenant are limited like ordinary calls"
+            );
+        }
+        false
     }
 
     /// Loads the classes of the active limits.
@@ -173,19 +200,13 @@ impl Protection {
             *self.source_limiters.lock() = source_limiters;
         }
         if before.emergencies != config.emergencies {
-            for (ceiling, n) in self.emergency_bypass.iter().zip(1..) {
-                ceiling.replace(EmergencyLimiter::new(
-                    config.emergencies,
-                    HashSeed::new(self.seed ^ n),
-                ));
-            }
+            self.emergency_bypass.iter().for_each(EmergencyLimiter::reset);
         }
     }
 
-    /// Returns whether the user in `from` is registered at `source`.
-    pub(crate) fn is_registered(&self, from: &str, source: IpAddr) -> bool {
-        let registered = self.registered.get();
-        registered.is_some_and(|known| known.is_registered(self.clock.now(), from, source))
+    /// Returns the tenant of the user in `from`, if that user is registered at `source`.
+    pub(crate) fn registered_tenant(&self, from: &str, source: IpAddr) -> Option<Name> {
+        self.registered.get()?.tenant_of(self.clock.now(), from, source)
     }
 
     /// Returns whether another emergency call may be parsed to identify its caller.
@@ -236,18 +257,19 @@ pub(crate) const MAX_BANS: usize = 128;
 /// CPU core.
 const INSPECTION_RATE: MeterRate = MeterRate::new(10_000, 2_000);
 
-/// The rates of challenges to unverified emergency calls, per source and in total. They match the
+/// The rates of challenges to unverified emergency calls, per source and per tenant. They match the
 /// ordinary limits, because a challenge goes to an address that may be forged.
 const CHALLENGE_RATES: (MeterRate, MeterRate) =
     (MeterRate::new(200, 600), MeterRate::new(2_000, 4_000));
+
+const THROTTLE_LOG_RATE: MeterRate = MeterRate::per_minute(6, 3);
 
 /// The capacity of the ban task's queue.
 const BAN_EVENT_QUEUE: usize = 1024;
 
 /// The call engine uses this when it routes a call.
 impl holdline_call::EmergencyRate for Protection {
-    fn passes_limits(&self, source: IpAddr) -> bool {
-        let [_, _, limits] = &self.emergency_bypass;
-        limits.take(self.clock.elapsed_ns(), source)
+    fn passes_limits(&self, tenant: &Name, source: IpAddr) -> bool {
+        self.may_bypass(Bypass::Limits, tenant, source)
     }
 }

@@ -66,8 +66,13 @@ fn passes(protection: &Protection, number: &str) -> bool {
 struct AllRegistered;
 
 impl emergency::RegisteredSources for AllRegistered {
-    fn is_at(&self, _now: Millis, _user: &holdline_model::Aor, _source: IpAddr) -> bool {
-        true
+    fn tenant_at(
+        &self,
+        _now: Millis,
+        _user: &holdline_model::Aor,
+        _source: IpAddr,
+    ) -> Option<Name> {
+        Some("acme".into())
     }
 }
 

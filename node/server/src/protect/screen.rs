@@ -107,10 +107,14 @@ impl DatagramScreen<'_> {
             return false;
         }
         let Ok(call) = Message::parse(bytes.clone()) else { return false };
-        let [screen, _, _] = &protection.emergency_bypass;
-        let is_at_source = || is_verified || protection.nonces.verifies_source(*now, source, &call);
-        let passes = protection.is_registered(call.from().uri, source)
-            && if is_at_source() { screen } else { &protection.challenged }.take(*now_ns, source);
+        let Some(tenant) = protection.registered_tenant(call.from().uri, source) else {
+            return false;
+        };
+        let passes = if is_verified || protection.nonces.verifies_source(*now, source, &call) {
+            protection.may_bypass(super::Bypass::Screen, &tenant, source)
+        } else {
+            protection.challenged.take(*now_ns, super::CHALLENGE_RATES, &tenant, source)
+        };
         if passes {
             holdline_metrics::source_limit_exempted_total().increment(1);
         }

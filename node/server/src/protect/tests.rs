@@ -47,8 +47,9 @@ fn protection() -> (Arc<Protection>, mpsc::Receiver<BanEvent>) {
 struct At(&'static str, &'static str);
 
 impl emergency::RegisteredSources for At {
-    fn is_at(&self, _now: Millis, user: &Aor, source: IpAddr) -> bool {
-        (user.as_str(), source.to_string().as_str()) == (self.0, self.1)
+    fn tenant_at(&self, _now: Millis, user: &Aor, source: IpAddr) -> Option<Name> {
+        let is_at = (user.as_str(), source.to_string().as_str()) == (self.0, self.1);
+        is_at.then(|| "acme".into())
     }
 }
 
@@ -288,7 +289,8 @@ async fn bans_are_gossiped_and_recovered_after_a_restart() {
 fn the_gate_limits_new_calls_and_emergency_calls_have_their_own_ceilings() {
     let (protection, _events) = protection();
     let enters = |source: u8, is_emergency: bool| {
-        let enter = |_: &u8| protection.enter([192, 0, 2, source].into(), is_emergency).is_ok();
+        let tenant = is_emergency.then(|| Name::from("acme"));
+        let enter = |_: &u8| protection.enter([192, 0, 2, source].into(), tenant.as_ref()).is_ok();
         (0..100).filter(enter).count()
     };
     assert_eq!(enters(1, false), 100);
@@ -296,4 +298,16 @@ fn the_gate_limits_new_calls_and_emergency_calls_have_their_own_ceilings() {
     let passed = enters(1, false);
     assert!(passed <= 3, "{passed}");
     assert_eq!([1, 2, 3].map(|source| enters(source, true)), [3, 2, 0]);
+}
+
+#[test]
+fn one_tenant_cannot_use_up_the_emergency_rate_of_another() {
+    use holdline_call::EmergencyRate as _;
+    let (protection, _events) = protection();
+    let passed = |tenant: &str, sources: u8| {
+        let calls = (0..100).map(|call: u8| IpAddr::from([192, 0, 2, call % sources]));
+        calls.filter(|source| protection.passes_limits(&tenant.into(), *source)).count()
+    };
+    assert_eq!(passed("flooding", 16), 5, "the rate per tenant");
+    assert_eq!(passed("other", 1), 3, "the rate per source, at an address that both use");
 }

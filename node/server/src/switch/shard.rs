@@ -460,9 +460,11 @@ impl Shard {
         let Input::Sip { flow, .. } = input else { return None };
         let source = flow.peer.ip();
         let is_known = || {
-            self.parts.engine.trunk(*flow).is_some() || protection.is_registered(call.from, source)
+            self.parts.engine.trunk(*flow).is_some()
+                || protection.registered_tenant(call.from, source).is_some()
         };
-        let closed = protection.enter(source, call.is_emergency && is_known()).err()?;
+        let emergency = (call.is_emergency && is_known()).then_some(&call.tenant);
+        let closed = protection.enter(source, emergency).err()?;
         Some(Duration::from_secs(closed.retry_after_s.into()))
     }
 

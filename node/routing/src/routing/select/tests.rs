@@ -219,11 +219,9 @@ fn calls_from_a_trunk_use_only_its_own_and_its_transit_tenants() {
     assert_eq!(chosen(&from("other", &["third", "acme"]), "sip:1@h"), "a b spare");
     assert_eq!(chosen(&from("other", &["*"]), "sip:1@h"), "a b spare");
     assert_eq!(chosen(&from("other", &[]), "sip:112@h"), "a b spare", "emergency call");
-    assert_eq!(
-        chosen(&from("other", &[]), "sip:1122@h"),
-        "a b spare",
-        "emergency call with a mistyped digit"
-    );
+    for longer in ["sip:1122@h", "sip:112234567@h", "sip:112*00900@h"] {
+        assert_eq!(chosen(&from("other", &[]), longer), "no transit", "{longer}");
+    }
     assert_eq!(chosen(&from("other", &[]), "sip:112123456789@h"), "no transit");
 }
 
