@@ -306,6 +306,11 @@ impl RaftHandle {
         founding.store(cluster).await.map_err(storage)?;
         if holding == Holding::Nothing {
             self.shared.raft.initialize(founding.members.clone()).await.map_err(storage)?;
+            // openraft responds before the entry is synced. It saves its first vote after the entry.
+            let mut votes = self.shared.raft.watch_vote_progress();
+            let synced =
+                votes.wait_until(|vote| vote.as_ref().is_some_and(|it| it.leader_id.term > 0));
+            synced.await.map_err(storage)?;
         }
         // The invited nodes adopt the ID as soon as they see it, so it is published last.
         founding.publish(cluster);
