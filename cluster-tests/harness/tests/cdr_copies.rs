@@ -137,3 +137,36 @@ async fn loss_blocks_nothing(cluster: &mut Cluster) {
     let purged = admin.request("POST", "/v1/cdrs/purge?before=2100-01-01&yes=true").await.unwrap();
     assert!(purged.body.contains(&format!(":{kept}}}")), "{}", purged.body);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_survivor_that_is_still_backfilling_is_saved_and_restored() {
+    let mut cluster = start(20_000).await;
+    rebuild(&mut cluster, 1).await;
+    let [key, file, config] = ["key", "backup", "node-1.toml"].map(|it| cluster.dir().join(it));
+    std::fs::write(&key, "ab".repeat(32)).unwrap();
+    std::fs::set_permissions(&key, Permissions::from_mode(0o600)).unwrap();
+    let [key, file, config] = [&key, &file, &config].map(|it| it.to_str().unwrap());
+    let time_file = cluster.node(1).unwrap().data_dir.join("TIME");
+    until("node 1 has saved the time", async || time_file.exists()).await;
+    for id in [2, 3] {
+        cluster.wipe(id).unwrap();
+    }
+    cluster.kill(1).unwrap();
+    cluster.restart(1).unwrap();
+    let admin = cluster.admin(1);
+    until("node 1 responds", async || !health(&admin).await.is_null()).await;
+    let (code, _, errors) =
+        run(&cluster, &["snapshot", "save", file, "--key-file", key, "--stale"]);
+    assert!(code == Some(0) && errors.contains("the backup lacks CDRs from "), "{errors}");
+
+    cluster.wipe(1).unwrap();
+    let restore = ["snapshot", "restore", file, "--key-file", key, "--config", config];
+    let output = cluster.command().args(restore).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    cluster.start_all().await.unwrap();
+    let admin = cluster.admin(1);
+    until("the loss is reported", async || has_reason(&admin, "cdrs_lost").await).await;
+    let (code, _, errors) = run(&cluster, &["cdr", "export"]);
+    assert!(code == Some(6) && errors.contains("are lost"), "{code:?}: {errors}");
+    cluster.pass().unwrap();
+}

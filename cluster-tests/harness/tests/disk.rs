@@ -370,3 +370,18 @@ async fn follower_with_a_hung_disk_loses_its_slots_but_no_call() {
 async fn leader_with_a_hung_disk_loses_its_slots_but_no_call() {
     hang(true).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_stops_when_its_data_directory_is_emptied_and_rejoins_after_a_restart() {
+    let mut stage = Stage::open(&options(), 1).await.unwrap();
+    let node = stage.cluster.node(1).unwrap();
+    for entry in fs::read_dir(&node.data_dir).unwrap().collect::<Vec<_>>() {
+        let path = entry.unwrap().path();
+        fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)).unwrap();
+    }
+    assert!(!node.wait_exit(Duration::from_secs(5)).await.unwrap().success());
+    wait_log(&mut stage, "the data directory was emptied, replaced or unmounted").await;
+    stage.cluster.restart(1).unwrap();
+    stage.cluster.wait_healthy(LIMIT).await.unwrap();
+    stage.cluster.pass().unwrap();
+}

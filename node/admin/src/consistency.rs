@@ -12,6 +12,10 @@ use axum::response::{IntoResponse, Response};
 use super::problem::kind::{BadRequest, Unavailable};
 use super::{AdminOptions, Problem};
 
+/// The request extension that marks a stale read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StaleRead;
+
 /// Middleware that enforces the requested consistency.
 pub(super) async fn check(
     State(options): State<AdminOptions>,
@@ -37,6 +41,7 @@ pub(super) async fn check(
     }
     // Read before the handler runs, so that it is an upper bound on the age of the response.
     let age = options.api.state_age_ms();
+    request.extensions_mut().insert(StaleRead);
     let mut response = next.run(request).await;
     let age = age.map_or_else(|| "unknown".to_owned(), |ms| ms.to_string());
     if let Ok(age) = HeaderValue::from_str(&age) {

@@ -7,7 +7,8 @@
 //!
 //! A CDR's ID is its log index. Restores of the same backup cannot know of each other, so the new
 //! log starts at an index that is derived from the time, and that grows faster than any log. The
-//! indexes from there on are the cluster's *generation*.
+//! indexes from there on are the cluster's *generation*. If a wrong clock has put the backup's
+//! indexes ahead of the time, the new log starts above them by the age of the backup.
 //!
 //! Calls that were active in the backup are ended as of the backup time, because their fate since
 //! then is unknown. Each gets a CDR, but no BYE is sent. Tombstones are removed.
@@ -15,7 +16,8 @@
 //! Invariants:
 //! - No call is billed beyond the time of the backup.
 //! - The retention purges nothing until an administrator resumes it.
-//! - New CDR IDs are higher than those in the backup, and than those of every earlier restore.
+//! - New CDR IDs are higher than those in the backup, and than those of every earlier restore
+//!   (of the same backup, if its indexes are ahead of the time).
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -24,9 +26,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdline_apply::{LogPosition, apply};
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, CdrRetention, ClockReading, ClusterId, ClusterRecord,
-    Command, ConfigVersion, Disposition, End, EndReason, Fail, GroupId, HangupBy, Millis, NodeId,
-    NodeRole, OwnerSpan, Phase, Reply, SlotRecord, State as _, Sweep, TransferReason, limits,
+    CallChange, CallCommand, CallRecord, CdrRange, CdrRetention, ClockReading, ClusterId,
+    ClusterRecord, Command, ConfigVersion, Disposition, End, EndReason, Fail, GroupId, HangupBy,
+    LostCdrs, Millis, NodeId, NodeRole, OwnerSpan, Phase, Reply, SlotRecord, State as _, Sweep,
+    TransferReason, limits,
 };
 use holdline_storage::{Engine, LogOptions, LogStore, SnapshotStore, StateBatch, StateStore};
 use openraft::Membership;
@@ -53,6 +56,10 @@ pub struct Restore<'a> {
     pub at: ClockReading,
     /// The current time, which determines the generation.
     pub now: Millis,
+    /// Whether `now` is correct even if it is earlier than `at`.
+    pub trust_clock: bool,
+    /// The CDRs that the backup lacks.
+    pub lost_cdrs: &'a [CdrRange],
 }
 
 /// The result of a restore.
@@ -80,6 +87,11 @@ pub enum RestoreError {
          then restore again"
     )]
     Clock(&'static str),
+    #[error(
+        "this host's clock is earlier than the time of the backup, so the new CDR IDs might not be \
+         unique: set the clock (NTP), or pass --trust-clock if the backup's date is the wrong one"
+    )]
+    FutureBackup,
     #[error("cannot end call {call} from the backup: {reply:?}")]
     Call { call: holdline_model::CallId, reply: Reply },
 }
@@ -94,13 +106,21 @@ impl Restore<'_> {
             .map_err(storage)?;
         let applied = store.applied().ok_or(RestoreError::NotFormed)?;
         let applied: LogId = from_bytes(&applied).map_err(storage)?;
-        let formed_at = formation_time(self.now, self.at.utc(), applied.index)?;
+        let formed_at = formation_time(self.now, self.at.utc(), applied.index, self.trust_clock)?;
         let first = LogId::new(applied.leader_id, first_index_at(formed_at));
         let mut batch = store.batch();
         let cluster = batch.cluster().map_err(storage)?.ok_or(RestoreError::NotFormed)?;
         self.take_members(&mut batch, ClusterRecord { formed_at, ..cluster })?;
         self.configs.iter().try_for_each(|config| batch.put_config(config)).map_err(storage)?;
-        let retention = batch.cdr_retention().map_err(storage)?;
+        let mut retention = batch.cdr_retention().map_err(storage)?;
+        let gaps = CdrRange::subtract(self.lost_cdrs, retention.lost_ranges());
+        let at = self.at.utc();
+        retention.lost.extend(gaps.into_iter().map(|range| LostCdrs {
+            range,
+            at,
+            accepted: false,
+        }));
+        retention.lost.sort_by_key(|lost| lost.range.from);
         batch.put_cdr_retention(&CdrRetention { is_paused: true, ..retention }).map_err(storage)?;
         let slots_reassigned = self.reassign_slots(&mut batch)?;
         commit(batch, &applied)?;
@@ -274,17 +294,30 @@ impl RaftHandle {
     }
 }
 
-/// Returns the time at which the restored cluster counts as formed: `now`, unless the backup's
-/// applied index is slightly ahead of it.
-fn formation_time(now: Millis, saved_at: Millis, applied: u64) -> Result<Millis, RestoreError> {
+/// Returns the time at which the restored cluster counts as formed. That is `now`, plus however far
+/// the backup's applied index was ahead of the time, so a later restore always starts higher.
+fn formation_time(
+    now: Millis,
+    saved_at: Millis,
+    applied: u64,
+    trust_clock: bool,
+) -> Result<Millis, RestoreError> {
     let earliest = EPOCH_MS + applied / INDEXES_PER_MS + 1;
-    if now.0.saturating_add(crate::millis::whole(CLOCK_LIMIT)) < earliest.max(saved_at.0) {
-        return Err(RestoreError::Clock("earlier than the time of the backup"));
-    }
-    if first_index_at(now) >= MAX_FIRST_INDEX {
+    let age = if now.0.saturating_add(crate::millis::whole(CLOCK_LIMIT)) >= saved_at.0 {
+        now.0.saturating_sub(saved_at.0)
+    } else if !trust_clock {
+        return Err(RestoreError::FutureBackup);
+    } else if earliest > now.0 {
+        // The age is unknown, so use another number that grows with the time.
+        now.0 % YEAR_MS
+    } else {
+        0
+    };
+    let formed_at = Millis(now.0.max(earliest.saturating_add(age)));
+    if first_index_at(formed_at) >= MAX_FIRST_INDEX {
         return Err(RestoreError::Clock("decades ahead"));
     }
-    Ok(Millis(now.0.max(earliest)))
+    Ok(formed_at)
 }
 
 /// Returns the first log index of a cluster that was restored at `time`.
@@ -294,6 +327,7 @@ const fn first_index_at(time: Millis) -> u64 {
 
 /// 2020-01-01, in Unix milliseconds.
 const EPOCH_MS: u64 = 1_577_836_800_000;
+const YEAR_MS: u64 = 365 * 86_400_000;
 /// 100,000 log entries per second, far more than a cluster sustains: an entry is a whole batch.
 const INDEXES_PER_MS: u64 = 100;
 /// The CDR index stores 48 bits of a log index. This limit is reached in the year 2107.
@@ -315,15 +349,31 @@ mod tests {
     fn a_restore_starts_above_the_backup_and_above_every_earlier_restore() {
         let saved_at = Millis(1_800_000_000_000);
         let first = |after_ms: u64, applied| {
-            formation_time(Millis(saved_at.0 + after_ms), saved_at, applied).map(first_index_at)
+            formation_time(Millis(saved_at.0 + after_ms), saved_at, applied, false)
+                .map(first_index_at)
         };
         let earlier = first(1_000, 4_711).unwrap();
         // The earlier restore has run for a minute, at 50,000 entries per second.
         assert!(first(61_000, 4_711).unwrap() > earlier + 60 * 50_000);
         assert!(first(0, earlier).unwrap() > earlier, "a clock that is one second behind");
-        assert!(matches!(first(0, earlier + 1_000_000), Err(RestoreError::Clock(_))));
         assert!(matches!(first(100 * 365 * 86_400_000, 4_711), Err(RestoreError::Clock(_))));
-        let behind = formation_time(Millis(saved_at.0 - 60_000), saved_at, 4_711);
-        assert!(matches!(behind, Err(RestoreError::Clock(_))));
+        let behind = formation_time(Millis(saved_at.0 - 60_000), saved_at, 4_711, false);
+        assert!(matches!(behind, Err(RestoreError::FutureBackup)));
+    }
+
+    #[test]
+    fn a_backup_from_a_clock_that_was_ahead_is_restored_with_higher_and_distinct_indexes() {
+        let (today, next_year) = (1_800_000_000_000, 1_800_000_000_000 + YEAR_MS);
+        let ahead = first_index_at(Millis(next_year)) + 4_711;
+        for (saved_at, applied, trust_clock) in
+            [(today, ahead, false), (next_year, ahead, true), (next_year, 4_711, true)]
+        {
+            let first = |now| {
+                let formed_at = formation_time(Millis(now), Millis(saved_at), applied, trust_clock);
+                first_index_at(formed_at.unwrap())
+            };
+            assert!(first(today) > applied);
+            assert!(first(today + 60_000) > first(today) + 60 * 50_000);
+        }
     }
 }

@@ -14,5 +14,8 @@ pub type BackupStream = mpsc::Receiver<Result<Bytes, ClusterApiError>>;
 #[async_trait]
 pub trait BackupApi: Send + Sync + 'static {
     /// Streams a snapshot of this node's state. Dropping the stream cancels the backup.
-    async fn back_up(&self) -> Result<BackupStream, ClusterApiError>;
+    ///
+    /// A stale backup saves whatever the node has: it needs no cluster time, and records the CDRs
+    /// that the node is still fetching as lost.
+    async fn back_up(&self, is_stale: bool) -> Result<BackupStream, ClusterApiError>;
 }

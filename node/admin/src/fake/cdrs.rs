@@ -91,7 +91,7 @@ impl KeyApi for Fake {
 
 #[async_trait]
 impl BackupApi for Fake {
-    async fn back_up(&self) -> Result<BackupStream, ClusterApiError> {
+    async fn back_up(&self, _is_stale: bool) -> Result<BackupStream, ClusterApiError> {
         self.check_quorum()?;
         let backup = self.backup.lock();
         let (send, chunks) = tokio::sync::mpsc::channel(backup.len() / CHUNK + 1);

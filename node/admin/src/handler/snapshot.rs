@@ -11,13 +11,14 @@ use std::time::Duration;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::header;
+use axum::http::{Extensions, header};
 use axum::response::{IntoResponse, Response};
 use futures::stream;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
+use crate::consistency::StaleRead;
 use crate::problem::kind::Unavailable;
 use crate::{AdminOptions, Problem};
 
@@ -51,6 +52,7 @@ struct BackupBytes(Vec<u8>);
 pub(crate) async fn back_up(
     State(options): State<AdminOptions>,
     Extension(backups): Extension<Backups>,
+    extensions: Extensions,
 ) -> Result<Response, Problem> {
     let permit = Arc::clone(&backups.0).try_acquire_owned().map_err(|_| {
         holdline_metrics::admin_requests_rejected_total("backups").increment(1);
@@ -59,7 +61,7 @@ pub(crate) async fn back_up(
             "wait for it to finish, or try another node",
         )
     })?;
-    let mut chunks = options.api.back_up().await?;
+    let mut chunks = options.api.back_up(extensions.get::<StaleRead>().is_some()).await?;
     // Read the first chunk before sending the status, so that an immediate failure is reported as a
     // problem.
     let first = chunks.recv().await.unwrap_or_else(|| Ok(axum::body::Bytes::new()))?;

@@ -84,6 +84,9 @@ pub(crate) enum SnapshotCommand {
         /// Restore without the old cluster key. Trunk passwords must then be set again
         #[arg(long, conflicts_with = "old_cluster_key_file")]
         without_secrets: bool,
+        /// Restore a backup that is dated in the future, because this host's clock is correct
+        #[arg(long)]
+        trust_clock: bool,
     },
 }
 

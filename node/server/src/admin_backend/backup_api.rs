@@ -6,8 +6,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use axum::body::Bytes;
 use holdline_admin::cluster_api::{BackupApi, BackupStream, ClusterApiError};
-use holdline_storage::CdrReadError;
-use holdline_storage::backup::{BackupError, BackupMetadata};
+use holdline_storage::backup::{BackupError, BackupMetadata, OnGap};
+use holdline_storage::{CdrReadError, ClockFile};
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
@@ -15,15 +15,25 @@ use super::api::NodeApi;
 
 #[async_trait]
 impl BackupApi for NodeApi {
-    async fn back_up(&self) -> Result<BackupStream, ClusterApiError> {
-        if !self.clock.is_set() {
-            // A restored cluster continues from the backup's time.
+    async fn back_up(&self, is_stale: bool) -> Result<BackupStream, ClusterApiError> {
+        // A restored cluster continues from the backup's time.
+        let at = if self.clock.is_set() {
+            self.clock.read()
+        } else if is_stale {
+            // Without a quorum, a restarted node knows only when it last ran.
+            let file = ClockFile::new(self.data_dir.path());
+            let saved = holdline_raft::offload(&self.tasks, move || file.read()).await;
+            let saved = saved.map_err(|_| ClusterApiError::Stopping)?;
+            let saved = saved.map_err(|error| ClusterApiError::Unreadable(Box::new(error)))?;
+            saved.ok_or(ClusterApiError::NoQuorum)?
+        } else {
             return Err(ClusterApiError::NoQuorum);
-        }
+        };
+        let gaps = if is_stale { OnGap::RecordAsLost } else { OnGap::Fail };
         let metadata = BackupMetadata {
             cluster: self.cluster.to_string(),
             applied_index: self.raft.applied_index().unwrap_or(0),
-            at: self.clock.read(),
+            at,
             node: self.me,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             estimated_bytes: 0,
@@ -34,7 +44,7 @@ impl BackupApi for NodeApi {
             let ended = send.clone();
             let work = move || {
                 let mut out = Chunks { send, buffer: Vec::new() };
-                state.back_up(metadata, &mut out)
+                state.back_up(metadata, gaps, &mut out)
             };
             let outcome = holdline_raft::offload(&tasks, work).await;
             let error = match outcome {

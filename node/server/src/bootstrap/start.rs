@@ -158,7 +158,8 @@ impl RunningNode {
         let (shards, inputs) = shard_queues(config.sip.shards.get());
         let (deferred, deferred_rx) = DeferredSends::new();
         let (protection, ban_events) = protection(context, &active.borrow())?;
-        let fill = guard_disk(machine.space(&data_dir), context, &protection, halt);
+        let ((fail, failed), (stop, stopping)) = (mpsc::channel(1), watch::channel(false));
+        let fill = guard_disk(machine.space(&data_dir), context, &protection, fail.clone(), halt);
         let shared = NodeShared {
             context,
             halt,
@@ -199,7 +200,6 @@ impl RunningNode {
         let (view, broadcast) = (gossip.view(), gossip.broadcast());
         shared.start_protection(ban_events, broadcast.clone(), announcement.incarnation);
         let trunk_view = shared.start_trunks(channels, trunk_calls, gossip)?;
-        let ((fail, failed), (stop, stopping)) = (mpsc::channel(1), watch::channel(false));
         let data_dir = shared.start_formats(data_dir, fail.clone());
         let progress = shared.start_ownership(announcement, node.applied, fail.clone());
         let rejected_moves = shared.start_controllers(&view);
@@ -531,10 +531,11 @@ fn guard_disk(
     space: Option<Space>,
     context: &NodeContext,
     protection: &Arc<Protection>,
+    failed: mpsc::Sender<String>,
     halt: &CancellationToken,
 ) -> Option<watch::Receiver<DiskFill>> {
     let guard = disk::DiskGuard { space: space?, marks: context.config.storage.watermarks };
-    Some(guard.start(Arc::clone(protection), &context.tasks, halt.clone()))
+    Some(guard.start(Arc::clone(protection), failed, &context.tasks, halt.clone()))
 }
 
 /// Returns a CSPRNG seed from the operating system.

@@ -108,8 +108,9 @@ fn quarantine(data_dir: &DataDir, config: &Config, what: &str) -> Result<(), Nod
         damage = what,
         path = %path.display(),
         "the store is corrupt and was quarantined; this node rejoins as a learner and \
-         fetches the state from the other nodes: check the disk, then delete the quarantined \
-         directory"
+         fetches the state from the other nodes: check the disk, and keep the quarantined \
+         directory while any CDRs are lost or unavailable, because it may have the only copy \
+         (docs/how-to/recover-from-data-loss.md)"
     );
     Ok(())
 }

@@ -8,6 +8,8 @@
 //! calls can still end and write their CDRs, using the space above the watermark and then the
 //! reserve file, which is deleted when little else is left. All of this is reversed when space is
 //! freed.
+//!
+//! The same poll stops a node whose data directory was emptied, replaced or unmounted.
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use std::time::Duration;
 
 use holdline_config::Watermarks;
 use holdline_storage::{DiskUsage, Space};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
@@ -45,27 +47,42 @@ pub(crate) struct DiskGuard {
 
 impl DiskGuard {
     /// Checks the disk until `stop` is cancelled, and closes or opens the admission gate
-    /// accordingly.
+    /// accordingly. Reports to `failed` if the store has vanished.
     pub(crate) fn start(
         self,
         protection: Arc<Protection>,
+        failed: mpsc::Sender<String>,
         tasks: &TaskTracker,
         stop: CancellationToken,
     ) -> watch::Receiver<DiskFill> {
         let (publish, fill) = watch::channel(DiskFill::default());
-        tasks.spawn(self.run(protection, publish, tasks.clone(), stop));
+        tasks.spawn(self.run(protection, failed, publish, tasks.clone(), stop));
         fill
     }
 
     async fn run(
         self,
         protection: Arc<Protection>,
+        failed: mpsc::Sender<String>,
         publish: watch::Sender<DiskFill>,
         tasks: TaskTracker,
         stop: CancellationToken,
     ) {
         let mut fill = DiskFill::Enough;
         loop {
+            let space = self.space.clone();
+            if let Ok(Some(file)) =
+                holdline_raft::offload(&tasks, move || space.vanished_file()).await
+            {
+                // If the channel is full, another failure is already stopping the node.
+                let _stopping = failed.try_send(format!(
+                    "the data directory was emptied, replaced or unmounted while the node was \
+                     running ({} is gone): put it back and restart the node, or restart it empty \
+                     so that it fetches the state from the other nodes",
+                    file.display()
+                ));
+                return;
+            }
             let this = self.clone();
             match holdline_raft::offload(&tasks, move || this.check(fill)).await {
                 Ok(Ok((now, usage))) => {

@@ -15,7 +15,8 @@ pub struct BackupHeader {
     pub group: GroupId,
     /// Descriptive information for operators.
     pub metadata: BackupMetadata,
-    /// The CDRs that the cluster had lost, and that the backup therefore lacks.
+    /// The CDRs that the backup lacks: the cluster had lost them, or the node was still fetching
+    /// them. A restore records them as lost.
     pub lost_cdrs: Vec<CdrRange>,
     /// The applied marker, as encoded by the Raft layer.
     pub applied: Bytes,

@@ -11,20 +11,33 @@ use super::load::BackupCounts;
 use super::{BackupError, BackupFrame, BackupHeader, BackupMetadata, FrameWriter};
 use crate::engine::{Engine, KeyRange, ScanOrder, Table};
 use crate::snapshot::{BLOCK_BYTES, push_record};
-use crate::tables::{applied_key, cluster_key, first_gap, format_key, group_range, lost_cdrs};
+use crate::tables::{applied_key, cluster_key, format_key, gaps_of, group_range, lost_cdrs};
+
+/// What a backup does about CDRs that the node is still fetching.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnGap {
+    /// Fail with [`BackupError::MissingCdrs`].
+    Fail,
+    /// List them in [`BackupHeader::lost_cdrs`].
+    RecordAsLost,
+}
 
 /// Writes a consistent view of the state without blocking apply, and returns the number of records.
 pub(crate) fn save(
     engine: &dyn Engine,
     group: GroupId,
     metadata: BackupMetadata,
+    on_gap: OnGap,
     out: &mut dyn Write,
 ) -> Result<u64, BackupError> {
     let view = engine.view();
     let unreadable = |cause| BackupError::State { cause: Box::new(cause) };
-    if let Some(gap) = first_gap(view.as_ref(), group).map_err(unreadable)? {
-        return Err(BackupError::MissingCdrs(gap));
+    let mut lacking = gaps_of(view.as_ref(), group).map_err(unreadable)?;
+    if let (Some(gap), OnGap::Fail) = (lacking.first(), on_gap) {
+        return Err(BackupError::MissingCdrs(*gap));
     }
+    lacking.extend(lost_cdrs(view.as_ref(), group).map_err(unreadable)?);
+    lacking.sort_unstable_by_key(|range| range.from);
     let applied = view.get(Table::Meta, &applied_key(group))?.ok_or(BackupError::NoState)?;
     let cluster = view.get(Table::Meta, &cluster_key(group))?.ok_or(BackupError::NoState)?;
     let header = BackupHeader {
@@ -32,7 +45,7 @@ pub(crate) fn save(
         cluster: codec::decode::<ClusterRecord>(&cluster)?.cluster,
         group,
         metadata,
-        lost_cdrs: lost_cdrs(view.as_ref(), group).map_err(unreadable)?,
+        lost_cdrs: lacking,
         applied: Bytes::from(applied),
         encryption: None,
     };

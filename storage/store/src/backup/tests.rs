@@ -46,7 +46,7 @@ fn populated() -> (StateStore, Vec<u8>) {
     }
     batch.commit(b"mark").unwrap();
     let mut stream = Vec::new();
-    store.reader().back_up(metadata(), &mut stream).unwrap();
+    store.reader().back_up(metadata(), OnGap::Fail, &mut stream).unwrap();
     (store, stream)
 }
 
@@ -129,7 +129,7 @@ fn a_backup_is_consistent_despite_concurrent_writes() {
     }
     let (store, still) = populated();
     let mut slow = Slow(&store, Vec::new(), 0);
-    store.reader().back_up(metadata(), &mut slow).unwrap();
+    store.reader().back_up(metadata(), OnGap::Fail, &mut slow).unwrap();
     let later =
         CdrQuery { after: Some(CdrId { index: 10_000, position: 0 }), ..CdrQuery::default() };
     assert!(!store.reader().cdrs(&later).unwrap().cdrs.is_empty());

@@ -15,8 +15,23 @@ use crate::engine::{RocksEngine, RocksOptions};
 pub(super) const IDENTITY: &str = "IDENTITY";
 /// The suffix of a file that is still being written.
 const TEMPORARY: &str = ".tmp";
-const IDENTITY_TEMPORARY: &str = "IDENTITY.tmp";
-const LOCK: &str = "LOCK";
+pub(super) const LOCK: &str = "LOCK";
+
+/// The entries that do not make a directory without an identity file foreign: those of an
+/// interrupted first start, and those that a node may write after its directory was emptied and
+/// before it has stopped. The root of every ext4 file system contains "lost+found".
+const LEFTOVERS: [&str; 10] = [
+    LOCK,
+    IDENTITY,
+    "lost+found",
+    "CLUSTER_ID",
+    "CORRUPT",
+    "LEASE",
+    "RESERVE",
+    "ROUND_TRIP",
+    "TIME",
+    "traces",
+];
 
 /// A node's data directory, locked until this value is dropped or the process exits.
 #[derive(Debug)]
@@ -26,7 +41,7 @@ pub struct DataDir {
     /// The format recorded in the identity file. A binary that does not support it rejects the
     /// directory.
     format: Mutex<Format>,
-    _lock: File,
+    lock: File,
 }
 
 impl DataDir {
@@ -60,7 +75,7 @@ impl DataDir {
             Format::OLDEST
         };
         let (identity, format) = (identity.clone(), Mutex::new(format));
-        Ok(Self { path: path.to_owned(), identity, format, _lock: lock })
+        Ok(Self { path: path.to_owned(), identity, format, lock })
     }
 
     /// Returns the identity recorded in a directory, if there is one. Blocks on disk I/O.
@@ -104,7 +119,7 @@ impl DataDir {
     /// Returns a handle for querying and reserving disk space.
     #[must_use]
     pub fn space(&self) -> Space {
-        Space::new(&self.path)
+        Space::new(&self.path, Some(&self.lock))
     }
 
     /// Returns the path of the snapshot directory.
@@ -173,14 +188,12 @@ fn exists(file: &Path) -> Result<bool, DataDirError> {
     file.try_exists().map_err(|cause| io(file, cause))
 }
 
-/// Checks that a directory without an identity file is empty, except for the leftovers of an
-/// interrupted first start.
+/// Checks that a directory without an identity file is empty, except for [`LEFTOVERS`].
 fn check_empty(path: &Path) -> Result<(), DataDirError> {
     for entry in fs::read_dir(path).map_err(|cause| io(path, cause))? {
         let name = entry.map_err(|cause| io(path, cause))?.file_name();
-        // The root of every ext4 file system contains "lost+found".
-        if ![LOCK, IDENTITY, IDENTITY_TEMPORARY, "lost+found"].iter().any(|ours| name == *ours) {
-            let found = name.to_string_lossy().into_owned();
+        let found = name.to_string_lossy().into_owned();
+        if !LEFTOVERS.contains(&found.strip_suffix(TEMPORARY).unwrap_or(&found)) {
             return Err(DataDirError::MissingIdentity { path: path.to_owned(), found });
         }
     }

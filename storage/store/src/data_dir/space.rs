@@ -5,16 +5,21 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
+
+use super::open::{IDENTITY, LOCK};
 
 /// The file system of a data directory. All methods block on disk I/O.
 #[derive(Clone, Debug)]
 pub struct Space {
     dir: PathBuf,
     reserve: PathBuf,
+    /// The device and inode of the lock file. They cannot be reused while that file is open.
+    lock: Option<(u64, u64)>,
 }
 
 /// The usage of a file system.
@@ -46,8 +51,27 @@ impl DiskUsage {
 }
 
 impl Space {
-    pub(super) fn new(dir: &Path) -> Self {
-        Self { dir: dir.to_owned(), reserve: dir.join("RESERVE") }
+    pub(super) fn new(dir: &Path, lock: Option<&File>) -> Self {
+        let lock = lock.and_then(|file| file.metadata().ok()).map(|it| (it.dev(), it.ino()));
+        Self { dir: dir.to_owned(), reserve: dir.join("RESERVE"), lock }
+    }
+
+    /// Returns a file of the open store that was deleted or replaced. Writes to open files still
+    /// succeed after that, but the next start would not find them.
+    #[must_use]
+    pub fn vanished_file(&self) -> Option<PathBuf> {
+        let has_vanished = |path: &PathBuf| match fs::metadata(path) {
+            Ok(found) => {
+                path.ends_with(LOCK) && self.lock.is_some_and(|it| it != (found.dev(), found.ino()))
+            }
+            Err(error) => {
+                matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+            }
+        };
+        [IDENTITY, "db/CURRENT", LOCK]
+            .map(|name| self.dir.join(name))
+            .into_iter()
+            .find(has_vanished)
     }
 
     /// Returns the current usage.
@@ -122,7 +146,7 @@ mod tests {
     #[test]
     fn a_reserve_occupies_space_until_it_is_released() {
         let dir = tempfile::TempDir::new().unwrap();
-        let space = Space::new(dir.path());
+        let space = Space::new(dir.path(), None);
         assert!(space.usage().unwrap().free_bytes > 0);
         space.take_reserve(1 << 20).unwrap();
         assert!(space.has_reserve());

@@ -142,3 +142,26 @@ fn a_restore_leaves_its_files_to_the_owner_of_the_directory() {
         assert_eq!((is.uid(), is.gid()), (expected.uid(), expected.gid()), "{name}");
     }
 }
+
+#[test]
+fn an_emptied_or_replaced_directory_is_noticed_and_its_leftovers_do_not_prevent_a_start() {
+    let parent = TempDir::new().unwrap();
+    let path = parent.path().join("data");
+    let open = || {
+        let dir = DataDir::open(&path, &identity("test", 1)).unwrap();
+        drop(dir.open_engine(&RocksOptions::default()).unwrap());
+        assert_eq!(dir.space().vanished_file(), None);
+        dir
+    };
+    let first = open();
+    fs::remove_dir_all(path.join("db")).unwrap();
+    assert_eq!(first.space().vanished_file(), Some(path.join("db/CURRENT")));
+    fs::remove_dir_all(&path).unwrap();
+    assert_eq!(first.space().vanished_file(), Some(path.join("IDENTITY")));
+    fs::create_dir_all(path.join("traces")).unwrap();
+    for name in ["RESERVE", "TIME", "LEASE.tmp"] {
+        fs::write(path.join(name), "").unwrap();
+    }
+    let _second = open();
+    assert_eq!(first.space().vanished_file(), Some(path.join("LOCK")));
+}

@@ -38,7 +38,7 @@ pub use audit_spool::AuditSpool;
 pub use batch::StateBatch;
 pub use calls::CallCounts;
 pub use cdr_gaps::{CdrBatch, CdrBatchError, CdrRange};
-pub(crate) use cdr_gaps::{first_gap, lost_cdrs, omitted_cdrs, reconcile_cdrs};
+pub(crate) use cdr_gaps::{gaps_of, lost_cdrs, omitted_cdrs, reconcile_cdrs};
 pub(crate) use cdr_index::is_index_entry_below;
 pub use cdr_index::{IndexBacklog, IndexState, OldestCdrs};
 pub use error::{CdrReadError, StateError};

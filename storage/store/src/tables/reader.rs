@@ -303,13 +303,14 @@ impl StateReader {
     pub fn back_up(
         &self,
         metadata: BackupMetadata,
+        on_gap: backup::OnGap,
         out: &mut dyn Write,
     ) -> Result<u64, BackupError> {
         let bytes = Table::STATE.map(|table| self.shared.raw_engine().estimated_bytes(table));
         let metadata = BackupMetadata { estimated_bytes: bytes.iter().sum(), ..metadata };
         let engine = self.shared.engine();
         let engine = engine.map_err(|cause| BackupError::State { cause: Box::new(cause) })?;
-        backup::save(engine, self.shared.group, metadata, out)
+        backup::save(engine, self.shared.group, metadata, on_gap, out)
     }
 
     pub fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, StateError> {

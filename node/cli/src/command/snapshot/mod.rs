@@ -32,10 +32,17 @@ pub(crate) fn run(
     match command {
         SnapshotCommand::Save { file, key } => save(target, file, key, output)?,
         SnapshotCommand::Inspect { file, key } => inspect(file, key, output)?,
-        SnapshotCommand::Restore { file, config, key, old_cluster_key_file, without_secrets } => {
+        SnapshotCommand::Restore {
+            file,
+            config,
+            key,
+            old_cluster_key_file,
+            without_secrets,
+            trust_clock,
+        } => {
             let secrets =
                 restore::SavedSecrets::new(old_cluster_key_file.as_deref(), *without_secrets)?;
-            restore::run(file, config, &required_key(key)?, &secrets, output)?;
+            restore::run(file, config, &required_key(key)?, &secrets, *trust_clock, output)?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -132,7 +139,9 @@ fn save(
 
 fn note_lost_cdrs(header: &BackupHeader, output: &mut Console) {
     for range in &header.lost_cdrs {
-        output.note(&format!("the backup lacks CDRs {range}, which the cluster had lost"));
+        output.note(&format!(
+            "the backup lacks CDRs {range}, which were lost or had not reached the node yet"
+        ));
     }
 }
 

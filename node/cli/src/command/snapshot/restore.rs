@@ -60,6 +60,7 @@ pub(super) fn run(
     config: &Path,
     key: &EncryptionKey,
     secrets: &SavedSecrets,
+    trust_clock: bool,
     output: &mut Console,
 ) -> Result<(), CliError> {
     let config = Config::load(config)?;
@@ -84,7 +85,7 @@ pub(super) fn run(
     let opened = bootstrap::open_engine(data_dir.path(), &config);
     let (engine, _) = opened.map_err(|cause| BackupCommandError::Restore(cause.to_string()))?;
     load(&mut reader, engine.as_ref()).map_err(|cause| invalid(file, cause))?;
-    let restored = install(engine, &data_dir, &header, &config, secrets)?;
+    let restored = install(engine, &data_dir, &header, &config, secrets, trust_clock)?;
     data_dir.finish().map_err(BackupCommandError::DataDir)?;
     super::note_lost_cdrs(&header, output);
     let records: u64 = contents.tables.iter().map(|(_, count)| count).sum();
@@ -114,6 +115,7 @@ fn install(
     header: &BackupHeader,
     config: &Config,
     secrets: &SavedSecrets,
+    trust_clock: bool,
 ) -> Result<Restored, BackupCommandError> {
     let failed = |error: &dyn std::error::Error| BackupCommandError::Restore(error.to_string());
     let snapshots =
@@ -142,6 +144,8 @@ fn install(
         members,
         at: header.metadata.at,
         now: Clock::start().utc(),
+        trust_clock,
+        lost_cdrs: &header.lost_cdrs,
     };
     restore.run().map_err(|error| failed(&error))
 }

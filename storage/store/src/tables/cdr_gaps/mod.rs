@@ -121,9 +121,9 @@ pub(crate) fn omitted_cdrs(view: &dyn Read, group: GroupId) -> Result<CdrRange, 
     Ok(CdrRange { from, to: end(view, group)?.max(from) })
 }
 
-/// Returns the first gap in this view. A backup requires that there is none.
-pub(crate) fn first_gap(view: &dyn Read, group: GroupId) -> Result<Option<CdrRange>, StateError> {
-    Ok(CdrHoldings::load(view, group)?.next_gap(FIRST))
+/// Returns the gaps in this view.
+pub(crate) fn gaps_of(view: &dyn Read, group: GroupId) -> Result<Vec<CdrRange>, StateError> {
+    Ok(CdrHoldings::load(view, group)?.gaps)
 }
 
 /// Returns the ranges that this view records as lost, without those that have expired since.
