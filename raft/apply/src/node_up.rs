@@ -42,16 +42,16 @@ pub(crate) fn apply<S: LimitState>(
     })?;
     state.limits(|table| table.node_up(up.node))?;
     actions.push(Action::NodeChanged(up.node));
-    let mut has_slots = false;
+    let mut owned = Vec::new();
     for mut slot in state.slots()? {
         if slot.owner == up.node {
             actions.push(assign_owner(&mut slot, up.node, TransferReason::Restart, up.at));
             state.put_slot(&slot)?;
-            has_slots = true;
+            owned.push(slot.slot);
         }
     }
-    if has_slots {
-        outage::restarted(state, up.at, actions)?;
+    if !owned.is_empty() {
+        outage::restarted(state, owned, up.at, actions)?;
     }
     Ok(Ok(Reply::Done))
 }

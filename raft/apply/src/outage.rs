@@ -6,7 +6,7 @@
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    CallRecord, Millis, Outage, Reply, ServiceHistory, SlotRecord, TransferReason, limits,
+    CallRecord, Millis, Outage, Reply, ServiceHistory, SlotId, SlotRecord, TransferReason, limits,
 };
 
 use crate::{Action, ApplyOutcome};
@@ -31,10 +31,11 @@ pub(crate) fn in_service<S: LimitState>(
     Ok(Ok(Reply::Done))
 }
 
-/// Records that a node restarted and still owns slots. This is an outage however short it seems,
-/// because the cluster clock may not have counted the time in which all nodes were down.
+/// Records that a node restarted and still owns `slots`. This is an outage for them however short it
+/// seems, because the cluster clock may not have counted the time in which all nodes were down.
 pub(crate) fn restarted<S: LimitState>(
     state: &mut S,
+    slots: Vec<SlotId>,
     at: Millis,
     actions: &mut Vec<Action>,
 ) -> Result<(), S::Error> {
@@ -43,12 +44,12 @@ pub(crate) fn restarted<S: LimitState>(
     }
     let mut history = history(state)?;
     let since = history.in_service_at;
-    add(&mut history, Outage { since, until: at.max(since), slots: None }, actions);
+    add(&mut history, Outage { since, until: at.max(since), slots: Some(slots) }, actions);
     state.put_keyed(&[], &history)
 }
 
 /// Records an outage if the move that was just added to a slot's history returns the slot to the
-/// PoP of its preferred owner.
+/// PoP of its preferred owner, or takes it from a node that did not return when others restarted.
 pub(crate) fn moved<S: LimitState>(
     state: &mut S,
     slot: &SlotRecord,
@@ -58,6 +59,11 @@ pub(crate) fn moved<S: LimitState>(
     let pop = |node| nodes.iter().find(|record| record.node == node).map(|record| &record.pop);
     let is_away = |node| pop(node) != pop(slot.preferred_owner);
     let Some((now, earlier)) = slot.history.split_last() else { return Ok(()) };
+    let mut history = history(state)?;
+    let is_ongoing = |it: &Outage| it.slots.is_some() && it.since == history.in_service_at;
+    if now.reason == TransferReason::Failure && history.outages.last().is_some_and(is_ongoing) {
+        return restarted(state, vec![slot.slot], now.since, actions);
+    }
     let at_home = earlier.iter().rposition(|span| !is_away(span.node));
     let Some(left) = at_home.and_then(|index| earlier.get(index + 1)) else { return Ok(()) };
     let (since, until) = (left.since, now.since);
@@ -67,7 +73,6 @@ pub(crate) fn moved<S: LimitState>(
     {
         return Ok(());
     }
-    let mut history = history(state)?;
     add(&mut history, Outage { since, until, slots: Some(vec![slot.slot]) }, actions);
     state.put_keyed(&[], &history)
 }
@@ -100,12 +105,15 @@ fn add(history: &mut ServiceHistory, outage: Outage, actions: &mut Vec<Action>) 
         last.since == outage.since && last.slots.is_some() == outage.slots.is_some()
     };
     if let Some(last) = history.outages.last_mut().filter(is_same) {
-        if outage.until > last.until {
-            last.until = outage.until;
-            actions.push(Action::OutageRecorded);
-        }
+        let before = last.clone();
+        last.until = last.until.max(outage.until);
         if let Some((slots, more)) = last.slots.as_mut().zip(outage.slots) {
             slots.extend(more);
+            slots.sort_unstable();
+            slots.dedup();
+        }
+        if *last != before {
+            actions.push(Action::OutageRecorded);
         }
         return;
     }

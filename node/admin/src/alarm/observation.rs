@@ -4,6 +4,7 @@
 //! conditions that only it can see.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use holdline_model::alarm::{AlarmKey, AlarmMatcher, AlarmTable, Finding};
 use holdline_model::{Millis, Name, NodeId};
@@ -17,6 +18,9 @@ use crate::cluster_api::{ClusterStatus, LocalStatus, NOT_RESOLVED_YET, TrunkStat
 use crate::health::{self, Reason};
 use crate::readiness;
 use crate::view::time;
+
+/// How long a takeover or failback may take to acquire a virtual IP before that counts as a failure.
+const ACQUIRE_GRACE: Duration = Duration::from_secs(3);
 
 /// The state of all alarm conditions at one point in time. A condition in neither list is absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +47,8 @@ pub struct NodeVitals {
     pub clock_ahead_ms: i64,
     /// Messages per second dropped by the per-source rate limiter.
     pub dropped_per_s: u64,
+    /// How long the node has been without a virtual IP that it should hold.
+    pub addresses_missing_for: Duration,
     /// True if the node is rejecting new calls because of overload.
     pub is_overloaded: bool,
     /// True if the active configuration is older than the latest one that the node has applied.
@@ -201,7 +207,7 @@ impl NodeReport {
         self.failed_checks =
             checks.filter_map(|it| Some((it.name.to_owned(), it.failure?))).collect();
         self.is_caught_up = local.safe && local.takes_part;
-        // An address is missing for a moment whenever it moves.
+        // The address may have been acquired since the findings were made.
         if local.addresses_missing + local.addresses_elsewhere == 0 {
             self.own.found.retain(|it| it.key.kind != AlarmKind::VirtualIpUnavailable.as_str());
         }
@@ -267,7 +273,7 @@ fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
             free_space,
         );
     }
-    if local.addresses_missing + local.addresses_elsewhere > 0 {
+    if vitals.addresses_missing_for >= ACQUIRE_GRACE || local.addresses_elsewhere > 0 {
         let problem = match local.addresses_elsewhere {
             0 => "has not bound all of its virtual IPs",
             _ => "holds a virtual IP that is also in use on another host",

@@ -10,6 +10,7 @@
 //!
 //! After an outage both sides are probed, with or without a keepalive. A 481 ends the call. Silence
 //! from one side does not, because some peers ignore OPTIONS: that side is left to its keepalive.
+//! Nor does it shorten the bill, if the other side shows that the call is up.
 //! Only a successful verification is committed, so a new owner repeats an incomplete one.
 
 use std::time::Duration;
@@ -51,6 +52,8 @@ pub(crate) struct SideWatch {
     verification: Verification,
     /// The number of probes after the last outage that timed out. They do not count as `missed`.
     silent_rounds: u16,
+    /// The side has sent a request, or responded to a relayed one, since the last outage.
+    is_active: bool,
 }
 
 /// What is known about a side since the last outage.
@@ -125,6 +128,7 @@ impl Call {
             // An outstanding probe may be about to time out because we could not receive.
             (watch.client, watch.probe_at) = (None, Some(at));
             (watch.verification, watch.silent_rounds) = (Verification::Probing, 0);
+            watch.is_active = false;
         }
     }
 
@@ -133,20 +137,33 @@ impl Call {
         watch.map_or(Verification::Alive, |watch| watch.verification)
     }
 
-    /// Proposes that the call has survived the outage, once one side has responded and the other
-    /// has too or has no keepalive that could show otherwise. Returns whether it did.
+    /// Records that a side has used its dialog, which is as good as a response to a probe.
+    pub(super) fn mark_active(&mut self, side: Side) {
+        if let Some(watch) = self.watch(side) {
+            watch.is_active = true;
+        }
+    }
+
+    /// Returns whether a side has shown since the last outage that it still has its dialog.
+    pub(super) fn is_up(&self, side: Side) -> bool {
+        let watch = side.of(&self.transactions.watches).as_ref();
+        watch.is_none_or(|watch| watch.is_active || watch.verification == Verification::Alive)
+    }
+
+    /// Proposes that the call has survived the outage, once one side is up and the other is up too
+    /// or has let its probe time out. Returns whether it did.
     pub(super) fn conclude_verification(&mut self, ctx: &mut Ctx<'_>) -> bool {
+        let is_settled = |side| self.is_up(side) || self.verification(side) == Verification::Silent;
+        is_settled(Side::Caller) && is_settled(Side::Callee) && self.confirm_survival(ctx)
+    }
+
+    /// Proposes that the call has survived the outage if either side is up. Returns whether it did.
+    ///
+    /// This precedes an end that apply would date back, so that a party gains nothing by silence.
+    pub(super) fn confirm_survival(&mut self, ctx: &mut Ctx<'_>) -> bool {
         let Some(until) = self.transactions.verifying else { return false };
         let sides = [Side::Caller, Side::Callee];
-        let is_settled = |side| match self.verification(side) {
-            Verification::Alive => true,
-            Verification::Probing => false,
-            Verification::Silent => {
-                self.probe_schedule(ctx, side).is_none()
-                    && self.verification(side.other()) == Verification::Alive
-            }
-        };
-        if !sides.into_iter().all(is_settled) {
+        if !sides.into_iter().any(|side| self.is_up(side)) {
             return false;
         }
         self.transactions.verifying = None;
@@ -167,7 +184,8 @@ impl Call {
         watch.silent_rounds = watch.silent_rounds.saturating_add(1);
         let rounds = watch.silent_rounds;
         self.schedule_next_probe(ctx, side);
-        if self.verification(side.other()) != Verification::Silent {
+        let is_gone = |side| self.verification(side) == Verification::Silent && !self.is_up(side);
+        if !is_gone(side) || !is_gone(side.other()) {
             return;
         }
         let limit = |side| Some((self.probe_schedule(ctx, side)?.failures, side));

@@ -107,11 +107,15 @@ impl Call {
     /// Proposes the next due change of an answered call. Returns `false` if nothing is due.
     pub(super) fn due_established(&mut self, ctx: &mut Ctx<'_>) -> bool {
         let end_by = self.record.answer.as_ref().and_then(|answer| answer.end_by);
+        let session_by = self.record.answer.as_ref().and_then(|answer| answer.session_by);
+        let is_over = [end_by, session_by].into_iter().flatten().any(|at| at <= ctx.now);
+        if is_over && self.confirm_survival(ctx) {
+            return true;
+        }
         if end_by.is_some_and(|at| at <= ctx.now) {
             self.end_by_duration(ctx);
             return true;
         }
-        let session_by = self.record.answer.as_ref().and_then(|answer| answer.session_by);
         if session_by.is_some_and(|at| at <= ctx.now) {
             // The session was not refreshed in time (RFC 4028 section 10).
             let cause = EndReason::SessionExpired.cause(408);
@@ -199,6 +203,13 @@ impl Call {
         reason: EndReason,
         trigger: CallEvent,
     ) {
+        // Only a 481 from a side that has not been up since an outage outweighs the other side.
+        let is_hung_up =
+            matches!(&trigger, CallEvent::Gone { side, status: 481 } if !self.is_up(*side));
+        if by != HangupBy::Admin && !is_hung_up && self.confirm_survival(ctx) {
+            self.enqueue(ctx, trigger);
+            return;
+        }
         let cause = reason.cause(status);
         let mut end = self.end(by, cause);
         if let CallEvent::Gone { side, status: 481 } = &trigger {

@@ -111,6 +111,9 @@ impl Call {
         if self.record.phase == Phase::Answered && *request.message.method() != Method::Prack {
             self.party_mut(side).has_sent_request = true;
         }
+        if *request.message.method() != Method::Bye {
+            self.mark_active(side);
+        }
         let (error, reason) = match request.message.method() {
             Method::Bye => {
                 self.push(ctx, CallEvent::Bye(side, request));
@@ -120,6 +123,9 @@ impl Call {
                 let bytes = messages::options(&request.message, request.flow);
                 let to = messages::reply_flow(&request.message, request.flow);
                 ctx.respond(to, "OPTIONS", 200, bytes);
+                if self.transactions.verifying.is_some() {
+                    self.run(ctx);
+                }
                 return;
             }
             // A subscription created by REFER outlives the call in the same dialog (RFC 5057).

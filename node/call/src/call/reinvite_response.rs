@@ -57,6 +57,9 @@ impl Call {
         if !invite.cancelled && self.propose_auth_retry(ctx, from, number, &message, trigger) {
             return;
         }
+        if !matches!(status, 481 | 408) {
+            self.mark_active(from.other());
+        }
         let Some(invite) = &self.transactions.reinvite else { return };
         let (mut caller_target, mut callee_target) = (None, None);
         if status < 300 {

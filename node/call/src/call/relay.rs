@@ -446,6 +446,10 @@ impl Call {
             // 4320).
             return;
         }
+        let is_gone = matches!(status_of(&message), 481 | 408);
+        if !is_gone {
+            self.mark_active(to);
+        }
         if method == Method::Update && class == ResponseClass::Success {
             self.push(ctx, CallEvent::Updated { from, number, message });
             return;
@@ -459,9 +463,10 @@ impl Call {
             return;
         }
         self.relay_response(ctx, from, number, &message);
-        let is_gone = matches!(status_of(&message), 481 | 408);
         if method == Method::Update && is_gone {
             self.push(ctx, CallEvent::Gone { side: to, status: status_of(&message) });
+        } else if self.transactions.verifying.is_some() {
+            self.run(ctx);
         }
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_routing::{DialogKeepalive, Routing};
+use holdline_sip::message::Message;
 
 use super::driver::*;
 use crate::Input;
@@ -117,13 +118,63 @@ fn a_call_that_survives_is_not_probed_again_and_is_billed_in_full() {
 }
 
 #[test]
-fn one_silent_side_is_left_to_its_keepalive_and_then_billed_to_the_outage() {
+fn one_silent_side_is_left_to_its_keepalive_and_is_billed_in_full() {
     let mut world = after_outage(with_keepalive());
     respond(&mut world, [Some(200), None]);
     serve(&mut world, 3 * 900_000);
     assert!(world.state.cdrs.is_empty(), "the probe after the outage is no keepalive failure");
     serve(&mut world, 200_000);
-    assert_billed_to_the_outage(&world, "the callee's dialog no longer exists");
+    assert_eq!(&*world.cdr().cause.text, "the callee's dialog no longer exists");
+    assert!(world.cdr().duration_ms > TALK_MS + 3 * 900_000);
+}
+
+/// Returns a call of at most `max_s` that is 15 s old and has just come out of an outage, and its
+/// 200.
+fn short_call(max_s: u64) -> (World, Message) {
+    let mut world =
+        World::with(|options| options.max_call_duration = Some(Duration::from_secs(max_s)));
+    let (_, ok) = world.up();
+    serve(&mut world, 5_000);
+    outage(&mut world, 10_000);
+    (world, ok)
+}
+
+#[test]
+fn a_deadline_that_passes_while_one_side_ignores_the_probe_is_billed_in_full() {
+    for statuses in [[None, Some(200)], [Some(200), None]] {
+        let (mut world, _) = short_call(40);
+        respond(&mut world, statuses);
+        serve(&mut world, 30_000);
+        assert_eq!(&*world.cdr().cause.text, "maximum duration reached");
+        assert_eq!(world.cdr().duration_ms, 40_000);
+    }
+}
+
+#[test]
+fn a_relayed_exchange_verifies_the_call_although_both_sides_ignore_the_probe() {
+    for (method, sdp) in [("INVITE", SDP), ("UPDATE", ""), ("INFO", "")] {
+        let (mut world, ok) = short_call(40);
+        respond(&mut world, [None, None]);
+        world.receive(caller(), request_from_caller(method, 2, &ok, sdp));
+        let relayed = world.expect_sent(&format!("{method} > target0")).message();
+        world.receive(target(0), response(&relayed, 200, sdp));
+        serve(&mut world, 1_000);
+        world.take_over();
+        serve(&mut world, 30_000);
+        assert_eq!(world.cdr().duration_ms, 40_000, "{method}");
+    }
+}
+
+#[test]
+fn a_481_does_not_shorten_the_bill_of_a_side_that_was_active_after_the_outage() {
+    let (mut world, ok) = short_call(3_600);
+    world.pass(1);
+    let probe = world.expect_sent("OPTIONS > caller").message();
+    serve(&mut world, 20_000);
+    world.receive(caller(), request_from_caller("OPTIONS", 2, &ok, ""));
+    world.receive(caller(), response(&probe, 481, ""));
+    assert_eq!(&*world.cdr().cause.text, "the caller's dialog no longer exists");
+    assert_eq!(world.cdr().duration_ms, 35_001);
 }
 
 #[test]

@@ -74,6 +74,23 @@ pub(crate) struct OwnershipProgress {
     pub(crate) addresses_missing: usize,
     /// The number of virtual IPs that are held both here and on another host.
     pub(crate) addresses_elsewhere: usize,
+    /// Since when `addresses_missing` has been above zero.
+    missing_since: Option<Instant>,
+}
+
+impl OwnershipProgress {
+    /// Returns how long virtual IPs have been missing without interruption.
+    pub(crate) fn addresses_missing_for(&self, now: Instant) -> Duration {
+        self.missing_since.map(|at| now.saturating_duration_since(at)).unwrap_or_default()
+    }
+
+    /// Updates the address counts, and returns whether they changed.
+    fn set_addresses(&mut self, missing: usize, elsewhere: usize, now: Instant) -> bool {
+        let before = *self;
+        (self.addresses_missing, self.addresses_elsewhere) = (missing, elsewhere);
+        self.missing_since = (missing > 0).then_some(self.missing_since.unwrap_or(now));
+        *self != before
+    }
 }
 
 /// Runs until `stop` is cancelled.
@@ -265,6 +282,8 @@ impl SlotReconciler {
             }
         }
         self.take_addresses().await;
+        // Report the addresses now, because loading the calls can take long.
+        self.follow_lease();
         // Load as many slots at once as there are shards. Each load occupies a core, and the slots
         // that are already loaded have messages to process.
         let reads: Vec<_> =
@@ -358,11 +377,8 @@ impl SlotReconciler {
         }
         let missing = wanted.difference(&self.virtual_ips.held().borrow()).count();
         let elsewhere = self.virtual_ips.conflicts().len();
-        self.progress.send_if_modified(|progress| {
-            let before = (progress.addresses_missing, progress.addresses_elsewhere);
-            (progress.addresses_missing, progress.addresses_elsewhere) = (missing, elsewhere);
-            before != (missing, elsewhere)
-        });
+        let now = self.clock.monotonic();
+        self.progress.send_if_modified(|progress| progress.set_addresses(missing, elsewhere, now));
         let totals = self.state.registrar_totals();
         let count = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
         holdline_metrics::registrar_users().set(count(totals.users));
@@ -498,5 +514,16 @@ mod tests {
         both.add(&actions(vec![Action::LimitsChanged(2)]));
         both.add(&actions(vec![Action::Formed]));
         assert_eq!(both, AppliedConcerns { ownership: true, limits: true, ..none });
+    }
+
+    #[test]
+    fn the_time_without_an_address_is_reset_only_when_all_are_bound() {
+        let mut progress = OwnershipProgress::default();
+        let (start, wait) = (tokio::time::Instant::now().into_std(), Duration::from_secs(5));
+        progress.set_addresses(2, 0, start);
+        progress.set_addresses(1, 0, start + wait);
+        assert_eq!(progress.addresses_missing_for(start + wait), wait);
+        progress.set_addresses(0, 0, start + wait);
+        assert!(progress.addresses_missing_for(start + wait * 2).is_zero());
     }
 }

@@ -53,6 +53,27 @@ fn a_restart_without_a_takeover_is_an_outage_however_short() {
 }
 
 #[test]
+fn a_restart_is_no_outage_for_the_calls_of_other_nodes() {
+    let mut cluster = Cluster::with_call();
+    cluster.run(&node_up(NodeId(2), 2));
+    cluster.run(&Command::InService(Millis(5_000)));
+    cluster.move_call(2, TransferReason::Failure, 5_100);
+    let outages = cluster.outages();
+    assert!(outages.len() == 1 && !outages[0].affects(&cluster.state.calls[&CALL]), "{outages:?}");
+}
+
+#[test]
+fn a_restart_is_an_outage_for_the_calls_of_a_node_that_does_not_return() {
+    let mut cluster = Cluster::with_call();
+    cluster.run(&node_up(NodeId(2), 2));
+    cluster.actions.clear();
+    cluster.move_call(2, TransferReason::Failure, 4_000);
+    assert!(cluster.actions.contains(&crate::Action::OutageRecorded));
+    let outages = cluster.outages();
+    assert!(outages.len() == 1 && outages[0].affects(&cluster.state.calls[&CALL]), "{outages:?}");
+}
+
+#[test]
 fn the_return_of_a_slot_is_an_outage_only_from_another_pop() {
     for (pop, count) in [("pop-a", 0), ("pop-b", 1)] {
         let mut cluster = Cluster::with_call();

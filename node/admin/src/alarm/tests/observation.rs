@@ -41,7 +41,15 @@ fn each_condition_is_found_with_its_subject() {
         (|it, _, _| it.rejected_moves = Some(String::new()), "slot_moves_rejected cluster"),
         (|it, _, _| it.slots += 1, "slots_orphaned cluster"),
         (|_, it, _| it.disk_protected = true, "disk_full node-1"),
-        (|_, it, _| it.addresses_missing = 1, "virtual_ip_unavailable node-1"),
+        (|_, it, _| it.addresses_missing = 1, ""),
+        (
+            |_, it, vitals| {
+                (it.addresses_missing, vitals.addresses_missing_for) =
+                    (1, std::time::Duration::from_secs(3))
+            },
+            "virtual_ip_unavailable node-1",
+        ),
+        (|_, it, _| it.addresses_elsewhere = 1, "virtual_ip_unavailable node-1"),
         (|_, _, it| it.is_disk_filling = true, "disk_space_low node-1"),
         (|_, _, it| it.snapshot_missing_bytes = 1, "snapshot_postponed node-1"),
         (|_, _, it| it.anomalies = Some(vec![("+33".into(), "ASR".into())]), "anomaly +33"),
