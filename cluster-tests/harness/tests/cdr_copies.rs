@@ -163,9 +163,14 @@ async fn a_restarted_survivor_that_is_still_backfilling_is_saved_and_restored() 
     let restore = ["snapshot", "restore", file, "--key-file", key, "--config", config];
     let output = cluster.command().args(restore).output().unwrap();
     assert!(output.status.success(), "{output:?}");
-    cluster.start_all().await.unwrap();
-    let admin = cluster.admin(1);
+    for id in 1..=3 {
+        cluster.restart(id).unwrap();
+    }
+    cluster.init().await.unwrap();
     until("the loss is reported", async || has_reason(&admin, "cdrs_lost").await).await;
+    for id in 1..=3 {
+        until("the node is ready", async || cluster.admin(id).ready().await).await;
+    }
     let (code, _, errors) = run(&cluster, &["cdr", "export"]);
     assert!(code == Some(6) && errors.contains("are lost"), "{code:?}: {errors}");
     cluster.pass().unwrap();
