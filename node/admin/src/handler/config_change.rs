@@ -92,6 +92,17 @@ impl FromRequestParts<AdminOptions> for ChangeRequest {
     }
 }
 
+fn check_bounds(confirm_within_s: Option<u64>, comment: &str) -> Result<(), Problem> {
+    if confirm_within_s.is_some_and(|within| !(1..=86_400).contains(&within)) {
+        return Err(BadRequest::problem("confirm_within_s is out of range", "give 1 to 86400"));
+    }
+    if comment.len() > MAX_CONFIG_NOTE_BYTES {
+        let next_step = format!("use at most {MAX_CONFIG_NOTE_BYTES} bytes");
+        return Err(BadRequest::problem("the comment is too long", next_step));
+    }
+    Ok(())
+}
+
 impl ChangeRequest {
     /// Applies the change, or plans it for a dry run.
     pub(super) async fn make(
@@ -101,16 +112,8 @@ impl ChangeRequest {
         let expected = self.expected(&mut to).await?;
         let yes = self.is_confirmed();
         let Self { options, query, headers, source, caller } = self;
-        if query.confirm_within_s.is_some_and(|within| !(1..=86_400).contains(&within)) {
-            return Err(BadRequest::problem("confirm_within_s is out of range", "give 1 to 86400"));
-        }
         let comment = query.comment.unwrap_or_default();
-        if comment.len() > MAX_CONFIG_NOTE_BYTES {
-            return Err(BadRequest::problem(
-                "the comment is too long",
-                format!("use at most {MAX_CONFIG_NOTE_BYTES} bytes"),
-            ));
-        }
+        check_bounds(query.confirm_within_s, &comment)?;
         let (confirm_within, dry_run) =
             (query.confirm_within_s.map(Duration::from_secs), query.dry_run);
         let (author, role) = (caller.name.to_string(), caller.role);

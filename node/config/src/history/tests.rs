@@ -194,7 +194,7 @@ fn only_a_whole_document_can_be_version_1() {
     let first =
         apply(&mut empty, &NewConfig::Text(format!("{TEXT}[retention]\ncdrs = '1h'"))).unwrap();
     assert_eq!(first.command.config.version, 1);
-    assert!(first.warnings.concat().contains("deleted 1h after"), "{:?}", first.warnings);
+    assert!(first.warnings.concat().contains("is only 1h"), "{:?}", first.warnings);
     let back = empty.plan(&NewConfig::Version(0), Millis(1));
     assert!(matches!(back, Err(PlanError::UnknownVersion(0))));
 }

@@ -133,6 +133,7 @@ struct ApiViews {
 
 impl RunningNode {
     /// Creates and starts all components. Their tasks end when `halt` is cancelled.
+    #[allow(clippy::too_many_lines, reason = "wiring without logic, in the order of startup")]
     pub(super) async fn start<M: Machine>(
         machine: &M,
         context: &NodeContext,

@@ -112,12 +112,14 @@ impl Bootstrap {
         match (founding.holding(), invited) {
             // The state belongs to a running cluster, so only the ID file was lost.
             (Holding::Restored(cluster), _) if is_held(cluster) => {
-                if self.adopt(cluster).await? {
+                let is_adopted = self.adopt(cluster).await?;
+                if is_adopted {
                     detect_rollback(self).await;
                 }
             }
             (Holding::Nothing, Some(cluster)) if is_held(cluster) => {
-                if self.adopt(cluster).await? {
+                let is_adopted = self.adopt(cluster).await?;
+                if is_adopted {
                     self.handle.participate();
                 }
             }
