@@ -7,7 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_admin::cluster_api::{ConfigChange, NewConfig};
+use holdline_admin::cluster_api::{ClusterApiError, ConfigChange, NewConfig};
+use holdline_config::PlanError;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
 
@@ -37,8 +38,13 @@ impl Administrator {
                 change.yes = true;
                 let needs_confirmation = turn.is_multiple_of(3);
                 change.confirm_within = needs_confirmation.then_some(Duration::from_millis(100));
-                if let Ok(outcome) = started.api.change_config(change).await {
-                    acknowledged.lock().push((outcome.version, mark));
+                match started.api.change_config(change).await {
+                    Ok(outcome) => acknowledged.lock().push((outcome.version, mark)),
+                    // Faults can fail a change in many ways, but cannot make a valid one unusable.
+                    Err(error) => assert!(
+                        !matches!(error, ClusterApiError::Config(PlanError::Unusable(_))),
+                        "the workload's change is rejected: {error}"
+                    ),
                 }
             });
         }

@@ -34,7 +34,9 @@ async fn put(api: Arc<dyn ClusterApi>, cents: usize) -> anyhow::Result<()> {
     let change =
         ResourceChange::Put([("rates".to_owned(), Some(rates.id.to_string().into()))].into());
     let edit = ConfigEdit { section: ConfigSection::Deck, name: "callee".to_owned(), change };
-    api.change_config(ConfigChange::new(NewConfig::Edited(edit))).await?;
+    // The first deck of a trunk needs confirmation.
+    api.change_config(ConfigChange { yes: true, ..ConfigChange::new(NewConfig::Edited(edit)) })
+        .await?;
     Ok(())
 }
 

@@ -13,7 +13,9 @@ use holdline_model::GroupId;
 use holdline_raft::{RaftHandle, Storage};
 use holdline_rpc::Connect;
 use holdline_server::bootstrap::{AlarmSender, Machine, NodeError};
+use holdline_sip::locate::{DnsQuery, DnsReply};
 use holdline_storage::{DataDir, LogOptions, LogStore, SnapshotStore, StateStore};
+use holdline_transport::dns::{DnsOptions, Resolver};
 use holdline_transport::{Datagram, SocketOptions, Sockets};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
@@ -111,11 +113,26 @@ impl Machine for SimMachine {
         Sockets::on_wire(Arc::new(self.interface.clone()), SocketOptions::default(), tasks, stop)
     }
 
+    fn resolver(&self, _options: &DnsOptions) -> Result<Option<Arc<dyn Resolver>>, NodeError> {
+        Ok(Some(Arc::new(EmptyDns)))
+    }
+
     fn started(&self, raft: &RaftHandle, api: &Arc<dyn ClusterApi>) -> bool {
         let started = Started { raft: raft.clone(), api: Arc::clone(api) };
         *self.started.lock() = Some(started);
         // The simulation calls the admin API directly, without HTTP.
         false
+    }
+}
+
+/// A name server that knows no names.
+#[derive(Debug)]
+struct EmptyDns;
+
+#[async_trait]
+impl Resolver for EmptyDns {
+    async fn query(&self, _query: &DnsQuery) -> DnsReply {
+        DnsReply::NoRecords { ttl: None }
     }
 }
 

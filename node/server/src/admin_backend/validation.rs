@@ -80,7 +80,8 @@ impl NodeApi {
         request: &DiagnosticRequest,
     ) -> Vec<(NodeId, Option<T>)> {
         let queries = self.status_without_calls().members.into_iter().map(|member| async move {
-            if !member.alive {
+            // A node without a lease does not count as alive, but it can still be reachable.
+            if !member.alive && member.impairment.is_none() && member.node != self.me {
                 return (member.node, None);
             }
             let response = timeout(QUERY_TIMEOUT, query(self, member.node, request.clone())).await;
