@@ -23,8 +23,11 @@ pub(crate) async fn exchange(
 ) -> std::io::Result<String> {
     let (host, token) = (admin.url().trim_start_matches("http://"), admin.token().unwrap());
     let mut stream = TcpStream::connect(host).await?;
+    // The API rejects requests from web pages.
+    let origin =
+        if line.contains(" /v1/") { String::new() } else { format!("Origin: http://{host}\r\n") };
     let request = format!(
-        "{line} HTTP/1.1\r\nHost: {host}\r\nOrigin: http://{host}\r\nAuthorization: Bearer {token}\r\n\
+        "{line} HTTP/1.1\r\nHost: {host}\r\n{origin}Authorization: Bearer {token}\r\n\
          {fields}Content-Length: {}\r\n\r\n{body}",
         body.len()
     );

@@ -83,7 +83,7 @@ async fn single_sign_on_over_https_survives_a_hung_node_and_loss_of_quorum() {
     cluster.kill(1).unwrap();
     cluster.kill(2).unwrap();
     tab.wait_for("#stale", "Node 3 cannot reach a quorum").await;
-    tab.wait_for(".verdict", "no quorum").await;
+    tab.wait_for(".verdict", "No quorum").await;
     tab.inspect("no-quorum").await;
     cluster.kill(3).unwrap();
     tab.wait_for("#link", "No response · as of").await;
