@@ -38,6 +38,8 @@ struct UnansweredTable {
 struct UnansweredRequest {
     flow: Flow,
     bytes: usize,
+    /// For an INVITE, the end of [`INVITE_WINDOW_MS`].
+    until: Option<Millis>,
     /// The client transaction that the sender would run over UDP.
     client: NonInviteClient,
 }
@@ -61,7 +63,8 @@ impl UnansweredRequests {
         let mut client = NonInviteClient::new(now, timers, false, message.bytes().clone());
         // Discard the first transmission, which the sender has already made.
         client.poll();
-        requests.by_transaction.insert(key, UnansweredRequest { flow, bytes, client });
+        let until = (*message.method() == Method::Invite).then(|| now.plus_ms(INVITE_WINDOW_MS));
+        requests.by_transaction.insert(key, UnansweredRequest { flow, bytes, until, client });
     }
 
     /// Stops tracking a request when a final response, or any response to an INVITE, is sent.
@@ -85,7 +88,11 @@ impl UnansweredRequests {
         let mut requests = self.requests.lock();
         let UnansweredTable { by_transaction, bytes } = &mut *requests;
         let mut due = Vec::new();
-        by_transaction.retain(|_, UnansweredRequest { flow, bytes: own, client }| {
+        by_transaction.retain(|_, UnansweredRequest { flow, bytes: own, until, client }| {
+            if until.is_some_and(|until| now > until) {
+                *bytes -= *own;
+                return false;
+            }
             if client.next_timer().is_some_and(|at| at <= now) {
                 client.handle(now, NonInviteClientInput::Timer);
             }
@@ -119,6 +126,11 @@ impl UnansweredRequests {
 
 /// How often to check for requests to redeliver.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long an INVITE is redelivered. A node that was paused can read an INVITE late, when the caller
+/// has already completed that call over a new connection. Only the call's tombstone then absorbs the
+/// copies, without a response, so they must stop well before it expires.
+const INVITE_WINDOW_MS: u64 = holdline_model::limits::TOMBSTONE_MS / 2;
 
 /// The maximum number of tracked requests.
 const MAX_REQUESTS: usize = 16_384;
@@ -155,6 +167,18 @@ mod tests {
         let (requests, now) = (UnansweredRequests::default(), Millis(7));
         requests.track(now, flow(Transport::Tcp), &message("BYE sip:h SIP/2.0", "BYE"));
         assert_eq!(repeats(&requests, now), 10, "timer E fires ten times within 32 s");
+        assert!(requests.is_empty());
+        assert_eq!(requests.requests.lock().bytes, 0);
+    }
+
+    #[test]
+    fn an_invite_that_was_read_after_a_pause_does_not_outlive_the_tombstone_of_its_call() {
+        let (requests, call_ended) = (UnansweredRequests::default(), Millis(7));
+        let read = call_ended.plus_ms(5_000);
+        requests.track(read, flow(Transport::Tcp), &message("INVITE sip:h SIP/2.0", "INVITE"));
+        let moments = (0..400).map(|tenths| read.plus_ms(tenths * 100));
+        let last = moments.filter(|at| !requests.due(*at).is_empty()).last().unwrap();
+        assert!(last.since(call_ended) < holdline_model::limits::TOMBSTONE_MS, "{last:?}");
         assert!(requests.is_empty());
         assert_eq!(requests.requests.lock().bytes, 0);
     }
