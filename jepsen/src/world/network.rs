@@ -26,6 +26,8 @@ pub enum Needs {
     SlowBackfill,
     /// Separate networks for cluster traffic and SIP.
     SeparateNetworks,
+    /// Hosts that never revalidate an ARP entry by themselves.
+    LongArpCache,
 }
 
 /// The path of libfaketime on Debian.
