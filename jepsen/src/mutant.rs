@@ -12,7 +12,7 @@ pub struct Mutant {
     pub about: &'static str,
     /// The `jepsen run` arguments that expose the bug.
     pub run: &'static str,
-    /// The checker that must detect the bug.
+    /// The checker that must detect the bug, or several separated by `|`.
     pub checker: &'static str,
 }
 
@@ -31,7 +31,8 @@ pub const ALL: [Mutant; 11] = [
         "ack-before-sync",
         "log entries are acknowledged before they are synced",
         "--fault power-cut-all,power-cut-all",
-        "ledgers",
+        // If even the cluster's first entry is lost, the nodes stay down.
+        "ledgers|converge",
     ),
     mutant(
         "answer-before-commit",
@@ -61,7 +62,7 @@ pub const ALL: [Mutant; 11] = [
     mutant(
         "no-gratuitous-arp",
         "no gratuitous ARP is sent when a virtual IP moves",
-        "--fault kill-long",
+        "--fault kill-long-arp-cache",
         "ledgers",
     ),
     mutant(

@@ -45,7 +45,7 @@ pub(super) fn execute(args: &MutantsArgs) -> anyhow::Result<bool> {
     {
         println!("jepsen: mutant {}", mutant.name);
         let failed = run_mutant(&own, &switch, mutant, args.seed, true)?;
-        let caught = failed.iter().any(|name| name == mutant.checker);
+        let caught = failed.iter().any(|name| mutant.checker.split('|').any(|it| it == name));
         all_caught &= caught;
         let control = if args.no_control {
             "not run".to_owned()

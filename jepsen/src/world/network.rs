@@ -96,7 +96,9 @@ impl Needs {
             Self::FakeTime => {
                 Err("libfaketime is not installed: apt-get install libfaketime".into())
             }
-            Self::ShortCalls | Self::SlowBackfill | Self::SeparateNetworks => Ok(()),
+            Self::ShortCalls | Self::SlowBackfill | Self::SeparateNetworks | Self::LongArpCache => {
+                Ok(())
+            }
             Self::Queue => executable("iptables", "iptables"),
             Self::ClockOffsets => {
                 as_root()?;
