@@ -62,7 +62,7 @@ pub const ALL: [Mutant; 11] = [
     mutant(
         "no-gratuitous-arp",
         "no gratuitous ARP is sent when a virtual IP moves",
-        "--fault kill-long-arp-cache",
+        "--fault kill-long",
         "ledgers",
     ),
     mutant(

@@ -6,7 +6,7 @@ use crate::history::History;
 
 /// Allowed memory growth, for the Raft log and its cache.
 const RSS_SLACK_KIB: u64 = 128 * 1024;
-/// Allowed growth in descriptors, for storage files and open admin API connections.
+/// Allowed growth in descriptors, for log files and open admin API connections.
 const FD_SLACK: u64 = 40;
 
 pub(super) const CHECKER: Checker = Checker {

@@ -12,7 +12,7 @@ const MUTE: std::time::Duration = std::time::Duration::from_millis(400);
 /// Downtime before the node is restarted.
 const DEAD_MS: u64 = 4000;
 
-pub(super) const SPECS: [FaultSpec; 7] = [
+pub(super) const SPECS: [FaultSpec; 6] = [
     spec("kill-leader", "kill the leader, which owns the calls", TargetRole::Leader),
     spec("kill-follower", "kill a follower that owns the calls", TargetRole::Follower),
     spec(
@@ -27,19 +27,6 @@ pub(super) const SPECS: [FaultSpec; 7] = [
         LONG_DEAD_MS,
         || Box::new(Kill { pid: None, mute: false }),
     ),
-    FaultSpec {
-        standalone: true,
-        ..FaultSpec::new(
-            (
-                "kill-long-arp-cache",
-                "kill-long, on hosts that cache ARP entries as long as routers do",
-            ),
-            TargetRole::Leader,
-            &[Needs::Lan, Needs::LongArpCache],
-            LONG_DEAD_MS,
-            || Box::new(Kill { pid: None, mute: false }),
-        )
-    },
     FaultSpec::new(
         ("drop-then-kill", "drop the call owner's SIP output for 0.4 s, then kill it"),
         TargetRole::Any,

@@ -68,6 +68,10 @@ impl ProbeWorkload {
 
 /// Records the resource usage of each node.
 pub async fn resources(world: &mut World, when: &str) {
+    // RocksDB's table files come and go with flushes and compactions, and it bounds their number.
+    let is_table = |fd: &fs::DirEntry| {
+        fs::read_link(fd.path()).is_ok_and(|file| file.extension().is_some_and(|it| it == "sst"))
+    };
     for (id, admin) in world.admins() {
         let Ok(node) = world.cluster.node(id) else { continue };
         let usage = node.usage();
@@ -77,7 +81,7 @@ pub async fn resources(world: &mut World, when: &str) {
             node: id,
             when: when.into(),
             rss_kib: usage.rss_bytes / 1024,
-            fds: fds.map_or(0, |fds| fds.count() as u64),
+            fds: fds.map_or(0, |fds| fds.flatten().filter(|fd| !is_table(fd)).count() as u64),
             calls,
         };
         world.recorder.fact("probe", "resources", &fact);

@@ -177,6 +177,9 @@ impl Lan {
         let (ns, bridge) = (self.namespace(name), self.namespace("bridge"));
         run(&format!("ip netns add {ns}"))?;
         run(&format!("ip -n {ns} link set lo up"))?;
+        // A namespace inherits forwarding from the machine. A dead node's host would then pass packets
+        // for its old virtual IP on to the successor, and hide a missing gratuitous ARP.
+        run_with(&format!("ip netns exec {ns} tee /proc/sys/net/ipv4/ip_forward"), "0")?;
         for (interface, port, network, at) in [
             (INTERFACE, name.to_owned(), NETWORK, "data"),
             ("eth1", format!("c-{name}"), CONTROL, "control"),

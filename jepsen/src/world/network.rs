@@ -26,8 +26,6 @@ pub enum Needs {
     SlowBackfill,
     /// Separate networks for cluster traffic and SIP.
     SeparateNetworks,
-    /// Hosts that never revalidate an ARP entry by themselves.
-    LongArpCache,
 }
 
 /// The path of libfaketime on Debian.
@@ -96,9 +94,7 @@ impl Needs {
             Self::FakeTime => {
                 Err("libfaketime is not installed: apt-get install libfaketime".into())
             }
-            Self::ShortCalls | Self::SlowBackfill | Self::SeparateNetworks | Self::LongArpCache => {
-                Ok(())
-            }
+            Self::ShortCalls | Self::SlowBackfill | Self::SeparateNetworks => Ok(()),
             Self::Queue => executable("iptables", "iptables"),
             Self::ClockOffsets => {
                 as_root()?;

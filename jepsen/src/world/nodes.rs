@@ -118,13 +118,6 @@ impl World {
         let agents = Arc::new(agents);
         let (disks, clocks) = (BTreeMap::new(), BTreeMap::new());
         let mut world = Self { cluster, agents, recorder, tools, disks, clocks, network };
-        if needs.contains(&Needs::LongArpCache) {
-            let times = "base_reachable 3600000 delay_probe 3600000";
-            for host in (1..=NODES).map(Lan::host_name).chain(["client".to_owned()]) {
-                let change = format!("ntable change name arp_cache dev {INTERFACE} {times}");
-                world.hosts()?.ip(&host, &change)?;
-            }
-        }
         for id in 1..=NODES {
             world.prepare_node(id, needs).with_context(|| format!("preparing node {id}"))?;
         }
