@@ -149,6 +149,7 @@ impl Run<'_> {
         (self.progress)("all faults healed; waiting for calls to end");
         traffic.abort_all();
         self.converged(None).await;
+        self.calls.cancel_unrung().await?;
         self.fresh().await?;
         self.wait_over().await;
         self.calls.give_up();

@@ -205,6 +205,24 @@ impl Calls {
         ringing.iter().all(rings) && up.iter().all(is_up)
     }
 
+    /// Cancels the calls whose caller still waits for ringing before it cancels. A 180 is not
+    /// retransmitted, so a fault can lose it.
+    ///
+    /// # Errors
+    /// Fails if the caller's user agent has stopped.
+    pub async fn cancel_unrung(&self) -> Result<(), AgentError> {
+        let numbers: Vec<String> = {
+            let caller = self.agents.caller.ledger();
+            let is_unrung = |open: &&Open| {
+                open.call.expect == Kind::CANCELED.expect
+                    && open.since.elapsed() > std::time::Duration::from_secs(2)
+                    && caller.call(&open.call.number).is_some_and(|entry| !entry.rang())
+            };
+            self.open.lock().iter().filter(is_unrung).map(|open| open.call.number.clone()).collect()
+        };
+        self.trigger_caller(&numbers, Trigger::Cancel).await
+    }
+
     /// Records call completions until dropped.
     pub async fn watch(&self) {
         loop {
