@@ -58,6 +58,11 @@ pub fn verdict(
     let voters = cluster.members.iter().filter(|member| member.voter && member.alive);
     let spare = voters.filter(|it| is_caught_up(&it.node)).count().saturating_sub(verdict.quorum);
     verdict.failure_tolerance = verdict.failure_tolerance.min(spare);
+    // The reports are taken at different moments, so the tolerance can fall before a reason shows.
+    if reasons.is_empty() && verdict.failure_tolerance == 0 {
+        let detail = "failure tolerance is 0: a member is not known to be up to date".to_owned();
+        reasons.push(reason(Yellow, "quorum_at_risk", detail, "wait a few seconds"));
+    }
     if mutant::is("green-while-down") && has_quorum {
         reasons.retain(|it| it.status == Red);
         verdict.failure_tolerance = verdict.quorum - 1;
