@@ -3,7 +3,8 @@
 //! This crate is pure: it uses no clock, randomness or I/O. Its types are either carried in a Raft
 //! entry ([`Command`]), stored in a replicated table ([`CallRecord`], [`SlotRecord`],
 //! [`NodeRecord`], [`ClusterRecord`], [`Cdr`]), or bounds on those ([`limits`]). `storage/codec`
-//! encodes them, and `raft/apply` implements the commands.
+//! encodes them, and `raft/apply` implements the commands. It also holds the [`WaitQueue`], which
+//! pure crates and the switch share.
 //!
 //! The order of fields and enum variants is part of the storage format. See [`Format`] for how that
 //! format may change.
@@ -31,6 +32,7 @@ pub mod proposal;
 pub mod record;
 mod state;
 mod time;
+mod wait;
 
 pub use aor::{Aor, InvalidAor};
 pub use certified::CertifiedNode;
@@ -67,3 +69,4 @@ pub use record::{Outage, ServiceHistory};
 pub use record::{TrunkAttempt, TrunkAttempts, TrunkIdentity};
 pub use state::State;
 pub use time::{ClockReading, Millis, UtcOffset};
+pub use wait::{WaitQueue, WaitReport};
