@@ -49,6 +49,7 @@ test: setup-test
 	@.ci/crates save
 	@.ci/tests
 	@.ci/purity
+	@.ci/structure
 	@.ci/vocabulary
 	@.ci/docs
 	@.ci/selftest
