@@ -10,9 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use holdline_config::Config;
-use holdline_server::bootstrap::Node;
-use holdline_server::clock::Clock;
-use holdline_server::node_runner::{NodeContext, NodeRunner as _};
+use holdline_server::{Clock, Node, NodeContext, NodeRunner as _};
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};

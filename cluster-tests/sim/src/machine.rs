@@ -12,7 +12,7 @@ use holdline_config::Config;
 use holdline_model::GroupId;
 use holdline_raft::{RaftHandle, Storage};
 use holdline_rpc::Connect;
-use holdline_server::bootstrap::{AlarmSender, Machine, NodeError};
+use holdline_server::{AlarmSender, Machine, NodeError};
 use holdline_sip::locate::{DnsQuery, DnsReply};
 use holdline_storage::{DataDir, LogOptions, LogStore, SnapshotStore, StateStore};
 use holdline_transport::dns::{DnsOptions, Resolver};

@@ -3,7 +3,7 @@
 
 use std::process::ExitCode;
 
-use holdline_server::bootstrap::Node;
+use holdline_server::Node;
 
 fn main() -> ExitCode {
     holdline::main(&*Node::real())

@@ -24,11 +24,11 @@ mod tests;
 use std::process::ExitCode;
 
 use clap::FromArgMatches as _;
+use holdline_server::NodeRunner;
 use rustix::fs::Mode;
 
 use args::{Args, ClusterTarget};
 use command::run;
-use holdline_server::node_runner::NodeRunner;
 
 pub use client::ClientError;
 use output::Console;
@@ -171,7 +171,7 @@ pub enum CliError {
     Editor(String),
     /// A CA operation failed.
     #[error("{0}")]
-    Certs(#[from] holdline_server::trust::authority::AuthorityError),
+    Certs(#[from] holdline_trust::authority::AuthorityError),
     /// The credentials or the context are unusable.
     #[error("{0}")]
     Credentials(#[from] credentials::CredentialsError),

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_server::bootstrap::Node;
+use holdline_server::Node;
 
 /// Most allocations are small, short-lived and freed by another thread, which mimalloc handles
 /// well.

@@ -5,9 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdline_config::Config;
-use holdline_server::clock::Clock;
-use holdline_server::node_runner::{NodeContext, NodeRunner};
 use holdline_server::open_files::{self, TooFewFiles};
+use holdline_server::{Clock, NodeContext, NodeRunner};
 use holdline_telemetry::{self as telemetry, panic_hook};
 use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};

@@ -22,7 +22,7 @@ use holdline_admin::fake::Fake;
 use holdline_admin::{AdminLimits, AdminOptions, AdminServer};
 use holdline_config::AdminToken;
 use holdline_model::NodeId;
-use holdline_server::node_runner::NodeContext;
+use holdline_server::NodeContext;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;

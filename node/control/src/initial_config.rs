@@ -21,7 +21,7 @@ use tracing::warn;
 use crate::admin_backend::api::NodeApi;
 
 /// Runs until the cluster has a configuration. An unreadable or invalid file stops the node through `failed`.
-pub(super) async fn run(api: Arc<NodeApi>, failed: mpsc::Sender<String>, stop: CancellationToken) {
+pub async fn run(api: Arc<NodeApi>, failed: mpsc::Sender<String>, stop: CancellationToken) {
     let Some(path) = &api.node_config.cluster.initial_config else { return };
     if let Some(Err(error)) = stop.run_until_cancelled(seed(&api, path)).await {
         // A full channel means that the node is already stopping for another reason.

@@ -17,27 +17,26 @@ use holdline_cluster::forward::{Forwarder, QueryRejection};
 use holdline_config::ClusterKey;
 use holdline_model::{CertifiedNode, NodeId};
 use holdline_raft::{RaftHandle, offload};
+use holdline_switch::clock::Clock;
+use holdline_switch::context::NodeContext;
+use holdline_trust::{ClusterKeyring, ClusterKeys, KeyringStatus, Revocations};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
 
-use super::links::PeerLinks;
 use crate::admin_backend::api::NodeApi;
-use crate::clock::Clock;
-use crate::node_runner::NodeContext;
-use crate::trust::{ClusterKeyring, ClusterKeys, KeyringStatus, Revocations};
 
 /// This node's part in key rotation. Clones share their state.
 #[derive(Clone, Debug)]
-pub(crate) struct KeyRotation {
-    pub(crate) me: NodeId,
-    pub(crate) keyring: ClusterKeyring,
-    pub(crate) revocations: Revocations,
+pub struct KeyRotation {
+    pub me: NodeId,
+    pub keyring: ClusterKeyring,
+    pub revocations: Revocations,
     forwarder: Forwarder,
-    pub(crate) raft: RaftHandle,
-    pub(crate) clock: Clock,
+    pub raft: RaftHandle,
+    pub clock: Clock,
     tasks: TaskTracker,
     /// The members that have not yet reported that they accept only the newest key.
     pending_nodes: watch::Sender<BTreeSet<NodeId>>,
@@ -52,17 +51,18 @@ struct KeyRequest {
 
 impl KeyRotation {
     /// Starts the task that takes part in every rotation until `halt` is cancelled.
-    pub(super) fn start(
+    pub fn start(
         context: &NodeContext,
-        links: &PeerLinks,
+        keyring: ClusterKeyring,
+        revocations: Revocations,
         raft: &RaftHandle,
         forwarder: &Forwarder,
         halt: &CancellationToken,
     ) -> Self {
         let rotation = Self {
             me: context.config.node.id,
-            keyring: links.keyring.clone(),
-            revocations: links.revocations(),
+            keyring,
+            revocations,
             forwarder: forwarder.clone(),
             raft: raft.clone(),
             clock: context.clock.clone(),
@@ -74,7 +74,7 @@ impl KeyRotation {
     }
 
     /// Handles a `KeyRequest` from another node.
-    pub(crate) async fn handle(
+    pub async fn handle(
         &self,
         from: Option<CertifiedNode>,
         request: &[u8],

@@ -10,8 +10,7 @@ use holdline_model::access::ApiToken;
 use holdline_model::deck::RatesId;
 use holdline_model::{CdrCutoff, Millis, Name};
 use holdline_storage::StateReader;
-
-use crate::rate_cache::RateCache;
+use holdline_switch::rate_cache::RateCache;
 
 /// Reads the local replica.
 pub(crate) struct ReplicaContext {

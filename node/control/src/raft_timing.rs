@@ -6,6 +6,7 @@
 //! connects. Nodes with different timeouts are safe together, because a new leader waits for the
 //! leases of its predecessor to expire (see `lease` in `holdline_raft`).
 
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -19,12 +20,9 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
-use super::NodeError;
-use super::machine::Machine;
-
 /// The round-trip time that this node's timeouts allow for, and the stored measurement.
 #[derive(Clone, Debug)]
-pub(crate) struct RaftTiming {
+pub struct RaftTiming {
     /// The longest round-trip time that the active timeouts allow for.
     pub(crate) max_round_trip: Duration,
     /// `None` if the configuration sets the round-trip time.
@@ -43,11 +41,11 @@ struct MeasuredTiming {
 
 impl RaftTiming {
     /// Tunes the timeouts in `config`. `seeds` are nodes to measure in addition to the members.
-    pub(crate) async fn new<M: Machine>(
-        machine: &M,
+    pub async fn new<F: Future<Output = Option<Duration>>>(
         config: &mut Config,
         seeds: &[SocketAddr],
-    ) -> Result<Self, NodeError> {
+        measure: impl FnOnce(Vec<SocketAddr>) -> F,
+    ) -> io::Result<Self> {
         let raft = &mut config.cluster.raft;
         let configured = raft.longest_round_trip();
         if !config.cluster.auto_tune {
@@ -55,8 +53,7 @@ impl RaftTiming {
         }
         let directory = &config.node.data_dir;
         let file = NumberFile::new(directory, "ROUND_TRIP");
-        let error = |cause| NodeError::Write { path: directory.clone(), cause };
-        let known = file.read().map_err(error)?;
+        let known = file.read()?;
         let ms = match known {
             Some(ms) => ms.min(MAX_ROUND_TRIP_MS),
             None => {
@@ -64,7 +61,7 @@ impl RaftTiming {
                 let others = config.cluster.members.iter().filter(|member| member.id != me);
                 let others: Vec<_> =
                     others.map(|member| member.rpc).chain(seeds.iter().copied()).collect();
-                let measured = machine.round_trip(&others).await.unwrap_or_default();
+                let measured = measure(others).await.unwrap_or_default();
                 needed(measured, configured)
             }
         };
@@ -86,13 +83,13 @@ impl RaftTiming {
 
     /// Returns the round-trip time that the active timeouts allow for, and whether auto-tuning is
     /// on.
-    pub(crate) const fn status(&self) -> TimerTuning {
+    pub const fn status(&self) -> TimerTuning {
         TimerTuning { fit: self.max_round_trip, adapt: self.auto_tune.is_some() }
     }
 
     /// Stores a measurement for the next start if it calls for different timeouts. `is_complete`
     /// means that every voter was measured. May block on the disk.
-    pub(crate) fn record(&mut self, farthest: Duration, is_complete: bool) {
+    pub fn record(&mut self, farthest: Duration, is_complete: bool) {
         let Some(auto_tune) = &mut self.auto_tune else { return };
         let needed = needed(farthest, auto_tune.configured);
         // Round-trip times fluctuate, so the stored value shrinks only when it is at least twice
@@ -128,7 +125,7 @@ fn needed(farthest: Duration, configured: Duration) -> u64 {
 
 /// Measures the round-trip time to the farthest of these nodes by timing TCP connects. Returns
 /// `None` if no node responds.
-pub(crate) async fn probe_round_trip(to: &[SocketAddr]) -> Option<Duration> {
+pub async fn probe_round_trip(to: &[SocketAddr]) -> Option<Duration> {
     let all = join_all(to.iter().map(|address| async move {
         let mut best = None;
         for _ in 0..ATTEMPTS {

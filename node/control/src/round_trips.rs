@@ -15,20 +15,20 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
 
-use super::raft_timing::RaftTiming;
+use crate::raft_timing::RaftTiming;
 
 /// The task that publishes round-trip times.
-pub(crate) struct RttReporter {
-    pub(crate) me: NodeId,
-    pub(crate) raft: RaftHandle,
-    pub(crate) broadcast: GossipBroadcast,
-    pub(crate) timing: RaftTiming,
-    pub(crate) tasks: TaskTracker,
+pub struct RttReporter {
+    pub me: NodeId,
+    pub raft: RaftHandle,
+    pub broadcast: GossipBroadcast,
+    pub timing: RaftTiming,
+    pub tasks: TaskTracker,
 }
 
 /// Publishes round-trip times until `stop` is cancelled. Also stores the longest time between
 /// voters for the next start, and warns once if it exceeds what this node's timeouts allow for.
-pub(crate) async fn run(mut reporter: RttReporter, stop: CancellationToken) {
+pub async fn run(mut reporter: RttReporter, stop: CancellationToken) {
     let gossiped = reporter.broadcast.remote();
     let mut warned = false;
     loop {

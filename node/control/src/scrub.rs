@@ -11,7 +11,7 @@ use holdline_storage::{Engine, EngineError, Table};
 use tracing::{debug, error};
 
 /// Starts the scrub thread, which ends when the engine is dropped.
-pub(super) fn start(engine: &Arc<dyn Engine>, group: GroupId, every: Duration) {
+pub fn start(engine: &Arc<dyn Engine>, group: GroupId, every: Duration) {
     let engine = Arc::downgrade(engine);
     let work = move || {
         while wait(&engine, every) {

@@ -7,17 +7,17 @@ use std::sync::Arc;
 use holdline_admin::{AdminLimits, AdminOptions, AdminServer, ClusterApi, token};
 use holdline_config::{Config, files};
 use holdline_console::ConsoleOptions;
+use holdline_control::active_config::CERTIFICATE_POLL_INTERVAL;
+use holdline_switch::context::NodeContext;
 use holdline_transport::Tls;
+use holdline_trust::{ClusterKeyring, admin_identity};
 use tokio_util::sync::CancellationToken;
 
-use super::NodeError;
-use super::tls::CERTIFICATE_POLL_INTERVAL;
-use crate::node_runner::NodeContext;
-use crate::trust::{ClusterKeyring, admin_identity};
+use crate::NodeError;
 
 /// Starts the admin server. Returns its certificate and the certificate's path, if one is
 /// configured.
-pub(super) async fn start(
+pub(crate) async fn start(
     context: &NodeContext,
     api: Arc<dyn ClusterApi>,
     keyring: &ClusterKeyring,

@@ -8,25 +8,25 @@ use holdline_model::{ClusterId, NodeId};
 use holdline_raft::{JoinClient, Joining};
 use holdline_rpc::{ClusterIdCell, ClusterSecret};
 use holdline_storage::DataDir;
+use holdline_switch::clock::Clock;
 
-use super::links::{PeerLinks, node_of};
-use super::machine::Machine;
-use super::{NodeError, keys};
-use crate::clock::Clock;
+use crate::links::{PeerLinks, node_of};
+use crate::machine::Machine;
+use crate::{NodeError, keys};
 
 /// The node's configuration, completed with its identity.
 #[derive(Debug)]
-pub(super) struct EnrolledNode {
-    pub(super) config: Config,
+pub(crate) struct EnrolledNode {
+    pub(crate) config: Config,
     /// The addresses of other nodes to contact.
-    pub(super) seeds: Vec<SocketAddr>,
+    pub(crate) seeds: Vec<SocketAddr>,
     /// The ID of the cluster, if it has just admitted this node.
-    pub(super) admitted_to: Option<ClusterId>,
+    pub(crate) admitted_to: Option<ClusterId>,
 }
 
 /// Determines this node's identity. If necessary, requests to join until the cluster admits or
 /// rejects it.
-pub(super) async fn enroll<M: Machine>(
+pub(crate) async fn enroll<M: Machine>(
     machine: &M,
     mut config: Config,
     clock: &Clock,

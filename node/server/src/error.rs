@@ -9,8 +9,7 @@ use holdline_raft::{JoinError, RaftStopped, StartError};
 use holdline_storage::{DataDirError, LogError, SnapshotError, StateError};
 use holdline_transport::TlsError;
 use holdline_transport::dns::DnsError;
-
-use crate::trust::ClusterKeyringError;
+use holdline_trust::ClusterKeyringError;
 
 /// The reason why a node cannot start or keep running.
 #[derive(Debug, thiserror::Error)]

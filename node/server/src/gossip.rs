@@ -8,28 +8,28 @@ use std::time::Duration;
 use holdline_cluster::gossip::{
     Gossip, GossipKey, GossipKeyring, GossipNetwork, GossipOptions, GossipStatus, NodeLoad,
 };
+use holdline_control::key_rotation::KeyRotation;
 use holdline_model::NodeUp;
 use holdline_raft::RaftHandle;
+use holdline_switch::context::NodeContext;
+use holdline_switch::protect::disk::DiskFill;
+use holdline_switch::stats::StatsService;
+use holdline_trust::ClusterKeys;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::NodeError;
-use super::key_rotation::KeyRotation;
-use super::keys::gossip_key;
-use crate::node_runner::NodeContext;
-use crate::protect::disk::DiskFill;
-use crate::stats::StatsService;
-use crate::trust::ClusterKeys;
+use crate::NodeError;
+use crate::keys::gossip_key;
 
 /// The sources of this node's load report.
-pub(super) struct LoadSources {
-    pub(super) calls: Vec<Arc<AtomicUsize>>,
-    pub(super) fill: Option<watch::Receiver<DiskFill>>,
-    pub(super) stats: Arc<StatsService>,
+pub(crate) struct LoadSources {
+    pub(crate) calls: Vec<Arc<AtomicUsize>>,
+    pub(crate) fill: Option<watch::Receiver<DiskFill>>,
+    pub(crate) stats: Arc<StatsService>,
 }
 
 /// Starts gossip for this incarnation of the node.
-pub(super) async fn start(
+pub(crate) async fn start(
     network: GossipNetwork,
     context: &NodeContext,
     announcement: &NodeUp,

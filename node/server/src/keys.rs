@@ -7,17 +7,17 @@ use holdline_sip::digest::NonceKey;
 use sha2::Sha256;
 
 /// Returns the cluster secret, which authenticates RPCs, as 64 hexadecimal digits.
-pub(super) fn rpc_token(key: &ClusterKey) -> String {
+pub(crate) fn rpc_token(key: &ClusterKey) -> String {
     hex::encode(mac(key.bytes(), b"holdline rpc token v1"))
 }
 
 /// Returns the gossip key as 64 hexadecimal digits.
-pub(super) fn gossip_key(key: &ClusterKey) -> String {
+pub(crate) fn gossip_key(key: &ClusterKey) -> String {
     hex::encode(mac(key.link(), b"holdline gossip key v1"))
 }
 
 /// Returns the key that signs digest nonces.
-pub(super) fn nonce_key(key: &ClusterKey) -> NonceKey {
+pub(crate) fn nonce_key(key: &ClusterKey) -> NonceKey {
     NonceKey::new(mac(key.bytes(), b"holdline digest nonce v1"))
 }
 

@@ -1,42 +1,35 @@
-//! A running node: the composition root, and the message path between the sockets and the sans-IO
-//! call engines.
+//! The composition root: builds a running node from a configuration.
 //!
-//! Call logic is in `node/call`, the replicated state machine in `raft/apply`, and SIP parsing in
-//! `node/sip`.
+//! This crate contains wiring, not policy. The message path is in `node/switch`, the background
+//! tasks and the backend of the admin API are in `node/control`, and TLS between nodes is in
+//! `node/trust`.
 //!
-//! | module | purpose |
-//! |---|---|
-//! | `active_config` | the active cluster configuration |
-//! | `admin_backend` | the backend of the admin API |
-//! | `alarms` | raises alarms and sends notifications |
-//! | `audit_trail` | spools and commits audit events |
-//! | [`bootstrap`] | assembles a running node |
-//! | [`clock`] | the process's clock |
-//! | `controller` | the leader's tasks |
-//! | `diagnostics` | host checks, support reports and test calls |
-//! | [`node_runner`] | the interface between a process and its node |
-//! | [`open_files`] | the open file limit |
-//! | `protect` | per-source rate limits, bans, top talkers and overload control |
-//! | `rate_cache` | rate tables in memory |
-//! | `stats` | aggregates CDRs into call statistics |
-//! | `switch` | connects the sockets to the call engines |
-//! | `traces` | records call traces and sends them to collectors |
-//! | [`trust`] | certificates and keys for connections between nodes |
+//! Startup order: data directory, storage, Raft, sockets, switch, RPC server, gossip, control,
+//! admin API. Shutdown order: drain the slots, transfer leadership, stop everything else.
 
-mod active_config;
-mod admin_backend;
-mod alarms;
-mod audit_trail;
-pub mod bootstrap;
-pub mod clock;
-mod controller;
-mod diagnostics;
-pub mod node_runner;
+mod admin;
+mod enroll;
+mod error;
+mod gossip;
+mod keys;
+mod links;
+mod locator;
+mod machine;
+mod node_runner;
 pub mod open_files;
-mod plan_context;
-mod protect;
-mod rate_cache;
-mod stats;
-mod switch;
-mod traces;
-pub mod trust;
+mod options;
+mod peers;
+mod rpc;
+mod runner;
+mod sip_probe;
+mod start;
+mod store;
+mod tls;
+
+pub use error::NodeError;
+pub use holdline_control::alarms::AlarmSender;
+pub use holdline_switch::clock::Clock;
+pub use holdline_switch::context::NodeContext;
+pub use machine::{Machine, OpenedEngine, RealMachine, open_engine};
+pub use node_runner::NodeRunner;
+pub use runner::Node;

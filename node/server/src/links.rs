@@ -8,31 +8,31 @@ use holdline_config::{Config, name_hash};
 use holdline_model::NodeId;
 use holdline_rpc::Connect;
 use holdline_storage::StateReader;
+use holdline_switch::context::NodeContext;
 use holdline_transport::{Tls, TlsFiles};
+use holdline_trust::{ClusterKeyring, ConnectionInspector, NodeTls, Revocations, name, secure};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tracing::error;
 
-use super::machine::Machine;
-use super::{NodeError, rpc};
-use crate::node_runner::NodeContext;
-use crate::trust::{ClusterKeyring, ConnectionInspector, NodeTls, Revocations, name, secure};
+use crate::machine::Machine;
+use crate::{NodeError, rpc};
 
 /// The keys and certificates for connections to and from other nodes.
 #[derive(Debug)]
-pub(super) struct PeerLinks {
-    pub(super) keyring: ClusterKeyring,
-    pub(super) connect: Connect,
+pub(crate) struct PeerLinks {
+    pub(crate) keyring: ClusterKeyring,
+    pub(crate) connect: Connect,
     /// The TLS state and its certificate files, if configured. `None` in the simulation.
-    pub(super) trust: Option<(NodeTls, Option<TlsFiles>)>,
+    pub(crate) trust: Option<(NodeTls, Option<TlsFiles>)>,
 }
 
 impl PeerLinks {
     /// Loads the configured certificate, which must name this node, or derives one from the cluster
     /// key.
-    pub(super) fn new<M: Machine>(machine: &M, config: &Config) -> Result<Self, NodeError> {
+    pub(crate) fn new<M: Machine>(machine: &M, config: &Config) -> Result<Self, NodeError> {
         let keyring = ClusterKeyring::open(&config.node.data_dir, config.cluster.key)?;
         if let Some(connect) = machine.simulated_links() {
             return Ok(Self { keyring, connect, trust: None });
@@ -66,19 +66,19 @@ impl PeerLinks {
     }
 
     /// Returns the configured cluster certificate and its path, if any.
-    pub(super) fn certificate(&self) -> Option<(PathBuf, Tls)> {
+    pub(crate) fn certificate(&self) -> Option<(PathBuf, Tls)> {
         let (trust, files) = self.trust.as_ref()?;
         Some((files.as_ref()?.certificate.clone(), trust.tls.clone()))
     }
 
     /// Returns the revocation list, which closes connections to removed nodes.
-    pub(super) fn revocations(&self) -> Revocations {
+    pub(crate) fn revocations(&self) -> Revocations {
         self.trust.as_ref().map(|(trust, _)| trust.revocations.clone()).unwrap_or_default()
     }
 }
 
 /// Returns the node that a certificate file was issued for.
-pub(super) fn node_of(path: &Path) -> Option<NodeId> {
+pub(crate) fn node_of(path: &Path) -> Option<NodeId> {
     named(path).map(|named| named.node)
 }
 
@@ -87,7 +87,7 @@ fn named(path: &Path) -> Option<name::CertificateName> {
 }
 
 /// Serves RPCs to peers that present a certificate of this cluster.
-pub(super) fn serve<M: Machine>(
+pub(crate) fn serve<M: Machine>(
     trust: Option<(NodeTls, Option<TlsFiles>)>,
     incoming: M::Incoming,
     routes: Routes,
@@ -100,7 +100,8 @@ pub(super) fn serve<M: Machine>(
         rpc::serve(incoming, routes, tasks, halt.clone());
         return;
     };
-    tasks.spawn(trust.revocations.clone().follow(state, context.clock.clone(), halt.clone()));
+    let clock = context.clock.clone();
+    tasks.spawn(trust.revocations.clone().follow(state, move || clock.utc(), halt.clone()));
     if let Some(files) = files {
         tasks.spawn(trust.tls.clone().watch(files, CERTIFICATE_POLL_INTERVAL, halt.clone()));
     }

@@ -1,14 +1,14 @@
 //! Builds the DNS locator from the configured name servers, or from those of the host.
 
 use holdline_config::DnsConfig;
+use holdline_switch::context::NodeContext;
+use holdline_switch::names;
 use holdline_transport::dns::Locator;
 use tokio_util::sync::CancellationToken;
 
-use super::machine::Machine;
-use crate::node_runner::NodeContext;
-use crate::switch::names;
+use crate::machine::Machine;
 
-pub(super) fn locator<M: Machine>(
+pub(crate) fn locator<M: Machine>(
     machine: &M,
     context: &NodeContext,
     halt: &CancellationToken,

@@ -18,6 +18,8 @@ use futures::stream::BoxStream;
 use holdline_admin::ClusterApi;
 use holdline_cluster::gossip::GossipNetwork;
 use holdline_config::{Config, VirtualIpConfig};
+use holdline_control::alarms::{AlarmSender, HttpSender};
+use holdline_control::raft_timing;
 use holdline_model::{GroupId, Transport};
 use holdline_raft::{RaftHandle, Storage};
 use holdline_rpc::Connect;
@@ -36,8 +38,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::transport::server::Connected;
 
-use super::{NodeError, raft_timing, rpc, sip_probe, store};
-use crate::alarms::{AlarmSender, HttpSender};
+use crate::{NodeError, rpc, sip_probe, store};
 
 /// The disk and networks of a node.
 #[async_trait]

@@ -5,7 +5,7 @@ use holdline_admin::AdminLimits;
 use holdline_config::Config;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::bootstrap::QUOTA;
+use crate::rpc::QUOTA;
 
 /// The open file limit is too low to run a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

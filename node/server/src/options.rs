@@ -9,18 +9,18 @@ use holdline_model::{GroupId, Millis, NodeId, NodeRole, NodeUp};
 use holdline_raft::{Member, RaftHandle, WallClock};
 use holdline_rpc::{ActiveFormat, ClusterSecret};
 use holdline_storage::DataDir;
+use holdline_switch::clock::ClusterClock;
+use holdline_switch::context::NodeContext;
+use holdline_switch::ownership;
 use holdline_transport::virtual_ip::{
     AddressMover, Bind, CommandMover, CommandOptions, Netlink, NetlinkOptions,
 };
 
-use super::NodeError;
-use super::keys::rpc_token;
-use super::start::JoinState;
-use crate::clock::ClusterClock;
-use crate::node_runner::NodeContext;
-use crate::switch::ownership;
+use crate::NodeError;
+use crate::keys::rpc_token;
+use crate::start::JoinState;
 
-pub(super) fn raft_options(
+pub(crate) fn raft_options(
     context: &NodeContext,
     join_state: &JoinState,
     data_dir: &DataDir,
@@ -51,7 +51,7 @@ pub(super) fn raft_options(
     })
 }
 
-pub(super) fn forward_options(
+pub(crate) fn forward_options(
     config: &Config,
     connect: holdline_rpc::Connect,
     raft: &RaftHandle,
@@ -69,12 +69,12 @@ pub(super) fn forward_options(
 }
 
 /// Returns the initial members that may own slots, in order.
-pub(super) fn owners(cluster: &ClusterConfig) -> Vec<NodeId> {
+pub(crate) fn owners(cluster: &ClusterConfig) -> Vec<NodeId> {
     let full = cluster.members.iter().filter(|member| member.role == NodeRole::Full);
     full.map(|member| member.id).collect()
 }
 
-pub(super) fn mover(floating: &VirtualIpConfig) -> Arc<dyn AddressMover> {
+pub(crate) fn mover(floating: &VirtualIpConfig) -> Arc<dyn AddressMover> {
     match floating {
         VirtualIpConfig::Bind => Arc::new(Bind),
         VirtualIpConfig::Netlink { interface, prefix } => {
@@ -89,7 +89,7 @@ pub(super) fn mover(floating: &VirtualIpConfig) -> Arc<dyn AddressMover> {
     }
 }
 
-pub(super) fn announcement(config: &Config) -> Result<NodeUp, NodeError> {
+pub(crate) fn announcement(config: &Config) -> Result<NodeUp, NodeError> {
     Ok(NodeUp {
         node: config.node.id,
         incarnation: ownership::incarnation()?,
@@ -106,4 +106,4 @@ pub(super) fn announcement(config: &Config) -> Result<NodeUp, NodeError> {
 }
 
 /// The only Raft group so far. Its ID is part of every storage key and every RPC.
-pub(super) const GROUP: GroupId = GroupId(0);
+pub(crate) const GROUP: GroupId = GroupId(0);

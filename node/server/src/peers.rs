@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// Follows the membership and the gossip view until `stop` is cancelled.
-pub(super) async fn follow(
+pub(crate) async fn follow(
     forwarder: Forwarder,
     mut leadership: watch::Receiver<Leadership>,
     mut view: watch::Receiver<ClusterView>,

@@ -19,24 +19,24 @@ use tonic::transport::Server;
 use tonic::transport::server::Connected;
 use tracing::error;
 
-use super::NodeError;
+use crate::NodeError;
 
 /// An incoming connection that is not yet authenticated.
 #[derive(Debug)]
 pub struct NodeConnection(QuotaStream<TcpStream>);
 
 impl NodeConnection {
-    pub(super) fn peer_addr(&self) -> Option<SocketAddr> {
+    pub(crate) fn peer_addr(&self) -> Option<SocketAddr> {
         self.0.peer_addr()
     }
 
-    pub(super) fn permit(&self) -> Arc<ConnectionPermit> {
+    pub(crate) fn permit(&self) -> Arc<ConnectionPermit> {
         Arc::clone(self.0.permit())
     }
 }
 
 /// Binds the port. Connections are not served until [`serve`] is called.
-pub(super) async fn listen(
+pub(crate) async fn listen(
     address: SocketAddr,
 ) -> Result<BoxStream<'static, io::Result<NodeConnection>>, NodeError> {
     let listener = TcpListener::bind(address).await;
@@ -52,7 +52,7 @@ pub(super) async fn listen(
 }
 
 /// Serves RPCs on `incoming` until `stop` is cancelled.
-pub(super) fn serve<C>(
+pub(crate) fn serve<C>(
     incoming: impl Stream<Item = io::Result<C>> + Send + 'static,
     routes: Routes,
     tasks: &TaskTracker,

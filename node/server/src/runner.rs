@@ -5,21 +5,22 @@ use std::path::Path;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use holdline_control::raft_timing::RaftTiming;
 use holdline_model::{Command, NodeId, SetDraining};
 use holdline_raft::Eviction;
 use holdline_storage::mark_corrupt;
+use holdline_switch::context::NodeContext;
+use holdline_switch::egress::Egress;
+use holdline_switch::unanswered;
 use holdline_transport::Streams;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::NodeError;
-use super::enroll::{EnrolledNode, enroll};
-use super::machine::{Machine, RealMachine};
-use super::raft_timing::RaftTiming;
-use super::start::{JoinState, RunningNode};
-use crate::node_runner::{NodeContext, NodeRunner};
-use crate::switch::egress::Egress;
-use crate::switch::unanswered;
+use crate::NodeError;
+use crate::enroll::{EnrolledNode, enroll};
+use crate::machine::{Machine, RealMachine};
+use crate::node_runner::NodeRunner;
+use crate::start::{JoinState, RunningNode};
 
 /// A node on a [`Machine`], by default the real one.
 #[derive(Clone, Debug, Default)]
@@ -51,7 +52,10 @@ impl<M: Machine> NodeRunner for Node<M> {
             enrolled = enroll(&self.machine, context.config.clone(), &context.clock) => enrolled?,
         };
         let EnrolledNode { mut config, seeds, admitted_to } = enrolled;
-        let timing = RaftTiming::new(&self.machine, &mut config, &seeds).await?;
+        let measure = |nodes: Vec<_>| async move { self.machine.round_trip(&nodes).await };
+        let timing = RaftTiming::new(&mut config, &seeds, measure)
+            .await
+            .map_err(|cause| NodeError::Write { path: config.node.data_dir.clone(), cause })?;
         let context = NodeContext { config, ..context };
         let join_state = JoinState { seeds, admitted_to, timing };
         let halt = CancellationToken::new();

@@ -12,10 +12,10 @@ use holdline_transport::{BindError, SocketOptions, Sockets};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::NodeError;
+use crate::NodeError;
 
 /// Fails if one of the addresses can never be bound on this host.
-pub(super) fn check(addresses: &[SocketAddr]) -> Result<(), NodeError> {
+pub(crate) fn check(addresses: &[SocketAddr]) -> Result<(), NodeError> {
     for address in addresses {
         match UdpSocket::bind(address) {
             Ok(_free) => {}

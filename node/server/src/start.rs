@@ -12,77 +12,79 @@ use holdline_cluster::forward::{self, Forwarder};
 use holdline_cluster::gossip::{ClusterView, Gossip, GossipBroadcast};
 use holdline_cluster::ownership::PlanOptions;
 use holdline_config::Config;
+use holdline_control::active_config::{self, ConfigFollower, ConfigLoader};
+use holdline_control::admin_backend::peer_service::PeerService;
+use holdline_control::controller::cdrs::{self, CdrMaintenance};
+use holdline_control::controller::formats;
+use holdline_control::controller::leader::{self, LeaderLoop};
+use holdline_control::controller::rejected_moves::RejectedMoves;
+use holdline_control::diagnostics::Diagnostics;
+use holdline_control::key_rotation::KeyRotation;
+use holdline_control::raft_timing::RaftTiming;
+use holdline_control::round_trips;
+use holdline_control::round_trips::RttReporter;
 use holdline_model::{ClusterId, Incarnation, Name, NodeId, NodeUp};
 use holdline_raft::{RaftHandle, RaftNode};
 use holdline_routing::{Trunks, TrunksView};
 use holdline_storage::{DataDir, Space};
+use holdline_switch::SharedTable;
+use holdline_switch::active_config::ActiveConfig;
+use holdline_switch::backpressure::BackpressureQueue;
+use holdline_switch::clock::Clock;
+use holdline_switch::context::NodeContext;
+use holdline_switch::deferred_sends::{self, DeferredReceiver, DeferredSends};
+use holdline_switch::directory::StateDirectory;
+use holdline_switch::dispatcher::{self, Dispatcher, Sources};
+use holdline_switch::egress::Egress;
+use holdline_switch::flows::FlowLookup;
+use holdline_switch::lookups::PendingLookups;
+use holdline_switch::names::{self, KnownNames};
+use holdline_switch::ownership::{self, OwnershipProgress, SlotReconciler};
+use holdline_switch::parked_sends::ParkedSends;
+use holdline_switch::protect::disk::{self, DiskFill};
+use holdline_switch::protect::pressure::Pressure;
+use holdline_switch::protect::{Protection, ban_sync, overload, token_leases};
+use holdline_switch::shard::{self, ToShard};
+use holdline_switch::stats::StatsService;
+use holdline_switch::tls_peers::{PeerCertificates, TlsPeers};
+use holdline_switch::traces::{Traces, tap::TraceTap};
+use holdline_switch::trunks::{self, TrunkChannels, TrunkSender};
+use holdline_switch::unanswered::UnansweredRequests;
 use holdline_transport::dns::Locator;
 use holdline_transport::virtual_ip::{VirtualIpOptions, VirtualIps};
 use holdline_transport::{Ports, Tls};
+use holdline_trust::Revocations;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::key_rotation::KeyRotation;
-use super::links::{self, PeerLinks};
-use super::locator::locator;
-use super::machine::Machine;
-use super::options::{GROUP, announcement, forward_options, mover, owners, raft_options};
-use super::raft_timing::RaftTiming;
-use super::round_trips::RttReporter;
-use super::tls::{ports, tls};
-use super::{NodeError, gossip, keys, peers, round_trips};
-use crate::active_config::{self, ActiveConfig, ConfigFollower, ConfigLoader};
-use crate::admin_backend::peer_service::PeerService;
-use crate::clock::Clock;
-use crate::controller::cdrs::{self, CdrMaintenance};
-use crate::controller::formats;
-use crate::controller::leader::{self, LeaderLoop};
-use crate::controller::rejected_moves::RejectedMoves;
-use crate::diagnostics::Diagnostics;
-use crate::node_runner::NodeContext;
-use crate::protect::disk::{self, DiskFill};
-use crate::protect::pressure::Pressure;
-use crate::protect::{Protection, ban_sync, overload, token_leases};
-use crate::stats::StatsService;
-use crate::switch::SharedTable;
-use crate::switch::backpressure::BackpressureQueue;
-use crate::switch::deferred_sends::{self, DeferredReceiver, DeferredSends};
-use crate::switch::directory::StateDirectory;
-use crate::switch::dispatcher::{self, Dispatcher, Sources};
-use crate::switch::egress::Egress;
-use crate::switch::flows::FlowLookup;
-use crate::switch::lookups::PendingLookups;
-use crate::switch::names::{self, KnownNames};
-use crate::switch::ownership::{self, OwnershipProgress, SlotReconciler};
-use crate::switch::parked_sends::ParkedSends;
-use crate::switch::shard::{self, ToShard};
-use crate::switch::tls_peers::{PeerCertificates, TlsPeers};
-use crate::switch::trunks::{self, TrunkChannels, TrunkSender};
-use crate::switch::unanswered::UnansweredRequests;
-use crate::traces::{Traces, tap::TraceTap};
-use crate::trust::Revocations;
+use crate::links::{self, PeerLinks};
+use crate::locator::locator;
+use crate::machine::Machine;
+use crate::options::{GROUP, announcement, forward_options, mover, owners, raft_options};
+use crate::tls::{ports, tls};
+use crate::{NodeError, gossip, keys, peers};
 
 /// A running node.
 #[derive(Debug)]
-pub(super) struct RunningNode {
-    pub(super) me: NodeId,
-    pub(super) raft: RaftHandle,
-    pub(super) revocations: Revocations,
-    pub(super) clock: Clock,
-    pub(super) progress: watch::Receiver<OwnershipProgress>,
-    pub(super) stopping: watch::Sender<bool>,
-    pub(super) failed: mpsc::Receiver<String>,
-    pub(super) egress: Egress,
+pub(crate) struct RunningNode {
+    pub(crate) me: NodeId,
+    pub(crate) raft: RaftHandle,
+    pub(crate) revocations: Revocations,
+    pub(crate) clock: Clock,
+    pub(crate) progress: watch::Receiver<OwnershipProgress>,
+    pub(crate) stopping: watch::Sender<bool>,
+    pub(crate) failed: mpsc::Receiver<String>,
+    pub(crate) egress: Egress,
 }
 
 /// This node's relation to the cluster at startup.
 #[derive(Debug)]
-pub(super) struct JoinState {
+pub(crate) struct JoinState {
     /// Nodes to contact in addition to the members.
-    pub(super) seeds: Vec<SocketAddr>,
+    pub(crate) seeds: Vec<SocketAddr>,
     /// The ID of the cluster, if it has just admitted this node.
-    pub(super) admitted_to: Option<ClusterId>,
-    pub(super) timing: RaftTiming,
+    pub(crate) admitted_to: Option<ClusterId>,
+    pub(crate) timing: RaftTiming,
 }
 
 /// The handles that the node's tasks share.
@@ -134,7 +136,7 @@ struct ApiViews {
 impl RunningNode {
     /// Creates and starts all components. Their tasks end when `halt` is cancelled.
     #[allow(clippy::too_many_lines, reason = "wiring without logic, in the order of startup")]
-    pub(super) async fn start<M: Machine>(
+    pub(crate) async fn start<M: Machine>(
         machine: &M,
         context: &NodeContext,
         join_state: JoinState,
@@ -149,7 +151,14 @@ impl RunningNode {
         let node = RaftNode::start(raft, storage, context.tasks.clone(), halt.clone()).await?;
         let options = forward_options(config, links.connect.clone(), &node.handle)?;
         let forwarder = Forwarder::new(options.clone(), context.tasks.clone(), halt.clone());
-        let keys = KeyRotation::start(context, &links, &node.handle, &forwarder, halt);
+        let keys = KeyRotation::start(
+            context,
+            links.keyring.clone(),
+            links.revocations(),
+            &node.handle,
+            &forwarder,
+            halt,
+        );
         let (sockets, datagrams) = machine.sockets(context.tasks.clone(), halt.clone());
         let tls = tls(config, &context.tasks, halt)?;
         let (ports, streams) = ports(machine, context, sockets, tls.clone(), halt);

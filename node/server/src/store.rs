@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use holdline_config::Config;
+use holdline_control::scrub;
 use holdline_model::GroupId;
 use holdline_raft::Storage;
 use holdline_storage::engine::OnCorruption;
@@ -19,12 +20,11 @@ use holdline_storage::{
 };
 use tracing::{error, warn};
 
-use super::NodeError;
-use super::machine::open_engine;
-use super::scrub;
+use crate::NodeError;
+use crate::machine::open_engine;
 
 /// Opens or creates the store in the data directory.
-pub(super) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage), NodeError> {
+pub(crate) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage), NodeError> {
     let data_dir = DataDir::open(&config.node.data_dir, &config.identity())?;
     let (found, max_format) = (data_dir.format(), config.cluster.max_format);
     if found > max_format {
@@ -116,7 +116,7 @@ fn quarantine(data_dir: &DataDir, config: &Config, what: &str) -> Result<(), Nod
 }
 
 /// Returns the callback that records corruption detected while the node runs.
-pub(super) fn corruption_handler(directory: &Path) -> OnCorruption {
+pub(crate) fn corruption_handler(directory: &Path) -> OnCorruption {
     let directory = directory.to_owned();
     Box::new(move |what| {
         error!(

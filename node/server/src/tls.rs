@@ -1,18 +1,17 @@
 //! SIP TLS: this node's certificates.
 
-use std::time::Duration;
-
 use holdline_config::Config;
+use holdline_control::active_config::CERTIFICATE_POLL_INTERVAL;
+use holdline_switch::context::NodeContext;
 use holdline_transport::{Ports, Sockets, StreamEvents, Tls};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::NodeError;
-use super::machine::Machine;
-use crate::node_runner::NodeContext;
+use crate::NodeError;
+use crate::machine::Machine;
 
 /// Loads this node's SIP certificates and reloads them when their files change.
-pub(super) fn tls(
+pub(crate) fn tls(
     config: &Config,
     tasks: &TaskTracker,
     halt: &CancellationToken,
@@ -25,11 +24,8 @@ pub(super) fn tls(
     Ok(tls)
 }
 
-/// How often the certificate files are checked for changes.
-pub(crate) const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(5);
-
 /// Creates the SIP ports, and returns them with the event stream of their connections.
-pub(super) fn ports<M: Machine>(
+pub(crate) fn ports<M: Machine>(
     machine: &M,
     context: &NodeContext,
     sockets: Sockets,

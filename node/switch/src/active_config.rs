@@ -8,76 +8,77 @@
 //! Invariant: nodes that have applied the same entries use the same configuration, because shards
 //! wait for a new version to be activated ([`wait_for_version`]).
 
-mod loader;
-pub(crate) mod requirements;
-#[cfg(test)]
-mod tests;
-
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_config::{Config, PlanError, SecretCipher, SharedConfig};
+use holdline_config::SharedConfig;
 use holdline_deck::RateTable;
 use holdline_limit::TrunkNames;
 use holdline_model::Name;
 use holdline_routing::{Routing, TrunkAddress, WatchedTrunk};
 use holdline_sip::locate::LocateRequest;
-use holdline_storage::StateReader;
 use holdline_transport::{Ports, Tls};
-use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep_until};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
-use tracing::{error, info};
+use tokio::sync::watch;
+use tracing::error;
 
-pub(crate) use self::loader::ConfigLoader;
-use self::requirements::{NodeProblem, Resource};
-use crate::bootstrap::tls::CERTIFICATE_POLL_INTERVAL;
 use crate::protect::Protection;
 use crate::rate_cache::{DeckTables, RateCache};
-use crate::switch::tls_peers::{TlsPeers, TrunkCertificates};
+use crate::tls_peers::{TlsPeers, TrunkCertificates};
 
 /// A parsed configuration version.
 #[derive(Clone, Debug)]
-pub(crate) struct ActiveConfig {
+pub struct ActiveConfig {
     /// 0 until the cluster is configured. All settings then have their defaults, and no calls are accepted.
-    pub(crate) version: u64,
+    pub version: u64,
     /// The newest stored version. It is higher than `version` if this binary cannot parse it.
-    pub(crate) newest: u64,
-    pub(crate) shared: SharedConfig,
-    pub(crate) routing: Arc<Routing>,
+    pub newest: u64,
+    pub shared: SharedConfig,
+    pub routing: Arc<Routing>,
     /// The rate tables of its decks.
-    pub(crate) tables: DeckTables,
+    pub tables: DeckTables,
     /// The source of the rate tables, shared by all versions.
-    pub(crate) rates: Arc<RateCache>,
+    pub rates: Arc<RateCache>,
     /// Maps the names in call records to those of renamed trunks.
-    pub(crate) trunk_names: TrunkNames,
+    pub trunk_names: TrunkNames,
     /// The client certificates and their paths, by trunk.
-    pub(crate) certificates: BTreeMap<Name, (PathBuf, Tls)>,
+    pub certificates: BTreeMap<Name, (PathBuf, Tls)>,
     /// The resources that are unusable on this node.
-    pub(crate) problems: Vec<NodeProblem>,
+    pub problems: Vec<NodeProblem>,
     /// The trunks whose certificate is in memory, but would not load after a restart.
-    pub(crate) unreadable_certificates: Vec<NodeProblem>,
+    pub unreadable_certificates: Vec<NodeProblem>,
 }
 
-/// The task that activates each new configuration version.
-#[derive(Debug)]
-pub(crate) struct ConfigFollower {
-    pub(crate) tasks: TaskTracker,
-    pub(crate) state: StateReader,
-    /// Notified when there may be a new version.
-    pub(crate) changed: Arc<Notify>,
-    pub(crate) active: watch::Sender<Arc<ActiveConfig>>,
-    pub(crate) protection: Arc<Protection>,
-    pub(crate) ports: Ports,
-    pub(crate) tls_peers: Arc<TlsPeers>,
+/// A resource of the cluster configuration that this node cannot use.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeProblem {
+    pub resource: Resource,
+    pub cause: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Resource {
+    Trunk(Name),
+    Receiver(Name),
+    Collector(Name),
+}
+
+impl fmt::Display for NodeProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (kind, name) = match &self.resource {
+            Resource::Trunk(name) => ("trunk", name),
+            Resource::Receiver(name) => ("alarm receiver", name),
+            Resource::Collector(name) => ("HEP collector", name),
+        };
+        write!(f, "{kind} \"{name}\": {}", self.cause)
+    }
 }
 
 impl ActiveConfig {
     /// Returns the trunks that are unusable on this node, with the first cause.
-    pub(crate) fn unusable_trunks(&self) -> BTreeMap<Name, Name> {
+    pub fn unusable_trunks(&self) -> BTreeMap<Name, Name> {
         let trunks = self.problems.iter().rev().filter_map(|it| match &it.resource {
             Resource::Trunk(name) => Some((name.clone(), it.cause.as_str().into())),
             Resource::Receiver(_) | Resource::Collector(_) => None,
@@ -86,7 +87,7 @@ impl ActiveConfig {
     }
 
     /// Returns whether the cluster is configured, but this binary can parse no stored version.
-    pub(crate) const fn is_unreadable(&self) -> bool {
+    pub const fn is_unreadable(&self) -> bool {
         self.version == 0 && self.newest > 0
     }
 
@@ -101,7 +102,7 @@ impl ActiveConfig {
     }
 
     /// Returns the trunks in the form that the trunk monitor needs.
-    pub(crate) fn watched(&self) -> Vec<WatchedTrunk> {
+    pub fn watched(&self) -> Vec<WatchedTrunk> {
         let mut unusable = self.unusable_trunks();
         let trunks = self.shared.trunks.iter().map(|trunk| WatchedTrunk {
             name: trunk.name.clone(),
@@ -116,7 +117,7 @@ impl ActiveConfig {
 
     /// Applies this version to the parts of the node that do not watch it. Call this before
     /// publishing it, so that a new trunk is never treated as an unknown source.
-    pub(crate) fn install(&self, protection: &Protection, ports: &Ports, tls_peers: &TlsPeers) {
+    pub fn install(&self, protection: &Protection, ports: &Ports, tls_peers: &TlsPeers) {
         let sources = self.shared.sources();
         protection.configure(&self.shared.protection, &sources);
         protection.routing.store(Arc::clone(&self.routing));
@@ -150,7 +151,7 @@ impl ActiveConfig {
 }
 
 /// Waits until `version` or a later one is active on this node. Returns false on timeout.
-pub(crate) async fn wait_for_version(
+pub async fn wait_for_version(
     active: &watch::Receiver<Arc<ActiveConfig>>,
     version: u64,
     within: Duration,
@@ -158,51 +159,4 @@ pub(crate) async fn wait_for_version(
     let mut active = active.clone();
     let reached = active.wait_for(|active| active.version >= version);
     matches!(tokio::time::timeout(within, reached).await, Ok(Ok(_)))
-}
-
-/// Decrypts the secrets in a stored configuration and parses it.
-fn parse(config: &Config, text: &str) -> Result<SharedConfig, PlanError> {
-    let text = SecretCipher::new(&config.cluster.key).decrypt(text)?;
-    Ok(SharedConfig::from_toml(&text, Path::new("configuration"))?.0)
-}
-
-/// Activates new versions, and checks the node's files periodically, until `stop` is cancelled.
-pub(crate) async fn run(
-    follower: ConfigFollower,
-    mut loader: ConfigLoader,
-    stop: CancellationToken,
-) {
-    let mut check_at = Instant::now() + CERTIFICATE_POLL_INTERVAL;
-    loop {
-        let is_due = tokio::select! {
-            () = stop.cancelled() => return,
-            () = follower.changed.notified() => false,
-            () = sleep_until(check_at) => true,
-        };
-        let (previous, seen) = (Arc::clone(&follower.active.borrow()), loader.seen);
-        if !is_due && follower.state.config().is_none_or(|newest| newest.version == seen) {
-            let (tasks, rates) = (follower.tasks.clone(), Arc::clone(&previous.rates));
-            // A preload error is ignored here. It is reported when a version uses the table.
-            follower.tasks.spawn(async move {
-                holdline_raft::low_priority(&tasks, move || rates.preload(seen)).await
-            });
-            continue;
-        }
-        let known = Some(Arc::clone(&previous));
-        let load = move || (loader.load(known), loader);
-        // An error means that the node is stopping.
-        let Ok((active, used)) = holdline_raft::offload(&follower.tasks, load).await else {
-            return;
-        };
-        (loader, check_at) = (used, Instant::now() + CERTIFICATE_POLL_INTERVAL);
-        if Arc::ptr_eq(&active, &previous) {
-            continue;
-        }
-        active.install(&follower.protection, &follower.ports, &follower.tls_peers);
-        if active.version != previous.version {
-            let version = active.version;
-            info!(event = "config.activated", version, "configuration version activated");
-        }
-        follower.active.send_replace(active);
-    }
 }

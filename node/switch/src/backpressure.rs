@@ -10,11 +10,11 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Permit, Sender};
 
-use super::shard::ToShard;
+use crate::shard::ToShard;
 
 /// Inputs that are waiting for a shard, in order of arrival.
 #[derive(Debug, Default)]
-pub(crate) struct BackpressureQueue(Mutex<VecDeque<(usize, Input)>>);
+pub struct BackpressureQueue(Mutex<VecDeque<(usize, Input)>>);
 
 impl BackpressureQueue {
     /// Sends an input to a shard, or queues it if it will not be retransmitted. Returns false if it
@@ -37,7 +37,7 @@ impl BackpressureQueue {
         }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.lock().is_empty()
     }
 
@@ -53,7 +53,7 @@ impl BackpressureQueue {
     }
 
     /// Sends the first queued input to its shard.
-    pub(crate) fn deliver(&self, shard: usize, permit: Permit<'_, ToShard>) {
+    pub fn deliver(&self, shard: usize, permit: Permit<'_, ToShard>) {
         let mut backlog = self.0.lock();
         if backlog.front().is_some_and(|(of, _)| *of == shard)
             && let Some((_, input)) = backlog.pop_front()

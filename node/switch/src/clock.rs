@@ -66,7 +66,7 @@ impl Clock {
     }
 
     /// Returns how far the host's wall clock is ahead of this clock.
-    pub(crate) fn host_ahead_ms(&self) -> i64 {
+    pub fn host_ahead_ms(&self) -> i64 {
         wall_ms().wrapping_sub(self.utc().0).cast_signed()
     }
 
@@ -99,12 +99,7 @@ impl Clock {
 
     /// Writes the time to the data directory periodically until `stop` is cancelled, so that the
     /// cluster clock can continue after a restart of all nodes.
-    pub(crate) async fn persist(
-        self,
-        directory: &Path,
-        tasks: TaskTracker,
-        stop: CancellationToken,
-    ) {
+    pub async fn persist(self, directory: &Path, tasks: TaskTracker, stop: CancellationToken) {
         let time_file = ClockFile::new(directory);
         let mut pause = Duration::ZERO;
         loop {
@@ -123,13 +118,13 @@ impl Clock {
 
 /// The clock as Raft reads and sets it, with the last persisted time.
 #[derive(Clone, Debug)]
-pub(crate) struct ClusterClock {
+pub struct ClusterClock {
     clock: Clock,
     saved: Option<ClockReading>,
 }
 
 impl ClusterClock {
-    pub(crate) fn new(clock: Clock, directory: &Path) -> Self {
+    pub fn new(clock: Clock, directory: &Path) -> Self {
         let saved = ClockFile::new(directory).read().unwrap_or_else(|error| {
             warn!(event = "clock.read_failed", %error, "cannot read the time at which this node last ran");
             None

@@ -17,21 +17,21 @@ use holdline_sip::message::Message;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::catch_up;
-use super::egress::Egress;
+use crate::catch_up;
+use crate::egress::Egress;
 
 /// The receiving end of the queue.
-pub(crate) type DeferredReceiver = mpsc::Receiver<(Flow, Message)>;
+pub type DeferredReceiver = mpsc::Receiver<(Flow, Message)>;
 
 /// The queue of deferred messages. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct DeferredSends {
+pub struct DeferredSends {
     to: mpsc::Sender<(Flow, Message)>,
 }
 
 impl DeferredSends {
     /// Returns the queue, and the receiver to pass to [`run`].
-    pub(crate) fn new() -> (Self, DeferredReceiver) {
+    pub fn new() -> (Self, DeferredReceiver) {
         let (to, waiting) = mpsc::channel(MAX_WAITING);
         (Self { to }, waiting)
     }
@@ -47,7 +47,7 @@ impl DeferredSends {
 }
 
 /// Sends deferred messages until `stop` is cancelled.
-pub(crate) async fn run(
+pub async fn run(
     mut waiting: DeferredReceiver,
     egress: Egress,
     raft: RaftHandle,

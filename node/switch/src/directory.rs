@@ -8,9 +8,9 @@ use holdline_storage::{StateError, StateReader};
 /// Reads the replicated state synchronously. Each read is one key lookup, almost always served from
 /// memory.
 #[derive(Debug)]
-pub(crate) struct StateDirectory {
-    pub(crate) state: StateReader,
-    pub(crate) raft: RaftHandle,
+pub struct StateDirectory {
+    pub state: StateReader,
+    pub raft: RaftHandle,
 }
 
 impl Directory for StateDirectory {

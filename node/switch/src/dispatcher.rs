@@ -26,46 +26,45 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::backpressure::BackpressureQueue;
-use super::destination::{self, Destination};
-use super::egress::Egress;
-use super::shard::ToShard;
-use super::trunks::{ToTrunks, TrunkSender};
-use super::unanswered;
-use super::{SharedTable, shard_of};
 use crate::active_config::ActiveConfig;
+use crate::backpressure::BackpressureQueue;
+use crate::destination::{self, Destination};
+use crate::egress::Egress;
 use crate::protect::Protection;
 use crate::protect::pressure::{Pressure, QueueWatch};
+use crate::shard::ToShard;
+use crate::trunks::{ToTrunks, TrunkSender};
+use crate::{SharedTable, shard_of, unanswered};
 
 /// The dispatcher task.
 #[derive(Debug)]
-pub(crate) struct Dispatcher {
-    pub(crate) me: NodeId,
-    pub(crate) table: SharedTable,
-    pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
-    pub(crate) forwarder: Forwarder,
-    pub(crate) egress: Egress,
-    pub(crate) protection: Arc<Protection>,
-    pub(crate) to_trunks: TrunkSender,
+pub struct Dispatcher {
+    pub me: NodeId,
+    pub table: SharedTable,
+    pub shards: Vec<mpsc::Sender<ToShard>>,
+    pub forwarder: Forwarder,
+    pub egress: Egress,
+    pub protection: Arc<Protection>,
+    pub to_trunks: TrunkSender,
     /// Used to check whether any trunk is authenticated by its TLS certificate.
-    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
+    pub config: watch::Receiver<Arc<ActiveConfig>>,
     /// Inputs that are waiting for capacity in a shard's queue.
-    pub(crate) backlog: BackpressureQueue,
+    pub backlog: BackpressureQueue,
 }
 
 /// The dispatcher's inputs.
 #[derive(Debug)]
-pub(crate) struct Sources {
-    pub(crate) sockets: mpsc::Receiver<Vec<Datagram>>,
+pub struct Sources {
+    pub sockets: mpsc::Receiver<Vec<Datagram>>,
     /// The leading bytes of our datagrams, as quoted by ICMP errors.
-    pub(crate) undelivered: mpsc::Receiver<Datagram>,
+    pub undelivered: mpsc::Receiver<Datagram>,
     /// `None` on a machine without connection-oriented transports.
-    pub(crate) streams: Option<StreamEvents>,
-    pub(crate) nodes: mpsc::Receiver<Vec<ReceivedDatagram>>,
+    pub streams: Option<StreamEvents>,
+    pub nodes: mpsc::Receiver<Vec<ReceivedDatagram>>,
 }
 
 /// Runs until `stop` is cancelled.
-pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: CancellationToken) {
+pub async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: CancellationToken) {
     let mut watch = Pressure::dispatcher();
     let mut redelivery = tokio::time::interval(unanswered::POLL_INTERVAL);
     redelivery.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -290,6 +289,6 @@ impl Dispatcher {
     }
 }
 
-pub(super) fn dropped(reason: &'static str) {
+pub fn dropped(reason: &'static str) {
     holdline_metrics::sip_dropped_total(reason).increment(1);
 }

@@ -17,9 +17,9 @@ use crate::clock::Clock;
 
 /// Looks up flows in the replicated bindings.
 #[derive(Clone, Debug)]
-pub(crate) struct FlowLookup {
-    pub(crate) state: StateReader,
-    pub(crate) clock: Clock,
+pub struct FlowLookup {
+    pub state: StateReader,
+    pub clock: Clock,
 }
 
 /// The result of looking up a request's target device.
@@ -35,7 +35,7 @@ pub(crate) enum KnownFlow {
 
 impl FlowLookup {
     /// Looks for another flow to the device that a request is addressed to.
-    pub(crate) fn find(&self, message: &Message, flow: Flow) -> KnownFlow {
+    pub fn find(&self, message: &Message, flow: Flow) -> KnownFlow {
         if !is_to_a_device(message) || !flow.transport.is_reliable() {
             return KnownFlow::NoDevice;
         }

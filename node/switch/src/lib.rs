@@ -20,36 +20,43 @@
 //!
 //! Invariant: without a valid lease, nothing is sent and no virtual IP is bound.
 
-pub(crate) mod backpressure;
+pub mod active_config;
+pub mod backpressure;
 pub(crate) mod catch_up;
-pub(crate) mod deferred_sends;
-pub(crate) mod destination;
-pub(crate) mod directory;
-pub(crate) mod dispatcher;
-pub(crate) mod egress;
-pub(crate) mod flows;
-pub(crate) mod lookups;
-pub(crate) mod names;
+pub mod clock;
+pub mod context;
+pub mod deferred_sends;
+pub mod destination;
+pub mod directory;
+pub mod dispatcher;
+pub mod egress;
+pub mod flows;
+pub mod lookups;
+pub mod names;
 pub(crate) mod next_hop;
 pub(crate) mod owned_slots;
-pub(crate) mod ownership;
-pub(crate) mod parked_sends;
+pub mod ownership;
+pub mod parked_sends;
+pub mod protect;
+pub mod rate_cache;
 pub(crate) mod recovering_slots;
-pub(crate) mod rejections;
-pub(crate) mod report;
-pub(crate) mod shard;
-pub(crate) mod table;
-pub(crate) mod tls_peers;
-pub(crate) mod trunks;
-pub(crate) mod unanswered;
+pub mod rejections;
+pub mod report;
+pub mod shard;
+pub mod stats;
+pub mod table;
+pub mod tls_peers;
+pub mod traces;
+pub mod trunks;
+pub mod unanswered;
 
-pub(crate) use table::SharedTable;
+pub use table::SharedTable;
 
 use holdline_model::SlotId;
 
 /// Returns the shard that runs a slot. The slot number is hashed, because a node's slots are evenly
 /// spaced and could otherwise all map to one shard.
-pub(crate) fn shard_of(slot: SlotId, shards: usize) -> usize {
+pub fn shard_of(slot: SlotId, shards: usize) -> usize {
     let mixed = u32::from(slot.0).wrapping_mul(0x9e37_79b1) >> 16;
     usize::try_from(mixed).unwrap_or(0) % shards.max(1)
 }

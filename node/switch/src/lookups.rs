@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 /// The responses of one shard that are waiting for DNS.
 #[derive(Debug)]
-pub(crate) struct PendingLookups {
+pub struct PendingLookups {
     locator: Locator,
     waiting: VecDeque<(LocateRequest, Input)>,
     in_flight: FuturesUnordered<BoxFuture<'static, LocateRequest>>,
@@ -34,7 +34,7 @@ pub(crate) struct PendingLookups {
 }
 
 impl PendingLookups {
-    pub(crate) fn new(locator: Locator) -> Self {
+    pub fn new(locator: Locator) -> Self {
         Self {
             locator,
             waiting: VecDeque::new(),
@@ -45,7 +45,7 @@ impl PendingLookups {
 
     /// Returns the input unless it has to wait. `is_expected` checks that a response matches one of
     /// our requests.
-    pub(crate) fn pass(
+    pub fn pass(
         &mut self,
         input: Input,
         is_expected: impl FnOnce(&Message) -> bool,
@@ -77,7 +77,7 @@ impl PendingLookups {
     }
 
     /// Returns the number of waiting responses.
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.waiting.len()
     }
 

@@ -21,7 +21,7 @@ use crate::active_config::ActiveConfig;
 
 /// The DNS cache as the call engines see it.
 #[derive(Clone, Debug)]
-pub(crate) struct KnownNames(pub(crate) Locator);
+pub struct KnownNames(pub Locator);
 
 impl Names for KnownNames {
     fn location(&self, query: &LocateRequest) -> Option<Arc<Location>> {
@@ -31,7 +31,7 @@ impl Names for KnownNames {
 
 /// Returns the transports and address families that these listeners support. The order of
 /// preference is UDP, TCP, TLS.
-pub(crate) fn means(listeners: &[Listener]) -> LocateCapabilities {
+pub fn means(listeners: &[Listener]) -> LocateCapabilities {
     let mut transports: Vec<_> = listeners.iter().map(|listener| listener.transport).collect();
     transports.sort_unstable();
     transports.dedup();
@@ -46,7 +46,7 @@ pub(crate) fn means(listeners: &[Listener]) -> LocateCapabilities {
 ///
 /// `looked_up` is set after the first round of lookups, whatever their outcome, and stays set:
 /// otherwise adding a trunk would make all nodes unready at once.
-pub(crate) async fn follow(
+pub async fn follow(
     locator: Locator,
     mut config: watch::Receiver<Arc<ActiveConfig>>,
     looked_up: Arc<AtomicBool>,

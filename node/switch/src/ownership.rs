@@ -30,57 +30,56 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
-use super::SharedTable;
-use super::owned_slots::{OwnedSlots, SlotChange};
-use super::shard::ToShard;
-use super::shard_of;
 use crate::clock::Clock;
+use crate::owned_slots::{OwnedSlots, SlotChange};
 use crate::protect::Protection;
+use crate::shard::ToShard;
+use crate::{SharedTable, shard_of};
 
 /// The reconciler task.
 #[derive(Debug)]
-pub(crate) struct SlotReconciler {
-    pub(crate) me: NodeId,
-    pub(crate) announcement: NodeUp,
-    pub(crate) raft: RaftHandle,
-    pub(crate) state: StateReader,
-    pub(crate) lease: Lease,
-    pub(crate) applied: mpsc::Receiver<AppliedEffect>,
-    pub(crate) table: SharedTable,
-    pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
-    pub(crate) virtual_ips: VirtualIps,
-    pub(crate) ports: Ports,
-    pub(crate) protection: Arc<Protection>,
-    pub(crate) config: watch::Receiver<Arc<crate::active_config::ActiveConfig>>,
+pub struct SlotReconciler {
+    pub me: NodeId,
+    pub announcement: NodeUp,
+    pub raft: RaftHandle,
+    pub state: StateReader,
+    pub lease: Lease,
+    pub applied: mpsc::Receiver<AppliedEffect>,
+    pub table: SharedTable,
+    pub shards: Vec<mpsc::Sender<ToShard>>,
+    pub virtual_ips: VirtualIps,
+    pub ports: Ports,
+    pub protection: Arc<Protection>,
+    pub config: watch::Receiver<Arc<crate::active_config::ActiveConfig>>,
     /// Notified when the configuration may have changed.
-    pub(crate) config_changed: Arc<Notify>,
-    pub(crate) clock: Clock,
-    pub(crate) tasks: TaskTracker,
-    pub(crate) progress: watch::Sender<OwnershipProgress>,
+    pub config_changed: Arc<Notify>,
+    pub clock: Clock,
+    pub tasks: TaskTracker,
+    pub progress: watch::Sender<OwnershipProgress>,
     /// Stops the node with an error message.
-    pub(crate) failed: mpsc::Sender<String>,
+    pub failed: mpsc::Sender<String>,
 }
 
 /// The reconciler's status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct OwnershipProgress {
+pub struct OwnershipProgress {
     /// Whether this incarnation has been announced.
-    pub(crate) is_live: bool,
+    pub is_live: bool,
     /// The number of slots that this node serves.
-    pub(crate) slots: usize,
+    pub slots: usize,
     /// The number of slots whose calls are being loaded.
-    pub(crate) recovering: usize,
+    pub recovering: usize,
     /// The number of virtual IPs that should be bound but are not.
-    pub(crate) addresses_missing: usize,
+    pub addresses_missing: usize,
     /// The number of virtual IPs that are held both here and on another host.
-    pub(crate) addresses_elsewhere: usize,
+    pub addresses_elsewhere: usize,
     /// Since when `addresses_missing` has been above zero.
     missing_since: Option<Instant>,
 }
 
 impl OwnershipProgress {
     /// Returns how long virtual IPs have been missing without interruption.
-    pub(crate) fn addresses_missing_for(&self, now: Instant) -> Duration {
+    pub fn addresses_missing_for(&self, now: Instant) -> Duration {
         self.missing_since.map(|at| now.saturating_duration_since(at)).unwrap_or_default()
     }
 
@@ -94,7 +93,7 @@ impl OwnershipProgress {
 }
 
 /// Runs until `stop` is cancelled.
-pub(crate) async fn run(mut reconciler: SlotReconciler, stop: CancellationToken) {
+pub async fn run(mut reconciler: SlotReconciler, stop: CancellationToken) {
     let mut holdings = OwnedSlots::default();
     let mut listeners = Arc::default();
     let mut announced: Option<Instant> = None;
@@ -462,7 +461,7 @@ fn count_change(slot: SlotId, epoch: Epoch, reason: TransferReason) {
 }
 
 /// Generates the random ID of this incarnation.
-pub(crate) fn incarnation() -> Result<Incarnation, getrandom::Error> {
+pub fn incarnation() -> Result<Incarnation, getrandom::Error> {
     getrandom::u64().map(Incarnation)
 }
 

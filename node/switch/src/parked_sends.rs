@@ -15,17 +15,17 @@ use bytes::Bytes;
 use holdline_model::{Flow, Millis, Transport};
 use parking_lot::Mutex;
 
-use super::report;
+use crate::report;
 
 /// The parked messages of each listener. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ParkedSends {
+pub struct ParkedSends {
     queues: Arc<Mutex<BTreeMap<Listener, ParkedQueue>>>,
     flushing: Arc<Mutex<()>>,
 }
 
 /// A local transport and address.
-pub(crate) type Listener = (Transport, SocketAddr);
+pub type Listener = (Transport, SocketAddr);
 
 #[derive(Debug, Default)]
 struct ParkedQueue {
@@ -49,7 +49,7 @@ impl ParkedSends {
 
     /// Sends a listener's parked messages in order, until `send` returns false. A concurrent caller
     /// blocks until the flush is done, so that its own message cannot overtake them.
-    pub(crate) fn flush(&self, listener: Listener, mut send: impl FnMut(Flow, &Bytes) -> bool) {
+    pub fn flush(&self, listener: Listener, mut send: impl FnMut(Flow, &Bytes) -> bool) {
         let _turn = self.flushing.lock();
         let Some(mut queue) = self.queues.lock().remove(&listener) else { return };
         let sent = queue.messages.iter().take_while(|(flow, bytes)| send(*flow, bytes)).count();

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 /// Loads rate tables from the replicated state. Loading blocks.
 #[derive(Debug)]
-pub(crate) struct RateCache {
+pub struct RateCache {
     state: StateReader,
     tables: Mutex<BTreeMap<RatesId, Weak<RateTable>>>,
     /// Tables loaded ahead of the version that they are pinned for, so that no call waits for them.
@@ -38,18 +38,18 @@ pub enum RatesError {
 }
 
 impl RateCache {
-    pub(crate) fn new(state: StateReader) -> Arc<Self> {
+    pub fn new(state: StateReader) -> Arc<Self> {
         Arc::new(Self { state, tables: Mutex::default(), upcoming: Mutex::default() })
     }
 
     /// Returns the rate table of each deck.
-    pub(crate) fn of_decks(&self, decks: &[DeckConfig]) -> Result<DeckTables, RatesError> {
+    pub fn of_decks(&self, decks: &[DeckConfig]) -> Result<DeckTables, RatesError> {
         let rated = decks.iter().filter_map(|deck| Some((&deck.name, deck.rates?)));
         rated.map(|(name, id)| Ok((name.clone(), self.table(id)?))).collect()
     }
 
     /// Returns the cached table for `id` if there is one. Otherwise caches and returns `table`.
-    pub(crate) fn share(&self, id: RatesId, table: Arc<RateTable>) -> Arc<RateTable> {
+    pub fn share(&self, id: RatesId, table: Arc<RateTable>) -> Arc<RateTable> {
         let mut tables = self.tables.lock();
         tables.retain(|_, table| table.strong_count() > 0);
         let table = tables.get(&id).and_then(Weak::upgrade).unwrap_or(table);
@@ -58,7 +58,7 @@ impl RateCache {
     }
 
     /// Loads the tables that are pinned for versions after `version`.
-    pub(crate) fn preload(&self, version: u64) -> Result<(), RatesError> {
+    pub fn preload(&self, version: u64) -> Result<(), RatesError> {
         for rates in stored_rates(&self.state)?.iter().filter(|rates| rates.pinned_for > version) {
             let table = self.table(rates.id)?;
             self.upcoming.lock().insert(rates.id, (rates.pinned_for, table));
@@ -75,7 +75,7 @@ impl RateCache {
     }
 
     /// Returns one rate table.
-    pub(crate) fn table(&self, id: RatesId) -> Result<Arc<RateTable>, RatesError> {
+    pub fn table(&self, id: RatesId) -> Result<Arc<RateTable>, RatesError> {
         if let Some(table) = self.tables.lock().get(&id).and_then(Weak::upgrade) {
             return Ok(table);
         }
@@ -92,10 +92,10 @@ impl RateCache {
 }
 
 /// Rate tables by deck name.
-pub(crate) type DeckTables = BTreeMap<Name, Arc<RateTable>>;
+pub type DeckTables = BTreeMap<Name, Arc<RateTable>>;
 
 /// Returns the deck of each trunk, for routing.
-pub(crate) fn by_trunk(decks: &[DeckConfig], tables: &DeckTables) -> BTreeMap<Name, TrunkDeck> {
+pub fn by_trunk(decks: &[DeckConfig], tables: &DeckTables) -> BTreeMap<Name, TrunkDeck> {
     let trunks = decks.iter().flat_map(|deck| deck.trunks.iter().map(move |trunk| (trunk, deck)));
     let rated = trunks.filter_map(|(trunk, deck)| {
         let (name, exchange_rate) = (deck.name.clone(), deck.exchange_rate.unwrap_or(Price::ONE));
@@ -105,7 +105,7 @@ pub(crate) fn by_trunk(decks: &[DeckConfig], tables: &DeckTables) -> BTreeMap<Na
     rated.collect()
 }
 
-pub(crate) fn stored_rates(state: &StateReader) -> Result<Vec<StoredRates>, StateError> {
+pub fn stored_rates(state: &StateReader) -> Result<Vec<StoredRates>, StateError> {
     Ok(state.scan_keyed(&[], MAX_STORED_RATES)?.into_iter().map(|(_, rates)| rates).collect())
 }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use holdline_call::Input;
 use holdline_model::SlotId;
 
-use super::dispatcher::dropped;
+use crate::dispatcher::dropped;
 
 /// The slots that are being loaded, and their queued inputs.
 #[derive(Debug, Default)]

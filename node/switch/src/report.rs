@@ -12,7 +12,7 @@ use tracing::{debug, error, info, warn};
 use crate::protect::allowances;
 
 /// Counts and logs an engine event.
-pub(crate) fn event(event: &Event) {
+pub fn event(event: &Event) {
     match event {
         Event::Request { method } => {
             holdline_metrics::sip_requests_received_total(*method).increment(1);
@@ -79,7 +79,7 @@ pub(crate) fn event(event: &Event) {
 }
 
 /// Logs a rejected request.
-pub(crate) fn rejected(trunk: Option<&Name>, from: IpAddr, method: &str, reason: &str) {
+pub fn rejected(trunk: Option<&Name>, from: IpAddr, method: &str, reason: &str) {
     match trunk {
         Some(trunk) => info!(
             event = "sip.request_rejected", %trunk, %from, method, reason,
@@ -124,13 +124,13 @@ fn progress(event: &Event) {
 }
 
 /// Records a slot's recovery, and the time since its change of owner was seen.
-pub(crate) fn recovered(slot: SlotId, epoch: Epoch, calls: usize, took: Duration) {
+pub fn recovered(slot: SlotId, epoch: Epoch, calls: usize, took: Duration) {
     holdline_metrics::call_recovery_duration_seconds().record(took.as_secs_f64());
     info!(event = "slot.recovered", %slot, %epoch, calls, ?took, "slot recovered");
 }
 
 /// Updates the gauge of queued messages after a count changed from `before` to `now`.
-pub(crate) fn waiting(reason: &'static str, before: usize, now: usize) {
+pub fn waiting(reason: &'static str, before: usize, now: usize) {
     if before != now {
         let count = |count| f64::from(u32::try_from(count).unwrap_or(u32::MAX));
         holdline_metrics::sip_queued_messages(reason).increment(count(now) - count(before));
@@ -185,7 +185,7 @@ fn state_changed(trunk: &str, state: &TrunkState) {
 }
 
 /// Sets the gauges of all trunks. A trunk whose DNS lookup failed is reported as down.
-pub(crate) fn trunks(view: &TrunksView, unresolved: &BTreeSet<Name>) {
+pub fn trunks(view: &TrunksView, unresolved: &BTreeSet<Name>) {
     for (trunk, health) in &view.trunks {
         let is_down = unresolved.contains(trunk)
             && !matches!(health.state, TrunkState::Disabled | TrunkState::Unusable(_));

@@ -28,18 +28,18 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::catch_up::CatchUp;
-use super::egress::Egress;
-use super::lookups::PendingLookups;
-use super::recovering_slots::RecoveringSlots;
-use super::rejections::RejectionLog;
-use super::report;
-use super::trunks::{ToTrunks, TrunkSender};
 use crate::active_config::{self, ActiveConfig};
+use crate::catch_up::CatchUp;
 use crate::clock::Clock;
+use crate::egress::Egress;
+use crate::lookups::PendingLookups;
 use crate::protect::Protection;
 use crate::protect::pressure::{QueueWatch, nanos};
+use crate::recovering_slots::RecoveringSlots;
+use crate::rejections::RejectionLog;
+use crate::report;
 use crate::traces::tap::{TappedProposal, TraceTap};
+use crate::trunks::{ToTrunks, TrunkSender};
 
 /// A message to a shard.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ use crate::traces::tap::{TappedProposal, TraceTap};
     clippy::large_enum_variant,
     reason = "nearly all are engine inputs, and a box would cost an allocation for each message"
 )]
-pub(crate) enum ToShard {
+pub enum ToShard {
     /// An input for the engine.
     Engine(Input),
     /// The INVITE of a test call.
@@ -70,34 +70,34 @@ pub(crate) enum ToShard {
 
 /// The dependencies of a shard.
 #[derive(Debug)]
-pub(crate) struct ShardParts {
-    pub(crate) engine: CallEngine,
-    pub(crate) inputs: mpsc::Receiver<ToShard>,
-    pub(crate) raft: RaftHandle,
-    pub(crate) lease: Lease,
-    pub(crate) egress: Egress,
-    pub(crate) clock: Clock,
-    pub(crate) protection: Arc<Protection>,
+pub struct ShardParts {
+    pub engine: CallEngine,
+    pub inputs: mpsc::Receiver<ToShard>,
+    pub raft: RaftHandle,
+    pub lease: Lease,
+    pub egress: Egress,
+    pub clock: Clock,
+    pub protection: Arc<Protection>,
     /// Measures how long inputs wait.
-    pub(crate) watch: QueueWatch,
+    pub watch: QueueWatch,
     /// Publishes the number of active calls.
-    pub(crate) calls: Arc<AtomicUsize>,
+    pub calls: Arc<AtomicUsize>,
     /// The active configuration.
-    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
+    pub config: watch::Receiver<Arc<ActiveConfig>>,
     /// The health of the trunks.
-    pub(crate) trunks: watch::Receiver<Arc<TrunksView>>,
+    pub trunks: watch::Receiver<Arc<TrunksView>>,
     /// Publishes this shard's number of calls per trunk.
-    pub(crate) trunk_calls: watch::Sender<BTreeMap<Name, u64>>,
+    pub trunk_calls: watch::Sender<BTreeMap<Name, u64>>,
     /// Reports call outcomes to the trunk monitor.
-    pub(crate) to_trunks: TrunkSender,
+    pub to_trunks: TrunkSender,
     /// Responses that are waiting for DNS.
-    pub(crate) lookups: PendingLookups,
+    pub lookups: PendingLookups,
     /// Observes the engine's inputs and outputs for tracing.
-    pub(crate) tap: TraceTap,
+    pub tap: TraceTap,
 }
 
 /// Runs a shard until `stop` is cancelled.
-pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
+pub async fn run(parts: ShardParts, stop: CancellationToken) {
     let (to, decided) = mpsc::channel(DECIDED_QUEUE);
     let publish_counts_at = parts.clock.monotonic();
     let catch_up = CatchUp::new(parts.raft.clone());

@@ -7,16 +7,16 @@ use holdline_cluster::ownership::SlotTable;
 
 /// The current [`SlotTable`]. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct SharedTable {
+pub struct SharedTable {
     table: Arc<ArcSwap<SlotTable>>,
 }
 
 impl SharedTable {
-    pub(crate) fn load(&self) -> SlotTable {
+    pub fn load(&self) -> SlotTable {
         SlotTable::clone(&self.table.load())
     }
 
-    pub(crate) fn publish(&self, table: SlotTable) {
+    pub fn publish(&self, table: SlotTable) {
         self.table.store(Arc::new(table));
     }
 }

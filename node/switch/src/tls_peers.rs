@@ -17,11 +17,11 @@ use holdline_routing::{Certificates, TrunkAddress};
 use holdline_sip::message::Message;
 use holdline_transport::{Ports, Tls};
 
-use super::next_hop;
+use crate::next_hop;
 
 /// The certificates that peers have presented on this node's connections.
 #[derive(Clone, Debug)]
-pub(crate) struct PeerCertificates(pub(crate) Ports);
+pub struct PeerCertificates(pub Ports);
 
 impl Certificates for PeerCertificates {
     fn identities(&self, flow: Flow) -> Option<Arc<[String]>> {
@@ -31,7 +31,7 @@ impl Certificates for PeerCertificates {
 
 /// The TLS settings of the trunks, replaced atomically with the configuration.
 #[derive(Debug, Default)]
-pub(crate) struct TlsPeers(ArcSwap<TrunkCertificates>);
+pub struct TlsPeers(ArcSwap<TrunkCertificates>);
 
 /// The TLS settings of the trunks in one configuration version.
 #[derive(Debug, Default)]
@@ -76,12 +76,12 @@ impl TrunkCertificates {
 
 impl TlsPeers {
     /// Switches to the settings of a new configuration version.
-    pub(crate) fn replace(&self, certificates: TrunkCertificates) {
+    pub fn replace(&self, certificates: TrunkCertificates) {
         self.0.store(Arc::new(certificates));
     }
 
     /// Returns the TLS settings for sending a message to `ip`.
-    pub(crate) fn find(&self, message: &Message, ip: IpAddr) -> TlsPeer {
+    pub fn find(&self, message: &Message, ip: IpAddr) -> TlsPeer {
         let host = next_hop::host(message);
         let all = self.0.load();
         let known = host.as_ref().and_then(|host| all.by_host.get(&host.to_ascii_lowercase()));

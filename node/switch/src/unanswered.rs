@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 
 /// The requests that have no response yet. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct UnansweredRequests {
+pub struct UnansweredRequests {
     requests: Arc<Mutex<UnansweredTable>>,
     keys: RandomState,
 }
@@ -68,7 +68,7 @@ impl UnansweredRequests {
     }
 
     /// Stops tracking a request when a final response, or any response to an INVITE, is sent.
-    pub(crate) fn answered(&self, bytes: &Bytes) {
+    pub fn answered(&self, bytes: &Bytes) {
         if !bytes.starts_with(b"SIP/2.0 ") || self.is_empty() {
             return;
         }
@@ -84,7 +84,7 @@ impl UnansweredRequests {
     }
 
     /// Returns the requests to redeliver now, and forgets those that have timed out.
-    pub(crate) fn due(&self, now: Millis) -> Vec<(Flow, Bytes)> {
+    pub fn due(&self, now: Millis) -> Vec<(Flow, Bytes)> {
         let mut requests = self.requests.lock();
         let UnansweredTable { by_transaction, bytes } = &mut *requests;
         let mut due = Vec::new();
@@ -111,7 +111,7 @@ impl UnansweredRequests {
         due
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.requests.lock().by_transaction.is_empty()
     }
 
@@ -125,7 +125,7 @@ impl UnansweredRequests {
 }
 
 /// How often to check for requests to redeliver.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long an INVITE is redelivered. A node that was paused can read an INVITE late, when the caller
 /// has already completed that call over a new connection. Only the call's tombstone then absorbs the

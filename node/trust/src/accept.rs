@@ -18,7 +18,7 @@ use super::{NodeTls, PeerRejection};
 
 /// Returns the connections whose peers authenticate as cluster members. Other connections are
 /// counted, logged and closed.
-pub(crate) fn secure<C>(
+pub fn secure<C>(
     incoming: impl Stream<Item = io::Result<C>> + Send + 'static,
     trust: NodeTls,
     inspector: ConnectionInspector<C>,
@@ -55,11 +55,11 @@ pub(crate) type Accepted<C> = GuardedConnection<TlsStream<C>>;
 
 /// Accessors for a connection's properties before the handshake.
 #[derive(Debug)]
-pub(crate) struct ConnectionInspector<C> {
+pub struct ConnectionInspector<C> {
     /// Returns the remote address, for logging.
-    pub(crate) peer_of: fn(&C) -> Option<SocketAddr>,
+    pub peer_of: fn(&C) -> Option<SocketAddr>,
     /// Returns the quota permit, which is marked as trusted after authentication.
-    pub(crate) permit_of: fn(&C) -> Option<Arc<ConnectionPermit>>,
+    pub permit_of: fn(&C) -> Option<Arc<ConnectionPermit>>,
 }
 
 impl NodeTls {

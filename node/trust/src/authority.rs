@@ -8,8 +8,7 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use holdline_config::NameHash;
-use holdline_config::files;
+use holdline_config::{NameHash, files};
 use holdline_model::NodeId;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -219,7 +218,7 @@ fn authority(cluster: &str, created_at: OffsetDateTime) -> CertificateParams {
 
 /// Returns the parameters of a node certificate, which serves as both a server and a client
 /// certificate.
-pub(super) fn of_node(names: Vec<String>, name: &str) -> Result<CertificateParams, rcgen::Error> {
+pub(crate) fn of_node(names: Vec<String>, name: &str) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(names)?;
     params.distinguished_name = common_name(name);
     params.use_authority_key_identifier_extension = true;
@@ -256,7 +255,7 @@ mod tests {
     use rustls::{RootCertStore, crypto};
 
     use super::*;
-    use crate::trust::name::{CertificateName, of_certificate};
+    use crate::name::{CertificateName, of_certificate};
 
     const ID: NameHash = NameHash(77);
 

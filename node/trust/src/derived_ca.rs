@@ -24,11 +24,11 @@ use super::ring::ClusterKeys;
 
 /// The name in every derived certificate. It lets a joining node verify a peer before it knows the
 /// cluster's ID.
-pub(super) const SHARED_NAME: &str = "kin.holdline";
+pub(crate) const SHARED_NAME: &str = "kin.holdline";
 
 /// Returns a node's certificate, signed by the active key's CA, and trusts the CAs of all accepted
 /// keys.
-pub(super) fn identity(
+pub fn identity(
     ring: &ClusterKeys,
     cluster: NameHash,
     node: NodeId,
@@ -56,7 +56,7 @@ pub(super) fn identity(
 
 /// Returns the admin port's certificate and its CA in PEM format. That CA is separate, so it cannot
 /// authenticate cluster members.
-pub(crate) fn admin_identity(
+pub fn admin_identity(
     key: &ClusterKey,
     names: Vec<String>,
 ) -> Result<(TlsIdentity, String), rcgen::Error> {

@@ -18,7 +18,7 @@ type DialledConnection = GuardedConnection<TlsStream<TcpStream>>;
 
 impl NodeTls {
     /// Returns the connector for connections to other nodes.
-    pub(crate) fn connect(&self) -> Connect {
+    pub fn connect(&self) -> Connect {
         let trust = Arc::new(self.clone());
         Connect::new(move |address| {
             let trust = Arc::clone(&trust);
@@ -26,7 +26,7 @@ impl NodeTls {
         })
     }
 
-    pub(super) async fn dial(&self, address: SocketAddr) -> io::Result<DialledConnection> {
+    pub(crate) async fn dial(&self, address: SocketAddr) -> io::Result<DialledConnection> {
         // Read the generation before the certificates, so that a connection trusted under a dropped
         // key is closed.
         let generation = self.revocations.generation();

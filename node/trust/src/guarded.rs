@@ -24,7 +24,7 @@ pub(crate) struct GuardedConnection<S> {
 }
 
 impl<S> GuardedConnection<S> {
-    pub(super) const fn new(
+    pub(crate) const fn new(
         stream: S,
         peer: NodeId,
         revocations: Revocations,
@@ -63,7 +63,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedConnection<S> {
 }
 
 /// Returns whether the peer closed the connection because our certificate is revoked.
-pub(super) fn is_revocation_alert(error: &io::Error) -> bool {
+pub(crate) fn is_revocation_alert(error: &io::Error) -> bool {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     inner == Some(&rustls::Error::AlertReceived(AlertDescription::CertificateRevoked))
 }

@@ -1,13 +1,10 @@
 //! This node's cluster keys, in memory and on disk. A change takes effect only once it is durable.
 
-use std::fmt;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, io};
 
-use holdline_config::NameHash;
-use holdline_config::files;
-use holdline_config::{ClusterKey, read_secret};
+use holdline_config::{ClusterKey, NameHash, files, read_secret};
 use holdline_model::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -19,7 +16,7 @@ pub(crate) const KEY_FILE: &str = "cluster.key";
 
 /// This node's cluster keys. Clones share them.
 #[derive(Clone)]
-pub(crate) struct ClusterKeyring {
+pub struct ClusterKeyring {
     shared: Arc<KeyringShared>,
 }
 
@@ -42,10 +39,7 @@ impl ClusterKeyring {
     ///
     /// # Errors
     /// Fails if the stored keyring cannot be read.
-    pub(crate) fn open(
-        directory: &Path,
-        configured: ClusterKey,
-    ) -> Result<Self, ClusterKeyringError> {
+    pub fn open(directory: &Path, configured: ClusterKey) -> Result<Self, ClusterKeyringError> {
         let path = directory.join(KEY_FILE);
         let stored = if path.exists() {
             let text = read_secret(&path).map_err(ClusterKeyringError)?;
@@ -71,17 +65,17 @@ impl ClusterKeyring {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    pub(crate) fn ring(&self) -> ClusterKeys {
+    pub fn ring(&self) -> ClusterKeys {
         self.shared.ring.borrow().clone()
     }
 
     /// Returns a channel that follows the keys.
-    pub(crate) fn watch(&self) -> watch::Receiver<ClusterKeys> {
+    pub fn watch(&self) -> watch::Receiver<ClusterKeys> {
         self.shared.ring.subscribe()
     }
 
     /// Calls `listener` with the keys now and after every change.
-    pub(crate) fn subscribe(&self, listener: impl Fn(&ClusterKeys) + Send + 'static) {
+    pub fn subscribe(&self, listener: impl Fn(&ClusterKeys) + Send + 'static) {
         let mut listeners = self.shared.listeners.lock();
         listener(&self.shared.ring.borrow());
         listeners.push(Box::new(listener));
@@ -91,7 +85,7 @@ impl ClusterKeyring {
     ///
     /// # Errors
     /// Fails, without changing anything, if the file cannot be written.
-    pub(crate) fn change(&self, act: impl FnOnce(&mut ClusterKeys)) -> io::Result<()> {
+    pub fn change(&self, act: impl FnOnce(&mut ClusterKeys)) -> io::Result<()> {
         let listeners = self.shared.listeners.lock();
         let mut ring = self.ring();
         act(&mut ring);
@@ -125,12 +119,7 @@ impl NodeTls {
     ///
     /// # Errors
     /// Fails if the certificates cannot be generated. The previous ones then remain in use.
-    pub(crate) fn renew(
-        &self,
-        ring: &ClusterKeys,
-        cluster: NameHash,
-        node: NodeId,
-    ) -> io::Result<()> {
+    pub fn renew(&self, ring: &ClusterKeys, cluster: NameHash, node: NodeId) -> io::Result<()> {
         let identity = derived_ca::identity(ring, cluster, node).map_err(io::Error::other)?;
         self.tls.set(identity).map_err(io::Error::other)?;
         if !ring.is_rotating() {

@@ -44,21 +44,21 @@ use holdline_transport::Tls;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-pub(crate) use accept::{ConnectionInspector, secure};
-pub(crate) use derived_ca::admin_identity;
-pub(crate) use keyring::ClusterKeyring;
+pub use accept::{ConnectionInspector, secure};
+pub use derived_ca::admin_identity;
+pub use keyring::ClusterKeyring;
 pub use keyring::ClusterKeyringError;
-pub(crate) use revocations::Revocations;
-pub(crate) use ring::{ClusterKeys, KeyringStatus};
+pub use revocations::Revocations;
+pub use ring::{ClusterKeys, KeyringStatus};
 
 /// The TLS state for connections between nodes. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct NodeTls {
+pub struct NodeTls {
     /// The cluster that an operator-issued certificate must name. `None` with derived certificates,
     /// where possession of the key suffices.
     cluster: Option<NameHash>,
-    pub(crate) tls: Tls,
-    pub(crate) revocations: Revocations,
+    pub tls: Tls,
+    pub revocations: Revocations,
     /// When a rejected peer was last logged.
     last_logged: Arc<Mutex<Option<Instant>>>,
 }
@@ -99,7 +99,7 @@ impl PeerRejection {
 
 impl NodeTls {
     /// Wraps `tls`, which is not loaded yet, so that handshakes with removed nodes fail.
-    pub(crate) fn new(cluster: Option<NameHash>, tls: Tls) -> Self {
+    pub fn new(cluster: Option<NameHash>, tls: Tls) -> Self {
         let revocations = Revocations::default();
         let removed = revocations.clone();
         let is_revoked = move |certificate: &[u8]| {

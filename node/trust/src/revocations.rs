@@ -15,11 +15,9 @@ use holdline_storage::StateReader;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::clock::Clock;
-
 /// The revocation list. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Revocations {
+pub struct Revocations {
     removed: Arc<ArcSwap<BTreeSet<NodeId>>>,
     /// The node that reported this node's own certificate as revoked.
     revoked_by: Arc<watch::Sender<Option<NodeId>>>,
@@ -33,24 +31,24 @@ impl Revocations {
     }
 
     /// Returns the key generation. Connections opened in an earlier generation must close.
-    pub(super) fn generation(&self) -> u64 {
+    pub fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
 
     /// Closes all connections, because they may have been authenticated with a key that is no
     /// longer accepted.
-    pub(super) fn close_all(&self) {
+    pub(crate) fn close_all(&self) {
         self.generation.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Records that `peer` rejected this node's certificate as revoked.
-    pub(super) fn set_revoked_by(&self, peer: NodeId) {
+    pub(crate) fn set_revoked_by(&self, peer: NodeId) {
         self.revoked_by.send_replace(Some(peer));
     }
 
     /// Waits until a peer reports this node's certificate as revoked, and returns that peer.
     /// Cancel-safe.
-    pub(crate) async fn revoked(&self) -> NodeId {
+    pub async fn revoked(&self) -> NodeId {
         let mut revoked_by = self.revoked_by.subscribe();
         match revoked_by.wait_for(Option::is_some).await.ok().and_then(|peer| *peer) {
             Some(peer) => peer,
@@ -58,7 +56,7 @@ impl Revocations {
         }
     }
 
-    pub(super) fn follow_roster(&self, roster: &Roster, now: Millis) {
+    pub(crate) fn follow_roster(&self, roster: &Roster, now: Millis) {
         let grace_ms = Millis::from(GRACE).0;
         // The date can step in either direction, which must neither prolong nor repeat the grace.
         let removed = roster.entries.iter().filter(|it| {
@@ -72,10 +70,15 @@ impl Revocations {
     }
 
     /// Follows the replicated state until `stop` is cancelled.
-    pub(crate) async fn follow(self, state: StateReader, clock: Clock, stop: CancellationToken) {
+    pub async fn follow(
+        self,
+        state: StateReader,
+        utc: impl Fn() -> Millis,
+        stop: CancellationToken,
+    ) {
         loop {
             if let Some(cluster) = state.cluster() {
-                self.follow_roster(&cluster.roster, clock.utc());
+                self.follow_roster(&cluster.roster, utc());
             }
             tokio::select! {
                 () = stop.cancelled() => return,

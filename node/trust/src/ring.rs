@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 /// The keys of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ClusterKeys {
+pub struct ClusterKeys {
     active: ClusterKey,
     /// Includes the active key.
     accepted: BTreeSet<ClusterKey>,
@@ -28,13 +28,13 @@ pub(crate) struct ClusterKeys {
 
 /// The status of a node's keys. It contains key IDs, never the keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct KeyringStatus {
-    pub(crate) active: String,
-    pub(crate) accepted: BTreeSet<String>,
+pub struct KeyringStatus {
+    pub active: String,
+    pub accepted: BTreeSet<String>,
 }
 
 impl ClusterKeys {
-    pub(crate) fn new(key: ClusterKey) -> Self {
+    pub fn new(key: ClusterKey) -> Self {
         Self { active: key, accepted: BTreeSet::from([key]) }
     }
 
@@ -57,45 +57,45 @@ impl ClusterKeys {
 
     /// Encodes one key per line, the active key first, so that the file can replace
     /// `cluster.key_file`.
-    pub(crate) fn to_text(&self) -> String {
+    pub fn to_text(&self) -> String {
         let others = self.accepted.iter().filter(|key| **key != self.active);
         std::iter::once(&self.active).chain(others).map(|key| key.to_text() + "\n").collect()
     }
 
-    pub(crate) const fn active(&self) -> &ClusterKey {
+    pub const fn active(&self) -> &ClusterKey {
         &self.active
     }
 
     /// Returns the accepted keys, oldest first.
-    pub(crate) fn accepted(&self) -> impl Iterator<Item = &ClusterKey> {
+    pub fn accepted(&self) -> impl Iterator<Item = &ClusterKey> {
         self.accepted.iter()
     }
 
     /// Returns whether this node knows of a rotation in progress.
-    pub(crate) fn is_rotating(&self) -> bool {
+    pub fn is_rotating(&self) -> bool {
         self.accepted.len() > 1
     }
 
-    pub(crate) fn status(&self) -> KeyringStatus {
+    pub fn status(&self) -> KeyringStatus {
         let accepted = self.accepted.iter().map(ClusterKey::id).collect();
         KeyringStatus { active: self.active.id(), accepted }
     }
 
     /// Starts a rotation to a new key made from `random`.
-    pub(crate) fn begin(&mut self, random: [u8; 32]) {
+    pub fn begin(&mut self, random: [u8; 32]) {
         let newest = self.accepted.last().unwrap_or(&self.active);
         self.accepted.insert(newest.next(random));
     }
 
     /// Performs step 1. A key older than the active one is never accepted again.
-    pub(crate) fn learn(&mut self, key: ClusterKey) {
+    pub fn learn(&mut self, key: ClusterKey) {
         if key > self.active && key.has_same_root(&self.active) && self.accepted.len() < MAX_KEYS {
             self.accepted.insert(key);
         }
     }
 
     /// Performs steps 2 and 3, given the status of each other member that has reported one.
-    pub(crate) fn advance(&mut self, others: &[Option<KeyringStatus>]) {
+    pub fn advance(&mut self, others: &[Option<KeyringStatus>]) {
         // A key that is active on any member is accepted by all, so it is safe to activate here.
         // Members that joined later may accept only that key.
         let active = |key: &&ClusterKey| {

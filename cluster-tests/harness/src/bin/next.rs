@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 
 use holdline_model::Format;
-use holdline_server::bootstrap::Node;
+use holdline_server::Node;
 
 fn main() -> ExitCode {
     Format::enable_test_format();

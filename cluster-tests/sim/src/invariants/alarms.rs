@@ -11,7 +11,7 @@ use holdline_admin::alarm::Notification;
 use holdline_config::AlarmReceiver;
 use holdline_model::Millis;
 use holdline_model::alarm::{AlarmEvent, AlarmTable};
-use holdline_server::bootstrap::AlarmSender;
+use holdline_server::AlarmSender;
 use parking_lot::Mutex;
 
 use crate::checker::Checker;

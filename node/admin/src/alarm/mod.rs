@@ -1,6 +1,6 @@
 //! The alarm logic, free of I/O. Cluster status becomes an [`Observation`], [`Hysteresis`] turns
 //! observations into commands, and committed events become a [`Delivery`]. The tasks that run these
-//! steps are in `node/server`.
+//! steps are in `node/control`.
 
 mod delivery;
 mod hysteresis;

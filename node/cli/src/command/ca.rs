@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use holdline_config::name_hash;
 use holdline_model::NodeId;
-use holdline_server::trust::authority::CertificateAuthority;
+use holdline_trust::authority::CertificateAuthority;
 use serde_json::json;
 use time::OffsetDateTime;
 

@@ -40,7 +40,7 @@ mod user;
 use std::process::ExitCode;
 
 use holdline_config::ConfigSection;
-use holdline_server::node_runner::NodeRunner;
+use holdline_server::NodeRunner;
 
 use crate::args::{Args, CliCommand, NodeCommand};
 use crate::output::Console;

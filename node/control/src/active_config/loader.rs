@@ -11,16 +11,17 @@ use std::sync::Arc;
 use holdline_config::{Config, SharedConfig};
 use holdline_model::Name;
 use holdline_storage::StateReader;
+use holdline_switch::active_config::{ActiveConfig, NodeProblem, Resource};
+use holdline_switch::rate_cache::{DeckTables, RateCache, by_trunk};
 use holdline_transport::{Tls, TlsFiles};
 use tracing::{error, info, warn};
 
-use super::requirements::{NodeProblem, NodeSetup, Resource};
-use super::{ActiveConfig, parse};
-use crate::rate_cache::{DeckTables, RateCache, by_trunk};
+use super::parse;
+use super::requirements::NodeSetup;
 
 /// Loads the configuration. All methods block.
 #[derive(Debug)]
-pub(crate) struct ConfigLoader {
+pub struct ConfigLoader {
     config: Config,
     has_dns: bool,
     state: StateReader,
@@ -45,7 +46,7 @@ struct TrunkCertificate {
 }
 
 impl ConfigLoader {
-    pub(crate) fn new(config: &Config, has_dns: bool, state: StateReader) -> Self {
+    pub fn new(config: &Config, has_dns: bool, state: StateReader) -> Self {
         let defaults = parse(config, "").expect("the empty document is valid");
         Self {
             config: config.clone(),
@@ -60,7 +61,7 @@ impl ConfigLoader {
 
     /// Loads the newest version that this binary can parse, with the files as they are now.
     /// Returns `previous` itself if nothing has changed.
-    pub(crate) fn load(&mut self, previous: Option<Arc<ActiveConfig>>) -> Arc<ActiveConfig> {
+    pub fn load(&mut self, previous: Option<Arc<ActiveConfig>>) -> Arc<ActiveConfig> {
         self.parse_newest();
         let (version, shared) = (self.parsed.0, &self.parsed.1);
         let mut known = std::mem::take(&mut self.certificates);

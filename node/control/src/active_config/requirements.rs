@@ -2,28 +2,13 @@
 //!
 //! Activation and the validation of a change use the same checks. All of them block.
 
-use std::fmt;
-
 use holdline_config::{Config, SharedConfig, TrunkConfig};
 use holdline_model::{Name, NodeRole};
 use holdline_routing::TrunkAddress;
+use holdline_switch::active_config::{NodeProblem, Resource};
 use holdline_trace::HepTransport;
 use holdline_transport::{ClientCertificates, TlsFiles, read_authorities};
 use serde::{Deserialize, Serialize};
-
-/// A resource of the cluster configuration that this node cannot use.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct NodeProblem {
-    pub(crate) resource: Resource,
-    pub(crate) cause: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Resource {
-    Trunk(Name),
-    Receiver(Name),
-    Collector(Name),
-}
 
 /// What a node has to offer, apart from its files.
 #[derive(Clone, Copy, Debug)]
@@ -129,17 +114,6 @@ impl NodeSetup<'_> {
         let cause = "auth includes \"certificate\", but the node requests no client certificates; \
                      set sip.tls.verify_client and add a TLS listener in its node file";
         (!verifies).then(|| cause.to_owned())
-    }
-}
-
-impl fmt::Display for NodeProblem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (kind, name) = match &self.resource {
-            Resource::Trunk(name) => ("trunk", name),
-            Resource::Receiver(name) => ("alarm receiver", name),
-            Resource::Collector(name) => ("HEP collector", name),
-        };
-        write!(f, "{kind} \"{name}\": {}", self.cause)
     }
 }
 

@@ -1,14 +1,16 @@
 //! Tests of validation and startup, with a real state store and real files.
 
 use std::fs;
+use std::path::PathBuf;
 
 use holdline_apply::{LogPosition, apply};
 use holdline_call::CallEngine;
 use holdline_config::{ConfigHistory, ConfigKey, NewConfig};
-use holdline_model::{Command, GroupId, Millis, NodeId, Reply, SetConfig};
+use holdline_model::{Command, GroupId, Millis, Name, NodeId, Reply, SetConfig};
 use holdline_routing::{TrunkInput, Trunks};
 use holdline_sip::digest::NonceKey;
 use holdline_storage::{MemoryEngine, SnapshotStore, StateStore};
+use holdline_switch::clock::Clock;
 use holdline_transport::{SocketOptions, Sockets};
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -18,7 +20,6 @@ use toml::{Table, Value};
 
 use super::requirements::NodeSetup;
 use super::*;
-use crate::clock::Clock;
 
 const NODE: &str = r#"
 [node]

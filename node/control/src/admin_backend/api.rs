@@ -24,6 +24,13 @@ use holdline_raft::{ChangedMembership, Founded, InitError, MemberChange, RaftHan
 use holdline_routing::{TrunkAddress, TrunkState, TrunksView};
 use holdline_sip::locate::Location;
 use holdline_storage::{CdrQuery, DataDir, StateError, StateReader};
+use holdline_switch::SharedTable;
+use holdline_switch::active_config::ActiveConfig;
+use holdline_switch::clock::Clock;
+use holdline_switch::ownership::OwnershipProgress;
+use holdline_switch::protect::Protection;
+use holdline_switch::protect::disk::DiskFill;
+use holdline_switch::stats::StatsService;
 use holdline_transport::dns::Locator;
 use holdline_transport::{Ports, Streams, Tls};
 use tokio::sync::watch;
@@ -33,56 +40,48 @@ use tokio_util::task::TaskTracker;
 use super::member_changes::MemberChanges;
 use super::peer_service::PeerService;
 use super::presence::Presence;
-use crate::active_config::ActiveConfig;
 use crate::audit_trail::AuditTrail;
-use crate::bootstrap::raft_timing::RaftTiming;
-use crate::bootstrap::round_trips;
-use crate::clock::Clock;
-use crate::controller::formats;
-use crate::controller::leader;
-use crate::protect::Protection;
-use crate::protect::disk::DiskFill;
-use crate::stats::StatsService;
-use crate::switch::SharedTable;
-use crate::switch::ownership::OwnershipProgress;
+use crate::controller::{formats, leader};
+use crate::raft_timing::RaftTiming;
+use crate::round_trips;
 
 /// The running node's implementation of the admin API traits.
 #[derive(Debug)]
-pub(crate) struct NodeApi {
-    pub(crate) me: NodeId,
-    pub(crate) pop: Name,
-    pub(crate) cluster: Name,
-    pub(crate) min_free_bytes: u64,
-    pub(crate) raft: RaftHandle,
-    pub(crate) state: StateReader,
-    pub(crate) clock: Clock,
-    pub(crate) forwarder: Forwarder,
-    pub(crate) tasks: TaskTracker,
-    pub(crate) audit: Arc<AuditTrail>,
-    pub(crate) peer_service: PeerService,
-    pub(crate) data_dir: Arc<DataDir>,
-    pub(crate) fill: Option<watch::Receiver<DiskFill>>,
-    pub(crate) progress: watch::Receiver<OwnershipProgress>,
-    pub(crate) stopping: watch::Receiver<bool>,
+pub struct NodeApi {
+    pub me: NodeId,
+    pub pop: Name,
+    pub cluster: Name,
+    pub min_free_bytes: u64,
+    pub raft: RaftHandle,
+    pub state: StateReader,
+    pub clock: Clock,
+    pub forwarder: Forwarder,
+    pub tasks: TaskTracker,
+    pub audit: Arc<AuditTrail>,
+    pub peer_service: PeerService,
+    pub data_dir: Arc<DataDir>,
+    pub fill: Option<watch::Receiver<DiskFill>>,
+    pub progress: watch::Receiver<OwnershipProgress>,
+    pub stopping: watch::Receiver<bool>,
     /// On the leader, the reason why slot moves keep being rejected.
-    pub(crate) rejected_moves: watch::Receiver<Option<String>>,
-    pub(crate) view: watch::Receiver<ClusterView>,
-    pub(crate) protection: Arc<Protection>,
-    pub(crate) gossiped: watch::Receiver<Arc<NodeTexts>>,
-    pub(crate) changes: MemberChanges,
-    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
+    pub rejected_moves: watch::Receiver<Option<String>>,
+    pub view: watch::Receiver<ClusterView>,
+    pub protection: Arc<Protection>,
+    pub gossiped: watch::Receiver<Arc<NodeTexts>>,
+    pub changes: MemberChanges,
+    pub config: watch::Receiver<Arc<ActiveConfig>>,
     /// The node file.
-    pub(crate) node_config: Arc<Config>,
-    pub(crate) stats: Arc<StatsService>,
-    pub(crate) timing: RaftTiming,
-    pub(crate) trunk_view: watch::Receiver<Arc<TrunksView>>,
-    pub(crate) locator: Locator,
+    pub node_config: Arc<Config>,
+    pub stats: Arc<StatsService>,
+    pub timing: RaftTiming,
+    pub trunk_view: watch::Receiver<Arc<TrunksView>>,
+    pub locator: Locator,
     /// Set once the host names of the trunks have been looked up.
-    pub(crate) names_looked_up: Arc<AtomicBool>,
-    pub(crate) table: SharedTable,
-    pub(crate) ports: Ports,
+    pub names_looked_up: Arc<AtomicBool>,
+    pub table: SharedTable,
+    pub ports: Ports,
     /// This node's SIP certificate and the file that it was loaded from.
-    pub(crate) certificate: Option<(PathBuf, Tls)>,
+    pub certificate: Option<(PathBuf, Tls)>,
 }
 
 #[async_trait]
@@ -454,7 +453,7 @@ impl NodeApi {
         }
     }
 
-    pub(crate) async fn read<T: Send + 'static, E: Into<ClusterApiError> + Send + 'static>(
+    pub async fn read<T: Send + 'static, E: Into<ClusterApiError> + Send + 'static>(
         &self,
         read: impl FnOnce(&StateReader) -> Result<T, E> + Send + 'static,
     ) -> Result<T, ClusterApiError> {

@@ -5,14 +5,13 @@ use std::net::IpAddr;
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{BanRequest, ClusterApiError, ProtectionApi, ProtectionStatus};
 use holdline_call::Allowed;
-use holdline_guard::Ban;
-use holdline_guard::{TopDimension, TopList};
+use holdline_guard::{Ban, TopDimension, TopList};
 use holdline_model::Cidr;
 use holdline_model::limit::{LimitRequest, Operation};
+use holdline_switch::protect::ban_sync::BanEvent;
 use tokio::sync::oneshot;
 
 use super::api::NodeApi;
-use crate::protect::ban_sync::BanEvent;
 
 #[async_trait]
 impl ProtectionApi for NodeApi {

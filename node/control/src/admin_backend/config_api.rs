@@ -17,11 +17,11 @@ use holdline_model::deck::RatesId;
 use holdline_model::{
     Command, ConfigVersion, ConfirmConfig, Millis, Name, NodeId, Rejection, SetConfig,
 };
+use holdline_switch::active_config::{ActiveConfig, wait_for_version};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::api::NodeApi;
-use crate::active_config::{ActiveConfig, wait_for_version};
 use crate::plan_context::ReplicaContext;
 
 #[async_trait]

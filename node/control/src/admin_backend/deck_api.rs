@@ -13,9 +13,9 @@ use holdline_deck::ImportError;
 use holdline_model::deck::{CHUNK_BYTES, DeckCommand, RatesChunk, RatesId, StoredRates};
 use holdline_model::{Command, Name, Rejection};
 use holdline_routing::Routing;
+use holdline_switch::rate_cache::{RatesError, by_trunk};
 
 use super::api::NodeApi;
-use crate::rate_cache::{RatesError, by_trunk};
 
 #[async_trait]
 impl DeckApi for NodeApi {

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 /// The most recent membership changes, shared between clones.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MemberChanges(Arc<Mutex<VecDeque<(u64, MemberChangeStatus)>>>);
+pub struct MemberChanges(Arc<Mutex<VecDeque<(u64, MemberChangeStatus)>>>);
 
 impl MemberChanges {
     /// Records that a change was requested, and returns its number.
@@ -42,7 +42,7 @@ impl MemberChanges {
         }
     }
 
-    pub(crate) fn all(&self) -> Vec<MemberChangeStatus> {
+    pub fn all(&self) -> Vec<MemberChangeStatus> {
         self.0.lock().iter().map(|(_, status)| status.clone()).collect()
     }
 }

@@ -23,7 +23,7 @@
 
 mod access_api;
 mod alarm_api;
-pub(crate) mod api;
+pub mod api;
 mod api_protection;
 mod backup_api;
 mod cdr_api;
@@ -31,8 +31,8 @@ mod config_api;
 mod consistency_api;
 mod deck_api;
 mod limits_api;
-pub(crate) mod member_changes;
-pub(crate) mod peer_service;
+pub mod member_changes;
+pub mod peer_service;
 mod presence;
 mod registrar_api;
 mod route_api;

@@ -11,33 +11,33 @@ use holdline_cluster::forward::{HangUpOutcome, PeerRequests, QueryRejection};
 use holdline_model::{CallId, CertifiedNode, NodeId, Phase};
 use holdline_raft::Lease;
 use holdline_storage::StateReader;
+use holdline_switch::active_config::ActiveConfig;
+use holdline_switch::clock::Clock;
+use holdline_switch::shard::ToShard;
+use holdline_switch::shard_of;
+use holdline_switch::traces::Traces;
 use tokio::sync::{mpsc, watch};
 use tokio_util::task::TaskTracker;
 
 use super::config_api::ActivationQuery;
-use crate::active_config::ActiveConfig;
-use crate::bootstrap::key_rotation::KeyRotation;
-use crate::clock::Clock;
 use crate::diagnostics::Diagnostics;
-use crate::switch::shard::ToShard;
-use crate::switch::shard_of;
-use crate::traces::Traces;
+use crate::key_rotation::KeyRotation;
 
 /// Serves both the local admin API and requests from other nodes.
 #[derive(Clone, Debug)]
-pub(crate) struct PeerService {
-    pub(crate) me: NodeId,
-    pub(crate) diagnostics: Diagnostics,
-    pub(crate) state: StateReader,
-    pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
-    pub(crate) lease: Lease,
+pub struct PeerService {
+    pub me: NodeId,
+    pub diagnostics: Diagnostics,
+    pub state: StateReader,
+    pub shards: Vec<mpsc::Sender<ToShard>>,
+    pub lease: Lease,
     /// This node's latest alarm report, which the leader collects.
-    pub(crate) alarm_report: watch::Sender<Option<NodeReport>>,
-    pub(crate) clock: Clock,
-    pub(crate) tasks: TaskTracker,
-    pub(crate) traces: Arc<Traces>,
-    pub(crate) keys: KeyRotation,
-    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
+    pub alarm_report: watch::Sender<Option<NodeReport>>,
+    pub clock: Clock,
+    pub tasks: TaskTracker,
+    pub traces: Arc<Traces>,
+    pub keys: KeyRotation,
+    pub config: watch::Receiver<Arc<ActiveConfig>>,
 }
 
 #[async_trait]

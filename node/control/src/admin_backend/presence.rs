@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn distinguishes_blocked_traffic_from_a_node_that_is_down() {
-        let begin = crate::clock::Clock::start().monotonic();
+        let begin = holdline_switch::clock::Clock::start().monotonic();
         let now = begin + Duration::from_secs(100);
         let found = |responded_ago: u64, gossips: bool, up_for_ms: u64| {
             let live = gossips.then(|| (OTHER, member())).into_iter().collect();

@@ -88,7 +88,7 @@ impl NodeApi {
         Ok(index)
     }
 
-    pub(crate) async fn commit(&self, command: &Command) -> Result<Reply, ClusterApiError> {
+    pub async fn commit(&self, command: &Command) -> Result<Reply, ClusterApiError> {
         self.raft.propose(command).await.map_err(|error| match error {
             ProposeError::Submit(SubmitError::Stopped) => ClusterApiError::Stopping,
             ProposeError::Submit(_) => ClusterApiError::Overloaded,

@@ -13,10 +13,10 @@ use holdline_model::{Cdr, Cidr, ClockReading, Flow, Millis};
 use holdline_routing::{Destination, Listeners, Routing};
 use holdline_sip::digest::NonceKey;
 use holdline_storage::{CdrQuery, CdrReadError, StateError, StateReader};
+use holdline_switch::directory::StateDirectory;
+use holdline_switch::names::KnownNames;
 
 use super::api::NodeApi;
-use crate::switch::directory::StateDirectory;
-use crate::switch::names::KnownNames;
 
 #[async_trait]
 impl RouteApi for NodeApi {

@@ -31,7 +31,7 @@ pub trait AlarmSender: Send + Sync + 'static {
 
 /// Sends notifications over HTTP.
 #[derive(Debug)]
-pub(crate) struct HttpSender;
+pub struct HttpSender;
 
 #[async_trait]
 impl AlarmSender for HttpSender {

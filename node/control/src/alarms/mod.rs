@@ -13,7 +13,7 @@ mod reporter;
 mod reviewer;
 
 pub use http::AlarmSender;
-pub(crate) use http::HttpSender;
+pub use http::HttpSender;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::admin_backend::api::NodeApi;
 
 /// Starts the tasks, which run until `stop` is canceled. `certificates` lists the certificates in
 /// use other than those for SIP.
-pub(crate) fn start(
+pub fn start(
     api: &Arc<NodeApi>,
     sender: Arc<dyn AlarmSender>,
     certificates: Vec<(PathBuf, Tls)>,

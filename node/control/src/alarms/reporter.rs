@@ -9,11 +9,11 @@ use holdline_admin::alarm::{AlarmKind, NodeReport, NodeVitals};
 use holdline_admin::cluster_api::{AlarmApi as _, ClusterApi as _, StatsApi as _};
 use holdline_guard::OverloadState;
 use holdline_model::alarm::AlarmTable;
+use holdline_switch::active_config::{NodeProblem, Resource};
+use holdline_switch::protect::disk::DiskFill;
 use holdline_transport::Tls;
 
-use crate::active_config::requirements::{NodeProblem, Resource};
 use crate::admin_backend::api::NodeApi;
-use crate::protect::disk::DiskFill;
 
 pub(super) async fn run(api: Arc<NodeApi>, certificates: Vec<(PathBuf, Tls)>) {
     api.clock.wait_until_set().await;

@@ -14,19 +14,19 @@ use holdline_model::access::{AccessCommand, AuditEntry, AuditEvent, AuditKind, A
 use holdline_model::{Command, NodeId, Reply};
 use holdline_raft::{RaftHandle, offload};
 use holdline_storage::{AuditSpool, StateError};
+use holdline_switch::clock::Clock;
+use holdline_switch::context::NodeContext;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::clock::Clock;
-use crate::node_runner::NodeContext;
 use repeats::AuditRepeats;
 
 /// The spool of audit events and the task that commits them.
 #[derive(Debug)]
-pub(crate) struct AuditTrail {
+pub struct AuditTrail {
     me: NodeId,
     raft: RaftHandle,
     clock: Clock,
@@ -46,7 +46,7 @@ struct SpoolProgress {
 
 impl AuditTrail {
     /// Starts the commit task, beginning with the events that the previous run left in the spool.
-    pub(crate) fn start(
+    pub fn start(
         context: &NodeContext,
         raft: &RaftHandle,
         halt: &CancellationToken,
@@ -71,7 +71,7 @@ impl AuditTrail {
     }
 
     /// Spools an event, or counts it as a duplicate.
-    pub(crate) async fn record(self: &Arc<Self>, event: AuditEvent) -> Result<(), ClusterApiError> {
+    pub async fn record(self: &Arc<Self>, event: AuditEvent) -> Result<(), ClusterApiError> {
         let event = AuditEvent { node: Some(self.me), ..event };
         self.on_disk(move |this| {
             let (spool, repeats) = &mut *this.spool.lock();

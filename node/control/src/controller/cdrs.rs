@@ -10,23 +10,22 @@ use std::time::Duration;
 use holdline_model::{CdrCommand, CdrCutoff, CdrId, Command, Millis, PurgeCdrs, limits};
 use holdline_raft::{RaftHandle, low_priority, offload, throttled};
 use holdline_storage::{IndexState, OldestCdrs, StateError, StateReader};
+use holdline_switch::clock::Clock;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
-use crate::clock::Clock;
-
 /// The task that indexes, purges and compacts CDRs.
 #[derive(Debug)]
-pub(crate) struct CdrMaintenance {
-    pub(crate) raft: RaftHandle,
-    pub(crate) state: StateReader,
-    pub(crate) clock: Clock,
-    pub(crate) tasks: TaskTracker,
+pub struct CdrMaintenance {
+    pub raft: RaftHandle,
+    pub state: StateReader,
+    pub clock: Clock,
+    pub tasks: TaskTracker,
 }
 
 /// Runs until `stop` is cancelled.
-pub(crate) async fn run(maintenance: CdrMaintenance, stop: CancellationToken) {
+pub async fn run(maintenance: CdrMaintenance, stop: CancellationToken) {
     let (mut purged_at, mut compacted_at) =
         (maintenance.clock.monotonic(), maintenance.clock.monotonic());
     let mut compacted = maintenance.state.cdr_retention().floor;

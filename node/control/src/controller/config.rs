@@ -5,11 +5,11 @@ use std::sync::Arc;
 use holdline_admin::cluster_api::ConfigChange;
 use holdline_config::ConfigHistory;
 use holdline_model::Command;
+use holdline_switch::rate_cache::RateCache;
 use tracing::{error, warn};
 
 use super::leader::LeaderLoop;
 use crate::plan_context::ReplicaContext;
-use crate::rate_cache::RateCache;
 
 impl LeaderLoop {
     /// Proposes the previous text as a new version if the active one has passed its deadline.

@@ -2,10 +2,10 @@
 
 use holdline_model::Command;
 use holdline_model::deck::StoredRates;
+use holdline_switch::rate_cache::stored_rates;
 use tracing::warn;
 
 use super::leader::LeaderLoop;
-use crate::rate_cache::stored_rates;
 
 impl LeaderLoop {
     /// Deletes at most one unused rate table, so that more urgent leader tasks are not delayed.

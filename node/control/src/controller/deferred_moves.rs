@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn checks_periodically_until_the_maximum_delay_has_passed() {
-        let begin = crate::clock::Clock::start().monotonic();
+        let begin = holdline_switch::clock::Clock::start().monotonic();
         let mut deferred = DeferredMoves::default();
         let max_delay = Duration::from_secs(1);
         let mut at = |ms| deferred.wait(NodeId(1), begin + Duration::from_millis(ms), max_delay);

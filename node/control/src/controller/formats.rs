@@ -15,12 +15,12 @@ use holdline_cluster::gossip::ClusterView;
 use holdline_model::{Command, Format, NodeId, SetFormat};
 use holdline_raft::Member;
 use holdline_storage::{DataDir, StateReader};
+use holdline_switch::protect::Protection;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use super::leader::LeaderLoop;
-use crate::protect::Protection;
 
 /// Returns the newest format that each member's current incarnation supports, if known.
 pub(crate) fn readers(
@@ -62,7 +62,7 @@ impl LeaderLoop {
 /// Records the cluster's format in the data directory, and passes the call identifier key to the
 /// dispatcher, until `stop` is cancelled. A format that this binary does not support stops the node
 /// through `failed`.
-pub(crate) async fn follow(
+pub async fn follow(
     state: StateReader,
     data_dir: Arc<DataDir>,
     protection: Arc<Protection>,

@@ -16,6 +16,7 @@ use holdline_model::{
 };
 use holdline_raft::{Fence, Liveness, NodeContact, RaftHandle, RaftStatus};
 use holdline_storage::StateReader;
+use holdline_switch::clock::Clock;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -23,28 +24,27 @@ use tracing::{info, warn};
 
 use super::deferred_moves::DeferredMoves;
 use super::rejected_moves::RejectedMoves;
-use crate::clock::Clock;
 
 /// The leader's control loop.
 #[derive(Debug)]
-pub(crate) struct LeaderLoop {
-    pub(crate) me: NodeId,
-    pub(crate) slots: u16,
+pub struct LeaderLoop {
+    pub me: NodeId,
+    pub slots: u16,
     /// The initial members that may own slots, in order of ID.
-    pub(crate) owners: Vec<NodeId>,
+    pub owners: Vec<NodeId>,
     /// Whether a joined node is promoted to voter automatically.
-    pub(crate) auto_promote: bool,
+    pub auto_promote: bool,
     /// The node file.
-    pub(crate) config: std::sync::Arc<holdline_config::Config>,
+    pub config: std::sync::Arc<holdline_config::Config>,
     /// The PoPs in which the leader should run, in order of preference.
-    pub(crate) leader_pops: Vec<Name>,
-    pub(crate) plan: PlanOptions,
-    pub(crate) raft: RaftHandle,
-    pub(crate) state: StateReader,
+    pub leader_pops: Vec<Name>,
+    pub plan: PlanOptions,
+    pub raft: RaftHandle,
+    pub state: StateReader,
     /// The status that each node publishes by gossip.
-    pub(crate) view: watch::Receiver<ClusterView>,
-    pub(crate) clock: Clock,
-    pub(crate) tasks: TaskTracker,
+    pub view: watch::Receiver<ClusterView>,
+    pub clock: Clock,
+    pub tasks: TaskTracker,
 }
 
 /// Since when this leader has seen each node continuously alive.
@@ -52,7 +52,7 @@ pub(crate) struct LeaderLoop {
 pub(crate) struct UpSince(BTreeMap<NodeId, (holdline_model::Incarnation, Instant)>);
 
 /// Runs the loop until `stop` is cancelled.
-pub(crate) async fn run(
+pub async fn run(
     leader_loop: LeaderLoop,
     mut rejected_moves: RejectedMoves,
     stop: CancellationToken,
@@ -183,7 +183,7 @@ impl LeaderLoop {
     }
 
     /// Returns the state of each member, from Raft contacts, the replicated state and gossip.
-    pub(crate) fn nodes(&self, up: &mut UpSince) -> Vec<NodeState> {
+    pub fn nodes(&self, up: &mut UpSince) -> Vec<NodeState> {
         let contacts = self.raft.contacts();
         let status = self.raft.status();
         let now = self.clock.monotonic();
@@ -254,7 +254,7 @@ impl LeaderLoop {
     }
 
     /// Proposes a command. Returns the rejection if the state machine rejected it.
-    pub(crate) async fn propose(&self, command: Command, what: &'static str) -> Option<Rejection> {
+    pub async fn propose(&self, command: Command, what: &'static str) -> Option<Rejection> {
         match self.raft.propose(&command).await {
             Ok(holdline_model::Reply::Rejected(rejection)) => {
                 holdline_metrics::leader_proposals_rejected_total().increment(1);
@@ -316,7 +316,7 @@ fn presence_of(contact: Option<&NodeContact>, record: Option<&NodeRecord>) -> Pr
 }
 
 /// Returns the command that sets or clears a node's draining flag.
-pub(crate) const fn drain(node: NodeId, draining: bool, clock: holdline_model::Millis) -> Command {
+pub const fn drain(node: NodeId, draining: bool, clock: holdline_model::Millis) -> Command {
     Command::SetDraining(SetDraining { node, draining, at: clock })
 }
 

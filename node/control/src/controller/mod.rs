@@ -11,11 +11,11 @@
 //! | `decks` | deletes unused rate tables |
 //! | `cdrs` | purges expired CDRs, and indexes the local ones |
 
-pub(crate) mod cdrs;
+pub mod cdrs;
 mod config;
 mod decks;
 mod deferred_moves;
-pub(crate) mod formats;
-pub(crate) mod leader;
+pub mod formats;
+pub mod leader;
 mod members;
-pub(crate) mod rejected_moves;
+pub mod rejected_moves;

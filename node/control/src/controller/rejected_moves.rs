@@ -10,13 +10,13 @@ use tokio::sync::watch;
 
 /// Publishes the reason for the rejection once it has persisted.
 #[derive(Debug)]
-pub(crate) struct RejectedMoves {
+pub struct RejectedMoves {
     since: Option<Instant>,
     reason: watch::Sender<Option<String>>,
 }
 
 impl RejectedMoves {
-    pub(crate) const fn new(reason: watch::Sender<Option<String>>) -> Self {
+    pub const fn new(reason: watch::Sender<Option<String>>) -> Self {
         Self { since: None, reason }
     }
 
@@ -47,7 +47,7 @@ mod tests {
     fn reports_a_rejection_only_while_it_persists() {
         let (publish, reason) = watch::channel(None);
         let mut rejected = RejectedMoves::new(publish);
-        let begin = crate::clock::Clock::start().monotonic();
+        let begin = holdline_switch::clock::Clock::start().monotonic();
         let rejection = Rejection::UnknownSlot { slot: SlotId(7) };
         let mut at = |ms, rejection| {
             rejected.follow(begin + Duration::from_millis(ms), rejection);

@@ -29,7 +29,7 @@ use test_call::TestCalls;
 
 /// Serves diagnostic requests once the node has started. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Diagnostics {
+pub struct Diagnostics {
     node: Arc<OnceLock<(Weak<NodeApi>, PrometheusHandle)>>,
     test_calls: TestCalls,
     /// The last checkup and when it finished. Requests within the next second reuse it.
@@ -62,7 +62,7 @@ pub(crate) enum DiagnosticRequest {
 
 impl Diagnostics {
     /// Wraps `api` in an `Arc` and starts serving requests with it.
-    pub(crate) fn attach(api: NodeApi, metrics: &PrometheusHandle) -> Arc<NodeApi> {
+    pub fn attach(api: NodeApi, metrics: &PrometheusHandle) -> Arc<NodeApi> {
         let api = Arc::new(api);
         api.peer_service.diagnostics.node.get_or_init(|| (Arc::downgrade(&api), metrics.clone()));
         api
@@ -78,7 +78,7 @@ impl Diagnostics {
     }
 
     /// Returns a JSON-encoded `Result` whose error is a [`DiagnosticsError`].
-    pub(crate) async fn handle(&self, me: NodeId, request: DiagnosticRequest) -> Bytes {
+    pub async fn handle(&self, me: NodeId, request: DiagnosticRequest) -> Bytes {
         fn json<T: Serialize>(result: &Result<T, DiagnosticsError>) -> Bytes {
             serde_json::to_vec(result).unwrap_or_default().into()
         }

@@ -14,6 +14,8 @@ use holdline_call::{TestInvite, USERS};
 use holdline_model::{CallIdentifier, Cdr, IdentifierKind, Transport};
 use holdline_routing::Routing;
 use holdline_sip::message::{Message, reason_phrase};
+use holdline_switch::shard::ToShard;
+use holdline_switch::shard_of;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -22,8 +24,6 @@ use tracing::info;
 use super::checkup::socket_to;
 use super::user_agent::UserAgent;
 use crate::admin_backend::api::NodeApi;
-use crate::switch::shard::ToShard;
-use crate::switch::shard_of;
 
 /// This node's recent test calls, newest first. Clones share them.
 #[derive(Clone, Debug, Default)]

@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use holdline_admin::ClusterApi;
+use holdline_control::admin_backend::api::NodeApi;
+use holdline_control::admin_backend::member_changes::MemberChanges;
+use holdline_control::admin_backend::peer_service::PeerService;
+use holdline_control::audit_trail::AuditTrail;
+use holdline_control::diagnostics::Diagnostics;
+use holdline_control::initial_config;
 use holdline_storage::DataDir;
 
 use super::{ApiViews, NodeShared};
-use crate::admin_backend::api::NodeApi;
-use crate::admin_backend::member_changes::MemberChanges;
-use crate::admin_backend::peer_service::PeerService;
-use crate::audit_trail::AuditTrail;
-use crate::bootstrap::machine::Machine;
-use crate::bootstrap::{NodeError, admin, initial_config};
-use crate::diagnostics::Diagnostics;
+use crate::machine::Machine;
+use crate::{NodeError, admin};
 
 impl NodeShared<'_> {
     /// Notifies the machine that the node has started, then starts the admin server, if wanted, and
@@ -31,7 +32,7 @@ impl NodeShared<'_> {
             certificates
                 .extend(admin::start(self.context, api, &self.keys.keyring, self.halt).await?);
         }
-        crate::alarms::start(&node, machine.alarm_sender(), certificates, self.halt);
+        holdline_control::alarms::start(&node, machine.alarm_sender(), certificates, self.halt);
         Ok(())
     }
 

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster::gossip::{GossipBroadcast, NodeTexts, TOPIC_BYTES};
-use holdline_guard::TopDimension;
-use holdline_guard::{Ban, BanError, BanReason, BanScope, Bans, CidrSet, SourceLimitCause};
+use holdline_guard::{
+    Ban, BanError, BanReason, BanScope, Bans, CidrSet, SourceLimitCause, TopDimension,
+};
 use holdline_model::{Cidr, Millis};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -20,7 +21,7 @@ use super::Protection;
 
 /// An input to the ban task.
 #[derive(Debug)]
-pub(crate) enum BanEvent {
+pub enum BanEvent {
     /// A source has exceeded its rate limit often enough to be banned.
     Offender { source: IpAddr, cause: SourceLimitCause },
     /// An operator bans a CIDR prefix.
@@ -35,7 +36,7 @@ pub(crate) enum BanEvent {
 }
 
 /// Runs until `stop` is cancelled.
-pub(crate) async fn run(
+pub async fn run(
     protection: Arc<Protection>,
     mut events: mpsc::Receiver<BanEvent>,
     broadcast: GossipBroadcast,

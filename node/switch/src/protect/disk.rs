@@ -26,7 +26,7 @@ use super::Protection;
 
 /// The fill level of the data disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum DiskFill {
+pub enum DiskFill {
     /// There is enough free space.
     #[default]
     Enough,
@@ -40,15 +40,15 @@ pub(crate) enum DiskFill {
 
 /// Monitors the data disk.
 #[derive(Clone, Debug)]
-pub(crate) struct DiskGuard {
-    pub(crate) space: Space,
-    pub(crate) marks: Watermarks,
+pub struct DiskGuard {
+    pub space: Space,
+    pub marks: Watermarks,
 }
 
 impl DiskGuard {
     /// Checks the disk until `stop` is cancelled, and closes or opens the admission gate
     /// accordingly. Reports to `failed` if the store has vanished.
-    pub(crate) fn start(
+    pub fn start(
         self,
         protection: Arc<Protection>,
         failed: mpsc::Sender<String>,

@@ -18,32 +18,29 @@
 //! Invariant: in-dialog requests, responses to our requests, and emergency calls from known callers
 //! are exempt from all of this, up to ceilings that keep the node available.
 
-pub(crate) mod allowances;
-pub(crate) mod ban_sync;
-pub(crate) mod disk;
+pub mod allowances;
+pub mod ban_sync;
+pub mod disk;
 mod emergency;
 #[cfg(test)]
 mod fail2ban;
 #[cfg(test)]
 mod numbers;
-pub(crate) mod overload;
+pub mod overload;
 mod peek;
-pub(crate) mod pressure;
+pub mod pressure;
 mod screen;
 mod source_limiters;
 #[cfg(test)]
 mod tests;
-pub(crate) mod token_leases;
-pub(crate) mod tops;
+pub mod token_leases;
+pub mod tops;
 
 use std::net::IpAddr;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
-use allowances::Allowances;
 use arc_swap::ArcSwap;
-use ban_sync::BanEvent;
-use emergency::{Bypass, EmergencyLimiter, RegisteredSources};
 use holdline_config::ProtectionConfig;
 use holdline_guard::{
     AdmissionGate, Bans, CidrSet, GateClosed, HashSeed, Meter, MeterRate, MinDelays, OverloadState,
@@ -54,29 +51,32 @@ use holdline_routing::Routing;
 use holdline_sip::digest::NonceKey;
 use holdline_storage::{StateError, StateReader};
 use parking_lot::Mutex;
-use pressure::Pressure;
-use source_limiters::SourceLimiters;
 use tokio::sync::mpsc;
-use tops::TopTalkers;
 
 use crate::clock::Clock;
+use allowances::Allowances;
+use ban_sync::BanEvent;
+use emergency::{Bypass, EmergencyLimiter, RegisteredSources};
+use pressure::Pressure;
+use source_limiters::SourceLimiters;
+use tops::TopTalkers;
 
 /// This node's protection state, shared by the dispatcher, the shards and the admin API.
 #[derive(Debug)]
-pub(crate) struct Protection {
-    pub(crate) me: NodeId,
-    pub(crate) clock: Clock,
-    pub(crate) config: ArcSwap<ProtectionConfig>,
+pub struct Protection {
+    pub me: NodeId,
+    pub clock: Clock,
+    pub config: ArcSwap<ProtectionConfig>,
     seed: u64,
     /// Locked once per batch of datagrams.
     source_limiters: Mutex<Option<SourceLimiters>>,
     /// Verifies that a sender has received one of our digest challenges.
     nonces: NonceKey,
     /// Sources that are never rate-limited or banned.
-    pub(crate) allow: ArcSwap<CidrSet>,
-    pub(crate) bans: ArcSwap<Bans>,
+    pub allow: ArcSwap<CidrSet>,
+    pub bans: ArcSwap<Bans>,
     /// The active routing table, which knows the emergency numbers.
-    pub(crate) routing: ArcSwap<Routing>,
+    pub routing: ArcSwap<Routing>,
     /// The emergency rates for bypassing, in order: the screen, overload control and call limits.
     emergency_bypass: [EmergencyLimiter; 3],
     /// Limits how often an emergency call above those rates is logged.
@@ -88,13 +88,13 @@ pub(crate) struct Protection {
     challenged: EmergencyLimiter,
     registered: OnceLock<Box<dyn RegisteredSources>>,
     /// Verifies call identifiers. Unset until this node has learned the key.
-    pub(crate) identifier_key: OnceLock<IdentifierKey>,
+    pub identifier_key: OnceLock<IdentifierKey>,
     /// The number of messages that the screen has dropped.
-    pub(crate) dropped: AtomicU64,
-    pub(crate) tops: TopTalkers,
-    pub(crate) gate: AdmissionGate,
-    pub(crate) allowances: Allowances,
-    pub(crate) pressure: Pressure,
+    pub dropped: AtomicU64,
+    pub tops: TopTalkers,
+    pub gate: AdmissionGate,
+    pub allowances: Allowances,
+    pub pressure: Pressure,
     /// The overload state and the delays that caused it.
     overload: Mutex<(OverloadState, MinDelays)>,
     ban_events: mpsc::Sender<BanEvent>,
@@ -103,7 +103,7 @@ pub(crate) struct Protection {
 impl Protection {
     /// Returns the protection state and the receiver for the ban task. `shards` is the number of
     /// queues besides the dispatcher's.
-    pub(crate) fn new(
+    pub fn new(
         me: NodeId,
         clock: Clock,
         config: ProtectionConfig,
@@ -190,7 +190,7 @@ impl Protection {
 
     /// Applies new settings. `trusted` sources are never limited or banned. Limiters whose rates
     /// change are reset.
-    pub(crate) fn configure(&self, config: &ProtectionConfig, trusted: &[Cidr]) {
+    pub fn configure(&self, config: &ProtectionConfig, trusted: &[Cidr]) {
         self.allow.store(Arc::new(trusted.iter().copied().collect()));
         self.gate.set_retry_after(config.retry_after_s, config.retry_after_s);
         let before = self.config.swap(Arc::new(config.clone()));
@@ -228,12 +228,12 @@ impl Protection {
     }
 
     /// Returns the number of sources that the rate limiters track, and their capacity.
-    pub(crate) fn sources(&self) -> (usize, usize) {
+    pub fn sources(&self) -> (usize, usize) {
         self.source_limiters.lock().as_ref().map_or((0, 0), SourceLimiters::sources)
     }
 
     /// Returns the overload state and the delays that caused it.
-    pub(crate) fn overload(&self) -> (OverloadState, MinDelays) {
+    pub fn overload(&self) -> (OverloadState, MinDelays) {
         *self.overload.lock()
     }
 
@@ -243,7 +243,7 @@ impl Protection {
 
     /// Queues an event for the ban task. Dropping an offender is harmless, because it will offend
     /// again.
-    pub(crate) fn submit(&self, event: BanEvent) {
+    pub fn submit(&self, event: BanEvent) {
         if self.ban_events.try_send(event).is_err() {
             holdline_metrics::bans_dropped_total("queue_full").increment(1);
         }

@@ -9,7 +9,7 @@ use holdline_routing::Routing;
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
 
-use crate::switch::destination::identifier_of;
+use crate::destination::identifier_of;
 
 /// Classifies a message by its first bytes.
 pub(super) fn traffic(bytes: &[u8]) -> Traffic {

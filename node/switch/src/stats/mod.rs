@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use holdline_admin::cluster_api::ClusterApiError;
 use holdline_raft::{low_priority, offload};
 use holdline_stats::{Anomaly, Coverage, RECENT_MS, StatsReader};
 use holdline_storage::{StateError, StateReader};
@@ -21,12 +20,21 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::clock::Clock;
-use crate::node_runner::NodeContext;
+use crate::context::NodeContext;
 use fold::{CdrFold, DiskRollups};
+
+/// A failure to update or query the statistics.
+#[derive(Debug, thiserror::Error)]
+pub enum StatsError {
+    #[error("the node is stopping")]
+    Stopping,
+    #[error(transparent)]
+    Unreadable(StateError),
+}
 
 /// Maintains and serves this node's call statistics.
 #[derive(Debug)]
-pub(crate) struct StatsService {
+pub struct StatsService {
     state: StateReader,
     clock: Clock,
     tasks: TaskTracker,
@@ -40,11 +48,7 @@ pub(crate) struct StatsService {
 
 impl StatsService {
     /// Starts the task, which ends when `halt` is cancelled.
-    pub(crate) fn start(
-        context: &NodeContext,
-        state: StateReader,
-        halt: &CancellationToken,
-    ) -> Arc<Self> {
+    pub fn start(context: &NodeContext, state: StateReader, halt: &CancellationToken) -> Arc<Self> {
         let (clock, tasks) = (context.clock.clone(), context.tasks.clone());
         let (fold, query_lock, anomalies, is_behind) = Default::default();
         let service =
@@ -55,20 +59,20 @@ impl StatsService {
 
     /// Returns the latest anomalies, or `None` before the first evaluation and while the node is
     /// catching up.
-    pub(crate) fn anomalies(&self) -> Option<Vec<Anomaly>> {
+    pub fn anomalies(&self) -> Option<Vec<Anomaly>> {
         self.anomalies.borrow().clone()
     }
 
     /// Returns whether the node is catching up with a backlog of CDRs.
-    pub(crate) fn is_behind(&self) -> bool {
+    pub fn is_behind(&self) -> bool {
         self.is_behind.load(Ordering::Relaxed)
     }
 
     /// Runs `read` on the current statistics, including the active calls. Cancel-safe.
-    pub(crate) async fn read<T: Send + 'static>(
+    pub async fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce(StatsReader<'_, DiskRollups>) -> Result<T, StateError> + Send + 'static,
-    ) -> Result<T, ClusterApiError> {
+    ) -> Result<T, StatsError> {
         let _turn = self.query_lock.lock().await;
         self.advance(true, |fold| read(fold.reader())).await
     }
@@ -80,7 +84,7 @@ impl StatsService {
             tokio::time::sleep(pause).await;
             pause = match self.turn(&mut evaluated_ms).await {
                 Ok(pause) => pause,
-                Err(ClusterApiError::Stopping) => return,
+                Err(StatsError::Stopping) => return,
                 Err(error) => {
                     tracing::error!(event = "stats.update_failed", %error, "cannot update the statistics; retrying");
                     self.anomalies.send_replace(None);
@@ -95,7 +99,7 @@ impl StatsService {
 
     /// Counts one batch and detects anomalies if that is due. Returns the pause before the next
     /// step.
-    async fn turn(&self, evaluated_ms: &mut Option<u64>) -> Result<Duration, ClusterApiError> {
+    async fn turn(&self, evaluated_ms: &mut Option<u64>) -> Result<Duration, StatsError> {
         let (is_behind, is_saving) =
             self.advance(false, |fold| Ok((fold.reader().is_behind, fold.is_saving()))).await?;
         self.is_behind.store(is_behind, Ordering::Relaxed);
@@ -112,7 +116,7 @@ impl StatsService {
         Ok(if is_saving { BETWEEN_BATCHES } else { FOLD_EVERY })
     }
 
-    async fn detect_anomalies(&self) -> Result<(), ClusterApiError> {
+    async fn detect_anomalies(&self) -> Result<(), StatsError> {
         let state = self.state.clone();
         let compared = self.advance(true, move |fold| {
             let known = fold::read_anomalies(&state)?;
@@ -126,9 +130,7 @@ impl StatsService {
         holdline_metrics::stats_anomalies().set(found.len() as f64);
         self.anomalies.send_replace(Some(found.clone()));
         if found != known {
-            to_api_result(
-                offload(&self.tasks, move || fold::write_anomalies(&state, &found)).await,
-            )?;
+            flatten(offload(&self.tasks, move || fold::write_anomalies(&state, &found)).await)?;
         }
         Ok(())
     }
@@ -137,7 +139,7 @@ impl StatsService {
         &self,
         is_query: bool,
         read: impl FnOnce(&CdrFold) -> Result<T, StateError> + Send + 'static,
-    ) -> Result<T, ClusterApiError> {
+    ) -> Result<T, StatsError> {
         let mut turn = Arc::clone(&self.fold).lock_owned().await;
         let (state, clock) = (self.state.clone(), self.clock.clone());
         let fetched = offload(&self.tasks, move || {
@@ -145,16 +147,16 @@ impl StatsService {
             let batch = turn.insert(fold).fetch(is_query)?;
             Ok((turn, batch))
         });
-        let (mut turn, batch) = to_api_result(fetched.await)?;
+        let (mut turn, batch) = flatten(fetched.await)?;
         let counted = low_priority(&self.tasks, move || {
             let fold = turn.as_mut().expect("the rollups were opened under the same lock");
             batch.map_or(Ok(()), |batch| fold.count(batch))?;
             let output = read(fold)?;
             Ok((turn, output))
         });
-        let (mut turn, output) = to_api_result(counted.await)?;
+        let (mut turn, output) = flatten(counted.await)?;
         if turn.as_ref().is_some_and(CdrFold::is_saving) {
-            to_api_result(
+            flatten(
                 offload(&self.tasks, move || turn.as_mut().map_or(Ok(()), CdrFold::save_some))
                     .await,
             )?;
@@ -163,9 +165,8 @@ impl StatsService {
     }
 }
 
-fn to_api_result<T, E>(done: Result<Result<T, StateError>, E>) -> Result<T, ClusterApiError> {
-    done.map_err(|_| ClusterApiError::Stopping)?
-        .map_err(|error| ClusterApiError::Unreadable(Box::new(error)))
+fn flatten<T, E>(done: Result<Result<T, StateError>, E>) -> Result<T, StatsError> {
+    done.map_err(|_| StatsError::Stopping)?.map_err(StatsError::Unreadable)
 }
 
 const FOLD_EVERY: Duration = Duration::from_secs(2);

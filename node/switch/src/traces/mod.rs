@@ -16,7 +16,7 @@ mod collector;
 mod disk;
 mod failure_log;
 mod recording;
-pub(crate) mod tap;
+pub mod tap;
 
 use std::io;
 use std::sync::Arc;
@@ -39,12 +39,12 @@ use tokio_util::task::TaskTracker;
 
 use crate::active_config::ActiveConfig;
 use crate::clock::Clock;
-use crate::node_runner::NodeContext;
+use crate::context::NodeContext;
 use crate::protect::disk::DiskFill;
 
 /// This node's traces.
 #[derive(Debug)]
-pub(crate) struct Traces {
+pub struct Traces {
     reader: TraceReader,
     /// `None` on a machine without a disk, where nothing is stored.
     fill: Option<watch::Receiver<DiskFill>>,
@@ -74,7 +74,7 @@ struct UnwrittenLoss(Mutex<Option<TraceLoss>>);
 
 impl Traces {
     /// Starts recording until `stop` is cancelled.
-    pub(crate) fn start(
+    pub fn start(
         context: &NodeContext,
         state: StateReader,
         config: &watch::Sender<Arc<ActiveConfig>>,
@@ -102,7 +102,7 @@ impl Traces {
     }
 
     /// Queries this node's traces, including everything observed so far. Cancel-safe.
-    pub(crate) async fn read(&self, request: TraceRequest) -> io::Result<NodeTraces> {
+    pub async fn read(&self, request: TraceRequest) -> io::Result<NodeTraces> {
         if self.fill.is_none() {
             return Ok(NodeTraces::default());
         }
@@ -125,7 +125,7 @@ impl Traces {
     }
 
     /// Serves a trace query from another node.
-    pub(crate) async fn handle(&self, request: TraceRequest) -> Result<Bytes, QueryRejection> {
+    pub async fn handle(&self, request: TraceRequest) -> Result<Bytes, QueryRejection> {
         let response = self.read(request).await.and_then(|found| found.encode());
         response.map(Bytes::from).map_err(|error| QueryRejection { reason: error.to_string() })
     }

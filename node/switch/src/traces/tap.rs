@@ -18,7 +18,7 @@ use crate::active_config::ActiveConfig;
 
 /// The trace tap of one shard.
 #[derive(Debug)]
-pub(crate) struct TraceTap {
+pub struct TraceTap {
     traces: Arc<Traces>,
     config: Arc<ActiveConfig>,
     turn: Vec<(Millis, Observation)>,
@@ -39,7 +39,7 @@ pub(crate) struct TappedProposal {
 }
 
 impl TraceTap {
-    pub(crate) fn new(traces: &Arc<Traces>) -> Self {
+    pub fn new(traces: &Arc<Traces>) -> Self {
         Self {
             traces: Arc::clone(traces),
             config: Arc::clone(&traces.config.borrow()),
@@ -55,7 +55,7 @@ impl TraceTap {
     }
 
     /// Observes an input before the engine handles it.
-    pub(crate) fn input(&mut self, now: Millis, input: &Input) {
+    pub fn input(&mut self, now: Millis, input: &Input) {
         (self.has_message, self.rejection) = (false, None);
         match input {
             Input::Sip { flow, message, .. }
@@ -77,7 +77,7 @@ impl TraceTap {
         }
     }
 
-    pub(crate) fn sent(&mut self, now: Millis, engine: &CallEngine, flow: Flow, bytes: &Bytes) {
+    pub fn sent(&mut self, now: Millis, engine: &CallEngine, flow: Flow, bytes: &Bytes) {
         if let Some(cause) = self.rejection.take()
             && let Some((trace, status)) = self.traces.reader.keys.rejected_invite(flow, bytes)
         {
@@ -91,7 +91,7 @@ impl TraceTap {
         self.observe(now, || Observation::Sent(flow, bytes.clone()));
     }
 
-    pub(crate) fn proposed(&mut self, now: Millis, command: &CallCommand) -> TappedProposal {
+    pub fn proposed(&mut self, now: Millis, command: &CallCommand) -> TappedProposal {
         let (call, mut trunk) = (command.call, None);
         if let CallChange::Admit(admit) = &command.change {
             self.observe(now, || Observation::Began(Box::new(AdmittedCall::new(call, admit))));
@@ -100,13 +100,7 @@ impl TraceTap {
         TappedProposal { call, change: name_of(&command.change), trunk }
     }
 
-    pub(crate) fn decided(
-        &mut self,
-        now: Millis,
-        proposal: TappedProposal,
-        reply: &Reply,
-        took_ns: u64,
-    ) {
+    pub fn decided(&mut self, now: Millis, proposal: TappedProposal, reply: &Reply, took_ns: u64) {
         let TappedProposal { call, change, trunk } = proposal;
         match reply {
             Reply::Limited(LimitRejection { class, status, .. }) if trunk.is_some() => {
@@ -130,7 +124,7 @@ impl TraceTap {
         }
     }
 
-    pub(crate) fn event(&mut self, now: Millis, engine: &CallEngine, event: &Event) {
+    pub fn event(&mut self, now: Millis, engine: &CallEngine, event: &Event) {
         match event {
             // A merged request that apply detected was already recorded when it was decided.
             Event::RequestRejected { reason: RejectReason::Merged, .. } if !self.has_message => {}

@@ -8,8 +8,7 @@ use holdline_admin::view::time;
 use holdline_config::{ClusterKey, Config, SecretCipher, read_secret};
 use holdline_model::{ClusterId, ConfigVersion, Format, GroupId};
 use holdline_raft::{Member, Restore, Restored};
-use holdline_server::bootstrap;
-use holdline_server::clock::Clock;
+use holdline_server::Clock;
 use holdline_storage::backup::{BackupHeader, load, verify_backup};
 use holdline_storage::data_dir::NewDataDir;
 use holdline_storage::encryption::EncryptionKey;
@@ -82,7 +81,7 @@ pub(super) fn run(
     let data_dir = data_dir.map_err(BackupCommandError::DataDir)?;
     let mut reader = open(file)?;
     reader.unlock(Some(key)).map_err(|cause| invalid(file, cause))?;
-    let opened = bootstrap::open_engine(data_dir.path(), &config);
+    let opened = holdline_server::open_engine(data_dir.path(), &config);
     let (engine, _) = opened.map_err(|cause| BackupCommandError::Restore(cause.to_string()))?;
     load(&mut reader, engine.as_ref()).map_err(|cause| invalid(file, cause))?;
     let restored = install(engine, &data_dir, &header, &config, secrets, trust_clock)?;
