@@ -200,7 +200,7 @@ impl CallEngine {
                 self.verify_all(now);
             }
             Input::Registered { ticket, outcome } if self.suspension.is_some() => {
-                self.registrar.decided_while_suspended(ticket, &outcome);
+                self.registrar.decided_while_suspended(ticket, outcome.as_ref().ok());
                 self.dropped(DropReason::Suspended);
             }
             Input::CaughtUp { ticket, .. } if self.suspension.is_some() => {
@@ -426,7 +426,7 @@ impl CallEngine {
         if self.suspension.is_some() {
             return;
         }
-        self.registrar.tick(&mut self.env.ctx(now, &mut self.out));
+        self.tick_registrar(now);
         self.tick_held(now);
         for call in self.calls.take_due(now) {
             self.with_call(now, call, |call, ctx| {

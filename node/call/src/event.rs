@@ -2,11 +2,11 @@
 //! peer Call-IDs.
 
 use std::fmt;
-use std::net::IpAddr;
 
 use holdline_model::limit::{LimitReason, Operation};
 use holdline_model::{CallId, CdrId, Disposition, Flow, HangupBy, Name};
 
+pub use holdline_registrar::{Authentication, Registration};
 use holdline_routing::CallOutcome;
 
 /// An occurrence to count or log.
@@ -222,69 +222,6 @@ pub enum DropReason {
     Redirection,
     /// The request waits for the read barrier or for an earlier ACK. The peer retransmits.
     Waiting,
-}
-
-/// The result of digest authentication.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Authentication {
-    /// The request had no credentials and was challenged.
-    Challenged,
-    /// The credentials are valid.
-    Verified,
-    /// The password is wrong, or the user does not exist.
-    Wrong {
-        /// The address that the nonce was issued to. Unlike the request's source it cannot be
-        /// spoofed, so failures are counted against it.
-        issued_to: IpAddr,
-    },
-    /// The nonce has expired or is not ours. The request was challenged again, regardless of the
-    /// password.
-    Stale,
-    /// The nonce count was already used. The request was challenged again.
-    Replayed,
-}
-
-impl Authentication {
-    /// Returns the metric label value.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Challenged => "challenged",
-            Self::Verified => "authenticated",
-            Self::Wrong { .. } => "failed",
-            Self::Stale => "stale",
-            Self::Replayed => "replayed",
-        }
-    }
-}
-
-/// The result of an authenticated REGISTER.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Registration {
-    /// A change to the bindings was committed.
-    Committed,
-    /// The committed bindings already cover the refresh.
-    Refreshed,
-    /// The request only queried the bindings.
-    Queried,
-    /// The request is a retransmission.
-    Repeated,
-    /// The outcome of the commit is unknown. The device retransmits.
-    Undecided,
-}
-
-impl Registration {
-    /// Returns the metric label value.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Committed => "committed",
-            Self::Refreshed => "refreshed",
-            Self::Queried => "queried",
-            Self::Repeated => "retransmitted",
-            Self::Undecided => "undecided",
-        }
-    }
 }
 
 /// The kind of message that a peer never confirmed.

@@ -9,27 +9,29 @@
 
 use std::net::IpAddr;
 
+use bytes::Bytes;
 use holdline_model::{Aor, Epoch, Ha1, Millis, SlotId, UserRecord};
 use holdline_sip::digest::{Credentials, Nonce, NonceUse, challenges, fingerprint};
-use holdline_sip::message::{HeaderName, Message};
+use holdline_sip::message::{HeaderName, Message, ReceivedRequest};
 
-use super::{Registrar, Unreadable};
-use crate::call::ReceivedRequest;
+use crate::directory::Unreadable;
+use crate::output::Authentication;
+use crate::state::Registrar;
 
 /// The realm, slot and role for which a request is challenged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ChallengeScope<'a> {
-    pub(crate) realm: &'a str,
-    pub(crate) slot: SlotId,
+pub struct ChallengeScope<'a> {
+    pub realm: &'a str,
+    pub slot: SlotId,
     /// The epoch in which we own `slot`.
-    pub(crate) epoch: Epoch,
+    pub epoch: Epoch,
     /// Challenge with 401 and WWW-Authenticate instead of 407 and Proxy-Authenticate.
-    pub(crate) as_registrar: bool,
+    pub as_registrar: bool,
 }
 
 /// The result of checking a user's credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum CheckedRequest {
+pub enum CheckedRequest {
     /// The request has no parsable credentials for the realm.
     Missing,
     /// The nonce has expired or is not ours. This does not count as a failed attempt against any
@@ -48,7 +50,7 @@ pub(crate) enum CheckedRequest {
 
 /// The result of checking credentials against an HA1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CredentialVerdict {
+pub enum CredentialVerdict {
     /// See [`CheckedRequest::Foreign`].
     Foreign,
     /// The digest is wrong. The nonce was issued to this address.
@@ -62,7 +64,8 @@ pub(crate) enum CredentialVerdict {
 }
 
 impl ChallengeScope<'_> {
-    pub(crate) const fn status(&self) -> u16 {
+    /// Returns the status code of the challenge.
+    pub const fn status(&self) -> u16 {
         if self.as_registrar { 401 } else { 407 }
     }
 
@@ -76,33 +79,40 @@ impl ChallengeScope<'_> {
 }
 
 /// Hashes a request's source and bytes, which distinguishes a retransmission from a replay.
-pub(crate) fn hash_request(request: &ReceivedRequest) -> u128 {
+pub fn hash_request(request: &ReceivedRequest) -> u128 {
     let peer = request.flow.peer.to_string();
     fingerprint(&[peer.as_bytes(), request.message.bytes()])
 }
 
 impl Registrar {
-    /// See [`NonceKey::verifies_source`].
-    pub(crate) fn verifies_source(&self, now: Millis, address: IpAddr, message: &Message) -> bool {
+    /// See [`holdline_sip::digest::NonceKey::verifies_source`].
+    pub fn verifies_source(&self, now: Millis, address: IpAddr, message: &Message) -> bool {
         self.key.verifies_source(now, address, message)
     }
 
-    /// Builds the headers of a challenge.
-    pub(crate) fn challenge(
+    /// Builds a stateless 401 or 407 challenge. `salt` must be unpredictable.
+    pub fn challenge(
         &self,
         now: Millis,
         scope: &ChallengeScope<'_>,
-        (salt, issued_to): (u64, IpAddr),
-        stale: bool,
-    ) -> [(HeaderName, String); 2] {
+        request: &ReceivedRequest,
+        salt: u64,
+        why: Authentication,
+    ) -> Bytes {
         let ChallengeScope { realm, slot, epoch, .. } = *scope;
+        let issued_to = request.flow.peer.ip();
         let nonce = self.key.sign(&Nonce { issued: now, slot, epoch, salt, issued_to }, realm);
-        challenges(realm, &nonce, stale).map(|value| (scope.challenge(), value))
+        let stale = matches!(why, Authentication::Stale | Authentication::Replayed);
+        let mut response = request.stateless_response(scope.status(), "");
+        for value in challenges(realm, &nonce, stale) {
+            response = response.header(scope.challenge(), value);
+        }
+        response.finish()
     }
 
     /// Checks a user's credentials. An unknown user is checked against a dummy HA1, so that timing
     /// does not reveal which users exist.
-    pub(crate) fn check(
+    pub fn check(
         &mut self,
         now: Millis,
         scope: &ChallengeScope<'_>,
@@ -134,7 +144,7 @@ impl Registrar {
 
     /// Checks a trunk's credentials. `secret` returns the HA1 for a user name, and an unknown name
     /// is checked against a dummy HA1. Returns `None` if the request has no credentials.
-    pub(crate) fn check_peer(
+    pub fn check_peer(
         &mut self,
         now: Millis,
         scope: &ChallengeScope<'_>,
@@ -165,15 +175,15 @@ impl Registrar {
         // address.
         let Some(nonce) = nonce else { return CredentialVerdict::Foreign };
         if !credentials.verify(ha1, message.method().as_str(), uri) {
-            let is_over = self.replays.is_expired(now, nonce.issued);
-            return if is_over {
+            let is_expired = self.replays.is_expired(now, nonce.issued);
+            return if is_expired {
                 CredentialVerdict::Foreign
             } else {
                 CredentialVerdict::Wrong(nonce.issued_to)
             };
         }
-        let is_of_another = (nonce.slot, nonce.epoch) != (scope.slot, scope.epoch);
-        if is_of_another || !nonce.was_issued_to(request.flow.peer.ip()) {
+        let has_other_owner = (nonce.slot, nonce.epoch) != (scope.slot, scope.epoch);
+        if has_other_owner || !nonce.was_issued_to(request.flow.peer.ip()) {
             return CredentialVerdict::Stale;
         }
         match self.replays.record(now, &nonce, credentials.nc, request_hash) {

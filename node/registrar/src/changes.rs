@@ -5,26 +5,27 @@
 
 use std::collections::HashMap;
 
-use holdline_guard::Meter;
+use holdline_guard::{Meter, MeterRate};
 use holdline_model::{Aor, Millis};
 
-use crate::call::CHANGES;
+/// The rate at which a user may change its bindings: 2 per second with a burst of 30.
+const CHANGES: MeterRate = MeterRate::new(2, 30);
 
 /// The change rate meters of recently active users.
 #[derive(Debug, Default)]
-pub(super) struct RegisterChanges {
+pub(crate) struct RegisterChanges {
     users: HashMap<Aor, Meter>,
     /// The number of users left after the last eviction sweep.
-    busy: usize,
+    swept_len: usize,
 }
 
 impl RegisterChanges {
     /// Charges one change to a user and returns whether it is allowed.
-    pub(super) fn take(&mut self, now: Millis, user: &Aor) -> bool {
+    pub(crate) fn take(&mut self, now: Millis, user: &Aor) -> bool {
         let now_ns = now.0.saturating_mul(1_000_000);
-        if self.users.len() > MIN_SWEEP_SIZE.max(2 * self.busy) {
+        if self.users.len() > MIN_SWEEP_SIZE.max(2 * self.swept_len) {
             self.users.retain(|_, meter| !meter.is_idle(now_ns));
-            self.busy = self.users.len();
+            self.swept_len = self.users.len();
         }
         self.users.entry(user.clone()).or_default().take(now_ns, CHANGES)
     }

@@ -9,11 +9,11 @@ use std::net::{IpAddr, SocketAddr};
 use holdline_model::{Binding, Flow, Millis, Target, limits};
 use holdline_sip::message::{Address, Uri};
 
-use super::{Registrar, USERS, request};
+use crate::state::{Registrar, USERS};
 
 /// The result of looking up a Request-URI.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum LocatedUri {
+pub enum LocatedUri {
     /// The URI is not in one of our domains.
     Foreign,
     /// The user does not exist.
@@ -27,26 +27,26 @@ pub(crate) enum LocatedUri {
 }
 
 impl Registrar {
-    /// Looks up the bindings of a Request-URI. `is_taken` returns whether an address belongs to a
+    /// Looks up the bindings of a Request-URI. `is_reserved` returns whether an address belongs to a
     /// trunk or to this node.
-    pub(crate) fn locate(
+    pub fn locate(
         &self,
         now: Millis,
         uri: &str,
-        is_taken: &dyn Fn(IpAddr) -> bool,
+        is_reserved: &dyn Fn(IpAddr) -> bool,
     ) -> LocatedUri {
         let is_local =
             Uri::parse(uri).is_ok_and(|uri| uri.is_sip() && self.options.is_local(uri.host));
         if !is_local {
             return LocatedUri::Foreign;
         }
-        let Some(aor) = request::local_aor(uri, &self.options) else { return LocatedUri::Unknown };
+        let Some(aor) = self.local_aor(uri) else { return LocatedUri::Unknown };
         match self.directory.location(&aor) {
             Err(_) => LocatedUri::Unreadable,
-            Ok(Some(known)) if known.live(now).next().is_some() => {
-                let at_once = self.options.max_branches.get();
-                let bindings = known.live(now).cloned().collect();
-                match self.targets(bindings, at_once, is_taken) {
+            Ok(Some(location)) if location.live(now).next().is_some() => {
+                let max_parallel = self.options.max_branches.get();
+                let bindings = location.live(now).cloned().collect();
+                match self.targets(bindings, max_parallel, is_reserved) {
                     targets if targets.is_empty() => LocatedUri::Absent,
                     targets => LocatedUri::Targets(targets),
                 }
@@ -59,19 +59,19 @@ impl Registrar {
         }
     }
 
-    /// Converts bindings to targets, with at most `at_once` in parallel.
+    /// Converts bindings to targets, with at most `max_parallel` in parallel.
     fn targets(
         &self,
         mut bindings: Vec<Binding>,
-        at_once: usize,
-        is_taken: &dyn Fn(IpAddr) -> bool,
+        max_parallel: usize,
+        is_reserved: &dyn Fn(IpAddr) -> bool,
     ) -> Vec<Target> {
         // Highest q-value first, then newest first.
         bindings.sort_by(|a, b| b.q.cmp(&a.q).then(b.at.cmp(&a.at)));
-        let (mut before, mut count) = (None, 0);
+        let (mut previous_q, mut count) = (None, 0);
         let target = |binding: Binding| {
-            let (flow, routes) = self.flow_to(&binding, is_taken)?;
-            let parallel = before.replace(binding.q) == Some(binding.q) && count < at_once;
+            let (flow, routes) = self.flow_to(&binding, is_reserved)?;
+            let parallel = previous_q.replace(binding.q) == Some(binding.q) && count < max_parallel;
             count = if parallel { count + 1 } else { 1 };
             Some(Target { parallel, routes, ..Target::new(USERS.into(), flow, binding.contact) })
         };
@@ -86,25 +86,25 @@ impl Registrar {
     fn flow_to(
         &self,
         binding: &Binding,
-        is_taken: &dyn Fn(IpAddr) -> bool,
+        is_reserved: &dyn Fn(IpAddr) -> bool,
     ) -> Option<(Flow, Vec<String>)> {
         let flow = binding.flow;
         let contact = address(&binding.contact, flow);
         let routes = self.options.trusted_path(&binding.path, flow);
         if let Some(first) = routes.first() {
-            if contact.is_some_and(|contact| is_taken(contact.ip())) {
+            if contact.is_some_and(|contact| is_reserved(contact.ip())) {
                 return None;
             }
             let next = Address::parse(first.as_bytes()).ok();
             let next = next.and_then(|next| address(next.uri, flow)).unwrap_or(flow.peer);
             return Some((flow.to(next), routes.into_iter().map(str::to_owned).collect()));
         }
-        let is_there = |contact: &SocketAddr| {
+        let is_direct = |contact: &SocketAddr| {
             contact.ip() == flow.peer.ip()
                 && !flow.transport.is_reliable()
-                && !is_taken(contact.ip())
+                && !is_reserved(contact.ip())
         };
-        Some((contact.filter(is_there).map_or(flow, |contact| flow.to(contact)), Vec::new()))
+        Some((contact.filter(is_direct).map_or(flow, |contact| flow.to(contact)), Vec::new()))
     }
 }
 

@@ -66,7 +66,7 @@ impl RegistrarOptions {
         flow: Flow,
     ) -> Vec<&'a str> {
         let sender = flow.peer.ip().to_canonical();
-        let is_edge = |ip: IpAddr| self.edge_proxies.iter().any(|block| block.contains(ip));
+        let is_edge = |ip: IpAddr| self.edge_proxies.iter().any(|prefix| prefix.contains(ip));
         let may_name = |ip: IpAddr| ip.to_canonical() == sender || is_edge(ip) && is_edge(sender);
         let is_trusted = |route: &&str| {
             let address = Address::parse(route.as_bytes()).ok();

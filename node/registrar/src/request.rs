@@ -3,67 +3,37 @@
 
 use std::time::Duration;
 
-use holdline_model::{Aor, Binding, BindingChange, Millis, limits};
-use holdline_sip::message::{Address, HeaderName, Message, Uri};
+use holdline_model::{Binding, BindingChange, Millis, limits};
+use holdline_sip::message::{Address, HeaderName, Message, ReceivedRequest, Uri};
 
-use super::RegistrarOptions;
-use crate::call::ReceivedRequest;
+use crate::options::RegistrarOptions;
+use crate::output::RegisterError;
 
-/// The operation that a REGISTER requests.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum RegisterRequest {
-    /// A query: the request has no Contact.
-    Nothing,
-    Changes(Vec<BindingChange>),
+/// Returns whether a REGISTER requires an unsupported extension.
+pub fn requires_unsupported_extension(request: &Message) -> bool {
+    request.require().iter().any(|option| !option.eq_ignore_ascii_case("path"))
 }
 
-/// Why a REGISTER is invalid.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RegisterError {
-    /// 400 with this reason phrase.
-    Bad(&'static str),
-    /// 423.
-    TooBrief,
-}
-
-/// Returns the address of record in the To header, or `None` if it is not in one of our domains.
-pub(super) fn aor_of(message: &Message, options: &RegistrarOptions) -> Option<Aor> {
-    local_aor(message.to().uri, options)
-}
-
-/// Returns the address of record for a URI in one of our domains.
-pub(super) fn local_aor(uri: &str, options: &RegistrarOptions) -> Option<Aor> {
-    let uri = Uri::parse(uri).ok().filter(Uri::is_sip)?;
-    if !options.is_local(uri.host) {
-        return None;
-    }
-    Aor::new(uri.user?, uri.host).ok()
-}
-
-/// Parses the Contacts of a REGISTER.
-pub(super) fn read(
+/// Parses the Contacts of a REGISTER. A query has none, and yields no changes.
+pub(crate) fn parse(
     now: Millis,
     request: &ReceivedRequest,
     options: &RegistrarOptions,
-) -> Result<RegisterRequest, RegisterError> {
+) -> Result<Vec<BindingChange>, RegisterError> {
     let message = &request.message;
     let contacts = message.list(HeaderName::Contact);
-    if contacts.is_empty() {
-        return Ok(RegisterRequest::Nothing);
-    }
     if contacts.iter().any(|contact| contact.trim() == "*") {
         return match (contacts.len(), message.expires()) {
-            (1, Some(0)) => Ok(RegisterRequest::Changes(vec![BindingChange::RemoveAll])),
-            _ => {
-                Err(RegisterError::Bad("Wildcard must be the only Contact and requires Expires 0"))
-            }
+            (1, Some(0)) => Ok(vec![BindingChange::RemoveAll]),
+            _ => Err(RegisterError::BadRequest(
+                "Wildcard must be the only Contact and requires Expires 0",
+            )),
         };
     }
     if contacts.len() > limits::MAX_BINDINGS_PER_AOR {
-        return Err(RegisterError::Bad("Too many Contacts"));
+        return Err(RegisterError::BadRequest("Too many Contacts"));
     }
-    let changes = contacts.iter().map(|contact| change(now, request, contact, options));
-    Ok(RegisterRequest::Changes(changes.collect::<Result<_, _>>()?))
+    contacts.iter().map(|contact| change(now, request, contact, options)).collect()
 }
 
 fn change(
@@ -72,7 +42,7 @@ fn change(
     contact: &str,
     options: &RegistrarOptions,
 ) -> Result<BindingChange, RegisterError> {
-    let bad = RegisterError::Bad("Bad Contact");
+    let bad = RegisterError::BadRequest("Bad Contact");
     let address = Address::parse(contact.as_bytes()).map_err(|_| bad)?;
     let uri = Uri::parse(address.uri).ok().filter(Uri::is_sip).ok_or(bad)?;
     let text = |name| {
@@ -90,7 +60,7 @@ fn change(
     let granted_s = match requested {
         Some(0) => return Ok(BindingChange::Remove { key }),
         Some(requested) if Duration::from_secs(requested.into()) < options.min_expires => {
-            return Err(RegisterError::TooBrief);
+            return Err(RegisterError::TooBrief(seconds(options.min_expires)));
         }
         Some(requested) => requested.min(seconds(options.max_expires)),
         None => seconds(options.default_expires),
@@ -116,17 +86,17 @@ fn change(
         granted_s,
         until: now.plus_ms(granted_ms.saturating_add(granted_ms / 2)),
     };
-    if is_large(&binding) { Err(bad) } else { Ok(BindingChange::Put(Box::new(binding))) }
+    if is_too_large(&binding) { Err(bad) } else { Ok(BindingChange::Put(Box::new(binding))) }
 }
 
-fn is_large(binding: &Binding) -> bool {
+fn is_too_large(binding: &Binding) -> bool {
     let texts = [&binding.key, &binding.contact, &binding.call_id];
     let mut texts = texts.into_iter().chain(&binding.path).chain(&binding.instance);
     texts.any(|text| text.len() > limits::MAX_BINDING_TEXT_BYTES)
         || binding.path.len() > limits::MAX_PATH_VALUES
 }
 
-pub(super) fn seconds(duration: Duration) -> u32 {
+fn seconds(duration: Duration) -> u32 {
     u32::try_from(duration.as_secs()).unwrap_or(u32::MAX)
 }
 
@@ -149,7 +119,7 @@ fn canonical(uri: &Uri<'_>) -> String {
 }
 
 /// Parses a q-value (0 to 1, at most three decimals) into thousandths.
-pub(crate) fn thousandths(q: &str) -> Option<u16> {
+pub fn thousandths(q: &str) -> Option<u16> {
     let (whole, decimals) = q.split_once('.').unwrap_or((q, ""));
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     if decimals.len() > 3 || !digits(whole) || !digits(decimals) || whole.is_empty() {
@@ -165,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn preferences_are_thousandths() {
+    fn q_values_are_thousandths() {
         for (text, value) in [("1", 1000), ("1.0", 1000), ("0.7", 700), ("0.025", 25), ("0", 0)] {
             assert_eq!(thousandths(text), Some(value), "{text}");
         }

@@ -5,16 +5,9 @@
 
 use std::collections::VecDeque;
 
-use holdline_model::{Flow, Side};
+use holdline_model::Side;
 use holdline_sip::message::Message;
-
-/// A received request that awaits a response.
-#[derive(Clone, Debug)]
-pub(crate) struct ReceivedRequest {
-    /// The flow on which it arrived, from which the response flow is derived.
-    pub(crate) flow: Flow,
-    pub(crate) message: Message,
-}
+pub(crate) use holdline_sip::message::ReceivedRequest;
 
 /// An input to the state machine of a call.
 ///

@@ -391,6 +391,5 @@ impl Call {
     }
 }
 
-/// The rate at which a side may change a call, or a user its bindings: 2 per second with a burst of
-/// 30.
-pub(crate) const CHANGES: MeterRate = MeterRate::new(2, 30);
+/// The rate at which a side may change a call: 2 per second with a burst of 30.
+const CHANGES: MeterRate = MeterRate::new(2, 30);

@@ -9,7 +9,6 @@
 //! | `to_caller` | responses to the caller's INVITE: 100, 18x, 2xx, failures |
 //! | `invite` | INVITE and CANCEL to a target, ACK of its failure |
 //! | `in_dialog` | ACK of a 2xx, BYE, probes |
-//! | `registrar` | challenges, the 200 to a REGISTER |
 //! | `relayed` | relayed in-dialog requests and their responses |
 //! | `header_policy` | which headers are relayed, and to whom |
 //!
@@ -19,7 +18,6 @@
 mod header_policy;
 mod in_dialog;
 mod invite;
-mod registrar;
 pub(crate) mod relayed;
 mod reply;
 mod to_caller;
@@ -34,7 +32,6 @@ pub(crate) use in_dialog::{
     Probe, ack, bye, bye_again, bye_cseq, fork_ack, fork_branch, fork_bye, probe,
 };
 pub(crate) use invite::{cancel, failure_ack, invite, invite_cseq};
-pub(crate) use registrar::{challenge, has_bad_registration_extension, registered};
 pub(crate) use reply::{ErrorResponse, has_bad_extension, malformed, ok, options, reject};
 pub(crate) use to_caller::{answer, failure, provisional, trying};
 
