@@ -14,18 +14,16 @@ use holdline_admin::cluster_api::{
 };
 use holdline_config::{PlanError, read_cluster_file};
 use holdline_model::access::ApiToken;
-use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
+use holdline_switch::runtime::NodeRuntime;
 use tracing::warn;
 
 use crate::admin_backend::api::NodeApi;
 
-/// Runs until the cluster has a configuration. An unreadable or invalid file stops the node through `failed`.
-pub async fn run(api: Arc<NodeApi>, failed: mpsc::Sender<String>, stop: CancellationToken) {
-    let Some(path) = &api.node_config.cluster.initial_config else { return };
-    if let Some(Err(error)) = stop.run_until_cancelled(seed(&api, path)).await {
-        // A full channel means that the node is already stopping for another reason.
-        let _stopping = failed.try_send(format!("cluster.initial_config was rejected:\n{error}"));
+/// Runs until the cluster has a configuration. An unreadable or invalid file stops the node.
+pub(crate) async fn run(runtime: NodeRuntime, api: Arc<NodeApi>) {
+    let Some(path) = &runtime.config.cluster.initial_config else { return };
+    if let Err(error) = seed(&api, path).await {
+        runtime.fail(format!("cluster.initial_config was rejected:\n{error}"));
     }
 }
 

@@ -9,34 +9,29 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
-use holdline_admin::cluster_api::{ClusterApiError, KeyApi, KeyError, KeyStatus};
+use holdline_admin::cluster_api::{ClusterApiError, KeyError, KeyStatus};
 use holdline_cluster::forward::{Forwarder, QueryRejection};
 use holdline_config::ClusterKey;
 use holdline_model::{CertifiedNode, NodeId};
 use holdline_raft::{RaftHandle, offload};
 use holdline_switch::clock::Clock;
-use holdline_switch::context::NodeContext;
-use holdline_trust::{ClusterKeyring, ClusterKeys, KeyringStatus, Revocations};
+use holdline_switch::runtime::NodeRuntime;
+use holdline_trust::{ClusterKeyring, ClusterKeys, KeyringStatus};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
-
-use crate::admin_backend::api::NodeApi;
 
 /// This node's part in key rotation. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct KeyRotation {
-    pub me: NodeId,
-    pub keyring: ClusterKeyring,
-    pub revocations: Revocations,
+    me: NodeId,
+    keyring: ClusterKeyring,
     forwarder: Forwarder,
-    pub raft: RaftHandle,
-    pub clock: Clock,
+    raft: RaftHandle,
+    clock: Clock,
     tasks: TaskTracker,
     /// The members that have not yet reported that they accept only the newest key.
     pending_nodes: watch::Sender<BTreeSet<NodeId>>,
@@ -50,27 +45,44 @@ struct KeyRequest {
 }
 
 impl KeyRotation {
-    /// Starts the task that takes part in every rotation until `halt` is cancelled.
-    pub fn start(
-        context: &NodeContext,
+    /// Starts the task that takes part in every rotation.
+    pub(crate) fn start(
+        runtime: &NodeRuntime,
         keyring: ClusterKeyring,
-        revocations: Revocations,
         raft: &RaftHandle,
         forwarder: &Forwarder,
-        halt: &CancellationToken,
     ) -> Self {
         let rotation = Self {
-            me: context.config.node.id,
+            me: runtime.config.node.id,
             keyring,
-            revocations,
             forwarder: forwarder.clone(),
             raft: raft.clone(),
-            clock: context.clock.clone(),
-            tasks: context.tasks.clone(),
+            clock: runtime.clock.clone(),
+            tasks: runtime.tasks.clone(),
             pending_nodes: watch::Sender::default(),
         };
-        context.tasks.spawn(rotation.clone().run(halt.clone()));
+        runtime.spawn(rotation.clone().run());
         rotation
+    }
+
+    /// Returns this node's keys, and the members that have not completed the rotation.
+    pub fn status(&self) -> KeyStatus {
+        let KeyringStatus { active, accepted } = self.keyring.ring().status();
+        KeyStatus { active, accepted, pending_nodes: self.pending_nodes.borrow().clone() }
+    }
+
+    /// Generates a new key, which starts a rotation.
+    pub async fn begin(&self) -> Result<(), ClusterApiError> {
+        if !self.raft.lease().is_valid(self.clock.monotonic()) {
+            return Err(ClusterApiError::NoQuorum);
+        }
+        if self.keyring.ring().is_rotating() {
+            return Err(KeyError::Changing.into());
+        }
+        let mut random = [0; 32];
+        getrandom::fill(&mut random).map_err(|error| KeyError::Io(io::Error::other(error)))?;
+        self.change(move |ring| ring.begin(random)).await.map_err(KeyError::Io)?;
+        Ok(())
     }
 
     /// Handles a `KeyRequest` from another node.
@@ -111,26 +123,20 @@ impl KeyRotation {
         offload(&self.tasks, move || keyring.change(act)).await.map_err(io::Error::other)?
     }
 
-    async fn run(self, stop: CancellationToken) {
+    async fn run(self) {
         let mut ring = self.keyring.watch();
-        let rotations = async {
-            while ring.wait_for(ClusterKeys::is_rotating).await.is_ok() {
-                self.raft.suspend_admission(true);
-                while self.keyring.ring().is_rotating() || !self.pending_nodes.borrow().is_empty() {
-                    if let Err(error) = self.step().await {
-                        warn!(
-                            event = "key.write_failed", %error,
-                            "cannot store the cluster keys; retrying"
-                        );
-                    }
-                    tokio::time::sleep(POLL_INTERVAL).await;
+        while ring.wait_for(ClusterKeys::is_rotating).await.is_ok() {
+            self.raft.suspend_admission(true);
+            while self.keyring.ring().is_rotating() || !self.pending_nodes.borrow().is_empty() {
+                if let Err(error) = self.step().await {
+                    warn!(
+                        event = "key.write_failed", %error,
+                        "cannot store the cluster keys; retrying"
+                    );
                 }
-                self.raft.suspend_admission(false);
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
-        };
-        tokio::select! {
-            () = stop.cancelled() => {}
-            () = rotations => {}
+            self.raft.suspend_admission(false);
         }
     }
 
@@ -179,30 +185,6 @@ impl KeyRotation {
             ring.advance(&status);
         })
         .await
-    }
-}
-
-#[async_trait]
-impl KeyApi for NodeApi {
-    fn cluster_key(&self) -> KeyStatus {
-        let keys = &self.peer_service.keys;
-        let pending_nodes = keys.pending_nodes.borrow().clone();
-        let KeyringStatus { active, accepted } = keys.keyring.ring().status();
-        KeyStatus { active, accepted, pending_nodes }
-    }
-
-    async fn rotate_key(&self) -> Result<(), ClusterApiError> {
-        let keys = &self.peer_service.keys;
-        if !self.raft.lease().is_valid(self.clock.monotonic()) {
-            return Err(ClusterApiError::NoQuorum);
-        }
-        if keys.keyring.ring().is_rotating() {
-            return Err(KeyError::Changing.into());
-        }
-        let mut random = [0; 32];
-        getrandom::fill(&mut random).map_err(|error| KeyError::Io(io::Error::other(error)))?;
-        keys.change(move |ring| ring.begin(random)).await.map_err(KeyError::Io)?;
-        Ok(())
     }
 }
 

@@ -1,14 +1,36 @@
 //! The control plane of a node: everything that runs beside the message path.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | [`active_config`] | loads and activates each version of the cluster configuration |
+//! | [`admin_backend`] | the backend of the admin API, and requests from other nodes |
+//! | [`alarms`] | raises alarms and sends notifications |
+//! | `audit_trail` | spools and commits audit events |
+//! | `controller` | the leader's tasks |
+//! | `drain` | moves the slots away before a shutdown |
+//! | `followers` | keeps the peer list, the load report and the revocation list current |
+//! | `initial_config` | commits the first cluster configuration |
+//! | `key_rotation` | rotates the cluster key |
+//! | [`raft_timing`], `round_trips` | measure round-trip times and tune Raft's timeouts to them |
+//! | [`reencrypt`], [`scrub`] | background passes over the store |
+//! | `start` | starts all of the above |
 
 pub mod active_config;
 pub mod admin_backend;
 pub mod alarms;
-pub mod audit_trail;
-pub mod controller;
-pub mod diagnostics;
-pub mod initial_config;
-pub mod key_rotation;
+mod audit_trail;
+mod controller;
+mod diagnostics;
+mod drain;
+mod followers;
+mod initial_config;
+mod key_rotation;
 mod plan_context;
 pub mod raft_timing;
-pub mod round_trips;
+pub mod reencrypt;
+mod round_trips;
 pub mod scrub;
+mod start;
+
+pub use drain::drain;
+pub use start::{ControlParts, start};

@@ -11,49 +11,38 @@ use holdline_admin::cluster_api::{RoundTrip, farthest};
 use holdline_cluster::gossip::{GossipBroadcast, NodeTexts};
 use holdline_model::NodeId;
 use holdline_raft::{RaftHandle, offload};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use holdline_switch::runtime::NodeRuntime;
 use tracing::warn;
 
 use crate::raft_timing::RaftTiming;
 
-/// The task that publishes round-trip times.
-pub struct RttReporter {
-    pub me: NodeId,
-    pub raft: RaftHandle,
-    pub broadcast: GossipBroadcast,
-    pub timing: RaftTiming,
-    pub tasks: TaskTracker,
-}
-
-/// Publishes round-trip times until `stop` is cancelled. Also stores the longest time between
-/// voters for the next start, and warns once if it exceeds what this node's timeouts allow for.
-pub async fn run(mut reporter: RttReporter, stop: CancellationToken) {
-    let gossiped = reporter.broadcast.remote();
+/// Publishes round-trip times. Also stores the longest time between voters for the next start, and
+/// warns once if it exceeds what this node's timeouts allow for.
+pub(crate) async fn run(
+    runtime: NodeRuntime,
+    raft: RaftHandle,
+    broadcast: GossipBroadcast,
+    mut timing: RaftTiming,
+) {
+    let (me, gossiped) = (runtime.config.node.id, broadcast.remote());
     let mut warned = false;
     loop {
-        let measured = reporter.raft.round_trips();
-        reporter.broadcast.publish(TOPIC, text(&measured));
-        let voters = reporter.raft.leadership().borrow().voters.clone();
-        let trips = matrix(reporter.me, &measured, &gossiped.borrow());
+        let measured = raft.round_trips();
+        broadcast.publish(TOPIC, text(&measured));
+        let voters = raft.leadership().borrow().voters.clone();
+        let trips = matrix(me, &measured, &gossiped.borrow());
         if let Some(farthest) = farthest(&trips, |node| voters.contains(&node)) {
-            warned = warned || warn_if_too_short(&reporter.timing, farthest);
-            let time = Duration::from_micros(farthest.micros);
-            let mut timing = reporter.timing.clone();
-            let mut others = voters.iter().filter(|node| **node != reporter.me);
-            let is_complete = others.all(|node| measured.contains_key(node));
-            let recorded = offload(&reporter.tasks, move || {
-                timing.record(time, is_complete);
+            warned = warned || warn_if_too_short(&timing, farthest);
+            let is_complete = voters.iter().all(|node| *node == me || measured.contains_key(node));
+            let recorded = offload(&runtime.tasks, move || {
+                timing.record(Duration::from_micros(farthest.micros), is_complete);
                 timing
             });
-            if let Ok(timing) = recorded.await {
-                reporter.timing = timing;
-            }
+            // An error means that the node is stopping.
+            let Ok(updated) = recorded.await else { return };
+            timing = updated;
         }
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(REPORT_INTERVAL) => {}
-        }
+        tokio::time::sleep(REPORT_INTERVAL).await;
     }
 }
 

@@ -92,7 +92,7 @@ fn read_batch(
     clippy::disallowed_methods,
     reason = "runs on a dedicated thread, for work that takes hours"
 )]
-fn pause(time: Duration) {
+pub(crate) fn pause(time: Duration) {
     std::thread::sleep(time);
 }
 

@@ -8,22 +8,23 @@ use holdline_admin::{AdminLimits, AdminOptions, AdminServer, ClusterApi, token};
 use holdline_config::{Config, files};
 use holdline_console::ConsoleOptions;
 use holdline_control::active_config::CERTIFICATE_POLL_INTERVAL;
-use holdline_switch::context::NodeContext;
+use holdline_switch::runtime::NodeRuntime;
 use holdline_transport::Tls;
 use holdline_trust::{ClusterKeyring, admin_identity};
-use tokio_util::sync::CancellationToken;
+use metrics_exporter_prometheus::PrometheusHandle;
 
 use crate::NodeError;
 
 /// Starts the admin server. Returns its certificate and the certificate's path, if one is
 /// configured.
 pub(crate) async fn start(
-    context: &NodeContext,
+    runtime: &NodeRuntime,
     api: Arc<dyn ClusterApi>,
     keyring: &ClusterKeyring,
-    halt: &CancellationToken,
+    metrics: &PrometheusHandle,
 ) -> Result<Option<(PathBuf, Tls)>, NodeError> {
-    let (admin, directory) = (&context.config.admin, &context.config.node.data_dir);
+    let NodeRuntime { config, tasks, halt, .. } = runtime;
+    let (admin, directory) = (&config.admin, &config.node.data_dir);
     let token = token::publish(directory, admin.token.as_ref())
         .map_err(|cause| NodeError::Write { path: directory.join(token::TOKEN_FILE), cause })?;
     let tls = Tls::for_port("admin");
@@ -31,13 +32,9 @@ pub(crate) async fn start(
     match &admin.tls {
         Some(files) => {
             tls.load(files).map_err(NodeError::AdminTls)?;
-            context.tasks.spawn(tls.clone().watch(
-                files.clone(),
-                CERTIFICATE_POLL_INTERVAL,
-                halt.clone(),
-            ));
+            tasks.spawn(tls.clone().watch(files.clone(), CERTIFICATE_POLL_INTERVAL, halt.clone()));
         }
-        None => follow_key(&context.config, keyring, tls.clone()),
+        None => follow_key(config, keyring, tls.clone()),
     }
     let console = ConsoleOptions {
         cluster: Arc::clone(&api),
@@ -47,14 +44,14 @@ pub(crate) async fn start(
     };
     let options = AdminOptions {
         api,
-        metrics: context.metrics.clone(),
+        metrics: metrics.clone(),
         token,
         metrics_are_open: admin.token.is_none(),
         tls,
         limits: AdminLimits::default(),
     };
     let around = |api| holdline_console::router(api, console);
-    AdminServer::start_with(admin.listen, options, around, &context.tasks, halt.clone()).await?;
+    AdminServer::start_with(admin.listen, options, around, tasks, halt.clone()).await?;
     Ok(certificate)
 }
 

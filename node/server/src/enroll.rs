@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use holdline_config::Config;
 use holdline_model::{ClusterId, NodeId};
 use holdline_raft::{JoinClient, Joining};
-use holdline_rpc::{ClusterIdCell, ClusterSecret};
+use holdline_rpc::ClusterIdCell;
 use holdline_storage::DataDir;
 use holdline_switch::clock::Clock;
 
@@ -14,25 +14,24 @@ use crate::links::{PeerLinks, node_of};
 use crate::machine::Machine;
 use crate::{NodeError, keys};
 
-/// The node's configuration, completed with its identity.
-#[derive(Debug)]
-pub(crate) struct EnrolledNode {
-    pub(crate) config: Config,
-    /// The addresses of other nodes to contact.
+/// This node's relation to the cluster at startup.
+#[derive(Debug, Default)]
+pub(crate) struct JoinState {
+    /// Nodes to contact in addition to the members.
     pub(crate) seeds: Vec<SocketAddr>,
     /// The ID of the cluster, if it has just admitted this node.
     pub(crate) admitted_to: Option<ClusterId>,
 }
 
-/// Determines this node's identity. If necessary, requests to join until the cluster admits or
-/// rejects it.
+/// Completes `config` with this node's identity. If necessary, requests to join until the cluster
+/// admits or rejects the node.
 pub(crate) async fn enroll<M: Machine>(
     machine: &M,
-    mut config: Config,
+    config: &mut Config,
     clock: &Clock,
-) -> Result<EnrolledNode, NodeError> {
+) -> Result<JoinState, NodeError> {
     if config.cluster.join.is_empty() {
-        return Ok(EnrolledNode { config, seeds: Vec::new(), admitted_to: None });
+        return Ok(JoinState::default());
     }
     if let Some(identity) = DataDir::identity(&config.node.data_dir)? {
         if config.node.id == NodeId(0) {
@@ -43,7 +42,7 @@ pub(crate) async fn enroll<M: Machine>(
         }
         // An existing member must be able to start even if a seed does not resolve.
         let seeds = resolve(&config.cluster.join).await.unwrap_or_default();
-        return Ok(EnrolledNode { config, seeds, admitted_to: None });
+        return Ok(JoinState { seeds, admitted_to: None });
     }
     let seeds = resolve(&config.cluster.join).await?;
     if let Some(files) = &config.cluster.tls {
@@ -56,11 +55,10 @@ pub(crate) async fn enroll<M: Machine>(
             return Err(NodeError::ClusterNameRequired);
         }
     }
-    let links = PeerLinks::new(machine, &config)?;
-    let secret = keys::rpc_token(&config.cluster.key).parse::<ClusterSecret>();
-    let secret = secret.map_err(|error| NodeError::Failed(error.to_string()))?;
+    let links = PeerLinks::new(machine, config)?;
+    let secret = keys::cluster_secret(&config.cluster.key);
     let (connect, tuning) = (links.connect.clone(), config.cluster.raft.clone());
-    let callers = JoinClient::new(&secret, ClusterIdCell::default(), connect, tuning);
+    let client = JoinClient::new(&secret, ClusterIdCell::default(), connect, tuning);
     let named = !config.cluster.name.is_empty();
     let joining = Joining {
         cluster: named.then(|| config.cluster.name.clone()),
@@ -73,13 +71,13 @@ pub(crate) async fn enroll<M: Machine>(
     };
     let revocations = links.revocations();
     let joined = tokio::select! {
-        joined = holdline_raft::join(&callers, &seeds, &joining, || clock.utc()) => joined?,
+        joined = holdline_raft::join(&client, &seeds, &joining, || clock.utc()) => joined?,
         by = revocations.revoked() => return Err(NodeError::Revoked { node: config.node.id, by }),
     };
     config.node.id = joined.node;
     config.cluster.name = joined.cluster;
     config.cluster.seeds.extend(joined.gossip);
-    Ok(EnrolledNode { config, seeds, admitted_to: Some(joined.id) })
+    Ok(JoinState { seeds, admitted_to: Some(joined.id) })
 }
 
 async fn resolve(names: &[String]) -> Result<Vec<SocketAddr>, NodeError> {

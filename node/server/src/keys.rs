@@ -3,12 +3,14 @@
 
 use hmac::{Hmac, Mac};
 use holdline_config::ClusterKey;
+use holdline_rpc::ClusterSecret;
 use holdline_sip::digest::NonceKey;
 use sha2::Sha256;
 
-/// Returns the cluster secret, which authenticates RPCs, as 64 hexadecimal digits.
-pub(crate) fn rpc_token(key: &ClusterKey) -> String {
-    hex::encode(mac(key.bytes(), b"holdline rpc token v1"))
+/// Returns the cluster secret, which authenticates RPCs.
+pub(crate) fn cluster_secret(key: &ClusterKey) -> ClusterSecret {
+    let digits = hex::encode(mac(key.bytes(), b"holdline rpc token v1"));
+    digits.parse().expect("64 hexadecimal digits are a valid secret")
 }
 
 /// Returns the gossip key as 64 hexadecimal digits.

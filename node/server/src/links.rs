@@ -7,13 +7,11 @@ use std::time::Duration;
 use holdline_config::{Config, name_hash};
 use holdline_model::NodeId;
 use holdline_rpc::Connect;
-use holdline_storage::StateReader;
-use holdline_switch::context::NodeContext;
+use holdline_switch::runtime::NodeRuntime;
 use holdline_transport::{Tls, TlsFiles};
 use holdline_trust::{ClusterKeyring, ConnectionInspector, NodeTls, Revocations, name, secure};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tracing::error;
 
@@ -26,7 +24,7 @@ pub(crate) struct PeerLinks {
     pub(crate) keyring: ClusterKeyring,
     pub(crate) connect: Connect,
     /// The TLS state and its certificate files, if configured. `None` in the simulation.
-    pub(crate) trust: Option<(NodeTls, Option<TlsFiles>)>,
+    trust: Option<(NodeTls, Option<TlsFiles>)>,
 }
 
 impl PeerLinks {
@@ -75,6 +73,24 @@ impl PeerLinks {
     pub(crate) fn revocations(&self) -> Revocations {
         self.trust.as_ref().map(|(trust, _)| trust.revocations.clone()).unwrap_or_default()
     }
+
+    /// Serves RPCs to peers that present a certificate of this cluster.
+    pub(crate) fn serve<M: Machine>(
+        &self,
+        runtime: &NodeRuntime,
+        incoming: M::Incoming,
+        routes: Routes,
+    ) {
+        let NodeRuntime { tasks, halt, .. } = runtime;
+        let Some((trust, files)) = self.trust.clone() else {
+            return rpc::serve(incoming, routes, tasks, halt.clone());
+        };
+        if let Some(files) = files {
+            tasks.spawn(trust.tls.clone().watch(files, CERTIFICATE_POLL_INTERVAL, halt.clone()));
+        }
+        let inspector = ConnectionInspector { peer_of: M::peer_of, permit_of: M::permit_of };
+        rpc::serve(Box::pin(secure(incoming, trust, inspector)), routes, tasks, halt.clone());
+    }
 }
 
 /// Returns the node that a certificate file was issued for.
@@ -84,30 +100,6 @@ pub(crate) fn node_of(path: &Path) -> Option<NodeId> {
 
 fn named(path: &Path) -> Option<name::CertificateName> {
     name::of_certificate(&CertificateDer::from_pem_file(path).ok()?)
-}
-
-/// Serves RPCs to peers that present a certificate of this cluster.
-pub(crate) fn serve<M: Machine>(
-    trust: Option<(NodeTls, Option<TlsFiles>)>,
-    incoming: M::Incoming,
-    routes: Routes,
-    state: StateReader,
-    context: &NodeContext,
-    halt: &CancellationToken,
-) {
-    let tasks = &context.tasks;
-    let Some((trust, files)) = trust else {
-        rpc::serve(incoming, routes, tasks, halt.clone());
-        return;
-    };
-    let clock = context.clock.clone();
-    tasks.spawn(trust.revocations.clone().follow(state, move || clock.utc(), halt.clone()));
-    if let Some(files) = files {
-        tasks.spawn(trust.tls.clone().watch(files, CERTIFICATE_POLL_INTERVAL, halt.clone()));
-    }
-    let inspector = ConnectionInspector { peer_of: M::peer_of, permit_of: M::permit_of };
-    let incoming = secure(incoming, trust, inspector);
-    rpc::serve(Box::pin(incoming), routes, tasks, halt.clone());
 }
 
 /// How often the certificate files are checked for changes.

@@ -8,7 +8,6 @@
 use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,11 +22,7 @@ use holdline_control::raft_timing;
 use holdline_model::{GroupId, Transport};
 use holdline_raft::{RaftHandle, Storage};
 use holdline_rpc::Connect;
-use holdline_storage::encryption::Keyring;
-use holdline_storage::engine::ReencryptionProgress;
-use holdline_storage::{
-    DataDir, DataDirError, EncryptedEngine, Engine, RocksEngine, SnapshotStore, Space,
-};
+use holdline_storage::{DataDir, Space};
 use holdline_transport::dns::{DnsOptions, NameServers, Resolver};
 use holdline_transport::{
     ConnectionPermit, Datagram, SocketOptions, Sockets, StreamEvents, StreamOptions, Streams, Tls,
@@ -132,71 +127,6 @@ pub trait Machine: Debug + Send + Sync + 'static {
     /// Called once the node has started. Returns whether to start the admin server.
     fn started(&self, raft: &RaftHandle, api: &Arc<dyn ClusterApi>) -> bool;
 }
-
-/// A storage engine and, if it is encrypted, its keys.
-pub type OpenedEngine = (Arc<dyn Engine>, Option<Arc<Keyring>>);
-
-/// Opens or creates the database in a data directory. It is encrypted if keys are configured.
-pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, NodeError> {
-    let db = directory.join("db");
-    let mut random = [0; 72];
-    getrandom::fill(&mut random)?;
-    let keys = Keyring::open(directory, &config.storage.keys, !db.exists(), random)?;
-    let rocks = RocksEngine::open(&db, &config.storage.rocksdb).map_err(DataDirError::from)?;
-    let rocks = rocks.on_corruption(store::corruption_handler(directory));
-    let Some(keys) = keys.map(Arc::new) else { return Ok((Arc::new(rocks), None)) };
-    let encrypted = EncryptedEngine::new(Arc::new(rocks), Arc::clone(&keys));
-    let encrypted = Arc::new(encrypted.on_corruption(store::corruption_handler(directory)));
-    if keys.len() > 1 {
-        SnapshotStore::reencrypt(&directory.join("snapshots"), &keys)?;
-        spawn_reencryption(&encrypted);
-    }
-    Ok((encrypted, Some(keys)))
-}
-
-/// Starts a background thread that re-encrypts values written with older keys. The thread ends when
-/// it is done or the engine is dropped.
-fn spawn_reencryption(engine: &Arc<EncryptedEngine>) {
-    let engine = Arc::downgrade(engine);
-    let work = move || {
-        let mut at = ReencryptionProgress::default();
-        while !at.done {
-            let Some(engine) = engine.upgrade() else { return };
-            if let Err(error) = engine.reencrypt(&mut at, REENCRYPT_BATCH) {
-                tracing::error!(
-                    event = "storage.reencryption_failed", %error,
-                    "re-encryption of data that uses older keys failed"
-                );
-                return;
-            }
-            drop(engine);
-            pause(REENCRYPT_PAUSE);
-        }
-        tracing::info!(
-            event = "storage.reencrypted",
-            values = at.reencrypted,
-            "no data is encrypted with older keys any more; they can be removed from the configuration"
-        );
-    };
-    if let Err(error) = std::thread::Builder::new().name("reencrypt".to_owned()).spawn(work) {
-        tracing::error!(
-            event = "storage.reencryption_failed", %error,
-            "cannot start re-encrypting data that uses older keys"
-        );
-    }
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "runs on a dedicated thread, for work that may take hours"
-)]
-fn pause(time: Duration) {
-    std::thread::sleep(time);
-}
-
-/// The number of values scanned between pauses. A batch blocks writes for about a millisecond.
-const REENCRYPT_BATCH: usize = 256;
-const REENCRYPT_PAUSE: Duration = Duration::from_millis(5);
 
 /// The real machine: RocksDB, TCP, UDP.
 #[derive(Clone, Copy, Debug, Default)]

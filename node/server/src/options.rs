@@ -1,81 +1,58 @@
 //! Converts a node's configuration into the options of its components.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdline_cluster::forward::ForwardOptions;
-use holdline_config::{ClusterConfig, Config, VirtualIpConfig};
-use holdline_model::{GroupId, Millis, NodeId, NodeRole, NodeUp};
-use holdline_raft::{Member, RaftHandle, WallClock};
-use holdline_rpc::{ActiveFormat, ClusterSecret};
+use holdline_config::{Config, ConfiguredMember, VirtualIpConfig};
+use holdline_model::{GroupId, Incarnation, Millis, NodeUp};
+use holdline_raft::{Member, RaftHandle, RaftOptions, WallClock};
+use holdline_rpc::{ActiveFormat, Connect};
 use holdline_storage::DataDir;
 use holdline_switch::clock::ClusterClock;
-use holdline_switch::context::NodeContext;
-use holdline_switch::ownership;
+use holdline_switch::runtime::NodeRuntime;
 use holdline_transport::virtual_ip::{
     AddressMover, Bind, CommandMover, CommandOptions, Netlink, NetlinkOptions,
 };
 
 use crate::NodeError;
-use crate::keys::rpc_token;
-use crate::start::JoinState;
+use crate::enroll::JoinState;
+use crate::keys::cluster_secret;
 
-pub(crate) fn raft_options(
-    context: &NodeContext,
-    join_state: &JoinState,
+pub(crate) fn raft(
+    runtime: &NodeRuntime,
+    join_state: JoinState,
     data_dir: &DataDir,
-    connect: holdline_rpc::Connect,
-) -> Result<holdline_raft::RaftOptions, NodeError> {
-    let config = &context.config;
-    let member = |member: &holdline_config::ConfiguredMember| {
-        let holdline_config::ConfiguredMember { rpc, pop, role, .. } = member.clone();
-        Member { rpc, pop, role }
-    };
-    let members = config.cluster.members.iter();
-    let members: BTreeMap<NodeId, Member> = members.map(|it| (it.id, member(it))).collect();
-    Ok(holdline_raft::RaftOptions {
+    connect: Connect,
+) -> RaftOptions {
+    let config = &runtime.config;
+    let member = |it: &ConfiguredMember| Member { rpc: it.rpc, pop: it.pop.clone(), role: it.role };
+    RaftOptions {
         node: config.node.id,
         cluster: join_state.admitted_to.map(Into::into).unwrap_or_default(),
         name: config.cluster.name.clone(),
         group: GROUP,
-        members,
+        members: config.cluster.members.iter().map(|it| (it.id, member(it))).collect(),
         member: member(&config.this_member()),
-        seeds: join_state.seeds.clone(),
+        seeds: join_state.seeds,
         quarantined: data_dir.has_quarantined_store(),
-        wall: WallClock::new(ClusterClock::new(context.clock.clone(), data_dir.path())),
-        secret: rpc_token(&config.cluster.key)
-            .parse::<ClusterSecret>()
-            .map_err(|e| NodeError::Failed(e.to_string()))?,
+        wall: WallClock::new(ClusterClock::new(runtime.clock.clone(), data_dir.path())),
+        secret: cluster_secret(&config.cluster.key),
         tuning: config.cluster.raft.clone(),
         connect,
-    })
+    }
 }
 
-pub(crate) fn forward_options(
-    config: &Config,
-    connect: holdline_rpc::Connect,
-    raft: &RaftHandle,
-) -> Result<ForwardOptions, NodeError> {
-    let secret = rpc_token(&config.cluster.key)
-        .parse::<ClusterSecret>()
-        .map_err(|e| NodeError::Failed(e.to_string()))?;
-    let state = raft.state();
-    let options = ForwardOptions::new(raft.cluster_id(), config.node.id, secret);
-    Ok(ForwardOptions {
+pub(crate) fn forwarding(config: &Config, connect: Connect, raft: &RaftHandle) -> ForwardOptions {
+    let (state, secret) = (raft.state(), cluster_secret(&config.cluster.key));
+    ForwardOptions {
         connect,
         active_format: ActiveFormat::new(move || state.format()),
-        ..options
-    })
+        ..ForwardOptions::new(raft.cluster_id(), config.node.id, secret)
+    }
 }
 
-/// Returns the initial members that may own slots, in order.
-pub(crate) fn owners(cluster: &ClusterConfig) -> Vec<NodeId> {
-    let full = cluster.members.iter().filter(|member| member.role == NodeRole::Full);
-    full.map(|member| member.id).collect()
-}
-
-pub(crate) fn mover(floating: &VirtualIpConfig) -> Arc<dyn AddressMover> {
-    match floating {
+pub(crate) fn mover(mode: &VirtualIpConfig) -> Arc<dyn AddressMover> {
+    match mode {
         VirtualIpConfig::Bind => Arc::new(Bind),
         VirtualIpConfig::Netlink { interface, prefix } => {
             let mut options = NetlinkOptions::new(interface.clone());
@@ -89,10 +66,11 @@ pub(crate) fn mover(floating: &VirtualIpConfig) -> Arc<dyn AddressMover> {
     }
 }
 
+/// Returns the entry that announces a new incarnation of this node.
 pub(crate) fn announcement(config: &Config) -> Result<NodeUp, NodeError> {
     Ok(NodeUp {
         node: config.node.id,
-        incarnation: ownership::incarnation()?,
+        incarnation: Incarnation(getrandom::u64()?),
         pop: config.node.pop.clone(),
         sip: config.sip.addresses.clone(),
         rpc: config.cluster.advertise,

@@ -10,18 +10,18 @@ use std::path::Path;
 use std::sync::Arc;
 
 use holdline_config::Config;
-use holdline_control::scrub;
+use holdline_control::{reencrypt, scrub};
 use holdline_model::GroupId;
 use holdline_raft::Storage;
+use holdline_storage::encryption::Keyring;
 use holdline_storage::engine::OnCorruption;
 use holdline_storage::{
-    DataDir, DataDirError, EngineError, LogError, LogOptions, LogStore, SnapshotStore, StateStore,
-    SyncMark, mark_corrupt,
+    DataDir, DataDirError, EncryptedEngine, Engine, EngineError, LogError, LogOptions, LogStore,
+    RocksEngine, SnapshotStore, StateStore, SyncMark, mark_corrupt,
 };
 use tracing::{error, warn};
 
 use crate::NodeError;
-use crate::machine::open_engine;
 
 /// Opens or creates the store in the data directory.
 pub(crate) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage), NodeError> {
@@ -75,6 +75,27 @@ fn open_without_recovery(
     })
 }
 
+/// A storage engine and, if it is encrypted, its keys.
+pub type OpenedEngine = (Arc<dyn Engine>, Option<Arc<Keyring>>);
+
+/// Opens or creates the database in a data directory. It is encrypted if keys are configured.
+pub fn open_engine(directory: &Path, config: &Config) -> Result<OpenedEngine, NodeError> {
+    let db = directory.join("db");
+    let mut random = [0; 72];
+    getrandom::fill(&mut random)?;
+    let keys = Keyring::open(directory, &config.storage.keys, !db.exists(), random)?;
+    let rocks = RocksEngine::open(&db, &config.storage.rocksdb).map_err(DataDirError::from)?;
+    let rocks = rocks.on_corruption(corruption_handler(directory));
+    let Some(keys) = keys.map(Arc::new) else { return Ok((Arc::new(rocks), None)) };
+    let encrypted = EncryptedEngine::new(Arc::new(rocks), Arc::clone(&keys));
+    let encrypted = Arc::new(encrypted.on_corruption(corruption_handler(directory)));
+    if keys.len() > 1 {
+        SnapshotStore::reencrypt(&directory.join("snapshots"), &keys)?;
+        reencrypt::start(&encrypted);
+    }
+    Ok((encrypted, Some(keys)))
+}
+
 /// Describes the corruption, if that is why the store failed to open.
 fn corruption(failed: &NodeError, logs: &str) -> Option<String> {
     match failed {
@@ -116,7 +137,7 @@ fn quarantine(data_dir: &DataDir, config: &Config, what: &str) -> Result<(), Nod
 }
 
 /// Returns the callback that records corruption detected while the node runs.
-pub(crate) fn corruption_handler(directory: &Path) -> OnCorruption {
+fn corruption_handler(directory: &Path) -> OnCorruption {
     let directory = directory.to_owned();
     Box::new(move |what| {
         error!(

@@ -10,7 +10,7 @@
 //! Invariant: [`Clock::now`] never decreases, except when it is set to the cluster's time. It starts
 //! low, so that setting it for the first time postpones no deadline.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -20,7 +20,6 @@ use holdline_raft::{CLOCK_SAVE_INTERVAL, Timekeeper, offload};
 use holdline_storage::ClockFile;
 use nix::time::{ClockId, clock_gettime};
 use parking_lot::Mutex;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
 
@@ -97,16 +96,14 @@ impl Clock {
         monotonic()
     }
 
-    /// Writes the time to the data directory periodically until `stop` is cancelled, so that the
-    /// cluster clock can continue after a restart of all nodes.
-    pub async fn persist(self, directory: &Path, tasks: TaskTracker, stop: CancellationToken) {
-        let time_file = ClockFile::new(directory);
+    /// Writes the time to the data directory periodically, so that the cluster clock
+    /// can continue after a restart of all nodes.
+    pub async fn persist(self, directory: PathBuf, tasks: TaskTracker) {
+        let time_file = ClockFile::new(&directory);
         let mut pause = Duration::ZERO;
         loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = async { tokio::time::sleep(pause).await; self.wait_until_set().await } => {}
-            }
+            tokio::time::sleep(pause).await;
+            self.wait_until_set().await;
             pause = CLOCK_SAVE_INTERVAL;
             let (time_file, now) = (time_file.clone(), self.read());
             if let Ok(Err(error)) = offload(&tasks, move || time_file.write(now)).await {

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use futures::stream::{self, StreamExt};
 use holdline_cluster::ownership::SlotTable;
 use holdline_model::{
-    Command, Epoch, Incarnation, NodeId, NodeUp, Outage, ServiceHistory, SlotId, TransferReason,
+    Command, Epoch, NodeId, NodeUp, Outage, ServiceHistory, SlotId, TransferReason,
 };
 use holdline_raft::{Action, AppliedEffect, Lease, RaftHandle};
 use holdline_routing::Listeners;
@@ -458,11 +458,6 @@ fn report_copies(shards: &[mpsc::Sender<ToShard>], applied: &AppliedEffect) {
 fn count_change(slot: SlotId, epoch: Epoch, reason: TransferReason) {
     holdline_metrics::slots_gained_total(reason.as_str()).increment(1);
     info!(event = "slot.gained", %slot, %epoch, reason = reason.as_str(), "slot acquired");
-}
-
-/// Generates the random ID of this incarnation.
-pub fn incarnation() -> Result<Incarnation, getrandom::Error> {
-    getrandom::u64().map(Incarnation)
 }
 
 /// The poll interval while this node has no lease.

@@ -11,9 +11,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdline_model::{MemberState, Millis, NodeId, Roster};
-use holdline_storage::StateReader;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
 /// The revocation list. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -56,7 +54,8 @@ impl Revocations {
         }
     }
 
-    pub(crate) fn follow_roster(&self, roster: &Roster, now: Millis) {
+    /// Revokes the removed nodes whose grace period has ended at the date `now`.
+    pub fn follow_roster(&self, roster: &Roster, now: Millis) {
         let grace_ms = Millis::from(GRACE).0;
         // The date can step in either direction, which must neither prolong nor repeat the grace.
         let removed = roster.entries.iter().filter(|it| {
@@ -68,27 +67,7 @@ impl Revocations {
             self.removed.store(Arc::new(removed));
         }
     }
-
-    /// Follows the replicated state until `stop` is cancelled.
-    pub async fn follow(
-        self,
-        state: StateReader,
-        utc: impl Fn() -> Millis,
-        stop: CancellationToken,
-    ) {
-        loop {
-            if let Some(cluster) = state.cluster() {
-                self.follow_roster(&cluster.roster, utc());
-            }
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = tokio::time::sleep(POLL_INTERVAL) => {}
-            }
-        }
-    }
 }
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a removed node may stay connected, so that it can learn of its removal.
 const GRACE: Duration = Duration::from_secs(10);

@@ -11,13 +11,10 @@ use std::time::Duration;
 
 use holdline_config::{Config, PlanError, SecretCipher, SharedConfig};
 use holdline_storage::StateReader;
+use holdline_switch::Switch;
 use holdline_switch::active_config::ActiveConfig;
-use holdline_switch::protect::Protection;
-use holdline_switch::tls_peers::TlsPeers;
-use holdline_transport::Ports;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::info;
 
@@ -26,58 +23,50 @@ pub use self::loader::ConfigLoader;
 /// How often certificate files are checked for changes.
 pub const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The task that activates each new configuration version.
-#[derive(Debug)]
-pub struct ConfigFollower {
-    pub tasks: TaskTracker,
-    pub state: StateReader,
-    /// Notified when there may be a new version.
-    pub changed: Arc<Notify>,
-    pub active: watch::Sender<Arc<ActiveConfig>>,
-    pub protection: Arc<Protection>,
-    pub ports: Ports,
-    pub tls_peers: Arc<TlsPeers>,
-}
-
 /// Decrypts the secrets in a stored configuration and parses it.
 fn parse(config: &Config, text: &str) -> Result<SharedConfig, PlanError> {
     let text = SecretCipher::new(&config.cluster.key).decrypt(text)?;
     Ok(SharedConfig::from_toml(&text, Path::new("configuration"))?.0)
 }
 
-/// Activates new versions, and checks the node's files periodically, until `stop` is cancelled.
-pub async fn run(follower: ConfigFollower, mut loader: ConfigLoader, stop: CancellationToken) {
+/// Activates new versions, and checks the node's files periodically.
+pub(crate) async fn run(
+    tasks: TaskTracker,
+    state: StateReader,
+    switch: Switch,
+    mut loader: ConfigLoader,
+    publish: watch::Sender<Arc<ActiveConfig>>,
+) {
     let mut check_at = Instant::now() + CERTIFICATE_POLL_INTERVAL;
     loop {
         let is_due = tokio::select! {
-            () = stop.cancelled() => return,
-            () = follower.changed.notified() => false,
+            () = switch.config_changed.notified() => false,
             () = sleep_until(check_at) => true,
         };
-        let (previous, seen) = (Arc::clone(&follower.active.borrow()), loader.seen);
-        if !is_due && follower.state.config().is_none_or(|newest| newest.version == seen) {
-            let (tasks, rates) = (follower.tasks.clone(), Arc::clone(&previous.rates));
+        let (previous, seen) = (Arc::clone(&publish.borrow()), loader.seen);
+        if !is_due && state.config().is_none_or(|newest| newest.version == seen) {
+            let (tracker, rates) = (tasks.clone(), Arc::clone(&previous.rates));
             // A preload error is ignored here. It is reported when a version uses the table.
-            follower.tasks.spawn(async move {
-                holdline_raft::low_priority(&tasks, move || rates.preload(seen)).await
+            tasks.spawn(async move {
+                holdline_raft::low_priority(&tracker, move || rates.preload(seen)).await
             });
             continue;
         }
         let known = Some(Arc::clone(&previous));
         let load = move || (loader.load(known), loader);
         // An error means that the node is stopping.
-        let Ok((active, used)) = holdline_raft::offload(&follower.tasks, load).await else {
+        let Ok((active, used)) = holdline_raft::offload(&tasks, load).await else {
             return;
         };
         (loader, check_at) = (used, Instant::now() + CERTIFICATE_POLL_INTERVAL);
         if Arc::ptr_eq(&active, &previous) {
             continue;
         }
-        active.install(&follower.protection, &follower.ports, &follower.tls_peers);
+        switch.install(&active);
         if active.version != previous.version {
             let version = active.version;
             info!(event = "config.activated", version, "configuration version activated");
         }
-        follower.active.send_replace(active);
+        publish.send_replace(active);
     }
 }

@@ -11,11 +11,14 @@ use holdline_routing::{TrunkInput, Trunks};
 use holdline_sip::digest::NonceKey;
 use holdline_storage::{MemoryEngine, SnapshotStore, StateStore};
 use holdline_switch::clock::Clock;
-use holdline_transport::{SocketOptions, Sockets};
+use holdline_switch::protect::Protection;
+use holdline_switch::tls_peers::TlsPeers;
+use holdline_transport::{Ports, SocketOptions, Sockets};
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
 use tempfile::TempDir;
+use tokio_util::sync::CancellationToken;
 use toml::{Table, Value};
 
 use super::requirements::NodeSetup;

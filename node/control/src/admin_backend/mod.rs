@@ -11,6 +11,7 @@
 //! | `config_api` | the cluster configuration |
 //! | `consistency_api` | linearizable reads |
 //! | `deck_api` | rate decks |
+//! | `key_api` | the cluster key |
 //! | `limits_api` | limits and their current usage |
 //! | `member_changes` | outcomes of recent membership changes |
 //! | `peer_service` | operations that must run on a specific node |
@@ -30,6 +31,7 @@ mod cdr_api;
 mod config_api;
 mod consistency_api;
 mod deck_api;
+mod key_api;
 mod limits_api;
 pub mod member_changes;
 pub mod peer_service;

@@ -20,25 +20,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_admin::cluster_api::ConsistencyApi as _;
+use holdline_switch::runtime::NodeRuntime;
 use holdline_transport::Tls;
-use tokio_util::sync::CancellationToken;
 
 use crate::admin_backend::api::NodeApi;
 
-/// Starts the tasks, which run until `stop` is canceled. `certificates` lists the certificates in
-/// use other than those for SIP.
+/// Starts the tasks. `certificates` lists the certificates in use other than those for SIP.
 pub fn start(
+    runtime: &NodeRuntime,
     api: &Arc<NodeApi>,
     sender: Arc<dyn AlarmSender>,
     certificates: Vec<(PathBuf, Tls)>,
-    stop: &CancellationToken,
 ) {
-    let report = Box::pin(reporter::run(Arc::clone(api), certificates));
-    let review = Box::pin(reviewer::run(Arc::clone(api), sender));
-    api.tasks.spawn(stop.clone().run_until_cancelled_owned(report));
-    api.tasks.spawn(stop.clone().run_until_cancelled_owned(review));
-    let export = Box::pin(health::export_metrics(Arc::clone(api)));
-    api.tasks.spawn(stop.clone().run_until_cancelled_owned(export));
+    runtime.spawn(reporter::run(Arc::clone(api), certificates));
+    runtime.spawn(reviewer::run(Arc::clone(api), sender));
+    runtime.spawn(health::export_metrics(Arc::clone(api)));
 }
 
 /// Returns the interval between observations: one second, or less if alarms are configured to be

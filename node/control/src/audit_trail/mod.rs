@@ -15,11 +15,10 @@ use holdline_model::{Command, NodeId, Reply};
 use holdline_raft::{RaftHandle, offload};
 use holdline_storage::{AuditSpool, StateError};
 use holdline_switch::clock::Clock;
-use holdline_switch::context::NodeContext;
+use holdline_switch::runtime::NodeRuntime;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use repeats::AuditRepeats;
@@ -46,24 +45,20 @@ struct SpoolProgress {
 
 impl AuditTrail {
     /// Starts the commit task, beginning with the events that the previous run left in the spool.
-    pub fn start(
-        context: &NodeContext,
-        raft: &RaftHandle,
-        halt: &CancellationToken,
-    ) -> Result<Arc<Self>, StateError> {
+    pub fn start(runtime: &NodeRuntime, raft: &RaftHandle) -> Result<Arc<Self>, StateError> {
         let spool = raft.state().audit_spool()?;
         let progress = SpoolProgress { spooled: spool.waiting().len(), committed: 0 };
         let trail = Arc::new(Self {
-            me: context.config.node.id,
+            me: runtime.config.node.id,
             raft: raft.clone(),
-            clock: context.clock.clone(),
-            tasks: context.tasks.clone(),
+            clock: runtime.clock.clone(),
+            tasks: runtime.tasks.clone(),
             spool: Mutex::new((spool, AuditRepeats::default())),
             progress: watch::Sender::new(progress),
             pushed: Notify::new(),
         });
-        let (this, halt) = (Arc::clone(&trail), halt.clone());
-        context.tasks.spawn(async move {
+        let (this, halt) = (Arc::clone(&trail), runtime.halt.clone());
+        runtime.tasks.spawn(async move {
             halt.run_until_cancelled(this.run()).await;
             let _counted = this.on_disk(Self::close_window).await;
         });

@@ -11,7 +11,6 @@ use holdline_model::{CdrCommand, CdrCutoff, CdrId, Command, Millis, PurgeCdrs, l
 use holdline_raft::{RaftHandle, low_priority, offload, throttled};
 use holdline_storage::{IndexState, OldestCdrs, StateError, StateReader};
 use holdline_switch::clock::Clock;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
@@ -24,8 +23,8 @@ pub struct CdrMaintenance {
     pub tasks: TaskTracker,
 }
 
-/// Runs until `stop` is cancelled.
-pub async fn run(maintenance: CdrMaintenance, stop: CancellationToken) {
+/// Runs the maintenance loop.
+pub async fn run(maintenance: CdrMaintenance) {
     let (mut purged_at, mut compacted_at) =
         (maintenance.clock.monotonic(), maintenance.clock.monotonic());
     let mut compacted = maintenance.state.cdr_retention().floor;
@@ -33,10 +32,7 @@ pub async fn run(maintenance: CdrMaintenance, stop: CancellationToken) {
         (0_u32, false, maintenance.state.estimated_cdr_bytes());
     loop {
         if steps == 0 || is_backlog {
-            stop.run_until_cancelled(tokio::time::sleep(INDEX_EVERY)).await;
-        }
-        if stop.is_cancelled() {
-            return;
+            tokio::time::sleep(INDEX_EVERY).await;
         }
         is_backlog =
             steps >= BACKLOG_FROM && maintenance.raft.has_free_space(BACKLOG_FREE_BYTES).await;

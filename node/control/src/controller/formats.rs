@@ -16,8 +16,7 @@ use holdline_model::{Command, Format, NodeId, SetFormat};
 use holdline_raft::Member;
 use holdline_storage::{DataDir, StateReader};
 use holdline_switch::protect::Protection;
-use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
+use holdline_switch::runtime::NodeRuntime;
 use tracing::{error, info, warn};
 
 use super::leader::LeaderLoop;
@@ -60,14 +59,12 @@ impl LeaderLoop {
 }
 
 /// Records the cluster's format in the data directory, and passes the call identifier key to the
-/// dispatcher, until `stop` is cancelled. A format that this binary does not support stops the node
-/// through `failed`.
+/// dispatcher. A format that this binary does not support stops the node.
 pub async fn follow(
+    runtime: NodeRuntime,
     state: StateReader,
     data_dir: Arc<DataDir>,
     protection: Arc<Protection>,
-    failed: mpsc::Sender<String>,
-    stop: CancellationToken,
 ) {
     let mut has_warned = false;
     loop {
@@ -86,15 +83,11 @@ pub async fn follow(
                 event = "format.unsupported", %format, %why,
                 "this node does not support the cluster's format"
             );
-            // A full channel means that the node is already stopping for another reason.
-            let _stopping = failed.try_send(why);
+            runtime.fail(why);
             return;
         }
         has_warned = !record(&data_dir, format, has_warned);
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(POLL_INTERVAL) => {}
-        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -11,14 +11,13 @@ use std::time::{Duration, Instant};
 use holdline_cluster::gossip::ClusterView;
 use holdline_cluster::ownership::{NodeState, PlanOptions, Presence, plan};
 use holdline_model::{
-    Command, FormCluster, LimitTick, Millis, Name, NodeId, NodeRecord, NodeRole, Rejection,
-    SetDraining, SlotId, SlotMove, SlotRecord, Sweep, SweepBindings, TransferSlots,
+    Command, FormCluster, LimitTick, Millis, NodeId, NodeRecord, NodeRole, Rejection, SetDraining,
+    SlotId, SlotMove, SlotRecord, Sweep, SweepBindings, TransferSlots,
 };
 use holdline_raft::{Fence, Liveness, NodeContact, RaftHandle, RaftStatus};
 use holdline_storage::StateReader;
 use holdline_switch::clock::Clock;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
@@ -29,15 +28,8 @@ use super::rejected_moves::RejectedMoves;
 #[derive(Debug)]
 pub struct LeaderLoop {
     pub me: NodeId,
-    pub slots: u16,
-    /// The initial members that may own slots, in order of ID.
-    pub owners: Vec<NodeId>,
-    /// Whether a joined node is promoted to voter automatically.
-    pub auto_promote: bool,
     /// The node file.
     pub config: std::sync::Arc<holdline_config::Config>,
-    /// The PoPs in which the leader should run, in order of preference.
-    pub leader_pops: Vec<Name>,
     pub plan: PlanOptions,
     pub raft: RaftHandle,
     pub state: StateReader,
@@ -51,12 +43,8 @@ pub struct LeaderLoop {
 #[derive(Debug, Default)]
 pub(crate) struct UpSince(BTreeMap<NodeId, (holdline_model::Incarnation, Instant)>);
 
-/// Runs the loop until `stop` is cancelled.
-pub async fn run(
-    leader_loop: LeaderLoop,
-    mut rejected_moves: RejectedMoves,
-    stop: CancellationToken,
-) {
+/// Runs the loop.
+pub async fn run(leader_loop: LeaderLoop, mut rejected_moves: RejectedMoves) {
     let mut up = UpSince::default();
     let mut deferred = DeferredMoves::default();
     let mut waits_for_vote = None;
@@ -65,17 +53,13 @@ pub async fn run(
     let mut in_service_at = None;
     let mut leadership = leader_loop.raft.leadership();
     loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(LOOP_INTERVAL) => {}
-        }
+        tokio::time::sleep(LOOP_INTERVAL).await;
         if !leadership.borrow_and_update().is_me {
             up.0.clear();
             deferred = DeferredMoves::default();
             rejected_moves.follow(leader_loop.clock.monotonic(), None);
-            tokio::select! {
-                () = stop.cancelled() => return,
-                changed = leadership.changed() => if changed.is_err() { return },
+            if leadership.changed().await.is_err() {
+                return;
             }
             continue;
         }
@@ -117,11 +101,12 @@ impl LeaderLoop {
             );
             return;
         }
+        let owners = self.config.cluster.members.iter().filter(|it| it.role == NodeRole::Full);
         let form = FormCluster {
             identifier_key: holdline_model::IdentifierKey::new(key),
             cluster,
-            slots: self.slots,
-            members: self.owners.clone(),
+            slots: self.config.cluster.slots,
+            members: owners.map(|member| member.id).collect(),
             at: self.clock.utc(),
         };
         self.propose(Command::FormCluster(form), "form the cluster").await;

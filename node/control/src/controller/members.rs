@@ -17,10 +17,12 @@ impl LeaderLoop {
             return;
         }
         self.rebalance(&nodes).await;
-        if self.auto_promote {
+        if self.config.cluster.auto_promote {
             self.promote(&status, &nodes, waits);
         }
-        if let Some(node) = better_leader(self.me, &nodes, &status, &self.leader_pops, &self.plan) {
+        if let Some(node) =
+            better_leader(self.me, &nodes, &status, &self.config.cluster.leader_pops, &self.plan)
+        {
             self.transfer_leadership(node);
         }
     }

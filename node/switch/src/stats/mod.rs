@@ -16,11 +16,10 @@ use holdline_raft::{low_priority, offload};
 use holdline_stats::{Anomaly, Coverage, RECENT_MS, StatsReader};
 use holdline_storage::{StateError, StateReader};
 use tokio::sync::{Mutex, watch};
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::clock::Clock;
-use crate::context::NodeContext;
+use crate::runtime::NodeRuntime;
 use fold::{CdrFold, DiskRollups};
 
 /// A failure to update or query the statistics.
@@ -47,13 +46,13 @@ pub struct StatsService {
 }
 
 impl StatsService {
-    /// Starts the task, which ends when `halt` is cancelled.
-    pub fn start(context: &NodeContext, state: StateReader, halt: &CancellationToken) -> Arc<Self> {
-        let (clock, tasks) = (context.clock.clone(), context.tasks.clone());
+    /// Starts the task that aggregates CDRs.
+    pub fn start(runtime: &NodeRuntime, state: StateReader) -> Arc<Self> {
+        let (clock, tasks) = (runtime.clock.clone(), runtime.tasks.clone());
         let (fold, query_lock, anomalies, is_behind) = Default::default();
         let service =
             Arc::new(Self { state, clock, tasks, fold, query_lock, anomalies, is_behind });
-        context.tasks.spawn(halt.clone().run_until_cancelled_owned(Arc::clone(&service).run()));
+        runtime.spawn(Arc::clone(&service).run());
         service
     }
 

@@ -34,13 +34,12 @@ use holdline_trace::{
 };
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::active_config::ActiveConfig;
 use crate::clock::Clock;
-use crate::context::NodeContext;
 use crate::protect::disk::DiskFill;
+use crate::runtime::NodeRuntime;
 
 /// This node's traces.
 #[derive(Debug)]
@@ -73,31 +72,30 @@ struct ObservationQueue {
 struct UnwrittenLoss(Mutex<Option<TraceLoss>>);
 
 impl Traces {
-    /// Starts recording until `stop` is cancelled.
+    /// Starts recording.
     pub fn start(
-        context: &NodeContext,
+        runtime: &NodeRuntime,
         state: StateReader,
-        config: &watch::Sender<Arc<ActiveConfig>>,
+        config: watch::Receiver<Arc<ActiveConfig>>,
         fill: Option<watch::Receiver<DiskFill>>,
-        stop: &CancellationToken,
     ) -> Arc<Self> {
         let (flush, flushes) = mpsc::channel(READERS);
-        let directory = context.config.node.data_dir.join("traces");
+        let directory = runtime.config.node.data_dir.join("traces");
         let traces = Arc::new(Self {
-            reader: TraceReader { directory, keys: keys(&context.config) },
+            reader: TraceReader { directory, keys: keys(&runtime.config) },
             fill,
             state,
-            config: config.subscribe(),
-            clock: context.clock.clone(),
-            tasks: context.tasks.clone(),
+            config,
+            clock: runtime.clock.clone(),
+            tasks: runtime.tasks.clone(),
             queue: Mutex::default(),
             loss: Arc::default(),
             flush,
-            failed: failure_log::start(&context.tasks, stop.clone()),
+            failed: failure_log::start(&runtime.tasks, runtime.halt.clone()),
             readers: Arc::new(Semaphore::new(READERS)),
         });
-        let recording = recording::Recording::new(Arc::clone(&traces), &context.config);
-        context.tasks.spawn(recording.run(flushes, stop.clone()));
+        let recording = recording::Recording::new(Arc::clone(&traces), &runtime.config);
+        runtime.tasks.spawn(recording.run(flushes, runtime.halt.clone()));
         traces
     }
 

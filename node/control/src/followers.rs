@@ -1,0 +1,65 @@
+//! Tasks that copy state from one component of the node to another.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdline_cluster::forward::{ForwardPeer, Forwarder};
+use holdline_cluster::gossip::{ClusterView, Gossip, NodeLoad};
+use holdline_raft::{Leadership, RaftHandle};
+use holdline_storage::StateReader;
+use holdline_switch::Switch;
+use holdline_switch::clock::Clock;
+use holdline_switch::protect::disk::DiskFill;
+use holdline_trust::Revocations;
+use tokio::sync::watch;
+
+/// Keeps the forwarder's peer list in sync with the Raft membership. Liveness from gossip only
+/// shortens the delay before reconnecting.
+pub(crate) async fn forwarding_peers(
+    forwarder: Forwarder,
+    mut leadership: watch::Receiver<Leadership>,
+    mut view: watch::Receiver<ClusterView>,
+) {
+    loop {
+        let members = leadership.borrow_and_update().members.clone();
+        let live = view.borrow_and_update().live.clone();
+        let peer = |(node, rpc)| (node, ForwardPeer { rpc, alive: live.contains_key(&node) });
+        forwarder.set_peers(&members.into_iter().map(peer).collect());
+        let changed = tokio::select! {
+            changed = leadership.changed() => changed,
+            changed = view.changed() => changed,
+        };
+        if changed.is_err() {
+            return;
+        }
+    }
+}
+
+/// Publishes this node's load by gossip.
+pub(crate) async fn load(gossip: Arc<Gossip>, raft: RaftHandle, switch: Switch) {
+    loop {
+        let calls = switch.active_calls() as u64;
+        holdline_metrics::calls_active().set(calls as f64);
+        gossip.set_load(NodeLoad {
+            calls,
+            cpu_percent: None,
+            safe: raft.lease().is_safe(),
+            full: switch.fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Protect),
+            settled: raft.state().is_settled() && !switch.stats.is_behind(),
+        });
+        tokio::time::sleep(LOAD_INTERVAL).await;
+    }
+}
+
+/// Revokes the certificates of the nodes that the roster lists as removed.
+pub(crate) async fn revocations(revocations: Revocations, state: StateReader, clock: Clock) {
+    loop {
+        if let Some(cluster) = state.cluster() {
+            revocations.follow_roster(&cluster.roster, clock.utc());
+        }
+        tokio::time::sleep(ROSTER_INTERVAL).await;
+    }
+}
+
+const LOAD_INTERVAL: Duration = Duration::from_secs(1);
+const ROSTER_INTERVAL: Duration = Duration::from_millis(500);

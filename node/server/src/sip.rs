@@ -1,0 +1,58 @@
+//! Creates the SIP transports and the DNS locator.
+
+use holdline_config::DnsConfig;
+use holdline_control::active_config::CERTIFICATE_POLL_INTERVAL;
+use holdline_switch::names;
+use holdline_switch::runtime::NodeRuntime;
+use holdline_transport::dns::Locator;
+use holdline_transport::{Datagram, Ports, StreamEvents, Tls};
+use tokio::sync::mpsc;
+
+use crate::NodeError;
+use crate::machine::Machine;
+
+/// The SIP transports. No address is bound until the node owns a slot.
+pub(crate) struct SipTransports {
+    pub(crate) ports: Ports,
+    pub(crate) tls: Tls,
+    pub(crate) datagrams: mpsc::Receiver<Vec<Datagram>>,
+    /// `None` on a machine without connection-oriented transports.
+    pub(crate) streams: Option<StreamEvents>,
+}
+
+/// Creates the transports. Their certificates are reloaded when the files change.
+pub(crate) fn transports(
+    machine: &impl Machine,
+    runtime: &NodeRuntime,
+) -> Result<SipTransports, NodeError> {
+    let NodeRuntime { config, tasks, halt, .. } = runtime;
+    let tls = Tls::default();
+    if let Some(files) = &config.sip.tls {
+        tls.load(files)?;
+        tasks.spawn(tls.clone().watch(files.clone(), CERTIFICATE_POLL_INTERVAL, halt.clone()));
+    }
+    let (sockets, datagrams) = machine.sockets(tasks.clone(), halt.clone());
+    let options = config.sip.connections.clone();
+    let (ports, streams) = match machine.streams(options, tls.clone(), tasks.clone(), halt.clone())
+    {
+        Some((streams, events)) => (Ports::new(sockets, streams), Some(events)),
+        None => (Ports::from(sockets), None),
+    };
+    Ok(SipTransports { ports, tls, datagrams, streams })
+}
+
+/// Builds the locator from the configured name servers, or from those of the host.
+pub(crate) fn locator(machine: &impl Machine, runtime: &NodeRuntime) -> Locator {
+    let NodeRuntime { config, tasks, halt, .. } = runtime;
+    let means = names::means(&config.sip.listeners);
+    let DnsConfig { servers, locator } = &config.dns;
+    // Without name servers, only the trunks that have a host name are unusable.
+    let resolver = machine.resolver(servers).unwrap_or_else(|error| {
+        tracing::warn!(event = "dns.unavailable", %error, "this node cannot resolve host names");
+        None
+    });
+    match resolver {
+        Some(it) => Locator::new(it, means, locator.clone(), tasks.clone(), halt.clone()),
+        None => Locator::without_dns(means),
+    }
+}

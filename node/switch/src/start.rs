@@ -1,0 +1,346 @@
+//! Creates the components of the switch, connects them and starts their tasks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use holdline_call::{CallCapacity, CallEngine, Directory};
+use holdline_cluster::forward::Forwarder;
+use holdline_cluster::gossip::Gossip;
+use holdline_model::{Name, NodeUp};
+use holdline_raft::{AppliedEffect, RaftHandle};
+use holdline_routing::{Trunks, TrunksView};
+use holdline_sip::digest::NonceKey;
+use holdline_storage::Space;
+use holdline_transport::dns::Locator;
+use holdline_transport::virtual_ip::{AddressMover, VirtualIpOptions, VirtualIps};
+use holdline_transport::{Ports, Streams};
+use tokio::sync::{Notify, mpsc, watch};
+
+use crate::active_config::ActiveConfig;
+use crate::backpressure::BackpressureQueue;
+use crate::deferred_sends::{self, DeferredSends};
+use crate::directory::StateDirectory;
+use crate::dispatcher::{self, Dispatcher, Sources};
+use crate::egress::Egress;
+use crate::flows::FlowLookup;
+use crate::lookups::PendingLookups;
+use crate::names::{self, KnownNames};
+use crate::ownership::{self, OwnershipProgress, SlotReconciler};
+use crate::parked_sends::ParkedSends;
+use crate::protect::disk::{DiskFill, DiskGuard};
+use crate::protect::pressure::Pressure;
+use crate::protect::token_leases::{self, LeaseRenewer};
+use crate::protect::{Protection, ban_sync, overload};
+use crate::runtime::NodeRuntime;
+use crate::shard::{self, ShardParts, ToShard};
+use crate::stats::StatsService;
+use crate::table::SharedTable;
+use crate::tls_peers::PeerCertificates;
+use crate::traces::Traces;
+use crate::traces::tap::TraceTap;
+use crate::trunks::{self, TrunkChannels, TrunkMonitor, TrunkSender};
+use crate::unanswered::{self, UnansweredRequests};
+
+/// The components that the switch is built on.
+#[derive(Debug)]
+pub struct SwitchParts {
+    pub raft: RaftHandle,
+    pub forwarder: Forwarder,
+    pub gossip: Arc<Gossip>,
+    pub ports: Ports,
+    pub locator: Locator,
+    pub mover: Arc<dyn AddressMover>,
+    pub config: watch::Receiver<Arc<ActiveConfig>>,
+    /// The entry that announces this incarnation of the node.
+    pub announcement: NodeUp,
+    pub nonce_key: NonceKey,
+    /// The data disk, or `None` if it cannot fill up.
+    pub disk: Option<Space>,
+}
+
+/// A running switch. Clones are handles to the same one.
+#[derive(Clone, Debug)]
+pub struct Switch {
+    pub config: watch::Receiver<Arc<ActiveConfig>>,
+    /// Notified when the stored configuration may have changed.
+    pub config_changed: Arc<Notify>,
+    pub egress: Egress,
+    pub shards: Vec<mpsc::Sender<ToShard>>,
+    pub protection: Arc<Protection>,
+    pub traces: Arc<Traces>,
+    pub stats: Arc<StatsService>,
+    pub locator: Locator,
+    /// Set once the host names of the trunks have been looked up.
+    pub names_looked_up: Arc<AtomicBool>,
+    /// The disk fill level, if it is monitored.
+    pub fill: Option<watch::Receiver<DiskFill>>,
+    pub progress: watch::Receiver<OwnershipProgress>,
+    pub trunks: watch::Receiver<Arc<TrunksView>>,
+    to_trunks: TrunkSender,
+    /// Each shard's number of active calls.
+    calls: Vec<Arc<AtomicUsize>>,
+}
+
+/// Each shard's number of calls per trunk.
+type TrunkCalls = Vec<watch::Receiver<BTreeMap<Name, u64>>>;
+
+impl Switch {
+    /// Starts all tasks except the dispatcher, which [`Switch::receive`] starts.
+    ///
+    /// # Errors
+    /// Fails if the operating system provides no random numbers.
+    pub fn start(
+        runtime: &NodeRuntime,
+        parts: &SwitchParts,
+        applied: mpsc::Receiver<AppliedEffect>,
+    ) -> Result<Self, getrandom::Error> {
+        let NodeRuntime { tasks, halt, .. } = runtime;
+        let active = Arc::clone(&parts.config.borrow());
+        let protection = start_protection(runtime, parts, &active)?;
+        let fill = parts.disk.clone().map(|space| {
+            let guard = DiskGuard { space, marks: runtime.config.storage.watermarks };
+            guard.start(Arc::clone(&protection), runtime.failed.clone(), tasks, halt.clone())
+        });
+        let (shards, inputs): (Vec<_>, Vec<_>) =
+            (0..runtime.config.sip.shards.get()).map(|_| mpsc::channel(SHARD_QUEUE)).unzip();
+        let (publish_progress, progress) = watch::channel(OwnershipProgress::default());
+        let channels = TrunkChannels::new();
+        let switch = Self {
+            config: parts.config.clone(),
+            config_changed: Arc::default(),
+            egress: start_egress(runtime, parts),
+            calls: shards.iter().map(|_| Arc::default()).collect(),
+            shards,
+            protection,
+            traces: Traces::start(runtime, parts.raft.state(), parts.config.clone(), fill.clone()),
+            stats: StatsService::start(runtime, parts.raft.state()),
+            locator: parts.locator.clone(),
+            names_looked_up: Arc::default(),
+            fill,
+            progress,
+            trunks: channels.view.clone(),
+            to_trunks: channels.sender.clone(),
+        };
+        switch.install(&active);
+        let trunk_calls = switch.start_shards(runtime, parts, &active, inputs)?;
+        switch.start_trunk_monitor(runtime, parts, &active, channels, trunk_calls)?;
+        switch.start_reconciler(runtime, parts, applied, publish_progress);
+        let (locator, looked_up) = (parts.locator.clone(), Arc::clone(&switch.names_looked_up));
+        tasks.spawn(names::follow(locator, parts.config.clone(), looked_up, halt.clone()));
+        Ok(switch)
+    }
+
+    /// Starts the dispatcher, which reads messages from `sources`.
+    pub fn receive(&self, runtime: &NodeRuntime, sources: Sources) {
+        let dispatcher = Dispatcher {
+            me: runtime.config.node.id,
+            table: self.egress.table.clone(),
+            shards: self.shards.clone(),
+            forwarder: self.egress.forwarder.clone(),
+            egress: self.egress.clone(),
+            protection: Arc::clone(&self.protection),
+            to_trunks: self.to_trunks.clone(),
+            config: self.config.clone(),
+            backlog: BackpressureQueue::default(),
+        };
+        runtime.tasks.spawn(dispatcher::run(dispatcher, sources, runtime.halt.clone()));
+    }
+
+    /// Applies a configuration version to the components that do not watch it. See
+    /// [`ActiveConfig::install`].
+    pub fn install(&self, active: &ActiveConfig) {
+        active.install(&self.protection, &self.egress.ports, &self.egress.tls_peers);
+    }
+
+    /// Returns the number of calls that this node owns.
+    pub fn active_calls(&self) -> usize {
+        self.calls.iter().map(|calls| calls.load(Ordering::Relaxed)).sum()
+    }
+
+    /// Waits until peers have closed their connections and every request from one has a response.
+    pub async fn connections_drained(&self) {
+        let Egress { ports, unanswered, .. } = &self.egress;
+        while !ports.streams().is_none_or(Streams::is_drained) || !unanswered.is_empty() {
+            tokio::time::sleep(unanswered::POLL_INTERVAL).await;
+        }
+    }
+
+    fn start_shards(
+        &self,
+        runtime: &NodeRuntime,
+        parts: &SwitchParts,
+        active: &ActiveConfig,
+        inputs: Vec<mpsc::Receiver<ToShard>>,
+    ) -> Result<TrunkCalls, getrandom::Error> {
+        let raft = &parts.raft;
+        let capacity = Arc::new(CallCapacity::new(runtime.config.sip.capacity));
+        let directory: Arc<dyn Directory> =
+            Arc::new(StateDirectory { state: raft.state(), raft: raft.clone() });
+        let mut trunk_calls = TrunkCalls::new();
+        for (index, (inputs, calls)) in inputs.into_iter().zip(&self.calls).enumerate() {
+            let options = runtime.config.call_options(&active.shared);
+            let registrar = active.shared.registrar.clone();
+            let engine = CallEngine::new(options, Arc::clone(&active.routing), seed()?)
+                .with_registrar(registrar, parts.nonce_key.clone(), Arc::clone(&directory))
+                .with_emergency_rate(self.protection.clone())
+                .with_shared_capacity(Arc::clone(&capacity))
+                .with_allowance(self.protection.clone())
+                .with_certificates(Arc::new(PeerCertificates(parts.ports.clone())))
+                .with_names(Arc::new(KnownNames(parts.locator.clone())));
+            let shard = ShardParts {
+                engine,
+                inputs,
+                raft: raft.clone(),
+                lease: raft.lease(),
+                egress: self.egress.clone(),
+                clock: runtime.clock.clone(),
+                protection: Arc::clone(&self.protection),
+                watch: Pressure::shard(index),
+                calls: Arc::clone(calls),
+                config: self.config.clone(),
+                trunks: self.trunks.clone(),
+                trunk_calls: watch::Sender::default(),
+                to_trunks: self.to_trunks.clone(),
+                tap: TraceTap::new(&self.traces),
+                lookups: PendingLookups::new(parts.locator.clone()),
+            };
+            trunk_calls.push(shard.trunk_calls.subscribe());
+            runtime.tasks.spawn(shard::run(shard, runtime.halt.clone()));
+        }
+        Ok(trunk_calls)
+    }
+
+    fn start_trunk_monitor(
+        &self,
+        runtime: &NodeRuntime,
+        parts: &SwitchParts,
+        active: &ActiveConfig,
+        channels: TrunkChannels,
+        calls: TrunkCalls,
+    ) -> Result<(), getrandom::Error> {
+        let me = runtime.config.node.id;
+        let monitor = TrunkMonitor {
+            me,
+            pop: runtime.config.node.pop.clone(),
+            trunks: Trunks::new(me, active.shared.trunk_health.clone(), active.watched(), seed()?),
+            inbox: channels.inbox,
+            calls,
+            publish: channels.publish,
+            cluster: parts.gossip.view(),
+            gossip: Arc::clone(&parts.gossip),
+            state: parts.raft.state(),
+            lease: parts.raft.lease(),
+            egress: self.egress.clone(),
+            clock: runtime.clock.clone(),
+            locator: parts.locator.clone(),
+            unresolved: BTreeSet::new(),
+            config: self.config.clone(),
+        };
+        runtime.tasks.spawn(trunks::run(monitor, runtime.halt.clone()));
+        Ok(())
+    }
+
+    fn start_reconciler(
+        &self,
+        runtime: &NodeRuntime,
+        parts: &SwitchParts,
+        applied: mpsc::Receiver<AppliedEffect>,
+        progress: watch::Sender<OwnershipProgress>,
+    ) {
+        let virtual_ips = VirtualIps::start(
+            VirtualIpOptions { leftovers: all_addresses(parts), ..VirtualIpOptions::default() },
+            Arc::clone(&parts.mover),
+            parts.ports.clone(),
+            &runtime.tasks,
+            runtime.halt.clone(),
+        );
+        let reconciler = SlotReconciler {
+            me: runtime.config.node.id,
+            announcement: parts.announcement.clone(),
+            raft: parts.raft.clone(),
+            state: parts.raft.state(),
+            lease: parts.raft.lease(),
+            applied,
+            table: self.egress.table.clone(),
+            shards: self.shards.clone(),
+            virtual_ips,
+            ports: parts.ports.clone(),
+            protection: Arc::clone(&self.protection),
+            config: self.config.clone(),
+            config_changed: Arc::clone(&self.config_changed),
+            clock: runtime.clock.clone(),
+            tasks: runtime.tasks.clone(),
+            progress,
+            failed: runtime.failed.clone(),
+        };
+        runtime.tasks.spawn(ownership::run(reconciler, runtime.halt.clone()));
+    }
+}
+
+fn start_protection(
+    runtime: &NodeRuntime,
+    parts: &SwitchParts,
+    active: &ActiveConfig,
+) -> Result<Arc<Protection>, getrandom::Error> {
+    let NodeRuntime { config, clock, tasks, halt, .. } = runtime;
+    let (protection, ban_events) = Protection::new(
+        config.node.id,
+        clock.clone(),
+        active.shared.protection.clone(),
+        config.sip.shards.get(),
+        (parts.nonce_key.clone(), getrandom::u64()?),
+    );
+    let renewer = LeaseRenewer {
+        me: config.node.id,
+        incarnation: parts.announcement.incarnation,
+        protection: Arc::clone(&protection),
+        raft: parts.raft.clone(),
+    };
+    let broadcast = parts.gossip.broadcast();
+    tasks.spawn(ban_sync::run(Arc::clone(&protection), ban_events, broadcast, halt.clone()));
+    tasks.spawn(overload::run(Arc::clone(&protection), parts.ports.clone(), halt.clone()));
+    tasks.spawn(token_leases::run(renewer, halt.clone()));
+    Ok(protection)
+}
+
+fn start_egress(runtime: &NodeRuntime, parts: &SwitchParts) -> Egress {
+    let (deferred, queue) = DeferredSends::new();
+    let egress = Egress {
+        me: runtime.config.node.id,
+        ports: parts.ports.clone(),
+        forwarder: parts.forwarder.clone(),
+        table: SharedTable::default(),
+        tls_peers: Arc::default(),
+        flows: FlowLookup { state: parts.raft.state(), clock: runtime.clock.clone() },
+        deferred,
+        unanswered: UnansweredRequests::default(),
+        parked: ParkedSends::default(),
+    };
+    let (raft, halt) = (parts.raft.clone(), runtime.halt.clone());
+    runtime.tasks.spawn(deferred_sends::run(queue, egress.clone(), raft, halt));
+    egress
+}
+
+/// Returns the SIP addresses of all nodes, any of which this node may hold now or may have held
+/// before.
+fn all_addresses(parts: &SwitchParts) -> BTreeSet<IpAddr> {
+    let ours = (parts.announcement.listeners.clone(), parts.announcement.sip.clone());
+    let theirs = parts.raft.state().nodes().into_iter().map(|node| (node.listeners, node.sip));
+    let addresses = theirs
+        .chain([ours])
+        .flat_map(|(listeners, sip)| listeners.into_iter().map(|it| it.addr).chain(sip));
+    addresses.map(|address| address.ip()).collect()
+}
+
+/// Returns a CSPRNG seed from the operating system.
+fn seed() -> Result<[u8; 32], getrandom::Error> {
+    let mut seed = [0; 32];
+    getrandom::fill(&mut seed)?;
+    Ok(seed)
+}
+
+/// The capacity of a shard's input queue. Excess datagrams are dropped and counted, and the peer
+/// retransmits them.
+const SHARD_QUEUE: usize = 8_192;
