@@ -20,7 +20,6 @@ pub mod admin_backend;
 pub mod alarms;
 mod audit_trail;
 mod controller;
-mod diagnostics;
 mod drain;
 mod followers;
 mod initial_config;

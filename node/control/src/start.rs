@@ -16,6 +16,7 @@ use tokio::sync::watch;
 
 use crate::active_config::{self, ConfigLoader};
 use crate::admin_backend::api::NodeApi;
+use crate::admin_backend::diagnostics::Diagnostics;
 use crate::admin_backend::member_changes::MemberChanges;
 use crate::admin_backend::peer_service::PeerService;
 use crate::audit_trail::AuditTrail;
@@ -23,7 +24,6 @@ use crate::controller::cdrs::{self, CdrMaintenance};
 use crate::controller::formats;
 use crate::controller::leader::{self, LeaderLoop};
 use crate::controller::rejected_moves::RejectedMoves;
-use crate::diagnostics::Diagnostics;
 use crate::key_rotation::KeyRotation;
 use crate::raft_timing::RaftTiming;
 use crate::{followers, initial_config, round_trips};

@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use holdline_rpc::Connect;
+use holdline_rpc::{Connect, OTHER_KEY};
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -14,7 +14,7 @@ use super::guarded::GuardedConnection;
 use super::{NodeTls, PeerRejection};
 
 /// An authenticated outgoing connection.
-type DialledConnection = GuardedConnection<TlsStream<TcpStream>>;
+type DialedConnection = GuardedConnection<TlsStream<TcpStream>>;
 
 impl NodeTls {
     /// Returns the connector for connections to other nodes.
@@ -26,7 +26,7 @@ impl NodeTls {
         })
     }
 
-    pub(crate) async fn dial(&self, address: SocketAddr) -> io::Result<DialledConnection> {
+    pub(crate) async fn dial(&self, address: SocketAddr) -> io::Result<DialedConnection> {
         // Read the generation before the certificates, so that a connection trusted under a dropped
         // key is closed.
         let generation = self.revocations.generation();
@@ -40,7 +40,7 @@ impl NodeTls {
                 self.report_rejection(&PeerRejection::Handshake(error.to_string()), Some(address));
             }
             if self.cluster.is_none() && is_unknown(&error) {
-                return io::Error::new(io::ErrorKind::PermissionDenied, holdline_raft::OTHER_KEY);
+                return io::Error::new(io::ErrorKind::PermissionDenied, OTHER_KEY);
             }
             error
         })?;

@@ -168,7 +168,7 @@ async fn a_holder_of_the_key_is_accepted_until_the_key_is_rotated() {
     let (address, mut accepted) = listening(one.clone()).await;
     let outsider = derived(ClusterKey::first([2; 32]), 2);
     let (rejected, served) = tokio::join!(outsider.dial(address), next(&mut accepted));
-    assert_eq!(rejected.unwrap_err().to_string(), holdline_raft::OTHER_KEY);
+    assert_eq!(rejected.unwrap_err().to_string(), holdline_rpc::OTHER_KEY);
     assert!(served.is_none());
     let two = derived(old, 2);
     let (dialled, served) = tokio::join!(two.dial(address), next(&mut accepted));

@@ -63,7 +63,7 @@ pub use cdr_copies::{CdrCopies, RangeCopies};
 pub use handle::{Fence, RaftHandle, RaftStopped, TransferError};
 pub use join::{
     CLOCK_LIMIT, Eviction, Founded, FoundingProblem, InitError, JoinClient, JoinError,
-    JoinRejection, Joined, Joining, OTHER_KEY, join,
+    JoinRejection, Joined, Joining, join,
 };
 pub use leadership::Leadership;
 pub use lease::{

@@ -13,6 +13,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 
+/// The error text of a [`Connect`] failure when the peer has a different cluster key.
+pub const OTHER_KEY: &str = "the cluster key does not match";
+
 /// Opens connections to other nodes.
 #[derive(Clone)]
 pub struct Connect(Arc<dyn Fn(SocketAddr) -> Dialling + Send + Sync>);

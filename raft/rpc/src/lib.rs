@@ -13,7 +13,7 @@ pub use auth::{
 };
 pub use cluster_id::ClusterIdCell;
 pub use codec::{WireCodec, WireDecoder, WireEncoder};
-pub use connect::Connect;
+pub use connect::{Connect, OTHER_KEY};
 
 use holdline_model::CertifiedNode;
 use tonic::Request;

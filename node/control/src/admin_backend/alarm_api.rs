@@ -33,7 +33,7 @@ impl AlarmApi for NodeApi {
     }
 
     async fn health(&self) -> Result<HealthVerdict, ClusterApiError> {
-        crate::alarms::health::verdict(self).await
+        crate::admin_backend::health::verdict(self).await
     }
 
     async fn change_alarms(&self, command: AlarmCommand) -> Result<u64, ClusterApiError> {

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdline_admin::alarm::{AlarmKind, NodeReport};
-use holdline_admin::cluster_api::{AlarmApi as _, ClusterApiError};
+use holdline_admin::alarm::{AlarmKind, NodeReport, Observation};
+use holdline_admin::cluster_api::{AlarmApi as _, ClusterApiError, ClusterStatus};
 use holdline_admin::health::{self, HealthStatus, HealthVerdict};
 use holdline_model::NodeId;
+use holdline_model::alarm::{AlarmTable, Finding};
 use tokio::time::{sleep, timeout};
 
-use super::reviewer;
 use crate::admin_backend::api::NodeApi;
-use crate::diagnostics::{DiagnosticRequest, query};
+use crate::admin_backend::diagnostics::{DiagnosticRequest, query};
 
 /// Returns the leader's verdict, or a red one if no leader provides it in time.
 pub(crate) async fn verdict(api: &NodeApi) -> Result<HealthVerdict, ClusterApiError> {
@@ -47,15 +47,43 @@ pub(crate) async fn as_leader(api: &NodeApi) -> Option<HealthVerdict> {
     let table = api.alarms().await.ok()?;
     let reports = reports(api, REPORT_WITHIN).await;
     let status = api.status_without_calls();
-    let mut seen = reviewer::observe(api, &status, &reports, &table).await;
+    let mut seen = observe(api, &status, &reports, &table).await;
     // Only the notifier knows whether a receiver works again.
     seen.unknown.push(AlarmKind::ReceiverFailing.matcher(None));
-    super::leading_term(api).map(|_| health::verdict(&status, &reports, &seen, &table))
+    leading_term(api).map(|_| health::verdict(&status, &reports, &seen, &table))
+}
+
+/// Returns the conditions that hold now. Both the alarms and the health verdict derive from it.
+pub(crate) async fn observe(
+    api: &NodeApi,
+    status: &ClusterStatus,
+    reports: &BTreeMap<NodeId, NodeReport>,
+    table: &AlarmTable,
+) -> Observation {
+    let mut observation = Observation::of_cluster(status, reports, table);
+    observation.found.extend(of_retention(api).await);
+    observation
+}
+
+/// Returns a finding if a pause or a grace period keeps CDRs that the configured retention purges.
+async fn of_retention(api: &NodeApi) -> Option<Finding> {
+    let (retention, clock) = (api.state.cdr_retention(), api.clock.read());
+    let finding = holdline_admin::alarm::of_retention(&retention, clock)?;
+    let cutoff = retention.configured_cutoff(clock.now)?;
+    let oldest = api.read(move |state| state.oldest_cdrs(cutoff, None, 1, true)).await.ok()?;
+    (oldest.records > 0).then_some(finding)
+}
+
+/// Returns the current term if this node believes that it is the leader.
+pub(crate) fn leading_term(api: &NodeApi) -> Option<u64> {
+    let leadership = api.raft.leadership();
+    let leadership = leadership.borrow();
+    leadership.is_me.then_some(leadership.term)
 }
 
 /// Collects the members' reports. It waits up to `within` for a member that is alive, and only
 /// briefly for the others.
-pub(super) async fn reports(api: &NodeApi, within: Duration) -> BTreeMap<NodeId, NodeReport> {
+pub(crate) async fn reports(api: &NodeApi, within: Duration) -> BTreeMap<NodeId, NodeReport> {
     let members = api.raft.status().members.into_keys();
     let requests: Vec<_> = members.map(|node| timeout(within, report_of(api, node))).collect();
     join_all(requests).await.into_iter().flatten().flatten().collect()
@@ -78,7 +106,7 @@ async fn report_of(api: &NodeApi, node: NodeId) -> Option<(NodeId, NodeReport)> 
 }
 
 /// Keeps the health metrics current.
-pub(super) async fn export_metrics(api: Arc<NodeApi>) {
+pub(crate) async fn export_metrics(api: Arc<NodeApi>) {
     let mut current = (HealthStatus::Red, 0);
     loop {
         holdline_metrics::health_status().set(f64::from(current.0 as u8));
@@ -100,7 +128,7 @@ pub(super) async fn export_metrics(api: Arc<NodeApi>) {
 }
 
 /// The conditions of a node that responds more slowly are unknown.
-pub(super) const REPORT_WITHIN: Duration = Duration::from_secs(1);
+pub(crate) const REPORT_WITHIN: Duration = Duration::from_secs(1);
 
 /// Time for the leader to collect the reports, plus an intercontinental round trip.
 const LEADER_WITHIN: Duration = Duration::from_millis(1_500);

@@ -11,6 +11,8 @@
 //! | `config_api` | the cluster configuration |
 //! | `consistency_api` | linearizable reads |
 //! | `deck_api` | rate decks |
+//! | `diagnostics` | host checks, support reports and test calls |
+//! | `health` | the health verdict |
 //! | `key_api` | the cluster key |
 //! | `limits_api` | limits and their current usage |
 //! | `member_changes` | outcomes of recent membership changes |
@@ -31,6 +33,8 @@ mod cdr_api;
 mod config_api;
 mod consistency_api;
 mod deck_api;
+pub(crate) mod diagnostics;
+pub(crate) mod health;
 mod key_api;
 mod limits_api;
 pub mod member_changes;

@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::task::TaskTracker;
 
 use super::config_api::ActivationQuery;
-use crate::diagnostics::Diagnostics;
+use crate::admin_backend::diagnostics::Diagnostics;
 use crate::key_rotation::KeyRotation;
 
 /// Serves both the local admin API and requests from other nodes.

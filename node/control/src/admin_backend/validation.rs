@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::api::NodeApi;
 use crate::active_config::requirements::{NodeSetup, Validation};
-use crate::diagnostics::{DiagnosticRequest, query};
+use crate::admin_backend::diagnostics::{DiagnosticRequest, query};
 
 impl NodeApi {
     /// Rejects a plan that adds a problem on any node. Existing problems, and the nodes that could not

@@ -2,11 +2,9 @@
 //!
 //! - `reporter` runs on every node. It checks local conditions and exports the alarm metrics.
 //! - `reviewer` runs on the leader. It collects the reports, and raises and clears alarms.
-//! - `health` serves the health verdict, which the leader computes, and exports it as metrics.
 //! - `notifier` runs on the leader. It delivers notifications through `http` and commits each
 //!   receiver's cursor.
 
-pub(crate) mod health;
 mod http;
 mod notifier;
 mod reporter;
@@ -24,6 +22,7 @@ use holdline_switch::runtime::NodeRuntime;
 use holdline_transport::Tls;
 
 use crate::admin_backend::api::NodeApi;
+use crate::admin_backend::health::{self, leading_term};
 
 /// Starts the tasks. `certificates` lists the certificates in use other than those for SIP.
 pub fn start(
@@ -41,13 +40,6 @@ pub fn start(
 /// raised faster.
 fn period(api: &NodeApi) -> Duration {
     (api.config.borrow().shared.alarms.raise_after / 2).min(Duration::from_secs(1))
-}
-
-/// Returns the current term if this node believes that it is the leader.
-fn leading_term(api: &NodeApi) -> Option<u64> {
-    let leadership = api.raft.leadership();
-    let leadership = leadership.borrow();
-    leadership.is_me.then_some(leadership.term)
 }
 
 /// Returns whether a quorum confirms that this node leads in `term`. If so, the node has also

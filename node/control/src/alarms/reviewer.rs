@@ -1,18 +1,16 @@
 //! Observes the cluster while this node is the leader, and proposes to raise and clear alarms.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdline_admin::alarm::{AlarmKind, Hysteresis, NodeReport, Observation};
-use holdline_admin::cluster_api::{AlarmApi as _, ClusterStatus};
-use holdline_model::NodeId;
-use holdline_model::alarm::{AlarmCommand, AlarmKey, AlarmReview, AlarmTable, Finding};
+use holdline_admin::alarm::{AlarmKind, Hysteresis, Observation};
+use holdline_admin::cluster_api::AlarmApi as _;
+use holdline_model::alarm::{AlarmCommand, AlarmKey, AlarmReview, Finding};
 use tracing::{info, warn};
 
-use super::health::{REPORT_WITHIN, reports};
 use super::notifier::Notifier;
-use super::{AlarmSender, leading_term, period, still_leads};
+use super::{AlarmSender, period, still_leads};
 use crate::admin_backend::api::NodeApi;
+use crate::admin_backend::health::{REPORT_WITHIN, leading_term, observe, reports};
 
 pub(super) async fn run(api: Arc<NodeApi>, sender: Arc<dyn AlarmSender>) {
     api.clock.wait_until_set().await;
@@ -57,27 +55,6 @@ async fn lead(api: &Arc<NodeApi>, sender: &Arc<dyn AlarmSender>, term: u64) {
         }
         tokio::time::sleep(period(api)).await;
     }
-}
-
-/// Returns the conditions that hold now. Both the alarms and the health verdict derive from it.
-pub(super) async fn observe(
-    api: &NodeApi,
-    status: &ClusterStatus,
-    reports: &BTreeMap<NodeId, NodeReport>,
-    table: &AlarmTable,
-) -> Observation {
-    let mut observation = Observation::of_cluster(status, reports, table);
-    observation.found.extend(of_retention(api).await);
-    observation
-}
-
-/// Returns a finding if a pause or a grace period keeps CDRs that the configured retention purges.
-async fn of_retention(api: &NodeApi) -> Option<Finding> {
-    let (retention, clock) = (api.state.cdr_retention(), api.clock.read());
-    let finding = holdline_admin::alarm::of_retention(&retention, clock)?;
-    let cutoff = retention.configured_cutoff(clock.now)?;
-    let oldest = api.read(move |state| state.oldest_cdrs(cutoff, None, 1, true)).await.ok()?;
-    (oldest.records > 0).then_some(finding)
 }
 
 /// Proposes a review. If it is not committed, the next round decides again.

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdline_rpc::{
-    ActiveFormat, ClusterIdCell, ClusterSecret, Connect, FORMAT_MISMATCH, RpcCredentials,
+    ActiveFormat, ClusterIdCell, ClusterSecret, Connect, FORMAT_MISMATCH, OTHER_KEY, RpcCredentials,
 };
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 use crate::join::service::join_rpc_client::JoinRpcClient;
 use crate::join::{
     GreetingResponse, Invitation, InvitationResponse, JoinGreeting, JoinRejection, JoinRequest,
-    JoinResponse, OTHER_KEY,
+    JoinResponse,
 };
 use crate::network::peers::endpoint;
 use crate::options::RaftTuning;

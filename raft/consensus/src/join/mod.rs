@@ -45,7 +45,7 @@ pub(crate) use messages::{
 };
 pub use newcomer::{JoinError, Joined, Joining, join};
 pub use problem::FoundingProblem;
-pub use rejection::{CLOCK_LIMIT, JoinRejection, OTHER_KEY};
+pub use rejection::{CLOCK_LIMIT, JoinRejection};
 pub(crate) use rollback::{SyncHistory, detect_rollback, report_sync_count};
 pub(crate) use server::JoinService;
 pub(crate) use watch::watch;

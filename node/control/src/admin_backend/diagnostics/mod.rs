@@ -24,7 +24,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::admin_backend::api::NodeApi;
-use crate::alarms::health;
+use crate::admin_backend::health;
 use test_call::TestCalls;
 
 /// Serves diagnostic requests once the node has started. Clones share their state.
