@@ -99,3 +99,50 @@ pub enum JoinRejection {
         node: NodeId,
     },
 }
+
+impl JoinRejection {
+    /// Returns the metric label value.
+    #[must_use]
+    pub const fn as_str(&self) -> &'static str {
+        match self {
+            Self::OtherCluster { .. } => "cluster",
+            Self::ClockOff { .. } => "clock",
+            Self::NodeTaken { .. } => "node_taken",
+            Self::NodeAlive { .. } => "node_alive",
+            Self::AddressTaken { .. } => "address_taken",
+            Self::OtherAddress { .. } => "address",
+            Self::Removed { .. } => "removed",
+            Self::Unknown { .. } => "unknown",
+            Self::Full { .. } => "full",
+            Self::Needed { .. } => "needed",
+            Self::OtherKey => "key",
+            Self::OtherFormat(_) => "format",
+            Self::OtherCertificate { .. } => "certificate",
+        }
+    }
+
+    /// Returns a rejection if `theirs` differs from `ours` by more than [`CLOCK_LIMIT`].
+    #[must_use]
+    pub fn of_clock(theirs: Millis, ours: Millis) -> Option<Self> {
+        let off_ms = theirs.0.abs_diff(ours.0);
+        let limit = crate::millis::whole(CLOCK_LIMIT);
+        (off_ms > limit).then_some(Self::ClockOff { off_ms, ahead: theirs > ours })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clock_skew_of_up_to_five_seconds_is_accepted() {
+        let ours = Millis(1_000_000);
+        assert_eq!(JoinRejection::of_clock(Millis(1_005_000), ours), None);
+        assert_eq!(JoinRejection::of_clock(Millis(995_000), ours), None);
+        let behind = JoinRejection::of_clock(Millis(994_999), ours).unwrap();
+        assert_eq!(behind, JoinRejection::ClockOff { off_ms: 5_001, ahead: false });
+        assert!(behind.to_string().contains("5001 ms behind the cluster's"), "{behind}");
+        let ahead = JoinRejection::of_clock(Millis(1_005_001), ours);
+        assert_eq!(ahead, Some(JoinRejection::ClockOff { off_ms: 5_001, ahead: true }));
+    }
+}
