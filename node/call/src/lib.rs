@@ -53,9 +53,6 @@ mod trunk_calls;
 mod trust_boundary;
 mod udp_mtu;
 
-#[cfg(test)]
-mod tests;
-
 pub use allowance::{Allowance, Allowed, Throttled, Unlimited};
 pub use capacity::{CallCapacity, CapacityOptions};
 pub use emergency::EmergencyRate;

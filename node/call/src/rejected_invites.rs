@@ -52,11 +52,6 @@ impl RejectedInvites {
             self.order.push_back((now, key));
         }
     }
-
-    #[cfg(test)]
-    pub(crate) fn len(&self) -> usize {
-        self.order.len()
-    }
 }
 
 /// Returns the transaction key of an INVITE or its CANCEL (RFC 3261 sections 17.2.3 and 9.1). It

@@ -1,0 +1,83 @@
+use std::num::NonZeroUsize;
+
+use super::driver::*;
+use super::was_rejected;
+use holdline_call::{DropReason, Event, RejectReason};
+
+#[test]
+fn calls_over_the_limit_get_503_with_retry_after() {
+    let mut world = World::with(|options| {
+        options.max_calls = NonZeroUsize::new(2).unwrap();
+    });
+    for id in ["1", "2"] {
+        world.receive(caller(), invite(id));
+    }
+    world.sent();
+    world.receive(caller(), invite("3"));
+    let answer = world.expect_sent("503 INVITE > caller").message();
+    assert_eq!(values(&answer, "Retry-After"), ["5"]);
+    assert!(was_rejected(&world.events, RejectReason::TooManyCalls));
+    assert_eq!(world.engine.live_calls(), 2);
+}
+
+#[test]
+fn calls_get_503_while_the_tombstone_table_is_full() {
+    let mut world = World::with(|options| {
+        options.max_tombstones = NonZeroUsize::new(1).unwrap();
+    });
+    let busy = world.inviting();
+    world.receive(target(0), response(&busy, 486, ""));
+    world.sent();
+    world.receive(caller(), invite("2"));
+    assert_eq!(world.summaries(), ["503 INVITE > caller"]);
+    world.pass(32_000);
+    world.sent();
+    world.receive(caller(), invite("3"));
+    assert_eq!(world.summaries(), ["100 INVITE > caller", "INVITE > target0"]);
+}
+
+#[test]
+fn a_full_queue_drops_messages_that_peers_retransmit() {
+    let mut world = World::with(|options| {
+        options.max_waiting = NonZeroUsize::new(1).unwrap();
+    });
+    let invite = world.ringing();
+    world.decide = Decide::Withhold;
+    world.receive(caller(), cancel("1"));
+    world.receive(target(0), response(&invite, 200, SDP));
+    world.receive(target(0), response_tagged(&invite, 200, SDP, "other"));
+    assert!(world.events.contains(&Event::Dropped { reason: DropReason::QueueFull }));
+    world.decide = Decide::Commit;
+    world.commit_held();
+    assert_eq!(world.cdr().cause.status, 487);
+}
+
+#[test]
+fn forks_over_the_limit_are_ignored() {
+    let mut world = World::with(|options| options.max_forks = 1);
+    let (invite, _) = world.up();
+    world.receive(target(0), response_tagged(&invite, 200, SDP, "second"));
+    assert_eq!(world.summaries(), ["BYE > target0"]);
+    world.receive(target(0), response_tagged(&invite, 200, SDP, "third"));
+    assert_eq!(world.summaries(), Vec::<String>::new());
+    assert!(world.events.contains(&Event::Dropped { reason: DropReason::TooManyForks }));
+}
+
+/// The measured heap includes the unused capacity of the engine's tables.
+#[test]
+fn a_confirmed_call_uses_about_4_kib() {
+    const CALLS: i64 = 100;
+    let mut world = World::new();
+    for id in 0..CALLS {
+        world.receive(caller(), invite(&id.to_string()));
+        let invite = world.expect_sent("INVITE > target0").message();
+        world.receive(target(0), response(&invite, 200, SDP));
+        let ok = world.expect_sent("200 INVITE > caller").message();
+        world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    }
+    world.pass(40_000);
+    // The replicated state goes first, so that the engine holds the last reference to shared data.
+    drop(world.state);
+    let freed = -allocation_counter::measure(|| drop(world.engine)).bytes_current;
+    assert!((512..4_600).contains(&(freed / CALLS)), "{} bytes per call", freed / CALLS);
+}

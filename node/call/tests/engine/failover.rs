@@ -1,0 +1,213 @@
+use holdline_model::{Disposition, HangupBy};
+use holdline_sip::message::{Message, quoted_invite};
+
+use super::driver::*;
+use holdline_call::{Event, Input};
+
+/// Starts a call to +49, which has two targets.
+fn inviting(world: &mut World) -> Message {
+    world.receive(caller(), invite_to("1", "+49", SDP));
+    world.expect_sent("INVITE > target0").message()
+}
+
+#[test]
+fn a_503_is_acknowledged_and_the_next_target_tried_after_the_commit() {
+    let mut world = World::new();
+    let first = inviting(&mut world);
+    world.decide = Decide::Withhold;
+    world.receive(target(0), response(&first, 503, ""));
+    assert_eq!(world.summaries(), Vec::<String>::new());
+    world.commit_held();
+    let sent = world.sent();
+    assert_eq!(sent[0].summary(), "ACK > target0");
+    assert_eq!(sent[1].summary(), "INVITE > target1");
+    let second = sent[1].message();
+    assert_eq!(second.cseq().number, 2);
+    assert_eq!(second.call_id(), first.call_id());
+    assert_eq!(second.from().tag, first.from().tag);
+    assert_ne!(second.top_via().branch, first.top_via().branch);
+    assert!(world.events.iter().any(|event| matches!(event, Event::Attempted { .. })));
+    world.receive(target(0), response(&first, 503, ""));
+    assert_eq!(world.sent(), [sent[0].clone()], "a retransmitted 503 gets its ACK again");
+}
+
+#[test]
+fn a_silent_target_fails_over_after_4_s_and_the_last_one_times_out_after_64_t1() {
+    let mut world = World::new();
+    inviting(&mut world);
+    world.pass(3_999);
+    assert!(world.summaries().iter().all(|line| line == "INVITE > target0"));
+    world.pass(1);
+    assert_eq!(world.summaries(), ["INVITE > target1"]);
+    world.pass(31_999);
+    assert!(world.summaries().iter().all(|line| line == "INVITE > target1"));
+    world.pass(1);
+    assert_eq!(world.summaries(), ["408 INVITE > caller"]);
+}
+
+#[test]
+fn the_target_timeout_is_configurable() {
+    let mut world = World::with(|options| {
+        options.target_timeout = std::time::Duration::from_secs(3);
+    });
+    let first = inviting(&mut world);
+    world.pass(3_000);
+    assert_eq!(world.summaries().last().map(String::as_str), Some("INVITE > target1"));
+    // The abandoned target responds late: a 180 gets a CANCEL and a 200 gets a BYE.
+    world.receive(target(0), response(&first, 180, ""));
+    assert_eq!(world.summaries(), ["CANCEL > target0"]);
+    world.receive(target(0), response(&first, 200, SDP));
+    let bye = world.expect_sent("BYE > target0").message();
+    world.receive(target(0), response(&bye, 200, ""));
+    assert_eq!(world.summaries(), ["ACK > target0"]);
+}
+
+/// Returns the input for an ICMP unreachable error that quotes `invite`.
+fn unreachable(invite: &Message) -> Input {
+    let bytes = invite.bytes();
+    let branch = quoted_invite(&bytes[..bytes.len().min(500)]).unwrap().to_owned();
+    Input::Unreachable { branch }
+}
+
+#[test]
+fn an_icmp_unreachable_error_causes_immediate_failover() {
+    let mut world = World::new();
+    let first = inviting(&mut world);
+    world.input(unreachable(&first));
+    let second = world.expect_sent("INVITE > target1").message();
+    // The last target is not abandoned, because it may be restarting.
+    world.input(unreachable(&second));
+    world.input(unreachable(&first));
+    assert_eq!(world.summaries(), Vec::<String>::new());
+    world.receive(target(1), response(&second, 180, ""));
+    assert_eq!(world.summaries(), ["180 INVITE > caller"]);
+}
+
+#[test]
+fn icmp_errors_are_ignored_once_the_target_has_responded() {
+    let mut world = World::new();
+    let first = inviting(&mut world);
+    world.receive(target(0), response(&first, 100, ""));
+    world.input(unreachable(&first));
+    world.pass(10_000);
+    assert_eq!(world.summaries(), Vec::<String>::new());
+}
+
+#[test]
+fn a_target_that_responds_during_the_failover_commit_is_canceled() {
+    let mut world = World::with(|options| {
+        options.target_timeout = std::time::Duration::from_secs(3);
+    });
+    let first = inviting(&mut world);
+    world.decide = Decide::Withhold;
+    world.pass(3_000);
+    world.sent();
+    world.receive(target(0), response(&first, 100, ""));
+    assert_eq!(world.summaries(), Vec::<String>::new());
+    world.commit_held();
+    assert_eq!(world.summaries(), ["CANCEL > target0", "INVITE > target1"]);
+}
+
+#[test]
+fn when_no_target_is_left_the_last_failure_is_relayed() {
+    let mut world = World::new();
+    let first = inviting(&mut world);
+    world.receive(target(0), response(&first, 503, ""));
+    let second = world.expect_sent("INVITE > target1").message();
+    world.receive(target(1), response(&second, 503, ""));
+    let sent = world.sent();
+    assert_eq!(sent[0].summary(), "ACK > target1");
+    assert_eq!(sent[1].summary(), "503 INVITE > caller");
+    assert_eq!(values(&sent[1].message(), "X-Callee"), ["kept"]);
+    assert_eq!(world.cdr().trunk_out.as_deref(), Some("carrier-b"));
+}
+
+#[test]
+fn the_caller_gets_408_when_no_target_responds() {
+    let mut world = World::new();
+    world.inviting();
+    world.pass(32_000);
+    assert_eq!(world.summaries().last().map(String::as_str), Some("408 INVITE > caller"));
+    assert_eq!(world.cdr().hangup_by, HangupBy::Timer);
+}
+
+#[test]
+fn a_final_response_that_does_not_allow_failover_ends_the_call() {
+    for (status, disposition) in [
+        (603, Disposition::Busy),
+        (486, Disposition::Busy),
+        (600, Disposition::Busy),
+        (480, Disposition::NoAnswer),
+        (404, Disposition::Failed),
+        (487, Disposition::Failed),
+    ] {
+        let mut world = World::new();
+        let first = inviting(&mut world);
+        world.receive(target(0), response(&first, status, ""));
+        let failure = format!("{status} INVITE > caller");
+        assert_eq!(world.summaries(), ["ACK > target0", failure.as_str()]);
+        assert_eq!(world.cdr().disposition, disposition, "{status}");
+        assert_eq!(world.cdr().cause.status, status);
+        assert_eq!(world.cdr().hangup_by, HangupBy::Callee);
+    }
+}
+
+#[test]
+fn a_failure_response_is_retransmitted_until_acknowledged() {
+    let mut world = World::new();
+    let first = world.inviting();
+    world.receive(target(0), response(&first, 486, ""));
+    let busy = world.expect_sent("486 INVITE > caller");
+    world.pass(1_500);
+    assert_eq!(world.sent(), [busy.clone(), busy.clone()]);
+    world.receive(caller(), invite("1"));
+    assert_eq!(
+        world.sent(),
+        std::slice::from_ref(&busy),
+        "a retransmitted INVITE gets the same response"
+    );
+    let ack = request_from_caller("ACK", 1, &busy.message(), "");
+    world.receive(caller(), ack);
+    world.pass(20_000);
+    assert_eq!(world.summaries(), Vec::<String>::new());
+}
+
+#[test]
+fn no_further_target_is_tried_after_cancel() {
+    let mut world = World::new();
+    let first = inviting(&mut world);
+    world.receive(target(0), response(&first, 180, ""));
+    world.receive(caller(), cancel_to_49());
+    world.sent();
+    world.receive(target(0), response(&first, 503, ""));
+    assert_eq!(world.summaries(), ["ACK > target0", "487 INVITE > caller"]);
+}
+
+fn cancel_to_49() -> String {
+    cancel("1").replace("+1555", "+49")
+}
+
+#[test]
+fn the_cdr_lists_all_attempts_and_their_times_across_a_takeover_without_extra_commits() {
+    let mut world = World::new();
+    let first = inviting(&mut world);
+    world.pass(30);
+    world.receive(target(0), response(&first, 503, ""));
+    let second = world.sent()[1].message();
+    world.pass(10);
+    world.take_over();
+    world.receive(target(1), response(&second, 100, ""));
+    for status in [180, 180, 486] {
+        world.pass(20);
+        world.receive(target(1), response(&second, status, ""));
+    }
+    let attempts = world.cdr().attempts.iter();
+    let timeline: Vec<_> =
+        attempts.map(|it| (it.sent_ms, it.rang_ms, it.over_ms, it.status)).collect();
+    assert_eq!(timeline, [(0, None, Some(30), Some(503)), (30, Some(60), Some(100), Some(486))]);
+    assert_eq!(
+        world.record().step.0,
+        4,
+        "expected four commits: admitted, attempted, ringing, failed"
+    );
+}

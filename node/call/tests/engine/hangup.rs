@@ -1,0 +1,195 @@
+use holdline_model::{Disposition, HangupBy, Side};
+
+use super::driver::*;
+use super::was_rejected;
+use holdline_call::{Event, Input, RejectReason, Unconfirmed};
+
+#[test]
+fn the_callers_bye_is_accepted_and_relayed_after_its_commit() {
+    let mut world = World::new();
+    let (invite, ok) = world.up();
+    world.pass(5_000);
+    world.decide = Decide::Withhold;
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    assert_eq!(world.summaries(), Vec::<String>::new());
+    world.commit_held();
+    let sent = world.sent();
+    assert_eq!(sent[0].summary(), "200 BYE > caller");
+    assert_eq!(sent[1].summary(), "BYE > target0");
+    let bye = sent[1].message();
+    assert_eq!(bye.cseq().number, 2);
+    assert_eq!(bye.call_id(), invite.call_id());
+    assert_eq!(bye.request_uri(), Some("sip:bob@198.51.100.1:5060"));
+    let branch = world.record().identifiers().branch("yb");
+    assert_eq!(bye.top_via().branch, Some(branch.as_str()));
+    let cdr = world.cdr();
+    assert_eq!((cdr.disposition, cdr.hangup_by), (Disposition::Answered, HangupBy::Caller));
+    assert_eq!(cdr.duration_ms, 5_000);
+}
+
+#[test]
+fn the_callees_bye_follows_the_callers_route_set() {
+    let mut world = World::new();
+    let (invite, _) = world.up();
+    world.receive(target(0), request_from_callee("BYE", 7, &invite));
+    let sent = world.sent();
+    assert_eq!(sent[0].summary(), "200 BYE > target0");
+    assert_eq!(sent[1].summary(), "BYE > caller");
+    let bye = sent[1].message();
+    assert_eq!(bye.cseq().number, 7, "the CSeq number is preserved");
+    assert_eq!(bye.call_id(), "call1@192.0.2.10");
+    assert_eq!(bye.routes(), ["<sip:192.0.2.10;lr>"]);
+    assert_eq!(world.cdr().hangup_by, HangupBy::Callee);
+}
+
+#[test]
+fn our_bye_is_retransmitted_until_it_gets_a_response() {
+    let mut world = World::new();
+    let (_, ok) = world.up();
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    let bye = world.expect_sent("BYE > target0");
+    world.pass(1_500);
+    assert_eq!(world.sent(), [bye.clone(), bye.clone()]);
+    world.receive(target(0), response(&bye.message(), 200, ""));
+    world.pass(20_000);
+    assert_eq!(world.summaries(), Vec::<String>::new());
+}
+
+#[test]
+fn a_bye_without_a_response_times_out_and_the_call_is_removed() {
+    let mut world = World::new();
+    let (_, ok) = world.up();
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    world.pass(32_000);
+    let what = Unconfirmed::Bye;
+    assert!(world.events.contains(&Event::GaveUp { call: world.call(), what }));
+    world.pass(1);
+    assert_eq!(world.engine.tombstones(), 0);
+    assert_eq!(world.engine.next_timer(), None);
+}
+
+#[test]
+fn a_retransmitted_bye_gets_the_same_200() {
+    let mut world = World::new();
+    let (_, ok) = world.up();
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    let first = world.expect_sent("200 BYE > caller");
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    assert_eq!(world.sent(), [first]);
+}
+
+#[test]
+fn crossing_byes_both_get_200() {
+    let mut world = World::new();
+    let (invite, ok) = world.up();
+    world.decide = Decide::Withhold;
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    world.receive(target(0), request_from_callee("BYE", 1, &invite));
+    assert_eq!(world.held.len(), 1);
+    world.commit_held();
+    assert_eq!(world.summaries(), ["200 BYE > caller", "BYE > target0", "200 BYE > target0"]);
+    assert_eq!(world.cdr().hangup_by, HangupBy::Caller);
+}
+
+#[test]
+fn an_administrator_hangs_up_both_sides() {
+    let mut world = World::new();
+    world.up();
+    let call = world.call();
+    world.input(Input::HangUp { call });
+    assert_eq!(world.summaries(), ["BYE > target0", "BYE > caller"]);
+    let cdr = world.cdr();
+    assert_eq!(cdr.hangup_by, HangupBy::Admin);
+    assert!(cdr.cause.text.contains("administrator"));
+}
+
+#[test]
+fn the_caller_gets_no_bye_before_its_ack() {
+    let mut world = World::new();
+    let (invite, ok) = world.answered();
+    world.receive(target(0), request_from_callee("BYE", 1, &invite));
+    assert_eq!(world.summaries(), ["200 BYE > target0"]);
+    world.pass(500);
+    assert_eq!(world.summaries(), ["200 INVITE > caller"], "the 200 is still retransmitted");
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    assert_eq!(world.summaries(), ["BYE > caller"]);
+}
+
+#[test]
+fn the_caller_gets_its_bye_after_the_ack_timeout() {
+    let mut world = World::new();
+    let (invite, _) = world.answered();
+    world.receive(target(0), request_from_callee("BYE", 1, &invite));
+    world.pass(32_000);
+    assert_eq!(world.summaries().last().map(String::as_str), Some("BYE > caller"));
+}
+
+#[test]
+fn with_a_late_offer_the_callee_is_acknowledged_before_its_bye() {
+    let mut world = World::new();
+    world.receive(caller(), invite_to("1", "+1555", ""));
+    let invite = world.expect_sent("INVITE > target0").message();
+    world.receive(target(0), response(&invite, 200, SDP));
+    world.sent();
+    let call = world.call();
+    world.input(Input::HangUp { call });
+    assert_eq!(world.summaries(), ["ACK > target0", "BYE > target0"]);
+}
+
+#[test]
+fn a_request_with_a_lower_cseq_gets_500() {
+    let mut world = World::new();
+    let (_, ok) = world.up();
+    world.receive(caller(), request_from_caller("BYE", 0, &ok, ""));
+    assert_eq!(world.summaries(), ["500 BYE > caller"]);
+    assert!(was_rejected(&world.events, RejectReason::OldCSeq));
+    assert!(world.state.cdrs.is_empty());
+}
+
+#[test]
+fn unsupported_in_dialog_methods_get_405_or_501_with_allow() {
+    let mut world = World::new();
+    let (_, ok) = world.up();
+    for (cseq, method, status) in [(2, "PUBLISH", 405), (3, "REGISTER", 405), (4, "DANCE", 501)] {
+        world.receive(caller(), request_from_caller(method, cseq, &ok, ""));
+        let answer = world.expect_sent(&format!("{status} {method} > caller")).message();
+        assert_eq!(values(&answer, "Allow"), [super::ALLOW]);
+    }
+}
+
+#[test]
+fn a_tombstone_expires_after_32_s() {
+    let mut world = World::new();
+    let (_, ok) = world.up();
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    let bye = world.expect_sent("BYE > target0").message();
+    world.receive(target(0), response(&bye, 200, ""));
+    world.pass(31_999);
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    assert_eq!(world.summaries(), ["200 BYE > caller"]);
+    world.pass(1);
+    world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
+    assert_eq!(world.summaries(), ["481 BYE > caller"]);
+}
+
+#[test]
+fn bye_headers_and_body_are_relayed() {
+    let more = "Reason: Q.850;cause=16\r\nUser-to-User: 00AB\r\nContent-Type: application/isup\r\n";
+    for side in [Side::Caller, Side::Callee] {
+        let mut world = World::new();
+        let (invite, ok) = world.up();
+        let (from, bye, to) = match side {
+            Side::Caller => (caller(), request_from_caller("BYE", 2, &ok, ""), "BYE > target0"),
+            Side::Callee => (target(0), request_from_callee("BYE", 1, &invite), "BYE > caller"),
+        };
+        let bye = bye
+            .replace("Content-Length: 0\r\n\r\n", &format!("{more}Content-Length: 3\r\n\r\nREL"));
+        world.receive(from, bye);
+        let passed = world.expect_sent(to).message();
+        assert_eq!(passed.body(), b"REL");
+        assert_eq!(values(&passed, "Content-Type"), ["application/isup"]);
+        assert_eq!(values(&passed, "Reason"), ["Q.850;cause=16"]);
+        assert_eq!(values(&passed, "User-to-User"), ["00AB"]);
+        assert_eq!(values(&passed, "Call-ID").len(), 1);
+    }
+}

@@ -1,0 +1,61 @@
+//! Engine tests on virtual time, which assert the exact outputs for given inputs. The driver
+//! commits proposals with the real `apply`, or withholds them to show that nothing is sent before a
+//! commit.
+
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+mod advertised;
+mod allowance;
+mod answer;
+mod bounds;
+mod cancel;
+mod commit_before_send;
+mod driver;
+mod early_dialogs;
+mod emergency;
+mod failover;
+mod floods;
+mod forking;
+mod hangup;
+mod keepalive;
+mod large;
+mod lazy_commit;
+mod limits;
+mod merged;
+mod messages;
+mod names;
+mod outage;
+mod quirks;
+mod random;
+mod read_barrier;
+mod recovery;
+mod redirects;
+mod registrar;
+mod registrar_world;
+mod rejections;
+mod retargeting;
+mod rules;
+mod session;
+mod session_timer;
+mod setup;
+mod shedding;
+mod spoofing;
+mod test_call;
+#[path = "../crash_points/topology.rs"]
+mod topology;
+mod transfer;
+mod transports;
+mod trunk_digest;
+mod trunks;
+mod trust;
+
+/// Returns whether a request was rejected for the given reason.
+fn was_rejected(events: &[holdline_call::Event], wanted: holdline_call::RejectReason) -> bool {
+    events
+        .iter()
+        .any(|it| matches!(it, holdline_call::Event::RequestRejected { reason, .. } if *reason == wanted))
+}
+
+/// The Allow header value that the switch sends.
+const ALLOW: &str =
+    "INVITE, ACK, CANCEL, BYE, OPTIONS, PRACK, UPDATE, INFO, REFER, NOTIFY, SUBSCRIBE, MESSAGE";

@@ -1,0 +1,146 @@
+//! Trunks addressed by DNS name. The name is resolved before the call, and the addresses are stored
+//! in the admission.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use holdline_model::Transport;
+use holdline_sip::locate::{LocateRequest, LocatedServer, Location};
+
+use super::driver::*;
+use holdline_call::{Event, Input};
+use holdline_routing::{
+    CallOutcome, InviteOutcome, Names, Route, Routing, Trunk, TrunkAddress, TrunkProxy, TrunksView,
+};
+
+/// A fixed table of DNS results.
+#[derive(Clone, Debug, Default)]
+struct FakeDns(BTreeMap<LocateRequest, Arc<Location>>);
+
+impl Names for FakeDns {
+    fn location(&self, locate_request: &LocateRequest) -> Option<Arc<Location>> {
+        self.0.get(locate_request).cloned()
+    }
+}
+
+fn locate_request(text: &str) -> LocateRequest {
+    LocateRequest::name(text, None).unwrap()
+}
+
+fn location(addresses: &[SocketAddr]) -> Arc<Location> {
+    let server = |address: &SocketAddr| LocatedServer {
+        name: "s".to_owned(),
+        transport: Transport::Udp,
+        port: address.port(),
+        weight: 0,
+        addresses: vec![address.ip()],
+    };
+    Arc::new(Location { groups: addresses.iter().map(|address| vec![server(address)]).collect() })
+}
+
+/// Creates a world whose first outbound trunk has a DNS name and whose second has an IP address.
+fn world(names: FakeDns, proxy: Option<TrunkProxy>) -> World {
+    let trunk = |name: &str, address: TrunkAddress, proxy| Trunk {
+        name: name.into(),
+        tenant: "acme".into(),
+        address,
+        transport: Transport::Udp,
+        proxy,
+        sources: vec![],
+        policy: Default::default(),
+    };
+    let trunks = vec![
+        trunk("pbx", caller().into(), None),
+        trunk("named", TrunkAddress::Name(locate_request("carrier.test")), proxy),
+        trunk("other", "198.51.100.9:5060".parse().unwrap(), None),
+    ];
+    let trunk_names = vec!["named".into(), "other".into()];
+    let route = Route { prefix: "+49".to_owned(), trunks: trunk_names, ..Route::default() };
+    let routing = Arc::new(Routing::new(trunks, vec![route]).unwrap());
+    let mut world = World::new();
+    let options = holdline_call::CallOptions::default();
+    world.engine =
+        holdline_call::CallEngine::new(options, routing, [7; 32]).with_names(Arc::new(names));
+    let epoch = world.epoch;
+    world.input(Input::Gained { slot: SLOT, epoch, calls: vec![] });
+    world
+}
+
+fn two_addresses() -> FakeDns {
+    FakeDns([(locate_request("carrier.test"), location(&[target(0), target(1)]))].into())
+}
+
+fn outcomes(world: &World) -> Vec<(SocketAddr, InviteOutcome)> {
+    let outcomes = world.events.iter().filter_map(|event| {
+        let Event::Trunk(CallOutcome { peer, result, .. }) = event else { return None };
+        Some((*peer, *result))
+    });
+    outcomes.collect()
+}
+
+#[test]
+fn a_503_fails_over_to_the_next_address_before_the_next_trunk() {
+    let mut world = world(two_addresses(), None);
+    world.receive(caller(), invite_to("1", "+49", SDP));
+    let first = world.expect_sent("INVITE > target0").message();
+    assert_eq!(first.request_uri(), Some("sip:+49@carrier.test"));
+    world.receive(target(0), response(&first, 503, ""));
+    assert_eq!(world.sent()[1].summary(), "INVITE > target1");
+    assert!(
+        outcomes(&world).contains(&(target(0), InviteOutcome::AddressFailed)),
+        "{:?}",
+        outcomes(&world)
+    );
+    let targets: Vec<String> =
+        world.record().targets.iter().map(|target| target.flow.peer.to_string()).collect();
+    assert_eq!(targets, ["198.51.100.1:5060", "198.51.100.2:5060", "198.51.100.9:5060"]);
+    world.receive(target(1), response(&first, 100, ""));
+}
+
+#[test]
+fn other_failures_skip_directly_to_the_next_trunk() {
+    let mut world = world(two_addresses(), None);
+    world.receive(caller(), invite_to("1", "+49", SDP));
+    let first = world.expect_sent("INVITE > target0").message();
+    world.receive(target(0), response(&first, 500, ""));
+    assert_eq!(world.sent()[1].summary(), "INVITE > 198.51.100.9:5060");
+    assert!(!outcomes(&world).iter().any(|(_, result)| *result == InviteOutcome::AddressFailed));
+}
+
+#[test]
+fn a_recently_failed_address_is_tried_last() {
+    let mut world = world(two_addresses(), None);
+    let view = TrunksView { avoid: [target(0)].into(), ..TrunksView::default() };
+    world.input(Input::Trunks(Arc::new(view)));
+    world.receive(caller(), invite_to("1", "+49", SDP));
+    world.expect_sent("INVITE > target1");
+}
+
+#[test]
+fn a_trunk_whose_name_does_not_resolve_is_skipped() {
+    let mut world = world(FakeDns::default(), None);
+    world.receive(caller(), invite_to("1", "+49", SDP));
+    world.expect_sent("INVITE > 198.51.100.9:5060");
+}
+
+#[test]
+fn calls_through_a_proxy_keep_their_request_uri_and_have_a_route() {
+    let proxy = TrunkProxy {
+        address: TrunkAddress::Name(locate_request("proxy.test:5070")),
+        transport: Transport::Udp,
+    };
+    let names = FakeDns([(locate_request("proxy.test:5070"), location(&[target(0)]))].into());
+    let mut world = world(names, Some(proxy));
+    world.receive(caller(), invite_to("1", "+49", SDP));
+    let invite = world.expect_sent("INVITE > target0").message();
+    assert_eq!(invite.request_uri(), Some("sip:+49@carrier.test"));
+    assert_eq!(invite.routes(), ["<sip:proxy.test:5070;lr>"]);
+}
+
+#[test]
+fn a_call_from_a_resolved_address_is_attributed_to_its_trunk() {
+    let mut world = world(two_addresses(), None);
+    world.receive(target(1), invite_to("1", "+49", SDP));
+    assert_eq!(world.record().admission.trunk.as_str(), "named");
+}
