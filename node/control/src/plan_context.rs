@@ -8,9 +8,9 @@ use holdline_config::Config;
 use holdline_deck::RateTable;
 use holdline_model::access::ApiToken;
 use holdline_model::deck::RatesId;
-use holdline_model::{CdrCutoff, Millis, Name};
+use holdline_model::{CdrCutoff, Millis, Name, Rejection};
 use holdline_storage::StateReader;
-use holdline_switch::rate_cache::RateCache;
+use holdline_switch::rate_cache::{RateCache, RatesError};
 
 /// Reads the local replica.
 pub(crate) struct ReplicaContext {
@@ -52,7 +52,7 @@ impl PlanContext for ReplicaContext {
     }
 
     fn rates(&self, id: RatesId) -> Result<Arc<RateTable>, ClusterApiError> {
-        Ok(self.rates.table(id)?)
+        self.rates.table(id).map_err(rates_error)
     }
 
     fn cdrs_older_than(&self, age_ms: u64, limit: usize) -> Result<usize, ClusterApiError> {
@@ -62,3 +62,13 @@ impl PlanContext for ReplicaContext {
 }
 
 const USERS_PER_READ: usize = 1_000;
+
+/// Converts a failure to load a rate table. A corrupt table counts as not stored.
+pub(crate) fn rates_error(error: RatesError) -> ClusterApiError {
+    match error {
+        RatesError::Missing(id) | RatesError::Corrupt(id, _) => {
+            ClusterApiError::Rejected(Rejection::UnknownRates(id))
+        }
+        RatesError::State(error) => error.into(),
+    }
+}

@@ -58,7 +58,7 @@ impl CatchUp {
 
 /// Waits until this node has applied everything that is committed now. Returns false on failure or
 /// timeout.
-pub async fn caught_up(raft: &RaftHandle, within: Duration) -> bool {
+pub(crate) async fn caught_up(raft: &RaftHandle, within: Duration) -> bool {
     let is_current = raft.linearize(within).await.is_ok();
     let outcome = if is_current { "ok" } else { "failed" };
     holdline_metrics::read_barriers_total(outcome).increment(1);

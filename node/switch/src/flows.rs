@@ -35,7 +35,7 @@ pub(crate) enum KnownFlow {
 
 impl FlowLookup {
     /// Looks for another flow to the device that a request is addressed to.
-    pub fn find(&self, message: &Message, flow: Flow) -> KnownFlow {
+    pub(crate) fn find(&self, message: &Message, flow: Flow) -> KnownFlow {
         if !is_to_a_device(message) || !flow.transport.is_reliable() {
             return KnownFlow::NoDevice;
         }

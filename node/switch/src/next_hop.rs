@@ -14,7 +14,7 @@ use holdline_model::{Flow, Transport};
 use holdline_sip::message::{Address, Message, Method, Uri};
 
 /// Returns the address to connect to in place of the lost connection.
-pub fn find(message: &Message, flow: Flow) -> SocketAddr {
+pub(crate) fn find(message: &Message, flow: Flow) -> SocketAddr {
     let (ip, default) = (flow.peer.ip(), flow.transport.default_port());
     if !message.is_request() {
         return SocketAddr::new(ip, message.top_via().port.unwrap_or(default));
@@ -39,7 +39,7 @@ pub fn find(message: &Message, flow: Flow) -> SocketAddr {
 
 /// Returns the host in a request's first Route or its Request-URI, without brackets. Returns `None`
 /// for a response.
-pub fn host(message: &Message) -> Option<String> {
+pub(crate) fn host(message: &Message) -> Option<String> {
     if !message.is_request() {
         return None;
     }

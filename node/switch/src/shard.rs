@@ -79,7 +79,7 @@ pub struct ShardParts {
     pub clock: Clock,
     pub protection: Arc<Protection>,
     /// Measures how long inputs wait.
-    pub watch: QueueWatch,
+    pub(crate) watch: QueueWatch,
     /// Publishes the number of active calls.
     pub calls: Arc<AtomicUsize>,
     /// The active configuration.

@@ -76,12 +76,12 @@ impl TrunkCertificates {
 
 impl TlsPeers {
     /// Switches to the settings of a new configuration version.
-    pub fn replace(&self, certificates: TrunkCertificates) {
+    pub(crate) fn replace(&self, certificates: TrunkCertificates) {
         self.0.store(Arc::new(certificates));
     }
 
     /// Returns the TLS settings for sending a message to `ip`.
-    pub fn find(&self, message: &Message, ip: IpAddr) -> TlsPeer {
+    pub(crate) fn find(&self, message: &Message, ip: IpAddr) -> TlsPeer {
         let host = next_hop::host(message);
         let all = self.0.load();
         let known = host.as_ref().and_then(|host| all.by_host.get(&host.to_ascii_lowercase()));

@@ -50,7 +50,7 @@ pub struct TrunkSender(mpsc::Sender<ToTrunks>);
 #[derive(Debug)]
 pub struct TrunkChannels {
     pub sender: TrunkSender,
-    pub inbox: mpsc::Receiver<ToTrunks>,
+    pub(crate) inbox: mpsc::Receiver<ToTrunks>,
     pub view: watch::Receiver<Arc<TrunksView>>,
     pub publish: watch::Sender<Arc<TrunksView>>,
 }
@@ -61,7 +61,7 @@ pub struct TrunkMonitor {
     pub me: NodeId,
     pub pop: Name,
     pub trunks: Trunks,
-    pub inbox: mpsc::Receiver<ToTrunks>,
+    pub(crate) inbox: mpsc::Receiver<ToTrunks>,
     /// Each shard's number of calls per trunk.
     pub calls: Vec<watch::Receiver<BTreeMap<Name, u64>>>,
     pub publish: watch::Sender<Arc<TrunksView>>,
@@ -86,7 +86,7 @@ impl TrunkChannels {
 }
 
 impl TrunkSender {
-    pub fn send(&self, what: ToTrunks) {
+    pub(crate) fn send(&self, what: ToTrunks) {
         if self.0.try_send(what).is_err() {
             holdline_metrics::trunk_events_dropped_total().increment(1);
         }

@@ -28,7 +28,7 @@ pub(crate) const SHARED_NAME: &str = "kin.holdline";
 
 /// Returns a node's certificate, signed by the active key's CA, and trusts the CAs of all accepted
 /// keys.
-pub fn identity(
+pub(crate) fn identity(
     ring: &ClusterKeys,
     cluster: NameHash,
     node: NodeId,

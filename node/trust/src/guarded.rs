@@ -14,7 +14,7 @@ use super::Revocations;
 
 /// A connection to or from another node.
 #[derive(Debug)]
-pub(crate) struct GuardedConnection<S> {
+pub struct GuardedConnection<S> {
     stream: S,
     /// The node that the peer's certificate names.
     peer: NodeId,

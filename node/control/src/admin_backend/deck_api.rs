@@ -11,11 +11,12 @@ use holdline_admin::cluster_api::{
 use holdline_config::{DeckConfig, SharedConfig};
 use holdline_deck::ImportError;
 use holdline_model::deck::{CHUNK_BYTES, DeckCommand, RatesChunk, RatesId, StoredRates};
-use holdline_model::{Command, Name, Rejection};
+use holdline_model::{Command, Name};
 use holdline_routing::Routing;
-use holdline_switch::rate_cache::{RatesError, by_trunk};
+use holdline_switch::rate_cache::by_trunk;
 
 use super::api::NodeApi;
+use crate::plan_context::rates_error;
 
 #[async_trait]
 impl DeckApi for NodeApi {
@@ -78,8 +79,9 @@ impl NodeApi {
     ) -> Result<Routing, ClusterApiError> {
         let cache = Arc::clone(&self.config.borrow().rates);
         self.read(move |_| {
-            let decks = by_trunk(&shared.decks, &cache.of_decks(&shared.decks)?);
-            Ok::<_, RatesError>(shared.routing().unwrap_or_default().with_decks(decks))
+            let tables = cache.of_decks(&shared.decks).map_err(rates_error)?;
+            let decks = by_trunk(&shared.decks, &tables);
+            Ok::<_, ClusterApiError>(shared.routing().unwrap_or_default().with_decks(decks))
         })
         .await
     }
@@ -111,17 +113,6 @@ impl NodeApi {
 
     fn newest_version(&self) -> u64 {
         self.state.config().map_or(0, |config| config.version)
-    }
-}
-
-impl From<RatesError> for ClusterApiError {
-    fn from(error: RatesError) -> Self {
-        match error {
-            RatesError::Missing(id) | RatesError::Corrupt(id, _) => {
-                Self::Rejected(Rejection::UnknownRates(id))
-            }
-            RatesError::State(error) => error.into(),
-        }
     }
 }
 

@@ -23,7 +23,7 @@ use crate::clock::Clock;
 
 /// The leased tokens of this node.
 #[derive(Debug)]
-pub(crate) struct Allowances {
+pub struct Allowances {
     clock: Clock,
     limits: ArcSwap<LeasedLimits>,
     /// The tokens of every class seen so far, up to [`MAX_CLASSES`].
@@ -93,7 +93,7 @@ impl Allowances {
     }
 
     /// Returns the lease status of each class for which tokens were ever granted or requested.
-    pub(crate) fn status(&self) -> Vec<LeaseStatus> {
+    pub fn status(&self) -> Vec<LeaseStatus> {
         let now_ns = self.clock.elapsed_ns();
         let limits = self.limits.load();
         let lease = limits.classes.iter().map(|class| LeaseStatus {
@@ -106,7 +106,7 @@ impl Allowances {
     }
 
     /// Spends the cost of a request from one class in each tree.
-    pub(crate) fn take(&self, request: &LimitRequest<'_>, again: bool) -> Allowed {
+    pub fn take(&self, request: &LimitRequest<'_>, again: bool) -> Allowed {
         let limits = self.limits.load();
         let Some(plan) = &limits.plan else { return Allowed::Pass };
         let cost = plan.cost(request.operation);

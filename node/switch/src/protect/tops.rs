@@ -14,7 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 /// This node's counters.
 #[derive(Debug)]
-pub(crate) struct TopTalkers {
+pub struct TopTalkers {
     sources: Mutex<HeavyHitters<IpAddr>>,
     /// Tenants, callers and destinations, in that order.
     calls: Mutex<[HeavyHitters<Box<str>>; 3]>,
@@ -51,7 +51,7 @@ impl TopTalkers {
     }
 
     /// Returns this node's top talkers.
-    pub(crate) fn local(&self, dimension: TopDimension, now_ns: u64, limit: usize) -> TopList {
+    pub fn local(&self, dimension: TopDimension, now_ns: u64, limit: usize) -> TopList {
         let at = match dimension {
             TopDimension::Sources => {
                 let mut top = self.sources.lock();
@@ -66,7 +66,7 @@ impl TopTalkers {
     }
 
     /// Returns the top talkers of this node merged with those gossiped by other nodes.
-    pub(crate) fn merged(
+    pub fn merged(
         &self,
         dimension: TopDimension,
         now_ns: u64,

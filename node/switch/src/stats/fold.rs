@@ -140,7 +140,7 @@ impl CdrFold {
 
 /// The rollups on this node's disk: one tier per resolution, and one for the checkpoint.
 #[derive(Debug)]
-pub(crate) struct DiskRollups(RollupTable);
+pub struct DiskRollups(RollupTable);
 
 impl RollupStore for DiskRollups {
     type Error = StateError;

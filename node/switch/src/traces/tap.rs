@@ -91,7 +91,7 @@ impl TraceTap {
         self.observe(now, || Observation::Sent(flow, bytes.clone()));
     }
 
-    pub fn proposed(&mut self, now: Millis, command: &CallCommand) -> TappedProposal {
+    pub(crate) fn proposed(&mut self, now: Millis, command: &CallCommand) -> TappedProposal {
         let (call, mut trunk) = (command.call, None);
         if let CallChange::Admit(admit) = &command.change {
             self.observe(now, || Observation::Began(Box::new(AdmittedCall::new(call, admit))));
@@ -100,7 +100,13 @@ impl TraceTap {
         TappedProposal { call, change: name_of(&command.change), trunk }
     }
 
-    pub fn decided(&mut self, now: Millis, proposal: TappedProposal, reply: &Reply, took_ns: u64) {
+    pub(crate) fn decided(
+        &mut self,
+        now: Millis,
+        proposal: TappedProposal,
+        reply: &Reply,
+        took_ns: u64,
+    ) {
         let TappedProposal { call, change, trunk } = proposal;
         match reply {
             Reply::Limited(LimitRejection { class, status, .. }) if trunk.is_some() => {
