@@ -46,7 +46,9 @@ impl OwnedSlots {
             changes.push(SlotChange::Lost { slot: *slot });
         }
         for (slot, record) in &ours {
-            if self.slots.get(slot) != Some(&record.epoch) {
+            let served = self.slots.get(slot);
+            debug_assert!(served <= Some(&record.epoch), "the epoch of slot {slot} decreased");
+            if served != Some(&record.epoch) {
                 let reason = record.history.last().map_or(TransferReason::Formed, |s| s.reason);
                 changes.push(SlotChange::Gained { slot: *slot, epoch: record.epoch, reason });
             }

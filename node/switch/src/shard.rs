@@ -377,6 +377,7 @@ impl Shard {
             ToShard::Expect(slots) => self.expected.expect(slots),
             ToShard::Listeners(listeners) => self.parts.engine.set_listeners(listeners),
             ToShard::Gained { slot, epoch, calls, seen } => {
+                debug_assert!(calls.iter().all(|record| record.call.slot == slot), "slot {slot}");
                 let count = calls.len();
                 self.feed(now, Input::Gained { slot, epoch, calls });
                 let took = self.parts.clock.monotonic().saturating_duration_since(seen);
@@ -528,6 +529,7 @@ impl Shard {
     }
 
     fn send(&mut self, flow: Flow, bytes: Bytes) {
+        debug_assert!(!self.suspended, "a shard without a lease sends nothing");
         if !is_rejection(&bytes) {
             self.parts.lookups.sender_accepted();
         }
@@ -542,6 +544,7 @@ impl Shard {
     }
 
     fn propose(&mut self, now: Millis, command: &Command, proposed: ProposedFor) {
+        debug_assert!(!self.suspended, "a shard without a lease proposes nothing");
         self.last_token += 1;
         let token = self.last_token;
         let reply_to = ReplyTo { token, to: self.decided_to.clone() };

@@ -6,7 +6,7 @@ use holdline_model::{
     TransferReason, limits,
 };
 
-use crate::transfer_slots::assign_owner;
+use crate::transfer_slots::{assert_slots, assign_owner};
 use crate::{Action, ApplyOutcome};
 
 pub(crate) fn apply<S: State>(
@@ -39,6 +39,7 @@ pub(crate) fn apply<S: State>(
         actions.push(assign_owner(&mut record, *preferred_owner, TransferReason::Formed, form.at));
         state.put_slot(&record)?;
     }
+    assert_slots(state)?;
     Ok(Ok(Reply::Done))
 }
 

@@ -14,6 +14,7 @@
 //! - A duplicate command (same call, same step) changes nothing and gets the original reply.
 //! - A proposal takes effect at most once, however late a copy arrives ([`apply_proposal`]).
 //! - The command that ends a call writes its CDR, and no other command writes one.
+//! - Each change of a slot's owner starts the next epoch, and a removed node owns no slot.
 
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 

@@ -4,7 +4,7 @@
 use holdline_limit::LimitState;
 use holdline_model::{NodeRecord, NodeUp, Rejection, Reply, TransferReason};
 
-use crate::transfer_slots::assign_owner;
+use crate::transfer_slots::{assert_slots, assign_owner};
 use crate::{Action, ApplyOutcome, outage};
 
 pub(crate) fn apply<S: LimitState>(
@@ -53,5 +53,6 @@ pub(crate) fn apply<S: LimitState>(
     if !owned.is_empty() {
         outage::restarted(state, owned, up.at, actions)?;
     }
+    assert_slots(state)?;
     Ok(Ok(Reply::Done))
 }

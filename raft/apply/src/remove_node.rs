@@ -5,6 +5,7 @@ use holdline_model::{
     MemberState, NodeId, NodeRecord, Rejection, Removal, RemoveNode, Reply, RosterEntry, State,
 };
 
+use crate::transfer_slots::assert_slots;
 use crate::{Action, ApplyOutcome, LogPosition};
 
 pub(crate) fn apply<S: State>(
@@ -54,6 +55,7 @@ pub(crate) fn apply<S: State>(
         state.put_node(&record)?;
     }
     actions.push(Action::NodeChanged(node));
+    assert_slots(state)?;
     Ok(Ok(Reply::At(position.index)))
 }
 

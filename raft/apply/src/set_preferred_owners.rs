@@ -3,6 +3,7 @@
 
 use holdline_model::{Rejection, Reply, SetPreferredOwners, State, limits};
 
+use crate::transfer_slots::assert_slots;
 use crate::{Action, ApplyOutcome};
 
 pub(crate) fn apply<S: State>(
@@ -31,5 +32,6 @@ pub(crate) fn apply<S: State>(
     if moved > 0 {
         actions.push(Action::PreferredOwnersChanged);
     }
+    assert_slots(state)?;
     Ok(Ok(Reply::Count(moved)))
 }

@@ -3,8 +3,8 @@
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    Epoch, Millis, NodeId, OwnerSpan, Rejection, Reply, SlotRecord, TransferReason, TransferSlots,
-    limits, mutant,
+    Epoch, Millis, NodeId, OwnerSpan, Rejection, Reply, SlotRecord, State, TransferReason,
+    TransferSlots, limits, mutant,
 };
 
 use crate::{Action, ApplyOutcome, outage};
@@ -41,6 +41,7 @@ pub(crate) fn apply<S: LimitState>(
         // Only the mutant gets here, and it ignores the result.
         let _filled = state.limits(|table| table.reset(None))?;
     }
+    assert_slots(state)?;
     Ok(Ok(Reply::Count(moved)))
 }
 
@@ -59,4 +60,22 @@ pub(crate) fn assign_owner(
     }
     slot.history.push(OwnerSpan { node: to, epoch: slot.epoch, since: at, reason });
     Action::SlotMoved { slot: slot.slot, from, to, epoch: slot.epoch, reason }
+}
+
+/// Asserts the invariants of the slot table. Every command that changes a slot ends with this.
+pub(crate) fn assert_slots<S: State>(state: &mut S) -> Result<(), S::Error> {
+    if !cfg!(debug_assertions) {
+        return Ok(());
+    }
+    let nodes = state.nodes()?;
+    let is_removed = |node| nodes.iter().any(|it| it.node == node && it.removed.is_some());
+    for slot in state.slots()? {
+        let history = &slot.history;
+        let latest = history.last().map(|span| (span.node, span.epoch));
+        debug_assert_eq!(latest, Some((slot.owner, slot.epoch)), "{slot:?}");
+        debug_assert!(history.is_sorted_by(|a, b| a.epoch.next() == b.epoch), "{slot:?}");
+        debug_assert!(history.len() <= limits::SLOT_HISTORY, "{slot:?}");
+        debug_assert!(!is_removed(slot.owner) && !is_removed(slot.preferred_owner), "{slot:?}");
+    }
+    Ok(())
 }

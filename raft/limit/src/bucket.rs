@@ -28,6 +28,7 @@ pub struct Bucket {
 impl Bucket {
     /// Adds the tokens that have accrued up to `now_ms`.
     pub const fn refill(&mut self, now_ms: u64, shape: BucketShape) {
+        debug_assert!(self.at_ms <= now_ms, "the limit clock went backward");
         let passed = now_ms.saturating_sub(self.at_ms);
         self.missing = self.missing.saturating_sub(shape.rate.saturating_mul(passed));
         self.at_ms = now_ms;

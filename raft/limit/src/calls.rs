@@ -28,7 +28,7 @@ pub struct ActiveCall {
     pub trunk_out: Option<Name>,
     source: IpAddr,
     caller: Box<str>,
-    /// The dialled number.
+    /// The dialed number.
     pub called: Box<str>,
     /// The name of the route, or its prefix if it has no name.
     pub route: Option<Name>,
@@ -78,7 +78,7 @@ pub(crate) fn trunk_of(record: &CallRecord, attempt: u16) -> Option<Name> {
 /// The set of active calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ActiveCalls {
-    up: BTreeMap<CallId, ActiveCall>,
+    active: BTreeMap<CallId, ActiveCall>,
     /// Number of calls by limit index and key. Counts of zero are removed.
     counts: BTreeMap<(usize, Box<str>), u32>,
     /// Calls are counted under the latest names of their trunks. Recount after changing this.
@@ -87,19 +87,19 @@ pub(crate) struct ActiveCalls {
 
 impl ActiveCalls {
     pub(crate) fn len(&self) -> usize {
-        self.up.len()
+        self.active.len()
     }
 
     /// Adds a call, or updates it after it has moved to another outbound trunk.
-    pub(crate) fn insert(&mut self, plan: &LimitPlan, call: CallId, up: ActiveCall) {
+    pub(crate) fn insert(&mut self, plan: &LimitPlan, call: CallId, tracked: ActiveCall) {
         self.remove(plan, call);
-        self.count(plan, &up, true);
-        self.up.insert(call, up);
+        self.count(plan, &tracked, true);
+        self.active.insert(call, tracked);
     }
 
     pub(crate) fn update_attempts(&mut self, record: &CallRecord) {
-        if let Some(up) = self.up.get_mut(&record.call) {
-            up.attempts.clone_from(&record.attempts);
+        if let Some(tracked) = self.active.get_mut(&record.call) {
+            tracked.attempts.clone_from(&record.attempts);
         }
     }
 
@@ -107,24 +107,29 @@ impl ActiveCalls {
         &self,
         call: Option<CallId>,
     ) -> impl Iterator<Item = (&CallId, &ActiveCall)> {
-        self.up.range((call.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
+        self.active.range((call.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
     }
 
     /// Removes a call that has ended. Unknown calls are ignored.
     pub(crate) fn remove(&mut self, plan: &LimitPlan, call: CallId) {
-        if let Some(up) = self.up.remove(&call) {
-            self.count(plan, &up, false);
+        if let Some(tracked) = self.active.remove(&call) {
+            self.count(plan, &tracked, false);
         }
+        debug_assert!(
+            !self.active.is_empty() || self.counts.is_empty(),
+            "leaked: {:?}",
+            self.counts
+        );
     }
 
     /// Recomputes all counts after the limits have changed.
     pub(crate) fn recount(&mut self, plan: &LimitPlan) {
         self.counts.clear();
-        let up = std::mem::take(&mut self.up);
-        for call in up.values() {
+        let active = std::mem::take(&mut self.active);
+        for call in active.values() {
             self.count(plan, call, true);
         }
-        self.up = up;
+        self.active = active;
     }
 
     /// Returns a rejection if this call would exceed a limit. A call that is already active does
@@ -136,11 +141,12 @@ impl ActiveCalls {
         request: &LimitRequest<'_>,
         trunk_out: Option<&str>,
     ) -> Option<LimitRejection> {
-        let counted = self.up.get(&call);
+        let counted = self.active.get(&call);
         for (at, concurrent) in plan.concurrent.iter().enumerate() {
             let Some(value) = self.value_in(concurrent, request, trunk_out) else { continue };
-            let before = counted
-                .and_then(|up| self.value_in(concurrent, &up.request(), up.trunk_out.as_deref()));
+            let before = counted.and_then(|tracked| {
+                self.value_in(concurrent, &tracked.request(), tracked.trunk_out.as_deref())
+            });
             if before.as_deref() == Some(&*value) {
                 continue;
             }
@@ -163,15 +169,21 @@ impl ActiveCalls {
         of_limit.map(|((_, value), count)| (&**value, *count))
     }
 
-    fn count(&mut self, plan: &LimitPlan, up: &ActiveCall, more: bool) {
+    fn count(&mut self, plan: &LimitPlan, tracked: &ActiveCall, is_added: bool) {
         for (at, concurrent) in plan.concurrent.iter().enumerate() {
-            let Some(value) = self.value_in(concurrent, &up.request(), up.trunk_out.as_deref())
+            let Some(value) =
+                self.value_in(concurrent, &tracked.request(), tracked.trunk_out.as_deref())
             else {
                 continue;
             };
             let key = (at, value);
             let count = self.counts.get(&key).copied().unwrap_or(0);
-            let count = if more { count.saturating_add(1) } else { count.saturating_sub(1) };
+            debug_assert!(
+                is_added || count > 0,
+                "limit {} never counted this call",
+                concurrent.name
+            );
+            let count = if is_added { count.saturating_add(1) } else { count.saturating_sub(1) };
             match count {
                 0 => self.counts.remove(&key),
                 count => self.counts.insert(key, count),

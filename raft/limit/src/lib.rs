@@ -33,6 +33,8 @@
 //!   and a tree at most its root's rate × time + burst. Configured debts add to both bounds.
 //! - A class with enough demand gets its assured rate, regardless of other classes.
 //! - A rejected request consumes no tokens.
+//! - A call starts to count against a concurrent call limit only while that limit has capacity.
+//! - The leased part of each bucket equals what the leases hold, and does not refill.
 
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 

@@ -84,6 +84,7 @@ impl PerKeyBuckets {
         now_ms: u64,
         max_checks: usize,
     ) -> Vec<BucketKey> {
+        debug_assert_eq!(self.eviction_checks.len(), self.buckets.len(), "one check per bucket");
         let mut changed = Vec::new();
         for _ in 0..max_checks {
             if self.eviction_checks.first().is_none_or(|(at, _)| *at > now_ms) {

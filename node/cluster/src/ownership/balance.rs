@@ -51,6 +51,8 @@ pub fn balance(
         }
     }
     moves.sort_unstable_by_key(|step| step.slot);
+    // A second move of one slot would expect a preferred owner that the first has replaced.
+    debug_assert!(moves.is_sorted_by(|a, b| a.slot < b.slot), "a slot moves twice: {moves:?}");
     moves
 }
 

@@ -71,7 +71,15 @@ pub fn plan(
     let mut transfers: BTreeMap<MoveCause, Vec<SlotMove>> = BTreeMap::new();
     for ((cause, preferred_owner), group) in groups {
         let Some(to) = planner.target(cause, preferred_owner) else { continue };
+        debug_assert_eq!(planner.presence(to), Presence::Alive, "node {to} would gain slots");
         for record in group {
+            debug_assert_ne!(record.owner, to, "slot {} would move to its owner", record.slot);
+            debug_assert_ne!(
+                planner.presence(record.owner),
+                Presence::Suspect,
+                "the owner of slot {} may still hold its lease",
+                record.slot
+            );
             planner.count(record, to);
             let step = SlotMove { slot: record.slot, expected: record.epoch, to };
             transfers.entry(cause).or_default().push(step);
@@ -119,6 +127,10 @@ impl<'a> Planner<'a> {
         let voters = || self.nodes.values().filter(|state| state.voter);
         let alive = voters().filter(|state| state.verdict == Presence::Alive).count();
         alive * 2 > voters().count()
+    }
+
+    fn presence(&self, node: NodeId) -> Presence {
+        self.nodes.get(&node).map_or(Presence::Dead, |state| state.verdict)
     }
 
     /// Returns the reason why a slot should move, if any.

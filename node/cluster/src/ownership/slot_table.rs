@@ -82,7 +82,14 @@ impl SlotTable {
                 }
             }
         }
-        Self { inner: Arc::new(inner) }
+        let table = Self { inner: Arc::new(inner) };
+        debug_assert!(
+            table.inner.addresses.iter().all(|(holder, addresses)| {
+                addresses.iter().all(|addr| table.holder_of(*addr) == Some(*holder))
+            }),
+            "a node would bind an address that belongs to another node: {table:?}"
+        );
+        table
     }
 
     /// Returns the ownership of `slot`, or `None` if there is no such slot.

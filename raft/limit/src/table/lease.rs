@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use holdline_model::Rejection;
 use holdline_model::limit::{LeaseTokens, LimitConfigError, TokenGrant, Tokens};
+use holdline_model::{Name, Rejection};
 
 use super::LimitTable;
 use crate::change::LimitRecord;
@@ -46,6 +46,7 @@ impl LimitTable {
         lease.until_ms = now_ms.saturating_add(plan.lease_ms.saturating_mul(EXPIRY_FACTOR));
         self.leases.insert(key.clone(), lease);
         self.dirty.extend([LimitRecord::Levels, LimitRecord::Lease(key)]);
+        self.assert_leases();
         Ok(self.grant(granted, command.want, at))
     }
 
@@ -58,7 +59,7 @@ impl LimitTable {
             let amount = step.min(want.0 - granted);
             match self.levels.find_tokens(&plan, class, amount, now_ms) {
                 Ok(sources) if is_available_now(&sources) => {
-                    self.levels.draw(&sources);
+                    self.levels.draw(&plan, &sources);
                     lease.add(&plan, &mut self.levels, &sources);
                     granted += amount;
                 }
@@ -77,6 +78,25 @@ impl LimitTable {
             valid_ms: self.plan.lease_ms,
             retry_after_ms: if missing == 0 { 0 } else { crate::tree::retry_ms(missing, rate) },
             version: self.settings.version,
+        }
+    }
+
+    /// Asserts that the leased part of each bucket and ceiling is what the leases hold, and that it
+    /// has not been refilled.
+    pub(super) fn assert_leases(&self) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        for (at, class) in self.plan.classes.iter().enumerate() {
+            let held = |parts: fn(&TokenLease) -> &[(Name, u64)]| -> u64 {
+                let parts = self.leases.values().flat_map(parts);
+                parts.filter(|(name, _)| *name == class.name).map(|(_, part)| part).sum()
+            };
+            let (name, level) = (&class.name, self.levels.level(at));
+            debug_assert_eq!(level.leased, held(|lease| &lease.buckets), "bucket of {name}");
+            debug_assert_eq!(level.ceiling_leased, held(|lease| &lease.ceilings), "{name}");
+            debug_assert!(level.leased <= level.missing, "{name}: {level:?}");
+            debug_assert!(level.ceiling_leased <= level.ceiling_missing, "{name}: {level:?}");
         }
     }
 

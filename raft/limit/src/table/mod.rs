@@ -95,6 +95,7 @@ impl LimitTable {
         self.advance(node, stamp);
         self.expire_leases();
         self.evict(TICK_EVICTION_CHECKS);
+        self.assert_leases();
     }
 
     /// Handles the restart of a node. Tokens leased by its previous incarnation count as spent.
@@ -125,6 +126,7 @@ impl LimitTable {
         let version = self.settings.version + 1;
         self.settings = Arc::new(LimitSettings { version, set_at: at, config: config.clone() });
         self.dirty.extend([LimitRecord::Settings, LimitRecord::Levels]);
+        self.assert_leases();
         Ok(())
     }
 
@@ -249,7 +251,14 @@ impl LimitTable {
     }
 
     /// Counts a call that was admitted or has moved to another outbound trunk.
+    /// [`LimitTable::admit`] or [`LimitTable::attempt`] must have allowed that.
     pub fn track_call(&mut self, record: &CallRecord) {
+        debug_assert_eq!(
+            self.attempt(record, record.attempt),
+            None,
+            "call {} exceeds a concurrent call limit",
+            record.call
+        );
         self.calls.insert(&self.plan, record.call, ActiveCall::new(record));
     }
 

@@ -6,6 +6,7 @@ use holdline_model::limit::LimitConfigError;
 use holdline_model::{CallRecord, Phase};
 
 use super::LimitTable;
+use crate::calls::ActiveCall;
 use crate::change::{LimitRecord, TableChange};
 use crate::plan::LimitPlan;
 
@@ -78,7 +79,8 @@ impl LimitTable {
     pub fn restore_call(&mut self, record: &CallRecord) {
         self.invites.insert(record);
         if record.phase != Phase::Finished {
-            self.track_call(record);
+            // The call may exceed a limit that was lowered after its admission.
+            self.calls.insert(&self.plan, record.call, ActiveCall::new(record));
         }
     }
 }

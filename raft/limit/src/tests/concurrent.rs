@@ -165,3 +165,14 @@ fn a_renamed_inbound_trunk_keeps_its_calls_and_its_bucket_and_a_renamed_limit_it
         assert!(!is_admitted(&world.admit(call, &admit)), "{after:?}");
     }
 }
+
+#[test]
+#[cfg(debug_assertions)]
+#[should_panic(expected = "exceeds a concurrent call limit")]
+fn counting_a_call_without_checking_the_limit_trips_an_assertion() {
+    let mut world = World::new(&limited(None, 1));
+    for _ in 0..2 {
+        let (call, admit) = world.invite(&["out"]);
+        world.table.track_call(&CallRecord::admitted(call, Step(1), Epoch(1), Millis(0), &admit));
+    }
+}

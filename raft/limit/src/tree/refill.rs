@@ -9,6 +9,7 @@ impl ClassLevels {
         if passed_ms == 0 || self.is_at_rest() {
             return;
         }
+        let deficit_before = cfg!(debug_assertions).then(|| self.deficit());
         let mut overflow = vec![0_u64; plan.classes.len()];
         // Children follow their parents in the plan, so the reverse order computes each overflow
         // before its parent needs it.
@@ -28,6 +29,16 @@ impl ClassLevels {
                 });
             }
         }
+        debug_assert!(
+            deficit_before
+                .is_some_and(|before| before - self.deficit() <= accrued(plan, passed_ms)),
+            "the buckets gained more tokens than the roots create in {passed_ms} ms"
+        );
+    }
+
+    /// Returns the total deficit of all buckets.
+    fn deficit(&self) -> u128 {
+        self.classes.iter().map(|level| u128::from(level.missing)).sum()
     }
 
     /// Adds `inflow` to a class's bucket. Returns the part that fits.
@@ -76,6 +87,12 @@ impl ClassLevels {
             }
         }
     }
+}
+
+/// Returns the tokens that all roots together create in `passed_ms`.
+fn accrued(plan: &LimitPlan, passed_ms: u64) -> u128 {
+    let roots = plan.classes.iter().filter(|class| class.parent.is_none());
+    roots.map(|root| u128::from(root.assured) * u128::from(passed_ms)).sum()
 }
 
 fn weight(plan: &LimitPlan, class: usize) -> u64 {

@@ -136,7 +136,7 @@ impl ClassLevels {
 
     /// Takes the tokens that [`ClassLevels::find_tokens`] has found, and counts the request.
     pub(crate) fn take(&mut self, plan: &LimitPlan, leaf: usize, sources: &TokenSources) {
-        self.draw(sources);
+        self.draw(plan, sources);
         for (at, _) in path_to_root(plan, leaf) {
             self.level_mut(at, |level| level.admitted += 1);
         }
@@ -146,15 +146,29 @@ impl ClassLevels {
     }
 
     /// Takes the tokens that [`ClassLevels::find_tokens`] has found, without counting a request.
-    pub(crate) fn draw(&mut self, sources: &TokenSources) {
+    pub(crate) fn draw(&mut self, plan: &LimitPlan, sources: &TokenSources) {
         for (at, part, child) in &sources.buckets {
             self.level_mut(*at, |level| level.missing += part);
+            debug_assert!(
+                sources.hold_ms > 0
+                    || plan.classes.get(*at).is_some_and(|class| {
+                        self.level(*at).missing <= class.size + class.debt
+                    }),
+                "class {at} is overdrawn beyond its debt by a request that is not delayed"
+            );
             if let Some(child) = child {
                 self.level_mut(*child, |level| level.reserved -= level.reserved.min(*part));
             }
         }
         for (at, part) in &sources.ceilings {
             self.level_mut(*at, |level| level.ceiling_missing += part);
+            debug_assert!(
+                plan.classes
+                    .get(*at)
+                    .and_then(|class| class.ceiling)
+                    .is_some_and(|ceiling| { self.level(*at).ceiling_missing <= ceiling.size }),
+                "class {at} borrowed beyond its ceiling"
+            );
         }
     }
 }
