@@ -92,8 +92,9 @@ impl Registrar {
     }
 
     fn is_in_progress(&self, request_hash: u128) -> bool {
+        let mut queued = self.waiting.keys().flat_map(|index| self.waiting.get(index));
         self.pending.values().any(|pending| pending.request_hash == request_hash)
-            || self.waiting.iter().any(|waiting| waiting.request_hash == request_hash)
+            || queued.any(|waiting| waiting.request_hash == request_hash)
     }
 
     fn was_refresh(&self, aor: &Aor, request: &ReceivedRequest) -> bool {
@@ -191,11 +192,11 @@ impl Registrar {
         if self.is_current() {
             return self.respond(now, &aor, request, outcome);
         }
-        if self.waiting.len() >= self.options.max_pending.get() {
+        let request_hash = hash_request(&request);
+        let committed = CommittedRegister { slot, request_hash, aor, request, outcome };
+        if self.waiting.push(self.last_index, committed).is_err() {
             return Output::QueueFull;
         }
-        let (index, request_hash) = (self.last_index, hash_request(&request));
-        self.waiting.push(CommittedRegister { index, slot, request_hash, aor, request, outcome });
         self.poll_at.get_or_insert(now.plus_ms(POLL_INTERVAL_MS));
         Output::Queued
     }
@@ -206,7 +207,7 @@ impl Registrar {
             return Vec::new();
         }
         let applied = self.directory.applied();
-        let ready: Vec<_> = self.waiting.extract_if(.., |queued| queued.index <= applied).collect();
+        let ready = self.waiting.take_if(|index, _| *index <= applied);
         self.poll_at = (!self.waiting.is_empty()).then(|| now.plus_ms(POLL_INTERVAL_MS));
         let respond = |it: CommittedRegister| self.respond(now, &it.aor, it.request, it.outcome);
         ready.into_iter().map(respond).collect()

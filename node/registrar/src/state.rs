@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use holdline_model::{Aor, Millis, Name, Register, Reply, SlotId};
+use holdline_model::{Aor, Millis, Name, Register, Reply, SlotId, WaitQueue, WaitReport};
 use holdline_sip::digest::{NonceKey, NonceReplays};
 use holdline_sip::message::{ReceivedRequest, Uri};
 
@@ -26,9 +26,8 @@ pub struct Registrar {
     /// REGISTERs that await their commit, by ticket. At most [`RegistrarOptions::max_pending`].
     pub(crate) pending: BTreeMap<u64, PendingRegister>,
     pub(crate) last_ticket: u64,
-    /// Committed REGISTERs whose 200 waits until this node has applied them. At most
-    /// [`RegistrarOptions::max_pending`].
-    pub(crate) waiting: Vec<CommittedRegister>,
+    /// Committed REGISTERs whose 200 waits until this node has applied them, by log index.
+    pub(crate) waiting: WaitQueue<u64, CommittedRegister>,
     /// When `waiting` is checked next.
     pub(crate) poll_at: Option<Millis>,
     /// The highest log index of a REGISTER that this engine committed.
@@ -51,7 +50,6 @@ pub(crate) struct PendingRegister {
 /// A REGISTER that is committed but not yet applied on this node.
 #[derive(Debug)]
 pub(crate) struct CommittedRegister {
-    pub(crate) index: u64,
     pub(crate) slot: SlotId,
     pub(crate) request_hash: u128,
     pub(crate) aor: Aor,
@@ -63,6 +61,7 @@ impl Registrar {
     /// Creates a registrar. `key` signs nonces and must be the same on all nodes.
     pub fn new(options: RegistrarOptions, key: NonceKey, directory: Arc<dyn Directory>) -> Self {
         let replays = NonceReplays::new(Millis::from(options.nonce_life).0, options.max_nonces);
+        let waiting = WaitQueue::new("registered", options.max_pending.get());
         Self {
             options,
             directory,
@@ -70,7 +69,7 @@ impl Registrar {
             replays,
             pending: BTreeMap::new(),
             last_ticket: 0,
-            waiting: Vec::new(),
+            waiting,
             poll_at: None,
             last_index: 0,
             refreshed: HashMap::new(),
@@ -78,7 +77,8 @@ impl Registrar {
         }
     }
 
-    /// Replaces the options. Existing bindings keep their lifetimes.
+    /// Replaces the options. Existing bindings keep their lifetimes, and the queue of responses
+    /// keeps its limit.
     pub fn set_options(&mut self, now: Millis, options: &RegistrarOptions) {
         self.replays.set_bounds(now, Millis::from(options.nonce_life).0, options.max_nonces);
         self.options.clone_from(options);
@@ -92,6 +92,11 @@ impl Registrar {
     /// Returns the number of responses that wait for their entry to be applied.
     pub const fn unapplied(&self) -> usize {
         self.waiting.len()
+    }
+
+    /// Returns what happened in the queue of those responses since the previous call.
+    pub const fn wait_report(&mut self) -> WaitReport {
+        self.waiting.report()
     }
 
     /// Returns when the waiting responses are checked next.
@@ -133,7 +138,7 @@ impl Registrar {
     /// Drops the REGISTERs of a lost slot. Their retransmissions reach the new owner.
     pub fn lost(&mut self, slot: SlotId) {
         self.pending.retain(|_, pending| pending.command.slot != slot);
-        self.waiting.retain(|waiting| waiting.slot != slot);
+        self.waiting.take_if(|_, waiting| waiting.slot == slot);
     }
 
     /// Handles the outcome of a commit while suspended. No response is sent, and the pending entry
