@@ -42,7 +42,7 @@ fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-fn secret(dir: &Path, name: &str, text: &str) -> String {
+pub(crate) fn secret(dir: &Path, name: &str, text: &str) -> String {
     use std::io::Write as _;
     let path = dir.join(name);
     let open = fs::File::options().create(true).truncate(true).write(true).mode(0o600).open(&path);

@@ -232,6 +232,67 @@ async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn log_spans_follow_a_call_and_an_api_request_in_both_formats() {
+    for format in ["text", "json"] {
+        let log_level = "info,holdline_switch=debug".into();
+        let options = ClusterOptions { nodes: 1, log_level, ..ClusterOptions::default() };
+        let mut stage = Stage::open_at(Site::claim(1).unwrap(), &options, 1).unwrap();
+        let file = stage.cluster.node(1).unwrap().config.clone();
+        let config = fs::read_to_string(&file).unwrap().replace("\"text\"", &format!("{format:?}"));
+        fs::write(&file, config).unwrap();
+        stage.cluster.start_all().await.unwrap();
+        let numbers = stage.bring_up(1, 1).await.unwrap();
+        let call = ladder(&stage.cluster, &numbers[0])["call"]["id"].as_str().unwrap().to_owned();
+        let admin = stage.cluster.admin(1);
+        admin.hang_up(&call).await.unwrap();
+        let key = crate::backup::secret(stage.cluster.dir(), "backup.key", &"07".repeat(32));
+        let copy = stage.cluster.dir().join("copy");
+        run_ok(stage.cluster.operator(&["snapshot", "save", "--key-file", &key]).arg(copy));
+
+        let slot = u16::from_str_radix(&call[..4], 16).unwrap();
+        let (slot, call) = (format!("slot={slot}"), format!("call={call}"));
+        let node = stage.cluster.node(1).unwrap();
+        let find = async |span: &[&str], event: &[&str]| {
+            let found = || find_line(&node.log_tail(9_999), span, event);
+            until(&format!("{format}: {event:?} in {span:?}"), async || found().is_some()).await;
+            found().unwrap()
+        };
+        find(&["node=1", &slot], &["received", "method=INVITE"]).await;
+        for event in [&["sending", "status=100"][..], &["proposing"], &["sending", "method=BYE"]] {
+            find(&["node=1", &slot, &call], event).await;
+        }
+        // The backend logs this event in a task of its own.
+        find(&["principal=root"], &["event=backup.started"]).await;
+        let request = ["method=DELETE", "route=/v1/calls/{id}", "principal=root"];
+        let span = find(&request, &["event=call.hung_up"]).await;
+        let id = span.iter().find_map(|field| field.strip_prefix("id=")).unwrap();
+        assert!(admin.request("GET", "/v1/audit").await.unwrap().body.contains(id), "{id}");
+        assert!(!node.log_tail(9_999).contains(&numbers[0]));
+        stage.cluster.pass().unwrap();
+    }
+}
+
+/// Returns the span of the first log line, in either format, whose span and event have these words.
+/// A field is the word `key=value`.
+fn find_line(log: &str, span: &[&str], event: &[&str]) -> Option<Vec<String>> {
+    let words = |text: &str| text.split(' ').map(|it| it.replace('"', "")).collect::<Vec<_>>();
+    let fields = |object: &Value| {
+        let fields = object.as_object()?.iter().map(|(key, value)| format!("{key}={value}"));
+        Some(words(&fields.collect::<Vec<_>>().join(" ").replace("message=", "")))
+    };
+    let parse = |line: &str| match serde_json::from_str::<Value>(line) {
+        Ok(mut json) => Some((fields(&json["span"].take())?, fields(&json)?)),
+        Err(_) => {
+            let (span, event) = line.split_once('{')?.1.split_once("}: ")?;
+            Some((words(span), words(event)))
+        }
+    };
+    let has = |words: &[String], all: &[&str]| all.iter().all(|it| words.iter().any(|w| w == it));
+    let found = log.lines().filter_map(parse).find(|it| has(&it.0, span) && has(&it.1, event));
+    found.map(|(span, _)| span)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follow_streams_a_call_and_trace_settings_apply_immediately() {
     let mut stage = one_node(Site::claim(1).unwrap(), String::new()).await;
     let mut follow =

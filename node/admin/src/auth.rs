@@ -25,7 +25,7 @@ pub use caller::Caller;
 
 use super::problem::kind::{HttpsRequired, Unauthorized, Unavailable};
 use super::view::time;
-use super::{AdminOptions, ClusterApi, Problem, routes, token};
+use super::{AdminOptions, ClusterApi, Problem, request_span, routes, token};
 use rights::{AuditRule, Right};
 
 /// The security of a client's connection. The server adds it to each request's extensions.
@@ -80,6 +80,7 @@ pub(super) async fn check(
             return audit::reject(api, audit::event(api, &request, None), problem).await;
         }
     };
+    request_span::record_principal(&caller.name);
     // Only an authenticated client is protected from eviction when connections run out.
     if let Some(permit) = request.extensions().get::<Arc<ConnectionPermit>>() {
         permit.mark_trusted();

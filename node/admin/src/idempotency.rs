@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use holdline_model::access::{AccessCommand, AttemptState, IdempotencyRecord, Sha256Hash};
 use sha2::{Digest as _, Sha256};
 use tokio_util::task::TaskTracker;
+use tracing::Instrument as _;
 
 use super::cluster_api::ClusterApiError;
 use super::consistency::catch_up;
@@ -57,7 +58,7 @@ pub(super) async fn check(
     // Run in a separate task, so that the request completes even if the client disconnects. Its
     // retry then finds the response.
     let work = tokio::time::timeout(within, once(options, key, claim, request, next));
-    match TaskTracker::new().spawn(work).await {
+    match TaskTracker::new().spawn(work.in_current_span()).await {
         Ok(Ok(response)) => response,
         Ok(Err(_)) | Err(_) => Err(ClusterApiError::Undecided.into()),
     }

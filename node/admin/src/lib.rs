@@ -26,6 +26,7 @@ mod params;
 mod placement;
 mod problem;
 mod readiness;
+mod request_span;
 mod routes;
 mod server;
 #[cfg(test)]

@@ -4,14 +4,14 @@ use std::sync::LazyLock;
 
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::middleware::{from_fn, from_fn_with_state};
-use axum::response::Response;
-use axum::{Extension, Router, middleware::Next};
+use axum::{Extension, Router};
 
 use super::guard::AdminGuard;
 use super::params::shortened;
 use super::problem::kind::{MethodNotAllowed, NotFound};
 use super::{
-    AdminOptions, Problem, auth, consistency, guard, handler, idempotency, metered, version,
+    AdminOptions, Problem, auth, consistency, guard, handler, idempotency, metered, request_span,
+    version,
 };
 
 /// Returns the admin API as a service.
@@ -42,15 +42,8 @@ pub fn router(options: AdminOptions) -> Router {
         .layer(Extension(handler::snapshot::Backups::default()))
         .layer(from_fn_with_state(version::DEPRECATED, version::add_headers))
         .layer(from_fn_with_state(options.clone(), auth::check))
-        .layer(from_fn(count))
+        .layer(from_fn(request_span::run))
         .with_state(options)
-}
-
-async fn count(request: Request, next: Next) -> Response {
-    let response = next.run(request).await;
-    let class = format!("{}xx", response.status().as_u16() / 100);
-    holdline_metrics::admin_requests_total(class).increment(1);
-    response
 }
 
 async fn no_such_path(request: Request) -> Problem {

@@ -22,6 +22,7 @@
 
 pub mod active_config;
 pub mod backpressure;
+pub(crate) mod call_span;
 pub(crate) mod catch_up;
 pub mod clock;
 pub mod deferred_sends;

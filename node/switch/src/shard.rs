@@ -29,6 +29,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::active_config::{self, ActiveConfig};
+use crate::call_span;
 use crate::catch_up::CatchUp;
 use crate::clock::Clock;
 use crate::egress::Egress;
@@ -429,6 +430,7 @@ impl Shard {
         match self.check_overload(&input) {
             None => self.feed(now, input),
             Some(retry_after) => {
+                let _span = call_span::enter_input(self.parts.egress.me, &input);
                 self.parts.tap.input(now, &input);
                 self.parts.engine.shed(now, input, retry_after);
                 self.drain(now);
@@ -444,6 +446,7 @@ impl Shard {
     }
 
     fn feed(&mut self, now: Millis, input: Input) {
+        let _span = call_span::enter_input(self.parts.egress.me, &input);
         self.parts.tap.input(now, &input);
         self.parts.engine.handle(now, input);
         self.drain(now);
@@ -481,6 +484,7 @@ impl Shard {
     /// Executes the engine's outputs.
     fn drain(&mut self, now: Millis) {
         while let Some(output) = self.parts.engine.poll() {
+            let _span = call_span::enter_output(self.parts.egress.me, &output);
             match output {
                 Output::Send { flow, bytes } => {
                     self.parts.tap.sent(now, &self.parts.engine, flow, &bytes);
@@ -490,6 +494,7 @@ impl Shard {
                     self.parts.lookups.sender_accepted();
                     let admits = matches!(command.change, CallChange::Admit(_));
                     let (call, step) = (command.call, command.step);
+                    tracing::debug!(step = step.0, "proposing");
                     let tapped = self.parts.tap.proposed(now, &command);
                     let proposed = ProposedFor::Call { call, step, admits, tapped };
                     self.propose(now, &Command::Call(command), proposed);

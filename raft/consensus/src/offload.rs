@@ -15,7 +15,8 @@ use crate::clock;
 /// On a current-thread runtime, `work` runs inline instead. The simulation uses such a runtime, and
 /// a second thread would make it nondeterministic.
 ///
-/// Must be called within a tokio runtime. Dropping the future does not stop the work.
+/// Must be called within a tokio runtime. Dropping the future does not stop the work, which runs
+/// in the caller's `tracing` span.
 ///
 /// # Errors
 /// The work panicked, or the runtime is shutting down.
@@ -26,7 +27,8 @@ pub async fn offload<T: Send + 'static>(
     if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
         return Ok(work());
     }
-    tasks.spawn_blocking(work).await
+    let span = tracing::Span::current();
+    tasks.spawn_blocking(move || span.in_scope(work)).await
 }
 
 /// Runs one short step of a backlog of database writes like [`offload`], then sleeps for twice as

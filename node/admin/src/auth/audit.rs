@@ -13,6 +13,7 @@ use super::Caller;
 use super::rights::AuditRule;
 use crate::metered::RequestSource;
 use crate::problem::kind::{BadRequest, Unavailable};
+use crate::request_span::RequestId;
 use crate::token::PREFIX;
 use crate::{ClusterApi, Problem};
 
@@ -23,11 +24,12 @@ pub(super) fn event(
     caller: Option<&Caller>,
 ) -> AuditEvent {
     let source = request.extensions().get::<RequestSource>();
+    let id = request.extensions().get::<RequestId>().map(|id| id.0);
     let uri = request.uri();
     let target = if caller.is_some() { redacted(uri) } else { uri.path().to_owned() };
     AuditEvent {
         at: api.now(),
-        request: getrandom::u64().unwrap_or_else(|_| api.now().0),
+        request: id.or_else(|| getrandom::u64().ok()).unwrap_or_else(|| api.now().0),
         actor: caller.map(|it| it.name.to_string()).unwrap_or_default(),
         tenant: caller.and_then(|it| it.tenant.as_deref()).unwrap_or_default().to_owned(),
         source: source.map(|it| it.0.to_canonical().to_string()).unwrap_or_default(),

@@ -36,6 +36,7 @@ use holdline_transport::{Ports, Streams, Tls};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tracing::Instrument as _;
 
 use super::member_changes::MemberChanges;
 use super::peer_service::PeerService;
@@ -275,12 +276,12 @@ impl ClusterApi for NodeApi {
         let client_gone = CancellationToken::new();
         let _cancel_on_drop = client_gone.clone().drop_guard();
         let number = changes.begin(self.clock.utc(), &change);
-        let task = self.tasks.spawn(async move {
+        let work = async move {
             let outcome = raft.change_members(change, &client_gone).await;
             changes.finish(number, &outcome);
             outcome
-        });
-        match task.await {
+        };
+        match self.tasks.spawn(work.in_current_span()).await {
             Ok(outcome) => Ok(outcome?),
             Err(_) => Err(ClusterApiError::Stopping),
         }

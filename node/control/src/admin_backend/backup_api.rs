@@ -10,6 +10,7 @@ use holdline_storage::backup::{BackupError, BackupMetadata, OnGap};
 use holdline_storage::{CdrReadError, ClockFile};
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
+use tracing::Instrument as _;
 
 use super::api::NodeApi;
 
@@ -40,7 +41,7 @@ impl BackupApi for NodeApi {
         };
         let (send, chunks) = mpsc::channel(QUEUE);
         let (state, tasks) = (self.state.clone(), self.tasks.clone());
-        self.tasks.spawn(async move {
+        let stream = async move {
             let ended = send.clone();
             let work = move || {
                 let mut out = Chunks { send, buffer: Vec::new() };
@@ -59,7 +60,8 @@ impl BackupApi for NodeApi {
             };
             // The client may have disconnected.
             let _ = ended.send(Err(error)).await;
-        });
+        };
+        self.tasks.spawn(stream.in_current_span());
         Ok(chunks)
     }
 }

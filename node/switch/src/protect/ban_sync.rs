@@ -167,7 +167,11 @@ fn read(line: &str) -> Option<Ban> {
 pub(super) fn log(source: IpAddr, ban: &Ban, now: Millis) {
     let for_s = ban.until.since(now) / 1000;
     let (block, by, reason) = (ban.block, ban.by, ban.reason);
-    tracing::warn!(target: LOG_TARGET, %source, %reason, for_s, %block, %by, event = "ban.added", "banned");
+    // Logged outside any span, because a span would precede the target that fail2ban matches.
+    tracing::warn!(
+        target: LOG_TARGET, parent: None,
+        %source, %reason, for_s, %block, %by, event = "ban.added", "banned"
+    );
 }
 
 fn publish(protection: &Protection, bans: &Bans, broadcast: &GossipBroadcast) {

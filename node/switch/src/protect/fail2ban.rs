@@ -75,7 +75,7 @@ fn logged(json: bool, source: &str, reason: BanReason) -> String {
         scope: BanScope::New,
         lifted: false,
     };
-    let log = || ban_sync::log(source, &ban, now);
+    let log = || tracing::info_span!("call").in_scope(|| ban_sync::log(source, &ban, now));
     if json {
         tracing::subscriber::with_default(builder.json().flatten_event(true).finish(), log);
     } else {
