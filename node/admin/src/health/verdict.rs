@@ -46,22 +46,27 @@ pub fn verdict(
             reasons.extend(report.and_then(|it| readiness(cluster, member, it, has_quorum)));
         }
     }
+    // A voter that is still catching up could not replace a failed one.
+    let is_caught_up = |node| reports.get(node).is_some_and(NodeReport::is_caught_up);
+    let voters = cluster.members.iter().filter(|member| member.voter && member.alive);
+    let spare = voters.filter(|it| is_caught_up(&it.node)).count().saturating_sub(verdict.quorum);
+    // Any other problem of such a voter, even clock skew, is listed instead of its readiness.
+    let is_explained = if spare < verdict.failure_tolerance {
+        reasons.iter().any(|it| matches!(it.code.as_str(), "not_ready" | "no_report"))
+    } else {
+        !reasons.is_empty()
+    };
+    verdict.failure_tolerance = verdict.failure_tolerance.min(spare);
+    if verdict.failure_tolerance == 0 && !is_explained {
+        let detail = "failure tolerance is 0: a member is not known to be up to date".to_owned();
+        reasons.push(reason(Yellow, "quorum_at_risk", detail, "wait a few seconds"));
+    }
     for alarm in &table.active {
         let key = &alarm.finding.key;
         match reasons.iter_mut().find(|it| is_about(it, key)) {
             Some(known) => known.alarm = Some(alarm.id),
             None => reasons.push(of_alarm(alarm, has_quorum && !seen.is_unknown(key))),
         }
-    }
-    // A voter that is still catching up could not replace a failed one.
-    let is_caught_up = |node| reports.get(node).is_some_and(NodeReport::is_caught_up);
-    let voters = cluster.members.iter().filter(|member| member.voter && member.alive);
-    let spare = voters.filter(|it| is_caught_up(&it.node)).count().saturating_sub(verdict.quorum);
-    verdict.failure_tolerance = verdict.failure_tolerance.min(spare);
-    // The reports are taken at different moments, so the tolerance can fall before a reason shows.
-    if reasons.is_empty() && verdict.failure_tolerance == 0 {
-        let detail = "failure tolerance is 0: a member is not known to be up to date".to_owned();
-        reasons.push(reason(Yellow, "quorum_at_risk", detail, "wait a few seconds"));
     }
     if mutant::is("green-while-down") && has_quorum {
         reasons.retain(|it| it.status == Red);
@@ -241,6 +246,21 @@ mod tests {
         scene.nodes.remove(&NodeId(3));
         assert_eq!(scene.summary(), "yellow 0 no_report");
         assert_eq!(scene.verdict().down, [NodeId(3)]);
+    }
+
+    #[test]
+    fn a_failure_tolerance_of_0_is_never_green_and_always_has_its_own_reason() {
+        let mut scene = Scene::new();
+        scene.cluster.cdr_copies.ranges[0].holders = [NodeId(1)].into();
+        assert_eq!(scene.summary(), "yellow 0 quorum_at_risk");
+
+        let mut scene = Scene::new();
+        scene.node(3).safe = false;
+        scene.node(3).disk_protected = true;
+        assert_eq!(scene.summary(), "red 0 disk_full quorum_at_risk");
+        scene.raise(AlarmKind::QuorumAtRisk, "cluster");
+        assert_eq!(scene.summary(), "red 0 disk_full quorum_at_risk");
+        assert!(!scene.verdict().reasons[1].resolved);
     }
 
     #[test]
