@@ -171,7 +171,7 @@ impl Problem {
                 "nothing was changed; prepare these nodes first, or correct the configuration",
             ),
             ClusterApiError::SectionForbidden { section, .. } if section == "emergency" => {
-                let next_step = "have an admin change the emergency numbers and emergency routes";
+                let next_step = "have an admin change the emergency numbers, and the routes that define or rewrite them";
                 kind::Forbidden::problem(detail, next_step)
             }
             ClusterApiError::SectionForbidden { .. } => {

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdline_routing::EMERGENCY_NUMBERS;
 use toml::{Table, Value};
 
 use crate::secret::is_secret;
@@ -51,17 +52,34 @@ pub(crate) fn changed_sections(old: &str, new: &str) -> BTreeSet<String> {
 /// The section that counts as changed if the emergency numbers or the emergency routes do.
 const EMERGENCY: &str = "emergency";
 
-/// Returns what defines emergency calls: the numbers, and the emergency routes apart from the trunks
-/// that they lead to.
+/// Returns what defines emergency calls: the numbers, the emergency routes, and the routes that may
+/// rewrite an emergency number. The trunks that these routes lead to are left out.
 fn emergency_calls(document: &Table) -> BTreeSet<String> {
     let numbers = document.get(EMERGENCY).and_then(|section| section.get("numbers")?.as_array());
+    let numbers: Vec<_> = numbers.into_iter().flatten().filter_map(Value::as_str).collect();
     let routes = document.get("route").and_then(Value::as_array).into_iter().flatten();
-    let routes = routes.filter_map(Value::as_table).filter_map(|route| {
-        route.get(EMERGENCY)?.as_bool().filter(|is_set| *is_set)?;
-        let keys = route.iter().filter(|(key, _)| !matches!(key.as_str(), "trunks" | "group"));
-        Some(format!("{:?}", keys.collect::<BTreeMap<_, _>>()))
+    let routes = routes.filter(|route| {
+        route.get(EMERGENCY).and_then(Value::as_bool) == Some(true)
+            || numbers.iter().chain(&EMERGENCY_NUMBERS).any(|number| may_rewrite(route, number))
     });
-    numbers.into_iter().flatten().map(Value::to_string).chain(routes).collect()
+    let routes = routes.filter_map(Value::as_table).map(|route| {
+        let keys = route.iter().filter(|(key, _)| !matches!(key.as_str(), "trunks" | "group"));
+        format!("{:?}", keys.collect::<BTreeMap<_, _>>())
+    });
+    numbers.iter().map(|number| (*number).to_owned()).chain(routes).collect()
+}
+
+/// Returns whether a route can take calls to `number`, which may end in a wildcard, and has a
+/// `strip` or a called number rule for them.
+fn may_rewrite(route: &Value, number: &str) -> bool {
+    let applies = |route_or_rule: &Value| {
+        let prefix = route_or_rule.get("prefix").and_then(Value::as_str).unwrap_or_default();
+        number.starts_with(prefix)
+            || number.strip_suffix('*').is_some_and(|it| prefix.starts_with(it))
+    };
+    let strips = route.get("strip").and_then(Value::as_integer).is_some_and(|count| count > 0);
+    let rules = route.get("rules").and_then(|rules| rules.get("callee")?.as_array());
+    applies(route) && (strips || rules.into_iter().flatten().any(applies))
 }
 
 /// Describes what `new` removes from `old`: one line for each kind of resource, and one for each

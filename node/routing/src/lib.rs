@@ -20,9 +20,9 @@ pub use listeners::Listeners;
 pub use names::{Names, NoNames};
 pub use ours::{OurContact, OurVia};
 pub use routing::{
-    Cidr, Destination, DialogKeepalive, GroupMember, HashOver, InboundCall, InvalidCidr,
-    PeerSecret, Policy, RedirectPolicy, Route, Routing, RoutingError, ScreenedCall, Selector,
-    Trunk, TrunkAddress, TrunkAuth, TrunkChoice, TrunkCredentials, TrunkDeck, TrunkGroup,
+    Cidr, Destination, DialogKeepalive, EMERGENCY_NUMBERS, GroupMember, HashOver, InboundCall,
+    InvalidCidr, PeerSecret, Policy, RedirectPolicy, Route, Routing, RoutingError, ScreenedCall,
+    Selector, Trunk, TrunkAddress, TrunkAuth, TrunkChoice, TrunkCredentials, TrunkDeck, TrunkGroup,
     TrunkPolicy, TrunkProxy, TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain,
     with_number,
 };

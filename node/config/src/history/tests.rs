@@ -83,6 +83,25 @@ fn a_new_resource_does_not_take_the_subtables_of_the_previous_one() {
 }
 
 #[test]
+fn a_route_that_can_rewrite_an_emergency_number_changes_the_emergency_section() {
+    let old = format!("{TEXT}[emergency]\nnumbers = ['110', '116*']\n");
+    for (keys, expected) in [
+        ("prefix = '112'\nrules.callee = [{ prepend = '0900' }]", true),
+        ("prefix = '9'\nstrip = 1", true),
+        ("prefix = ''\nrules.callee = [{ prefix = '110', strip = 1 }]", true),
+        ("prefix = '1161'\nstrip = 1", true),
+        ("prefix = '1101'\nstrip = 1", false),
+        ("prefix = '+49'\nstrip = 3", false),
+        ("prefix = ''\nrules.callee = [{ prefix = '+49', strip = 3 }]", false),
+        ("prefix = '112'\nstrip = 0\nrules.caller = [{ prepend = '0' }]", false),
+    ] {
+        let new = format!("{old}[[route]]\nname = 'new'\ntrunks = ['a']\n{keys}");
+        let plan = apply(&mut history(&old), &NewConfig::Text(new)).unwrap();
+        assert_eq!(plan.sections.contains("emergency"), expected, "{keys}");
+    }
+}
+
+#[test]
 fn invalid_edits_are_rejected() {
     for (section, line, expected) in [
         (ConfigSection::Trunk, "remove a", "trunk \"a\" is still used by trunk_group \"g\""),

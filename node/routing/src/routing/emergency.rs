@@ -79,7 +79,7 @@ pub(super) fn is_sos(request_uri: &str) -> bool {
 const SOS: &str = "urn:service:sos";
 
 /// The numbers that always count, as on every mobile phone (3GPP TS 22.101 section 10.1.1).
-const EMERGENCY_NUMBERS: [&str; 2] = ["112", "911"];
+pub const EMERGENCY_NUMBERS: [&str; 2] = ["112", "911"];
 
 /// Maximum length of a short code. An emergency short code is never translated.
 pub(super) const SHORT_CODE_DIGITS: usize = 6;

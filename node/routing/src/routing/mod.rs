@@ -31,6 +31,7 @@ use rand_xoshiro::SplitMix64;
 
 pub use cost::TrunkDeck;
 pub use destination::Destination;
+pub use emergency::EMERGENCY_NUMBERS;
 pub use error::RoutingError;
 pub use group::{GroupMember, HashOver, Policy, TrunkGroup, WhenDown};
 pub use holdline_model::{Cidr, DialogKeepalive, InvalidCidr, Trust};
