@@ -24,22 +24,13 @@ fn main() {
     .client_streaming()
     .server_streaming()
     .build();
-    let hang_up =
-        method("hang_up", "HangUp", "HangUp", "HangUpResponse", "Hangs up a call.").build();
-    let query = method(
-        "query",
-        "Query",
-        "PeerQuery",
-        "PeerQueryResponse",
-        "Sends an opaque query, such as one from the admin API.",
-    )
-    .build();
+    let query =
+        method("query", "Query", "PeerQuery", "PeerQueryResponse", "Sends a query.").build();
     let service = Service::builder()
         .name("Forward")
         .package("holdline.forward.v1")
         .comment("Forwards SIP messages and requests to the responsible node.")
         .method(datagrams)
-        .method(hang_up)
         .method(query)
         .build();
     Builder::new().compile(&[service]);

@@ -9,20 +9,20 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use bytes::Bytes;
 use futures::future::join_all;
 use holdline_admin::cluster_api::{ClusterApiError, KeyError, KeyStatus};
-use holdline_cluster::forward::{Forwarder, QueryRejection};
+use holdline_cluster::forward::Forwarder;
 use holdline_config::ClusterKey;
 use holdline_model::{CertifiedNode, NodeId};
 use holdline_raft::{RaftHandle, offload};
 use holdline_switch::clock::Clock;
 use holdline_switch::runtime::NodeRuntime;
 use holdline_trust::{ClusterKeyring, ClusterKeys, KeyringStatus};
-use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
+
+use crate::queries::SyncKeys;
 
 /// This node's part in key rotation. Clones share their state.
 #[derive(Clone, Debug)]
@@ -35,13 +35,6 @@ pub struct KeyRotation {
     tasks: TaskTracker,
     /// The members that have not yet reported that they accept only the newest key.
     pending_nodes: watch::Sender<BTreeSet<NodeId>>,
-}
-
-/// A request that the receiver accept these keys, if any, and return its keyring status.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct KeyRequest {
-    cluster_keys: Vec<String>,
 }
 
 impl KeyRotation {
@@ -85,37 +78,28 @@ impl KeyRotation {
         Ok(())
     }
 
-    /// Handles a `KeyRequest` from another node.
-    pub async fn handle(
+    /// Handles a [`SyncKeys`] query from another node.
+    pub(crate) async fn accept(
         &self,
         from: Option<CertifiedNode>,
-        request: &[u8],
-    ) -> Result<Bytes, QueryRejection> {
-        let reject = |reason: &str| QueryRejection { reason: reason.to_owned() };
-        let KeyRequest { cluster_keys } = serde_json::from_slice(request).map_err(|_| {
-            reject("unknown key rotation request: run the same Holdline version on both nodes")
-        })?;
-        let keys: Result<Vec<_>, _> =
-            cluster_keys.iter().map(|key| ClusterKey::read(key)).collect();
-        let mut keys = keys.map_err(|_| reject("the request contains an invalid key"))?;
+        keys: &[String],
+    ) -> Result<KeyringStatus, String> {
+        let keys: Result<Vec<_>, _> = keys.iter().map(|key| ClusterKey::read(key)).collect();
+        let mut keys = keys.map_err(|_| "the request contains an invalid key")?;
         if !keys.is_empty() {
-            let from =
-                from.ok_or_else(|| reject("a key is accepted only over an encrypted connection"))?;
+            let from = from.ok_or("a key is accepted only over an encrypted connection")?;
             let status = self.query_peer(from.0, &[]).await;
-            let status = status.ok_or_else(|| reject("cannot reach the node that sent the key"))?;
+            let status = status.ok_or("cannot reach the node that sent the key")?;
             keys.retain(|key| status.accepted.contains(&key.id()));
             let stored = self.change(move |ring| keys.into_iter().for_each(|key| ring.learn(key)));
-            stored.await.map_err(|error| reject(&format!("cannot store the key: {error}")))?;
+            stored.await.map_err(|error| format!("cannot store the key: {error}"))?;
         }
-        let status = serde_json::to_vec(&self.keyring.ring().status());
-        status.map(Bytes::from).map_err(|error| reject(&error.to_string()))
+        Ok(self.keyring.ring().status())
     }
 
     async fn query_peer(&self, node: NodeId, keys: &[ClusterKey]) -> Option<KeyringStatus> {
-        let cluster_keys = keys.iter().copied().map(ClusterKey::to_text).collect();
-        let request = serde_json::to_vec(&KeyRequest { cluster_keys }).ok()?;
-        let response = self.forwarder.query(node, request.into()).await.ok()?;
-        serde_json::from_slice(&response).ok()
+        let query = SyncKeys(keys.iter().copied().map(ClusterKey::to_text).collect());
+        self.forwarder.query(node, &query).await.ok()
     }
 
     async fn change(&self, act: impl FnOnce(&mut ClusterKeys) + Send + 'static) -> io::Result<()> {

@@ -3,7 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`active_config`] | loads and activates each version of the cluster configuration |
-//! | [`admin_backend`] | the backend of the admin API, and requests from other nodes |
+//! | [`admin_backend`] | the backend of the admin API |
 //! | [`alarms`] | raises alarms and sends notifications |
 //! | `audit_trail` | spools and commits audit events |
 //! | `controller` | the leader's tasks |
@@ -11,6 +11,7 @@
 //! | `followers` | keeps the peer list, the load report and the revocation list current |
 //! | `initial_config` | commits the first cluster configuration |
 //! | `key_rotation` | rotates the cluster key |
+//! | `queries`, `query_handlers` | the queries between nodes |
 //! | [`raft_timing`], `round_trips` | measure round-trip times and tune Raft's timeouts to them |
 //! | [`reencrypt`], [`scrub`] | background passes over the store |
 //! | `start` | starts all of the above |
@@ -25,6 +26,8 @@ mod followers;
 mod initial_config;
 mod key_rotation;
 mod plan_context;
+mod queries;
+mod query_handlers;
 pub mod raft_timing;
 pub mod reencrypt;
 mod round_trips;

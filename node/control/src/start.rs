@@ -18,7 +18,6 @@ use crate::active_config::{self, ConfigLoader};
 use crate::admin_backend::api::NodeApi;
 use crate::admin_backend::diagnostics::Diagnostics;
 use crate::admin_backend::member_changes::MemberChanges;
-use crate::admin_backend::peer_service::PeerService;
 use crate::audit_trail::AuditTrail;
 use crate::controller::cdrs::{self, CdrMaintenance};
 use crate::controller::formats;
@@ -26,7 +25,7 @@ use crate::controller::leader::{self, LeaderLoop};
 use crate::controller::rejected_moves::RejectedMoves;
 use crate::key_rotation::KeyRotation;
 use crate::raft_timing::RaftTiming;
-use crate::{followers, initial_config, round_trips};
+use crate::{followers, initial_config, query_handlers, round_trips};
 
 /// The components that the control plane is built on.
 #[derive(Debug)]
@@ -69,7 +68,8 @@ pub fn start(
     runtime.spawn(round_trips::run(runtime.clone(), raft.clone(), gossip.broadcast(), timing));
     runtime.spawn(clock.clone().persist(runtime.config.node.data_dir.clone(), tasks.clone()));
     let rejected_moves = start_leader_tasks(runtime, parts);
-    let api = Diagnostics::attach(backend(runtime, parts, rejected_moves)?, &parts.metrics);
+    let api = Arc::new(backend(runtime, parts, rejected_moves)?);
+    query_handlers::serve(&api);
     runtime.spawn(initial_config::run(runtime.clone(), Arc::clone(&api)));
     Ok(api)
 }
@@ -109,19 +109,6 @@ fn backend(
     let ControlParts { raft, switch, gossip, .. } = parts;
     let NodeRuntime { config, clock, tasks, .. } = runtime;
     let forwarder = &switch.egress.forwarder;
-    let peer_service = PeerService {
-        keys: KeyRotation::start(runtime, parts.keyring.clone(), raft, forwarder),
-        config: switch.config.clone(),
-        me: config.node.id,
-        state: raft.state(),
-        diagnostics: Diagnostics::default(),
-        shards: switch.shards.clone(),
-        traces: Arc::clone(&switch.traces),
-        lease: raft.lease(),
-        alarm_report: watch::Sender::default(),
-        clock: clock.clone(),
-        tasks: tasks.clone(),
-    };
     let sip_files = config.sip.tls.as_ref();
     Ok(NodeApi {
         audit: AuditTrail::start(runtime, raft)?,
@@ -134,7 +121,11 @@ fn backend(
         clock: clock.clone(),
         forwarder: forwarder.clone(),
         tasks: tasks.clone(),
-        peer_service,
+        shards: switch.shards.clone(),
+        traces: Arc::clone(&switch.traces),
+        keys: KeyRotation::start(runtime, parts.keyring.clone(), raft, forwarder),
+        diagnostics: Diagnostics::new(parts.metrics.clone()),
+        alarm_report: watch::Sender::default(),
         data_dir: Arc::clone(&parts.data_dir),
         fill: switch.fill.clone(),
         progress: switch.progress.clone(),

@@ -59,7 +59,7 @@ pub(crate) async fn start<M: Machine>(
     let undelivered = ports.sockets().undelivered();
     let parts = SwitchParts {
         raft: raft.clone(),
-        forwarder: Forwarder::new(forwarding.clone(), tasks.clone(), halt.clone()),
+        forwarder: Forwarder::new(forwarding, tasks.clone(), halt.clone()),
         gossip: Arc::clone(&gossip),
         ports,
         locator,
@@ -86,8 +86,7 @@ pub(crate) async fn start<M: Machine>(
     };
     let backend = holdline_control::start(runtime, &parts, loader, active)?;
 
-    let requests = Arc::new(backend.peer_service.clone());
-    let (service, nodes) = forward::service(&forwarding, requests, tasks.clone(), halt.clone());
+    let (service, nodes) = forward::service(&backend.forwarder);
     switch.receive(runtime, Sources { sockets: datagrams, undelivered, streams, nodes });
     links.serve::<M>(runtime, incoming, routes.add_service(service));
 

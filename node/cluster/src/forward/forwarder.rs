@@ -4,36 +4,37 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use holdline_metrics::Counter;
-use holdline_model::{CallId, Flow, NodeId};
-use parking_lot::Mutex;
+use holdline_model::{Flow, NodeId};
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tonic::{Code, Request, Status};
 
-use super::link::{PeerChannels, PeerStream, QueuedDatagram, dropped};
-use super::wire::{HangUp, PeerQuery, SenderAndReceiver};
-use super::{Direction, ForwardOptions, ForwardedDatagram, HangUpOutcome, MAX_HOPS};
+use super::link::{PeerChannels, PeerClient, PeerStream, QueuedDatagram, dropped};
+use super::query::Handler;
+use super::wire::SenderAndReceiver;
+use super::{Direction, ForwardOptions, ForwardedDatagram, MAX_HOPS};
 
-/// Sends SIP messages and requests to other nodes. Clones share state.
+/// Sends SIP messages and queries to other nodes. Clones share state.
 #[derive(Clone)]
 pub struct Forwarder {
-    inner: Arc<ForwarderShared>,
+    pub(super) inner: Arc<ForwarderShared>,
 }
 
-struct ForwarderShared {
-    options: ForwardOptions,
+pub(super) struct ForwarderShared {
+    pub(super) options: ForwardOptions,
     /// Read without a lock for every forwarded datagram, and replaced as a whole.
     links: ArcSwap<BTreeMap<NodeId, PeerLink>>,
     change: Mutex<()>,
-    tasks: TaskTracker,
-    stop: CancellationToken,
+    /// By [`super::Query::NAME`].
+    pub(super) handlers: RwLock<BTreeMap<&'static str, Handler>>,
+    pub(super) tasks: TaskTracker,
+    pub(super) stop: CancellationToken,
     unknown_node: Counter,
 }
 
@@ -71,20 +72,6 @@ pub enum ForwardOutcome {
     UnknownNode,
 }
 
-/// A request to another node failed.
-#[derive(Debug, thiserror::Error)]
-pub enum PeerRequestError {
-    /// The node's address is unknown.
-    #[error("node {node} is not a known peer")]
-    UnknownNode { node: NodeId },
-    /// The node is unreachable or timed out. The request may have been executed.
-    #[error("node {node} at {rpc} did not respond: {reason}")]
-    Unreachable { node: NodeId, rpc: SocketAddr, reason: String },
-    /// The node rejected the request.
-    #[error("node {node} at {rpc} rejected the request: {reason}")]
-    Rejected { node: NodeId, rpc: SocketAddr, reason: String },
-}
-
 impl Forwarder {
     /// Returns a forwarder without peers. Its streams run on `tasks` until `stop` is cancelled.
     #[must_use]
@@ -93,6 +80,7 @@ impl Forwarder {
             options,
             links: ArcSwap::default(),
             change: Mutex::new(()),
+            handlers: RwLock::default(),
             tasks,
             stop,
             unknown_node: dropped("unknown_node"),
@@ -159,49 +147,12 @@ impl Forwarder {
         link.forward(ForwardedDatagram { direction, flow, bytes, hops: hops.saturating_add(1) })
     }
 
-    /// Requests that `node` hang up one of its calls.
-    ///
-    /// The call may still be hung up if the future is dropped.
-    ///
-    /// # Errors
-    /// See [`PeerRequestError`].
-    pub async fn hang_up(
-        &self,
-        node: NodeId,
-        call: CallId,
-    ) -> Result<HangUpOutcome, PeerRequestError> {
-        let (link, route) = self.route(node)?;
+    /// Returns a peer's address and a client for it.
+    pub(super) fn client(&self, node: NodeId) -> Option<(SocketAddr, PeerClient)> {
+        let links = self.inner.links.load();
+        let link = links.get(&node)?;
         let rpc = link.peer.borrow().rpc;
-        let mut client = link.channels.client(rpc);
-        let mut request = Request::new(HangUp { route, call });
-        request.set_timeout(self.inner.options.request_timeout);
-        let response = within(self.inner.options.request_timeout, client.hang_up(request)).await;
-        let response =
-            response.map_err(|status| PeerRequestError::from_status(node, rpc, &status))?;
-        Ok(response.into_inner().outcome)
-    }
-
-    /// Sends an opaque query to `node` and returns the response.
-    ///
-    /// # Errors
-    /// See [`PeerRequestError`].
-    pub async fn query(&self, node: NodeId, query: Bytes) -> Result<Bytes, PeerRequestError> {
-        let (link, route) = self.route(node)?;
-        let rpc = link.peer.borrow().rpc;
-        let mut client = link.channels.client(rpc);
-        let mut request = Request::new(PeerQuery { route, query });
-        request.set_timeout(self.inner.options.request_timeout);
-        let response = within(self.inner.options.request_timeout, client.query(request)).await;
-        let response =
-            response.map_err(|status| PeerRequestError::from_status(node, rpc, &status))?;
-        Ok(response.into_inner().response)
-    }
-
-    fn route(&self, node: NodeId) -> Result<(PeerLink, SenderAndReceiver), PeerRequestError> {
-        let link = self.inner.links.load().get(&node).cloned();
-        let link = link.ok_or(PeerRequestError::UnknownNode { node })?;
-        let options = &self.inner.options;
-        Ok((link, SenderAndReceiver { from: options.node, to: node }))
+        Some((rpc, link.channels.client(rpc)))
     }
 
     fn open(&self, node: NodeId, peer: ForwardPeer) -> PeerLink {
@@ -247,28 +198,6 @@ impl PeerLink {
             }
             Err(mpsc::error::TrySendError::Closed(_)) => ForwardOutcome::UnknownNode,
         }
-    }
-}
-
-impl PeerRequestError {
-    fn from_status(node: NodeId, rpc: SocketAddr, status: &Status) -> Self {
-        let reason = status.message().to_owned();
-        match status.code() {
-            Code::Unauthenticated | Code::InvalidArgument | Code::FailedPrecondition => {
-                Self::Rejected { node, rpc, reason }
-            }
-            _ => Self::Unreachable { node, rpc, reason },
-        }
-    }
-}
-
-async fn within<T>(
-    limit: Duration,
-    call: impl Future<Output = Result<T, Status>>,
-) -> Result<T, Status> {
-    match tokio::time::timeout(limit, call).await {
-        Ok(response) => response,
-        Err(_) => Err(Status::deadline_exceeded(format!("no response within {limit:?}"))),
     }
 }
 

@@ -15,6 +15,7 @@
 //! | `wire` | message types |
 //! | `forwarder` | the client side |
 //! | `link` | the task that maintains the stream to one peer |
+//! | `query` | typed queries to one node or to several |
 //! | `server` | the gRPC service |
 //!
 //! Invariants:
@@ -25,13 +26,15 @@
 mod forwarder;
 mod link;
 mod options;
+mod query;
 mod server;
 mod wire;
 
-pub use forwarder::{ForwardOutcome, ForwardPeer, Forwarder, PeerLink, PeerRequestError};
+pub use forwarder::{ForwardOutcome, ForwardPeer, Forwarder, PeerLink};
 pub use options::ForwardOptions;
-pub use server::{ForwardService, PeerRequests, QueryRejection, service};
-pub use wire::{Direction, ForwardedDatagram, HangUpOutcome, ReceivedDatagram};
+pub use query::{Query, QueryError, Responses};
+pub use server::{ForwardService, service};
+pub use wire::{Direction, ForwardedDatagram, ReceivedDatagram};
 
 /// The maximum number of times that a datagram is forwarded: once to the owner, and once more if
 /// the slot has just moved.

@@ -28,7 +28,7 @@ pub struct ForwardOptions {
     pub retry_pause: Duration,
     /// The upper bound on that delay.
     pub retry_pause_max: Duration,
-    /// The timeout for a unary request to a peer.
+    /// The timeout for a query to a peer.
     pub request_timeout: Duration,
     /// The connector for channels to other nodes.
     pub connect: Connect,

@@ -4,67 +4,31 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use holdline_metrics::Counter;
-use holdline_model::{CallId, CertifiedNode};
+use holdline_model::CertifiedNode;
 use holdline_rpc::{RpcAuthenticator, certified};
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio_stream::wrappers::ReceiverStream;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::{debug, warn};
 
 use super::generated::forward_server::{Forward, ForwardServer};
 use super::link::{MESSAGE_LIMIT_BYTES, dropped};
-use super::wire::{
-    DatagramBatch, HangUp, HangUpResponse, PeerQuery, PeerQueryResponse, SenderAndReceiver,
-    StreamHello,
-};
-use super::{ForwardOptions, HangUpOutcome, MAX_HOPS, ReceivedDatagram};
+use super::wire::{DatagramBatch, PeerQuery, PeerQueryResponse, SenderAndReceiver, StreamHello};
+use super::{Forwarder, MAX_HOPS, ReceivedDatagram};
 
 /// The service to pass to `Server::builder().add_service`.
 pub type ForwardService = InterceptedService<ForwardServer<Inbox>, RpcAuthenticator>;
 
-/// The requests that other nodes can make of this one. The node implements this trait.
-#[async_trait]
-pub trait PeerRequests: Send + Sync + 'static {
-    /// Hangs up a call, if this node owns its slot.
-    async fn hang_up(&self, call: CallId) -> HangUpOutcome;
-
-    /// Handles an opaque query. `from` is the node named by the sender's certificate, if it has
-    /// one.
-    ///
-    /// # Errors
-    /// [`QueryRejection`] if the query is malformed or this node cannot serve it.
-    async fn handle_query(
-        &self,
-        from: Option<CertifiedNode>,
-        query: Bytes,
-    ) -> Result<Bytes, QueryRejection>;
-}
-
-/// A node rejected a query.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{reason}")]
-pub struct QueryRejection {
-    /// The cause and the next step, for the operator.
-    pub reason: String,
-}
-
 /// Returns the service, and the queue on which batches of forwarded datagrams arrive.
 ///
-/// Streams run on `tasks` until their peer closes them or `stop` is cancelled.
+/// Streams run until their peer closes them or the forwarder stops. Queries go to its handlers.
 #[must_use]
-pub fn service(
-    options: &ForwardOptions,
-    requests: Arc<dyn PeerRequests>,
-    tasks: TaskTracker,
-    stop: CancellationToken,
-) -> (ForwardService, mpsc::Receiver<Vec<ReceivedDatagram>>) {
+pub fn service(forwarder: &Forwarder) -> (ForwardService, mpsc::Receiver<Vec<ReceivedDatagram>>) {
+    let options = &forwarder.inner.options;
     let (deliver, received) = mpsc::channel(options.inbox_batches.max(1));
     let counters = ForwardCounters {
         received: holdline_metrics::forward_received_total(),
@@ -73,7 +37,7 @@ pub fn service(
         misdirected: holdline_metrics::rpc_rejected_total("forward", "misdirected"),
     };
     let me = options.node;
-    let inbox = Inbox { me, deliver, requests, tasks, stop, counters: Arc::new(counters) };
+    let inbox = Inbox { me, deliver, forwarder: forwarder.clone(), counters: Arc::new(counters) };
     let server = ForwardServer::new(inbox)
         .max_decoding_message_size(MESSAGE_LIMIT_BYTES)
         .max_encoding_message_size(MESSAGE_LIMIT_BYTES);
@@ -96,9 +60,7 @@ pub fn service(
 pub struct Inbox {
     me: holdline_model::NodeId,
     deliver: mpsc::Sender<Vec<ReceivedDatagram>>,
-    requests: Arc<dyn PeerRequests>,
-    tasks: TaskTracker,
-    stop: CancellationToken,
+    forwarder: Forwarder,
     counters: Arc<ForwardCounters>,
 }
 
@@ -186,8 +148,8 @@ impl Forward for Inbox {
         let batches = request.into_inner();
         let (end, ended) = mpsc::channel(1);
         let inbox = self.clone();
-        let stop = self.stop.clone();
-        self.tasks.spawn(async move {
+        let stop = self.forwarder.inner.stop.clone();
+        self.forwarder.inner.tasks.spawn(async move {
             let outcome = tokio::select! {
                 outcome = inbox.read(identity, batches) => outcome,
                 () = stop.cancelled() => Err(Status::unavailable("the node is stopping")),
@@ -203,25 +165,15 @@ impl Forward for Inbox {
         Ok(Response::new(Box::pin(response)))
     }
 
-    async fn hang_up(&self, request: Request<HangUp>) -> Result<Response<HangUpResponse>, Status> {
-        let identity = certified(&request);
-        let HangUp { route, call } = request.into_inner();
-        self.check(identity, route)?;
-        let outcome = self.requests.hang_up(call).await;
-        Ok(Response::new(HangUpResponse { outcome }))
-    }
-
     async fn query(
         &self,
         request: Request<PeerQuery>,
     ) -> Result<Response<PeerQueryResponse>, Status> {
         let identity = certified(&request);
-        let PeerQuery { route, query } = request.into_inner();
+        let PeerQuery { route, name, query } = request.into_inner();
         self.check(identity, route)?;
-        match self.requests.handle_query(identity, query).await {
-            Ok(response) => Ok(Response::new(PeerQueryResponse { response })),
-            Err(rejection) => Err(Status::failed_precondition(rejection.reason)),
-        }
+        let response = self.forwarder.handle(identity, &name, query).await;
+        Ok(Response::new(PeerQueryResponse { response }))
     }
 }
 

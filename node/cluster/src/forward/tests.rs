@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
-use holdline_model::{CallId, CertifiedNode, ClusterId, Flow, NodeId, SlotId, Transport};
+use holdline_model::{ClusterId, Flow, NodeId, Transport};
+use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -24,33 +24,28 @@ fn options(node: u64) -> ForwardOptions {
     ForwardOptions::new(CLUSTER.into(), NodeId(node), SECRET.parse().unwrap())
 }
 
-/// Responds to each query with the query itself.
-struct Echo;
+/// Divides a number by the ID of the node, and fails if there is a remainder.
+#[derive(Serialize, Deserialize)]
+struct Divide(u64);
 
-#[async_trait]
-impl PeerRequests for Echo {
-    async fn hang_up(&self, call: CallId) -> HangUpOutcome {
-        match call.slot.0 {
-            0 => HangUpOutcome::HungUp,
-            slot => HangUpOutcome::Moved(NodeId(u64::from(slot))),
-        }
-    }
+impl Query for Divide {
+    const NAME: &'static str = "Divide";
+    type Response = u64;
+}
 
-    async fn handle_query(
-        &self,
-        _: Option<CertifiedNode>,
-        query: Bytes,
-    ) -> Result<Bytes, QueryRejection> {
-        if query.is_empty() {
-            return Err(QueryRejection { reason: "an empty query".to_owned() });
-        }
-        Ok(query)
-    }
+/// Serves [`Divide`] until the returned value is dropped.
+fn serve_queries(forwarder: &Forwarder) -> Arc<u64> {
+    let node = Arc::new(forwarder.inner.options.node.0);
+    forwarder.serve(&node, |node, _, Divide(number)| async move {
+        if number % *node == 0 { Ok(number / *node) } else { Err("a remainder".to_owned()) }
+    });
+    node
 }
 
 /// A node that serves the forwarding service.
 struct ForwardingNode {
     rpc: SocketAddr,
+    forwarder: Forwarder,
     received: mpsc::Receiver<Vec<ReceivedDatagram>>,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -61,17 +56,17 @@ async fn serve(options: &ForwardOptions) -> ForwardingNode {
 }
 
 async fn serve_at(options: &ForwardOptions, at: SocketAddr) -> ForwardingNode {
-    let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+    let (forwarder, tasks, stop) = forwarder(options.clone());
     let listener = TcpListener::bind(at).await.unwrap();
     let rpc = listener.local_addr().unwrap();
-    let (service, received) = service(options, Arc::new(Echo), tasks.clone(), stop.clone());
+    let (service, received) = service(&forwarder);
     let server = Server::builder().add_service(service);
     let stopped = stop.clone();
     tasks.spawn(async move {
         let incoming = TcpListenerStream::new(listener);
         server.serve_with_incoming_shutdown(incoming, stopped.cancelled()).await.unwrap();
     });
-    ForwardingNode { rpc, received, tasks, stop }
+    ForwardingNode { rpc, forwarder, received, tasks, stop }
 }
 
 impl ForwardingNode {
@@ -178,8 +173,8 @@ async fn nothing_is_forwarded_to_an_unknown_node_or_to_itself() {
     assert_eq!(ingress(&one, "x"), ForwardOutcome::UnknownNode);
     set_peer(&one, 1, local(), true);
     assert!(one.to(NodeId(1)).is_none());
-    let error = one.hang_up(NodeId(2), call(0)).await.unwrap_err();
-    assert!(matches!(error, PeerRequestError::UnknownNode { node: NodeId(2) }), "{error}");
+    let error = one.query(NodeId(2), &Divide(6)).await.unwrap_err();
+    assert!(matches!(error, QueryError::UnknownNode { node: NodeId(2) }), "{error}");
 }
 
 #[tokio::test]
@@ -289,9 +284,8 @@ async fn a_wrong_secret_cluster_or_recipient_is_rejected() {
     let (cluster, ..) = forwarder(ForwardOptions { cluster: ClusterId(6).into(), ..options(1) });
     for outsider in [&secret, &cluster] {
         set_peer(outsider, 2, two.rpc, true);
-        let error = outsider.hang_up(NodeId(2), call(0)).await.unwrap_err();
-        assert!(matches!(error, PeerRequestError::Rejected { .. }), "{error}");
-        assert!(outsider.query(NodeId(2), Bytes::from_static(b"?")).await.is_err());
+        let error = outsider.query(NodeId(2), &Divide(6)).await.unwrap_err();
+        assert!(matches!(error, QueryError::Rejected { .. }), "{error}");
         ingress(outsider, "foreign");
     }
     // A node also rejects datagrams that are addressed to another node.
@@ -304,22 +298,35 @@ async fn a_wrong_secret_cluster_or_recipient_is_rejected() {
     assert_eq!(two.payloads(1).await, ["ours"]);
 }
 
-fn call(slot: u16) -> CallId {
-    CallId { slot: SlotId(slot), nonce: 1 }
-}
-
 #[tokio::test]
-async fn unary_requests_get_a_response() {
+async fn a_query_gets_a_response_only_while_its_handler_exists() {
     let two = serve(&options(2)).await;
     let (one, ..) = forwarder(options(1));
     set_peer(&one, 2, two.rpc, true);
-    assert_eq!(one.hang_up(NodeId(2), call(0)).await.unwrap(), HangUpOutcome::HungUp);
-    let moved = one.hang_up(NodeId(2), call(3)).await.unwrap();
-    assert_eq!(moved, HangUpOutcome::Moved(NodeId(3)));
-    let query = Bytes::from_static(b"how are you?");
-    assert_eq!(one.query(NodeId(2), query.clone()).await.unwrap(), query);
-    let error = one.query(NodeId(2), Bytes::new()).await.unwrap_err();
-    assert!(error.to_string().contains("an empty query"), "{error}");
+    let error = async |number| one.query(NodeId(2), &Divide(number)).await.unwrap_err().to_string();
+    assert!(error(6).await.contains("incompatible versions"));
+    let server = serve_queries(&two.forwarder);
+    assert_eq!(one.query(NodeId(2), &Divide(6)).await.unwrap(), 3);
+    assert_eq!(error(7).await, "node 2 cannot serve the request: a remainder");
+    drop(server);
+    assert!(error(6).await.contains("stopping"));
+}
+
+#[tokio::test]
+async fn a_query_to_all_nodes_includes_this_one_and_names_those_without_a_response() {
+    let (two, four) = (serve(&options(2)).await, serve(&options(4)).await);
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (one, ..) = forwarder(ForwardOptions { request_timeout: LIMIT * 2, ..options(1) });
+    let _servers = [&one, &two.forwarder, &four.forwarder].map(serve_queries);
+    let peers = [(2, two.rpc), (3, silent.local_addr().unwrap()), (4, four.rpc)];
+    one.set_peers(
+        &peers.map(|(node, rpc)| (NodeId(node), ForwardPeer { rpc, alive: true })).into(),
+    );
+    let deadline = |node| tokio::time::sleep(if node == NodeId(3) { LIMIT / 100 } else { LIMIT });
+    let all = one.query_all((1..=5).map(NodeId), &Divide(6), deadline);
+    let responses = tokio::time::timeout(LIMIT, all).await.expect("the deadline ends the wait");
+    assert_eq!(Vec::from_iter(responses.by_node), [(NodeId(1), 6), (NodeId(2), 3)]);
+    assert_eq!(responses.missing, [3, 4, 5].map(NodeId), "silent, failing and unknown");
 }
 
 #[tokio::test]
@@ -330,9 +337,9 @@ async fn a_request_to_an_unresponsive_node_times_out_with_its_address() {
     let request_timeout = Duration::from_millis(300);
     let (one, ..) = forwarder(ForwardOptions { request_timeout, ..options(1) });
     set_peer(&one, 2, rpc, true);
-    let result = tokio::time::timeout(LIMIT, one.hang_up(NodeId(2), call(0))).await;
+    let result = tokio::time::timeout(LIMIT, one.query(NodeId(2), &Divide(6))).await;
     let error = result.expect("the request times out").unwrap_err();
-    assert!(matches!(error, PeerRequestError::Unreachable { .. }), "{error}");
+    assert!(matches!(error, QueryError::Unreachable { .. }), "{error}");
     assert!(error.to_string().contains(&rpc.to_string()), "{error}");
 }
 

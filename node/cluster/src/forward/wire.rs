@@ -3,7 +3,7 @@
 //! Invariant: the order of fields and variants defines the wire format.
 
 use bytes::Bytes;
-use holdline_model::{CallId, Flow, NodeId};
+use holdline_model::{Flow, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// The direction of a forwarded datagram.
@@ -54,43 +54,17 @@ pub struct StreamHello {
     pub node: NodeId,
 }
 
-/// A request to hang up a call that the recipient owns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HangUp {
-    pub route: SenderAndReceiver,
-    pub call: CallId,
-}
-
-/// The response to [`HangUp`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HangUpResponse {
-    pub outcome: HangUpOutcome,
-}
-
-/// The outcome of a request to hang up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum HangUpOutcome {
-    /// The call is being ended.
-    HungUp,
-    /// The call has already ended.
-    AlreadyOver,
-    /// There is no such call.
-    NotFound,
-    /// The given node now owns the call's slot.
-    Moved(NodeId),
-    /// The node has no lease, or its queue is full. Retry later.
-    Unavailable,
-}
-
-/// A query whose encoding is opaque to this crate.
+/// An encoded [`super::Query`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerQuery {
     pub route: SenderAndReceiver,
+    /// Its [`super::Query::NAME`].
+    pub name: String,
     pub query: Bytes,
 }
 
-/// The response to a [`PeerQuery`], also opaque.
+/// The encoded response to a [`PeerQuery`], or the reason why the node cannot serve it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerQueryResponse {
-    pub response: Bytes,
+    pub response: Result<Bytes, String>,
 }

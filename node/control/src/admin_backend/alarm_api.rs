@@ -29,7 +29,7 @@ impl AlarmApi for NodeApi {
     }
 
     fn alarm_report(&self) -> Option<NodeReport> {
-        self.peer_service.alarm_report.borrow().clone()
+        self.alarm_report.borrow().clone()
     }
 
     async fn health(&self) -> Result<HealthVerdict, ClusterApiError> {

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
+use holdline_admin::alarm::NodeReport;
 use holdline_admin::cdr_copies;
 use holdline_admin::cluster_api::{
     CallQuery, ClusterApi, ClusterApiError, ClusterStatus, LimitStatus, ListenerStatus,
     LocalStatus, MemberStatus, NOT_RESOLVED_YET, NodeCertificate, Page, TrunkStatus,
 };
-use holdline_cluster::forward::{Forwarder, HangUpOutcome, PeerRequests as _};
+use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::{ClusterView, NodeTexts};
 use holdline_config::{Config, TrunkConfig};
 use holdline_model::{
@@ -30,19 +31,23 @@ use holdline_switch::clock::Clock;
 use holdline_switch::ownership::OwnershipProgress;
 use holdline_switch::protect::Protection;
 use holdline_switch::protect::disk::DiskFill;
+use holdline_switch::shard::ToShard;
 use holdline_switch::stats::StatsService;
+use holdline_switch::traces::Traces;
 use holdline_transport::dns::Locator;
 use holdline_transport::{Ports, Streams, Tls};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 
 use super::member_changes::MemberChanges;
-use super::peer_service::PeerService;
 use super::presence::Presence;
+use crate::admin_backend::diagnostics::Diagnostics;
 use crate::audit_trail::AuditTrail;
 use crate::controller::{formats, leader};
+use crate::key_rotation::KeyRotation;
+use crate::queries::{HangUp, HangUpOutcome};
 use crate::raft_timing::RaftTiming;
 use crate::round_trips;
 
@@ -59,7 +64,12 @@ pub struct NodeApi {
     pub forwarder: Forwarder,
     pub tasks: TaskTracker,
     pub audit: Arc<AuditTrail>,
-    pub peer_service: PeerService,
+    pub shards: Vec<mpsc::Sender<ToShard>>,
+    pub traces: Arc<Traces>,
+    pub keys: KeyRotation,
+    pub diagnostics: Diagnostics,
+    /// This node's latest alarm report, which the leader collects.
+    pub alarm_report: watch::Sender<Option<NodeReport>>,
     pub data_dir: Arc<DataDir>,
     pub fill: Option<watch::Receiver<DiskFill>>,
     pub progress: watch::Receiver<OwnershipProgress>,
@@ -191,23 +201,18 @@ impl ClusterApi for NodeApi {
     }
 
     async fn hang_up(&self, call: CallId) -> Result<(), ClusterApiError> {
-        let mut outcome = self.peer_service.hang_up(call).await;
-        // The slot may move while the request is in flight, so follow the redirect.
-        for _ in 0..2 {
-            let HangUpOutcome::Moved(owner) = outcome else { break };
-            outcome = self
-                .forwarder
-                .hang_up(owner, call)
-                .await
-                .map_err(|_| ClusterApiError::OwnerUnreachable { call, owner })?;
+        let mut owner = self.me;
+        // The slot may move while the query is in flight, so follow two redirects.
+        for _ in 0..3 {
+            match self.forwarder.query(owner, &HangUp(call)).await {
+                Ok(HangUpOutcome::Ended) => return Ok(()),
+                Ok(HangUpOutcome::NotFound) => return Err(ClusterApiError::UnknownCall(call)),
+                Ok(HangUpOutcome::Unavailable) => return Err(ClusterApiError::NoQuorum),
+                Ok(HangUpOutcome::Moved(to)) => owner = to,
+                Err(_) => break,
+            }
         }
-        match outcome {
-            // A call that ended on its own in the meantime counts as success.
-            HangUpOutcome::HungUp | HangUpOutcome::AlreadyOver => Ok(()),
-            HangUpOutcome::NotFound => Err(ClusterApiError::UnknownCall(call)),
-            HangUpOutcome::Moved(owner) => Err(ClusterApiError::OwnerUnreachable { call, owner }),
-            HangUpOutcome::Unavailable => Err(ClusterApiError::NoQuorum),
-        }
+        Err(ClusterApiError::OwnerUnreachable { call, owner })
     }
 
     fn clock(&self) -> ClockReading {

@@ -4,25 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bytes::Bytes;
-use futures::future::join_all;
 use holdline_admin::cluster_api::{
     ClusterApiError, ConfigApi, ConfigChange, ConfigOutcome, ConfigRevision, ConsistencyApi as _,
     check_confirmation,
 };
-use holdline_cluster::forward::QueryRejection;
 use holdline_config::ConfigHistory;
 use holdline_model::access::AccessRole;
 use holdline_model::deck::RatesId;
 use holdline_model::{
     Command, ConfigVersion, ConfirmConfig, Millis, Name, NodeId, Rejection, SetConfig,
 };
-use holdline_switch::active_config::{ActiveConfig, wait_for_version};
-use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
+use holdline_switch::active_config::wait_for_version;
+use tokio::time::sleep;
 
 use super::api::NodeApi;
 use crate::plan_context::ReplicaContext;
+use crate::queries::AwaitConfig;
 
 #[async_trait]
 impl ConfigApi for NodeApi {
@@ -161,48 +158,15 @@ impl NodeApi {
 
     /// Waits for all members to activate a version, and returns those that did not confirm it in
     /// time.
-    async fn nodes_behind(&self, config_version: u64) -> Vec<NodeId> {
-        let query = Bytes::from(
-            serde_json::to_vec(&ActivationQuery { config_version }).unwrap_or_default(),
-        );
-        let members: Vec<NodeId> = self.raft.status().members.keys().copied().collect();
-        let checks = members.into_iter().map(|node| {
-            let response = self.forwarder.query(node, query.clone());
-            async move {
-                let is_active = match node == self.me {
-                    true => {
-                        wait_for_version(&self.config, config_version, ACTIVATION_TIMEOUT).await
-                    }
-                    false => matches!(
-                        tokio::time::timeout(ACTIVATION_TIMEOUT, response).await,
-                        Ok(Ok(_))
-                    ),
-                };
-                (!is_active).then_some(node)
-            }
-        });
-        join_all(checks).await.into_iter().flatten().collect()
+    async fn nodes_behind(&self, version: u64) -> Vec<NodeId> {
+        let (members, query) = (self.raft.status().members.into_keys(), AwaitConfig(version));
+        self.forwarder.query_all(members, &query, |_| sleep(ACTIVATION_TIMEOUT)).await.missing
     }
-}
 
-/// A query between nodes that succeeds once the receiver has activated a configuration version.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct ActivationQuery {
-    config_version: u64,
-}
-
-impl ActivationQuery {
-    pub(super) async fn handle(
-        self,
-        active: &watch::Receiver<Arc<ActiveConfig>>,
-    ) -> Result<Bytes, QueryRejection> {
-        match wait_for_version(active, self.config_version, ACTIVATION_TIMEOUT).await {
-            true => Ok(Bytes::new()),
-            false => Err(QueryRejection {
-                reason: "this node has not activated that configuration version yet".to_owned(),
-            }),
-        }
+    /// This node's part of [`NodeApi::nodes_behind`].
+    pub(crate) async fn await_config(&self, version: u64) -> Result<(), String> {
+        let is_active = wait_for_version(&self.config, version, ACTIVATION_TIMEOUT).await;
+        is_active.then_some(()).ok_or_else(|| format!("version {version} is not active yet"))
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::FutureExt as _;
 use holdline_admin::alarm::{AlarmKind, NodeReport, Observation};
 use holdline_admin::cluster_api::{AlarmApi as _, ClusterApiError, ClusterStatus};
 use holdline_admin::health::{self, HealthStatus, HealthVerdict};
@@ -14,7 +14,7 @@ use holdline_model::alarm::{AlarmTable, Finding};
 use tokio::time::{sleep, timeout};
 
 use crate::admin_backend::api::NodeApi;
-use crate::admin_backend::diagnostics::{DiagnosticRequest, query};
+use crate::queries::{GetAlarmReport, GetHealth};
 
 /// Returns the leader's verdict, or a red one if no leader provides it in time.
 pub(crate) async fn verdict(api: &NodeApi) -> Result<HealthVerdict, ClusterApiError> {
@@ -27,16 +27,14 @@ pub(crate) async fn verdict(api: &NodeApi) -> Result<HealthVerdict, ClusterApiEr
 
 /// Requests the verdict from the leader, and from its successor if one is elected meanwhile.
 async fn request(api: &NodeApi) -> Option<HealthVerdict> {
-    let mut leadership = api.raft.leadership();
+    let (mut leadership, query) = (api.raft.leadership(), GetHealth());
     loop {
         let leader = leadership.borrow().leader?;
         let is_replaced =
             async { leadership.wait_for(|it| it.leader != Some(leader)).await.is_ok() };
         tokio::select! {
             biased;
-            verdict = query::<Option<HealthVerdict>>(api, leader.0, DiagnosticRequest::Health) => {
-                return verdict.ok().flatten();
-            }
+            verdict = api.forwarder.query(leader.0, &query) => return verdict.ok().flatten(),
             is_replaced = is_replaced => if !is_replaced { return None },
         }
     }
@@ -85,23 +83,14 @@ pub(crate) fn leading_term(api: &NodeApi) -> Option<u64> {
 /// briefly for the others.
 pub(crate) async fn reports(api: &NodeApi, within: Duration) -> BTreeMap<NodeId, NodeReport> {
     let members = api.raft.status().members.into_keys();
-    let requests: Vec<_> = members.map(|node| timeout(within, report_of(api, node))).collect();
-    join_all(requests).await.into_iter().flatten().flatten().collect()
+    let deadline = |node| timeout(within, seems_down(api, node)).map(drop);
+    api.forwarder.query_all(members, &GetAlarmReport(), deadline).await.by_node
 }
 
-async fn report_of(api: &NodeApi, node: NodeId) -> Option<(NodeId, NodeReport)> {
-    let is_down = async {
+async fn seems_down(api: &NodeApi, node: NodeId) {
+    sleep(QUICKLY).await;
+    while api.status_without_calls().members.iter().any(|it| it.node == node && it.alive) {
         sleep(QUICKLY).await;
-        while api.status_without_calls().members.iter().any(|it| it.node == node && it.alive) {
-            sleep(QUICKLY).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        report = query::<NodeReport>(api, node, DiagnosticRequest::AlarmReport) => {
-            Some((node, report.ok()?))
-        }
-        () = is_down => None,
     }
 }
 

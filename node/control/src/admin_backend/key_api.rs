@@ -8,10 +8,10 @@ use super::api::NodeApi;
 #[async_trait]
 impl KeyApi for NodeApi {
     fn cluster_key(&self) -> KeyStatus {
-        self.peer_service.keys.status()
+        self.keys.status()
     }
 
     async fn rotate_key(&self) -> Result<(), ClusterApiError> {
-        self.peer_service.keys.begin().await
+        self.keys.begin().await
     }
 }

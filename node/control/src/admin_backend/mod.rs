@@ -16,7 +16,6 @@
 //! | `key_api` | the cluster key |
 //! | `limits_api` | limits and their current usage |
 //! | `member_changes` | outcomes of recent membership changes |
-//! | `peer_service` | operations that must run on a specific node |
 //! | `presence` | node liveness and blocked ports |
 //! | `registrar_api` | users and registrations |
 //! | `route_api` | route tests and replay of recent calls |
@@ -38,7 +37,6 @@ pub(crate) mod health;
 mod key_api;
 mod limits_api;
 pub mod member_changes;
-pub mod peer_service;
 mod presence;
 mod registrar_api;
 mod route_api;

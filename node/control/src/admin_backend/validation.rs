@@ -4,17 +4,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-use holdline_admin::cluster_api::{ClusterApiError, ConfigOutcome, DiagnosticsError};
+use holdline_admin::cluster_api::{ClusterApiError, ConfigOutcome};
+use holdline_cluster::forward::{Query, Responses};
 use holdline_config::{ConfigPlan, PlanError};
 use holdline_model::{Name, NodeId};
 use holdline_routing::{TrunkState, TrunksView};
-use serde::de::DeserializeOwned;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::api::NodeApi;
 use crate::active_config::requirements::{NodeSetup, Validation};
-use crate::admin_backend::diagnostics::{DiagnosticRequest, query};
+use crate::queries::{AwaitTrunk, ValidateConfig};
 
 impl NodeApi {
     /// Rejects a plan that adds a problem on any node. Existing problems, and the nodes that could not
@@ -28,15 +27,12 @@ impl NodeApi {
         if outcome.changes.is_empty() || plan.command.if_unconfirmed {
             return Ok(());
         }
-        let request = DiagnosticRequest::Validate { text: plan.command.config.text.clone() };
+        let responses = self.query_members(&ValidateConfig(plan.command.config.text.clone())).await;
+        outcome.warnings.extend(responses.missing.iter().map(|node| format!(
+            "node {node} is unreachable, so the change was not validated there; it will raise an alarm if it cannot use a resource"
+        )));
         let mut rejections = Vec::new();
-        for (node, validation) in self.query_members::<Validation>(&request).await {
-            let Some(Validation { added, remaining }) = validation else {
-                outcome.warnings.push(format!(
-                    "node {node} is unreachable, so the change was not validated there; it will raise an alarm if it cannot use a resource"
-                ));
-                continue;
-            };
+        for (node, Validation { added, remaining }) in responses.by_node {
             rejections.extend(added.iter().map(|it| format!("node {node} could not use {it}")));
             let remaining =
                 remaining.iter().map(|it| format!("node {node} still has a problem with {it}"));
@@ -46,48 +42,43 @@ impl NodeApi {
     }
 
     /// This node's part of [`NodeApi::validate_on_nodes`].
-    pub(crate) async fn validate_here(&self, text: String) -> Result<Validation, DiagnosticsError> {
+    pub(crate) async fn validate_here(&self, text: String) -> Result<Validation, String> {
         let (active, config) = (Arc::clone(&self.config.borrow()), Arc::clone(&self.node_config));
         let has_dns = self.locator.has_dns();
         let validate =
             move || NodeSetup { config: &config, has_dns }.validate(&active.shared, &text);
-        let validated = holdline_raft::offload(&self.tasks, validate).await;
-        validated.map_err(|_| DiagnosticsError::Silent(format!("node {} is stopping", self.me)))
+        holdline_raft::offload(&self.tasks, validate).await.map_err(|error| error.to_string())
     }
 
     /// Waits until all members route calls with the trunk in the given state, and returns those that
     /// did not confirm it in time.
     pub(super) async fn nodes_behind_trunk(&self, trunk: &Name, enabled: bool) -> Vec<NodeId> {
-        let request = DiagnosticRequest::AwaitTrunk { trunk: trunk.clone(), enabled };
-        let responses = self.query_members::<bool>(&request).await.into_iter();
-        responses.filter(|(_, is_done)| *is_done != Some(true)).map(|(node, _)| node).collect()
+        self.query_members(&AwaitTrunk(trunk.clone(), enabled)).await.missing
     }
 
     /// This node's part of [`NodeApi::nodes_behind_trunk`]. Shards read the view before each batch of
-    /// messages. Returns false on timeout.
-    pub(crate) async fn await_trunk(&self, trunk: &Name, enabled: bool) -> bool {
+    /// messages.
+    pub(crate) async fn await_trunk(&self, trunk: &Name, enabled: bool) -> Result<(), String> {
         let mut view = self.trunk_view.clone();
         let is_done = |view: &Arc<TrunksView>| {
             view.trunks.get(trunk).is_some_and(|it| (it.state != TrunkState::Disabled) == enabled)
         };
-        matches!(timeout(QUERY_TIMEOUT, view.wait_for(is_done)).await, Ok(Ok(_)))
+        let is_done = matches!(timeout(QUERY_TIMEOUT, view.wait_for(is_done)).await, Ok(Ok(_)));
+        is_done
+            .then_some(())
+            .ok_or_else(|| format!("the state of trunk {trunk} has not changed yet"))
     }
 
-    /// Sends a request to all members, including this node. `None` stands for a member that is down or
-    /// did not respond in time.
-    async fn query_members<T: DeserializeOwned>(
-        &self,
-        request: &DiagnosticRequest,
-    ) -> Vec<(NodeId, Option<T>)> {
-        let queries = self.status_without_calls().members.into_iter().map(|member| async move {
-            // A node without a lease does not count as alive, but it can still be reachable.
-            if !member.alive && member.impairment.is_none() && member.node != self.me {
-                return (member.node, None);
-            }
-            let response = timeout(QUERY_TIMEOUT, query(self, member.node, request.clone())).await;
-            (member.node, response.ok().and_then(Result::ok))
-        });
-        join_all(queries).await
+    /// Sends a query to all members, including this node, without waiting for those that are down.
+    async fn query_members<Q: Query>(&self, query: &Q) -> Responses<Q::Response> {
+        let mut up = self.status_without_calls().members;
+        let members: Vec<NodeId> = up.iter().map(|member| member.node).collect();
+        // A node without a lease does not count as alive, but it can still be reachable.
+        up.retain(|it| it.alive || it.impairment.is_some() || it.node == self.me);
+        let deadline = |node| {
+            sleep(if up.iter().any(|it| it.node == node) { QUERY_TIMEOUT } else { Duration::ZERO })
+        };
+        self.forwarder.query_all(members, query, deadline).await
     }
 }
 

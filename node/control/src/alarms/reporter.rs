@@ -27,7 +27,7 @@ pub(super) async fn run(api: Arc<NodeApi>, certificates: Vec<(PathBuf, Tls)>) {
         let mut report = std::pin::pin!(report(&api, &vitals));
         let in_time = tokio::time::timeout(STALE_AFTER, &mut report).await;
         let is_late = in_time.is_err();
-        api.peer_service.alarm_report.send_replace(in_time.unwrap_or_default());
+        api.alarm_report.send_replace(in_time.unwrap_or_default());
         if is_late {
             // Wait for the pending read, so that reads do not pile up on a hung disk.
             report.await;

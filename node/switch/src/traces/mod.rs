@@ -22,8 +22,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use holdline_cluster::forward::QueryRejection;
 use holdline_config::Config;
 use holdline_model::Millis;
 use holdline_storage::StateReader;
@@ -120,12 +118,6 @@ impl Traces {
             Ok(found)
         };
         tokio::time::timeout(READ_TIMEOUT, read).await?
-    }
-
-    /// Serves a trace query from another node.
-    pub async fn handle(&self, request: TraceRequest) -> Result<Bytes, QueryRejection> {
-        let response = self.read(request).await.and_then(|found| found.encode());
-        response.map(Bytes::from).map_err(|error| QueryRejection { reason: error.to_string() })
     }
 
     /// Queues the observations of one shard iteration, or drops them if the queue is full.

@@ -27,7 +27,7 @@ use crate::admin_backend::api::NodeApi;
 
 /// This node's recent test calls, newest first. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct TestCalls(Arc<Mutex<VecDeque<NamedTest>>>);
+pub(crate) struct TestCalls(Arc<Mutex<VecDeque<NamedTest>>>);
 
 #[derive(Debug)]
 struct NamedTest {
@@ -38,7 +38,7 @@ struct NamedTest {
 }
 
 impl TestCalls {
-    pub(super) fn find_or_place(
+    pub(crate) fn find_or_place(
         &self,
         api: &Arc<NodeApi>,
         name: &str,
@@ -111,7 +111,7 @@ fn place(api: &NodeApi, call: TestCallBody) -> Result<(UserAgent, TestInvite), D
 
 /// Passes the INVITE to its shard. Returns false if the shard's queue is full.
 fn inject(api: &NodeApi, invite: &TestInvite) -> bool {
-    let shards = &api.peer_service.shards;
+    let shards = &api.shards;
     let input = ToShard::TestCall(Box::new(invite.clone()));
     shards[shard_of(invite.slot, shards.len())].try_send(input).is_ok()
 }

@@ -1,0 +1,62 @@
+//! Serves the queries of other nodes, and those that this node sends to itself.
+
+use std::sync::Arc;
+
+use holdline_admin::cluster_api::{AlarmApi as _, ClusterApi as _};
+use holdline_call::Input;
+use holdline_model::{CallId, Phase};
+use holdline_switch::shard::ToShard;
+use holdline_switch::shard_of;
+
+use crate::admin_backend::api::NodeApi;
+use crate::admin_backend::diagnostics::report;
+use crate::admin_backend::health;
+use crate::queries::{
+    AwaitConfig, AwaitTrunk, GetAlarmReport, GetHealth, GetSupportReport, HangUp, HangUpOutcome,
+    ReadTraces, RunCheckup, SyncKeys, TestCall, ValidateConfig,
+};
+
+/// Registers the handler of each query. They serve for as long as `api` exists.
+pub(crate) fn serve(api: &Arc<NodeApi>) {
+    let node = &api.forwarder;
+    node.serve(api, |api, _, HangUp(call)| async move { Ok(hang_up(&api, call).await) });
+    node.serve(api, |api, _, AwaitConfig(version)| async move { api.await_config(version).await });
+    node.serve(api, |api, _, AwaitTrunk(trunk, enabled)| async move {
+        api.await_trunk(&trunk, enabled).await
+    });
+    node.serve(api, |api, _, ValidateConfig(text)| async move { api.validate_here(text).await });
+    node.serve(api, |api, _, GetAlarmReport()| async move {
+        Ok(api.alarm_report().unwrap_or_default().with_readiness(&api.local()))
+    });
+    node.serve(api, |api, _, GetHealth()| async move { Ok(health::as_leader(&api).await) });
+    node.serve(api, |api, from, SyncKeys(keys)| async move { api.keys.accept(from, &keys).await });
+    node.serve(api, |api, _, ReadTraces(request)| async move {
+        api.traces.read(request).await.map_err(|error| error.to_string())
+    });
+    node.serve(api, |api, _, RunCheckup()| async move { Ok(api.diagnostics.checkup(&api).await) });
+    node.serve(
+        api,
+        |api, _, GetSupportReport()| async move { Ok(report(&api.diagnostics.metrics)) },
+    );
+    node.serve(api, |api, _, TestCall(name, order)| async move {
+        Ok(api.diagnostics.test_calls.find_or_place(&api, &name, order))
+    });
+}
+
+async fn hang_up(api: &NodeApi, call: CallId) -> HangUpOutcome {
+    let phase = match api.read(move |state| state.call(call)).await {
+        Ok(Some(record)) => record.phase,
+        Ok(None) => return HangUpOutcome::NotFound,
+        Err(_) => return HangUpOutcome::Unavailable,
+    };
+    match api.state.slot(call.slot) {
+        None => return HangUpOutcome::NotFound,
+        Some(slot) if slot.owner != api.me => return HangUpOutcome::Moved(slot.owner),
+        Some(_) if phase == Phase::Finished => return HangUpOutcome::Ended,
+        Some(_) => {}
+    }
+    let shard = &api.shards[shard_of(call.slot, api.shards.len())];
+    let is_queued = api.raft.lease().is_valid(api.clock.monotonic())
+        && shard.try_send(ToShard::Engine(Input::HangUp { call })).is_ok();
+    if is_queued { HangUpOutcome::Ended } else { HangUpOutcome::Unavailable }
+}
