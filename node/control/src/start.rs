@@ -57,7 +57,7 @@ pub fn start(
 ) -> Result<Arc<NodeApi>, StateError> {
     let ControlParts { raft, switch, gossip, .. } = parts;
     let NodeRuntime { clock, tasks, .. } = runtime;
-    runtime.spawn(active_config::run(tasks.clone(), raft.state(), switch.clone(), loader, active));
+    runtime.spawn(active_config::run(tasks.clone(), raft.clone(), switch.clone(), loader, active));
     runtime.spawn(followers::load(Arc::clone(gossip), raft.clone(), switch.clone()));
     runtime.spawn(followers::revocations(parts.revocations.clone(), raft.state(), clock.clone()));
     let forwarder = switch.egress.forwarder.clone();

@@ -46,7 +46,7 @@ pub(crate) async fn start<M: Machine>(
     let (data_dir, storage) = machine.open_storage(config, GROUP, tasks)?;
     let links = PeerLinks::new(machine, config)?;
     let raft_options = options::raft(runtime, join_state, &data_dir, links.connect.clone());
-    let RaftNode { handle: raft, routes, applied } =
+    let RaftNode { handle: raft, routes } =
         RaftNode::start(raft_options, storage, tasks.clone(), halt.clone()).await?;
     let forwarding = options::forwarding(config, links.connect.clone(), &raft);
     let announcement = options::announcement(config)?;
@@ -69,7 +69,7 @@ pub(crate) async fn start<M: Machine>(
         nonce_key: keys::nonce_key(&config.cluster.key),
         disk: machine.space(&data_dir),
     };
-    let switch = Switch::start(runtime, &parts, applied)?;
+    let switch = Switch::start(runtime, &parts)?;
 
     let (revocations, stopping) = (links.revocations(), watch::Sender::new(false));
     let parts = ControlParts {

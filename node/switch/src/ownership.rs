@@ -1,6 +1,5 @@
 //! Reconciles the shards and virtual IPs with the replicated slot table and the lease. It also
-//! keeps the node's protection in sync with the active limits, and announces this incarnation to
-//! the cluster.
+//! announces this incarnation to the cluster.
 //!
 //! The reconciler is level-triggered: an applied entry only wakes it, and it then compares the
 //! state with the slots that the shards serve ([`OwnedSlots`]). For gained slots it first notifies
@@ -9,6 +8,8 @@
 //! node may change them now.
 //!
 //! Invariant: no virtual IP is requested without a valid lease.
+//!
+//! Invariant: a shard receives the recorded outages before the calls that they affect.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -20,19 +21,18 @@ use holdline_cluster::ownership::SlotTable;
 use holdline_model::{
     Command, Epoch, NodeId, NodeUp, Outage, ServiceHistory, SlotId, TransferReason,
 };
-use holdline_raft::{Action, AppliedEffect, Lease, RaftHandle};
+use holdline_raft::{Action, AppliedEffect, Lease, RaftHandle, Subscription};
 use holdline_routing::Listeners;
 use holdline_storage::StateReader;
 use holdline_transport::virtual_ip::VirtualIps;
 use holdline_transport::{ListenerTransports, Ports};
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
 use crate::clock::Clock;
 use crate::owned_slots::{OwnedSlots, SlotChange};
-use crate::protect::Protection;
 use crate::shard::ToShard;
 use crate::{SharedTable, shard_of};
 
@@ -44,15 +44,11 @@ pub struct SlotReconciler {
     pub raft: RaftHandle,
     pub state: StateReader,
     pub lease: Lease,
-    pub applied: mpsc::Receiver<AppliedEffect>,
     pub table: SharedTable,
     pub shards: Vec<mpsc::Sender<ToShard>>,
     pub virtual_ips: VirtualIps,
     pub ports: Ports,
-    pub protection: Arc<Protection>,
     pub config: watch::Receiver<Arc<crate::active_config::ActiveConfig>>,
-    /// Notified when the configuration may have changed.
-    pub config_changed: Arc<Notify>,
     pub clock: Clock,
     pub tasks: TaskTracker,
     pub progress: watch::Sender<OwnershipProgress>,
@@ -92,51 +88,36 @@ impl OwnershipProgress {
     }
 }
 
+/// The outages that the shards have received.
+#[derive(Debug, Default)]
+struct KnownOutages {
+    recent: Arc<[Outage]>,
+    /// Whether the last attempt to read them failed.
+    is_unreadable: bool,
+}
+
 /// Runs until `stop` is cancelled.
-pub async fn run(mut reconciler: SlotReconciler, stop: CancellationToken) {
+pub async fn run(reconciler: SlotReconciler, stop: CancellationToken) {
     let mut holdings = OwnedSlots::default();
     let mut listeners = Arc::default();
     let mut announced: Option<Instant> = None;
     let mut checked_at = reconciler.clock.monotonic();
-    // Load the limits first, so that they do not wait for slot recovery.
-    let mut limits_read = reconciler.follow_limits(true);
-    let mut outages_read = reconciler.follow_outages(true).await;
-    reconciler.reconcile(&mut holdings, &mut listeners).await;
+    let mut outages = KnownOutages::default();
+    let mut applied = reconciler.raft.subscribe();
+    let copies = report_copies(reconciler.raft.subscribe(), reconciler.shards.clone());
+    reconciler.tasks.spawn(stop.clone().run_until_cancelled_owned(copies));
+    reconciler.reconcile(&mut holdings, &mut listeners, &mut outages).await;
     loop {
-        let pause = reconciler.pause();
         tokio::select! {
             biased;
             () = stop.cancelled() => break,
-            applied = reconciler.applied.recv() => match applied {
-                Some(applied) => {
-                    let mut concerns = AppliedConcerns::default();
-                    let queued = std::iter::from_fn(|| reconciler.applied.try_recv().ok());
-                    for applied in std::iter::once(applied).chain(queued) {
-                        concerns.add(&applied);
-                        report_copies(&reconciler.shards, &applied);
-                    }
-                    if concerns.outages {
-                        outages_read = reconciler.follow_outages(outages_read).await;
-                    }
-                    if concerns.limits {
-                        limits_read = reconciler.follow_limits(limits_read);
-                    }
-                    if concerns.config {
-                        reconciler.config_changed.notify_one();
-                    }
-                    if concerns.ownership {
-                        reconciler.reconcile(&mut holdings, &mut listeners).await;
-                    }
-                }
-                None => break,
-            },
-            () = tokio::time::sleep(pause) => {}
+            () = applied.changed(concerns_slots) => {
+                reconciler.reconcile(&mut holdings, &mut listeners, &mut outages).await;
+            }
+            () = tokio::time::sleep(reconciler.pause()) => {}
         }
-        if !limits_read {
-            limits_read = reconciler.follow_limits(false);
-        }
-        if !outages_read {
-            outages_read = reconciler.follow_outages(false).await;
+        if outages.is_unreadable {
+            reconciler.follow_outages(&mut outages).await;
         }
         reconciler.follow_interface(&mut checked_at);
         reconciler.follow_lease();
@@ -207,48 +188,38 @@ impl SlotReconciler {
         }
     }
 
-    /// Loads the active limits into the protection, and returns whether that succeeded. A failure
-    /// is logged only if the previous attempt succeeded (`could`).
-    fn follow_limits(&self, could: bool) -> bool {
-        match self.protection.follow_limits(&self.state) {
-            Ok(()) => true,
-            Err(error) => {
-                if could {
-                    warn!(
-                        event = "limits.read_failed", %error,
-                        "cannot read the limits; keeping the known ones and retrying"
-                    );
+    /// Passes the recent outages to the shards if they have changed.
+    async fn follow_outages(&self, known: &mut KnownOutages) {
+        let read = self.state.keyed::<ServiceHistory>(&[]);
+        let was_unreadable = std::mem::replace(&mut known.is_unreadable, read.is_err());
+        match read.map(|history| history.unwrap_or_default().outages) {
+            Ok(outages) if *outages != *known.recent => {
+                known.recent = outages.into();
+                for shard in &self.shards {
+                    let input = holdline_call::Input::Outages(Arc::clone(&known.recent));
+                    // The channel closes only when the node is stopping.
+                    let _closed = shard.send(ToShard::Engine(input)).await;
                 }
-                false
             }
+            Err(error) if !was_unreadable => {
+                warn!(event = "outage.read_failed", %error, "cannot read the recent outages; retrying");
+            }
+            Ok(_) | Err(_) => {}
         }
     }
 
-    /// Passes the recent outages to the shards, and returns whether they could be read. A failure is
-    /// logged only if the previous attempt succeeded (`could`).
-    async fn follow_outages(&self, could: bool) -> bool {
-        let outages: Arc<[Outage]> = match self.state.keyed::<ServiceHistory>(&[]) {
-            Ok(history) => history.unwrap_or_default().outages.into(),
-            Err(error) => {
-                if could {
-                    warn!(event = "outage.read_failed", %error, "cannot read the recent outages; retrying");
-                }
-                return false;
-            }
-        };
-        for shard in &self.shards {
-            let input = holdline_call::Input::Outages(Arc::clone(&outages));
-            // The channel closes only when the node is stopping.
-            let _closed = shard.send(ToShard::Engine(input)).await;
-        }
-        true
-    }
-
-    async fn reconcile(&mut self, holdings: &mut OwnedSlots, listeners: &mut Arc<Listeners>) {
+    async fn reconcile(
+        &self,
+        holdings: &mut OwnedSlots,
+        listeners: &mut Arc<Listeners>,
+        outages: &mut KnownOutages,
+    ) {
         let slots = self.state.slots();
         let nodes = self.state.nodes();
         let is_live = self.is_live();
         self.table.publish(SlotTable::new(&slots, &nodes));
+        // Read after the slots, so that it includes an outage that was recorded with their move.
+        self.follow_outages(outages).await;
         self.follow_listeners(listeners).await;
         let changes = holdings.follow(self.me, is_live, &slots);
         let gained =
@@ -405,51 +376,25 @@ impl SlotReconciler {
     }
 }
 
-/// The parts of the state that applied entries may have changed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct AppliedConcerns {
-    /// Slot ownership.
-    ownership: bool,
-    /// The active limits.
-    limits: bool,
-    /// The cluster configuration.
-    config: bool,
-    /// The recent outages.
-    outages: bool,
-}
-
-impl AppliedConcerns {
-    fn add(&mut self, applied: &AppliedEffect) {
-        match applied {
-            AppliedEffect::Replaced { .. } => {
-                *self = Self { ownership: true, limits: true, config: true, outages: true }
-            }
-            AppliedEffect::Actions { actions, .. } => {
-                for action in actions {
-                    match action {
-                        Action::SlotMoved { .. }
-                        | Action::NodeChanged(_)
-                        | Action::PreferredOwnersChanged
-                        | Action::Formed => self.ownership = true,
-                        Action::LimitsChanged(_) => self.limits = true,
-                        Action::ConfigChanged(_) | Action::RatesPinned => self.config = true,
-                        Action::OutageRecorded => self.outages = true,
-                        Action::InviteCopied { .. } => {}
-                    }
-                }
-            }
-        }
+/// Returns whether an action may change the slots, their addresses or the outages.
+const fn concerns_slots(action: Action) -> bool {
+    match action {
+        Action::SlotMoved { .. }
+        | Action::NodeChanged(_)
+        | Action::PreferredOwnersChanged
+        | Action::Formed
+        | Action::OutageRecorded => true,
+        Action::ConfigChanged(_) | Action::RatesPinned | Action::InviteCopied { .. } => false,
     }
 }
 
-/// Notifies calls of copies of their INVITEs. Only the shard that owns a call reacts.
-fn report_copies(shards: &[mpsc::Sender<ToShard>], applied: &AppliedEffect) {
-    let AppliedEffect::Actions { actions, .. } = applied else { return };
-    for action in actions {
-        if let Action::InviteCopied { call, copy } = *action
+/// Notifies calls of copies of their INVITEs. Only the shard that owns a call reacts. A missed
+/// notification is harmless, because the copy's admission is retried, which repeats the action.
+async fn report_copies(mut applied: Subscription, shards: Vec<mpsc::Sender<ToShard>>) {
+    loop {
+        if let AppliedEffect::Action(Action::InviteCopied { call, copy }) = applied.next().await
             && let Some(shard) = shards.get(shard_of(call.slot, shards.len()))
         {
-            // The copy's admission is retried, which repeats the action.
             let _full = shard.try_send(ToShard::InviteCopied { call, copy });
         }
     }
@@ -482,33 +427,6 @@ const ADDRESS_WAIT: Duration = Duration::from_millis(100);
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn maps_applied_effects_to_the_affected_state() {
-        let actions = |actions| AppliedEffect::Actions { index: 7, actions };
-        let none = AppliedConcerns::default();
-        let ownership = AppliedConcerns { ownership: true, ..none };
-        let limits = AppliedConcerns { limits: true, ..none };
-        let config = AppliedConcerns { config: true, ..none };
-        for (applied, concerns) in [
-            (actions(vec![Action::Formed]), ownership),
-            (actions(vec![Action::NodeChanged(NodeId(1))]), ownership),
-            (actions(vec![Action::LimitsChanged(2)]), limits),
-            (actions(vec![Action::ConfigChanged(2)]), config),
-            (
-                AppliedEffect::Replaced { index: 9 },
-                AppliedConcerns { ownership: true, limits: true, config: true, outages: true },
-            ),
-        ] {
-            let mut found = AppliedConcerns::default();
-            found.add(&applied);
-            assert_eq!(found, concerns, "{applied:?}");
-        }
-        let mut both = AppliedConcerns::default();
-        both.add(&actions(vec![Action::LimitsChanged(2)]));
-        both.add(&actions(vec![Action::Formed]));
-        assert_eq!(both, AppliedConcerns { ownership: true, limits: true, ..none });
-    }
 
     #[test]
     fn the_time_without_an_address_is_reset_only_when_all_are_bound() {

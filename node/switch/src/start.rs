@@ -9,14 +9,14 @@ use holdline_call::{CallCapacity, CallEngine, Directory};
 use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::Gossip;
 use holdline_model::{Name, NodeUp};
-use holdline_raft::{AppliedEffect, RaftHandle};
+use holdline_raft::RaftHandle;
 use holdline_routing::{Trunks, TrunksView};
 use holdline_sip::digest::NonceKey;
 use holdline_storage::Space;
 use holdline_transport::dns::Locator;
 use holdline_transport::virtual_ip::{AddressMover, VirtualIpOptions, VirtualIps};
 use holdline_transport::{Ports, Streams};
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 
 use crate::active_config::ActiveConfig;
 use crate::backpressure::BackpressureQueue;
@@ -64,8 +64,6 @@ pub struct SwitchParts {
 #[derive(Clone, Debug)]
 pub struct Switch {
     pub config: watch::Receiver<Arc<ActiveConfig>>,
-    /// Notified when the stored configuration may have changed.
-    pub config_changed: Arc<Notify>,
     pub egress: Egress,
     pub shards: Vec<mpsc::Sender<ToShard>>,
     pub protection: Arc<Protection>,
@@ -91,11 +89,7 @@ impl Switch {
     ///
     /// # Errors
     /// Fails if the operating system provides no random numbers.
-    pub fn start(
-        runtime: &NodeRuntime,
-        parts: &SwitchParts,
-        applied: mpsc::Receiver<AppliedEffect>,
-    ) -> Result<Self, getrandom::Error> {
+    pub fn start(runtime: &NodeRuntime, parts: &SwitchParts) -> Result<Self, getrandom::Error> {
         let NodeRuntime { tasks, halt, .. } = runtime;
         let active = Arc::clone(&parts.config.borrow());
         let protection = start_protection(runtime, parts, &active)?;
@@ -109,7 +103,6 @@ impl Switch {
         let channels = TrunkChannels::new();
         let switch = Self {
             config: parts.config.clone(),
-            config_changed: Arc::default(),
             egress: start_egress(runtime, parts),
             calls: shards.iter().map(|_| Arc::default()).collect(),
             shards,
@@ -126,7 +119,7 @@ impl Switch {
         switch.install(&active);
         let trunk_calls = switch.start_shards(runtime, parts, &active, inputs)?;
         switch.start_trunk_monitor(runtime, parts, &active, channels, trunk_calls)?;
-        switch.start_reconciler(runtime, parts, applied, publish_progress);
+        switch.start_reconciler(runtime, parts, publish_progress);
         let (locator, looked_up) = (parts.locator.clone(), Arc::clone(&switch.names_looked_up));
         tasks.spawn(names::follow(locator, parts.config.clone(), looked_up, halt.clone()));
         Ok(switch)
@@ -246,7 +239,6 @@ impl Switch {
         &self,
         runtime: &NodeRuntime,
         parts: &SwitchParts,
-        applied: mpsc::Receiver<AppliedEffect>,
         progress: watch::Sender<OwnershipProgress>,
     ) {
         let virtual_ips = VirtualIps::start(
@@ -262,14 +254,11 @@ impl Switch {
             raft: parts.raft.clone(),
             state: parts.raft.state(),
             lease: parts.raft.lease(),
-            applied,
             table: self.egress.table.clone(),
             shards: self.shards.clone(),
             virtual_ips,
             ports: parts.ports.clone(),
-            protection: Arc::clone(&self.protection),
             config: self.config.clone(),
-            config_changed: Arc::clone(&self.config_changed),
             clock: runtime.clock.clone(),
             tasks: runtime.tasks.clone(),
             progress,
@@ -292,6 +281,7 @@ fn start_protection(
         config.sip.shards.get(),
         (parts.nonce_key.clone(), getrandom::u64()?),
     );
+    protection.follow_limits(&parts.raft.state());
     let renewer = LeaseRenewer {
         me: config.node.id,
         incarnation: parts.announcement.incarnation,

@@ -36,7 +36,7 @@ pub(crate) fn set<S: LimitState>(
             return Ok(Err(Rejection::OutOfBounds { what: what.to_owned() }));
         }
     }
-    if let Err(rejection) = set_limits_and_retention(state, set, actions)? {
+    if let Err(rejection) = set_limits_and_retention(state, set)? {
         return Ok(Err(rejection));
     }
     follow_trunks(state, set)?;
@@ -67,17 +67,15 @@ fn follow_trunks<S: LimitState>(state: &mut S, set: &SetConfig) -> Result<(), S:
 fn set_limits_and_retention<S: LimitState>(
     state: &mut S,
     set: &SetConfig,
-    actions: &mut Vec<Action>,
 ) -> Result<Result<(), Rejection>, S::Error> {
     let keep_ms = set.cdr_keep_ms;
     if keep_ms != 0 && keep_ms < limits::MIN_CDR_KEEP_MS {
         return Ok(Err(Rejection::OutOfBounds { what: "CDR retention".to_owned() }));
     }
-    if state.limits(|table| table.settings().config != set.limits)? {
-        if let Err(rejection) = state.limits(|table| table.set(&set.limits, set.config.at))? {
-            return Ok(Err(rejection));
-        }
-        actions.push(Action::LimitsChanged(state.limits(|table| table.settings().version)?));
+    if state.limits(|table| table.settings().config != set.limits)?
+        && let Err(rejection) = state.limits(|table| table.set(&set.limits, set.config.at))?
+    {
+        return Ok(Err(rejection));
     }
     let mut retention = state.cdr_retention()?;
     crate::cdrs::configure(&mut retention, keep_ms, set.at, set.config.version == 1);

@@ -104,8 +104,6 @@ pub enum Action {
     },
     /// An outage was added to the [`holdline_model::ServiceHistory`], or extended.
     OutageRecorded,
-    /// The limits were replaced, and now have this version.
-    LimitsChanged(u64),
     /// The preferred owners of some slots changed.
     PreferredOwnersChanged,
     /// This version of the cluster configuration became active.

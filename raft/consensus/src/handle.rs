@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use holdline_model::{Command, Millis, NodeId, Reply, Sweep};
 use holdline_storage::StateReader;
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 
 use crate::RaftInstance;
+use crate::applied::{AppliedEffect, Subscription};
 use crate::cdr_copies::CdrSurvey;
 use crate::clock;
 use crate::join::{Eviction, Founding, Participation, SyncHistory};
@@ -36,6 +37,7 @@ pub(crate) struct RaftShared {
     pub(crate) failure_detector: FailureDetector,
     pub(crate) proposals: Proposals,
     pub(crate) reader: StateReader,
+    pub(crate) applied: broadcast::Sender<AppliedEffect>,
     /// Held during a membership change.
     pub(crate) changing: tokio::sync::Mutex<()>,
     pub(crate) wall: WallClock,
@@ -205,6 +207,13 @@ impl RaftHandle {
     #[must_use]
     pub fn state(&self) -> StateReader {
         self.shared.reader.clone()
+    }
+
+    /// Subscribes to the entries that this node applies from now on. Subscribe before the first read
+    /// of the state, so that no change falls in between.
+    #[must_use]
+    pub fn subscribe(&self) -> Subscription {
+        Subscription(self.shared.applied.subscribe())
     }
 
     /// Returns whether the disk has `bytes` free beyond the reserve for the log. Deferrable writes

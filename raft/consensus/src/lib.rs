@@ -1,14 +1,15 @@
 //! One Raft group: openraft on top of `holdline-storage` and gRPC, with batched proposals, leases
 //! and failure detection.
 //!
-//! [`RaftNode::start`] returns a [`RaftHandle`] for proposals and queries, the gRPC routes to
-//! serve, and a channel of applied effects. `holdline-apply` defines what commands do, and the node
-//! decides when to form the cluster, move slots or drain. No other crate uses `openraft` directly.
+//! [`RaftNode::start`] returns a [`RaftHandle`] for proposals, queries and subscriptions, and the
+//! gRPC routes to serve. `holdline-apply` defines what commands do, and the node decides when to
+//! form the cluster, move slots or drain. No other crate uses `openraft` directly.
 //!
 //! | module | purpose |
 //! |---|---|
 //! | `node` | startup |
 //! | `handle` | the interface to the rest of the node |
+//! | `applied` | subscriptions to applied entries |
 //! | `options` | timeouts and limits, and their validation |
 //! | `types` | openraft's type parameters |
 //! | `store` | openraft's storage traits |
@@ -31,6 +32,7 @@
 //! - An accepted proposal gets exactly one outcome, unless its proposer has gone away.
 //! - A node's lease expires before any leader declares the node dead (`lease`).
 
+mod applied;
 mod cdr_copies;
 mod cdr_gaps;
 mod clock;
@@ -59,6 +61,7 @@ mod tests;
 
 pub use holdline_apply::Action;
 
+pub use applied::{AppliedEffect, Subscription};
 pub use cdr_copies::{CdrCopies, RangeCopies};
 pub use handle::{Fence, RaftHandle, RaftStopped, TransferError};
 pub use join::{
@@ -78,7 +81,7 @@ pub use proposal::{DecidedProposal, ProposeError, ReplyTo, SubmitError, UnknownO
 pub use read::ReadError;
 pub use restore::{Restore, RestoreError, Restored};
 pub use status::{RaftStatus, Role};
-pub use store::{AppliedEffect, Replay, ReplayedEntry, applied_index};
+pub use store::{Replay, ReplayedEntry, applied_index};
 pub use time::CLOCK_SAVE_INTERVAL;
 pub use types::{CommandBatch, Member, Replies, TypeConfig};
 

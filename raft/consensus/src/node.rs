@@ -1,19 +1,19 @@
 //! Starts a Raft node: storage, openraft, the network, the proposal writer and the lease tasks.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::BoxFuture;
 use holdline_model::GroupId;
 use holdline_rpc::ActiveFormat;
 use holdline_storage::{LogStore, NumberFile, SnapshotStore, StateReader, StateStore};
 use openraft::errors::Fatal;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
 use crate::RaftInstance;
+use crate::applied::{self, AppliedEffect};
 use crate::cdr_copies::{self, CdrSurvey};
 use crate::cdr_gaps::{self, GapFiller};
 use crate::clock;
@@ -32,7 +32,7 @@ use crate::placement::{self, HandoverRule, ProposalCount, ProposalOrigins};
 use crate::proposal::Proposals;
 use crate::read::{self, Freshness};
 use crate::round_trips::{self, RoundTrips};
-use crate::store::{AppliedEffect, LogStorage, PendingSyncs, Snapshots, StateMachine};
+use crate::store::{LogStorage, PendingSyncs, Snapshots, StateMachine};
 use crate::types::TypeConfig;
 
 /// The opened on-disk stores of one group.
@@ -55,9 +55,6 @@ pub struct RaftNode {
     pub handle: RaftHandle,
     /// The gRPC services. The node must serve them at its member address.
     pub routes: Routes,
-    /// The effects of applied entries, in log order. The node must drain this continuously, because
-    /// apply blocks while it is full.
-    pub applied: mpsc::Receiver<AppliedEffect>,
 }
 
 /// Raft failed to start.
@@ -123,28 +120,24 @@ impl RaftNode {
             .map_err(StartError::Lease)?;
         let peers = Peers::new(&options, active_format(&reader), max_lease);
         let snapshots = Snapshots::new(storage.snapshots, options.group, tasks.clone());
-        let (send_applied, applied) = mpsc::channel(options.tuning.actions_queue.get());
-        let live = Arc::new(AtomicBool::new(false));
+        let applied = broadcast::Sender::new(applied::MAX_LAG);
         let append_bytes = options.tuning.append_bytes.get();
         let pending = PendingSyncs::default();
         let (log, kept) = (storage.log, Arc::clone(&state));
         let written =
             LogStorage::new(log.clone(), kept, append_bytes, tasks.clone(), pending.clone());
-        let machine = StateMachine::new(state, snapshots.clone(), send_applied, Arc::clone(&live));
+        let machine = StateMachine::new(state, snapshots.clone(), applied.clone());
         let network = Network::new(peers.clone(), snapshots.clone());
         let raft = RaftInstance::build(options.node, config, network, written, machine)
             .await
             .map_err(|fatal| StartError::Storage(Box::new(fatal)))?;
-        // The entries replayed during `build` are already in the state that the node is about to
-        // read, so effects are sent only from here on.
-        live.store(true, Ordering::Release);
         // Do not start elections before this node participates.
         raft.runtime_config().elect(false);
         raft.run();
         let parts =
             RaftParts { raft, peers, snapshots, reader, pending, log, founding, tasks, cancel };
-        let (handle, routes) = parts.assemble(&options, is_admitted);
-        Ok(Self { handle, routes, applied })
+        let (handle, routes) = parts.assemble(&options, is_admitted, applied);
+        Ok(Self { handle, routes })
     }
 }
 
@@ -163,7 +156,12 @@ struct RaftParts {
 
 impl RaftParts {
     /// Starts the tasks that surround openraft.
-    fn assemble(self, options: &RaftOptions, is_admitted: bool) -> (RaftHandle, Routes) {
+    fn assemble(
+        self,
+        options: &RaftOptions,
+        is_admitted: bool,
+        applied: broadcast::Sender<AppliedEffect>,
+    ) -> (RaftHandle, Routes) {
         let Self { raft, peers, snapshots, reader, pending, log, founding, tasks, cancel } = self;
         let tuning = &options.tuning;
         let observer = RaftObserver::new(&raft);
@@ -208,6 +206,7 @@ impl RaftParts {
             failure_detector,
             proposals,
             reader,
+            applied,
             changing: tokio::sync::Mutex::default(),
             wall: options.wall.clone(),
             participation: participation.clone(),

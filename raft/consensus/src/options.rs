@@ -146,9 +146,6 @@ pub struct RaftTuning {
     /// The maximum number of batches from followers that the leader processes at once. Further ones
     /// must be retried.
     pub propose_remote: NonZeroUsize,
-    /// The maximum number of applied effects queued for the node. Apply blocks when the queue is
-    /// full.
-    pub actions_queue: NonZeroUsize,
     /// The number of log entries between snapshots.
     pub snapshot_threshold: u64,
     /// The number of log entries kept after a snapshot, so that a slightly lagging follower does
@@ -209,7 +206,6 @@ impl Default for RaftTuning {
             propose_writes: NonZeroUsize::MIN.saturating_add(63),
             propose_interval: Duration::ZERO,
             propose_remote: NonZeroUsize::MIN.saturating_add(255),
-            actions_queue: NonZeroUsize::MIN.saturating_add(1_023),
             snapshot_threshold: 200_000,
             trailing_logs: 50_000,
             snapshot_timeout: Duration::from_secs(120),

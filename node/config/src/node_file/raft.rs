@@ -39,9 +39,6 @@ pub(super) fn read(table: &Table<'_>) -> Option<RaftTuning> {
         propose_interval_ms: ty::millis(0..=DAY_MS) => raft.propose_interval;
         /// The maximum number of batches from other nodes that the leader processes concurrently.
         propose_remote: ty::int(1..=1 << 16) => raft.propose_remote;
-        /// The capacity of the queue from the state machine to the switch. Applying entries pauses
-        /// while it is full.
-        actions_queue: ty::int(1..=1 << 24) => raft.actions_queue;
         /// The number of log entries between snapshots.
         snapshot_threshold: ty::int(1..=MAX) => raft.snapshot_threshold;
         /// The number of log entries kept after a snapshot, so that a slow follower can catch up

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_config::{Config, PlanError, SecretCipher, SharedConfig};
-use holdline_storage::StateReader;
+use holdline_raft::{Action, RaftHandle};
 use holdline_switch::Switch;
 use holdline_switch::active_config::ActiveConfig;
 use tokio::sync::watch;
@@ -32,15 +32,19 @@ fn parse(config: &Config, text: &str) -> Result<SharedConfig, PlanError> {
 /// Activates new versions, and checks the node's files periodically.
 pub(crate) async fn run(
     tasks: TaskTracker,
-    state: StateReader,
+    raft: RaftHandle,
     switch: Switch,
     mut loader: ConfigLoader,
     publish: watch::Sender<Arc<ActiveConfig>>,
 ) {
-    let mut check_at = Instant::now() + CERTIFICATE_POLL_INTERVAL;
+    let (mut applied, state) = (raft.subscribe(), raft.state());
+    let concerns = |action| matches!(action, Action::ConfigChanged(_) | Action::RatesPinned);
+    // The first check finds a version that was applied before the subscription.
+    let mut check_at = Instant::now();
     loop {
         let is_due = tokio::select! {
-            () = switch.config_changed.notified() => false,
+            biased;
+            () = applied.changed(concerns) => false,
             () = sleep_until(check_at) => true,
         };
         let (previous, seen) = (Arc::clone(&publish.borrow()), loader.seen);
@@ -59,6 +63,8 @@ pub(crate) async fn run(
             return;
         };
         (loader, check_at) = (used, Instant::now() + CERTIFICATE_POLL_INTERVAL);
+        // A version's limits must be in place before the shards resume with it.
+        switch.protection.follow_limits(&state);
         if Arc::ptr_eq(&active, &previous) {
             continue;
         }

@@ -49,7 +49,7 @@ use holdline_guard::{
 use holdline_model::{Cidr, IdentifierKey, Name, NodeId};
 use holdline_routing::Routing;
 use holdline_sip::digest::NonceKey;
-use holdline_storage::{StateError, StateReader};
+use holdline_storage::StateReader;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
@@ -179,13 +179,15 @@ impl Protection {
     }
 
     /// Loads the classes of the active limits.
-    ///
-    /// # Errors
-    /// Fails if the state cannot be read. The previous values then remain active.
-    pub(crate) fn follow_limits(&self, state: &StateReader) -> Result<(), StateError> {
-        state.limits(|table| self.allowances.follow(table))?;
+    /// If the state cannot be read, the previous values remain active.
+    pub fn follow_limits(&self, state: &StateReader) {
+        if let Err(error) = state.limits(|table| self.allowances.follow(table)) {
+            tracing::warn!(
+                event = "limits.read_failed", %error,
+                "cannot read the limits; keeping the known ones and retrying"
+            );
+        }
         self.registered.get_or_init(|| Box::new(state.clone()));
-        Ok(())
     }
 
     /// Applies new settings. `trusted` sources are never limited or banned. Limiters whose rates

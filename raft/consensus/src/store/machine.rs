@@ -1,8 +1,8 @@
 //! Applies committed entries to the state.
 //!
 //! The entries that openraft delivers together form one write batch, which also records the last
-//! applied log ID. Only after that write do proposers get their replies and the node its actions.
-//! Actions are sent in log order over one bounded channel, and apply blocks while it is full.
+//! applied log ID. Only after that write do proposers get their replies and subscribers
+//! their actions.
 //!
 //! Invariant: a storage error or an undecodable entry stops Raft (see [`crate::RaftHandle::fatal`])
 //! and leaves the applied index before that entry. A command that decodes but is invalid gets a
@@ -10,7 +10,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{Stream, TryStreamExt};
 use holdline_apply::{Action, apply_proposal};
@@ -19,8 +18,9 @@ use holdline_storage::{StateBatch, StateStore};
 use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
-use tokio::sync::mpsc;
+use tokio::sync::broadcast;
 
+use crate::applied::AppliedEffect;
 use crate::clock;
 use crate::store::decode;
 use crate::store::mark::{from_bytes, to_bytes};
@@ -29,29 +29,12 @@ use crate::types::{
     CommandBatch, LogId, Replies, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
 
-/// A notification to the node about applied entries.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AppliedEffect {
-    /// The entries up to `index` were applied and produced these actions.
-    Actions {
-        index: u64,
-        /// In log order, and never empty.
-        actions: Vec<Action>,
-    },
-    /// A snapshot up to `index` replaced the whole state. The node must reload everything that it
-    /// has cached.
-    Replaced { index: u64 },
-}
-
 /// openraft's state machine, implemented on [`StateStore`].
 #[derive(Debug)]
 pub(crate) struct StateMachine {
     state: Arc<StateStore>,
     snapshots: Snapshots,
-    applied: mpsc::Sender<AppliedEffect>,
-    /// Whether to send effects. False during replay at startup, when nothing drains the channel and
-    /// the node is about to read the whole state anyway.
-    live: Arc<AtomicBool>,
+    applied: broadcast::Sender<AppliedEffect>,
     entries: Counter,
     commands: Counter,
     seconds: Histogram,
@@ -75,13 +58,12 @@ impl StateMachine {
     pub(crate) fn new(
         state: Arc<StateStore>,
         snapshots: Snapshots,
-        applied: mpsc::Sender<AppliedEffect>,
-        live: Arc<AtomicBool>,
+        applied: broadcast::Sender<AppliedEffect>,
     ) -> Self {
         let entries = holdline_metrics::applied_entries_total();
         let commands = holdline_metrics::applied_commands_total();
         let seconds = holdline_metrics::apply_duration_seconds();
-        Self { state, snapshots, applied, live, entries, commands, seconds }
+        Self { state, snapshots, applied, entries, commands, seconds }
     }
 
     fn begin(&self, last: LogId) -> ApplyWork {
@@ -89,8 +71,8 @@ impl StateMachine {
         ApplyWork { batch, last, entries: 0, commands: 0, replies: Vec::new(), actions: Vec::new() }
     }
 
-    /// Writes the batch, replies to the proposers, and sends the actions.
-    async fn finish(&self, work: ApplyWork) -> io::Result<()> {
+    /// Writes the batch, replies to the proposers, and publishes the actions.
+    fn finish(&self, work: ApplyWork) -> io::Result<()> {
         let mark = to_bytes(&work.last)?;
         work.batch.commit(&mark).map_err(io::Error::other)?;
         self.entries.increment(work.entries as u64);
@@ -98,18 +80,13 @@ impl StateMachine {
         for (responder, replies) in work.replies {
             responder.send(replies);
         }
-        if !work.actions.is_empty() {
-            self.send(AppliedEffect::Actions { index: work.last.index, actions: work.actions })
-                .await;
-        }
+        work.actions.into_iter().for_each(|action| self.publish(AppliedEffect::Action(action)));
         Ok(())
     }
 
-    async fn send(&self, applied: AppliedEffect) {
-        if self.live.load(Ordering::Acquire) && self.applied.send(applied).await.is_err() {
-            // The node is stopping. It reads the whole state at its next start, so nothing is lost.
-            tracing::debug!("dropped an applied effect: the receiver has shut down");
-        }
+    fn publish(&self, effect: AppliedEffect) {
+        // There is no subscriber during the replay at startup.
+        let _subscribers = self.applied.send(effect);
     }
 }
 
@@ -172,11 +149,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             if current.entries >= BATCH_ENTRIES
                 && let Some(full) = work.take()
             {
-                self.finish(full).await?;
+                self.finish(full)?;
             }
         }
         if let Some(rest) = work {
-            self.finish(rest).await?;
+            self.finish(rest)?;
         }
         self.seconds.record(clock::now() - started);
         Ok(())
@@ -193,7 +170,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> io::Result<()> {
         self.snapshots.install(&self.state, snapshot).await?;
         let index = meta.last_log_id.map_or(0, |id| id.index);
-        self.send(AppliedEffect::Replaced { index }).await;
+        self.publish(AppliedEffect::Replaced { index });
         Ok(())
     }
 

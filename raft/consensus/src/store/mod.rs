@@ -21,7 +21,6 @@ mod snapshot;
 mod syncs;
 
 pub(crate) use log::LogStorage;
-pub use machine::AppliedEffect;
 pub(crate) use machine::StateMachine;
 pub use mark::applied_index;
 pub use replay::{Replay, ReplayedEntry};

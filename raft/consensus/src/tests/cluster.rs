@@ -23,10 +23,10 @@ use tonic::transport::server::TcpIncoming;
 use super::calls;
 use super::times::{SharedClock, TestClock};
 use crate::RaftHandle;
+use crate::applied::AppliedEffect;
 use crate::clock;
 use crate::node::{RaftNode, Storage};
 use crate::options::{RaftOptions, RaftTuning, WallClock};
-use crate::store::AppliedEffect;
 use crate::types::Member;
 
 pub(super) const GROUP: GroupId = GroupId(1);
@@ -202,12 +202,14 @@ impl Cluster {
             };
             scope.spawn(run).join().unwrap().unwrap()
         });
-        let RaftNode { handle, routes, applied: mut queue } = started;
+        let RaftNode { handle, routes } = started;
+        let mut subscription = handle.subscribe();
         runtime.spawn(serve(address, routes));
         let applied = Arc::new(Mutex::new(Vec::new()));
         let seen = Arc::clone(&applied);
         runtime.spawn(async move {
-            while let Some(one) = queue.recv().await {
+            loop {
+                let one = subscription.next().await;
                 seen.lock().push(one);
             }
         });

@@ -27,11 +27,8 @@ async fn follower_and_leader_can_propose(kind: Kind) {
         let all = holdline_storage::CdrQuery::default();
         let is_there = || state.cdrs(&all).unwrap().cdrs.iter().any(|it| it.id == cdr);
         eventually("the CDR", || is_there().then_some(())).await;
-        let formed = |one: &AppliedEffect| {
-            let AppliedEffect::Actions { actions, .. } = one else { return false };
-            actions.contains(&holdline_apply::Action::Formed)
-        };
-        eventually("the action", || cluster.applied(id).iter().any(formed).then_some(())).await;
+        let formed = AppliedEffect::Action(holdline_apply::Action::Formed);
+        eventually("the action", || cluster.applied(id).contains(&formed).then_some(())).await;
     }
 }
 

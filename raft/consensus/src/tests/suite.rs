@@ -1,7 +1,6 @@
 //! openraft's storage test suite, on both engines.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use holdline_model::GroupId;
 use holdline_storage::{
@@ -11,7 +10,7 @@ use holdline_storage::{
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
-use tokio::sync::mpsc;
+use tokio::sync::broadcast;
 use tokio_util::task::TaskTracker;
 
 use crate::store::{LogStorage, PendingSyncs, Snapshots, StateMachine};
@@ -36,9 +35,7 @@ where
         log.note_state_flushed(u64::MAX);
         let tasks = TaskTracker::new();
         let snapshots = Snapshots::new(snapshots, group, tasks.clone());
-        let (applied, _) = mpsc::channel(1);
-        let live = Arc::new(AtomicBool::new(false));
-        let machine = StateMachine::new(Arc::clone(&state), snapshots, applied, live);
+        let machine = StateMachine::new(Arc::clone(&state), snapshots, broadcast::Sender::new(1));
         Ok((
             directory,
             LogStorage::new(log, state, 4 << 20, tasks, PendingSyncs::default()),

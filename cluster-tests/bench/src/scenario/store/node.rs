@@ -82,8 +82,6 @@ pub(crate) async fn run(args: &NodeArgs) -> Result<()> {
     let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
     let node = RaftNode::start(options, storage(args)?, tasks.clone(), cancel).await?;
     tasks.spawn(Server::builder().add_routes(node.routes).serve_with_incoming(incoming));
-    let mut applied = node.applied;
-    tasks.spawn(async move { while applied.recv().await.is_some() {} });
 
     // This fails until all nodes are listening.
     while me == NodeId(1) && node.handle.init(CLUSTER, false).await.is_err() {
