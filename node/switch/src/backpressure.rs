@@ -3,9 +3,8 @@
 //! A dropped datagram is retransmitted, but a message sent over a connection is not (RFC 3261
 //! section 17).
 
-use std::collections::VecDeque;
-
 use holdline_call::Input;
+use holdline_model::WaitQueue;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Permit, Sender};
@@ -13,26 +12,29 @@ use tokio::sync::mpsc::{Permit, Sender};
 use crate::shard::ToShard;
 
 /// Inputs that are waiting for a shard, in order of arrival.
-#[derive(Debug, Default)]
-pub struct BackpressureQueue(Mutex<VecDeque<(usize, Input)>>);
+#[derive(Debug)]
+pub struct BackpressureQueue(pub(crate) Mutex<WaitQueue<(), (usize, Input)>>);
+
+impl Default for BackpressureQueue {
+    fn default() -> Self {
+        Self(Mutex::new(WaitQueue::new("shard", MAX_QUEUED)))
+    }
+}
 
 impl BackpressureQueue {
     /// Sends an input to a shard, or queues it if it will not be retransmitted. Returns false if it
     /// is dropped.
     pub(crate) fn offer(&self, shards: &[Sender<ToShard>], shard: usize, input: Input) -> bool {
         let may_wait = is_sent_once(&input);
+        let wait = |input| self.0.lock().push((), (shard, input)).is_ok();
         if may_wait && !self.is_empty() {
             // Do not overtake inputs that are already waiting.
-            self.wait(shard, input);
-            return true;
+            return wait(input);
         }
         let Some(queue) = shards.get(shard) else { return false };
         match queue.try_send(ToShard::Engine(input)) {
             Ok(()) => true,
-            Err(TrySendError::Full(ToShard::Engine(input))) if may_wait => {
-                self.wait(shard, input);
-                true
-            }
+            Err(TrySendError::Full(ToShard::Engine(input))) if may_wait => wait(input),
             Err(_) => false,
         }
     }
@@ -46,30 +48,22 @@ impl BackpressureQueue {
     pub(crate) async fn reserve<'a>(
         &self,
         shards: &'a [Sender<ToShard>],
-    ) -> Option<(usize, Permit<'a, ToShard>)> {
-        let shard = self.0.lock().front().map(|(shard, _)| *shard)?;
-        let permit = shards.get(shard)?.reserve().await.ok()?;
-        Some((shard, permit))
+    ) -> Option<Permit<'a, ToShard>> {
+        let shard = self.0.lock().get(&()).next().map(|(shard, _)| *shard)?;
+        shards.get(shard)?.reserve().await.ok()
     }
 
-    /// Sends the first queued input to its shard.
-    pub fn deliver(&self, shard: usize, permit: Permit<'_, ToShard>) {
-        let mut backlog = self.0.lock();
-        if backlog.front().is_some_and(|(of, _)| *of == shard)
-            && let Some((_, input)) = backlog.pop_front()
-        {
-            drop(backlog);
-            holdline_metrics::sip_queued_messages("shard").decrement(1.0);
+    /// Sends the first queued input, for which [`Self::reserve`] returned `permit`.
+    pub(crate) fn deliver(&self, permit: Permit<'_, ToShard>) {
+        if let Some((_, input)) = self.0.lock().pop(&()) {
             permit.send(ToShard::Engine(input));
         }
     }
-
-    fn wait(&self, shard: usize, input: Input) {
-        holdline_metrics::sip_backpressure_total().increment(1);
-        holdline_metrics::sip_queued_messages("shard").increment(1.0);
-        self.0.lock().push_back((shard, input));
-    }
 }
+
+/// Connections and other nodes are not read while an input waits, so only redelivered requests can
+/// reach this limit, and those are redelivered again.
+const MAX_QUEUED: usize = 16_384;
 
 /// Returns whether an input came from a connection, and so will not be retransmitted.
 const fn is_sent_once(input: &Input) -> bool {
@@ -119,8 +113,7 @@ mod tests {
         // The shard has capacity now, but a new input must not overtake the queued ones.
         assert!(backlog.offer(&shards, 0, input(Transport::Ws, "4")));
         for expected in ["2", "3", "4"] {
-            let (of, permit) = backlog.reserve(&shards).await.unwrap();
-            backlog.deliver(of, permit);
+            backlog.deliver(backlog.reserve(&shards).await.unwrap());
             assert_eq!(call_id(shard.recv().await.unwrap()), expected);
         }
         assert!(backlog.is_empty());

@@ -9,77 +9,58 @@
 //! Invariant: deferred messages are bounded in number and time. Beyond that, a message is sent
 //! using the local state.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_model::Flow;
+use holdline_model::{Flow, WaitQueue};
 use holdline_raft::RaftHandle;
 use holdline_sip::message::Message;
-use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::catch_up;
-use crate::egress::Egress;
-
-/// The receiving end of the queue.
-pub type DeferredReceiver = mpsc::Receiver<(Flow, Message)>;
 
 /// The queue of deferred messages. Clones share it.
 #[derive(Clone, Debug)]
 pub struct DeferredSends {
-    to: mpsc::Sender<(Flow, Message)>,
+    pub(crate) queue: Arc<Mutex<WaitQueue<(), (Flow, Message)>>>,
+    pushed: Arc<Notify>,
+}
+
+impl Default for DeferredSends {
+    fn default() -> Self {
+        let queue = Arc::new(Mutex::new(WaitQueue::new("device", MAX_WAITING)));
+        Self { queue, pushed: Arc::default() }
+    }
 }
 
 impl DeferredSends {
-    /// Returns the queue, and the receiver to pass to [`run`].
-    pub fn new() -> (Self, DeferredReceiver) {
-        let (to, waiting) = mpsc::channel(MAX_WAITING);
-        (Self { to }, waiting)
-    }
-
     /// Queues a message. Returns false if the queue is full.
     pub(crate) fn defer(&self, flow: Flow, message: &Message) -> bool {
-        let is_queued = self.to.try_send((flow, message.clone())).is_ok();
-        if is_queued {
-            holdline_metrics::sip_queued_messages("device").increment(1.0);
-        }
+        let is_queued = self.queue.lock().push((), (flow, message.clone())).is_ok();
+        self.pushed.notify_one();
         is_queued
     }
-}
 
-/// Sends deferred messages until `stop` is cancelled.
-pub async fn run(
-    mut waiting: DeferredReceiver,
-    egress: Egress,
-    raft: RaftHandle,
-    stop: CancellationToken,
-) {
-    let mut messages = Vec::new();
-    loop {
-        let caught_up = async {
-            let count = waiting.recv_many(&mut messages, MAX_WAITING).await;
+    /// Passes each message to `send` after a read barrier that began after it was queued. Runs until
+    /// it is dropped.
+    pub(crate) async fn run(&self, raft: &RaftHandle, send: impl Fn(Flow, &Message)) {
+        loop {
+            self.pushed.notified().await;
+            let count = self.queue.lock().len();
             if count > 0 {
-                // Without a quorum, use the local state, because no other node would send the
-                // message.
-                catch_up::caught_up(&raft, MAX_DELAY).await;
+                // Without a quorum, use the local state, because no other node would send them.
+                catch_up::caught_up(raft, MAX_DELAY).await;
             }
-            count
-        };
-        let count = tokio::select! {
-            () = stop.cancelled() => return,
-            count = caught_up => count,
-        };
-        if count == 0 {
-            return;
-        }
-        for (flow, message) in messages.drain(..) {
-            egress.send_deferred(flow, &message);
-            holdline_metrics::sip_queued_messages("device").decrement(1.0);
+            for (flow, message) in (0..count).map_while(|_| self.queue.lock().pop(&())) {
+                send(flow, &message);
+            }
         }
     }
 }
 
 /// The maximum number of deferred messages.
-const MAX_WAITING: usize = 256;
+const MAX_WAITING: usize = 512;
 
 /// Longer than an election within a PoP.
 const MAX_DELAY: Duration = Duration::from_secs(2);

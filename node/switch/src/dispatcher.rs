@@ -18,7 +18,7 @@ use bytes::Bytes;
 use holdline_call::Input;
 use holdline_cluster::forward::{Direction, ForwardedDatagram, Forwarder, ReceivedDatagram};
 use holdline_cluster::ownership::SlotTable;
-use holdline_model::{CallIdentifier, Flow, Millis, NodeId, Transport};
+use holdline_model::{CallIdentifier, Flow, NodeId, Transport};
 use holdline_routing::ProbeId;
 use holdline_sip::message::{Message, Method, ParseErrorKind, quoted_invite};
 use holdline_transport::{Datagram, Packet, StreamEvents, UnsentMessage};
@@ -34,7 +34,7 @@ use crate::protect::Protection;
 use crate::protect::pressure::{Pressure, QueueWatch};
 use crate::shard::ToShard;
 use crate::trunks::{ToTrunks, TrunkSender};
-use crate::{SharedTable, shard_of, unanswered};
+use crate::{SharedTable, report, shard_of, unanswered};
 
 /// The dispatcher task.
 #[derive(Debug)]
@@ -89,8 +89,8 @@ pub async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: Cancellatio
                 }
             }
             reserved = dispatcher.backlog.reserve(&dispatcher.shards), if !dispatcher.backlog.is_empty() => {
-                let Some((shard, permit)) = reserved else { return };
-                dispatcher.backlog.deliver(shard, permit);
+                let Some(permit) = reserved else { return };
+                dispatcher.backlog.deliver(permit);
             }
             Some(batch) = sources.nodes.recv(), if dispatcher.backlog.is_empty() => {
                 dispatcher.forwarded(batch);
@@ -128,15 +128,16 @@ impl Dispatcher {
         batch.retain(|datagram| screen.passes(Transport::Udp, datagram.peer, &datagram.bytes));
     }
 
-    /// Returns the time since startup, which does not depend on the cluster's time.
-    fn uptime(&self) -> Millis {
-        Millis(self.protection.clock.elapsed_ms())
-    }
-
-    /// Redelivers unanswered requests from connections, and sends parked messages.
+    /// Redelivers unanswered requests from connections, sends parked messages, and reports the
+    /// queues that all shards share.
     fn redeliver(&self) {
-        self.egress.send_parked(self.uptime());
-        let due = self.egress.unanswered.due(self.uptime());
+        let Egress { parked, deferred, unanswered, .. } = &self.egress;
+        report::queue(self.backlog.0.lock().report());
+        report::queue(parked.queue.lock().report());
+        report::queue(deferred.queue.lock().report());
+        report::queue(unanswered.queue.lock().report());
+        self.egress.send_parked();
+        let due = unanswered.due(self.egress.uptime());
         if due.is_empty() {
             return;
         }
@@ -238,7 +239,7 @@ impl Dispatcher {
             }
         };
         if hops == 0 {
-            self.egress.unanswered.track(self.uptime(), flow, &message);
+            self.egress.unanswered.track(self.egress.uptime(), flow, &message);
         }
         match table.ownership(slot).map(|ownership| ownership.owner) {
             Some(owner) if owner == self.me => {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdline_cluster::forward::Forwarder;
 use holdline_model::{Flow, Millis, NodeId, Transport};
+use holdline_raft::RaftHandle;
 use holdline_sip::message::Message;
 use holdline_transport::{Datagram, Ports, SendOutcome, StreamOutcome, Streams};
 
@@ -33,6 +34,11 @@ pub struct Egress {
 }
 
 impl Egress {
+    /// Returns the time since startup, which does not depend on the cluster's time.
+    pub(crate) fn uptime(&self) -> Millis {
+        Millis(self.flows.clock.elapsed_ms())
+    }
+
     /// Returns whether this node has bound every address that belongs to its slots.
     pub(crate) fn holds_all_addresses(&self) -> bool {
         let addresses = self.table.load().addresses_of(self.me);
@@ -67,9 +73,9 @@ impl Egress {
     }
 
     /// Sends the parked messages of addresses that are open again.
-    pub(crate) fn send_parked(&self, now: Millis) {
+    pub(crate) fn send_parked(&self) {
         let is_ours = |address| self.table.load().holder_of(address) == Some(self.me);
-        let listeners = self.parked.expire(now, is_ours).into_iter();
+        let listeners = self.parked.expire(self.uptime(), is_ours).into_iter();
         listeners.filter(|(over, at)| self.ports.is_open(*over, *at)).for_each(|it| self.flush(it));
     }
 
@@ -104,8 +110,12 @@ impl Egress {
         is_here
     }
 
-    /// Sends a deferred message after its read barrier.
-    pub(crate) fn send_deferred(&self, flow: Flow, message: &Message) {
+    /// Sends the deferred messages, each after its read barrier. Runs until it is dropped.
+    pub(crate) async fn run_deferred(self, raft: RaftHandle) {
+        self.deferred.run(&raft, |flow, message| self.send_deferred(flow, message)).await;
+    }
+
+    fn send_deferred(&self, flow: Flow, message: &Message) {
         match self.ports.streams().filter(|_| self.ports.is_open(flow.transport, flow.local)) {
             Some(streams) => self.without_connection(streams, flow, message, true),
             None => self.forward(flow, message.bytes().clone(), 0),
@@ -154,7 +164,9 @@ impl Egress {
             Some(holder) if holder != self.me => {
                 self.forwarder.egress(holder, flow, bytes, hops);
             }
-            Some(_) if flow.transport.is_reliable() && self.parked.park(flow, bytes) => {}
+            Some(_)
+                if flow.transport.is_reliable() && self.parked.park(self.uptime(), flow, bytes) => {
+            }
             Some(_) | None => holdline_metrics::sip_no_source_address_total().increment(1),
         }
     }

@@ -10,7 +10,6 @@
 //!
 //! Invariant: an unknown source cannot trigger a DNS query.
 
-use std::collections::VecDeque;
 use std::future::pending;
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use holdline_call::{Input, next_hop_name};
+use holdline_model::WaitQueue;
 use holdline_sip::locate::LocateRequest;
 use holdline_sip::message::Message;
 use holdline_transport::dns::Locator;
@@ -27,7 +27,7 @@ use tokio::time::timeout;
 #[derive(Debug)]
 pub struct PendingLookups {
     locator: Locator,
-    waiting: VecDeque<(LocateRequest, Input)>,
+    pub(crate) waiting: WaitQueue<LocateRequest, Input>,
     in_flight: FuturesUnordered<BoxFuture<'static, LocateRequest>>,
     /// The host name in the current request, held until its sender is accepted.
     pending: Option<LocateRequest>,
@@ -37,7 +37,7 @@ impl PendingLookups {
     pub fn new(locator: Locator) -> Self {
         Self {
             locator,
-            waiting: VecDeque::new(),
+            waiting: WaitQueue::new("dns", MAX_WAITING),
             in_flight: FuturesUnordered::new(),
             pending: None,
         }
@@ -65,20 +65,14 @@ impl PendingLookups {
         if message.status().is_none_or(|status| status < 200) {
             return Some(input);
         }
-        let repeats = |(_, known): &(LocateRequest, Input)| match known {
+        let repeats = |known: &Input| match known {
             Input::Sip { message: known, .. } => known.bytes() == message.bytes(),
             _ => false,
         };
-        if !self.waiting.iter().any(repeats) {
-            holdline_metrics::dns_waits_total("waited").increment(1);
-            self.waiting.push_back((query, input));
+        if self.waiting.get(&query).any(repeats) {
+            return None;
         }
-        None
-    }
-
-    /// Returns the number of waiting responses.
-    pub fn len(&self) -> usize {
-        self.waiting.len()
+        self.waiting.push(query, input).err()
     }
 
     /// Starts resolving the host name in the current request, whose sender was accepted.
@@ -95,12 +89,11 @@ impl PendingLookups {
 
     /// Starts a DNS lookup. Returns false if too many are pending.
     fn resolve(&mut self, query: &LocateRequest) -> bool {
-        let is_in_flight = self.waiting.iter().any(|(known, _)| known == query);
-        if self.waiting.len() >= MAX_WAITING || self.in_flight.len() >= MAX_WAITING {
-            holdline_metrics::dns_waits_total("queue_full").increment(1);
+        if self.waiting.is_full() || self.in_flight.len() >= MAX_WAITING {
+            holdline_metrics::sip_waits_total("dns", "queue_full").increment(1);
             return false;
         }
-        if !is_in_flight {
+        if !self.waiting.contains(query) {
             let (locator, query) = (self.locator.clone(), query.clone());
             self.in_flight.push(Box::pin(async move {
                 // The locator caches the result.
@@ -115,10 +108,7 @@ impl PendingLookups {
     /// is none. Cancel-safe.
     pub(crate) async fn ready(&mut self) -> Vec<Input> {
         let Some(query) = self.in_flight.next().await else { return pending().await };
-        let (ready, waiting): (VecDeque<_>, _) =
-            self.waiting.drain(..).partition(|(known, _)| *known == query);
-        self.waiting = waiting;
-        ready.into_iter().map(|(_, input)| input).collect()
+        self.waiting.take(&query)
     }
 }
 

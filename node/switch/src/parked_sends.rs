@@ -7,82 +7,68 @@
 //! Invariant: parked messages are bounded in number and time, and are never sent after another node
 //! has held their address.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_model::{Flow, Millis, Transport};
+use holdline_model::{Flow, Millis, Transport, WaitQueue};
 use parking_lot::Mutex;
 
-use crate::report;
-
 /// The parked messages of each listener. Clones share them.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct ParkedSends {
-    queues: Arc<Mutex<BTreeMap<Listener, ParkedQueue>>>,
+    pub(crate) queue: Arc<Mutex<WaitQueue<Listener, (Flow, Bytes)>>>,
+    /// Held while messages leave the queue.
     flushing: Arc<Mutex<()>>,
 }
 
 /// A local transport and address.
 pub type Listener = (Transport, SocketAddr);
 
-#[derive(Debug, Default)]
-struct ParkedQueue {
-    /// When `expire` first saw this queue.
-    since: Option<Millis>,
-    messages: Vec<(Flow, Bytes)>,
+impl Default for ParkedSends {
+    fn default() -> Self {
+        // The number of listeners bounds the total.
+        let queue = WaitQueue::new("address", usize::MAX).max_per_key(MAX_QUEUED);
+        Self { queue: Arc::new(Mutex::new(queue)), flushing: Arc::default() }
+    }
 }
 
 impl ParkedSends {
     /// Parks a message. Returns false if its queue is full.
-    pub(crate) fn park(&self, flow: Flow, bytes: Bytes) -> bool {
-        let mut queues = self.queues.lock();
-        let messages = &mut queues.entry((flow.transport, flow.local)).or_default().messages;
-        let has_capacity = messages.len() < MAX_QUEUED;
-        if has_capacity {
-            messages.push((flow, bytes));
-            report::waiting(REASON, 0, 1);
-        }
-        has_capacity
+    pub(crate) fn park(&self, now: Millis, flow: Flow, bytes: Bytes) -> bool {
+        let (listener, deadline) = ((flow.transport, flow.local), now.plus_ms(MAX_DELAY_MS));
+        self.queue.lock().push_until(listener, (flow, bytes), deadline).is_ok()
     }
 
     /// Sends a listener's parked messages in order, until `send` returns false. A concurrent caller
     /// blocks until the flush is done, so that its own message cannot overtake them.
-    pub fn flush(&self, listener: Listener, mut send: impl FnMut(Flow, &Bytes) -> bool) {
+    pub(crate) fn flush(&self, listener: Listener, mut send: impl FnMut(Flow, &Bytes) -> bool) {
         let _turn = self.flushing.lock();
-        let Some(mut queue) = self.queues.lock().remove(&listener) else { return };
-        let sent = queue.messages.iter().take_while(|(flow, bytes)| send(*flow, bytes)).count();
-        queue.messages.drain(..sent);
-        report::waiting(REASON, sent, 0);
-        if !queue.messages.is_empty() {
-            let mut queues = self.queues.lock();
-            queue.messages.extend(queues.remove(&listener).unwrap_or_default().messages);
-            queues.insert(listener, queue);
+        // The queue is not locked during `send`, which may park a message.
+        let first = || self.queue.lock().get(&listener).next().cloned();
+        while first().is_some_and(|(flow, bytes)| send(flow, &bytes)) {
+            self.queue.lock().pop(&listener);
         }
     }
 
-    /// Drops the messages that are too old or whose address has moved to another node. Returns the
-    /// listeners that still have some.
+    /// Drops the messages of each listener whose address has moved to another node, or whose first
+    /// message is too old. Returns the listeners that still have some.
     pub(crate) fn expire(
         &self,
         now: Millis,
         is_ours: impl Fn(SocketAddr) -> bool,
     ) -> Vec<Listener> {
-        let mut queues = self.queues.lock();
-        queues.retain(|(_, address), ParkedQueue { since, messages }| {
-            let stays = is_ours(*address) && now.since(*since.get_or_insert(now)) < MAX_DELAY_MS;
-            if !stays {
-                report::waiting(REASON, messages.len(), 0);
-                holdline_metrics::sip_no_source_address_total().increment(messages.len() as u64);
-            }
-            stays
-        });
-        queues.keys().copied().collect()
+        let (_turn, mut queue) = (self.flushing.lock(), self.queue.lock());
+        let mut dropped = queue.take_if(|(_, address), _| !is_ours(*address)).len();
+        for (flow, _) in queue.expire(now) {
+            dropped += 1 + queue.take(&(flow.transport, flow.local)).len();
+        }
+        if dropped > 0 {
+            holdline_metrics::sip_no_source_address_total().increment(dropped as u64);
+        }
+        queue.keys().copied().collect()
     }
 }
-
-const REASON: &str = "address";
 
 /// The maximum per listener, which is more than all shards send in one iteration.
 const MAX_QUEUED: usize = 8_192;
@@ -104,7 +90,7 @@ mod tests {
         let parked = ParkedSends::default();
         let listener = |port| (Transport::Tcp, flow(port).local);
         for (port, text) in [(1, "a"), (2, "b"), (1, "c"), (3, "d")] {
-            assert!(parked.park(flow(port), text.into()));
+            assert!(parked.park(Millis(5), flow(port), text.into()));
         }
         let is_ours = |address: SocketAddr| address.port() != 2;
         assert_eq!(parked.expire(Millis(5), is_ours), [listener(1), listener(3)]);
@@ -119,7 +105,7 @@ mod tests {
         assert_eq!(parked.expire(Millis(4 + MAX_DELAY_MS), is_ours), [listener(3)]);
         assert_eq!(parked.expire(Millis(5 + MAX_DELAY_MS), is_ours), []);
         assert_eq!(
-            (0..=MAX_QUEUED).filter(|_| parked.park(flow(1), "a".into())).count(),
+            (0..=MAX_QUEUED).filter(|_| parked.park(Millis(5), flow(1), "a".into())).count(),
             MAX_QUEUED
         );
     }

@@ -5,37 +5,30 @@
 //! it came over a connection. Messages therefore wait here in order, and reach the engine right
 //! after the calls.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use holdline_call::Input;
-use holdline_model::SlotId;
+use holdline_model::{SlotId, WaitQueue};
 
 use crate::dispatcher::dropped;
 
 /// The slots that are being loaded, and their queued inputs.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct RecoveringSlots {
-    waiting: BTreeMap<SlotId, Vec<Input>>,
-    held: usize,
+    pub(crate) loading: BTreeSet<SlotId>,
+    pub(crate) waiting: WaitQueue<SlotId, Input>,
 }
 
 impl RecoveringSlots {
-    /// Starts queuing inputs for these slots.
-    pub(crate) fn expect(&mut self, slots: impl IntoIterator<Item = SlotId>) {
-        for slot in slots {
-            self.waiting.entry(slot).or_default();
-        }
+    pub(crate) fn new() -> Self {
+        Self { loading: BTreeSet::new(), waiting: WaitQueue::new("takeover", MAX_QUEUED) }
     }
 
     /// Queues an input for a slot that is being loaded, and returns any other input.
     pub(crate) fn pass(&mut self, input: Input) -> Option<Input> {
-        // The common case.
-        if self.waiting.is_empty() {
-            return Some(input);
-        }
         let slot = match &input {
-            Input::Sip { slot, .. } => *slot,
-            Input::HangUp { call } => call.slot,
+            Input::Sip { slot, .. } if self.loading.contains(slot) => *slot,
+            Input::HangUp { call } if self.loading.contains(&call.slot) => call.slot,
             Input::Lost { slot } => {
                 for _ in self.arrived(*slot) {
                     dropped("slot_lost");
@@ -44,27 +37,16 @@ impl RecoveringSlots {
             }
             _ => return Some(input),
         };
-        let Some(waiting) = self.waiting.get_mut(&slot) else { return Some(input) };
-        if self.held < MAX_QUEUED {
-            self.held += 1;
-            holdline_metrics::sip_takeover_queued_total().increment(1);
-            waiting.push(input);
-        } else {
+        if self.waiting.push(slot, input).is_err() {
             dropped("takeover_queue_full");
         }
         None
     }
 
-    /// Returns the number of queued inputs.
-    pub(crate) const fn len(&self) -> usize {
-        self.held
-    }
-
     /// Marks a slot as loaded and returns its queued inputs in order.
     pub(crate) fn arrived(&mut self, slot: SlotId) -> Vec<Input> {
-        let waiting = self.waiting.remove(&slot).unwrap_or_default();
-        self.held = self.held.saturating_sub(waiting.len());
-        waiting
+        self.loading.remove(&slot);
+        self.waiting.take(&slot)
     }
 }
 
@@ -100,9 +82,9 @@ mod tests {
 
     #[test]
     fn queues_only_inputs_for_recovering_slots_and_keeps_their_order() {
-        let mut expected = RecoveringSlots::default();
+        let mut expected = RecoveringSlots::new();
         assert!(expected.pass(input(1, "before")).is_some());
-        expected.expect([SlotId(1), SlotId(2)]);
+        expected.loading.extend([SlotId(1), SlotId(2)]);
         for (slot, call_id) in [(1, "a"), (2, "b"), (1, "c")] {
             assert!(expected.pass(input(slot, call_id)).is_none());
         }
@@ -112,20 +94,20 @@ mod tests {
         assert!(expected.pass(input(1, "after")).is_some());
         let call = CallId { slot: SlotId(2), nonce: 7 };
         assert!(expected.pass(Input::HangUp { call }).is_none());
-        assert_eq!(expected.held, 2);
+        assert_eq!(expected.waiting.len(), 2);
         assert!(expected.pass(Input::Lost { slot: SlotId(2) }).is_some());
-        assert_eq!(expected.held, 0);
+        assert_eq!(expected.waiting.len(), 0);
         assert!(expected.arrived(SlotId(2)).is_empty());
     }
 
     #[test]
     fn the_queue_is_bounded() {
-        let mut expected = RecoveringSlots::default();
-        expected.expect([SlotId(1)]);
+        let mut expected = RecoveringSlots::new();
+        expected.loading.extend([SlotId(1)]);
         for _ in 0..MAX_QUEUED + 5 {
             assert!(expected.pass(input(1, "a")).is_none());
         }
         assert_eq!(expected.arrived(SlotId(1)).len(), MAX_QUEUED);
-        assert_eq!(expected.held, 0);
+        assert_eq!(expected.waiting.len(), 0);
     }
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use holdline_call::{DropReason, Event};
-use holdline_model::{Epoch, Name, SlotId};
+use holdline_model::{Epoch, Name, SlotId, WaitReport};
 use holdline_routing::{InviteOutcome, Reachability, TrunkEvent, TrunkState, TrunksView};
 use tracing::{debug, error, info, warn};
 
@@ -127,6 +127,18 @@ fn progress(event: &Event) {
 pub fn recovered(slot: SlotId, epoch: Epoch, calls: usize, took: Duration) {
     holdline_metrics::call_recovery_duration_seconds().record(took.as_secs_f64());
     info!(event = "slot.recovered", %slot, %epoch, calls, ?took, "slot recovered");
+}
+
+/// Updates the metrics of a [`holdline_model::WaitQueue`].
+pub(crate) fn queue(WaitReport { reason, entered, left, overflowed }: WaitReport) {
+    for (outcome, count) in [("queued", entered), ("queue_full", overflowed)] {
+        if count > 0 {
+            holdline_metrics::sip_waits_total(reason, outcome).increment(count);
+        }
+    }
+    if entered != left {
+        holdline_metrics::sip_queued_messages(reason).increment(entered as f64 - left as f64);
+    }
 }
 
 /// Updates the gauge of queued messages after a count changed from `before` to `now`.

@@ -18,11 +18,11 @@ use bytes::Bytes;
 use holdline_call::{Authentication, CallEngine, Event, Input, Output, Undecided};
 use holdline_model::{
     CallChange, CallId, CallRecord, Command, Epoch, Flow, Millis, Name, Reply, SlotId, Step,
-    Transport,
+    Transport, WaitQueue,
 };
 use holdline_raft::{DecidedProposal, Lease, RaftHandle, ReplyTo};
 use holdline_routing::{Listeners, TrunksView};
-use holdline_sip::message::is_rejection;
+use holdline_sip::message::{Message, is_rejection};
 use holdline_transport::Datagram;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
@@ -118,10 +118,11 @@ pub async fn run(parts: ShardParts, stop: CancellationToken) {
         outbox: Vec::with_capacity(OUTBOX),
         publish_counts_at,
         catch_up,
-        expected: RecoveringSlots::default(),
-        buffered: Vec::new(),
-        buffered_bytes: 0,
-        waiting: [0; 9],
+        expected: RecoveringSlots::new(),
+        buffered: WaitQueue::new("lease", MAX_BUFFERED).max_bytes(MAX_BUFFERED_BYTES, |input| {
+            sent_once(input).map_or(0, |it| it.bytes().len())
+        }),
+        waiting: [0; 6],
         rejections: RejectionLog::default(),
     };
     shard.run(stop).await;
@@ -176,10 +177,9 @@ struct Shard {
     /// Inputs that are waiting for a slot's calls to load.
     expected: RecoveringSlots,
     /// Inputs that will not be retransmitted, buffered while the engine is suspended.
-    buffered: Vec<Input>,
-    buffered_bytes: usize,
-    /// Queue depths as last reported.
-    waiting: [usize; 9],
+    buffered: WaitQueue<(), Input>,
+    /// The depths of the engine's queues as last reported.
+    waiting: [usize; 6],
     rejections: RejectionLog,
 }
 
@@ -275,8 +275,7 @@ impl Shard {
             self.suspended = suspended;
             let now = self.parts.clock.now();
             self.feed(now, Input::Suspended(suspended));
-            self.buffered_bytes = 0;
-            for input in std::mem::take(&mut self.buffered) {
+            for input in self.buffered.take(&()) {
                 self.input(ToShard::Engine(input));
             }
         }
@@ -318,9 +317,10 @@ impl Shard {
         if let Some(calls) = self.parts.engine.take_trunk_calls() {
             self.parts.trunk_calls.send_replace(calls.clone());
         }
-        let (takeover, name) = (self.expected.len(), self.parts.lookups.len());
-        let ours = [("takeover", takeover), ("dns", name), ("lease", self.buffered.len())];
-        let waiting = self.parts.engine.waiting().into_iter().chain(ours);
+        report::queue(self.expected.waiting.report());
+        report::queue(self.parts.lookups.waiting.report());
+        report::queue(self.buffered.report());
+        let waiting = self.parts.engine.waiting().into_iter();
         for ((reason, count), reported) in waiting.zip(&mut self.waiting) {
             report::waiting(reason, std::mem::replace(reported, count), count);
         }
@@ -375,7 +375,7 @@ impl Shard {
                 let Some(flow) = self.parts.engine.caller_flow(call) else { return };
                 self.feed(now, Input::InviteCopied { call, copy, is_served: self.is_served(flow) });
             }
-            ToShard::Expect(slots) => self.expected.expect(slots),
+            ToShard::Expect(slots) => self.expected.loading.extend(slots),
             ToShard::Listeners(listeners) => self.parts.engine.set_listeners(listeners),
             ToShard::Gained { slot, epoch, calls, seen } => {
                 debug_assert!(calls.iter().all(|record| record.call.slot == slot), "slot {slot}");
@@ -405,24 +405,14 @@ impl Shard {
             && pop(holder) == table.preferred_owner_of(flow.local).and_then(pop)
     }
 
-    /// Buffers inputs that will not be repeated while the engine is suspended: responses over a
-    /// connection (RFC 3261 section 17.2.1) and send failures. Requests are redelivered by
-    /// [`super::unanswered`].
+    /// Buffers inputs that will not be repeated while the engine is suspended. Requests are
+    /// redelivered by [`super::unanswered`].
     fn buffer_if_suspended(&mut self, input: Input) -> Option<Input> {
-        let message = match &input {
-            _ if !self.suspended => return Some(input),
-            Input::Sip { flow, message, .. } if flow.transport.is_reliable() => message,
-            Input::Unsent { message } => message,
-            _ => return Some(input),
-        };
-        let bytes = self.buffered_bytes + message.bytes().len();
         // An unknown source cannot fill the buffer, because it does not know our branches.
-        if bytes > MAX_BUFFERED_BYTES || !self.parts.engine.expects(message) {
-            return Some(input);
+        if self.suspended && sent_once(&input).is_some_and(|it| self.parts.engine.expects(it)) {
+            return self.buffered.push((), input).err();
         }
-        self.buffered_bytes = bytes;
-        self.buffered.push(input);
-        None
+        Some(input)
     }
 
     fn engine(&mut self, input: Input) {
@@ -566,8 +556,18 @@ impl Shard {
     }
 }
 
-/// The size limit for messages that wait for the lease. A suspended engine drops and counts the
-/// rest.
+/// Returns the message of an input that is not repeated: one from a connection (RFC 3261 section
+/// 17.2.1), or one that could not be sent.
+const fn sent_once(input: &Input) -> Option<&Message> {
+    match input {
+        Input::Sip { flow, message, .. } if flow.transport.is_reliable() => Some(message),
+        Input::Unsent { message } => Some(message),
+        _ => None,
+    }
+}
+
+/// The limits for messages that wait for the lease. A suspended engine drops and counts the rest.
+const MAX_BUFFERED: usize = 65_536;
 const MAX_BUFFERED_BYTES: usize = 8 << 20;
 
 /// The maximum number of inputs, and of outcomes, handled per wake-up.

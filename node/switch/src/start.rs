@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::active_config::ActiveConfig;
 use crate::backpressure::BackpressureQueue;
-use crate::deferred_sends::{self, DeferredSends};
+use crate::deferred_sends::DeferredSends;
 use crate::directory::StateDirectory;
 use crate::dispatcher::{self, Dispatcher, Sources};
 use crate::egress::Egress;
@@ -296,7 +296,6 @@ fn start_protection(
 }
 
 fn start_egress(runtime: &NodeRuntime, parts: &SwitchParts) -> Egress {
-    let (deferred, queue) = DeferredSends::new();
     let egress = Egress {
         me: runtime.config.node.id,
         ports: parts.ports.clone(),
@@ -304,12 +303,11 @@ fn start_egress(runtime: &NodeRuntime, parts: &SwitchParts) -> Egress {
         table: SharedTable::default(),
         tls_peers: Arc::default(),
         flows: FlowLookup { state: parts.raft.state(), clock: runtime.clock.clone() },
-        deferred,
+        deferred: DeferredSends::default(),
         unanswered: UnansweredRequests::default(),
         parked: ParkedSends::default(),
     };
-    let (raft, halt) = (parts.raft.clone(), runtime.halt.clone());
-    runtime.tasks.spawn(deferred_sends::run(queue, egress.clone(), raft, halt));
+    runtime.spawn(egress.clone().run_deferred(parts.raft.clone()));
     egress
 }
 

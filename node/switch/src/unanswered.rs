@@ -8,13 +8,12 @@
 //! Invariant: tracked requests are bounded in number, size and time. An excess request is delivered
 //! only once.
 
-use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_model::{Flow, Millis};
+use holdline_model::{Flow, Millis, WaitQueue};
 use holdline_sip::message::{Message, Method};
 use holdline_sip::transaction::{
     NonInviteClient, NonInviteClientInput, NonInviteClientOutput, NonInviteClientState, TimerConfig,
@@ -22,26 +21,27 @@ use holdline_sip::transaction::{
 use parking_lot::Mutex;
 
 /// The requests that have no response yet. Clones share them.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct UnansweredRequests {
-    requests: Arc<Mutex<UnansweredTable>>,
+    /// By transaction.
+    pub(crate) queue: Arc<Mutex<WaitQueue<u64, UnansweredRequest>>>,
     keys: RandomState,
 }
 
-#[derive(Debug, Default)]
-struct UnansweredTable {
-    by_transaction: HashMap<u64, UnansweredRequest>,
-    bytes: usize,
-}
-
 #[derive(Debug)]
-struct UnansweredRequest {
+pub(crate) struct UnansweredRequest {
     flow: Flow,
     bytes: usize,
-    /// For an INVITE, the end of [`INVITE_WINDOW_MS`].
-    until: Option<Millis>,
     /// The client transaction that the sender would run over UDP.
     client: NonInviteClient,
+}
+
+impl Default for UnansweredRequests {
+    fn default() -> Self {
+        let size_of = |request: &UnansweredRequest| request.bytes;
+        let queue = WaitQueue::new("response", MAX_REQUESTS).max_bytes(MAX_BYTES, size_of);
+        Self { queue: Arc::new(Mutex::new(queue)), keys: RandomState::new() }
+    }
 }
 
 impl UnansweredRequests {
@@ -52,19 +52,18 @@ impl UnansweredRequests {
             return;
         }
         let (key, bytes) = (self.key(message), message.bytes().len());
-        let mut requests = self.requests.lock();
-        let is_full =
-            requests.by_transaction.len() >= MAX_REQUESTS || requests.bytes + bytes > MAX_BYTES;
-        if is_full || requests.by_transaction.contains_key(&key) {
+        let mut queue = self.queue.lock();
+        if queue.contains(&key) {
             return;
         }
-        requests.bytes += bytes;
         let timers = TimerConfig::default();
         let mut client = NonInviteClient::new(now, timers, false, message.bytes().clone());
         // Discard the first transmission, which the sender has already made.
         client.poll();
-        let until = (*message.method() == Method::Invite).then(|| now.plus_ms(INVITE_WINDOW_MS));
-        requests.by_transaction.insert(key, UnansweredRequest { flow, bytes, until, client });
+        // Other requests end with their transaction.
+        let window = if *message.method() == Method::Invite { INVITE_WINDOW_MS } else { u64::MAX };
+        let request = UnansweredRequest { flow, bytes, client };
+        let _untracked = queue.push_until(key, request, now.plus_ms(window));
     }
 
     /// Stops tracking a request when a final response, or any response to an INVITE, is sent.
@@ -75,24 +74,15 @@ impl UnansweredRequests {
         let Ok(response) = Message::parse(bytes.clone()) else { return };
         let is_final = response.status().is_some_and(|status| status >= 200);
         if is_final || *response.method() == Method::Invite {
-            let key = self.key(&response);
-            let mut requests = self.requests.lock();
-            if let Some(request) = requests.by_transaction.remove(&key) {
-                requests.bytes -= request.bytes;
-            }
+            self.queue.lock().pop(&self.key(&response));
         }
     }
 
     /// Returns the requests to redeliver now, and forgets those that have timed out.
     pub fn due(&self, now: Millis) -> Vec<(Flow, Bytes)> {
-        let mut requests = self.requests.lock();
-        let UnansweredTable { by_transaction, bytes } = &mut *requests;
-        let mut due = Vec::new();
-        by_transaction.retain(|_, UnansweredRequest { flow, bytes: own, until, client }| {
-            if until.is_some_and(|until| now > until) {
-                *bytes -= *own;
-                return false;
-            }
+        let (mut queue, mut due) = (self.queue.lock(), Vec::new());
+        queue.expire(now);
+        queue.take_if(|_, UnansweredRequest { flow, client, .. }| {
             if client.next_timer().is_some_and(|at| at <= now) {
                 client.handle(now, NonInviteClientInput::Timer);
             }
@@ -101,9 +91,7 @@ impl UnansweredRequests {
                     due.push((*flow, again));
                 }
             }
-            let stays = client.state() != NonInviteClientState::Terminated;
-            *bytes -= if stays { 0 } else { *own };
-            stays
+            client.state() == NonInviteClientState::Terminated
         });
         if !due.is_empty() {
             holdline_metrics::sip_requests_redelivered_total().increment(due.len() as u64);
@@ -112,7 +100,7 @@ impl UnansweredRequests {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.requests.lock().by_transaction.is_empty()
+        self.queue.lock().is_empty()
     }
 
     /// Returns the transaction key. A response has the branch, Call-ID and CSeq of its request (RFC
@@ -168,7 +156,6 @@ mod tests {
         requests.track(now, flow(Transport::Tcp), &message("BYE sip:h SIP/2.0", "BYE"));
         assert_eq!(repeats(&requests, now), 10, "timer E fires ten times within 32 s");
         assert!(requests.is_empty());
-        assert_eq!(requests.requests.lock().bytes, 0);
     }
 
     #[test]
@@ -180,7 +167,6 @@ mod tests {
         let last = moments.filter(|at| !requests.due(*at).is_empty()).last().unwrap();
         assert!(last.since(call_ended) < holdline_model::limits::TOMBSTONE_MS, "{last:?}");
         assert!(requests.is_empty());
-        assert_eq!(requests.requests.lock().bytes, 0);
     }
 
     #[test]

@@ -127,21 +127,18 @@ declare_metrics! {
         sip_timeouts_total(message): Counter;
         /// SIP messages that were not sent because no node held their source address.
         sip_no_source_address_total(): Counter;
-        /// SIP messages that were queued during a takeover until the calls of their slot were
-        /// loaded.
-        sip_takeover_queued_total(): Counter;
-        /// SIP messages from connections that waited because a shard's queue was full. The node
-        /// reads from no connection during such a wait.
-        sip_backpressure_total(): Counter;
         /// Requests received over a connection that were delivered to the call's owner again
         /// because no response had been sent.
         sip_requests_redelivered_total(): Counter;
         /// Messages that are queued. `reason` names what they wait for: `shard` (space in a shard's
         /// queue), `takeover` (the calls of a slot), `dns` (a lookup), `proposal` (the call's
         /// pending commit), `apply`, `device` and `registered` (this node to apply the log),
-        /// `tokens` and `limit` (a rate limit), `lease` (this node's lease) or `address` (a
-        /// listener to reopen).
+        /// `tokens` and `limit` (a rate limit), `lease` (this node's lease), `address` (a listener
+        /// to reopen) or `response` (to a request from a connection).
         sip_queued_messages(reason): Gauge;
+        /// Messages that had to wait, with the `reason` of `holdline_sip_queued_messages`. `outcome`
+        /// is `queued` or `queue_full`.
+        sip_waits_total(reason, outcome): Counter;
     }
 
     "Registrar and authentication" {
@@ -300,9 +297,6 @@ declare_metrics! {
         /// DNS queries, by record type. `outcome` is `ok`, `no_records`, `failed` or `rejected`
         /// (too many concurrent queries).
         dns_queries_total(kind, outcome): Counter;
-        /// SIP responses whose Contact or Record-Route needed a DNS lookup. `outcome` is `waited`
-        /// or `queue_full` (processed without the lookup).
-        dns_waits_total(outcome): Counter;
         /// Entries in the DNS cache.
         dns_cache_entries(): Gauge;
     }
