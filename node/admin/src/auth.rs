@@ -1,11 +1,10 @@
 //! Authentication by bearer token (RFC 6750) or client certificate, followed by authorization
-//! ([`rights`]) and audit logging ([`audit`]). A request from the local host needs credentials too,
+//! ([`Right`]) and audit logging ([`audit`]). A request from the local host needs credentials too,
 //! and a request from a web page is rejected before anything else ([`browser`]).
 
 mod audit;
 pub(crate) mod browser;
 mod caller;
-pub(crate) mod rights;
 pub(crate) mod session;
 
 use std::sync::Arc;
@@ -15,18 +14,17 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::http::header;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use holdline_api::kind::{HttpsRequired, Unauthorized, Unavailable};
+use holdline_api::{AuditRule, Problem, Right, time};
 use holdline_model::Millis;
 use holdline_model::access::Sha256Hash;
 use holdline_transport::ConnectionPermit;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-pub use caller::Caller;
+use super::{AdminOptions, ClusterApi, request_span, routes, token};
 
-use super::problem::kind::{HttpsRequired, Unauthorized, Unavailable};
-use super::view::time;
-use super::{AdminOptions, ClusterApi, Problem, request_span, routes, token};
-use rights::{AuditRule, Right};
+pub use caller::Caller;
 
 /// The security of a client's connection. The server adds it to each request's extensions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,7 +85,7 @@ pub(super) async fn check(
     }
     // No route matched, so the fallback responds with 404.
     let Some(right) = right else { return next.run(request).await };
-    if let Err(problem) = right.check(&caller) {
+    if let Err(problem) = caller.require(right) {
         holdline_metrics::admin_requests_rejected_total("role").increment(1);
         return audit::reject(api, audit::event(api, &request, Some(&caller)), problem).await;
     }

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use holdline_api::{HealthStatus, Reason};
 use holdline_model::{CdrRange, NodeId};
 use holdline_raft::{CdrCopies, RangeCopies};
 
 use crate::cluster_api::ClusterStatus;
-use crate::health::{HealthStatus, Reason, quorum_of, reason};
+use crate::health::{quorum_of, reason};
 
 /// Returns the first range in a node's `gaps` that it has to fetch before it is ready.
 ///

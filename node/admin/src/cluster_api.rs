@@ -1,7 +1,7 @@
 //! The interface between the HTTP layer and the cluster.
 //!
 //! The server implements [`ClusterApi`] over the replicated state and Raft; tests implement it in
-//! memory. It returns stored records and status structs. [`super::view`] turns them into JSON, and
+//! memory. It returns stored records and status structs. The handlers turn them into JSON, and
 //! [`super::health`] evaluates them.
 
 mod access;

@@ -8,9 +8,10 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderName, HeaderValue, Method, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use holdline_api::Problem;
+use holdline_api::kind::{BadRequest, Unavailable};
 
-use super::problem::kind::{BadRequest, Unavailable};
-use super::{AdminOptions, Problem};
+use super::AdminOptions;
 
 /// The request extension that marks a stale read.
 #[derive(Clone, Copy, Debug)]

@@ -5,6 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use axum::http::Method;
+use holdline_api::kind::{
+    BadRequest, BodyTooLarge, CrossOrigin, Forbidden, HttpsRequired, KeyReused, OutcomeUnknown,
+    RequestInProgress, ResponseNotStored, StateUnreadable, Timeout, TooManyRequests, Unauthorized,
+    Unavailable, UnsupportedMediaType,
+};
+use holdline_api::{AuditRule, KIND, MEDIA_TYPE, Problem, Right, TenantScope};
 use utoipa::openapi::content::ContentBuilder;
 use utoipa::openapi::header::HeaderBuilder;
 use utoipa::openapi::path::{Operation, Parameter, ParameterBuilder, ParameterIn, PathItem};
@@ -16,14 +22,7 @@ use utoipa::openapi::{
 };
 use utoipa::{IntoResponses, PartialSchema, ToSchema};
 
-use super::auth::rights::{AuditRule, Right, TenantScope};
-use super::problem::kind::{
-    BadRequest, BodyTooLarge, CrossOrigin, Forbidden, HttpsRequired, KeyReused, OutcomeUnknown,
-    RequestInProgress, ResponseNotStored, StateUnreadable, Timeout, TooManyRequests, Unauthorized,
-    Unavailable, UnsupportedMediaType,
-};
-use super::problem::{KIND, MEDIA_TYPE};
-use super::{Problem, consistency, handler, idempotency, metered, version};
+use super::{consistency, handler, idempotency, metered, version};
 
 /// The document as JSON.
 pub(super) static DOCUMENT: LazyLock<String> =

@@ -8,11 +8,12 @@ use axum::http::header;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt as _;
+use holdline_api::Problem;
+use holdline_api::kind::{BodyTooLarge, Timeout, Unavailable};
 use tokio::sync::Semaphore;
 
+use super::AdminLimits;
 use super::handler::deck_import::IMPORT_TIMEOUT;
-use super::problem::kind::{BodyTooLarge, Timeout, Unavailable};
-use super::{AdminLimits, Problem};
 
 /// The limits, and a semaphore for the requests in progress.
 #[derive(Clone, Debug)]

@@ -11,65 +11,12 @@ pub use verdict::{unconfirmed, verdict};
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
-
+use holdline_api::{HealthStatus, Reason, alarm_subject};
 use holdline_model::NodeId;
 use holdline_raft::FoundingProblem;
+use serde::{Deserialize, Serialize};
 
-use super::alarm::subject;
 use super::cluster_api::{ClusterStatus, LostMessages, MemberStatus};
-
-/// The cluster's overall health.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum HealthStatus {
-    /// Every node is ready, no alarm is active, and the failure tolerance is at least 1.
-    Green,
-    /// Calls are served, but the cluster needs attention.
-    Yellow,
-    /// Calls or records are affected: there is no quorum, or a critical condition holds.
-    Red,
-}
-
-impl HealthStatus {
-    /// Returns the name that the API uses.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Green => "green",
-            Self::Yellow => "yellow",
-            Self::Red => "red",
-        }
-    }
-}
-
-/// One reason why the cluster is not green.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Reason {
-    /// The severity.
-    pub status: HealthStatus,
-    /// A stable, machine-readable code.
-    pub code: String,
-    /// The affected node; `null` for the whole cluster.
-    pub node: Option<u64>,
-    /// The affected object, as in an alarm: `cluster`, `node-2`, or a trunk's name.
-    pub subject: String,
-    /// The ID of the active alarm for this problem, if one has been raised.
-    pub alarm: Option<u64>,
-    /// Whether the problem is gone, and is listed only until its alarm clears.
-    pub resolved: bool,
-    /// What is wrong.
-    pub detail: String,
-    /// How to fix it.
-    pub next_step: String,
-}
-
-impl Reason {
-    pub(super) fn about(self, node: NodeId) -> Self {
-        Self { node: Some(node.0), subject: subject(Some(node)), ..self }
-    }
-}
 
 /// The result of evaluating the cluster's health.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -302,7 +249,7 @@ fn is_draining(member: &MemberStatus) -> bool {
 }
 
 pub(super) fn reason(status: HealthStatus, code: &str, detail: String, next_step: &str) -> Reason {
-    let (code, subject, next_step) = (code.to_owned(), subject(None), next_step.to_owned());
+    let (code, subject, next_step) = (code.to_owned(), alarm_subject(None), next_step.to_owned());
     Reason { status, code, node: None, subject, alarm: None, resolved: false, detail, next_step }
 }
 

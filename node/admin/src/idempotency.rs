@@ -9,6 +9,10 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use holdline_api::kind::{
+    BadRequest, KeyReused, RequestInProgress, ResponseNotStored, Unavailable,
+};
+use holdline_api::{Problem, time};
 use holdline_model::access::{AccessCommand, AttemptState, IdempotencyRecord, Sha256Hash};
 use sha2::{Digest as _, Sha256};
 use tokio_util::task::TaskTracker;
@@ -16,11 +20,7 @@ use tracing::Instrument as _;
 
 use super::cluster_api::ClusterApiError;
 use super::consistency::catch_up;
-use super::problem::kind::{
-    BadRequest, KeyReused, RequestInProgress, ResponseNotStored, Unavailable,
-};
-use super::view::time;
-use super::{AdminOptions, Caller, Problem, guard};
+use super::{AdminOptions, Caller, guard};
 
 /// Middleware that runs a request at most once per key.
 pub(super) async fn check(

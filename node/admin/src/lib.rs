@@ -1,8 +1,8 @@
 //! The admin HTTP API: probes, metrics, and endpoints to read and change the cluster.
 //!
-//! The crate contains the router (`routes`), the handlers (`handler`), the JSON types ([`view`]),
-//! health evaluation ([`health`]) and an HTTP/1.1 server ([`AdminServer`]). It holds no cluster
-//! state; all of that comes through [`ClusterApi`].
+//! The crate contains the router (`routes`), the handlers (`handler`), health evaluation
+//! ([`health`]) and an HTTP/1.1 server ([`AdminServer`]). The endpoints and their types are declared
+//! in [`holdline_api`]. It holds no cluster state; all of that comes through [`ClusterApi`].
 //!
 //! Invariants: every error is `application/problem+json` (RFC 9457) with a cause and a next step.
 //! Only the probes, and optionally `/metrics`, are served without a token. Connections, requests
@@ -33,15 +33,12 @@ mod server;
 mod tests;
 pub mod token;
 mod version;
-pub mod view;
 
 pub use auth::Caller;
 pub use auth::browser::is_address_or_localhost;
 pub use auth::session::{Person, Sessions};
 pub use cluster_api::ClusterApi;
 pub use connection::ClientConnection;
-pub use handler::users::MIN_PASSWORD;
-pub use problem::Problem;
 pub use routes::router;
 pub use server::{AdminServer, AdminServerError};
 

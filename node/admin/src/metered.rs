@@ -10,11 +10,11 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use holdline_api::kind::TooManyRequests;
 use holdline_call::{Allowed, Throttled};
 use holdline_model::limit::Operation;
 
 use super::AdminOptions;
-use super::problem::kind::TooManyRequests;
 
 /// The client's address. The server adds it to each request's extensions.
 #[derive(Clone, Copy, Debug)]

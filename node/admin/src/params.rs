@@ -7,14 +7,14 @@ use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use holdline_api::kind::BadRequest;
+use holdline_api::{Problem, time};
 use holdline_model::{Aor, CallId, Millis, NodeId, NumberPattern};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use utoipa::IntoParams;
 
-use super::problem::kind::BadRequest;
-use super::view::time;
-use super::{AdminOptions, Problem, guard};
+use super::{AdminOptions, guard};
 
 /// A query string. Unknown and repeated keys are rejected.
 #[derive(Debug)]

@@ -1,62 +1,31 @@
-//! API errors: RFC 9457 problem details, extended with a next step.
+//! Converts the cluster's errors to API problems.
 
-use axum::Json;
-use axum::http::{HeaderValue, StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use holdline_api::Problem;
+use holdline_api::kind::{
+    AlreadyExists, AwaitingConfirmation, BadRequest, ChangeRejected, ConfigChanged,
+    ConfirmationRequired, Forbidden, InUse, InvalidConfig, KeyRotationFailed,
+    MembershipChangeRejected, NotFound, OutcomeUnknown, RecordsGone, StateUnreadable, TooManyBans,
+    TrustedPeer, Unavailable,
+};
 use holdline_config::{EditError, PlanError};
 use holdline_guard::BanError;
 use holdline_model::Rejection;
 use holdline_raft::ChangeError;
 use holdline_storage::CdrReadError;
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::cluster_api::{ClusterApiError, KeyError};
-use kind::{
-    AlreadyExists, BadRequest, ChangeRejected, ConfigChanged, InUse, InvalidConfig,
-    KeyRotationFailed, MembershipChangeRejected, NotFound, OutcomeUnknown, RecordsGone,
-    StateUnreadable, TooManyBans, TrustedPeer, Unavailable,
-};
 
-pub(super) mod kind;
-
-/// An error response, in the format `application/problem+json` (RFC 9457).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Problem {
-    /// A stable URI that identifies the problem type.
-    #[serde(rename = "type")]
-    pub kind: String,
-    /// A short summary of the problem type.
-    pub title: String,
-    /// The HTTP status.
-    pub status: u16,
-    /// What failed, and why.
-    pub detail: String,
-    /// How to fix it.
-    pub next_step: String,
-    /// If a configuration change needs confirmation, the version that it was planned against.
-    pub version: Option<u64>,
-}
-
-impl Problem {
-    fn new(status: StatusCode, slug: &str, title: &str, detail: String, next_step: String) -> Self {
-        let kind = format!("{KIND}{slug}");
-        let (title, status) = (title.to_owned(), status.as_u16());
-        Self { kind, title, status, detail, next_step, version: None }
-    }
-
-    fn of_ban(error: &BanError, detail: String) -> Self {
-        match error {
-            BanError::Unknown { .. } => NotFound::problem(detail, "GET /v1/bans lists the bans"),
-            BanError::Allowed { .. } => TrustedPeer::problem(
-                detail,
-                "ban a smaller prefix, or remove the peer from the configuration first",
-            ),
-            BanError::Full { .. } => {
-                TooManyBans::problem(detail, "remove some bans, or ban larger prefixes")
-            }
-            BanError::Over { .. } => BadRequest::problem(detail, "use duration_s=60 or more"),
+fn of_ban(error: &BanError, detail: String) -> Problem {
+    match error {
+        BanError::Unknown { .. } => NotFound::problem(detail, "GET /v1/bans lists the bans"),
+        BanError::Allowed { .. } => TrustedPeer::problem(
+            detail,
+            "ban a smaller prefix, or remove the peer from the configuration first",
+        ),
+        BanError::Full { .. } => {
+            TooManyBans::problem(detail, "remove some bans, or ban larger prefixes")
         }
+        BanError::Over { .. } => BadRequest::problem(detail, "use duration_s=60 or more"),
     }
 }
 
@@ -110,7 +79,7 @@ impl From<ClusterApiError> for Problem {
                 detail,
                 "check this node's log and disk; use another node meanwhile",
             ),
-            ClusterApiError::Records(error) => Self::of_records(&error, detail),
+            ClusterApiError::Records(error) => of_records(&error, detail),
             ClusterApiError::BeyondRecords(..) => RecordsGone::problem(
                 detail,
                 "check that the id is from this cluster; if you used consistency=stale, retry without it",
@@ -121,7 +90,7 @@ impl From<ClusterApiError> for Problem {
             | ClusterApiError::SectionForbidden { .. }
             | ClusterApiError::ConfigChanged { .. }
             | ClusterApiError::Rejected(Rejection::ConfigVersion { .. }) => {
-                Self::of_config(&error, detail)
+                of_config(&error, detail)
             }
             ClusterApiError::Rejected(Rejection::UnknownRates(_)) => InvalidConfig::problem(
                 detail,
@@ -131,9 +100,9 @@ impl From<ClusterApiError> for Problem {
                 detail,
                 "correct the request, or remove resources that are no longer needed",
             ),
-            ClusterApiError::Ban(error) => Self::of_ban(&error, detail),
-            ClusterApiError::Key(error) => Self::of_key(&error, detail),
-            ClusterApiError::Members(error) => Self::of_members(&error),
+            ClusterApiError::Ban(error) => of_ban(&error, detail),
+            ClusterApiError::Key(error) => of_key(&error, detail),
+            ClusterApiError::Members(error) => of_members(&error),
             ClusterApiError::LostDuringExport => Unavailable::problem(detail, "repeat the request"),
             ClusterApiError::ExportEvicted | ClusterApiError::Stopping => {
                 Unavailable::problem(detail, "try another node")
@@ -142,159 +111,116 @@ impl From<ClusterApiError> for Problem {
     }
 }
 
-impl Problem {
-    fn of_config(error: &ClusterApiError, detail: String) -> Self {
-        match error {
-            ClusterApiError::Config(PlanError::Edit(EditError::Unknown(..))) => {
-                NotFound::problem(detail, "GET /v1/config shows the configuration")
-            }
-            ClusterApiError::Config(PlanError::Edit(EditError::Needed { .. })) => {
-                InUse::problem(detail, "change or remove the resources that refer to it first")
-            }
-            ClusterApiError::Config(PlanError::Edit(EditError::Exists(..))) => {
-                AlreadyExists::problem(detail, "change it with set (PATCH), or choose another name")
-            }
-            ClusterApiError::ConfirmationRequired { version, .. } => {
-                let bound = version.map(|it| format!("&version={it}")).unwrap_or_default();
-                let next_step = format!(
-                    "nothing was changed; if this is intended, repeat the request with yes=true{bound}"
-                );
-                Self { version: *version, ..kind::ConfirmationRequired::problem(detail, next_step) }
-            }
-            ClusterApiError::AwaitingConfirmation { .. } => kind::AwaitingConfirmation::problem(
-                detail,
-                "run `holdline config confirm` or `holdline config rollback`, or wait for its \
-                 automatic rollback (see `holdline config history`)",
-            ),
-            ClusterApiError::Config(PlanError::Unusable(_)) => InvalidConfig::problem(
-                detail,
-                "nothing was changed; prepare these nodes first, or correct the configuration",
-            ),
-            ClusterApiError::SectionForbidden { section, .. } if section == "emergency" => {
-                let next_step = "have an admin change the emergency numbers, and the routes that define or rewrite them";
-                kind::Forbidden::problem(detail, next_step)
-            }
-            ClusterApiError::SectionForbidden { .. } => {
-                kind::Forbidden::problem(detail, "have an admin make or confirm this change")
-            }
-            ClusterApiError::Config(PlanError::UnknownVersion(_)) => {
-                NotFound::problem(detail, "GET /v1/config/versions lists the retained versions")
-            }
-            ClusterApiError::Config(_) => InvalidConfig::problem(
-                detail,
-                "nothing was changed; fix the error (docs/reference/configuration.md) and retry",
-            ),
-            _ => ConfigChanged::problem(
-                detail,
-                "read the active version (holdline config show), and repeat the change for it",
-            ),
+fn of_config(error: &ClusterApiError, detail: String) -> Problem {
+    match error {
+        ClusterApiError::Config(PlanError::Edit(EditError::Unknown(..))) => {
+            NotFound::problem(detail, "GET /v1/config shows the configuration")
         }
-    }
-
-    fn of_records(error: &CdrReadError, detail: String) -> Self {
-        match error {
-            CdrReadError::Purged { last, .. } => RecordsGone::problem(
-                detail,
-                format!("they have been purged; to skip them, continue after {last}"),
-            ),
-            CdrReadError::Missing(_) | CdrReadError::State(_) => Unavailable::problem(
-                detail,
-                "try another node, or wait; GET /v1/cluster/health shows which members have them",
-            ),
+        ClusterApiError::Config(PlanError::Edit(EditError::Needed { .. })) => {
+            InUse::problem(detail, "change or remove the resources that refer to it first")
         }
-    }
-
-    /// Returns whether the request was rejected only for lack of confirmation. `detail` then lists
-    /// its destructive effects, one per line.
-    #[must_use]
-    pub fn needs_confirmation(&self) -> bool {
-        self.kind.ends_with(kind::ConfirmationRequired::SLUG)
-    }
-
-    /// Returns whether the problem means that a CDR consumer has missed records.
-    #[must_use]
-    pub fn is_of_missed_records(&self) -> bool {
-        self.kind.ends_with(RecordsGone::SLUG)
-    }
-
-    fn of_key(error: &KeyError, detail: String) -> Self {
-        let next_step = match error {
-            KeyError::Changing => {
-                "GET /v1/key lists the nodes that it is waiting for: start or remove them"
-            }
-            KeyError::Io(_) => "check the node's disk, or try another node",
-        };
-        KeyRotationFailed::problem(detail, next_step)
-    }
-
-    fn of_members(error: &ChangeError) -> Self {
-        let detail = error.to_string();
-        let next_step = match error {
-            ChangeError::NotLeader => {
-                return Unavailable::problem(
-                    detail,
-                    "check GET /v1/cluster/health for members that are down",
-                );
-            }
-            ChangeError::UnknownNode { .. } => {
-                return NotFound::problem(detail, "GET /v1/members lists the members");
-            }
-            ChangeError::Undecided => return ClusterApiError::Undecided.into(),
-            ChangeError::Busy => "wait for it to finish, then retry",
-            ChangeError::IsVoter { .. } | ChangeError::NoVoter { .. } => {
-                "GET /v1/members shows the voters"
-            }
-            ChangeError::Witness { .. } => "choose a node that is not a witness",
-            ChangeError::NotAlive { .. } => "start the node, or check its network",
-            ChangeError::CatchingUp { .. } => {
-                "wait until GET /v1/members shows no lag for it, then retry"
-            }
-            ChangeError::LosesQuorum { .. } => {
-                "start the members that are down, or promote another member first"
-            }
-            ChangeError::HasOnlyCopy { .. } => {
-                "wait until another member has copied them (see holdline status), or use --force \
-                 (force=true) to lose them"
-            }
-            ChangeError::MayHaveOnlyCopy { .. } => {
-                "start the node and wait until another member has copied them, or use --force \
-                 (force=true) to lose them"
-            }
-            ChangeError::TooMany { .. } => "remove a member first",
-            ChangeError::SlotsStay { .. } => {
-                "start or undrain another node that can own them, then retry"
-            }
-            ChangeError::Rejected(_) => "correct the request",
-            ChangeError::NotTakenOver { .. } => "retry, or choose another node",
-        };
-        MembershipChangeRejected::problem(detail, next_step)
+        ClusterApiError::Config(PlanError::Edit(EditError::Exists(..))) => {
+            AlreadyExists::problem(detail, "change it with set (PATCH), or choose another name")
+        }
+        ClusterApiError::ConfirmationRequired { version, .. } => {
+            let bound = version.map(|it| format!("&version={it}")).unwrap_or_default();
+            let next_step = format!(
+                "nothing was changed; if this is intended, repeat the request with yes=true{bound}"
+            );
+            Problem { version: *version, ..ConfirmationRequired::problem(detail, next_step) }
+        }
+        ClusterApiError::AwaitingConfirmation { .. } => AwaitingConfirmation::problem(
+            detail,
+            "run `holdline config confirm` or `holdline config rollback`, or wait for its \
+             automatic rollback (see `holdline config history`)",
+        ),
+        ClusterApiError::Config(PlanError::Unusable(_)) => InvalidConfig::problem(
+            detail,
+            "nothing was changed; prepare these nodes first, or correct the configuration",
+        ),
+        ClusterApiError::SectionForbidden { section, .. } if section == "emergency" => {
+            let next_step = "have an admin change the emergency numbers, and the routes that define or rewrite them";
+            Forbidden::problem(detail, next_step)
+        }
+        ClusterApiError::SectionForbidden { .. } => {
+            Forbidden::problem(detail, "have an admin make or confirm this change")
+        }
+        ClusterApiError::Config(PlanError::UnknownVersion(_)) => {
+            NotFound::problem(detail, "GET /v1/config/versions lists the retained versions")
+        }
+        ClusterApiError::Config(_) => InvalidConfig::problem(
+            detail,
+            "nothing was changed; fix the error (docs/reference/configuration.md) and retry",
+        ),
+        _ => ConfigChanged::problem(
+            detail,
+            "read the active version (holdline config show), and repeat the change for it",
+        ),
     }
 }
 
-impl IntoResponse for Problem {
-    fn into_response(self) -> Response {
-        let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        if status.is_server_error() {
-            holdline_metrics::admin_errors_total(self.status.to_string()).increment(1);
-        }
-        let mut response = (status, Json(self)).into_response();
-        let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
-        match status {
-            StatusCode::SERVICE_UNAVAILABLE => {
-                headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
-            }
-            StatusCode::UNAUTHORIZED => {
-                headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-            }
-            _ => {}
-        }
-        response
+fn of_records(error: &CdrReadError, detail: String) -> Problem {
+    match error {
+        CdrReadError::Purged { last, .. } => RecordsGone::problem(
+            detail,
+            format!("they have been purged; to skip them, continue after {last}"),
+        ),
+        CdrReadError::Missing(_) | CdrReadError::State(_) => Unavailable::problem(
+            detail,
+            "try another node, or wait; GET /v1/cluster/health shows which members have them",
+        ),
     }
 }
 
-/// The prefix of every problem's `type`.
-pub(super) const KIND: &str = "urn:holdline:problem:";
+fn of_key(error: &KeyError, detail: String) -> Problem {
+    let next_step = match error {
+        KeyError::Changing => {
+            "GET /v1/key lists the nodes that it is waiting for: start or remove them"
+        }
+        KeyError::Io(_) => "check the node's disk, or try another node",
+    };
+    KeyRotationFailed::problem(detail, next_step)
+}
 
-/// The media type of RFC 9457.
-pub(super) const MEDIA_TYPE: &str = "application/problem+json";
+fn of_members(error: &ChangeError) -> Problem {
+    let detail = error.to_string();
+    let next_step = match error {
+        ChangeError::NotLeader => {
+            return Unavailable::problem(
+                detail,
+                "check GET /v1/cluster/health for members that are down",
+            );
+        }
+        ChangeError::UnknownNode { .. } => {
+            return NotFound::problem(detail, "GET /v1/members lists the members");
+        }
+        ChangeError::Undecided => return ClusterApiError::Undecided.into(),
+        ChangeError::Busy => "wait for it to finish, then retry",
+        ChangeError::IsVoter { .. } | ChangeError::NoVoter { .. } => {
+            "GET /v1/members shows the voters"
+        }
+        ChangeError::Witness { .. } => "choose a node that is not a witness",
+        ChangeError::NotAlive { .. } => "start the node, or check its network",
+        ChangeError::CatchingUp { .. } => {
+            "wait until GET /v1/members shows no lag for it, then retry"
+        }
+        ChangeError::LosesQuorum { .. } => {
+            "start the members that are down, or promote another member first"
+        }
+        ChangeError::HasOnlyCopy { .. } => {
+            "wait until another member has copied them (see holdline status), or use --force \
+             (force=true) to lose them"
+        }
+        ChangeError::MayHaveOnlyCopy { .. } => {
+            "start the node and wait until another member has copied them, or use --force \
+             (force=true) to lose them"
+        }
+        ChangeError::TooMany { .. } => "remove a member first",
+        ChangeError::SlotsStay { .. } => {
+            "start or undrain another node that can own them, then retry"
+        }
+        ChangeError::Rejected(_) => "correct the request",
+        ChangeError::NotTakenOver { .. } => "retry, or choose another node",
+    };
+    MembershipChangeRejected::problem(detail, next_step)
+}

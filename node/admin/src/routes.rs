@@ -5,13 +5,13 @@ use std::sync::LazyLock;
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::{Extension, Router};
+use holdline_api::Problem;
+use holdline_api::kind::{MethodNotAllowed, NotFound};
 
-use super::guard::AdminGuard;
+use super::guard::{self, AdminGuard};
 use super::params::shortened;
-use super::problem::kind::{MethodNotAllowed, NotFound};
 use super::{
-    AdminOptions, Problem, auth, consistency, guard, handler, idempotency, metered, request_span,
-    version,
+    AdminOptions, auth, consistency, handler, idempotency, metered, request_span, version,
 };
 
 /// Returns the admin API as a service.

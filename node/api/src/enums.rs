@@ -12,11 +12,10 @@ use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
 use utoipa::{PartialSchema, ToSchema};
 
-use super::call;
-
 macro_rules! enums {
     ($($name:ident = $enums:expr;)+) => {$(
-        pub(crate) struct $name;
+        #[derive(Debug)]
+        pub struct $name;
 
         impl PartialSchema for $name {
             fn schema() -> RefOr<Schema> {
@@ -42,7 +41,7 @@ enums! {
     ].map(|reason| reason.to_string());
     BanExtent = ["new", "all"];
     CallPhase = [Phase::Inviting, Phase::Answered, Phase::Confirmed, Phase::Finished]
-        .map(call::phase);
+        .map(phase);
     CdrDisposition = [
         Disposition::Answered,
         Disposition::NoAnswer,
@@ -50,7 +49,7 @@ enums! {
         Disposition::Failed,
         Disposition::Canceled,
     ].map(Disposition::as_str);
-    CancelReason = [CancelCause::Caller, CancelCause::NoAnswer, CancelCause::Admin, CancelCause::Replaced].map(call::cancel_reason);
+    CancelReason = [CancelCause::Caller, CancelCause::NoAnswer, CancelCause::Admin, CancelCause::Replaced].map(cancel_reason);
     HangupSide = [
         HangupBy::Caller,
         HangupBy::Callee,
@@ -72,4 +71,23 @@ enums! {
     TrunkReachability = [Reachability::Reachable, Reachability::Suspect, Reachability::Unreachable]
         .map(Reachability::as_str);
     TrunkState = ["up", "recovering", "down", "disabled", "unusable"];
+}
+
+/// Returns the API's name for a phase.
+pub(crate) const fn phase(phase: Phase) -> &'static str {
+    match phase {
+        Phase::Inviting => "inviting",
+        Phase::Answered => "answered",
+        Phase::Confirmed => "confirmed",
+        Phase::Finished => "finished",
+    }
+}
+
+pub(crate) const fn cancel_reason(cause: CancelCause) -> &'static str {
+    match cause {
+        CancelCause::Caller => "caller",
+        CancelCause::NoAnswer => "no_answer",
+        CancelCause::Admin => "admin",
+        CancelCause::Replaced => "replaced",
+    }
 }

@@ -4,13 +4,12 @@ use std::io::{self, BufRead as _, BufReader};
 use std::thread;
 use std::time::Duration;
 
-use holdline_admin::Problem;
+use holdline_api::Problem;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
-use ureq::Agent;
 use ureq::http::request::Builder;
 use ureq::http::{Method, Request, Response, StatusCode};
-use ureq::{Body, BodyReader};
+use ureq::{Agent, Body, BodyReader};
 
 use super::args::ClusterTarget;
 use super::contexts::ClusterContext;

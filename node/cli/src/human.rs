@@ -19,13 +19,13 @@ pub(super) fn long(seconds: u64) -> String {
 
 /// Parses a duration such as `90d` or `10s` into seconds.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
-    holdline_admin::view::time::seconds(text)
+    holdline_api::time::seconds(text)
         .ok_or_else(|| "expected a duration such as 30s, 5m, 36h or 90d".to_owned())
 }
 
 /// Parses a date (midnight UTC), an RFC 3339 timestamp, or Unix time in milliseconds.
 pub(super) fn instant(text: &str) -> Result<Millis, &'static str> {
-    holdline_admin::view::time::parse(text)
+    holdline_api::time::parse(text)
         .ok_or("expected a date or time, such as 2026-12-01 or 2026-12-01T08:00:00Z")
 }
 
@@ -37,7 +37,7 @@ pub(super) fn now() -> Millis {
 
 /// Returns the user part of a URI, or the host if there is none.
 pub(super) fn user(uri: &str) -> String {
-    holdline_admin::view::number_of(uri).to_owned()
+    holdline_api::number_of(uri).to_owned()
 }
 
 /// Formats a number of calls: `1 active call`, `2 active calls`.

@@ -7,7 +7,7 @@
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 
 use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
-use holdline_admin::health::HealthStatus;
+use holdline_api::HealthStatus;
 use holdline_telemetry::escape;
 
 /// Standard output and standard error, or buffers in tests.

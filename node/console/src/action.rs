@@ -3,7 +3,8 @@
 use axum::Json;
 use axum::body::Body;
 use axum::http::Method;
-use holdline_admin::Problem;
+use holdline_api as api;
+use holdline_api::Problem;
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -50,7 +51,7 @@ impl ConsoleAction {
     pub(crate) fn button(&self, user: &ConsoleUser) -> Markup {
         let ((method, route, _), (verb, object)) = (self.route(), self.title());
         html! {
-            @if user.identity.may(&method, route) {
+            @if api::Right::of(&method, route).allows(user.identity.role, user.identity.tenant.as_deref()) {
                 button.primary[matches!(self, Self::Apply(_) | Self::Confirm(_))]
                     data-click="prompt" data-action=(json!(self)) aria-label={ (verb) " " (object) }
                     data-effect=(self.effect()) title={ "holdline " (self.command()) } { (verb) }

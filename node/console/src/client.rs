@@ -9,8 +9,9 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, header};
-use holdline_admin::view::IdentityView;
-use holdline_admin::{ClientConnection, Problem};
+use holdline_admin::ClientConnection;
+use holdline_api as api;
+use holdline_api::{IdentityView, Problem};
 use holdline_model::Millis;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex, OwnedSemaphorePermit};
@@ -75,7 +76,8 @@ impl FromRequestParts<Arc<WebConsole>> for ConsoleUser {
 impl ConsoleUser {
     /// Returns whether the user may GET `path`, a template from the OpenAPI document.
     pub(crate) fn may_read(&self, path: &str) -> bool {
-        self.identity.may(&Method::GET, path)
+        api::Right::of(&Method::GET, path)
+            .allows(self.identity.role, self.identity.tenant.as_deref())
     }
 
     pub(crate) fn now(&self) -> Millis {
@@ -96,7 +98,7 @@ impl ConsoleUser {
     /// Reads a form, then waits for a turn to act on it.
     pub(crate) async fn form(&self, body: Body) -> Result<(OwnedSemaphorePermit, Bytes), Problem> {
         // Read the body first, so that a slow client does not hold a turn.
-        let is_editor = self.identity.may(&Method::PUT, "/v1/config");
+        let is_editor = self.identity.may(&api::set_config::ENDPOINT);
         let form = receive(body, if is_editor { CONFIG_FORM_BYTES } else { FORM_BYTES }).await?;
         let budget = &self.client.console.budget;
         let lane = if self.identity.tenant.is_some() { &budget.tenants } else { &budget.actions };

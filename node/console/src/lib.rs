@@ -31,7 +31,8 @@ use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
 use axum::response::Redirect;
 use axum::routing::{get, post};
-use holdline_admin::{ClusterApi, Problem};
+use holdline_admin::ClusterApi;
+use holdline_api::Problem;
 use holdline_config::{OidcConfig, SecureUrl};
 use tokio_util::sync::CancellationToken;
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use holdline_admin::view::{AlarmsView, IdentityView};
+use holdline_api::{AlarmsView, IdentityView};
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! The building blocks of pages. A state is always shown in words, never by colour alone.
 
-use holdline_admin::Problem;
-use holdline_admin::view::time::{self, Timestamp};
+use holdline_api::Problem;
+use holdline_api::time::{self, Timestamp};
 use holdline_model::Millis;
 use maud::{Markup, Render, html};
 

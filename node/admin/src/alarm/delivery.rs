@@ -6,13 +6,12 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, Mac as _};
+use holdline_api::{AlarmView, time};
 use holdline_config::{AlarmReceiver, ReceiverFormat};
 use holdline_model::Millis;
 use holdline_model::alarm::{Alarm, AlarmEvent, AlarmStep, AlarmTable, Finding};
 use serde_json::{Value, json};
 use sha2::Sha256;
-
-use crate::view::{AlarmView, time};
 
 /// The next notifications for one receiver, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -13,6 +13,5 @@ mod tests;
 pub use delivery::{Delivery, Notification};
 pub use hysteresis::Hysteresis;
 pub use kind::AlarmKind;
-pub(crate) use observation::subject;
 pub use observation::{NodeReport, NodeVitals, Observation};
 pub use retention::of_retention;

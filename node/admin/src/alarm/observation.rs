@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use holdline_api::{Reason, alarm_subject, time};
 use holdline_model::alarm::{AlarmKey, AlarmMatcher, AlarmTable, Finding};
 use holdline_model::{Millis, Name, NodeId};
 use holdline_routing::{Reachability, TrunkHealth, TrunkState};
@@ -15,9 +16,7 @@ use super::AlarmKind::{
     self, Anomaly, ConfigMismatch, GossipUnreachable, RpcUnreachable, TrunkDown,
 };
 use crate::cluster_api::{ClusterStatus, LocalStatus, NOT_RESOLVED_YET, TrunkStatus};
-use crate::health::{self, Reason};
-use crate::readiness;
-use crate::view::time;
+use crate::{health, readiness};
 
 /// How long a takeover or failback may take to acquire a virtual IP before that counts as a failure.
 const ACQUIRE_GRACE: Duration = Duration::from_secs(3);
@@ -91,7 +90,7 @@ impl Observation {
     ) -> Self {
         let mut all = Self { found: of_health(facts).collect(), unknown: Vec::new() };
         for member in &facts.members {
-            let subject = subject(Some(member.node));
+            let subject = alarm_subject(Some(member.node));
             if member.log_lag.is_none_or(|lag| lag > health::MAX_LOG_LAG / 2) {
                 all.unknown.push(AlarmKind::ReplicationLag.matcher(Some(&subject)));
             }
@@ -120,7 +119,7 @@ impl Observation {
         }
         // Gossip may notice that a node has died before another node's RPC probes do.
         for member in facts.members.iter().filter(|member| !member.alive) {
-            let gossip = GossipUnreachable.matcher(Some(&subject(Some(member.node))));
+            let gossip = GossipUnreachable.matcher(Some(&alarm_subject(Some(member.node))));
             all.found.retain(|it| !gossip.matches(&it.key));
         }
         if !reports.values().any(|it| it.has_stats) {
@@ -229,14 +228,18 @@ impl NodeReport {
 fn of_health(facts: &ClusterStatus) -> impl Iterator<Item = Finding> {
     health::evaluate(facts).reasons.into_iter().filter_map(|reason| {
         let Reason { code, node, detail, next_step, .. } = reason;
-        Some(AlarmKind::from_name(&code)?.finding(&subject(node.map(NodeId)), &detail, &next_step))
+        Some(AlarmKind::from_name(&code)?.finding(
+            &alarm_subject(node.map(NodeId)),
+            &detail,
+            &next_step,
+        ))
     })
 }
 
 #[expect(clippy::too_many_lines, reason = "one message per alarm condition")]
 fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
     let (node, subject, mut observation) =
-        (local.node, subject(Some(local.node)), Observation::default());
+        (local.node, alarm_subject(Some(local.node)), Observation::default());
     let mut find = |kind: AlarmKind, problem: &str, next_step: &str| {
         observation.found.push(kind.finding(
             &subject,
@@ -342,7 +345,7 @@ fn of_resources(node: NodeId, vitals: &NodeVitals) -> impl Iterator<Item = Findi
         };
         let cause = format!("node {node} {verb} {first}{more}");
         Some(kind.finding(
-            &subject(Some(node)),
+            &alarm_subject(Some(node)),
             &cause,
             "fix this on the node, or change the resource",
         ))
@@ -369,11 +372,6 @@ fn of_trunk(trunk: &TrunkStatus, pop: &str) -> Option<Finding> {
 fn trunks_down(table: &AlarmTable) -> impl Iterator<Item = (&str, &str)> {
     let all = table.active.iter().map(|alarm| &alarm.finding);
     all.filter(|it| it.key.kind == TrunkDown.as_str()).map(|it| (&*it.key.subject, &*it.cause))
-}
-
-/// Returns the subject of alarms and health reasons about a node, or about the whole cluster.
-pub(crate) fn subject(node: Option<NodeId>) -> String {
-    node.map_or_else(|| "cluster".to_owned(), |node| format!("node-{node}"))
 }
 
 /// Conditions between two nodes, which the leader may not see itself.

@@ -1,10 +1,10 @@
 //! The alarms about the CDR retention.
 
+use holdline_api::CdrRetentionView;
 use holdline_model::alarm::Finding;
 use holdline_model::{CdrRetention, ClockReading};
 
 use super::AlarmKind::{RetentionPaused, RetentionPending};
-use crate::view::CdrRetentionView;
 
 /// Returns a finding if the configured retention is not in effect.
 #[must_use]

@@ -7,15 +7,15 @@ use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use holdline_api::kind::{BadRequest, Unavailable};
+use holdline_api::{AuditRule, Problem};
 use holdline_model::access::{AuditEvent, AuditKind};
 
 use super::Caller;
-use super::rights::AuditRule;
+use crate::ClusterApi;
 use crate::metered::RequestSource;
-use crate::problem::kind::{BadRequest, Unavailable};
 use crate::request_span::RequestId;
 use crate::token::PREFIX;
-use crate::{ClusterApi, Problem};
 
 /// Builds the audit event for a request, without its result.
 pub(super) fn event(

@@ -9,9 +9,8 @@
 use axum::body::HttpBody as _;
 use axum::extract::Request;
 use axum::http::{HeaderMap, header};
-
-use crate::Problem;
-use crate::problem::kind::{CrossOrigin, UnsupportedMediaType};
+use holdline_api::Problem;
+use holdline_api::kind::{CrossOrigin, UnsupportedMediaType};
 
 /// Rejects a request from a web page. Browsers mark those with Origin or Sec-Fetch-Site, which a
 /// page can neither set nor remove. A URL that the user typed has `Sec-Fetch-Site: none`.

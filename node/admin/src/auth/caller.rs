@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use holdline_api::kind::Forbidden;
+use holdline_api::{Problem, Right};
 use holdline_model::access::{AccessRole, ApiToken};
 use holdline_model::{Millis, Name};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::Problem;
 use crate::params::shortened;
-use crate::problem::kind::Forbidden;
 
 /// The identity behind an authenticated request, stored in the request's extensions. Clones share
 /// the list of changes.
@@ -36,6 +36,20 @@ impl Caller {
     pub(super) fn root() -> Self {
         let (name, role) = (ApiToken::ROOT.into(), AccessRole::Admin);
         Self { name, role, tenant: None, expires_at: None, changes: Arc::default() }
+    }
+
+    /// Returns a 403 problem that names the required role if the caller lacks the right.
+    pub(super) fn require(&self, right: Right) -> Result<(), Problem> {
+        if right.allows(self.role, self.tenant.as_deref()) {
+            return Ok(());
+        }
+        let least = right.roles.first().unwrap_or(&AccessRole::Admin).as_str();
+        Err(Forbidden::problem(
+            format!("this request requires {right}; {self}"),
+            format!(
+                "have an admin create a suitable token: holdline token create NAME --role {least}"
+            ),
+        ))
     }
 
     /// Returns whether the caller may see resources of `tenant`.

@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
+use holdline_api::Problem;
+use holdline_api::kind::{ChangeRejected, Unavailable};
 use holdline_model::Name;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken, AuditEvent, AuditKind};
 use sha2::{Digest as _, Sha256};
 
 use super::{Caller, audit};
-use crate::problem::kind::{ChangeRejected, Unavailable};
-use crate::{ClientConnection, ClusterApi, Problem, token};
+use crate::{ClientConnection, ClusterApi, token};
 
 /// A user authenticated by the identity provider.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,13 +1,14 @@
 //! The part of [`super::ClusterApi`] for the cluster configuration.
 
 use async_trait::async_trait;
-pub use holdline_config::NewConfig;
+use holdline_api::ReroutedView;
 use holdline_config::{ConfigHistory, PlanError, hide_secrets};
 use holdline_model::access::AccessRole;
 use holdline_model::{ConfigVersion, Millis, Name, NodeId};
 
 use super::{ClusterApiError, ConfigChange};
-use crate::view::ReroutedView;
+
+pub use holdline_config::NewConfig;
 
 /// Reads and changes the cluster configuration.
 #[async_trait]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::body::Bytes;
+use holdline_api::DeckView;
 use holdline_config::DeckConfig;
 use holdline_deck::{DeckImport, DeckLayout, ImportError, ImportReport, RateChanges, RateTable};
 use holdline_model::deck::RatesId;
@@ -91,5 +92,20 @@ impl DeckUpload {
         let (bytes, changes) = (Bytes::from(table.encode()), before.changes(&table, now));
         let id = holdline_deck::rates_id(&bytes);
         Ok(ImportedRates { id, bytes, table: Arc::new(table), report, changes })
+    }
+}
+
+impl From<ActiveDeck> for DeckView {
+    fn from(ActiveDeck { config, table }: ActiveDeck) -> Self {
+        Self {
+            name: config.name.to_string(),
+            trunks: config.trunks.iter().map(ToString::to_string).collect(),
+            rates: config.rates.map(|id| id.to_string()),
+            prefixes: table.prefixes(),
+            memory_bytes: table.memory_bytes(),
+            currency: table.currency().map(ToString::to_string),
+            exchange_rate: config.exchange_rate.map(|rate| rate.to_string()),
+            layout: config.layout,
+        }
     }
 }

@@ -4,11 +4,9 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
+use holdline_api::{FindingView, NodeReportView, Problem, TestCallBody, TestCallView};
 use holdline_model::NodeId;
 use serde::{Deserialize, Serialize};
-
-use crate::Problem;
-use crate::view::{FindingView, NodeReportView, TestCallBody, TestCallView};
 
 /// Runs diagnostics on any member over the inter-node connections. No quorum is needed.
 #[async_trait]
@@ -82,7 +80,7 @@ impl From<DiagnosticsError> for Problem {
     fn from(error: DiagnosticsError) -> Self {
         use DiagnosticsError as E;
 
-        use crate::problem::kind::{ChangeRejected, NotFound, Unavailable};
+        use holdline_api::kind::{ChangeRejected, NotFound, Unavailable};
         let detail = error.to_string();
         match error {
             E::UnknownNode(_) => NotFound::problem(detail, "see holdline member list"),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use async_trait::async_trait;
+use holdline_api::KeyView;
 use holdline_model::NodeId;
 
 use super::ClusterApiError;
@@ -39,4 +40,14 @@ pub trait KeyApi: Send + Sync + 'static {
     /// Starts a rotation. Returns once the new key is stored on this node, which then distributes
     /// it.
     async fn rotate_key(&self) -> Result<(), ClusterApiError>;
+}
+
+impl From<KeyStatus> for KeyView {
+    fn from(status: KeyStatus) -> Self {
+        Self {
+            active: status.active,
+            accepted: status.accepted.into_iter().collect(),
+            pending_nodes: status.pending_nodes.into_iter().map(|node| node.0).collect(),
+        }
+    }
 }

@@ -12,6 +12,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdline_api::Right;
 use holdline_config::{
     ConfigError, ConfigHistory, ConfigPlan, NameKind, NewConfig, PlanError, SharedConfig,
 };
@@ -22,7 +23,6 @@ use holdline_model::limits::RETENTION_GRACE_MS;
 use holdline_model::{Millis, Name, SetConfig, UserRecord};
 
 use super::{ClusterApiError, ConfigOutcome};
-use crate::auth::rights::Right;
 
 /// The state outside the document that a plan is checked against. The methods may block.
 pub trait PlanContext {

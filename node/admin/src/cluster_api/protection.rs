@@ -3,10 +3,11 @@
 use std::net::IpAddr;
 
 use async_trait::async_trait;
+use holdline_api::{OverloadView, ProtectionView};
 use holdline_call::Allowed;
-use holdline_guard::LeaseStatus;
-use holdline_guard::{Ban, BanScope, GateCounts, MinDelays, OverloadState};
-use holdline_guard::{TopDimension, TopList};
+use holdline_guard::{
+    Ban, BanScope, GateCounts, LeaseStatus, MinDelays, OverloadState, TopDimension, TopList,
+};
 use holdline_model::{Cidr, Millis, NodeId};
 
 use super::ClusterApiError;
@@ -67,4 +68,30 @@ pub struct ProtectionStatus {
     pub bans: usize,
     /// Rate-limit tokens leased by the node, per class.
     pub leases: Vec<LeaseStatus>,
+}
+
+impl From<&ProtectionStatus> for ProtectionView {
+    fn from(status: &ProtectionStatus) -> Self {
+        let cps_limit = match status.overload {
+            OverloadState::Open => None,
+            OverloadState::Limited { per_second } => Some(per_second),
+        };
+        Self {
+            node: status.node.0,
+            overload: OverloadView {
+                limited: cps_limit.is_some(),
+                cps_limit,
+                queue_us: status.load.queue_ns / 1000,
+                lag_us: status.load.lag_ns / 1000,
+                commit_us: status.load.commit_ns / 1000,
+            },
+            calls_admitted: status.calls.admitted,
+            calls_rejected: status.calls.rejected,
+            emergency_calls: status.calls.emergencies,
+            sources: status.sources,
+            max_sources: status.max_sources,
+            bans: status.bans,
+            leases: status.leases.iter().map(Into::into).collect(),
+        }
+    }
 }

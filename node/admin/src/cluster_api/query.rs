@@ -1,8 +1,7 @@
 //! Queries for calls, and pages of results. CDRs are queried with [`holdline_storage::CdrQuery`].
 
+use holdline_api::{CallState, number_of};
 use holdline_model::{CallId, CallRecord, Name, NumberPattern, Phase};
-
-use crate::view::number_of;
 
 /// One page of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,5 +62,18 @@ impl CallQuery {
                 .trunk
                 .as_ref()
                 .is_none_or(|trunk| call.admission.trunk == *trunk || target == Some(trunk))
+    }
+}
+
+impl From<CallState> for CallFilter {
+    fn from(state: CallState) -> Self {
+        match state {
+            CallState::Active => Self::Active,
+            CallState::Any => Self::Any,
+            CallState::Inviting => Self::In(Phase::Inviting),
+            CallState::Answered => Self::In(Phase::Answered),
+            CallState::Confirmed => Self::In(Phase::Confirmed),
+            CallState::Finished => Self::In(Phase::Finished),
+        }
     }
 }

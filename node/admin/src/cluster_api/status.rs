@@ -6,13 +6,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdline_api::{ListenerView, TrunkServerView, TrunkView, time};
 use holdline_model::{
     CdrRange, ClusterId, Format, Listener, LostCdrs, Millis, Name, NodeId, NodeRecord, NodeRole,
     Roster,
 };
 use holdline_raft::{CdrCopies, FoundingProblem, Impairment};
-use holdline_routing::TrunkHealth;
-use holdline_sip::locate::Location;
+use holdline_routing::{TrunkHealth, TrunkState};
+use holdline_sip::locate::{LocatedServer, Location};
 use holdline_transport::CertificateInfo;
 
 /// A node's own status, available without any I/O.
@@ -291,4 +292,105 @@ pub struct TrunkStatus {
     pub health: Option<TrunkHealth>,
     /// When an administrator disabled the trunk, if it is disabled.
     pub disabled_since: Option<Millis>,
+}
+
+impl From<&ListenerStatus> for ListenerView {
+    fn from(status: &ListenerStatus) -> Self {
+        Self {
+            address: status.listener.addr,
+            advertised: status.listener.advertised,
+            transport: status.listener.transport.param().to_owned(),
+            preferred_owner: status.preferred_owner.0,
+            owner: status.owner.map(|node| node.0),
+            open_here: status.is_open_here,
+            connections: status.connections,
+        }
+    }
+}
+
+impl From<&TrunkStatus> for TrunkView {
+    fn from(status: &TrunkStatus) -> Self {
+        let health = status.health.as_ref();
+        let current = health.map(|health| &health.state);
+        let is_unresolved = matches!(status.resolves_to, Some(Err(_)));
+        let state = match (status.disabled_since, current) {
+            // The replicated flag is authoritative; the local health may not reflect it yet.
+            (Some(_), _) => TrunkState::Disabled.as_str(),
+            (None, Some(state @ TrunkState::Unusable(_))) => state.as_str(),
+            // A trunk without an address receives no calls, whatever its health.
+            (None, _) if is_unresolved => TrunkState::Down { until: None }.as_str(),
+            (None, Some(state)) => state.as_str(),
+            (None, None) => TrunkState::Up.as_str(),
+        };
+        let (down_until, unusable_cause) = match current {
+            Some(TrunkState::Down { until }) => (*until, None),
+            Some(TrunkState::Unusable(cause)) => (None, Some(cause.to_string())),
+            Some(TrunkState::Up | TrunkState::Recovering(_) | TrunkState::Disabled) | None => {
+                (None, None)
+            }
+        };
+        Self {
+            name: status.name.to_string(),
+            tenant: status.tenant.to_string(),
+            address: status.address.clone(),
+            resolves_to: match &status.resolves_to {
+                Some(Ok(location)) => servers(location),
+                Some(Err(_)) | None => Vec::new(),
+            },
+            lookup_error: status
+                .resolves_to
+                .as_ref()
+                .and_then(|found| found.as_ref().err().cloned()),
+            unusable_cause,
+            state: state.to_owned(),
+            down_until: down_until.map(time::format),
+            disabled_since: status.disabled_since.map(time::format),
+            probed: status.is_probed,
+            prober: health.and_then(|health| health.prober).map(|node| node.0),
+            reachability: health
+                .map(|health| health.reachability)
+                .unwrap_or_default()
+                .as_str()
+                .to_owned(),
+            latency_ms: health.and_then(|health| health.latency_ms),
+            calls: health.map_or(0, |health| health.calls),
+        }
+    }
+}
+
+fn servers(location: &Location) -> Vec<TrunkServerView> {
+    let view = |priority: usize, server: &LocatedServer| TrunkServerView {
+        server: server.name.clone(),
+        transport: server.transport.param().to_owned(),
+        addresses: server.addresses.iter().map(|ip| SocketAddr::new(*ip, server.port)).collect(),
+        priority,
+        weight: server.weight,
+    };
+    let groups = location.groups.iter().zip(1_usize..);
+    groups
+        .flat_map(|(group, priority)| group.iter().map(move |server| view(priority, server)))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use holdline_model::{Millis, Name};
+
+    use super::{TrunkStatus, TrunkView};
+
+    #[test]
+    fn unresolved_trunk_is_down_unless_it_is_disabled() {
+        let mut status = TrunkStatus {
+            name: Name::from("carrier"),
+            tenant: Name::from("default"),
+            address: "nope.invalid".to_owned(),
+            resolves_to: Some(Err("no DNS records found".to_owned())),
+            is_probed: false,
+            health: None,
+            disabled_since: None,
+        };
+        assert_eq!(TrunkView::from(&status).state, "down");
+        status.disabled_since = Some(Millis(1_000));
+        assert_eq!(TrunkView::from(&status).state, "disabled");
+    }
 }

@@ -1,11 +1,11 @@
 //! Diagnostics of the fake cluster: its hosts are healthy, and its test calls pass.
 
 use async_trait::async_trait;
+use holdline_api::{NodeReportView, TestCallView};
 use holdline_model::NodeId;
 
 use super::Fake;
 use crate::cluster_api::{Checkup, DiagnosticsApi, DiagnosticsError, TestCallOrder};
-use crate::view::{NodeReportView, TestCallView};
 
 #[async_trait]
 impl DiagnosticsApi for Fake {

@@ -6,6 +6,12 @@ use std::collections::BTreeSet;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use holdline_api as api;
+use holdline_api::kind::{BadRequest, ChangeRejected, NotFound};
+use holdline_api::{
+    AcknowledgeQuery, AlarmHistoryQuery, AlarmReceiverView, AlarmView, AlarmsView, PageView,
+    Problem, SilenceQuery, SilenceView,
+};
 use holdline_model::alarm::{
     Alarm, AlarmCommand, AlarmMatcher, AlarmStep, AlarmTable, OperatorNote, Severity, Silence,
 };
@@ -15,9 +21,7 @@ use utoipa::IntoParams;
 use crate::alarm::{AlarmKind, Observation};
 use crate::cluster_api::ClusterApiError;
 use crate::params::{self, PathParams, QueryParams};
-use crate::problem::kind::{BadRequest, ChangeRejected, NotFound};
-use crate::view::{AlarmReceiverView, AlarmView, AlarmsView, PageView, SilenceView};
-use crate::{AdminOptions, Caller, Problem, health};
+use crate::{AdminOptions, Caller, health};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -27,43 +31,9 @@ pub(crate) struct AlarmPath {
     id: String,
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct AlarmHistoryQuery {
-    /// Maximum number of items
-    #[param(minimum = 1, maximum = 1000, default = 100)]
-    limit: Option<usize>,
-    /// `next` from the previous page
-    cursor: Option<u64>,
-}
-
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct AcknowledgeQuery {
-    /// A note for other operators: one line of up to 500 bytes
-    comment: Option<String>,
-}
-
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct SilenceQuery {
-    /// Only alarms of this kind
-    kind: Option<String>,
-    /// Only alarms with this subject; without `kind` and `subject`, all alarms are silenced
-    subject: Option<String>,
-    /// Duration of the silence, in seconds
-    #[param(minimum = 1, maximum = 31_622_400, default = 3600)]
-    duration_s: Option<u64>,
-    /// A note for other operators: one line of up to 500 bytes
-    comment: Option<String>,
-}
-
 /// List active alarms, silences and receivers; works without a quorum
 #[utoipa::path(
-    get, path = "/v1/alarms", operation_id = "listAlarms", tag = "alarms",
+    get, path = api::list_alarms::PATH, operation_id = "listAlarms", tag = "alarms",
     responses((status = 200, description = "The alarms; check `warning`", body = AlarmsView)),
 )]
 pub(crate) async fn list(State(options): State<AdminOptions>) -> Result<Json<AlarmsView>, Problem> {
@@ -105,7 +75,7 @@ pub(crate) async fn list(State(options): State<AdminOptions>) -> Result<Json<Ala
 
 /// List ended alarms, newest first
 #[utoipa::path(
-    get, path = "/v1/alarms/history", operation_id = "listEndedAlarms", tag = "alarms",
+    get, path = api::list_ended_alarms::PATH, operation_id = "listEndedAlarms", tag = "alarms",
     params(AlarmHistoryQuery),
     responses((status = 200, description = "A page", body = PageView<AlarmView>), BadRequest),
 )]
@@ -126,7 +96,7 @@ pub(crate) async fn history(
 
 /// Acknowledge an alarm; it stays active until its cause is resolved
 #[utoipa::path(
-    post, path = "/v1/alarms/{id}/ack", operation_id = "acknowledgeAlarm", tag = "alarms",
+    post, path = api::acknowledge_alarm::PATH, operation_id = "acknowledgeAlarm", tag = "alarms",
     params(AlarmPath, AcknowledgeQuery),
     responses(
         (status = 204, description = "Acknowledged"),
@@ -160,7 +130,7 @@ pub(crate) async fn acknowledge(
 
 /// Suppress notifications for matching alarms; replaces a silence with the same kind and subject
 #[utoipa::path(
-    post, path = "/v1/silences", operation_id = "addSilence", tag = "alarms",
+    post, path = api::add_silence::PATH, operation_id = "addSilence", tag = "alarms",
     params(SilenceQuery),
     responses(
         (status = 201, description = "The silence", body = SilenceView),
@@ -195,7 +165,7 @@ pub(crate) async fn silence(
 
 /// Remove a silence; notifications are sent for alarms that started during it and are still active
 #[utoipa::path(
-    delete, path = "/v1/silences/{id}", operation_id = "removeSilence", tag = "alarms",
+    delete, path = api::remove_silence::PATH, operation_id = "removeSilence", tag = "alarms",
     params(AlarmPath),
     responses((status = 204, description = "Ended"), BadRequest, NotFound),
 )]

@@ -2,45 +2,21 @@
 
 use axum::Json;
 use axum::extract::State;
+use holdline_api as api;
+use holdline_api::kind::{BadRequest, ConfirmationRequired};
+use holdline_api::{
+    AuditEntryView, AuditLogView, AuditQuery, AuditRetentionQuery, PageView, Problem,
+};
 use holdline_model::access::{AccessCommand, AuditEntry, AuditEvent, AuditKind, AuditRetention};
 use holdline_storage::ScanOrder;
-use serde::Deserialize;
-use utoipa::IntoParams;
 
 use crate::cluster_api::ClusterApiError;
 use crate::params::{self, QueryParams};
-use crate::problem::kind::{BadRequest, ConfirmationRequired};
-use crate::view::{AuditEntryView, AuditLogView, PageView, enums};
-use crate::{AdminOptions, Caller, ClusterApi, Problem, auth};
-
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct AuditQuery {
-    /// Only entries of this kind
-    #[param(value_type = Option<enums::AuditEntryKind>, inline)]
-    kind: Option<AuditKind>,
-    /// Only entries of the token with this name
-    actor: Option<String>,
-    /// Only this far back from now, such as 1h or 7d; cannot be combined with `from` or `to`
-    since: Option<String>,
-    /// Only entries at or after this time: RFC 3339, a date, or Unix milliseconds
-    from: Option<String>,
-    /// Only entries before this time
-    to: Option<String>,
-    /// Return the newest entries first
-    #[serde(default)]
-    reverse: bool,
-    /// Maximum number of items
-    #[param(minimum = 1, maximum = 1000, default = 100)]
-    limit: Option<usize>,
-    /// `next` from the previous page, or the `seq` of the last entry received
-    cursor: Option<String>,
-}
+use crate::{AdminOptions, Caller, ClusterApi, auth};
 
 /// List audit log entries; a tenant's admin sees only the entries of that tenant's tokens
 #[utoipa::path(
-    get, path = "/v1/audit", operation_id = "listAudit", tag = "access", params(AuditQuery),
+    get, path = api::list_audit::PATH, operation_id = "listAudit", tag = "access", params(AuditQuery),
     responses(
         (status = 200, description = "A page, which may be short although `next` is set",
             body = PageView<AuditEntryView>),
@@ -115,7 +91,7 @@ async fn chunk(
 
 /// Show the audit log's retention and both ends of each hash chain
 #[utoipa::path(
-    get, path = "/v1/audit/retention", operation_id = "getAuditRetention", tag = "access",
+    get, path = api::get_audit_retention::PATH, operation_id = "getAuditRetention", tag = "access",
     responses((status = 200, description = "The retention", body = AuditLogView)),
 )]
 pub(crate) async fn show(
@@ -124,25 +100,9 @@ pub(crate) async fn show(
     Ok(Json(options.api.audit_log().await?.into()))
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct AuditRetentionQuery {
-    /// How long entries are retained, in seconds; unchanged if omitted
-    #[param(minimum = 86_400, maximum = 3153600000u64)]
-    retention_s: Option<u64>,
-    /// Maximum size per kind of entry, in MiB; unchanged if omitted
-    #[param(minimum = 1, maximum = 1024)]
-    max_mib: Option<u64>,
-    /// Confirm a shorter retention or a smaller size, which deletes entries permanently
-    #[param(default = false)]
-    #[serde(default)]
-    yes: bool,
-}
-
 /// Set the audit log's retention period and maximum size
 #[utoipa::path(
-    put, path = "/v1/audit/retention", operation_id = "setAuditRetention", tag = "access",
+    put, path = api::set_audit_retention::PATH, operation_id = "setAuditRetention", tag = "access",
     params(AuditRetentionQuery),
     responses((status = 200, description = "The new retention", body = AuditLogView), BadRequest, ConfirmationRequired),
 )]

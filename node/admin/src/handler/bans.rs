@@ -3,16 +3,17 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use holdline_api as api;
+use holdline_api::kind::{BadRequest, NotFound, TooManyBans, TrustedPeer};
+use holdline_api::{BanExtent, BanQuery, BanView, PageView, Problem};
 use holdline_guard::BanScope;
 use holdline_model::Cidr;
 use serde::Deserialize;
-use utoipa::{IntoParams, ToSchema};
+use utoipa::IntoParams;
 
 use crate::cluster_api::BanRequest;
 use crate::params::{self, PathParams, QueryParams};
-use crate::problem::kind::{BadRequest, NotFound, TooManyBans, TrustedPeer};
-use crate::view::{BanView, PageView};
-use crate::{AdminOptions, Caller, Problem};
+use crate::{AdminOptions, Caller};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -28,31 +29,9 @@ impl BanPath {
     }
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct BanQuery {
-    /// Duration of the ban, in seconds
-    #[param(minimum = 1, maximum = 31_622_400, default = 3600)]
-    duration_s: Option<u64>,
-    /// `new` drops everything except in-dialog messages and emergency calls; `all` drops everything
-    #[serde(default)]
-    #[param(inline)]
-    scope: BanExtent,
-}
-
-#[derive(Clone, Copy, Debug, Default, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-#[schema(default = "new")]
-enum BanExtent {
-    #[default]
-    New,
-    All,
-}
-
 /// List active bans
 #[utoipa::path(
-    get, path = "/v1/bans", operation_id = "listBans", tag = "protection",
+    get, path = api::list_bans::PATH, operation_id = "listBans", tag = "protection",
     responses((status = 200, description = "All active bans", body = PageView<BanView>)),
 )]
 pub(crate) async fn list(State(options): State<AdminOptions>) -> Json<PageView<BanView>> {
@@ -62,7 +41,7 @@ pub(crate) async fn list(State(options): State<AdminOptions>) -> Json<PageView<B
 
 /// Ban an IP address or CIDR prefix on all nodes
 #[utoipa::path(
-    post, path = "/v1/bans/{cidr}", operation_id = "addBan", tag = "protection",
+    post, path = api::add_ban::PATH, operation_id = "addBan", tag = "protection",
     params(BanPath, BanQuery),
     responses(
         (status = 201, description = "The ban; other nodes apply it within about a second",
@@ -93,7 +72,7 @@ pub(crate) async fn add(
 
 /// Remove a ban from all nodes
 #[utoipa::path(
-    delete, path = "/v1/bans/{cidr}", operation_id = "removeBan", tag = "protection",
+    delete, path = api::remove_ban::PATH, operation_id = "removeBan", tag = "protection",
     params(BanPath),
     responses((status = 204, description = "Lifted"), BadRequest, NotFound),
 )]

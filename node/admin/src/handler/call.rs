@@ -4,17 +4,18 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use holdline_api as api;
+use holdline_api::kind::{BadRequest, NotFound};
+use holdline_api::{CallDetailView, Problem};
 use holdline_model::Phase;
 
 use crate::cluster_api::ClusterApiError;
 use crate::params::{CallPath, PathParams};
-use crate::problem::kind::{BadRequest, NotFound};
-use crate::view::CallDetailView;
-use crate::{AdminOptions, Caller, Problem};
+use crate::{AdminOptions, Caller};
 
 /// Show a call's legs, owners and deadlines; 32 s after it ends, only the data in its CDR remains
 #[utoipa::path(
-    get, path = "/v1/calls/{id}", operation_id = "showCall", tag = "calls", params(CallPath),
+    get, path = api::show_call::PATH, operation_id = "showCall", tag = "calls", params(CallPath),
     responses((status = 200, description = "The call", body = CallDetailView), BadRequest, NotFound),
 )]
 pub(crate) async fn show(
@@ -35,7 +36,7 @@ pub(crate) async fn show(
 
 /// Hang up both legs of a call; its CDR records `admin` in `hangup_by`
 #[utoipa::path(
-    delete, path = "/v1/calls/{id}", operation_id = "hangUpCall", tag = "calls", params(CallPath),
+    delete, path = api::hang_up_call::PATH, operation_id = "hangUpCall", tag = "calls", params(CallPath),
     responses(
         (status = 202, description = "The call's owner has accepted the request"),
         (status = 204, description = "The call had already ended"),

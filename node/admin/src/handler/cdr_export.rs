@@ -17,19 +17,18 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::stream;
+use holdline_api as api;
+use holdline_api::kind::{BadRequest, RecordsGone, Unavailable};
+use holdline_api::{CSV_HEADER, CdrView, ExportFormat, ExportQuery, Problem, RESTORED_HEADER};
 use holdline_model::{Cdr, CdrId, CdrRange};
 use holdline_storage::CdrQuery;
 use parking_lot::Mutex;
-use serde::Deserialize;
 use tokio::time::Instant;
-use utoipa::{IntoParams, ToSchema};
 
 use super::cdr_loss;
 use crate::cluster_api::{ClusterApi, ClusterApiError, Page};
 use crate::params::{self, QueryParams};
-use crate::problem::kind::{BadRequest, RecordsGone, Unavailable};
-use crate::view::{CSV_HEADER, CdrView, RESTORED_HEADER};
-use crate::{AdminLimits, AdminOptions, Caller, Problem};
+use crate::{AdminLimits, AdminOptions, Caller};
 
 /// Limits the number of concurrent exports. Clones share the state.
 #[derive(Clone, Debug)]
@@ -97,47 +96,12 @@ impl Drop for ExportPermit {
     }
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct ExportQuery {
-    /// JSON Lines or CSV; CSV starts with a header line unless `after` is set
-    #[serde(default)]
-    #[param(inline)]
-    format: ExportFormat,
-    /// Only CDRs after the one with this id
-    after: Option<String>,
-    /// Only this far back from now, such as 1h or 7d; cannot be combined with `from` or `to`
-    since: Option<String>,
-    /// Only calls that ended at or after this time: RFC 3339, a date, or Unix milliseconds
-    from: Option<String>,
-    /// Only calls that ended before this time
-    to: Option<String>,
-    /// Only this tenant's calls
-    tenant: Option<String>,
-    /// Only calls from this number; a trailing * matches a prefix
-    caller: Option<String>,
-    /// Only calls to this number; a trailing * matches a prefix
-    callee: Option<String>,
-    /// Maximum number of CDRs; unlimited if omitted
-    limit: Option<u64>,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-#[schema(default = "jsonl")]
-enum ExportFormat {
-    #[default]
-    Jsonl,
-    Csv,
-}
-
 /// Stream CDRs as JSON Lines or CSV
 ///
 /// CDRs are in log order. To resume, on any node, pass the id of the last complete line as `after`.
 /// An aborted stream lacks HTTP's final chunk.
 #[utoipa::path(
-    get, path = "/v1/cdrs/export", operation_id = "exportCdrs", tag = "cdrs", params(ExportQuery),
+    get, path = api::export_cdrs::PATH, operation_id = "exportCdrs", tag = "cdrs", params(ExportQuery),
     responses(
         (status = 200, description = "The CDRs",
             content((String = "application/x-ndjson"), (String = "text/csv")),
@@ -264,7 +228,7 @@ impl CdrExport {
         self.left -= items.len() as u64;
         self.ended = next.is_none();
         self.pages.after = next.or(self.pages.after);
-        let lines = self.format.lines(&items)?;
+        let lines = lines(self.format, &items)?;
         holdline_metrics::cdrs_exported_total().increment(items.len() as u64);
         let pause = (lines.len() as u64).saturating_mul(1_000_000) / self.bytes_per_s.max(1);
         // Pause at least as long as the read took, so that an export uses at most half a core.
@@ -274,19 +238,17 @@ impl CdrExport {
     }
 }
 
-impl ExportFormat {
-    fn lines(self, cdrs: &[Cdr]) -> Result<Vec<u8>, ClusterApiError> {
-        let mut lines = Vec::with_capacity(cdrs.len() * LINE);
-        for view in cdrs.iter().map(CdrView::from) {
-            match self {
-                Self::Jsonl => serde_json::to_writer(&mut lines, &view)
-                    .map_err(|error| ClusterApiError::Unreadable(Box::new(error)))?,
-                Self::Csv => lines.extend_from_slice(view.csv().as_bytes()),
-            }
-            lines.push(b'\n');
+fn lines(format: ExportFormat, cdrs: &[Cdr]) -> Result<Vec<u8>, ClusterApiError> {
+    let mut lines = Vec::with_capacity(cdrs.len() * LINE);
+    for view in cdrs.iter().map(CdrView::from) {
+        match format {
+            ExportFormat::Jsonl => serde_json::to_writer(&mut lines, &view)
+                .map_err(|error| ClusterApiError::Unreadable(Box::new(error)))?,
+            ExportFormat::Csv => lines.extend_from_slice(view.csv().as_bytes()),
         }
-        Ok(lines)
+        lines.push(b'\n');
     }
+    Ok(lines)
 }
 
 /// How long a client may stall before its export can be evicted.
@@ -297,3 +259,22 @@ const PAGE: usize = 128;
 
 /// The approximate length of a line, in bytes.
 const LINE: usize = 768;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fake;
+
+    #[test]
+    fn a_cdr_is_one_line_with_the_columns_of_the_header() {
+        let view = CdrView::from(&fake::cdr(1));
+        assert_eq!(
+            view.csv(),
+            "4701.0,0001000000000000abc1,default,office,carrier-a,sip:alice@office.example,\
+             sip:49691@127.0.0.11,call-1@office,hl…c,2026-11-23T00:01:00.000Z,\
+             2026-11-23T00:01:00.002Z,,\
+             2026-11-23T00:02:00.000Z,0,BUSY,486,Busy Here,callee,2>3>2,2"
+        );
+        assert_eq!(view.csv().split(',').count(), CSV_HEADER.split(',').count());
+    }
+}

@@ -5,55 +5,19 @@
 
 use axum::Json;
 use axum::extract::State;
+use holdline_api as api;
+use holdline_api::kind::BadRequest;
+use holdline_api::{AcceptedLossView, LOST_HEADER, LossQuery, LostCdrsView, Problem};
 use holdline_model::{CdrId, CdrRange, CdrRetention, LostCdrs, Millis};
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use crate::params::{self, QueryParams};
-use crate::problem::kind::BadRequest;
-use crate::view::time::{self, Timestamp};
-use crate::{AdminOptions, Caller, Problem};
-
-/// The response header that names the lost ranges in a list or export, as `FROM-TO, FROM-TO`.
-pub const LOST_HEADER: &str = "holdline-lost";
-
-/// A range of CDRs of which no member has a copy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct LostCdrsView {
-    /// The first id of the range.
-    pub from: String,
-    /// The first id after the range.
-    pub to: String,
-    /// When the loss was detected. All of the calls had ended by then.
-    pub detected_at: Timestamp,
-    /// Whether an operator has accepted the loss.
-    pub accepted: bool,
-}
-
-/// The result of accepting a loss.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct AcceptedLossView {
-    /// The ranges that this request accepted; empty if no unaccepted range is within its bounds.
-    pub accepted: Vec<LostCdrsView>,
-}
-
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct LossQuery {
-    /// The first id of the range, as in `lost` of `GET /v1/cdrs/retention`
-    #[param(example = "17.0")]
-    from: String,
-    /// The first id after the range
-    #[param(example = "4701.1")]
-    to: String,
-}
+use crate::{AdminOptions, Caller};
 
 /// Accept the loss of CDRs, which clears the alarm `cdrs_lost`
 ///
 /// Applies to the ranges that are already recorded as lost and lie between `from` and `to`.
 #[utoipa::path(
-    post, path = "/v1/cdrs/accept-loss", operation_id = "acceptCdrLoss", tag = "cdrs",
+    post, path = api::accept_cdr_loss::PATH, operation_id = "acceptCdrLoss", tag = "cdrs",
     params(LossQuery),
     responses((status = 200, description = "The accepted ranges", body = AcceptedLossView), BadRequest),
 )]
@@ -99,11 +63,4 @@ pub(super) fn between(
 pub(super) fn header(lost: &[LostCdrsView]) -> Option<[(&'static str, String); 1]> {
     let ranges: Vec<_> = lost.iter().map(|it| format!("{}-{}", it.from, it.to)).collect();
     (!ranges.is_empty()).then(|| [(LOST_HEADER, ranges.join(", "))])
-}
-
-impl From<&LostCdrs> for LostCdrsView {
-    fn from(lost: &LostCdrs) -> Self {
-        let (from, to) = (lost.range.from.to_string(), lost.range.to.to_string());
-        Self { from, to, detected_at: time::format(lost.at), accepted: lost.accepted }
-    }
 }

@@ -4,27 +4,27 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use holdline_model::{
-    CdrCutoff, CdrId, CdrRetention, CdrSink, ClockReading, Millis, Name, Rejection, limits,
-};
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
-
-use super::cdr_loss::LostCdrsView;
-use super::config::ConfigChangedView;
-use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, section};
-use crate::cluster_api::{ClusterApiError, NewConfig};
-use crate::params::{self, PathParams, QueryParams, RequestBody};
-use crate::problem::kind::{
+use holdline_api as api;
+use holdline_api::kind::{
     AwaitingConfirmation, BadRequest, CdrsHeld, ConfigChanged, ConfirmationRequired, InvalidConfig,
     NotFound, PreconditionFailed,
 };
-use crate::view::time::{self, Timestamp};
-use crate::{AdminOptions, Caller, Problem};
+use holdline_api::{
+    CdrRetentionView, CdrSinkView, ConfigChangedView, ConfigQuery, CursorQuery, Problem,
+    PurgeQuery, PurgedView, YesQuery, time,
+};
+use holdline_model::{CdrCutoff, CdrId, Name, Rejection, limits};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use super::config_change::{ChangeRequest, ConfigHeaders, Tagged, section};
+use crate::cluster_api::{ClusterApiError, NewConfig};
+use crate::params::{self, PathParams, QueryParams, RequestBody};
+use crate::{AdminOptions, Caller};
 
 /// Show the CDR retention period and each sink's cursor
 #[utoipa::path(
-    get, path = "/v1/cdrs/retention", operation_id = "getCdrRetention", tag = "cdrs",
+    get, path = api::get_cdr_retention::PATH, operation_id = "getCdrRetention", tag = "cdrs",
     responses((status = 200, description = "The retention", body = CdrRetentionView)),
 )]
 pub(crate) async fn show(
@@ -37,7 +37,7 @@ pub(crate) async fn show(
 ///
 /// A shorter retention takes effect after 24 hours. It deletes CDRs permanently, so it requires confirmation with `yes=true`.
 #[utoipa::path(
-    put, path = "/v1/cdrs/retention", operation_id = "setCdrRetention", tag = "cdrs",
+    put, path = api::set_cdr_retention::PATH, operation_id = "setCdrRetention", tag = "cdrs",
     params(ConfigQuery, ConfigHeaders),
     request_body(content = Object, description = "The keys of the `[retention]` section", example = json!({"cdrs": "365d"})),
     responses(
@@ -54,30 +54,9 @@ pub(crate) async fn retain(
     request.make(NewConfig::Sections(sections)).await
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct PurgeQuery {
-    /// Purge the CDRs of calls that ended before this time: RFC 3339, a date, or Unix milliseconds
-    #[param(example = "2026-11-23T00:02:00Z")]
-    before: String,
-    /// Also purge CDRs that a sink has not consumed
-    #[param(default = false)]
-    #[serde(default)]
-    force: bool,
-    /// Only count the CDRs that would be purged
-    #[param(default = false)]
-    #[serde(default)]
-    dry_run: bool,
-    /// Confirm that the CDRs are deleted permanently
-    #[param(default = false)]
-    #[serde(default)]
-    yes: bool,
-}
-
 /// Purge old CDRs now, up to the slowest sink's cursor unless forced
 #[utoipa::path(
-    post, path = "/v1/cdrs/purge", operation_id = "purgeCdrs", tag = "cdrs", params(PurgeQuery),
+    post, path = api::purge_cdrs::PATH, operation_id = "purgeCdrs", tag = "cdrs", params(PurgeQuery),
     responses((status = 200, description = "The number of purged CDRs", body = PurgedView),
         BadRequest, CdrsHeld, ConfirmationRequired),
 )]
@@ -111,7 +90,7 @@ pub(crate) async fn purge(
 
 /// Resume purging by retention, which a restore pauses
 #[utoipa::path(
-    post, path = "/v1/cdrs/retention/resume", operation_id = "resumeCdrRetention", tag = "cdrs",
+    post, path = api::resume_cdr_retention::PATH, operation_id = "resumeCdrRetention", tag = "cdrs",
     params(YesQuery),
     responses((status = 200, description = "The retention", body = CdrRetentionView), BadRequest, ConfirmationRequired),
 )]
@@ -141,7 +120,7 @@ pub(crate) struct SinkPath {
 
 /// Show a CDR sink's cursor
 #[utoipa::path(
-    get, path = "/v1/cdrs/sinks/{name}", operation_id = "getCdrSink", tag = "cdrs", params(SinkPath),
+    get, path = api::get_cdr_sink::PATH, operation_id = "getCdrSink", tag = "cdrs", params(SinkPath),
     responses((status = 200, description = "The sink", body = CdrSinkView), NotFound),
 )]
 pub(crate) async fn sink(
@@ -152,18 +131,9 @@ pub(crate) async fn sink(
     retention.sink(&name).map(|sink| Json(CdrSinkView::from(sink))).ok_or_else(|| unknown(&name))
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct CursorQuery {
-    /// The id of the last CDR that the sink has processed
-    #[param(example = "4701.0")]
-    cursor: String,
-}
-
 /// Commit a sink's cursor, creating the sink if necessary
 #[utoipa::path(
-    put, path = "/v1/cdrs/sinks/{name}", operation_id = "setCdrCursor", tag = "cdrs",
+    put, path = api::set_cdr_cursor::PATH, operation_id = "setCdrCursor", tag = "cdrs",
     params(SinkPath, CursorQuery),
     responses((status = 200, description = "The sink", body = CdrSinkView), BadRequest, CdrsHeld),
 )]
@@ -178,19 +148,9 @@ pub(crate) async fn set_cursor(
     self::sink(State(options), PathParams(SinkPath { name })).await
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct YesQuery {
-    /// Confirm that CDRs may be purged as a result
-    #[param(default = false)]
-    #[serde(default)]
-    yes: bool,
-}
-
 /// Remove a sink, so that it no longer delays purging
 #[utoipa::path(
-    delete, path = "/v1/cdrs/sinks/{name}", operation_id = "removeCdrSink", tag = "cdrs",
+    delete, path = api::remove_cdr_sink::PATH, operation_id = "removeCdrSink", tag = "cdrs",
     params(SinkPath, YesQuery),
     responses((status = 204, description = "Done"), BadRequest, NotFound, CdrsHeld, ConfirmationRequired),
 )]
@@ -250,106 +210,4 @@ fn to_problem(error: ClusterApiError) -> Problem {
         other => return other.into(),
     };
     CdrsHeld::problem(detail, next_step)
-}
-
-/// The CDR retention period and the sinks' cursors.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct CdrRetentionView {
-    /// How long a record is kept after its call's end, in seconds; 0: for ever.
-    pub retention_s: u64,
-    /// A shorter retention that is configured, and takes effect after a grace period of 24 hours.
-    pub pending: Option<PendingRetentionView>,
-    /// True after a restore, until purging is resumed. The retention then purges nothing.
-    pub paused: bool,
-    /// CDRs before this id have been purged.
-    pub purged_before: String,
-    /// The total number of purged CDRs.
-    pub purged: u64,
-    /// The slowest sink. CDRs after its cursor are not purged.
-    pub held_by: Option<String>,
-    /// All sinks.
-    pub sinks: Vec<CdrSinkView>,
-    /// The ranges of CDRs that the cluster has lost.
-    pub lost: Vec<LostCdrsView>,
-}
-
-/// A shorter retention in its grace period.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PendingRetentionView {
-    /// The new retention, in seconds.
-    pub retention_s: u64,
-    /// When it takes effect, if the cluster keeps running.
-    pub effective_at: Timestamp,
-    /// The CDRs of calls that ended before this time will then be purged.
-    pub purges_before: Timestamp,
-}
-
-/// A sink: a named consumer of CDRs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct CdrSinkView {
-    /// The sink's name.
-    pub name: String,
-    /// The id of the last CDR that the sink has processed.
-    pub cursor: String,
-    /// When the cursor was committed.
-    pub at: Timestamp,
-}
-
-/// The result of a purge.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PurgedView {
-    /// The number of CDRs purged.
-    pub purged: u64,
-}
-
-impl CdrRetentionView {
-    /// Returns the view of the retention at the time `clock`.
-    #[must_use]
-    pub fn new(retention: &CdrRetention, clock: ClockReading) -> Self {
-        let pending = retention.pending.map(|pending| {
-            let due = clock.offset.to_utc(pending.due);
-            PendingRetentionView {
-                retention_s: pending.keep_ms / 1_000,
-                effective_at: time::format(due),
-                purges_before: time::format(Millis(due.0.saturating_sub(pending.keep_ms))),
-            }
-        });
-        Self {
-            retention_s: retention.keep_ms / 1_000,
-            pending,
-            paused: retention.is_paused,
-            purged_before: retention.floor.to_string(),
-            purged: retention.purged,
-            held_by: retention.slowest().map(|sink| sink.name.to_string()),
-            sinks: retention.sinks.iter().map(CdrSinkView::from).collect(),
-            lost: retention.lost.iter().map(LostCdrsView::from).collect(),
-        }
-    }
-
-    /// Describes a pause or a pending retention, and what to do about it.
-    #[must_use]
-    pub fn warning(&self) -> Option<(String, &'static str)> {
-        if self.paused {
-            return Some((
-                "expired CDRs are not purged, because the cluster was restored from a backup"
-                    .into(),
-                "check the retention and the export, then run `holdline cdr retention resume`",
-            ));
-        }
-        let PendingRetentionView { effective_at, purges_before, .. } = self.pending.as_ref()?;
-        Some((
-            format!(
-                "a shorter CDR retention takes effect at {effective_at}, and will purge the CDRs of \
-                 calls that ended before {purges_before}"
-            ),
-            "to keep them, restore the previous period with `holdline cdr retention set`",
-        ))
-    }
-}
-
-impl From<&CdrSink> for CdrSinkView {
-    fn from(sink: &CdrSink) -> Self {
-        let (name, cursor) = (sink.name.to_string(), sink.cursor.to_string());
-        Self { name, cursor, at: time::format(sink.at) }
-    }
 }

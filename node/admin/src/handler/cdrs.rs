@@ -4,63 +4,21 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
+use holdline_api as api;
+use holdline_api::kind::{BadRequest, RecordsGone};
+use holdline_api::{CdrPageView, CdrView, CdrsQuery, Problem};
 use holdline_model::CdrId;
 use holdline_storage::CdrQuery;
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
-use super::cdr_loss::{self, LostCdrsView};
+use super::cdr_loss;
 use super::cdrs_reverse::newest;
 use crate::cluster_api::ClusterApiError;
 use crate::params::{self, QueryParams};
-use crate::problem::kind::{BadRequest, RecordsGone};
-use crate::view::CdrView;
-use crate::{AdminOptions, Caller, Problem};
-
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct CdrsQuery {
-    /// Only this far back from now, such as 1h or 7d; cannot be combined with `from` or `to`
-    since: Option<String>,
-    /// Only calls that ended at or after this time: RFC 3339, a date, or Unix milliseconds
-    from: Option<String>,
-    /// Only calls that ended before this time
-    to: Option<String>,
-    /// Only this tenant's calls
-    tenant: Option<String>,
-    /// Only calls from this number; a trailing * matches a prefix
-    caller: Option<String>,
-    /// Only calls to this number; a trailing * matches a prefix
-    callee: Option<String>,
-    /// Only the call with this Call-ID on either leg
-    call_id: Option<String>,
-    /// Return the newest CDRs first
-    #[serde(default)]
-    reverse: bool,
-    /// Only calls from or to this number; requires `reverse`, and excludes `caller` and `callee`
-    number: Option<String>,
-    /// Maximum number of items
-    #[param(minimum = 1, maximum = 1000, default = 100)]
-    limit: Option<usize>,
-    /// `next` from the previous page
-    cursor: Option<String>,
-}
-
-/// One page of CDRs.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct CdrPageView {
-    /// The CDRs. A page may be shorter than requested, or empty, although `next` is set.
-    pub items: Vec<CdrView>,
-    /// The next page's cursor; `null` at the end of the list.
-    pub next: Option<String>,
-    /// The lost ranges that this page skips. They may have contained matching CDRs.
-    pub lost: Vec<LostCdrsView>,
-}
+use crate::{AdminOptions, Caller};
 
 /// List CDRs in log order
 #[utoipa::path(
-    get, path = "/v1/cdrs", operation_id = "listCdrs", tag = "cdrs", params(CdrsQuery),
+    get, path = api::list_cdrs::PATH, operation_id = "listCdrs", tag = "cdrs", params(CdrsQuery),
     responses(
         (status = 200, description = "A page, which may be short although `next` is set",
             content((CdrPageView = "application/json"), (CdrView = "application/x-ndjson")),
@@ -76,7 +34,7 @@ pub(crate) async fn list(
     QueryParams(query): QueryParams<CdrsQuery>,
 ) -> Result<Response, Problem> {
     let (reverse, number) = (query.reverse, params::number("number", query.number.as_deref())?);
-    let mut query = query.read(options.api.now())?;
+    let mut query = read(query, options.api.now())?;
     query.tenant = caller.resolve_tenant(query.tenant)?;
     let (api, cursor, limit) = (&*options.api, query.after, query.limit);
     let ended_from = query.ended_from;
@@ -107,33 +65,30 @@ pub(crate) async fn list(
     Ok((header, Json(CdrPageView { items, next, lost })).into_response())
 }
 
-impl CdrsQuery {
-    fn read(self, now: holdline_model::Millis) -> Result<CdrQuery, Problem> {
-        let (ended_from, ended_before) = params::time_range(
-            now,
-            self.since.as_deref(),
-            self.from.as_deref(),
-            self.to.as_deref(),
-        )?;
-        let after = self.cursor.as_deref();
-        let after =
-            after.map(|text| params::parse::<CdrId>("cursor", text, "4711.0")).transpose()?;
-        let limit = params::limit(self.limit)?;
-        let caller = params::number("caller", self.caller.as_deref())?;
-        let callee = params::number("callee", self.callee.as_deref())?;
-        let (tenant, call_id) = (self.tenant.map(Into::into), self.call_id);
-        Ok(CdrQuery {
-            ended_from,
-            ended_before,
-            tenant,
-            caller,
-            callee,
-            call_id,
-            after,
-            limit,
-            ..CdrQuery::default()
-        })
-    }
+fn read(query: CdrsQuery, now: holdline_model::Millis) -> Result<CdrQuery, Problem> {
+    let (ended_from, ended_before) = params::time_range(
+        now,
+        query.since.as_deref(),
+        query.from.as_deref(),
+        query.to.as_deref(),
+    )?;
+    let after = query.cursor.as_deref();
+    let after = after.map(|text| params::parse::<CdrId>("cursor", text, "4711.0")).transpose()?;
+    let limit = params::limit(query.limit)?;
+    let caller = params::number("caller", query.caller.as_deref())?;
+    let callee = params::number("callee", query.callee.as_deref())?;
+    let (tenant, call_id) = (query.tenant.map(Into::into), query.call_id);
+    Ok(CdrQuery {
+        ended_from,
+        ended_before,
+        tenant,
+        caller,
+        callee,
+        call_id,
+        after,
+        limit,
+        ..CdrQuery::default()
+    })
 }
 
 fn accepts_lines(headers: &HeaderMap) -> bool {

@@ -2,29 +2,20 @@
 
 use axum::Json;
 use axum::extract::State;
+use holdline_api as api;
+use holdline_api::kind::{BadRequest, InitRejected};
+use holdline_api::{ClusterInitView, InitQuery, Problem};
 use holdline_raft::InitError;
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use crate::params::QueryParams;
-use crate::problem::kind::{BadRequest, InitRejected};
-use crate::{AdminOptions, Caller, Problem};
-
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct InitQuery {
-    /// Proceed although a minority of the members is unreachable
-    #[serde(default)]
-    force: bool,
-}
+use crate::{AdminOptions, Caller};
 
 /// Initialize a new cluster
 ///
 /// Send this once, to one node. All members must be running and empty, except that this node may
 /// hold a restored backup. If the node already belongs to a cluster, nothing changes.
 #[utoipa::path(
-    post, path = "/v1/cluster/init", operation_id = "initCluster", tag = "cluster", params(InitQuery),
+    post, path = api::init_cluster::PATH, operation_id = "initCluster", tag = "cluster", params(InitQuery),
     responses(
         (status = 200, description = "The cluster exists, and elects a leader within moments", body = ClusterInitView),
         BadRequest, InitRejected,
@@ -72,15 +63,4 @@ fn to_problem(error: InitError) -> Problem {
         InitError::Storage(_) => "check this node's disk and log, then retry",
     };
     InitRejected::problem(error.to_string(), next_step)
-}
-
-/// The result of initializing a cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ClusterInitView {
-    /// The cluster's ID.
-    pub cluster_id: String,
-    /// `false` if the cluster was initialized before, and nothing was changed.
-    pub created: bool,
-    /// The members that did not respond. They join when they start.
-    pub unreachable: Vec<u64>,
 }

@@ -10,47 +10,23 @@ use axum::Json;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderName, header};
+use holdline_api::kind::{BadRequest, PreconditionFailed};
+use holdline_api::{ConfigChangedView, ConfigQuery, Problem, time};
 use holdline_config::{EditError, PlanError, ResourceChange};
 use holdline_model::limits::MAX_CONFIG_NOTE_BYTES;
-use serde::Deserialize;
 use serde_json::Value;
 use utoipa::IntoParams;
 
-use super::config::ConfigChangedView;
 use crate::cluster_api::{ClusterApiError, ConfigChange, ConfigOutcome, NewConfig};
 use crate::metered::RequestSource;
 use crate::params::QueryParams;
-use crate::problem::kind::{BadRequest, PreconditionFailed};
-use crate::view::time;
-use crate::{AdminOptions, Caller, Problem};
+use crate::{AdminOptions, Caller};
 
 /// A response with an ETag.
 pub(super) type Tagged<T> = ([(HeaderName, String); 1], Json<T>);
 
 pub(super) fn tagged<T>(version: u64, body: T) -> Tagged<T> {
     ([(header::ETAG, format!("\"{version}\""))], Json(body))
-}
-
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct ConfigQuery {
-    /// Reject the change unless this is the active version
-    version: Option<u64>,
-    /// Return the plan without applying it
-    #[serde(default)]
-    pub(super) dry_run: bool,
-    /// Confirm the change's destructive effects; counts only together with `version` or an ETag in
-    /// `If-Match`
-    #[serde(default)]
-    yes: bool,
-    /// For a PUT of one resource: whether to replace an existing one; defaults to true
-    replace: Option<bool>,
-    /// A comment for the history
-    pub(super) comment: Option<String>,
-    /// Roll the change back unless it is confirmed within this many seconds
-    #[param(minimum = 1, maximum = 86400)]
-    pub(super) confirm_within_s: Option<u64>,
 }
 
 #[derive(Debug, IntoParams)]

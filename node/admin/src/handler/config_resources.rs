@@ -5,41 +5,27 @@
 use std::collections::BTreeMap;
 
 use axum::extract::State;
-use holdline_config::{ConfigEdit, ConfigSection, PlanError, ResourceChange};
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
-use utoipa::ToSchema;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
-
-use super::config::ConfigChangedView;
-use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, tagged};
-use crate::cluster_api::{ClusterApiError, NewConfig};
-use crate::params::{PathParams, RequestBody};
-use crate::problem::kind::{
+use holdline_api as api;
+use holdline_api::kind::{
     AlreadyExists, AwaitingConfirmation, BadRequest, ConfigChanged, ConfirmationRequired, InUse,
     InvalidConfig, NotFound, PreconditionFailed,
 };
-use crate::view::PageView;
-use crate::{AdminOptions, Problem};
+use holdline_api::{ConfigChangedView, ConfigQuery, PageView, Problem, ResourceView};
+use holdline_config::{ConfigEdit, ConfigSection, PlanError, ResourceChange};
+use serde_json::{Map, Value};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
 
-/// A resource of the configuration, such as a route.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct ResourceView {
-    /// The name. An unnamed route is identified by its prefix, or by `any` if the prefix is empty.
-    pub name: String,
-    /// The keys, in the form that PUT accepts. Secrets appear as `<unchanged>`, and keep their
-    /// value if sent back that way.
-    #[schema(value_type = Object)]
-    pub config: toml::Table,
-}
+use super::config_change::{ChangeRequest, ConfigHeaders, Tagged, tagged};
+use crate::AdminOptions;
+use crate::cluster_api::{ClusterApiError, NewConfig};
+use crate::params::{PathParams, RequestBody};
 
-/// Defines the endpoints of one kind of resource. Arguments: section, path and examples; the
-/// operation ids of PUT, PATCH and DELETE; optionally the list path and the operation ids of the
-/// GETs.
+/// Defines the endpoints of one kind of resource. Arguments: section, API declaration and
+/// examples; the operation ids of PUT, PATCH and DELETE; optionally those of the GETs.
 macro_rules! resources {
-    ($kind:ident: $section:ident, $path:tt, $name:tt, $keys:tt;
-     $put:tt $set:tt $remove:tt $(; $all:tt $list:tt $show:tt)?) => {
+    ($kind:ident: $section:ident, $api:ident, $name:tt, $keys:tt;
+     $put:tt $set:tt $remove:tt $(; $list:tt $show:tt)?) => {
         pub(super) mod $kind {
             use super::*;
 
@@ -50,7 +36,7 @@ macro_rules! resources {
                 $(
                     /// List all resources of this kind, in configuration order
                     #[utoipa::path(
-                        get, path = $all, operation_id = $list, tag = "configuration",
+                        get, path = api::$api.list_path(), operation_id = $list, tag = "configuration",
                         responses((status = 200, description = "All", body = PageView<ResourceView>)),
                     )]
                     async fn list(
@@ -61,7 +47,7 @@ macro_rules! resources {
 
                     /// Show the resource's configuration
                     #[utoipa::path(
-                        get, path = $path, operation_id = $show, tag = "configuration",
+                        get, path = api::$api.path, operation_id = $show, tag = "configuration",
                         params(("name" = String, Path, description = "Which", example = $name)),
                         responses((status = 200, description = "The resource", body = ResourceView, headers(
                             ("etag" = String, description = "The configuration version, for If-Match"),
@@ -81,7 +67,7 @@ macro_rules! resources {
 
             /// Create or replace the resource
             #[utoipa::path(
-                put, path = $path, operation_id = $put, tag = "configuration",
+                put, path = api::$api.path, operation_id = $put, tag = "configuration",
                 params(("name" = String, Path, description = "Which", example = $name), ConfigQuery, ConfigHeaders),
                 request_body(content = Object, description = "The resource's keys (docs/reference/configuration.md)", example = json!($keys)),
                 responses(
@@ -100,7 +86,7 @@ macro_rules! resources {
 
             /// Change some of the resource's keys; `null` resets a key to its default
             #[utoipa::path(
-                patch, path = $path, operation_id = $set, tag = "configuration",
+                patch, path = api::$api.path, operation_id = $set, tag = "configuration",
                 params(("name" = String, Path, description = "Which", example = $name), ConfigQuery, ConfigHeaders),
                 request_body(content = Object, description = "A JSON merge patch (RFC 7396)", example = json!($keys)),
                 responses(
@@ -119,7 +105,7 @@ macro_rules! resources {
 
             /// Remove the resource, unless it is still referenced
             #[utoipa::path(
-                delete, path = $path, operation_id = $remove, tag = "configuration",
+                delete, path = api::$api.path, operation_id = $remove, tag = "configuration",
                 params(("name" = String, Path, description = "Which", example = $name), ConfigQuery, ConfigHeaders),
                 responses(
                     (status = 200, description = "The changes", body = ConfigChangedView),
@@ -139,32 +125,32 @@ macro_rules! resources {
 
 // The GETs for trunks include their state, and are in `trunk` and `trunks`.
 resources! {
-    trunks: Trunk, "/v1/trunks/{name}", "carrier-a", {"address": "192.0.2.30:5060"};
+    trunks: Trunk, TRUNKS, "carrier-a", {"address": "192.0.2.30:5060"};
     "putTrunk" "setTrunk" "removeTrunk"
 }
 resources! {
-    groups: TrunkGroup, "/v1/groups/{name}", "carriers", {"members": [{"trunk": "carrier-a", "weight": 3}]};
-    "putGroup" "setGroup" "removeGroup"; "/v1/groups" "listGroups" "getGroup"
+    groups: TrunkGroup, GROUPS, "carriers", {"members": [{"trunk": "carrier-a", "weight": 3}]};
+    "putGroup" "setGroup" "removeGroup"; "listGroups" "getGroup"
 }
 resources! {
-    routes: Route, "/v1/routes/{name}", "any", {"trunks": ["carrier-a"]};
-    "putRoute" "setRoute" "removeRoute"; "/v1/routes" "listRoutes" "getRoute"
+    routes: Route, ROUTES, "any", {"trunks": ["carrier-a"]};
+    "putRoute" "setRoute" "removeRoute"; "listRoutes" "getRoute"
 }
 resources! {
-    barrings: Barring, "/v1/barrings/{name}", "premium", {"prefixes": ["+49900"], "status": 603};
-    "putBarring" "setBarring" "removeBarring"; "/v1/barrings" "listBarrings" "getBarring"
+    barrings: Barring, BARRINGS, "premium", {"prefixes": ["+49900"], "status": 603};
+    "putBarring" "setBarring" "removeBarring"; "listBarrings" "getBarring"
 }
 resources! {
-    tenants: Tenant, "/v1/tenants/{name}", "acme", {"description": "Acme Ltd"};
-    "putTenant" "setTenant" "removeTenant"; "/v1/tenants" "listTenants" "getTenant"
+    tenants: Tenant, TENANTS, "acme", {"description": "Acme Ltd"};
+    "putTenant" "setTenant" "removeTenant"; "listTenants" "getTenant"
 }
 resources! {
-    domains: Domain, "/v1/domains/{name}", "example.com", {"tenant": "acme"};
-    "putDomain" "setDomain" "removeDomain"; "/v1/domains" "listDomains" "getDomain"
+    domains: Domain, DOMAINS, "example.com", {"tenant": "acme"};
+    "putDomain" "setDomain" "removeDomain"; "listDomains" "getDomain"
 }
 // Concurrent call limits are read together with their usage, in `limits`.
 resources! {
-    concurrent_limits: ConcurrentLimit, "/v1/limits/concurrent/{name}", "lines", {"by": "trunk_out", "calls": 240};
+    concurrent_limits: ConcurrentLimit, CONCURRENT_LIMITS, "lines", {"by": "trunk_out", "calls": 240};
     "putConcurrentLimit" "setConcurrentLimit" "removeConcurrentLimit"
 }
 

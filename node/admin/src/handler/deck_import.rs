@@ -10,63 +10,30 @@ use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::{Extension, Json};
 use futures::StreamExt as _;
-use holdline_config::{ConfigEdit, ConfigSection, ResourceChange};
-use holdline_deck::{DeckLayout, MAX_FILE_BYTES, RateChanges};
-use serde::{Deserialize, Serialize};
-use tokio::sync::Mutex;
-use utoipa::{IntoParams, ToSchema};
-
-use super::config::ConfigChangedView;
-use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged};
-use super::decks::DeckPath;
-use crate::cluster_api::{ClusterApiError, DeckUpload, ImportedRates, NewConfig};
-use crate::params::{PathParams, QueryParams, parse};
-use crate::problem::kind::{
+use holdline_api as api;
+use holdline_api::kind::{
     AwaitingConfirmation, BadRequest, ChangeRejected, ConfigChanged, ConfirmationRequired,
     InvalidConfig, InvalidDeck, NotFound, PreconditionFailed,
 };
-use crate::view::DeckFileView;
-use crate::{AdminOptions, Problem, guard};
+use holdline_api::{ConfigChangedView, ConfigQuery, DeckChangedView, DeckQuery, Problem};
+use holdline_config::{ConfigEdit, ConfigSection, ResourceChange};
+use holdline_deck::{DeckLayout, MAX_FILE_BYTES, RateChanges};
+use tokio::sync::Mutex;
 
-/// The result of a rate deck import.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct DeckChangedView {
-    /// How the file was interpreted.
-    pub file: DeckFileView,
-    /// The resulting configuration change.
-    #[serde(flatten)]
-    pub config: ConfigChangedView,
-}
+use super::config_change::{ChangeRequest, ConfigHeaders, Tagged};
+use super::decks::DeckPath;
+use crate::cluster_api::{ClusterApiError, DeckUpload, ImportedRates, NewConfig};
+use crate::params::{PathParams, QueryParams, parse};
+use crate::{AdminOptions, guard};
 
 /// Serializes imports, so that a node holds only one file in memory. The lock is taken before the
 /// body is received.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DeckImports(Arc<Mutex<()>>);
 
-/// Import settings. They are stored with the deck and reused for its next file.
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct DeckQuery {
-    /// Comma-separated trunks that the deck prices; a new deck defaults to the trunk with the same
-    /// name
-    trunks: Option<String>,
-    /// Factor that converts the deck's currency when trunks are compared for LCR
-    exchange_rate: Option<String>,
-    /// Column headings by field, as JSON: `{"rate":"Premium"}`
-    columns: Option<String>,
-    /// Currency of the prices, such as EUR
-    currency: Option<String>,
-    /// Date order: `day_first` or `month_first`
-    dates: Option<String>,
-    /// UTC offset for times without a zone, such as -05:00
-    utc_offset: Option<String>,
-    /// Country code to prepend to every prefix
-    country_code: Option<u16>,
-}
-
 /// Import a rate file and activate it atomically; a million rows take about ten seconds
 #[utoipa::path(
-    put, path = "/v1/decks/{name}", operation_id = "putDeck", tag = "configuration",
+    put, path = api::put_deck::PATH, operation_id = "putDeck", tag = "configuration",
     params(DeckPath, DeckQuery, ConfigQuery, ConfigHeaders),
     request_body(content = String, content_type = "text/csv", description = "The carrier's file, unmodified (docs/how-to/import-a-rate-deck.md)",
         example = "prefix,rate (EUR)\n49,0.0035\n"),
@@ -84,7 +51,7 @@ pub(crate) async fn put(
     parts: Parts,
     body: Body,
 ) -> Result<Tagged<DeckChangedView>, Problem> {
-    let (layout, request) = (query.layout()?, change_request(&options, &parts).await?);
+    let (layout, request) = (layout(&query)?, change_request(&options, &parts).await?);
     let _alone = imports.0.lock().await;
     let file = receive(body, options.limits.head_timeout).await?;
     let all = options.api.decks().await?;
@@ -99,7 +66,8 @@ pub(crate) async fn put(
             "nothing was changed; see docs/how-to/import-a-rate-deck.md",
         )
     })?;
-    let change = if is_new { ResourceChange::Put } else { ResourceChange::Set }(query.keys(&rates));
+    let change =
+        if is_new { ResourceChange::Put } else { ResourceChange::Set }(keys(query, &rates));
     let to =
         NewConfig::Edited(ConfigEdit { section: ConfigSection::Deck, name: name.clone(), change });
     if !request.query.dry_run {
@@ -123,45 +91,42 @@ pub(crate) async fn put(
     Ok((tag, Json(DeckChangedView { file: rates.report.into(), config })))
 }
 
-impl DeckQuery {
-    const NAMES: [&str; 7] =
-        ["trunks", "exchange_rate", "columns", "currency", "dates", "utc_offset", "country_code"];
+const DECK_PARAMETERS: [&str; 7] =
+    ["trunks", "exchange_rate", "columns", "currency", "dates", "utc_offset", "country_code"];
 
-    fn layout(&self) -> Result<DeckLayout, Problem> {
-        let Self { columns, currency, dates, utc_offset, country_code, .. } = self;
-        let columns =
-            serde_json::from_str(columns.as_deref().unwrap_or("{}")).map_err(|error| {
-                let detail = format!("invalid columns: {error}");
-                BadRequest::problem(detail, "use a JSON object such as {\"rate\":\"Premium\"}")
-            })?;
-        Ok(DeckLayout {
-            columns,
-            currency: currency.as_ref().map(|it| parse("currency", it, "EUR")).transpose()?,
-            dates: dates.as_ref().map(|it| parse("dates", it, "day_first")).transpose()?,
-            utc_offset: utc_offset
-                .as_ref()
-                .map(|it| parse("utc_offset", it, "%2B01:00"))
-                .transpose()?,
-            country_code: *country_code,
-        })
-    }
+fn layout(query: &DeckQuery) -> Result<DeckLayout, Problem> {
+    let DeckQuery { columns, currency, dates, utc_offset, country_code, .. } = query;
+    let columns = serde_json::from_str(columns.as_deref().unwrap_or("{}")).map_err(|error| {
+        let detail = format!("invalid columns: {error}");
+        BadRequest::problem(detail, "use a JSON object such as {\"rate\":\"Premium\"}")
+    })?;
+    Ok(DeckLayout {
+        columns,
+        currency: currency.as_ref().map(|it| parse("currency", it, "EUR")).transpose()?,
+        dates: dates.as_ref().map(|it| parse("dates", it, "day_first")).transpose()?,
+        utc_offset: utc_offset
+            .as_ref()
+            .map(|it| parse("utc_offset", it, "%2B01:00"))
+            .transpose()?,
+        country_code: *country_code,
+    })
+}
 
-    /// Returns the keys for the deck's configuration section.
-    fn keys(self, rates: &ImportedRates) -> BTreeMap<String, Option<toml::Value>> {
-        let mut keys = toml::Table::try_from(&rates.report.layout).unwrap_or_default();
-        let trunks = self.trunks.as_ref().map(|it| it.split_terminator(',').collect::<Vec<_>>());
-        keys.extend(trunks.map(|trunks| ("trunks".to_owned(), trunks.into())));
-        keys.extend(self.exchange_rate.map(|rate| ("exchange_rate".to_owned(), rate.into())));
-        keys.insert("rates".to_owned(), rates.id.to_string().into());
-        keys.into_iter().map(|(key, value)| (key, Some(value))).collect()
-    }
+/// Returns the keys for the deck's configuration section.
+fn keys(query: DeckQuery, rates: &ImportedRates) -> BTreeMap<String, Option<toml::Value>> {
+    let mut keys = toml::Table::try_from(&rates.report.layout).unwrap_or_default();
+    let trunks = query.trunks.as_ref().map(|it| it.split_terminator(',').collect::<Vec<_>>());
+    keys.extend(trunks.map(|trunks| ("trunks".to_owned(), trunks.into())));
+    keys.extend(query.exchange_rate.map(|rate| ("exchange_rate".to_owned(), rate.into())));
+    keys.insert("rates".to_owned(), rates.id.to_string().into());
+    keys.into_iter().map(|(key, value)| (key, Some(value))).collect()
 }
 
 /// Extracts the common change options, after removing the deck's own parameters. Any other
 /// parameter is rejected.
 async fn change_request(options: &AdminOptions, parts: &Parts) -> Result<ChangeRequest, Problem> {
     let is_common =
-        |pair: &&str| pair.split('=').next().is_none_or(|key| !DeckQuery::NAMES.contains(&key));
+        |pair: &&str| pair.split('=').next().is_none_or(|key| !DECK_PARAMETERS.contains(&key));
     let query: Vec<_> =
         parts.uri.query().unwrap_or_default().split('&').filter(is_common).collect();
     let mut parts = parts.clone();

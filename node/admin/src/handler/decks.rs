@@ -2,21 +2,23 @@
 
 use axum::Json;
 use axum::extract::State;
+use holdline_api as api;
+use holdline_api::kind::{
+    AwaitingConfirmation, BadRequest, ConfigChanged, ConfirmationRequired, InvalidConfig, NotFound,
+    PreconditionFailed,
+};
+use holdline_api::{
+    ConfigChangedView, ConfigQuery, DeckRateView, DeckView, PageView, Problem, RateQuery, RatedCall,
+};
 use holdline_config::{ConfigEdit, ConfigSection, ResourceChange};
 use holdline_deck::{DialPrefix, Jurisdiction};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::config::ConfigChangedView;
-use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, tagged};
+use super::config_change::{ChangeRequest, ConfigHeaders, Tagged, tagged};
+use crate::AdminOptions;
 use crate::cluster_api::{ActiveDeck, NewConfig};
 use crate::params::{self, PathParams, QueryParams};
-use crate::problem::kind::{
-    AwaitingConfirmation, BadRequest, ConfigChanged, ConfirmationRequired, InvalidConfig, NotFound,
-    PreconditionFailed,
-};
-use crate::view::{DeckRateView, DeckView, PageView, RatedCall};
-use crate::{AdminOptions, Problem};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -28,7 +30,7 @@ pub(crate) struct DeckPath {
 
 /// List rate decks
 #[utoipa::path(
-    get, path = "/v1/decks", operation_id = "listDecks", tag = "configuration",
+    get, path = api::list_decks::PATH, operation_id = "listDecks", tag = "configuration",
     responses((status = 200, description = "All decks, on one page", body = PageView<DeckView>)),
 )]
 pub(crate) async fn list(
@@ -41,7 +43,7 @@ pub(crate) async fn list(
 
 /// Show a rate deck
 #[utoipa::path(
-    get, path = "/v1/decks/{name}", operation_id = "getDeck", tag = "configuration", params(DeckPath),
+    get, path = api::get_deck::PATH, operation_id = "getDeck", tag = "configuration", params(DeckPath),
     responses((status = 200, description = "The deck", body = DeckView), BadRequest, NotFound),
 )]
 pub(crate) async fn show(
@@ -54,7 +56,7 @@ pub(crate) async fn show(
 
 /// Remove a rate deck; its trunks become eligible for every number again
 #[utoipa::path(
-    delete, path = "/v1/decks/{name}", operation_id = "removeDeck", tag = "configuration",
+    delete, path = api::remove_deck::PATH, operation_id = "removeDeck", tag = "configuration",
     params(DeckPath, ConfigQuery, ConfigHeaders),
     responses(
         (status = 200, description = "The changes", body = ConfigChangedView),
@@ -70,26 +72,9 @@ pub(crate) async fn remove(
     request.make(NewConfig::Edited(ConfigEdit { section, name, change })).await
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct RateQuery {
-    /// The called number, with its country code
-    #[param(example = "4915112345678")]
-    callee: String,
-    /// The calling number, which determines the jurisdiction
-    caller: Option<String>,
-    /// The call's start time; defaults to now
-    at: Option<String>,
-    /// The call's duration in seconds; defaults to 60
-    duration_s: Option<u32>,
-    /// Only this deck
-    deck: Option<String>,
-}
-
 /// Look up the price of a call in each rate deck
 #[utoipa::path(
-    get, path = "/v1/rates", operation_id = "lookUpRates", tag = "configuration", params(RateQuery),
+    get, path = api::look_up_rates::PATH, operation_id = "lookUpRates", tag = "configuration", params(RateQuery),
     responses(
         (status = 200, description = "One item per deck", body = PageView<DeckRateView>),
         BadRequest, NotFound,

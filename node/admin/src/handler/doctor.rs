@@ -6,55 +6,17 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::extract::State;
 use futures::future::{join, join_all};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use holdline_api as api;
+use holdline_api::kind::{BadRequest, NotFound};
+use holdline_api::{DoctorView, FindingView, NodeReportView, Problem};
 
+use crate::AdminOptions;
 use crate::cluster_api::Checkup;
-use crate::health::HealthStatus;
 use crate::params::{NodePath, PathParams};
-use crate::problem::kind::{BadRequest, NotFound};
-use crate::{AdminOptions, Problem};
-
-/// The findings of all nodes.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct DoctorView {
-    /// The cluster's health, as in `GET /v1/cluster/health`. Its reasons are the first `items`.
-    pub status: HealthStatus,
-    /// The number of nodes that responded.
-    pub responded: usize,
-    /// The number of members.
-    pub members: usize,
-    /// The problems found; empty if there are none.
-    pub items: Vec<FindingView>,
-}
-
-/// A problem found by the doctor.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct FindingView {
-    /// The nodes that report the problem.
-    pub nodes: Vec<u64>,
-    /// The check: `ports`, `mtu`, `certificates`, `virtual_ip`, or the code of a health reason.
-    pub check: String,
-    /// What is wrong.
-    pub detail: String,
-    /// How to fix it.
-    pub next_step: String,
-}
-
-/// A node's support report. It contains no phone numbers, users or peer addresses.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct NodeReportView {
-    /// Kernel, processors, memory and load.
-    pub host: BTreeMap<String, String>,
-    /// The node's metrics, one sample per item.
-    pub metrics: Vec<String>,
-    /// Recent log events, oldest first: time, level, event name and the non-text fields.
-    pub events: Vec<String>,
-}
 
 /// Check every node's host and the cluster for problems, and suggest fixes
 #[utoipa::path(
-    get, path = "/v1/doctor", operation_id = "doctor", tag = "cluster",
+    get, path = api::doctor::PATH, operation_id = "doctor", tag = "cluster",
     responses((status = 200, description = "The findings; the status is 200 even if there are problems", body = DoctorView)),
 )]
 pub(crate) async fn doctor(
@@ -71,32 +33,39 @@ pub(crate) async fn doctor(
         items: Vec::new(),
     };
     for it in &health.reasons {
-        view.add(cluster.served_by.0, FindingView::new(&it.code, it.detail.clone(), &it.next_step));
+        add(
+            &mut view,
+            cluster.served_by.0,
+            FindingView::new(&it.code, it.detail.clone(), &it.next_step),
+        );
     }
     let mut checkups = BTreeMap::new();
     for (member, response) in cluster.members.iter().zip(responses) {
         match response {
             Ok(checkup) => {
-                checkup.findings.iter().for_each(|found| view.add(member.node.0, found.clone()));
+                checkup
+                    .findings
+                    .iter()
+                    .for_each(|found| add(&mut view, member.node.0, found.clone()));
                 checkups.insert(member.node.0, checkup);
             }
             Err(error) if !health.down.contains(&member.node) => {
                 let next_step = "run holdline doctor on its host";
                 let found = FindingView::new("unchecked", error.to_string(), next_step);
-                view.add(cluster.served_by.0, found);
+                add(&mut view, cluster.served_by.0, found);
             }
             // The health reasons already include this node.
             Err(_) => {}
         }
     }
     view.responded = checkups.len();
-    view.compare(&checkups);
+    compare(&mut view, &checkups);
     Ok(Json(view))
 }
 
 /// Show a node's host details, metrics and recent events, without personal data
 #[utoipa::path(
-    get, path = "/v1/nodes/{id}/report", operation_id = "nodeReport", tag = "node", params(NodePath),
+    get, path = api::node_report::PATH, operation_id = "nodeReport", tag = "node", params(NodePath),
     responses((status = 200, description = "The report", body = NodeReportView), BadRequest, NotFound),
 )]
 pub(crate) async fn report(
@@ -106,55 +75,47 @@ pub(crate) async fn report(
     Ok(Json(options.api.report(path.node()?).await?))
 }
 
-impl DoctorView {
-    fn add(&mut self, node: u64, found: FindingView) {
-        match self.items.iter_mut().find(|known| known.detail == found.detail) {
-            Some(known) if known.nodes.contains(&node) => {}
-            Some(known) => known.nodes.push(node),
-            None => self.items.push(FindingView { nodes: vec![node], ..found }),
-        }
+fn add(view: &mut DoctorView, node: u64, found: FindingView) {
+    match view.items.iter_mut().find(|known| known.detail == found.detail) {
+        Some(known) if known.nodes.contains(&node) => {}
+        Some(known) => known.nodes.push(node),
+        None => view.items.push(FindingView { nodes: vec![node], ..found }),
     }
+}
 
-    /// Adds the problems that show only when two nodes are compared.
-    fn compare(&mut self, checkups: &BTreeMap<u64, Checkup>) {
-        for (node, ours) in checkups {
-            for (other, theirs) in checkups {
-                if let Some((there, back)) = ours.mtu.get(other).zip(theirs.mtu.get(node))
-                    && there > back
-                {
-                    let detail = format!(
-                        "the MTU to node {other} is {there} bytes but {back} in the other \
-                         direction: large datagrams may be dropped"
-                    );
-                    let next_step =
-                        format!("use the same MTU on both nodes: ip link set INTERFACE mtu {back}");
-                    self.add(*node, FindingView::new("mtu", detail, &next_step));
-                }
-                let Some(names) = &ours.certified else { continue };
-                for name in theirs.certified.iter().flatten().filter(|it| !names.contains(it)) {
-                    let detail = format!(
-                        "the certificate lacks the name {name}, which another node has: TLS \
-                         peers will fail when that node's virtual IP moves here"
-                    );
-                    let next_step =
-                        "install one certificate with all names on every node, in [sip.tls]";
-                    self.add(*node, FindingView::new("certificates", detail, next_step));
-                }
+/// Adds the problems that show only when two nodes are compared.
+fn compare(view: &mut DoctorView, checkups: &BTreeMap<u64, Checkup>) {
+    for (node, ours) in checkups {
+        for (other, theirs) in checkups {
+            if let Some((there, back)) = ours.mtu.get(other).zip(theirs.mtu.get(node))
+                && there > back
+            {
+                let detail = format!(
+                    "the MTU to node {other} is {there} bytes but {back} in the other \
+                     direction: large datagrams may be dropped"
+                );
+                let next_step =
+                    format!("use the same MTU on both nodes: ip link set INTERFACE mtu {back}");
+                add(view, *node, FindingView::new("mtu", detail, &next_step));
+            }
+            let Some(names) = &ours.certified else { continue };
+            for name in theirs.certified.iter().flatten().filter(|it| !names.contains(it)) {
+                let detail = format!(
+                    "the certificate lacks the name {name}, which another node has: TLS \
+                     peers will fail when that node's virtual IP moves here"
+                );
+                let next_step =
+                    "install one certificate with all names on every node, in [sip.tls]";
+                add(view, *node, FindingView::new("certificates", detail, next_step));
             }
         }
     }
 }
 
-impl FindingView {
-    /// Returns a finding that is not yet attributed to a node.
-    #[must_use]
-    pub fn new(check: &str, detail: String, next_step: &str) -> Self {
-        Self { nodes: Vec::new(), check: check.to_owned(), detail, next_step: next_step.to_owned() }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use holdline_api::HealthStatus;
+
     use super::*;
 
     #[test]
@@ -171,7 +132,7 @@ mod tests {
                 members: 3,
                 items: Vec::new(),
             };
-            view.compare(&[(1, one), (2, two), (3, Checkup::default())].into());
+            compare(&mut view, &[(1, one), (2, two), (3, Checkup::default())].into());
             view.items.iter().map(|it| format!("{} {:?}", it.check, it.nodes)).collect::<Vec<_>>()
         };
         assert!(found(checkup(2, 1_500, &["a"]), checkup(1, 1_500, &["a"])).is_empty());

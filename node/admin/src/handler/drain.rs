@@ -3,18 +3,19 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use holdline_api as api;
+use holdline_api::kind::{BadRequest, NoSuccessor, NotFound};
+use holdline_api::{NodeView, Problem};
 use holdline_model::NodeId;
 
 use super::{LOG_INDEX, LoggedChange};
 use crate::cluster_api::{ClusterApiError, ClusterStatus};
 use crate::params::{NodePath, PathParams};
-use crate::problem::kind::{BadRequest, NoSuccessor, NotFound};
-use crate::view::NodeView;
-use crate::{AdminOptions, Caller, Problem};
+use crate::{AdminOptions, Caller};
 
 /// Drain a node: move its slots and calls to other nodes without dropping any
 #[utoipa::path(
-    post, path = "/v1/nodes/{id}/drain", operation_id = "drainNode", tag = "cluster",
+    post, path = api::drain_node::PATH, operation_id = "drainNode", tag = "cluster",
     params(NodePath),
     responses(
         (status = 202, description = "The slots are being moved", body = NodeView, headers(
@@ -33,7 +34,7 @@ pub(crate) async fn drain(
 
 /// Undrain a node, so that it can own slots again
 #[utoipa::path(
-    delete, path = "/v1/nodes/{id}/drain", operation_id = "undrainNode", tag = "cluster",
+    delete, path = api::undrain_node::PATH, operation_id = "undrainNode", tag = "cluster",
     params(NodePath),
     responses(
         (status = 202, description = "The slots will fail back", body = NodeView, headers(
@@ -76,7 +77,7 @@ async fn set(
 }
 
 fn view(cluster: &ClusterStatus, node: NodeId) -> Option<NodeView> {
-    NodeView::all(cluster).into_iter().find(|view| view.id == node.0)
+    super::nodes::views(cluster).into_iter().find(|view| view.id == node.0)
 }
 
 fn has_successor(cluster: &ClusterStatus, node: NodeId) -> bool {

@@ -2,24 +2,22 @@
 
 use axum::Json;
 use axum::extract::State;
-use holdline_model::{Name, Rejection};
-use serde::Deserialize;
-use utoipa::IntoParams;
-
-use super::config::ConfigChangedView;
-use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, section};
-use crate::cluster_api::{ClusterApiError, NewConfig};
-use crate::params::{QueryParams, RequestBody};
-use crate::problem::kind::{
+use holdline_api as api;
+use holdline_api::kind::{
     AwaitingConfirmation, BadRequest, ConfigChanged, ConfirmationRequired, InvalidConfig,
     InvalidLimits, PreconditionFailed,
 };
-use crate::view::LimitsView;
-use crate::{AdminOptions, Caller, Problem};
+use holdline_api::{ConfigChangedView, ConfigQuery, LimitsView, Problem, ResetQuery};
+use holdline_model::{Name, Rejection};
+
+use super::config_change::{ChangeRequest, ConfigHeaders, Tagged, section};
+use crate::cluster_api::{ClusterApiError, NewConfig};
+use crate::params::{QueryParams, RequestBody};
+use crate::{AdminOptions, Caller};
 
 /// Show all limits and their current usage
 #[utoipa::path(
-    get, path = "/v1/limits", operation_id = "getLimits", tag = "limits",
+    get, path = api::get_limits::PATH, operation_id = "getLimits", tag = "limits",
     responses((status = 200, description = "The limits", body = LimitsView)),
 )]
 pub(crate) async fn show(State(options): State<AdminOptions>) -> Result<Json<LimitsView>, Problem> {
@@ -30,7 +28,7 @@ pub(crate) async fn show(State(options): State<AdminOptions>) -> Result<Json<Lim
 ///
 /// Buckets that keep their name keep their tokens. The emergency numbers are replaced only if the body has the key `emergency`. Only an admin may change them.
 #[utoipa::path(
-    put, path = "/v1/limits", operation_id = "setLimits", tag = "limits",
+    put, path = api::set_limits::PATH, operation_id = "setLimits", tag = "limits",
     params(ConfigQuery, ConfigHeaders),
     request_body(content = Object, description = "The keys of the `[limits]` section", example = json!({
         "class": [{"name": "all", "assured": "100/s", "burst": 200}],
@@ -55,17 +53,9 @@ pub(crate) async fn replace(
     request.make(NewConfig::Sections(sections)).await
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct ResetQuery {
-    /// A class (with its descendants) or a per-key limit; all limits if omitted
-    class: Option<String>,
-}
-
 /// Refill token buckets
 #[utoipa::path(
-    post, path = "/v1/limits/reset", operation_id = "resetLimits", tag = "limits", params(ResetQuery),
+    post, path = api::reset_limits::PATH, operation_id = "resetLimits", tag = "limits", params(ResetQuery),
     responses((status = 200, description = "The limits", body = LimitsView), BadRequest, InvalidLimits),
 )]
 pub(crate) async fn reset(

@@ -3,13 +3,14 @@
 use axum::extract::State;
 use axum::http::header;
 use axum::response::IntoResponse;
+use holdline_api as api;
 use holdline_telemetry::process;
 
 use crate::AdminOptions;
 
 /// Export metrics in the Prometheus text format
 #[utoipa::path(
-    get, path = "/metrics", operation_id = "metrics", tag = "node", security((), ("token" = [])),
+    get, path = api::metrics::PATH, operation_id = "metrics", tag = "node", security((), ("token" = [])),
     responses((status = 200, description = "All metrics", body = String)),
 )]
 pub(crate) async fn metrics(State(options): State<AdminOptions>) -> impl IntoResponse {

@@ -1,8 +1,8 @@
 //! The endpoint handlers, one file per resource, each with its OpenAPI annotations.
 //!
 //! Listing an endpoint in one of the three routers here serves, guards and documents it; a probe
-//! must also be in `routes::PROBES`. A response type that only one file uses is defined there, and
-//! shared ones are in [`crate::view`].
+//! must also be in `routes::PROBES`. Its path, role and types are declared in
+//! [`holdline_api`].
 
 mod alarms;
 mod audit;
@@ -46,24 +46,7 @@ mod top;
 mod traces;
 mod trunk;
 mod trunks;
-pub(super) mod users;
-
-pub use cdr_loss::{AcceptedLossView, LOST_HEADER, LostCdrsView};
-pub use cdr_retention::{CdrRetentionView, CdrSinkView, PendingRetentionView, PurgedView};
-pub use cdrs::CdrPageView;
-pub use cluster_init::ClusterInitView;
-pub use config::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
-pub use config_resources::ResourceView;
-pub use deck_import::DeckChangedView;
-pub use doctor::{DoctorView, FindingView, NodeReportView};
-pub use key::KeyView;
-pub use listeners::ListenerView;
-pub use members::{MemberChangeView, MemberView, MembersView, MembershipChangeView, ToleranceView};
-pub use pops::{PopView, PopsView, RoundTripView};
-pub use route_tests::{RouteTargetView, RouteTestBody, RouteTestView};
-pub use test_calls::{TestCallBody, TestCallView};
-pub use tokens::{IdentityView, TokenView};
-pub use trunk::TrunkDetailView;
+mod users;
 
 use axum::http::{HeaderName, StatusCode};
 use utoipa_axum::router::OpenApiRouter;

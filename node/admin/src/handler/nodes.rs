@@ -2,13 +2,15 @@
 
 use axum::Json;
 use axum::extract::State;
+use holdline_api as api;
+use holdline_api::{NodeView, PageView, Problem, time};
 
-use crate::view::{NodeView, PageView};
-use crate::{AdminOptions, Problem};
+use crate::AdminOptions;
+use crate::cluster_api::{ClusterStatus, MemberStatus};
 
 /// List nodes, ordered by id
 #[utoipa::path(
-    get, path = "/v1/nodes", operation_id = "listNodes", tag = "cluster",
+    get, path = api::list_nodes::PATH, operation_id = "listNodes", tag = "cluster",
     responses(
         (status = 200, description = "All nodes, on one page", body = PageView<NodeView>),
     ),
@@ -17,5 +19,34 @@ pub(crate) async fn list(
     State(options): State<AdminOptions>,
 ) -> Result<Json<PageView<NodeView>>, Problem> {
     let cluster = options.api.cluster().await?;
-    Ok(Json(PageView { items: NodeView::all(&cluster), next: None }))
+    Ok(Json(PageView { items: views(&cluster), next: None }))
+}
+
+/// Returns all members, ordered by id.
+pub(super) fn views(cluster: &ClusterStatus) -> Vec<NodeView> {
+    cluster.members.iter().map(|member| view(member, cluster)).collect()
+}
+
+fn view(member: &MemberStatus, cluster: &ClusterStatus) -> NodeView {
+    let record = member.record.as_ref();
+    NodeView {
+        id: member.node.0,
+        pop: member.pop.to_string(),
+        alive: member.alive,
+        impairment: member.impairment.map(|why| why.to_string()),
+        leader: cluster.leader == Some(member.node),
+        voter: member.voter,
+        draining: record.is_some_and(|record| record.draining),
+        version: record.map(|record| record.version.clone()),
+        max_format: member.reads.map(|format| format.0),
+        started_at: record.map(|record| time::format(record.up_at)),
+        lag: member.log_lag,
+        has_all_cdrs: crate::cdr_copies::has_all(cluster, member.node),
+        slots_owned: member.slots_owned,
+        slots_preferred: member.slots_preferred,
+        calls: member.calls,
+        sip: record.map(|record| record.sip.clone()).unwrap_or_default(),
+        rpc: record.map(|record| record.rpc),
+        admin: record.map(|record| record.admin),
+    }
 }

@@ -4,108 +4,59 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Json;
 use axum::extract::State;
+use holdline_api as api;
+use holdline_api::{PopView, PopsView, Problem, RoundTripView};
 use holdline_model::{Millis, NodeRole};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
+use crate::AdminOptions;
 use crate::cluster_api::{ClusterStatus, MemberStatus};
-use crate::{AdminOptions, Problem};
 
 /// List PoPs and the measured round-trip times between nodes
 #[utoipa::path(
-    get, path = "/v1/pops", operation_id = "listPops", tag = "members",
+    get, path = api::list_pops::PATH, operation_id = "listPops", tag = "members",
     responses((status = 200, description = "The PoPs, ordered by name", body = PopsView)),
 )]
 pub(crate) async fn list(State(options): State<AdminOptions>) -> Result<Json<PopsView>, Problem> {
-    Ok(Json(PopsView::from(&options.api.cluster().await?)))
+    Ok(Json(pops_view(&options.api.cluster().await?)))
 }
 
-/// The PoPs, and the round-trip times between nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PopsView {
-    /// Weaknesses in the number or placement of voters, each with a fix.
-    pub warnings: Vec<String>,
-    /// The PoPs, ordered by name.
-    pub pops: Vec<PopView>,
-    /// Round-trip times as measured by each node, ordered by `from` and `to`.
-    pub round_trips: Vec<RoundTripView>,
-    /// The longest round trip between voters that the responding node's election and lease timers
-    /// tolerate, in milliseconds.
-    pub max_round_trip_ms: u64,
-}
-
-/// A point of presence.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PopView {
-    /// The PoP's name.
-    pub pop: String,
-    /// The ids of its members.
-    pub nodes: Vec<u64>,
-    /// The number of members that are alive.
-    pub alive: usize,
-    /// The number of voters.
-    pub voters: usize,
-    /// The number of witnesses.
-    pub witnesses: usize,
-    /// Whether the leader is in this PoP.
-    pub has_leader: bool,
-    /// The shortest measured round trip to each other PoP, in microseconds.
-    pub round_trips_us: BTreeMap<String, u64>,
-}
-
-/// A round-trip time measured by one node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
-pub struct RoundTripView {
-    /// The measuring node.
-    pub from: u64,
-    /// The peer.
-    pub to: u64,
-    /// The minimum of the recent samples, in microseconds.
-    pub round_trip_us: u64,
-}
-
-impl From<&ClusterStatus> for PopsView {
-    fn from(cluster: &ClusterStatus) -> Self {
-        let pops: BTreeSet<_> = cluster.members.iter().map(|member| &member.pop).collect();
-        let view = |pop: &&holdline_model::Name| PopView::new(pop, cluster);
-        let mut round_trips: Vec<_> = cluster
-            .round_trips
-            .iter()
-            .map(|it| RoundTripView { from: it.from.0, to: it.to.0, round_trip_us: it.micros })
-            .collect();
-        round_trips.sort_unstable();
-        Self {
-            warnings: crate::placement::warnings(cluster),
-            pops: pops.iter().map(view).collect(),
-            round_trips,
-            max_round_trip_ms: Millis::from(cluster.times.fit).0,
-        }
+fn pops_view(cluster: &ClusterStatus) -> PopsView {
+    let pops: BTreeSet<_> = cluster.members.iter().map(|member| &member.pop).collect();
+    let view = |pop: &&holdline_model::Name| pop_view(pop, cluster);
+    let mut round_trips: Vec<_> = cluster
+        .round_trips
+        .iter()
+        .map(|it| RoundTripView { from: it.from.0, to: it.to.0, round_trip_us: it.micros })
+        .collect();
+    round_trips.sort_unstable();
+    PopsView {
+        warnings: crate::placement::warnings(cluster),
+        pops: pops.iter().map(view).collect(),
+        round_trips,
+        max_round_trip_ms: Millis::from(cluster.times.fit).0,
     }
 }
 
-impl PopView {
-    fn new(pop: &str, cluster: &ClusterStatus) -> Self {
-        let here: Vec<&MemberStatus> =
-            cluster.members.iter().filter(|it| &*it.pop == pop).collect();
-        let count = |is: fn(&MemberStatus) -> bool| here.iter().filter(|it| is(it)).count();
-        let pop_of = |node| cluster.members.iter().find(|it| it.node == node).map(|it| &it.pop);
-        let mut round_trips_us = BTreeMap::new();
-        for trip in &cluster.round_trips {
-            let (Some(from), Some(to)) = (pop_of(trip.from), pop_of(trip.to)) else { continue };
-            if &**from == pop && from != to {
-                let known = round_trips_us.entry(to.to_string()).or_insert(trip.micros);
-                *known = trip.micros.min(*known);
-            }
+fn pop_view(pop: &str, cluster: &ClusterStatus) -> PopView {
+    let here: Vec<&MemberStatus> = cluster.members.iter().filter(|it| &*it.pop == pop).collect();
+    let count = |is: fn(&MemberStatus) -> bool| here.iter().filter(|it| is(it)).count();
+    let pop_of = |node| cluster.members.iter().find(|it| it.node == node).map(|it| &it.pop);
+    let mut round_trips_us = BTreeMap::new();
+    for trip in &cluster.round_trips {
+        let (Some(from), Some(to)) = (pop_of(trip.from), pop_of(trip.to)) else { continue };
+        if &**from == pop && from != to {
+            let known = round_trips_us.entry(to.to_string()).or_insert(trip.micros);
+            *known = trip.micros.min(*known);
         }
-        Self {
-            pop: pop.to_owned(),
-            nodes: here.iter().map(|it| it.node.0).collect(),
-            alive: count(|it| it.alive),
-            voters: count(|it| it.voter),
-            witnesses: count(|it| it.role == NodeRole::Witness),
-            has_leader: here.iter().any(|it| cluster.leader == Some(it.node)),
-            round_trips_us,
-        }
+    }
+    PopView {
+        pop: pop.to_owned(),
+        nodes: here.iter().map(|it| it.node.0).collect(),
+        alive: count(|it| it.alive),
+        voters: count(|it| it.voter),
+        witnesses: count(|it| it.role == NodeRole::Witness),
+        has_leader: here.iter().any(|it| cluster.leader == Some(it.node)),
+        round_trips_us,
     }
 }
 
@@ -128,7 +79,7 @@ mod tests {
         let trip = |from, to, micros| RoundTrip { from: NodeId(from), to: NodeId(to), micros };
         cluster.round_trips =
             vec![trip(2, 3, 100), trip(1, 3, 7_000), trip(1, 2, 6_000), trip(2, 9, 1)];
-        let view = PopsView::from(&cluster);
+        let view = pops_view(&cluster);
         let names: Vec<_> = view.pops.iter().map(|it| it.pop.as_str()).collect();
         assert_eq!(names, ["ams", "fra"]);
         let (ams, fra) = (&view.pops[0], &view.pops[1]);

@@ -3,26 +3,17 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use serde::Deserialize;
-use utoipa::IntoParams;
+use holdline_api as api;
+use holdline_api::ReadyQuery;
+use holdline_api::kind::{BadRequest, Unavailable};
 
 use crate::AdminOptions;
 use crate::params::QueryParams;
-use crate::problem::kind::{BadRequest, Unavailable};
 use crate::readiness::{ReadinessCheck, checks};
-
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct ReadyQuery {
-    /// List each check
-    #[param(example = "")]
-    verbose: Option<String>,
-}
 
 /// Readiness probe
 #[utoipa::path(
-    get, path = "/readyz", operation_id = "readyz", tag = "node", security(()), params(ReadyQuery),
+    get, path = api::readyz::PATH, operation_id = "readyz", tag = "node", security(()), params(ReadyQuery),
     responses(
         (status = 200, description = "The node is ready", body = String),
         (status = 503, description = "The node is not ready", body = String),

@@ -3,27 +3,18 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use serde::Deserialize;
-use utoipa::IntoParams;
+use holdline_api as api;
+use holdline_api::kind::{BadRequest, NotFound};
+use holdline_api::{BindingQuery, PageView, Problem, RegistrationView, UsersQuery};
 
-use super::users::{self, UsersQuery};
+use super::users;
 use crate::cluster_api::{ClusterApiError, Page};
 use crate::params::{PathParams, QueryParams, UserPath};
-use crate::problem::kind::{BadRequest, NotFound};
-use crate::view::{PageView, RegistrationView};
-use crate::{AdminOptions, Caller, Problem};
-
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct BindingQuery {
-    /// Only the binding with this key
-    key: Option<String>,
-}
+use crate::{AdminOptions, Caller};
 
 /// List registrations, ordered by address of record
 #[utoipa::path(
-    get, path = "/v1/registrations", operation_id = "listRegistrations", tag = "users",
+    get, path = api::list_registrations::PATH, operation_id = "listRegistrations", tag = "users",
     params(UsersQuery),
     responses((status = 200, description = "A page", body = PageView<RegistrationView>), BadRequest),
 )]
@@ -40,7 +31,7 @@ pub(crate) async fn list(
         }
         Page { items, next: users.next }
     } else {
-        let (after, limit) = query.page()?;
+        let (after, limit) = users::position(&query)?;
         options.api.registrations(after, limit).await?
     };
     let now = options.api.clock();
@@ -52,7 +43,7 @@ pub(crate) async fn list(
 
 /// Show a user's bindings; the list is empty if the user is not registered
 #[utoipa::path(
-    get, path = "/v1/registrations/{id}", operation_id = "showRegistration", tag = "users",
+    get, path = api::show_registration::PATH, operation_id = "showRegistration", tag = "users",
     params(UserPath),
     responses(
         (status = 200, description = "The bindings", body = RegistrationView), BadRequest, NotFound,
@@ -72,7 +63,7 @@ pub(crate) async fn show(
 
 /// Remove one or all of a user's bindings; devices return with their next REGISTER
 #[utoipa::path(
-    delete, path = "/v1/registrations/{id}", operation_id = "removeRegistration", tag = "users",
+    delete, path = api::remove_registration::PATH, operation_id = "removeRegistration", tag = "users",
     params(UserPath, BindingQuery),
     responses((status = 204, description = "Ended"), BadRequest, NotFound),
 )]

@@ -2,73 +2,21 @@
 
 use axum::Json;
 use axum::extract::State;
+use holdline_api as api;
+use holdline_api::kind::{BadRequest, NotFound, RecordsGone};
+use holdline_api::{Problem, RouteTargetView, RouteTestBody, RouteTestView, time};
 use holdline_call::{TestedCall, USERS};
 use holdline_model::{CallId, Cdr, CdrId, Name};
 use holdline_sip::message::Uri;
 use holdline_storage::CdrQuery;
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
+use crate::AdminOptions;
 use crate::cluster_api::ClusterApiError;
 use crate::params::{self, RequestBody};
-use crate::problem::kind::{BadRequest, NotFound, RecordsGone};
-use crate::view::time;
-use crate::{AdminOptions, Problem};
-
-/// The call to route. Either `to` or `cdr` is required.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct RouteTestBody {
-    /// The called number or SIP URI.
-    pub to: Option<String>,
-    /// The calling number or SIP URI; anonymous if omitted.
-    pub from: Option<String>,
-    /// The inbound trunk; if omitted, the call comes from a user.
-    pub trunk: Option<String>,
-    /// The tenant, if neither the trunk nor a known user determines it.
-    pub tenant: Option<String>,
-    /// The PoP where the call arrives; defaults to the responding node's.
-    pub pop: Option<String>,
-    /// The time of the call (RFC 3339); defaults to now.
-    pub at: Option<String>,
-    /// Additional header fields of the INVITE, each as `Name: value`.
-    #[serde(default)]
-    pub headers: Vec<String>,
-    /// The id of a CDR or of its call. Omitted fields are taken from that CDR.
-    pub cdr: Option<String>,
-}
-
-/// The result of a route test.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct RouteTestView {
-    /// The configuration version that was used.
-    pub config_version: u64,
-    /// The routing decisions, in order.
-    pub steps: Vec<String>,
-    /// The targets in the order in which they would be tried; empty if the call would be rejected.
-    pub targets: Vec<RouteTargetView>,
-    /// The limits that would apply.
-    pub limits: Vec<String>,
-    /// The SIP status if the call would be rejected; the last step gives the reason.
-    pub status: Option<u16>,
-}
-
-/// A target of a route test.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct RouteTargetView {
-    /// The outbound trunk.
-    pub trunk: String,
-    /// The Request-URI.
-    pub uri: String,
-    /// The transport and destination address.
-    pub address: String,
-    /// The header fields that would be sent, without Via, Call-ID, CSeq and tags.
-    pub headers: Vec<String>,
-}
 
 /// Explain how a call would be routed, without placing it
 #[utoipa::path(
-    post, path = "/v1/route-tests", operation_id = "testRoute", tag = "configuration",
+    post, path = api::test_route::PATH, operation_id = "testRoute", tag = "configuration",
     request_body(content = RouteTestBody, example = json!({"to": "+4969123", "trunk": "carrier-a"})),
     responses((status = 200, description = "The routing decisions", body = RouteTestView), BadRequest, NotFound, RecordsGone),
 )]
@@ -84,7 +32,7 @@ pub(crate) async fn test(
         Some(id) => Some(record(&options, id).await?),
         None => None,
     };
-    let found = options.api.test_route(body.call(old.as_ref())?).await?;
+    let found = options.api.test_route(tested_call(body, old.as_ref())?).await?;
     let rejected = found
         .rejection
         .as_ref()
@@ -104,38 +52,33 @@ pub(crate) async fn test(
     }))
 }
 
-impl RouteTestBody {
-    fn call(self, old: Option<&Cdr>) -> Result<TestedCall, Problem> {
-        let (from, to) = old.map(Cdr::received).unzip();
-        let to = self.to.as_deref().or(to).ok_or_else(|| {
-            BadRequest::problem("the request does not specify a call", "set `to` or `cdr`")
-        })?;
-        let headers = self.headers.iter().map(|field| match field.split_once(':') {
-            Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
-            None => Err(BadRequest::problem(
-                format!("\"{}\" is not a header field", params::shortened(field)),
-                "use the form Name: value",
-            )),
-        });
-        let name = |given: Option<String>, was: Option<&Name>| {
-            given.map(Name::from).or_else(|| was.cloned())
-        };
-        Ok(TestedCall {
-            from: uri(self.from.as_deref().or(from).unwrap_or("sip:anonymous@anonymous.invalid"))?,
-            to: uri(to)?,
-            trunk: name(self.trunk, old.map(|cdr| &cdr.trunk_in))
-                .filter(|name| name.as_str() != USERS),
-            tenant: name(self.tenant, old.map(|cdr| &cdr.tenant))
-                .unwrap_or_else(|| "default".into()),
-            headers: headers.collect::<Result<_, _>>()?,
-            pop: name(self.pop, old.map(|cdr| &cdr.pop)),
-            at: self
-                .at
-                .map(|at| params::time("at", &at))
-                .transpose()?
-                .or(old.map(|cdr| cdr.started_at)),
-        })
-    }
+fn tested_call(body: RouteTestBody, old: Option<&Cdr>) -> Result<TestedCall, Problem> {
+    let (from, to) = old.map(Cdr::received).unzip();
+    let to = body.to.as_deref().or(to).ok_or_else(|| {
+        BadRequest::problem("the request does not specify a call", "set `to` or `cdr`")
+    })?;
+    let headers = body.headers.iter().map(|field| match field.split_once(':') {
+        Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
+        None => Err(BadRequest::problem(
+            format!("\"{}\" is not a header field", params::shortened(field)),
+            "use the form Name: value",
+        )),
+    });
+    let name =
+        |given: Option<String>, was: Option<&Name>| given.map(Name::from).or_else(|| was.cloned());
+    Ok(TestedCall {
+        from: uri(body.from.as_deref().or(from).unwrap_or("sip:anonymous@anonymous.invalid"))?,
+        to: uri(to)?,
+        trunk: name(body.trunk, old.map(|cdr| &cdr.trunk_in)).filter(|name| name.as_str() != USERS),
+        tenant: name(body.tenant, old.map(|cdr| &cdr.tenant)).unwrap_or_else(|| "default".into()),
+        headers: headers.collect::<Result<_, _>>()?,
+        pop: name(body.pop, old.map(|cdr| &cdr.pop)),
+        at: body
+            .at
+            .map(|at| params::time("at", &at))
+            .transpose()?
+            .or(old.map(|cdr| cdr.started_at)),
+    })
 }
 
 fn uri(text: &str) -> Result<String, Problem> {

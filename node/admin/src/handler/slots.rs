@@ -3,13 +3,14 @@
 
 use axum::Json;
 use axum::extract::State;
+use holdline_api as api;
+use holdline_api::{PageView, Problem, SlotView};
 
-use crate::view::{PageView, SlotView};
-use crate::{AdminOptions, Problem};
+use crate::AdminOptions;
 
 /// List slots and their owners
 #[utoipa::path(
-    get, path = "/v1/slots", operation_id = "listSlots", tag = "cluster",
+    get, path = api::list_slots::PATH, operation_id = "listSlots", tag = "cluster",
     responses(
         (status = 200, description = "All slots, on one page", body = PageView<SlotView>),
     ),

@@ -14,13 +14,15 @@ use axum::extract::State;
 use axum::http::{Extensions, header};
 use axum::response::{IntoResponse, Response};
 use futures::stream;
+use holdline_api as api;
+use holdline_api::Problem;
+use holdline_api::kind::Unavailable;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
+use crate::AdminOptions;
 use crate::consistency::StaleRead;
-use crate::problem::kind::Unavailable;
-use crate::{AdminOptions, Problem};
 
 /// Allows one backup at a time.
 #[derive(Clone, Debug)]
@@ -43,7 +45,7 @@ struct BackupBytes(Vec<u8>);
 /// An aborted stream lacks the backup's footer and HTTP's final chunk. See
 /// docs/how-to/backup-and-restore.md.
 #[utoipa::path(
-    get, path = "/v1/snapshot", operation_id = "backUp", tag = "cluster",
+    get, path = api::back_up::PATH, operation_id = "backUp", tag = "cluster",
     responses(
         (status = 200, description = "The stream", body = BackupBytes,
             content_type = "application/octet-stream"),

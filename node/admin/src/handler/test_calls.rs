@@ -5,47 +5,16 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
+use holdline_api as api;
+use holdline_api::kind::{BadRequest, ChangeRejected, NotFound};
+use holdline_api::{Problem, TestCallBody, TestCallView};
 use holdline_model::NodeId;
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::cluster_api::TestCallOrder;
 use crate::params::{PathParams, RequestBody};
-use crate::problem::kind::{BadRequest, ChangeRejected, NotFound};
-use crate::{AdminOptions, Caller, Problem};
-
-/// Where a test call goes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct TestCallBody {
-    /// The number to call, in the form that routes match. If omitted, the node calls itself and no
-    /// trunk is used.
-    pub to: Option<String>,
-    /// The calling number.
-    pub from: Option<String>,
-    /// Use this trunk group, regardless of the routes.
-    pub group: Option<String>,
-}
-
-/// The status of a test call.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct TestCallView {
-    /// Whether the call was answered, rang or was busy, and produced a CDR; `null` while it is in
-    /// progress.
-    pub passed: Option<bool>,
-    /// A description of the outcome.
-    pub detail: String,
-    /// The call's id, once its CDR exists.
-    pub call: Option<String>,
-    /// The SIP Call-ID, which finds the call's trace.
-    pub call_id: String,
-    /// The last trunk tried.
-    pub trunk: Option<String>,
-    /// The status of the final response to the INVITE.
-    pub status: Option<u16>,
-    /// Post-dial delay: the time from the INVITE to the first response other than 100.
-    pub pdd_ms: Option<u64>,
-}
+use crate::{AdminOptions, Caller};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -60,7 +29,7 @@ pub(crate) struct TestCallPath {
 
 /// Place a test call from a node; a `traceparent` header adds `trace_id` to its log lines
 #[utoipa::path(
-    put, path = "/v1/nodes/{id}/test-calls/{name}", operation_id = "placeTestCall", tag = "node",
+    put, path = api::place_test_call::PATH, operation_id = "placeTestCall", tag = "node",
     params(TestCallPath), request_body(content = TestCallBody, example = json!({})),
     responses(
         (status = 202, description = "The call has started; GET returns the outcome", body = TestCallView),
@@ -103,7 +72,7 @@ pub(crate) async fn place(
 
 /// Show a test call's outcome; a node retains its last 256
 #[utoipa::path(
-    get, path = "/v1/nodes/{id}/test-calls/{name}", operation_id = "showTestCall", tag = "node",
+    get, path = api::show_test_call::PATH, operation_id = "showTestCall", tag = "node",
     params(TestCallPath),
     responses((status = 200, description = "The test call", body = TestCallView), BadRequest, NotFound),
 )]

@@ -3,83 +3,21 @@
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::{HeaderName, Method, StatusCode, header};
-use holdline_model::access::{AccessCommand, AccessRole, ApiToken, Sha256Hash};
+use axum::http::{HeaderName, StatusCode, header};
+use holdline_api as api;
+use holdline_api::kind::{BadRequest, ChangeRejected, NotFound, Unavailable};
+use holdline_api::{IdentityView, PageView, Problem, RenewQuery, TokenBody, TokenView, time};
+use holdline_model::access::{AccessCommand, ApiToken, Sha256Hash};
 use holdline_model::{Millis, Name, limits};
 use holdline_transport::CertificateInfo;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use utoipa::{IntoParams, ToSchema};
+use utoipa::IntoParams;
 
-use crate::auth::rights::Right;
 use crate::params::{PathParams, QueryParams, RequestBody, shortened};
-use crate::problem::kind::{BadRequest, ChangeRejected, NotFound, Unavailable};
-use crate::view::time::{self, Timestamp};
-use crate::view::{PageView, enums};
-use crate::{AdminOptions, Caller, Problem, token};
-
-/// A token's name and permissions.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct IdentityView {
-    /// The name used in the audit log. `root` is the token in a node's token file.
-    pub name: String,
-    /// The role.
-    #[schema(value_type = enums::TokenRole)]
-    pub role: AccessRole,
-    /// The tenant that the token is restricted to; `null` for all tenants.
-    pub tenant: Option<String>,
-    /// When the token expires; `null` if it does not.
-    pub expires_at: Option<Timestamp>,
-}
-
-impl IdentityView {
-    /// Returns whether this identity may call an endpoint. `path` is the template from the OpenAPI
-    /// document.
-    #[must_use]
-    pub fn may(&self, method: &Method, path: &str) -> bool {
-        Right::of(method, path).allows(self.role, self.tenant.as_deref())
-    }
-}
-
-/// An API token.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct TokenView {
-    /// The name and permissions.
-    #[serde(flatten)]
-    pub identity: IdentityView,
-    /// Whether the token has expired.
-    pub expired: bool,
-    /// When the token was created.
-    pub created_at: Timestamp,
-    /// The name of the token that created it.
-    pub created_by: String,
-    /// The SHA-256 fingerprint of the client certificate, if the token is one.
-    pub certificate: Option<String>,
-    /// The bearer token. It is returned only when it is created or rotated.
-    pub secret: Option<String>,
-}
-
-/// A token to create.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct TokenBody {
-    /// The name of the person or service that will use it.
-    #[schema(pattern = "^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$")]
-    name: String,
-    /// The role.
-    #[schema(value_type = enums::TokenRole)]
-    role: AccessRole,
-    /// Restrict the token to this tenant; defaults to the caller's restriction.
-    #[schema(min_length = 1, max_length = 64)]
-    tenant: Option<String>,
-    /// The lifetime in seconds; 0 means that it never expires.
-    #[schema(maximum = 315_360_000, default = 7_776_000)]
-    ttl_s: Option<u64>,
-    /// A client certificate in PEM format, to be presented instead of a secret.
-    certificate: Option<String>,
-}
+use crate::{AdminOptions, Caller, token};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -89,25 +27,13 @@ pub(crate) struct TokenPath {
     name: String,
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct RenewQuery {
-    /// The new lifetime from now, in seconds; 0 means that it never expires
-    #[param(maximum = 315_360_000, default = 7_776_000)]
-    ttl_s: Option<u64>,
-    /// Issue a new secret; the old one stops working immediately
-    #[serde(default)]
-    rotate: bool,
-}
-
 /// A response with `Cache-Control: no-store`, because it may contain a secret (RFC 6749, section
 /// 5.1).
 type Uncached = ([(HeaderName, &'static str); 1], Json<TokenView>);
 
 /// Show the caller's identity and role
 #[utoipa::path(
-    get, path = "/v1/whoami", operation_id = "whoami", tag = "access",
+    get, path = api::whoami::PATH, operation_id = "whoami", tag = "access",
     responses((status = 200, description = "The caller", body = IdentityView)),
 )]
 pub(crate) async fn whoami(caller: Caller) -> Json<IdentityView> {
@@ -116,7 +42,7 @@ pub(crate) async fn whoami(caller: Caller) -> Json<IdentityView> {
 
 /// List tokens, without their secrets
 #[utoipa::path(
-    get, path = "/v1/tokens", operation_id = "listTokens", tag = "access",
+    get, path = api::list_tokens::PATH, operation_id = "listTokens", tag = "access",
     responses((status = 200, description = "All tokens, on one page", body = PageView<TokenView>)),
 )]
 pub(crate) async fn list(
@@ -124,13 +50,13 @@ pub(crate) async fn list(
     caller: Caller,
 ) -> Result<Json<PageView<TokenView>>, Problem> {
     let tokens = visible(&options, &caller).await?.into_iter();
-    let items = tokens.map(|token| TokenView::new(token, options.api.now())).collect();
+    let items = tokens.map(|token| view(token, options.api.now())).collect();
     Ok(Json(PageView { items, next: None }))
 }
 
 /// Create a token; its secret is returned only in this response
 #[utoipa::path(
-    post, path = "/v1/tokens", operation_id = "createToken", tag = "access",
+    post, path = api::create_token::PATH, operation_id = "createToken", tag = "access",
     request_body(content = TokenBody, example = json!({"name": "ann", "role": "operator", "ttl_s": 86400})),
     responses((status = 201, description = "Made", body = TokenView), BadRequest, ChangeRejected),
 )]
@@ -177,7 +103,7 @@ pub(crate) async fn create(
 
 /// Extend a token's lifetime, even after it has expired, and optionally rotate its secret
 #[utoipa::path(
-    post, path = "/v1/tokens/{name}/renew", operation_id = "renewToken", tag = "access",
+    post, path = api::renew_token::PATH, operation_id = "renewToken", tag = "access",
     params(TokenPath, RenewQuery),
     responses((status = 200, description = "Renewed", body = TokenView), BadRequest, NotFound, ChangeRejected),
 )]
@@ -208,7 +134,7 @@ pub(crate) async fn renew(
 
 /// Revoke a token
 #[utoipa::path(
-    delete, path = "/v1/tokens/{name}", operation_id = "revokeToken", tag = "access",
+    delete, path = api::revoke_token::PATH, operation_id = "revokeToken", tag = "access",
     params(TokenPath),
     responses((status = 204, description = "The token is revoked"), NotFound, ChangeRejected),
 )]
@@ -236,7 +162,7 @@ async fn put(
     }
     let replaces = old.as_ref().map(|old| old.digest);
     options.api.change_access(AccessCommand::PutToken { token: token.clone(), replaces }).await?;
-    let view = TokenView::new(token, options.api.now());
+    let view = view(token, options.api.now());
     caller.changed("token", &old.map(Caller::from).map(IdentityView::from), &view.identity);
     caller.audit(view.certificate.iter().map(|it| format!("certificate SHA-256: {it}")));
     caller.audit(secret.iter().map(|_| "new secret issued".to_owned()));
@@ -305,16 +231,14 @@ fn fingerprint(pem: &str) -> Result<Sha256Hash, Problem> {
     })
 }
 
-impl TokenView {
-    fn new(token: ApiToken, now: Millis) -> Self {
-        Self {
-            expired: token.has_expired(now),
-            created_at: time::format(token.created_at),
-            created_by: token.created_by.to_string(),
-            certificate: token.is_certificate.then(|| hex::encode(token.digest)),
-            secret: None,
-            identity: Caller::from(token).into(),
-        }
+fn view(token: ApiToken, now: Millis) -> TokenView {
+    TokenView {
+        expired: token.has_expired(now),
+        created_at: time::format(token.created_at),
+        created_by: token.created_by.to_string(),
+        certificate: token.is_certificate.then(|| hex::encode(token.digest)),
+        secret: None,
+        identity: Caller::from(token).into(),
     }
 }
 

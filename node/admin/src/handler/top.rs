@@ -3,14 +3,15 @@
 
 use axum::Json;
 use axum::extract::State;
+use holdline_api as api;
+use holdline_api::kind::{BadRequest, NotFound};
+use holdline_api::{Problem, TopQuery, TopScope, TopView, enums};
 use holdline_guard::TopDimension;
 use serde::Deserialize;
-use utoipa::{IntoParams, ToSchema};
+use utoipa::IntoParams;
 
+use crate::AdminOptions;
 use crate::params::{self, PathParams, QueryParams};
-use crate::problem::kind::{BadRequest, NotFound};
-use crate::view::{TopView, enums};
-use crate::{AdminOptions, Problem};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -20,31 +21,9 @@ pub(crate) struct TopPath {
     dimension: String,
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct TopQuery {
-    /// Maximum number of items
-    #[param(minimum = 1, maximum = 100, default = 20)]
-    limit: Option<usize>,
-    /// Count across all reachable nodes, or only on the responding node
-    #[serde(default)]
-    #[param(inline)]
-    scope: TopScope,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-#[schema(default = "cluster")]
-enum TopScope {
-    #[default]
-    Cluster,
-    Node,
-}
-
 /// List the busiest sources, tenants, callers or destinations
 #[utoipa::path(
-    get, path = "/v1/top/{dimension}", operation_id = "top", tag = "protection",
+    get, path = api::top::PATH, operation_id = "top", tag = "protection",
     params(TopPath, TopQuery),
     responses(
         (status = 200, description = "The items, busiest first", body = TopView), BadRequest, NotFound,

@@ -4,30 +4,15 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::IntoResponse;
+use holdline_api as api;
+use holdline_api::kind::{BadRequest, NotFound, StateUnreadable};
+use holdline_api::{Problem, TraceView, TracedCallView, TracesQuery, TracesView, time};
 use holdline_model::{CallId, CallIdentifier, Millis};
 use holdline_trace::{GatheredTraces, Ladder, TraceId, TraceRequest, TraceSearch};
-use serde::Deserialize;
-use utoipa::{IntoParams, ToSchema};
+use utoipa::ToSchema;
 
 use crate::params::{self, CallPath, PathParams, QueryParams};
-use crate::problem::kind::{BadRequest, NotFound, StateUnreadable};
-use crate::view::{TraceView, TracedCallView, TracesView, time};
-use crate::{AdminOptions, Caller, Problem};
-
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct TracesQuery {
-    /// A call's id, a complete calling or called number, or the Call-ID of either leg
-    q: Option<String>,
-    /// Only calls that failed
-    failed: Option<bool>,
-    /// Maximum number of items
-    #[param(minimum = 1, maximum = 1000, default = 100)]
-    limit: Option<usize>,
-    /// `next` from the previous page
-    cursor: Option<String>,
-}
+use crate::{AdminOptions, Caller};
 
 /// A pcapng file.
 #[derive(ToSchema)]
@@ -36,7 +21,7 @@ struct PcapBytes(Vec<u8>);
 
 /// List traced calls, including rejected ones, newest first
 #[utoipa::path(
-    get, path = "/v1/traces", operation_id = "listTraces", tag = "calls", params(TracesQuery),
+    get, path = api::list_traces::PATH, operation_id = "listTraces", tag = "calls", params(TracesQuery),
     responses((status = 200, description = "A page", body = TracesView), BadRequest),
 )]
 pub(crate) async fn list(
@@ -68,7 +53,7 @@ pub(crate) async fn list(
 
 /// Show a call's ladder: both legs from all nodes, with commits, decisions, takeovers and a verdict
 #[utoipa::path(
-    get, path = "/v1/traces/{id}", operation_id = "showTrace", tag = "calls", params(CallPath),
+    get, path = api::show_trace::PATH, operation_id = "showTrace", tag = "calls", params(CallPath),
     responses((status = 200, description = "The ladder", body = TraceView), BadRequest, NotFound),
 )]
 pub(crate) async fn show(
@@ -81,7 +66,7 @@ pub(crate) async fn show(
 
 /// Download a call's trace as pcapng, for Wireshark or sngrep
 #[utoipa::path(
-    get, path = "/v1/traces/{id}/pcap", operation_id = "downloadTrace", tag = "calls", params(CallPath),
+    get, path = api::download_trace::PATH, operation_id = "downloadTrace", tag = "calls", params(CallPath),
     responses(
         (status = 200, description = "The file", body = PcapBytes, content_type = "application/x-pcapng"),
         BadRequest, NotFound,

@@ -3,18 +3,19 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use holdline_api as api;
+use holdline_api::kind::NotFound;
+use holdline_api::{Problem, TrunkChangedView, TrunkDetailView, TrunkView};
 use holdline_config::ConfigSection;
 use holdline_model::Name;
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use super::config_change::{Tagged, tagged};
 use super::{LOG_INDEX, LoggedChange};
 use crate::cluster_api::ClusterApiError;
 use crate::params::PathParams;
-use crate::problem::kind::NotFound;
-use crate::view::{TrunkChangedView, TrunkView};
-use crate::{AdminOptions, Caller, Problem};
+use crate::{AdminOptions, Caller};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -24,21 +25,9 @@ pub(crate) struct TrunkPath {
     name: String,
 }
 
-/// A trunk's state and configuration.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct TrunkDetailView {
-    /// The state.
-    #[serde(flatten)]
-    pub trunk: TrunkView,
-    /// The keys, in the form that PUT accepts. Secrets appear as `<unchanged>`, and keep their
-    /// value if sent back that way.
-    #[schema(value_type = Object)]
-    pub config: toml::Table,
-}
-
 /// Show a trunk's state and configuration
 #[utoipa::path(
-    get, path = "/v1/trunks/{name}", operation_id = "getTrunk", tag = "trunks", params(TrunkPath),
+    get, path = api::get_trunk::PATH, operation_id = "getTrunk", tag = "trunks", params(TrunkPath),
     responses((status = 200, description = "The trunk", body = TrunkDetailView, headers(
         ("etag" = String, description = "The configuration version, for If-Match"),
     )), NotFound),
@@ -56,7 +45,7 @@ pub(crate) async fn show(
 
 /// Stop routing calls to a trunk, on all nodes and across restarts; active calls continue
 #[utoipa::path(
-    post, path = "/v1/trunks/{name}/disable", operation_id = "disableTrunk", tag = "trunks",
+    post, path = api::disable_trunk::PATH, operation_id = "disableTrunk", tag = "trunks",
     params(TrunkPath),
     responses(
         (status = 202, description = "The trunk; the change is in effect on all nodes except those in `nodes_behind`", body = TrunkChangedView, headers(
@@ -75,7 +64,7 @@ pub(crate) async fn disable(
 
 /// Resume routing calls to a disabled trunk
 #[utoipa::path(
-    delete, path = "/v1/trunks/{name}/disable", operation_id = "enableTrunk", tag = "trunks",
+    delete, path = api::enable_trunk::PATH, operation_id = "enableTrunk", tag = "trunks",
     params(TrunkPath),
     responses(
         (status = 202, description = "The trunk; the change is in effect on all nodes except those in `nodes_behind`", body = TrunkChangedView, headers(

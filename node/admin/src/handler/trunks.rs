@@ -2,13 +2,14 @@
 
 use axum::Json;
 use axum::extract::State;
+use holdline_api as api;
+use holdline_api::{PageView, Problem, TrunkView};
 
-use crate::view::{PageView, TrunkView};
-use crate::{AdminOptions, Caller, Problem};
+use crate::{AdminOptions, Caller};
 
 /// List trunks and their state
 #[utoipa::path(
-    get, path = "/v1/trunks", operation_id = "listTrunks", tag = "trunks",
+    get, path = api::list_trunks::PATH, operation_id = "listTrunks", tag = "trunks",
     responses(
         (status = 200, description = "All trunks, on one page", body = PageView<TrunkView>),
     ),

@@ -4,67 +4,27 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use hex::FromHex;
+use holdline_api as api;
+use holdline_api::kind::{AlreadyExists, BadRequest, ChangeRejected, Forbidden, NotFound};
+use holdline_api::{MIN_PASSWORD, PageView, Problem, UserBody, UserView, UsersQuery};
 use holdline_model::{Aor, Ha1, Millis, Name, UserRecord};
 use holdline_sip::digest::ha1;
-use serde::Deserialize;
-use utoipa::{IntoParams, ToSchema};
 
 use super::{LOG_INDEX, LoggedChange};
 use crate::cluster_api::{ClusterApiError, Page};
 use crate::params::{self, PathParams, QueryParams, RequestBody, UserPath};
-use crate::problem::kind::{AlreadyExists, BadRequest, ChangeRejected, Forbidden, NotFound};
-use crate::view::{PageView, UserView};
-use crate::{AdminOptions, Caller, Problem};
+use crate::{AdminOptions, Caller};
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct UsersQuery {
-    /// Maximum number of items
-    #[param(minimum = 1, maximum = 1000, default = 100)]
-    limit: Option<usize>,
-    /// `next` from the previous page
-    cursor: Option<String>,
-}
-
-impl UsersQuery {
-    /// Returns the parsed cursor and page size.
-    pub(super) fn page(&self) -> Result<(Option<Aor>, usize), Problem> {
-        let after = self.cursor.as_deref();
-        let after = after.map(|text| params::parse("cursor", text, EXAMPLE)).transpose()?;
-        Ok((after, params::limit(self.limit)?))
-    }
-}
-
-/// A user to create or replace. It needs either a password of at least 12 characters or both HA1
-/// values (RFC 7616, section 3.4.2; the realm is the domain). Neither is ever returned.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct UserBody {
-    /// The tenant of the user's calls; defaults to the token's tenant, then the domain's, then
-    /// `default`.
-    tenant: Option<String>,
-    /// The plaintext password. Only its HA1 hashes are stored.
-    #[schema(min_length = 12)]
-    password: Option<String>,
-    /// The MD5 HA1, as 32 hexadecimal digits.
-    #[schema(pattern = "^[0-9a-fA-F]{32}$")]
-    ha1_md5: Option<String>,
-    /// The SHA-256 HA1, as 64 hexadecimal digits.
-    #[schema(pattern = "^[0-9a-fA-F]{64}$")]
-    ha1_sha256: Option<String>,
-    /// The maximum number of bindings; defaults to the registrar's setting.
-    #[schema(minimum = 1, maximum = 32)]
-    max_bindings: Option<u16>,
-    /// Whether to replace an existing user.
-    #[schema(default = false)]
-    #[serde(default)]
-    replace: bool,
+/// Returns the parsed cursor and page size.
+pub(super) fn position(query: &UsersQuery) -> Result<(Option<Aor>, usize), Problem> {
+    let after = query.cursor.as_deref();
+    let after = after.map(|text| params::parse("cursor", text, EXAMPLE)).transpose()?;
+    Ok((after, params::limit(query.limit)?))
 }
 
 /// List users, ordered by address of record
 #[utoipa::path(
-    get, path = "/v1/users", operation_id = "listUsers", tag = "users", params(UsersQuery),
+    get, path = api::list_users::PATH, operation_id = "listUsers", tag = "users", params(UsersQuery),
     responses((status = 200, description = "A page", body = PageView<UserView>), BadRequest),
 )]
 pub(crate) async fn list(
@@ -79,7 +39,7 @@ pub(crate) async fn list(
 
 /// Show a user
 #[utoipa::path(
-    get, path = "/v1/users/{id}", operation_id = "showUser", tag = "users", params(UserPath),
+    get, path = api::show_user::PATH, operation_id = "showUser", tag = "users", params(UserPath),
     responses((status = 200, description = "The user", body = UserView), BadRequest, NotFound),
 )]
 pub(crate) async fn show(
@@ -93,7 +53,7 @@ pub(crate) async fn show(
 
 /// Create a user, or replace one with `"replace": true`
 #[utoipa::path(
-    put, path = "/v1/users/{id}", operation_id = "putUser", tag = "users", params(UserPath),
+    put, path = api::put_user::PATH, operation_id = "putUser", tag = "users", params(UserPath),
     request_body(content = UserBody, example = json!({"password": "correct horse", "replace": true})),
     responses(
         (status = 200, description = "Written", body = UserView, headers(
@@ -130,7 +90,7 @@ pub(crate) async fn put(
     let before = options.api.user(aor.clone()).await?.filter(|user| caller.can_see(&user.tenant));
     // A tenant may replace only its own users.
     let replace = written.replace && (before.is_some() || caller.tenant.is_none());
-    let record = written.record(aor, &caller)?;
+    let record = record(written, aor, &caller)?;
     if before.as_ref().is_none_or(|user| user.tenant != record.tenant) {
         check_tenant(&options, &caller, &record.tenant)?;
     }
@@ -145,7 +105,7 @@ pub(crate) async fn put(
 
 /// Remove a user and its bindings
 #[utoipa::path(
-    delete, path = "/v1/users/{id}", operation_id = "removeUser", tag = "users", params(UserPath),
+    delete, path = api::remove_user::PATH, operation_id = "removeUser", tag = "users", params(UserPath),
     responses(
         (status = 204, description = "The user is removed", headers(
             ("holdline-log-index" = u64, description = "The log index of the change"),
@@ -165,35 +125,33 @@ pub(crate) async fn remove(
     Ok((StatusCode::NO_CONTENT, [(LOG_INDEX, index.to_string())], ()))
 }
 
-impl UserBody {
-    fn record(self, aor: Aor, caller: &Caller) -> Result<UserRecord, Problem> {
-        let ha1 = match (&self.password, &self.ha1_md5, &self.ha1_sha256) {
-            (Some(password), None, None) if password.chars().count() < MIN_PASSWORD => {
-                let detail = format!("the password is shorter than {MIN_PASSWORD} characters");
-                return Err(BadRequest::problem(detail, "use a longer password, or generate one"));
-            }
-            (Some(password), None, None) => ha1(aor.user(), aor.domain(), password),
-            (None, Some(md5), Some(sha256)) => {
-                let (Some(md5), Some(sha256)) =
-                    (FromHex::from_hex(md5).ok(), FromHex::from_hex(sha256).ok())
-                else {
-                    let detail =
-                        "ha1_md5 or ha1_sha256 is not a hexadecimal string of the right length";
-                    return Err(BadRequest::problem(detail, "give 32 and 64 digits"));
-                };
-                Ha1 { md5, sha256 }
-            }
-            _ => {
-                let detail = "a user needs a password, or ha1_md5 and ha1_sha256";
-                return Err(BadRequest::problem(detail, "set either the password or both hashes"));
-            }
-        };
-        let tenant = caller
-            .resolve_tenant(self.tenant.map(Into::into))?
-            .unwrap_or_else(|| DEFAULT_TENANT.into());
-        let (max_bindings, changed_at) = (self.max_bindings, Millis(0));
-        Ok(UserRecord { aor, tenant, ha1, max_bindings, changed_at })
-    }
+fn record(body: UserBody, aor: Aor, caller: &Caller) -> Result<UserRecord, Problem> {
+    let ha1 = match (&body.password, &body.ha1_md5, &body.ha1_sha256) {
+        (Some(password), None, None) if password.chars().count() < MIN_PASSWORD => {
+            let detail = format!("the password is shorter than {MIN_PASSWORD} characters");
+            return Err(BadRequest::problem(detail, "use a longer password, or generate one"));
+        }
+        (Some(password), None, None) => ha1(aor.user(), aor.domain(), password),
+        (None, Some(md5), Some(sha256)) => {
+            let (Some(md5), Some(sha256)) =
+                (FromHex::from_hex(md5).ok(), FromHex::from_hex(sha256).ok())
+            else {
+                let detail =
+                    "ha1_md5 or ha1_sha256 is not a hexadecimal string of the right length";
+                return Err(BadRequest::problem(detail, "give 32 and 64 digits"));
+            };
+            Ha1 { md5, sha256 }
+        }
+        _ => {
+            let detail = "a user needs a password, or ha1_md5 and ha1_sha256";
+            return Err(BadRequest::problem(detail, "set either the password or both hashes"));
+        }
+    };
+    let tenant = caller
+        .resolve_tenant(body.tenant.map(Into::into))?
+        .unwrap_or_else(|| DEFAULT_TENANT.into());
+    let (max_bindings, changed_at) = (body.max_bindings, Millis(0));
+    Ok(UserRecord { aor, tenant, ha1, max_bindings, changed_at })
 }
 
 /// Rejects a tenant that looks like a misspelling. Naming a tenant creates it, so its users would
@@ -233,7 +191,7 @@ pub(super) async fn page(
     caller: &Caller,
     query: &UsersQuery,
 ) -> Result<Page<UserRecord, Aor>, Problem> {
-    let (mut after, limit) = query.page()?;
+    let (mut after, limit) = position(query)?;
     if caller.tenant.is_none() {
         return Ok(options.api.users(after, limit).await?);
     }
@@ -254,6 +212,3 @@ pub(super) async fn page(
 const EXAMPLE: &str = "alice@example.com";
 
 const DEFAULT_TENANT: &str = "default";
-
-/// The minimum password length. SIP passwords are a constant target of brute-force attacks.
-pub const MIN_PASSWORD: usize = 12;

@@ -6,11 +6,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use holdline_api::HealthStatus::{Green, Red, Yellow};
+use holdline_api::Reason;
 use holdline_model::alarm::{Alarm, AlarmKey, AlarmTable, Finding, Severity};
 use holdline_model::{NodeId, mutant};
 
-use super::HealthStatus::{Green, Red, Yellow};
-use super::{HealthVerdict, Reason, evaluate, reason};
+use super::{HealthVerdict, evaluate, reason};
 use crate::alarm::{AlarmKind, NodeReport, Observation};
 use crate::cluster_api::{ClusterStatus, MemberStatus};
 

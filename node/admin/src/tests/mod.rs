@@ -22,13 +22,14 @@ use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Method, Request, StatusCode};
+use holdline_api::Problem;
 use holdline_config::AdminToken;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use serde_json::Value;
 use tower::ServiceExt;
 
 use super::fake::Fake;
-use super::{AdminLimits, AdminOptions, Problem, router};
+use super::{AdminLimits, AdminOptions, router};
 
 /// A fully buffered response.
 struct TestResponse {

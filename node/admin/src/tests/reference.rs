@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
+use holdline_api::CSV_HEADER;
+use holdline_api::kind::PROBLEM_TYPES;
 use holdline_model::EndReason;
 use serde_json::Value;
 
 use super::document::{self, Documented, PARSED};
-use crate::problem::kind::PROBLEM_TYPES;
-use crate::view::CSV_HEADER;
 
 #[test]
 fn api_reference_is_current() {

@@ -1,10 +1,10 @@
 //! Roles, tenants, tokens and their audit entries.
 
+use holdline_api::{AuditRule, Right, TenantScope};
 use holdline_model::access::AccessRole::{self, Admin, Billing, Operator, Viewer};
 use serde_json::json;
 
 use super::*;
-use crate::auth::rights::{AuditRule, RIGHTS, Right, TenantScope};
 use crate::server::plaintext_security;
 
 /// Builds a request from `METHOD PATH [BODY]`.
@@ -38,13 +38,13 @@ fn unlisted_endpoints_need_an_admin_and_every_listed_endpoint_exists() {
     assert_eq!(Right::of(&Method::POST, "/v1/new"), closed);
     assert_eq!(Right::of(&Method::GET, "/v1/new"), Right { audit: AuditRule::Read, ..closed });
     let operations = document::operations();
-    for (methods, path, roles, _, audit) in RIGHTS {
-        for method in methods.split(' ') {
-            assert!(operations.iter().any(|it| it.0 == method && it.1 == *path), "{method} {path}");
-        }
-        assert!(*methods == "GET" || *audit != AuditRule::Never, "{methods} {path}");
-        assert!(!roles.contains(&Viewer) || *audit == AuditRule::Never, "{methods} {path}");
+    for holdline_api::Endpoint { method, path, right } in holdline_api::endpoints() {
+        assert!(operations.iter().any(|it| it.0 == method && it.1 == path), "{method} {path}");
+        let is_audited = right.audit != AuditRule::Never;
+        assert!(method == Method::GET || is_audited, "{method} {path}");
+        assert!(!right.roles.contains(&Viewer) || !is_audited, "{method} {path}");
     }
+    assert_eq!(operations.len(), holdline_api::endpoints().count(), "an endpoint is not declared");
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@
 //! The handlers, the plan, the timed rollback and the state machine are the real ones. The test
 //! plays the leader's loop. Set `PROPTEST_CASES` for a longer run.
 
+use holdline_api::time;
 use holdline_model::access::AccessRole::{Billing, Operator};
 use holdline_model::{CdrCommand, CdrId, Command, Millis};
 use proptest::prelude::*;
@@ -16,7 +17,6 @@ use super::*;
 use crate::ClusterApi as _;
 use crate::cluster_api::CdrApi as _;
 use crate::fake::{self, START};
-use crate::view::time;
 
 const DAY_MS: u64 = 86_400_000;
 const TRUNK: &str = "[[trunk]]\nname = 'a'\naddress = '192.0.2.7'\n";

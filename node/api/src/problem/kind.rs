@@ -12,19 +12,19 @@ use super::Problem;
 macro_rules! problem_kinds {
     ($(#[doc = $doc:literal] $kind:ident: $status:ident $slug:literal $title:literal;)+) => {
         /// The name, status and description of every problem type, for the API reference.
-        #[cfg(test)]
-        pub(crate) const PROBLEM_TYPES: &[(&str, StatusCode, &str)] =
+        pub const PROBLEM_TYPES: &[(&str, StatusCode, &str)] =
             &[$(($slug, StatusCode::$status, $doc)),+];
     $(
         #[doc = $doc]
-        pub(crate) struct $kind;
+        #[derive(Debug)]
+        pub struct $kind;
 
         impl $kind {
             /// The last part of `type`.
-            pub(crate) const SLUG: &str = $slug;
+            pub const SLUG: &str = $slug;
 
             /// Returns a problem of this type.
-            pub(crate) fn problem(
+            pub fn problem(
                 detail: impl Into<String>,
                 next_step: impl Into<String>,
             ) -> Problem {
@@ -32,7 +32,7 @@ macro_rules! problem_kinds {
             }
         }
 
-        /// Keyed by status and slug, until [`crate::document`] merges the types of each status.
+        /// Keyed by status and slug, until the OpenAPI document merges the types of each status.
         impl IntoResponses for $kind {
             fn responses() -> BTreeMap<String, RefOr<Response>> {
                 let key = format!("{} {}", StatusCode::$status.as_str(), $slug);

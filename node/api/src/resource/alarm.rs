@@ -1,12 +1,24 @@
 //! Alarms and silences.
 
-use holdline_model::Millis;
 use holdline_model::alarm::{Alarm, Finding, Silence};
+use holdline_model::{Millis, NodeId};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use super::enums;
-use super::time::{self, Timestamp};
+use crate::endpoint::declare;
+use crate::enums;
+use crate::page::PageView;
+use crate::time::{self, Timestamp};
+
+declare! {
+    list_alarms() -> AlarmsView: GET "/v1/alarms", VIEWER, AllTenants, Never;
+    list_ended_alarms() ?AlarmHistoryQuery -> PageView<AlarmView>:
+        GET "/v1/alarms/history", VIEWER, AllTenants, Never;
+    acknowledge_alarm(id: u64) ?AcknowledgeQuery -> ():
+        POST "/v1/alarms/{id}/ack", OPERATOR, AllTenants, Change;
+    add_silence() ?SilenceQuery -> SilenceView: POST "/v1/silences", OPERATOR, AllTenants, Change;
+    remove_silence(id: u64) -> (): DELETE "/v1/silences/{id}", OPERATOR, AllTenants, Change;
+}
 
 /// The active alarms, with silences and receivers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -138,4 +150,44 @@ impl SilenceView {
             comment: silence.note.comment.clone(),
         }
     }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct AlarmHistoryQuery {
+    /// Maximum number of items
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    pub limit: Option<usize>,
+    /// `next` from the previous page
+    pub cursor: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct AcknowledgeQuery {
+    /// A note for other operators: one line of up to 500 bytes
+    pub comment: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct SilenceQuery {
+    /// Only alarms of this kind
+    pub kind: Option<String>,
+    /// Only alarms with this subject; without `kind` and `subject`, all alarms are silenced
+    pub subject: Option<String>,
+    /// Duration of the silence, in seconds
+    #[param(minimum = 1, maximum = 31_622_400, default = 3600)]
+    pub duration_s: Option<u64>,
+    /// A note for other operators: one line of up to 500 bytes
+    pub comment: Option<String>,
+}
+
+/// Returns the subject of alarms and health reasons about a node, or about the whole cluster.
+#[must_use]
+pub fn alarm_subject(node: Option<NodeId>) -> String {
+    node.map_or_else(|| "cluster".to_owned(), |node| format!("node-{node}"))
 }

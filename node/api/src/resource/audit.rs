@@ -5,10 +5,19 @@ use hex::FromHex;
 use holdline_model::NodeId;
 use holdline_model::access::{AuditEntry, AuditEvent, AuditKind, AuditLog};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use super::enums;
-use super::time::{self, Timestamp};
+use crate::endpoint::declare;
+use crate::enums;
+use crate::page::PageView;
+use crate::time::{self, Timestamp};
+
+declare! {
+    list_audit() ?AuditQuery -> PageView<AuditEntryView>: GET "/v1/audit", ADMIN, OwnTenant, Read;
+    get_audit_retention() -> AuditLogView: GET "/v1/audit/retention", ADMIN, AllTenants, Never;
+    set_audit_retention() ?AuditRetentionQuery -> AuditLogView:
+        PUT "/v1/audit/retention", ADMIN, AllTenants, Change;
+}
 
 /// An entry of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -135,4 +144,45 @@ impl From<AuditLog> for AuditLogView {
         let (retention_s, max_mib) = (log.retention.keep_ms / 1_000, log.retention.max_bytes >> 20);
         Self { retention_s, max_mib, last_seq: log.last, chains: chains.collect() }
     }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct AuditQuery {
+    /// Only entries of this kind
+    #[param(value_type = Option<enums::AuditEntryKind>, inline)]
+    pub kind: Option<AuditKind>,
+    /// Only entries of the token with this name
+    pub actor: Option<String>,
+    /// Only this far back from now, such as 1h or 7d; cannot be combined with `from` or `to`
+    pub since: Option<String>,
+    /// Only entries at or after this time: RFC 3339, a date, or Unix milliseconds
+    pub from: Option<String>,
+    /// Only entries before this time
+    pub to: Option<String>,
+    /// Return the newest entries first
+    #[serde(default)]
+    pub reverse: bool,
+    /// Maximum number of items
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    pub limit: Option<usize>,
+    /// `next` from the previous page, or the `seq` of the last entry received
+    pub cursor: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct AuditRetentionQuery {
+    /// How long entries are retained, in seconds; unchanged if omitted
+    #[param(minimum = 86_400, maximum = 3153600000u64)]
+    pub retention_s: Option<u64>,
+    /// Maximum size per kind of entry, in MiB; unchanged if omitted
+    #[param(minimum = 1, maximum = 1024)]
+    pub max_mib: Option<u64>,
+    /// Confirm a shorter retention or a smaller size, which deletes entries permanently
+    #[param(default = false)]
+    #[serde(default)]
+    pub yes: bool,
 }

@@ -3,14 +3,22 @@
 use std::net::SocketAddr;
 
 use holdline_model::{
-    CallRecord, CancelCause, Cause, Cdr, CdrId, Dialog, Epoch, HangupBy, Millis, Phase, SlotRecord,
-    limits,
+    CallRecord, Cause, Cdr, CdrId, Dialog, Epoch, HangupBy, Millis, Phase, SlotRecord, limits,
 };
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use super::time::{self, Timestamp};
-use super::{OwnerView, enums};
+use super::OwnerView;
+use crate::endpoint::declare;
+use crate::enums::{self, cancel_reason, phase};
+use crate::page::PageView;
+use crate::time::{self, Timestamp};
+
+declare! {
+    show_call(id: &str) -> CallDetailView: GET "/v1/calls/{id}", OPERATOR, OwnTenant, Read;
+    hang_up_call(id: &str) -> (): DELETE "/v1/calls/{id}", OPERATOR, OwnTenant, Change;
+    list_calls() ?CallsQuery -> PageView<CallView>: GET "/v1/calls", OPERATOR, OwnTenant, Read;
+}
 
 /// The summary of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -311,21 +319,36 @@ fn owners(record: &CallRecord, slot: Option<&SlotRecord>) -> Vec<OwnerView> {
     owners.map(OwnerView::from).collect()
 }
 
-/// Returns the API's name for a phase.
-pub(super) const fn phase(phase: Phase) -> &'static str {
-    match phase {
-        Phase::Inviting => "inviting",
-        Phase::Answered => "answered",
-        Phase::Confirmed => "confirmed",
-        Phase::Finished => "finished",
-    }
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct CallsQuery {
+    /// Only calls in this state; `active` is all except `finished`, which are listed for 32 s
+    #[serde(default)]
+    #[param(inline)]
+    pub state: CallState,
+    /// Only calls from or to this trunk
+    pub trunk: Option<String>,
+    /// Only this tenant's calls
+    pub tenant: Option<String>,
+    /// Only calls from or to this number; a trailing * matches a prefix
+    pub number: Option<String>,
+    /// Maximum number of items
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    pub limit: Option<usize>,
+    /// `next` from the previous page
+    pub cursor: Option<String>,
 }
 
-pub(super) const fn cancel_reason(cause: CancelCause) -> &'static str {
-    match cause {
-        CancelCause::Caller => "caller",
-        CancelCause::NoAnswer => "no_answer",
-        CancelCause::Admin => "admin",
-        CancelCause::Replaced => "replaced",
-    }
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(default = "active")]
+pub enum CallState {
+    #[default]
+    Active,
+    Inviting,
+    Answered,
+    Confirmed,
+    Finished,
+    Any,
 }

@@ -2,10 +2,17 @@
 
 use holdline_model::{Cdr, TrunkAttempt};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use super::time::{self, Timestamp};
-use super::{OwnerView, enums};
+use super::{LostCdrsView, OwnerView};
+use crate::endpoint::{Raw, declare};
+use crate::enums;
+use crate::time::{self, Timestamp};
+
+declare! {
+    export_cdrs() ?ExportQuery -> Raw: GET "/v1/cdrs/export", BILLING, OwnTenant, Read;
+    list_cdrs() ?CdrsQuery -> CdrPageView: GET "/v1/cdrs", RECORDS, OwnTenant, Read;
+}
 
 /// The response header that carries the first log index of a restored cluster when an export
 /// continues across the restore.
@@ -127,3 +134,82 @@ impl From<&Cdr> for CdrView {
         }
     }
 }
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct ExportQuery {
+    /// JSON Lines or CSV; CSV starts with a header line unless `after` is set
+    #[serde(default)]
+    #[param(inline)]
+    pub format: ExportFormat,
+    /// Only CDRs after the one with this id
+    pub after: Option<String>,
+    /// Only this far back from now, such as 1h or 7d; cannot be combined with `from` or `to`
+    pub since: Option<String>,
+    /// Only calls that ended at or after this time: RFC 3339, a date, or Unix milliseconds
+    pub from: Option<String>,
+    /// Only calls that ended before this time
+    pub to: Option<String>,
+    /// Only this tenant's calls
+    pub tenant: Option<String>,
+    /// Only calls from this number; a trailing * matches a prefix
+    pub caller: Option<String>,
+    /// Only calls to this number; a trailing * matches a prefix
+    pub callee: Option<String>,
+    /// Maximum number of CDRs; unlimited if omitted
+    pub limit: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(default = "jsonl")]
+pub enum ExportFormat {
+    #[default]
+    Jsonl,
+    Csv,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct CdrsQuery {
+    /// Only this far back from now, such as 1h or 7d; cannot be combined with `from` or `to`
+    pub since: Option<String>,
+    /// Only calls that ended at or after this time: RFC 3339, a date, or Unix milliseconds
+    pub from: Option<String>,
+    /// Only calls that ended before this time
+    pub to: Option<String>,
+    /// Only this tenant's calls
+    pub tenant: Option<String>,
+    /// Only calls from this number; a trailing * matches a prefix
+    pub caller: Option<String>,
+    /// Only calls to this number; a trailing * matches a prefix
+    pub callee: Option<String>,
+    /// Only the call with this Call-ID on either leg
+    pub call_id: Option<String>,
+    /// Return the newest CDRs first
+    #[serde(default)]
+    pub reverse: bool,
+    /// Only calls from or to this number; requires `reverse`, and excludes `caller` and `callee`
+    pub number: Option<String>,
+    /// Maximum number of items
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    pub limit: Option<usize>,
+    /// `next` from the previous page
+    pub cursor: Option<String>,
+}
+
+/// One page of CDRs.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct CdrPageView {
+    /// The CDRs. A page may be shorter than requested, or empty, although `next` is set.
+    pub items: Vec<CdrView>,
+    /// The next page's cursor; `null` at the end of the list.
+    pub next: Option<String>,
+    /// The lost ranges that this page skips. They may have contained matching CDRs.
+    pub lost: Vec<LostCdrsView>,
+}
+
+/// The response header that names the lost ranges in a list or export, as `FROM-TO, FROM-TO`.
+pub const LOST_HEADER: &str = "holdline-lost";

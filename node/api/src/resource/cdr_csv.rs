@@ -53,20 +53,6 @@ fn column(value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fake;
-
-    #[test]
-    fn a_cdr_is_one_line_with_the_columns_of_the_header() {
-        let view = CdrView::from(&fake::cdr(1));
-        assert_eq!(
-            view.csv(),
-            "4701.0,0001000000000000abc1,default,office,carrier-a,sip:alice@office.example,\
-             sip:49691@127.0.0.11,call-1@office,hl…c,2026-11-23T00:01:00.000Z,\
-             2026-11-23T00:01:00.002Z,,\
-             2026-11-23T00:02:00.000Z,0,BUSY,486,Busy Here,callee,2>3>2,2"
-        );
-        assert_eq!(view.csv().split(',').count(), CSV_HEADER.split(',').count());
-    }
 
     #[test]
     fn quotes_line_breaks_and_formulas_are_escaped() {

@@ -1,14 +1,27 @@
-//! The cluster's health and its nodes.
+//! The cluster's health, nodes, key and backups.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use holdline_model::NodeId;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use super::time::{self, Timestamp};
-use crate::cluster_api::{ClusterStatus, LocalStatus, MemberStatus};
-use crate::health::{HealthStatus, HealthVerdict, Reason};
+use crate::endpoint::{Raw, declare};
+use crate::page::PageView;
+use crate::time::Timestamp;
+
+declare! {
+    cluster_health() -> ClusterHealthView: GET "/v1/cluster/health", VIEWER, AllTenants, Never;
+    init_cluster() ?InitQuery -> ClusterInitView:
+        POST "/v1/cluster/init", ADMIN, AllTenants, Urgent;
+    list_nodes() -> PageView<NodeView>: GET "/v1/nodes", VIEWER, AllTenants, Never;
+    drain_node(id: u64) -> NodeView: POST "/v1/nodes/{id}/drain", OPERATOR, AllTenants, Change;
+    undrain_node(id: u64) -> NodeView: DELETE "/v1/nodes/{id}/drain", OPERATOR, AllTenants, Change;
+    show_key() -> KeyView: GET "/v1/key", VIEWER, AllTenants, Never;
+    rotate_key() -> KeyView: POST "/v1/key/rotate", ADMIN, AllTenants, Change;
+    back_up() -> Raw: GET "/v1/snapshot", ADMIN, AllTenants, Read;
+}
 
 /// The cluster's health. It is the leader's verdict, or red if the responding node cannot get it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -98,74 +111,93 @@ pub struct NodeView {
 }
 
 impl ClusterHealthView {
-    /// Combines the verdict with the responding node's details.
-    #[must_use]
-    pub fn new(verdict: HealthVerdict, cluster: &ClusterStatus, local: &LocalStatus) -> Self {
-        let checks = crate::readiness::checks(local).into_iter();
-        let mut members = NodeView::all(cluster);
-        for member in &mut members {
-            member.alive = !verdict.down.contains(&holdline_model::NodeId(member.id));
-        }
-        Self {
-            status: verdict.status,
-            reasons: verdict.reasons,
-            failed_checks: checks
-                .filter_map(|it| Some((it.name.to_owned(), it.failure?)))
-                .collect(),
-            cluster: cluster.cluster.to_string(),
-            cluster_id: cluster.cluster_id.map(|id| id.to_string()),
-            served_by: cluster.served_by.0,
-            leader: cluster.leader.map(|node| node.0),
-            term: cluster.term,
-            format: cluster.format.0,
-            quorum: verdict.quorum,
-            voters_alive: verdict.voters_alive,
-            failure_tolerance: verdict.failure_tolerance,
-            cdr_copies: crate::cdr_copies::fewest(cluster),
-            committed_index: cluster.committed_index,
-            applied_index: cluster.applied_index,
-            slots: cluster.slots,
-            calls: cluster.members.iter().map(|member| member.calls).sum(),
-            members,
-        }
-    }
-
     /// Returns whether this is the verdict of a leader with a quorum.
     #[must_use]
     pub fn has_quorum(&self) -> bool {
-        self.leader.is_some()
-            && self.reasons.iter().all(|it| it.code != crate::alarm::AlarmKind::NoQuorum.as_str())
+        self.leader.is_some() && self.reasons.iter().all(|it| it.code != "no_quorum")
     }
 }
 
-impl NodeView {
-    /// Returns all members, ordered by id.
-    #[must_use]
-    pub fn all(cluster: &ClusterStatus) -> Vec<Self> {
-        cluster.members.iter().map(|member| Self::new(member, cluster)).collect()
-    }
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct InitQuery {
+    /// Proceed although a minority of the members is unreachable
+    #[serde(default)]
+    pub force: bool,
+}
 
-    fn new(member: &MemberStatus, cluster: &ClusterStatus) -> Self {
-        let record = member.record.as_ref();
-        Self {
-            id: member.node.0,
-            pop: member.pop.to_string(),
-            alive: member.alive,
-            impairment: member.impairment.map(|why| why.to_string()),
-            leader: cluster.leader == Some(member.node),
-            voter: member.voter,
-            draining: record.is_some_and(|record| record.draining),
-            version: record.map(|record| record.version.clone()),
-            max_format: member.reads.map(|format| format.0),
-            started_at: record.map(|record| time::format(record.up_at)),
-            lag: member.log_lag,
-            has_all_cdrs: crate::cdr_copies::has_all(cluster, member.node),
-            slots_owned: member.slots_owned,
-            slots_preferred: member.slots_preferred,
-            calls: member.calls,
-            sip: record.map(|record| record.sip.clone()).unwrap_or_default(),
-            rpc: record.map(|record| record.rpc),
-            admin: record.map(|record| record.admin),
+/// The result of initializing a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ClusterInitView {
+    /// The cluster's ID.
+    pub cluster_id: String,
+    /// `false` if the cluster was initialized before, and nothing was changed.
+    pub created: bool,
+    /// The members that did not respond. They join when they start.
+    pub unreachable: Vec<u64>,
+}
+
+/// The cluster keys on the responding node, by key id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct KeyView {
+    /// The key that the node authenticates with.
+    pub active: String,
+    /// The keys that the node accepts; more than one during a rotation.
+    pub accepted: Vec<String>,
+    /// Members that a rotation is waiting for.
+    pub pending_nodes: Vec<u64>,
+}
+
+/// The cluster's overall health.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum HealthStatus {
+    /// Every node is ready, no alarm is active, and the failure tolerance is at least 1.
+    Green,
+    /// Calls are served, but the cluster needs attention.
+    Yellow,
+    /// Calls or records are affected: there is no quorum, or a critical condition holds.
+    Red,
+}
+
+impl HealthStatus {
+    /// Returns the name that the API uses.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Green => "green",
+            Self::Yellow => "yellow",
+            Self::Red => "red",
         }
+    }
+}
+
+/// One reason why the cluster is not green.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Reason {
+    /// The severity.
+    pub status: HealthStatus,
+    /// A stable, machine-readable code.
+    pub code: String,
+    /// The affected node; `null` for the whole cluster.
+    pub node: Option<u64>,
+    /// The affected object, as in an alarm: `cluster`, `node-2`, or a trunk's name.
+    pub subject: String,
+    /// The ID of the active alarm for this problem, if one has been raised.
+    pub alarm: Option<u64>,
+    /// Whether the problem is gone, and is listed only until its alarm clears.
+    pub resolved: bool,
+    /// What is wrong.
+    pub detail: String,
+    /// How to fix it.
+    pub next_step: String,
+}
+
+impl Reason {
+    /// Attributes the reason to a node.
+    #[must_use]
+    pub fn about(self, node: NodeId) -> Self {
+        Self { node: Some(node.0), subject: super::alarm_subject(Some(node)), ..self }
     }
 }

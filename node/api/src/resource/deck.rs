@@ -5,10 +5,23 @@ use std::collections::BTreeMap;
 use holdline_deck::{DialPrefix, ImportReport, Jurisdiction, RateStatus, RateTable, Tariff};
 use holdline_model::Millis;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use super::time::{self, Timestamp};
-use crate::cluster_api::ActiveDeck;
+use super::{ConfigChangedView, ConfigQuery};
+use crate::endpoint::declare;
+use crate::page::PageView;
+use crate::time::{self, Timestamp};
+
+declare! {
+    list_decks() -> PageView<DeckView>: GET "/v1/decks", ANY, AllTenants, Never;
+    get_deck(name: &str) -> DeckView: GET "/v1/decks/{name}", ANY, AllTenants, Never;
+    remove_deck(name: &str) ?ConfigQuery -> ConfigChangedView:
+        DELETE "/v1/decks/{name}", OPERATOR, AllTenants, Change;
+    look_up_rates() ?RateQuery -> PageView<DeckRateView>:
+        GET "/v1/rates", RECORDS, AllTenants, Never;
+    put_deck(name: &str) ?DeckQuery -> DeckChangedView:
+        PUT "/v1/decks/{name}", OPERATOR, AllTenants, Change;
+}
 
 /// A rate deck.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -108,21 +121,6 @@ pub struct RatedCall {
     pub seconds: u32,
 }
 
-impl From<ActiveDeck> for DeckView {
-    fn from(ActiveDeck { config, table }: ActiveDeck) -> Self {
-        Self {
-            name: config.name.to_string(),
-            trunks: config.trunks.iter().map(ToString::to_string).collect(),
-            rates: config.rates.map(|id| id.to_string()),
-            prefixes: table.prefixes(),
-            memory_bytes: table.memory_bytes(),
-            currency: table.currency().map(ToString::to_string),
-            exchange_rate: config.exchange_rate.map(|rate| rate.to_string()),
-            layout: config.layout,
-        }
-    }
-}
-
 impl From<ImportReport> for DeckFileView {
     fn from(report: ImportReport) -> Self {
         let ImportReport { layout, columns, guesses, warnings, rows, prefixes, blocked, later } =
@@ -175,4 +173,52 @@ impl DeckRateView {
             price: priced.map(|it| it.price(jurisdiction, seconds).to_string()),
         }
     }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct RateQuery {
+    /// The called number, with its country code
+    #[param(example = "4915112345678")]
+    pub callee: String,
+    /// The calling number, which determines the jurisdiction
+    pub caller: Option<String>,
+    /// The call's start time; defaults to now
+    pub at: Option<String>,
+    /// The call's duration in seconds; defaults to 60
+    pub duration_s: Option<u32>,
+    /// Only this deck
+    pub deck: Option<String>,
+}
+
+/// The result of a rate deck import.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct DeckChangedView {
+    /// How the file was interpreted.
+    pub file: DeckFileView,
+    /// The resulting configuration change.
+    #[serde(flatten)]
+    pub config: ConfigChangedView,
+}
+
+/// Import settings. They are stored with the deck and reused for its next file.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct DeckQuery {
+    /// Comma-separated trunks that the deck prices; a new deck defaults to the trunk with the same
+    /// name
+    pub trunks: Option<String>,
+    /// Factor that converts the deck's currency when trunks are compared for LCR
+    pub exchange_rate: Option<String>,
+    /// Column headings by field, as JSON: `{"rate":"Premium"}`
+    pub columns: Option<String>,
+    /// Currency of the prices, such as EUR
+    pub currency: Option<String>,
+    /// Date order: `day_first` or `month_first`
+    pub dates: Option<String>,
+    /// UTC offset for times without a zone, such as -05:00
+    pub utc_offset: Option<String>,
+    /// Country code to prepend to every prefix
+    pub country_code: Option<u16>,
 }

@@ -3,10 +3,20 @@
 use holdline_limit::{ClassView, ConcurrentView, PerKeyView};
 use holdline_model::limit::LimitConfig;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use serde_json::Value;
+use utoipa::{IntoParams, ToSchema};
 
-use super::time::{self, Timestamp};
-use crate::cluster_api::LimitStatus;
+use super::{ConfigChangedView, ConfigQuery};
+use crate::endpoint::declare;
+use crate::time::Timestamp;
+
+declare! {
+    // Per-key limits reveal phone numbers and addresses.
+    get_limits() -> LimitsView: GET "/v1/limits", OPERATOR, AllTenants, Read;
+    set_limits() ?ConfigQuery +Value -> ConfigChangedView:
+        PUT "/v1/limits", OPERATOR, AllTenants, Change;
+    reset_limits() ?ResetQuery -> LimitsView: POST "/v1/limits/reset", OPERATOR, AllTenants, Change;
+}
 
 /// All limits and their current usage.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -103,20 +113,6 @@ pub struct LimitCountView {
     pub calls: u32,
 }
 
-impl From<&LimitStatus> for LimitsView {
-    fn from(status: &LimitStatus) -> Self {
-        let settings = &status.settings;
-        Self {
-            set_at: (settings.version > 0).then(|| time::format(settings.set_at)),
-            classes: status.view.classes.iter().map(Into::into).collect(),
-            per_key: status.view.per_key.iter().map(Into::into).collect(),
-            concurrent: status.view.concurrent.iter().map(Into::into).collect(),
-            active_calls: status.view.active_calls,
-            config: settings.config.clone(),
-        }
-    }
-}
-
 impl From<&ClassView> for LimitClassView {
     fn from(class: &ClassView) -> Self {
         Self {
@@ -164,4 +160,12 @@ impl From<&ConcurrentView> for LimitConcurrentView {
             fullest: limit.fullest.iter().map(count).collect(),
         }
     }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct ResetQuery {
+    /// A class (with its descendants) or a per-key limit; all limits if omitted
+    pub class: Option<String>,
 }

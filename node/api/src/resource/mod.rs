@@ -1,52 +1,106 @@
-//! The JSON types of the API. The CLI and the console deserialize the same types.
-//!
-//! Times are RFC 3339 in UTC with milliseconds, a duration has its unit in its name, and absent
-//! values are `null`.
+//! The endpoints, each next to its query, body and response types.
 
 mod alarm;
 mod audit;
 mod call;
 mod cdr;
 mod cdr_csv;
-mod certificate;
 mod cluster;
+mod config;
 mod deck;
-pub(crate) mod enums;
+mod diagnostics;
 mod limits;
-mod page;
+mod member;
+mod node;
 mod protection;
-mod rerouted;
+mod retention;
+mod route;
 mod slot;
 mod stats;
-pub mod time;
+mod token;
 mod trace;
 mod trunk;
 mod user;
 
-pub use super::handler::*;
-pub use alarm::{AcknowledgementView, AlarmReceiverView, AlarmView, AlarmsView, SilenceView};
-pub use audit::{AuditChainView, AuditEntryView, AuditLogView};
-pub use call::{CallDetailView, CallEndView, CallView, DialogView, LegView, TargetView, number_of};
-pub use cdr::{AttemptView, CdrView, RESTORED_HEADER};
-pub use cdr_csv::CSV_HEADER;
-pub use certificate::CertificateView;
-pub use cluster::{ClusterHealthView, NodeView};
-pub use deck::{DeckFileView, DeckRateView, DeckView, RatedCall};
-pub use limits::{
-    LimitClassView, LimitConcurrentView, LimitCountView, LimitPerKeyView, LimitValueView,
-    LimitsView,
-};
-pub use page::PageView;
-pub use protection::{BanView, OverloadView, ProtectionView, TokenLeaseView, TopItemView, TopView};
-pub use rerouted::{CallMoveView, ReroutedView};
-pub use slot::{OwnerView, SlotView};
-pub use stats::{
-    AnomalyView, CallStatsView, StatsComparisonView, StatsPointView, StatsRowView,
-    StatsSubjectView, StatsView, StatusCountView,
-};
-pub use trace::{
-    Blame, Participant, ParticipantRole, RowKind, TraceRowView, TraceVerdict, TraceView,
-    TracedCallView, TracesView,
-};
-pub use trunk::{TrunkChangedView, TrunkServerView, TrunkView};
-pub use user::{BindingView, RegistrationView, UserView};
+pub use alarm::*;
+pub use audit::*;
+pub use call::*;
+pub use cdr::*;
+pub use cdr_csv::*;
+pub use cluster::*;
+pub use config::*;
+pub use deck::*;
+pub use diagnostics::*;
+pub use limits::*;
+pub use member::*;
+pub use node::*;
+pub use protection::*;
+pub use retention::*;
+pub use route::*;
+pub use slot::*;
+pub use stats::*;
+pub use token::*;
+pub use trace::*;
+pub use trunk::*;
+pub use user::*;
+
+use axum::http::Method;
+
+use crate::endpoint::Endpoint;
+use crate::rights::AuditRule::{Change, Read};
+use crate::rights::{ADMIN, Right, TenantScope};
+
+/// Returns all endpoints.
+pub fn endpoints() -> impl Iterator<Item = Endpoint> {
+    const DECLARED: &[&[Endpoint]] = &[
+        alarm::ENDPOINTS,
+        audit::ENDPOINTS,
+        call::ENDPOINTS,
+        cdr::ENDPOINTS,
+        cluster::ENDPOINTS,
+        config::ENDPOINTS,
+        deck::ENDPOINTS,
+        diagnostics::ENDPOINTS,
+        limits::ENDPOINTS,
+        member::ENDPOINTS,
+        node::ENDPOINTS,
+        protection::ENDPOINTS,
+        retention::ENDPOINTS,
+        route::ENDPOINTS,
+        slot::ENDPOINTS,
+        stats::ENDPOINTS,
+        token::ENDPOINTS,
+        trace::ENDPOINTS,
+        trunk::ENDPOINTS,
+        user::ENDPOINTS,
+    ];
+    let resources = ResourceKind::ALL.into_iter().flat_map(ResourceKind::endpoints);
+    DECLARED.iter().copied().flatten().cloned().chain(resources)
+}
+
+impl Right {
+    /// Looks up an endpoint by its path template. An endpoint that is not declared requires an admin
+    /// for all tenants, and is audited.
+    #[must_use]
+    pub fn of(method: &Method, path: &str) -> Self {
+        let method = if method == Method::HEAD { &Method::GET } else { method };
+        let audit = if method == Method::GET { Read } else { Change };
+        let found = endpoints().find(|it| it.method == method && it.path == path);
+        found.map_or(Self::new(ADMIN, TenantScope::AllTenants, audit), |it| it.right)
+    }
+
+    /// Returns the right to change a top-level section of the configuration by any means. It is
+    /// that of the section's own endpoint, or else that of the whole document. The latter includes
+    /// `emergency`, because emergency calls override the policy of trunks.
+    #[must_use]
+    pub fn of_section(section: &str) -> Self {
+        match section {
+            "route" => ROUTES.write,
+            "trunk_group" => GROUPS.write,
+            "barring" => BARRINGS.write,
+            "deck" => put_deck::ENDPOINT.right,
+            "limits" => set_limits::ENDPOINT.right,
+            _ => set_config::ENDPOINT.right,
+        }
+    }
+}

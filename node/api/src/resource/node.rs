@@ -1,11 +1,26 @@
-//! TLS certificates.
+//! Probes, metrics, SIP listeners and TLS certificates.
 
-use holdline_model::Millis;
+use std::net::SocketAddr;
+
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use serde_json::Value;
+use utoipa::{IntoParams, ToSchema};
 
-use super::time::{self, Timestamp};
-use crate::cluster_api::NodeCertificate;
+use crate::endpoint::{Raw, declare};
+use crate::enums;
+use crate::page::PageView;
+use crate::time::Timestamp;
+
+declare! {
+    list_certificates() -> PageView<CertificateView>:
+        GET "/v1/certificates", VIEWER, AllTenants, Never;
+    list_listeners() -> PageView<ListenerView>: GET "/v1/listeners", VIEWER, AllTenants, Never;
+    // The probes need no token.
+    livez() -> Raw: GET "/livez", ANY, OwnTenant, Never;
+    readyz() ?ReadyQuery -> Raw: GET "/readyz", ANY, OwnTenant, Never;
+    metrics() -> Raw: GET "/metrics", VIEWER, AllTenants, Never;
+    openapi() -> Value: GET "/v1/openapi.json", ANY, OwnTenant, Never;
+}
 
 /// A certificate loaded by the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -28,29 +43,34 @@ pub struct CertificateView {
     pub days_left: i64,
 }
 
-impl CertificateView {
-    /// Returns the view of a certificate at time `now`.
-    #[must_use]
-    pub fn new(certificate: &NodeCertificate, now: Millis) -> Self {
-        let NodeCertificate { path, trunk, contents } = certificate;
-        let not_after = Millis::from(contents.not_after);
-        Self {
-            file: path.display().to_string(),
-            trunk: trunk.clone(),
-            subject: contents.subject.clone(),
-            issuer: contents.issuer.clone(),
-            names: contents.names.clone(),
-            sip_domains: contents.sip_domains.clone(),
-            not_after: time::format(not_after),
-            days_left: days_left(certificate, now),
-        }
-    }
+/// A SIP listener.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ListenerView {
+    /// The bound address.
+    #[schema(value_type = String)]
+    pub address: SocketAddr,
+    /// The address advertised to peers, if it differs.
+    #[schema(value_type = Option<String>)]
+    pub advertised: Option<SocketAddr>,
+    /// `udp`, `tcp`, `tls`, `ws` or `wss`.
+    #[schema(value_type = enums::SipTransport)]
+    pub transport: String,
+    /// The node that normally holds the address.
+    pub preferred_owner: u64,
+    /// The node that currently holds the address; `null` if none does.
+    pub owner: Option<u64>,
+    /// Whether the listener is open on the responding node.
+    pub open_here: bool,
+    /// Open connections on the responding node; `null` for UDP, or if the listener is not open
+    /// there.
+    pub connections: Option<usize>,
 }
 
-/// Returns the days until a certificate expires, rounded down.
-fn days_left(certificate: &NodeCertificate, now: Millis) -> i64 {
-    let end = i64::try_from(certificate.contents.not_after.as_millis()).unwrap_or(i64::MAX);
-    end.saturating_sub(i64::try_from(now.0).unwrap_or(i64::MAX)).div_euclid(DAY_MS)
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct ReadyQuery {
+    /// List each check
+    #[param(example = "")]
+    pub verbose: Option<String>,
 }
-
-const DAY_MS: i64 = 86_400_000;

@@ -1,15 +1,24 @@
 //! Bans, heavy hitters and overload.
 
-use holdline_guard::LeaseStatus;
-use holdline_guard::{Ban, BanScope, OverloadState};
-use holdline_guard::{TopDimension, TopList};
+use holdline_guard::{Ban, BanScope, LeaseStatus, TopDimension, TopList};
 use holdline_model::limit::Tokens;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use super::enums;
-use super::time::{self, Timestamp};
-use crate::cluster_api::ProtectionStatus;
+use crate::endpoint::declare;
+use crate::enums;
+use crate::page::PageView;
+use crate::time::{self, Timestamp};
+
+declare! {
+    list_bans() -> PageView<BanView>: GET "/v1/bans", OPERATOR, AllTenants, Read;
+    add_ban(cidr: &str) ?BanQuery -> BanView: POST "/v1/bans/{cidr}", OPERATOR, AllTenants, Urgent;
+    remove_ban(cidr: &str) -> (): DELETE "/v1/bans/{cidr}", OPERATOR, AllTenants, Urgent;
+    // Heavy hitters and bans reveal phone numbers and addresses.
+    top(dimension: &str) ?TopQuery -> TopView:
+        GET "/v1/top/{dimension}", OPERATOR, AllTenants, Read;
+    show_protection() -> ProtectionView: GET "/v1/protection", VIEWER, AllTenants, Never;
+}
 
 /// A ban.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -157,32 +166,6 @@ impl TopView {
     }
 }
 
-impl From<&ProtectionStatus> for ProtectionView {
-    fn from(status: &ProtectionStatus) -> Self {
-        let cps_limit = match status.overload {
-            OverloadState::Open => None,
-            OverloadState::Limited { per_second } => Some(per_second),
-        };
-        Self {
-            node: status.node.0,
-            overload: OverloadView {
-                limited: cps_limit.is_some(),
-                cps_limit,
-                queue_us: status.load.queue_ns / 1000,
-                lag_us: status.load.lag_ns / 1000,
-                commit_us: status.load.commit_ns / 1000,
-            },
-            calls_admitted: status.calls.admitted,
-            calls_rejected: status.calls.rejected,
-            emergency_calls: status.calls.emergencies,
-            sources: status.sources,
-            max_sources: status.max_sources,
-            bans: status.bans,
-            leases: status.leases.iter().map(Into::into).collect(),
-        }
-    }
-}
-
 impl From<&LeaseStatus> for TokenLeaseView {
     fn from(status: &LeaseStatus) -> Self {
         let text = |tokens: Tokens| tokens.to_string();
@@ -196,4 +179,48 @@ impl From<&LeaseStatus> for TokenLeaseView {
             valid: status.is_valid,
         }
     }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct BanQuery {
+    /// Duration of the ban, in seconds
+    #[param(minimum = 1, maximum = 31_622_400, default = 3600)]
+    pub duration_s: Option<u64>,
+    /// `new` drops everything except in-dialog messages and emergency calls; `all` drops everything
+    #[serde(default)]
+    #[param(inline)]
+    pub scope: BanExtent,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(default = "new")]
+pub enum BanExtent {
+    #[default]
+    New,
+    All,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct TopQuery {
+    /// Maximum number of items
+    #[param(minimum = 1, maximum = 100, default = 20)]
+    pub limit: Option<usize>,
+    /// Count across all reachable nodes, or only on the responding node
+    #[serde(default)]
+    #[param(inline)]
+    pub scope: TopScope,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(default = "cluster")]
+pub enum TopScope {
+    #[default]
+    Cluster,
+    Node,
 }

@@ -1,7 +1,14 @@
-//! How a planned configuration would have routed the last hour's calls.
+//! Route tests, and how a planned configuration would have routed the last hour's calls.
 
+use crate::endpoint::declare;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+declare! {
+    // Audited because it can reveal a past call.
+    test_route() +RouteTestBody -> RouteTestView:
+        POST "/v1/route-tests", OPERATOR, AllTenants, Read;
+}
 
 /// A comparison of how the active and the planned configuration route the calls that ended in the
 /// last hour.
@@ -26,4 +33,55 @@ pub struct CallMoveView {
     pub to: String,
     /// The number of calls.
     pub calls: u64,
+}
+
+/// The call to route. Either `to` or `cdr` is required.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RouteTestBody {
+    /// The called number or SIP URI.
+    pub to: Option<String>,
+    /// The calling number or SIP URI; anonymous if omitted.
+    pub from: Option<String>,
+    /// The inbound trunk; if omitted, the call comes from a user.
+    pub trunk: Option<String>,
+    /// The tenant, if neither the trunk nor a known user determines it.
+    pub tenant: Option<String>,
+    /// The PoP where the call arrives; defaults to the responding node's.
+    pub pop: Option<String>,
+    /// The time of the call (RFC 3339); defaults to now.
+    pub at: Option<String>,
+    /// Additional header fields of the INVITE, each as `Name: value`.
+    #[serde(default)]
+    pub headers: Vec<String>,
+    /// The id of a CDR or of its call. Omitted fields are taken from that CDR.
+    pub cdr: Option<String>,
+}
+
+/// The result of a route test.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct RouteTestView {
+    /// The configuration version that was used.
+    pub config_version: u64,
+    /// The routing decisions, in order.
+    pub steps: Vec<String>,
+    /// The targets in the order in which they would be tried; empty if the call would be rejected.
+    pub targets: Vec<RouteTargetView>,
+    /// The limits that would apply.
+    pub limits: Vec<String>,
+    /// The SIP status if the call would be rejected; the last step gives the reason.
+    pub status: Option<u16>,
+}
+
+/// A target of a route test.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct RouteTargetView {
+    /// The outbound trunk.
+    pub trunk: String,
+    /// The Request-URI.
+    pub uri: String,
+    /// The transport and destination address.
+    pub address: String,
+    /// The header fields that would be sent, without Via, Call-ID, CSeq and tags.
+    pub headers: Vec<String>,
 }

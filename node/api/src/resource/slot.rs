@@ -4,8 +4,14 @@ use holdline_model::{OwnerSpan, SlotRecord};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::enums;
-use super::time::{self, Timestamp};
+use crate::endpoint::declare;
+use crate::enums;
+use crate::page::PageView;
+use crate::time::{self, Timestamp};
+
+declare! {
+    list_slots() -> PageView<SlotView>: GET "/v1/slots", VIEWER, AllTenants, Never;
+}
 
 /// A slot: a group of calls that one node owns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

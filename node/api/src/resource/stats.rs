@@ -2,9 +2,17 @@
 
 use holdline_stats::{Anomaly, CallStats, Coverage, Dimension, StatsReport, StatsRow, Subject};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use super::time::{self, Timestamp};
+use crate::endpoint::declare;
+use crate::time::{self, Timestamp};
+
+declare! {
+    // Statistics contain no personal data.
+    show_stats() ?StatsParams -> StatsView: GET "/v1/stats", ANY, OwnTenant, Never;
+    compare_stats() ?CompareParams -> StatsComparisonView:
+        GET "/v1/stats/compare", ANY, OwnTenant, Never;
+}
 
 /// Statistics for the calls that started in a period.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -264,4 +272,54 @@ fn incomplete(coverage: Coverage) -> Option<String> {
                 .to_owned()
         }
     })
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct StatsParams {
+    /// Comma-separated dimensions to group by: trunk, trunk_in, tenant, destination or pop
+    pub by: Option<String>,
+    /// Length of the period, such as 30m, 36h or 90d; cannot be combined with `from`
+    #[param(default = "1h")]
+    pub since: Option<String>,
+    /// Only calls that started at or after this time: RFC 3339, a date, or Unix milliseconds
+    pub from: Option<String>,
+    /// Only calls that started before this time
+    pub to: Option<String>,
+    /// Add a time series with this interval to each row
+    #[param(inline)]
+    pub step: Option<StatsStep>,
+    /// Only attempts on this outbound trunk
+    pub trunk: Option<String>,
+    /// Only calls from this inbound trunk
+    pub trunk_in: Option<String>,
+    /// Only this tenant's calls
+    pub tenant: Option<String>,
+    /// Only destinations with this prefix; encode + as %2B
+    pub destination: Option<String>,
+    /// Only calls that arrived at this PoP
+    pub pop: Option<String>,
+    /// Maximum number of rows
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    pub limit: Option<usize>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum StatsStep {
+    Minute,
+    Hour,
+    Day,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct CompareParams {
+    /// Length of the period to examine, such as 30m, 36h or 90d
+    #[param(default = "2h")]
+    pub since: Option<String>,
+    /// Only this tenant's destinations
+    pub tenant: Option<String>,
 }

@@ -3,9 +3,16 @@
 pub use holdline_trace::{Blame, Participant, ParticipantRole, RowKind, TraceVerdict};
 use holdline_trace::{CallSummary, Ladder, LadderRow, printable};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use super::time::{self, Timestamp};
+use crate::endpoint::{Raw, declare};
+use crate::time::{self, Timestamp};
+
+declare! {
+    list_traces() ?TracesQuery -> TracesView: GET "/v1/traces", OPERATOR, OwnTenant, Read;
+    show_trace(id: &str) -> TraceView: GET "/v1/traces/{id}", OPERATOR, OwnTenant, Read;
+    download_trace(id: &str) -> Raw: GET "/v1/traces/{id}/pcap", OPERATOR, OwnTenant, Read;
+}
 
 /// A page of traced calls, newest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -122,4 +129,19 @@ impl From<Ladder> for TraceView {
         let (call, gaps) = (TracedCallView::from(&call), gaps.collect());
         Self { call, participants, rows: rows.into_iter().map(view).collect(), gaps, verdict }
     }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct TracesQuery {
+    /// A call's id, a complete calling or called number, or the Call-ID of either leg
+    pub q: Option<String>,
+    /// Only calls that failed
+    pub failed: Option<bool>,
+    /// Maximum number of items
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    pub limit: Option<usize>,
+    /// `next` from the previous page
+    pub cursor: Option<String>,
 }

@@ -2,14 +2,22 @@
 
 use std::net::SocketAddr;
 
-use holdline_routing::TrunkState;
-use holdline_sip::locate::{LocatedServer, Location};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::enums;
-use super::time::{self, Timestamp};
-use crate::cluster_api::TrunkStatus;
+use crate::endpoint::declare;
+use crate::enums;
+use crate::page::PageView;
+use crate::time::Timestamp;
+
+declare! {
+    get_trunk(name: &str) -> TrunkDetailView: GET "/v1/trunks/{name}", VIEWER, OwnTenant, Never;
+    disable_trunk(name: &str) -> TrunkChangedView:
+        POST "/v1/trunks/{name}/disable", OPERATOR, AllTenants, Change;
+    enable_trunk(name: &str) -> TrunkChangedView:
+        DELETE "/v1/trunks/{name}/disable", OPERATOR, AllTenants, Change;
+    list_trunks() -> PageView<TrunkView>: GET "/v1/trunks", VIEWER, OwnTenant, Never;
+}
 
 /// A trunk's status, as seen by the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -73,89 +81,14 @@ pub struct TrunkServerView {
     pub weight: u16,
 }
 
-fn servers(location: &Location) -> Vec<TrunkServerView> {
-    let view = |priority: usize, server: &LocatedServer| TrunkServerView {
-        server: server.name.clone(),
-        transport: server.transport.param().to_owned(),
-        addresses: server.addresses.iter().map(|ip| SocketAddr::new(*ip, server.port)).collect(),
-        priority,
-        weight: server.weight,
-    };
-    let groups = location.groups.iter().zip(1_usize..);
-    groups
-        .flat_map(|(group, priority)| group.iter().map(move |server| view(priority, server)))
-        .collect()
-}
-
-impl From<&TrunkStatus> for TrunkView {
-    fn from(status: &TrunkStatus) -> Self {
-        let health = status.health.as_ref();
-        let current = health.map(|health| &health.state);
-        let is_unresolved = matches!(status.resolves_to, Some(Err(_)));
-        let state = match (status.disabled_since, current) {
-            // The replicated flag is authoritative; the local health may not reflect it yet.
-            (Some(_), _) => TrunkState::Disabled.as_str(),
-            (None, Some(state @ TrunkState::Unusable(_))) => state.as_str(),
-            // A trunk without an address receives no calls, whatever its health.
-            (None, _) if is_unresolved => TrunkState::Down { until: None }.as_str(),
-            (None, Some(state)) => state.as_str(),
-            (None, None) => TrunkState::Up.as_str(),
-        };
-        let (down_until, unusable_cause) = match current {
-            Some(TrunkState::Down { until }) => (*until, None),
-            Some(TrunkState::Unusable(cause)) => (None, Some(cause.to_string())),
-            Some(TrunkState::Up | TrunkState::Recovering(_) | TrunkState::Disabled) | None => {
-                (None, None)
-            }
-        };
-        Self {
-            name: status.name.to_string(),
-            tenant: status.tenant.to_string(),
-            address: status.address.clone(),
-            resolves_to: match &status.resolves_to {
-                Some(Ok(location)) => servers(location),
-                Some(Err(_)) | None => Vec::new(),
-            },
-            lookup_error: status
-                .resolves_to
-                .as_ref()
-                .and_then(|found| found.as_ref().err().cloned()),
-            unusable_cause,
-            state: state.to_owned(),
-            down_until: down_until.map(time::format),
-            disabled_since: status.disabled_since.map(time::format),
-            probed: status.is_probed,
-            prober: health.and_then(|health| health.prober).map(|node| node.0),
-            reachability: health
-                .map(|health| health.reachability)
-                .unwrap_or_default()
-                .as_str()
-                .to_owned(),
-            latency_ms: health.and_then(|health| health.latency_ms),
-            calls: health.map_or(0, |health| health.calls),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use holdline_model::{Millis, Name};
-
-    use super::{TrunkStatus, TrunkView};
-
-    #[test]
-    fn unresolved_trunk_is_down_unless_it_is_disabled() {
-        let mut status = TrunkStatus {
-            name: Name::from("carrier"),
-            tenant: Name::from("default"),
-            address: "nope.invalid".to_owned(),
-            resolves_to: Some(Err("no DNS records found".to_owned())),
-            is_probed: false,
-            health: None,
-            disabled_since: None,
-        };
-        assert_eq!(TrunkView::from(&status).state, "down");
-        status.disabled_since = Some(Millis(1_000));
-        assert_eq!(TrunkView::from(&status).state, "disabled");
-    }
+/// A trunk's state and configuration.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TrunkDetailView {
+    /// The state.
+    #[serde(flatten)]
+    pub trunk: TrunkView,
+    /// The keys, in the form that PUT accepts. Secrets appear as `<unchanged>`, and keep their
+    /// value if sent back that way.
+    #[schema(value_type = Object)]
+    pub config: toml::Table,
 }

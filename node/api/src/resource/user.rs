@@ -2,10 +2,25 @@
 
 use holdline_model::{Binding, ClockReading, LocationRecord, UserRecord, UtcOffset};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use super::enums;
-use super::time::{self, Timestamp};
+use crate::endpoint::declare;
+use crate::enums;
+use crate::page::PageView;
+use crate::time::{self, Timestamp};
+
+declare! {
+    list_registrations() ?UsersQuery -> PageView<RegistrationView>:
+        GET "/v1/registrations", OPERATOR, OwnTenant, Read;
+    show_registration(id: &str) -> RegistrationView:
+        GET "/v1/registrations/{id}", OPERATOR, OwnTenant, Read;
+    remove_registration(id: &str) ?BindingQuery -> ():
+        DELETE "/v1/registrations/{id}", OPERATOR, OwnTenant, Change;
+    list_users() ?UsersQuery -> PageView<UserView>: GET "/v1/users", OPERATOR, OwnTenant, Read;
+    show_user(id: &str) -> UserView: GET "/v1/users/{id}", OPERATOR, OwnTenant, Read;
+    put_user(id: &str) +UserBody -> UserView: PUT "/v1/users/{id}", OPERATOR, OwnTenant, Change;
+    remove_user(id: &str) -> (): DELETE "/v1/users/{id}", OPERATOR, OwnTenant, Change;
+}
 
 /// A user of a local domain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -96,5 +111,60 @@ impl BindingView {
             granted_s: binding.granted_s,
             expires_at: time::format(offset.to_utc(binding.until)),
         }
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct BindingQuery {
+    /// Only the binding with this key
+    pub key: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub struct UsersQuery {
+    /// Maximum number of items
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    pub limit: Option<usize>,
+    /// `next` from the previous page
+    pub cursor: Option<String>,
+}
+
+/// A user to create or replace. It needs either a password of at least 12 characters or both HA1
+/// values (RFC 7616, section 3.4.2; the realm is the domain). Neither is ever returned.
+#[derive(Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct UserBody {
+    /// The tenant of the user's calls; defaults to the token's tenant, then the domain's, then
+    /// `default`.
+    pub tenant: Option<String>,
+    /// The plaintext password. Only its HA1 hashes are stored.
+    #[schema(min_length = 12)]
+    pub password: Option<String>,
+    /// The MD5 HA1, as 32 hexadecimal digits.
+    #[schema(pattern = "^[0-9a-fA-F]{32}$")]
+    pub ha1_md5: Option<String>,
+    /// The SHA-256 HA1, as 64 hexadecimal digits.
+    #[schema(pattern = "^[0-9a-fA-F]{64}$")]
+    pub ha1_sha256: Option<String>,
+    /// The maximum number of bindings; defaults to the registrar's setting.
+    #[schema(minimum = 1, maximum = 32)]
+    pub max_bindings: Option<u16>,
+    /// Whether to replace an existing user.
+    #[schema(default = false)]
+    #[serde(default)]
+    pub replace: bool,
+}
+
+/// The minimum password length. SIP passwords are a constant target of brute-force attacks.
+pub const MIN_PASSWORD: usize = 12;
+
+/// Omits the password and its hashes.
+impl std::fmt::Debug for UserBody {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("UserBody").field("tenant", &self.tenant).finish_non_exhaustive()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{AlarmView, AlarmsView, SilenceView};
+use holdline_api::{AlarmView, AlarmsView, SilenceView};
 
 use super::paged;
 use crate::args::alarm::{AlarmCommand, SilenceArgs};

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{BanView, PageView};
+use holdline_api::{BanView, PageView};
 
 use crate::args::{BanCommand, ClusterTarget, OutputFormat};
 use crate::client::{AdminClient, encoded};

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{CallDetailView, CallView, LegView};
+use holdline_api::{CallDetailView, CallView, LegView};
 
 use super::{call_trace, paged};
 use crate::args::{CallCommand, CallListArgs, ClusterTarget, OutputFormat};

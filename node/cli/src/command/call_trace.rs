@@ -6,9 +6,7 @@ use std::io;
 use std::slice::from_ref;
 use std::time::Duration;
 
-use holdline_admin::view::{
-    Participant, RowKind, TraceRowView, TraceView, TracedCallView, TracesView,
-};
+use holdline_api::{Participant, RowKind, TraceRowView, TraceView, TracedCallView, TracesView};
 use holdline_model::CallId;
 
 use crate::args::trace::TraceArgs;

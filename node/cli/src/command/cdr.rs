@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{CdrPageView, CdrView};
+use holdline_api::{CdrPageView, CdrView};
 
 use super::paged;
 use crate::args::{CdrCommand, CdrListArgs, ClusterTarget};

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use holdline_admin::view::{LOST_HEADER, RESTORED_HEADER};
+use holdline_api::{LOST_HEADER, RESTORED_HEADER};
 use serde::Deserialize;
 
 use crate::CliError;

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::process::ExitCode;
 
-use holdline_admin::view::{AcceptedLossView, CdrRetentionView};
+use holdline_api::{AcceptedLossView, CdrRetentionView};
 
 use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::{AdminClient, encoded};

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{CdrRetentionView, CdrSinkView, PurgedView};
+use holdline_api::{CdrRetentionView, CdrSinkView, PurgedView};
 use holdline_model::Millis;
 
 use super::config;
@@ -90,7 +90,7 @@ pub(crate) fn purge(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     let client = AdminClient::new(target)?;
-    let before = holdline_admin::view::time::format(before);
+    let before = holdline_api::time::format(before);
     let path =
         format!("/v1/cdrs/purge?before={}&force={force}&dry_run={dry_run}", encoded(&before));
     let response = send_confirmed(target, output, &path, |path| client.post(path))?;

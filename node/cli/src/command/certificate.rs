@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{CertificateView, PageView};
+use holdline_api::{CertificateView, PageView};
 
 use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::AdminClient;

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::ClusterInitView;
+use holdline_api::ClusterInitView;
 
 use super::status::health;
 use crate::CliError;

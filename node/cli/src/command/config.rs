@@ -5,7 +5,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-use holdline_admin::view::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
+use holdline_api::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
 use holdline_config::{
     CLUSTER_EXAMPLE, Config, EXAMPLE, SharedConfig, is_node_file, read_cluster_file,
     validate_cluster_text,
@@ -111,7 +111,7 @@ fn current(target: &ClusterTarget) -> Result<ConfigView, CliError> {
 
 fn versions(target: &ClusterTarget) -> Result<(ApiResponse, Vec<ConfigView>), CliError> {
     let response = AdminClient::new(target)?.get(&format!("{PATH}/versions"), &[])?;
-    let versions = response.read::<holdline_admin::view::PageView<_>>()?.items;
+    let versions = response.read::<holdline_api::PageView<_>>()?.items;
     Ok((response, versions))
 }
 

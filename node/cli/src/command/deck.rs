@@ -4,9 +4,7 @@ use std::io::Read as _;
 use std::path::Path;
 use std::process::ExitCode;
 
-use holdline_admin::view::{
-    DeckChangedView, DeckFileView, DeckRateView, DeckView, PageView, RatedCall,
-};
+use holdline_api::{DeckChangedView, DeckFileView, DeckRateView, DeckView, PageView, RatedCall};
 use holdline_deck::{DeckImport, DeckLayout, Jurisdiction, MAX_FILE_BYTES};
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::DoctorView;
+use holdline_api::DoctorView;
 
 use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::AdminClient;

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::NodeView;
+use holdline_api::NodeView;
 
 use crate::CliError;
 use crate::args::{ClusterTarget, OutputFormat};

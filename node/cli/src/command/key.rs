@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use holdline_admin::view::KeyView;
+use holdline_api::KeyView;
 use holdline_config::files;
 use holdline_config::read_secret;
 use holdline_storage::encryption::EncryptionKey;

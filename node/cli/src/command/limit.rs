@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use holdline_admin::view::LimitsView;
+use holdline_api::LimitsView;
 use holdline_config::ConfigSection;
 use holdline_model::limit::LimitConfig;
 

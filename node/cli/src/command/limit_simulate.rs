@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::Path;
 
-use holdline_admin::view::time;
+use holdline_api::time;
 use holdline_model::Name;
 use holdline_model::limit::{Dimension, LimitConfig, Match};
 

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{ListenerView, PageView};
+use holdline_api::{ListenerView, PageView};
 
 use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::AdminClient;

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{
+use holdline_api::{
     MemberChangeView, MemberView, MembersView, MembershipChangeView, ToleranceView,
 };
 

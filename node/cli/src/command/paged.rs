@@ -1,6 +1,6 @@
 //! Printing of paginated lists.
 
-use holdline_admin::view::PageView;
+use holdline_api::PageView;
 use serde::de::DeserializeOwned;
 
 use crate::CliError;

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{PopView, PopsView};
+use holdline_api::{PopView, PopsView};
 
 use crate::CliError;
 use crate::args::{ClusterTarget, OutputFormat, PopCommand};

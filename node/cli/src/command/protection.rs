@@ -3,7 +3,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{ProtectionView, TokenLeaseView};
+use holdline_api::{ProtectionView, TokenLeaseView};
 
 use crate::CliError;
 use crate::args::{ClusterTarget, OutputFormat};

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{BindingView, RegistrationView};
+use holdline_api::{BindingView, RegistrationView};
 
 use super::paged;
 use crate::args::{ClusterTarget, OutputFormat, PageArgs, RegistrationCommand};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::ExitCode;
 
-use holdline_admin::view::{PageView, ResourceView};
+use holdline_api::{PageView, ResourceView};
 use holdline_config::{ConfigSection, is_secret};
 use toml::Value;
 

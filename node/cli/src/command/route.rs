@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{RouteTestBody, RouteTestView};
+use holdline_api::{RouteTestBody, RouteTestView};
 
 use super::config::json_text;
 use super::resource;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use holdline_admin::view::{ClusterHealthView, ConfigView, TestCallBody, TestCallView};
+use holdline_api::{ClusterHealthView, ConfigView, TestCallBody, TestCallView};
 use serde_json::json;
 
 use crate::args::{ClusterTarget, OutputFormat};

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use holdline_admin::view::{CallStatsView, StatsComparisonView, StatsRowView, StatsView};
+use holdline_api::{CallStatsView, StatsComparisonView, StatsRowView, StatsView};
 
 use crate::args::{ClusterTarget, OutputFormat, PeriodArgs};
 use crate::client::{AdminClient, ApiResponse};

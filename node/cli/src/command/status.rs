@@ -5,8 +5,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::health::HealthStatus;
-use holdline_admin::view::{ClusterHealthView, NodeView};
+use holdline_api::{ClusterHealthView, HealthStatus, NodeView};
 
 use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::{AdminClient, ApiResponse};

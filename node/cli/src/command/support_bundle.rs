@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use holdline_admin::alarm::AlarmKind;
-use holdline_admin::view::ClusterHealthView;
+use holdline_api::ClusterHealthView;
 use serde_json::{Value, json};
 
 use crate::CliError;

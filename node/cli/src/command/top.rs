@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{TopItemView, TopView};
+use holdline_api::{TopItemView, TopView};
 
 use crate::args::{ClusterTarget, OutputFormat, TopArgs};
 use crate::client::{AdminClient, encoded};

@@ -2,9 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{
-    PageView, TrunkChangedView, TrunkDetailView, TrunkServerView, TrunkView,
-};
+use holdline_api::{PageView, TrunkChangedView, TrunkDetailView, TrunkServerView, TrunkView};
 
 use super::resource;
 use crate::args::{ClusterTarget, OutputFormat, TrunkCommand};

@@ -8,7 +8,7 @@ use std::io::Read;
 use std::path::Path;
 use std::process::ExitCode;
 
-use holdline_admin::view::UserView;
+use holdline_api::{MIN_PASSWORD, UserView};
 use holdline_model::Aor;
 use holdline_sip::digest::ha1;
 use serde_json::json;
@@ -215,8 +215,6 @@ fn import(
     output.line(&format!("{} users imported", users.len()))?;
     Ok(())
 }
-
-use holdline_admin::MIN_PASSWORD;
 
 /// Maximum number of bytes read from a password or import file.
 const MAX_FILE: u64 = 64 << 20;

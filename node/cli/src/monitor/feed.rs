@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use holdline_admin::view::{ClusterHealthView, PageView, StatsView, TrunkView};
+use holdline_api::{ClusterHealthView, PageView, StatsView, TrunkView};
 
 use crate::ClientError;
 use crate::args::ClusterTarget;

@@ -1,8 +1,7 @@
 //! Draws the monitor: problems first, then nodes, CPS and trunks. Colour is never the only
 //! indicator of a state.
 
-use holdline_admin::health::HealthStatus;
-use holdline_admin::view::{CallStatsView, StatsRowView};
+use holdline_api::{CallStatsView, HealthStatus, StatsRowView};
 use holdline_telemetry::escape;
 use ratatui::Frame;
 use ratatui::layout::Constraint::{Fill, Length};

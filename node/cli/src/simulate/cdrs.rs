@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::io::BufRead;
 use std::net::{IpAddr, Ipv4Addr};
 
-use holdline_admin::view::{CSV_HEADER, time};
+use holdline_api::{CSV_HEADER, time};
 use holdline_model::Name;
 use holdline_model::limit::Operation;
 use holdline_routing::Routing;

@@ -1,7 +1,7 @@
 //! Tests of the limit simulation, on virtual time.
 
 use holdline_admin::fake;
-use holdline_admin::view::{CSV_HEADER, CdrView};
+use holdline_api::{CSV_HEADER, CdrView};
 use holdline_model::limit::LimitConfig;
 
 use super::cdrs::CdrsError;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use holdline_admin::health::HealthStatus;
+use holdline_api::HealthStatus;
 
 use super::*;
 

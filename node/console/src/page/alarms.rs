@@ -1,6 +1,6 @@
 //! The alarms page: active alarms with next steps, silences, and ended alarms.
 
-use holdline_admin::view::{AlarmView, AlarmsView, PageView, SilenceView};
+use holdline_api::{AlarmView, AlarmsView, PageView, SilenceView};
 use maud::{Markup, html};
 
 use super::{PageQuery, older};

@@ -1,6 +1,6 @@
 //! The audit log page, newest first.
 
-use holdline_admin::view::{AuditEntryView, PageView};
+use holdline_api::{AuditEntryView, PageView};
 use maud::{Markup, html};
 
 use super::{PageQuery, older};

@@ -3,8 +3,7 @@
 use axum::body::{Body, Bytes};
 use axum::extract::Path;
 use axum::http::Method;
-use holdline_admin::Problem;
-use holdline_admin::view::{CallDetailView, TraceView, number_of};
+use holdline_api::{CallDetailView, Problem, TraceView, number_of};
 use maud::{Markup, html};
 
 use super::{calls, ladder};

@@ -1,6 +1,6 @@
 //! Lists of active calls, CDRs and traces of failed calls, all searchable by number.
 
-use holdline_admin::view::{CallView, CdrPageView, PageView, TracesView, number_of};
+use holdline_api::{CallView, CdrPageView, PageView, TracesView, number_of};
 use maud::{Markup, html};
 
 use super::{PageQuery, older};

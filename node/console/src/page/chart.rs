@@ -1,6 +1,6 @@
 //! A bar chart of attempts over time, in SVG.
 
-use holdline_admin::view::StatsPointView;
+use holdline_api::StatsPointView;
 use maud::{Markup, html};
 
 use crate::text::grouped;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdline_admin::view::{ClusterHealthView, NodeView, PageView, PopsView, SlotView};
+use holdline_api::{ClusterHealthView, NodeView, PageView, PopsView, SlotView};
 use maud::{Markup, html};
 
 use crate::action::ConsoleAction;

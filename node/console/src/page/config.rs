@@ -1,7 +1,7 @@
 //! The configuration page: the active version and its history.
 
-use axum::http::Method;
-use holdline_admin::view::{CdrRetentionView, ConfigView, PageView};
+use holdline_api as api;
+use holdline_api::{CdrRetentionView, ConfigView, PageView};
 use maud::{Markup, html};
 
 use crate::action::ConsoleAction;
@@ -15,7 +15,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
         user.read::<PageView<ConfigView>>("/v1/config/versions"),
     );
     let warning = retention.and_then(Result::ok).and_then(|it| it.warning());
-    let may_edit = user.identity.may(&Method::PUT, "/v1/config");
+    let may_edit = user.identity.may(&api::set_config::ENDPOINT);
     render(&config, |config| {
         html! {
             div.heading {
@@ -50,7 +50,7 @@ fn versions(user: &ConsoleUser, versions: &[ConfigView], from: u64) -> Markup {
                     @for change in it.changes.iter().take(CHANGES) { div { (change) } }
                     @if it.changes.len() > CHANGES { div.muted { "And " (it.changes.len() - CHANGES) " more." } }
                 }
-                td.num { @if it.version != from && user.identity.may(&Method::PUT, "/v1/config") {
+                td.num { @if it.version != from && user.identity.may(&api::set_config::ENDPOINT) {
                     form data-submit="plan" {
                         input type="hidden" name="version" value=(from);
                         input type="hidden" name="rollback_to" value=(it.version);

@@ -6,8 +6,8 @@
 use axum::body::Body;
 use axum::http::Method;
 use axum::response::Html;
-use holdline_admin::Problem;
-use holdline_admin::view::{ConfigChangedView, ConfigView};
+use holdline_api as api;
+use holdline_api::{ConfigChangedView, ConfigView, Problem};
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -47,7 +47,7 @@ impl ConfigDraft {
 }
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
-    if !user.identity.may(&Method::PUT, "/v1/config") {
+    if !user.identity.may(&api::set_config::ENDPOINT) {
         return notice(
             Tone::Plain,
             "editing requires the role admin for all tenants",

@@ -1,7 +1,7 @@
 //! A call's ladder diagram. Each row is text over an SVG with percentage coordinates, so it fits
 //! any width, is searchable, works with screen readers, and expands to show its message.
 
-use holdline_admin::view::{ParticipantRole, RowKind, TraceRowView, TraceView};
+use holdline_api::{ParticipantRole, RowKind, TraceRowView, TraceView};
 use maud::{Markup, html};
 
 use crate::widget::Tone;

@@ -1,7 +1,7 @@
 //! The limits page: who is currently limited, and the usage of classes, per-key limits and
 //! concurrent call limits.
 
-use holdline_admin::view::{BanView, LimitsView, PageView, ProtectionView};
+use holdline_api::{BanView, LimitsView, PageView, ProtectionView};
 use maud::{Markup, html};
 
 use crate::action::ConsoleAction;

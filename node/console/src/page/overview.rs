@@ -1,8 +1,7 @@
 //! The overview page: overall health and next steps. It reads no personal data, so it is safe for a
 //! wall display.
 
-use holdline_admin::health::HealthStatus;
-use holdline_admin::view::{ClusterHealthView, PageView, StatsView, TrunkView};
+use holdline_api::{ClusterHealthView, HealthStatus, PageView, StatsView, TrunkView};
 use maud::{Markup, html};
 
 use super::{chart, cluster, stats, trunks};

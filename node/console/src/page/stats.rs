@@ -1,6 +1,6 @@
 //! The statistics page, grouped by trunk, tenant, destination or PoP.
 
-use holdline_admin::view::{CallStatsView, StatsView};
+use holdline_api::{CallStatsView, StatsView};
 use maud::{Markup, html};
 
 use super::{PageQuery, chart};

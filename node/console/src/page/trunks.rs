@@ -1,6 +1,6 @@
 //! The trunks page: state, statistics and anomalies.
 
-use holdline_admin::view::{PageView, StatsComparisonView, StatsView, TrunkView};
+use holdline_api::{PageView, StatsComparisonView, StatsView, TrunkView};
 use maud::{Markup, html};
 
 use super::stats;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{ClusterApiError, ConfigOutcome, RouteApi};
-use holdline_admin::view::{CallMoveView, ReroutedView};
+use holdline_api::{CallMoveView, ReroutedView};
 use holdline_call::{CallEngine, CallOptions, RouteExplanation, TestedCall, USERS};
 use holdline_model::{Cdr, Cidr, ClockReading, Flow, Millis};
 use holdline_routing::{Destination, Listeners, Routing};

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use holdline_admin::view::{AuditEntryView, AuditLogView, PageView};
+use holdline_api::{AuditEntryView, AuditLogView, PageView};
 use serde_json::json;
 
 use super::syslog::{self, SyslogSender};

@@ -9,7 +9,7 @@ mod verify;
 
 use std::process::ExitCode;
 
-use holdline_admin::view::IdentityView;
+use holdline_api::IdentityView;
 
 pub(crate) use verify::ChainError;
 

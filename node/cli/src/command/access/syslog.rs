@@ -4,7 +4,7 @@ use std::io::{self, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _, UdpSocket};
 use std::time::Duration;
 
-use holdline_admin::view::AuditEntryView;
+use holdline_api::AuditEntryView;
 use holdline_model::access::AuditKind;
 use serde_json::json;
 

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use holdline_admin::view::TokenView;
+use holdline_api::TokenView;
 use serde_json::json;
 
 use super::describe;

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
-use holdline_admin::view::{AuditEntryView, AuditLogView};
+use holdline_api::{AuditEntryView, AuditLogView};
 use holdline_model::access::AuditKind;
 use serde_json::json;
 

@@ -11,7 +11,7 @@ use std::io::{self, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use holdline_admin::view::time;
+use holdline_api::time;
 use holdline_storage::backup::{BackupContents, verify_backup};
 use holdline_storage::backup::{
     BackupEncryption, BackupError, BackupFrame, BackupHeader, FrameReader, FrameWriter,

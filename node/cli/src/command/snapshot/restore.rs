@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use holdline_admin::view::time;
+use holdline_api::time;
 use holdline_config::{ClusterKey, Config, SecretCipher, read_secret};
 use holdline_model::{ClusterId, ConfigVersion, Format, GroupId};
 use holdline_raft::{Member, Restore, Restored};

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use holdline_admin::ClusterApi as _;
 use holdline_admin::cluster_api::{Checkup, ListenerStatus, TrunkStatus};
-use holdline_admin::view::{FindingView, TrunkView};
+use holdline_api::{FindingView, TrunkView};
 use holdline_config::VirtualIpConfig;
 use holdline_model::{Listener, Transport};
 use rustix::net::sockopt::{ip_mtu, ipv6_mtu};

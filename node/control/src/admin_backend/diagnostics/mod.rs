@@ -8,7 +8,7 @@ mod user_agent;
 
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{Checkup, DiagnosticsApi, DiagnosticsError, TestCallOrder};
-use holdline_admin::view::{NodeReportView, TestCallView};
+use holdline_api::{NodeReportView, TestCallView};
 use holdline_cluster::forward::Query;
 use holdline_model::NodeId;
 use holdline_telemetry::{process, recent_events};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_admin::cluster_api::{CdrApi as _, DiagnosticsError, TestCallOrder};
-use holdline_admin::view::{TestCallBody, TestCallView};
+use holdline_api::{TestCallBody, TestCallView};
 use holdline_call::{TestInvite, USERS};
 use holdline_model::{CallIdentifier, Cdr, IdentifierKind, Transport};
 use holdline_routing::Routing;

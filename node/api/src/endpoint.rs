@@ -1,0 +1,114 @@
+//! Endpoint declarations, and the requests that are built from them. No I/O.
+
+use std::fmt::{self, Display};
+use std::marker::PhantomData;
+
+use axum::body::Bytes;
+use axum::http::Method;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Serialize;
+
+use crate::rights::Right;
+
+/// Declares the endpoints of a module, each as
+/// `name(path parameters) ?Query +Body -> Response: METHOD "path", ROLES, TenantScope, AuditRule;`
+///
+/// The function `name` builds a [`Request`], and the module `name` holds `PATH` and `ENDPOINT`.
+macro_rules! declare {
+    ($($name:ident($($segment:ident: $kind:ty),*) $(?$query:ident)? $(+$body:ident)? -> $response:ty:
+       $method:ident $path:literal, $roles:ident, $scope:ident, $audit:ident;)+) => {
+        pub(super) const ENDPOINTS: &[$crate::endpoint::Endpoint] = &[$($name::ENDPOINT),+];
+    $(
+        #[doc = concat!("The declaration of `", stringify!($method), " ", $path, "`.")]
+        pub mod $name {
+            use $crate::rights::{AuditRule, Right, TenantScope, $roles};
+
+            pub const PATH: &str = $path;
+            pub const ENDPOINT: $crate::endpoint::Endpoint = $crate::endpoint::Endpoint {
+                method: axum::http::Method::$method,
+                path: PATH,
+                right: Right::new($roles, TenantScope::$scope, AuditRule::$audit),
+            };
+        }
+
+        #[doc = concat!("Builds a request for `", stringify!($method), " ", $path, "`.")]
+        pub fn $name(
+            $($segment: $kind,)* $(query: &$query,)? $(body: &$body,)?
+        ) -> $crate::endpoint::Request<$response> {
+            $crate::endpoint::Request::new($name::ENDPOINT, &[$(&$segment),*])
+                $(.query::<$query>(query))?
+                $(.json::<$body>(body))?
+        }
+    )+};
+}
+
+pub(crate) use declare;
+
+/// An endpoint of the admin API.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoint {
+    pub method: Method,
+    /// The path template, as in the OpenAPI document.
+    pub path: &'static str,
+    /// What the endpoint requires of its caller.
+    pub right: Right,
+}
+
+/// The response type of an endpoint that does not respond with JSON.
+#[derive(Clone, Copy, Debug)]
+pub enum Raw {}
+
+/// A request whose successful response is a `T`.
+#[derive(Clone)]
+#[must_use = "a request does nothing until it is sent"]
+pub struct Request<T> {
+    endpoint: Endpoint,
+    uri: String,
+    /// The media type and the content.
+    body: Option<(&'static str, Bytes)>,
+    response: PhantomData<fn() -> T>,
+}
+
+impl<T> Request<T> {
+    /// `segments` are the values of the path's parameters, in order.
+    pub(crate) fn new(endpoint: Endpoint, segments: &[&dyn Display]) -> Self {
+        debug_assert_eq!(endpoint.path.matches('{').count(), segments.len(), "{}", endpoint.path);
+        let mut values = segments.iter();
+        let parts = endpoint.path.split('/').map(|part| {
+            let value = part.starts_with('{').then(|| values.next()).flatten();
+            value.map_or_else(|| part.to_owned(), |value| encoded(&value.to_string()))
+        });
+        let uri = parts.collect::<Vec<_>>().join("/");
+        Self { endpoint, uri, body: None, response: PhantomData }
+    }
+
+    /// Appends query parameters.
+    pub fn query<Q: Serialize + ?Sized>(mut self, query: &Q) -> Self {
+        let query = serde_urlencoded::to_string(query).expect("a query is a flat list of values");
+        if !query.is_empty() {
+            self.uri.push(if self.uri.contains('?') { '&' } else { '?' });
+            self.uri.push_str(&query);
+        }
+        self
+    }
+
+    /// Sets a JSON body.
+    pub fn json<B: Serialize>(self, body: &B) -> Self {
+        let body = serde_json::to_vec(body).expect("all map keys are strings");
+        Self { body: Some(("application/json", body.into())), ..self }
+    }
+}
+
+/// Omits the body, which may contain secrets.
+impl<T> fmt::Debug for Request<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.endpoint.method, self.uri)
+    }
+}
+
+/// Percent-encodes a path segment (RFC 3986, section 2.1).
+fn encoded(text: &str) -> String {
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b':');
+    utf8_percent_encode(text, ESCAPED).to_string()
+}

@@ -1,0 +1,76 @@
+//! API errors: RFC 9457 problem details, extended with a next step.
+
+use axum::Json;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+pub mod kind;
+
+/// An error response, in the format `application/problem+json` (RFC 9457).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Problem {
+    /// A stable URI that identifies the problem type.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// A short summary of the problem type.
+    pub title: String,
+    /// The HTTP status.
+    pub status: u16,
+    /// What failed, and why.
+    pub detail: String,
+    /// How to fix it.
+    pub next_step: String,
+    /// If a configuration change needs confirmation, the version that it was planned against.
+    pub version: Option<u64>,
+}
+
+impl Problem {
+    fn new(status: StatusCode, slug: &str, title: &str, detail: String, next_step: String) -> Self {
+        let kind = format!("{KIND}{slug}");
+        let (title, status) = (title.to_owned(), status.as_u16());
+        Self { kind, title, status, detail, next_step, version: None }
+    }
+
+    /// Returns whether the request was rejected only for lack of confirmation. `detail` then lists
+    /// its destructive effects, one per line.
+    #[must_use]
+    pub fn needs_confirmation(&self) -> bool {
+        self.kind.ends_with(kind::ConfirmationRequired::SLUG)
+    }
+
+    /// Returns whether the problem means that a CDR consumer has missed records.
+    #[must_use]
+    pub fn is_of_missed_records(&self) -> bool {
+        self.kind.ends_with(kind::RecordsGone::SLUG)
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        if status.is_server_error() {
+            holdline_metrics::admin_errors_total(self.status.to_string()).increment(1);
+        }
+        let mut response = (status, Json(self)).into_response();
+        let headers = response.headers_mut();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+        match status {
+            StatusCode::SERVICE_UNAVAILABLE => {
+                headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+            }
+            StatusCode::UNAUTHORIZED => {
+                headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+            }
+            _ => {}
+        }
+        response
+    }
+}
+
+/// The prefix of every problem's `type`.
+pub const KIND: &str = "urn:holdline:problem:";
+
+/// The media type of RFC 9457.
+pub const MEDIA_TYPE: &str = "application/problem+json";
