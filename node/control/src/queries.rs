@@ -5,7 +5,7 @@ use std::io;
 use holdline_admin::alarm::NodeReport;
 use holdline_admin::cluster_api::{Checkup, DiagnosticsError, TestCallOrder};
 use holdline_admin::health::HealthVerdict;
-use holdline_admin::view::{NodeReportView, TestCallView};
+use holdline_api::{NodeReportView, TestCallView};
 use holdline_cluster::forward::Query;
 use holdline_model::{CallId, Name, NodeId};
 use holdline_trace::{NodeTraces, TraceRequest};
