@@ -37,7 +37,7 @@ impl Fault for Jump {
         let output = std::process::Command::new("date").arg("+%s").envs(env).output()?;
         let faked: u64 = String::from_utf8_lossy(&output.stdout).trim().parse().unwrap_or(0);
         let real = std::time::UNIX_EPOCH.elapsed()?.as_secs();
-        let preloaded = preloaded(world, target.node)?;
+        let preloaded = super::is_loaded(world, target.node, "libfaketime")?;
         let ahead = faked.saturating_sub(real);
         let detail = format!("libfaketime loaded: {preloaded}; the clock is {ahead} s ahead");
         Ok(Evidence::new(preloaded && ahead > 3000, detail))
@@ -51,10 +51,4 @@ impl Fault for Jump {
 fn set(world: &World, node: u64, offset: &str) -> anyhow::Result<()> {
     let clock = world.cluster.dir().join(format!("clock-{node}"));
     Ok(std::fs::write(clock, format!("{offset}\n"))?)
-}
-
-/// Returns whether libfaketime is loaded in the node's process.
-pub(super) fn preloaded(world: &mut World, node: u64) -> anyhow::Result<bool> {
-    let pid = world.cluster.node(node)?.pid().unwrap_or_default();
-    Ok(std::fs::read_to_string(format!("/proc/{pid}/maps"))?.contains("libfaketime"))
 }

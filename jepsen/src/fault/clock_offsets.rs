@@ -41,8 +41,4 @@ impl Fault for ClockOffsets {
         let detail = format!("time namespace: {own}; {}", moved.detail);
         Ok(Evidence::new(self.apart.is_some() && moved.took_effect, detail))
     }
-
-    async fn heal(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
-        Ok(())
-    }
 }

@@ -1,6 +1,8 @@
 //! Makes a node's wall and monotonic clocks run 10 % fast, which is within the lease's safety
 //! margin.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 
 use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
@@ -31,20 +33,17 @@ impl Fault for ClockRate {
         Ok(())
     }
 
+    /// The library is loaded only when the wrapper command executes the node.
+    fn takes_effect_within(&self) -> Duration {
+        Duration::from_secs(3)
+    }
+
     async fn evidence(
         &mut self,
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        // Until the wrapper command executes the node, the process does not have the library
-        // loaded.
-        let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(3);
-        while !super::clock_jump::preloaded(world, target.node)?
-            && tokio::time::Instant::now() < deadline
-        {
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
-        let preloaded = super::clock_jump::preloaded(world, target.node)?;
+        let preloaded = super::is_loaded(world, target.node, "libfaketime")?;
         let pid = world.cluster.node(target.node)?.pid().unwrap_or_default();
         let environ = std::fs::read(format!("/proc/{pid}/environ"))?;
         let rate_set = String::from_utf8_lossy(&environ).contains("FAKETIME=+0 x1.1");

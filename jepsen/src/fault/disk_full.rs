@@ -25,9 +25,7 @@ struct Full;
 #[async_trait]
 impl Fault for Full {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        let Some(disk) = world.disks.get(&target.node) else {
-            anyhow::bail!("the node has no dedicated file system")
-        };
+        let disk = world.disk(target.node)?;
         let mut file = std::fs::File::create(disk.path().join(BALLAST))?;
         let mut block = BLOCK;
         while block > 0 {
@@ -44,9 +42,7 @@ impl Fault for Full {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        let Some(disk) = world.disks.get(&target.node) else {
-            anyhow::bail!("the node has no dedicated file system")
-        };
+        let disk = world.disk(target.node)?;
         let write = std::fs::write(disk.path().join("more"), vec![1; 1 << 16]);
         let full = write.is_err_and(|error| error.kind() == std::io::ErrorKind::StorageFull);
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
@@ -56,9 +52,7 @@ impl Fault for Full {
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        let Some(disk) = world.disks.get(&target.node) else {
-            anyhow::bail!("the node has no dedicated file system")
-        };
+        let disk = world.disk(target.node)?;
         for name in [BALLAST, "more"] {
             // The second file may never have been created.
             let _gone = std::fs::remove_file(disk.path().join(name));

@@ -56,10 +56,6 @@ impl Fault for DuplicateInvite {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
-
-    async fn heal(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
-        Ok(())
-    }
 }
 
 impl DuplicateInvite {

@@ -1,6 +1,7 @@
 //! Makes `fsync` fail, slow down or hang.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use async_trait::async_trait;
 
@@ -65,28 +66,23 @@ impl Fault for Fsync {
         Ok(std::fs::write(control, self.order)?)
     }
 
+    fn takes_effect_within(&self) -> Duration {
+        Duration::from_secs(3)
+    }
+
     async fn evidence(
         &mut self,
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
         if !self.dies {
-            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        let limit = tokio::time::Instant::now() + std::time::Duration::from_secs(3);
         let count = control(world, target.node).with_extension("count");
-        loop {
-            let done = std::fs::metadata(&count).map_or(0, |meta| meta.len());
-            let dead = world.reap(target.node).await?;
-            let detail = format!("{done} fsync calls intercepted; the process exited: {dead}");
-            if done > 0 && (dead || !self.dies) {
-                return Ok(Evidence::new(true, detail));
-            }
-            if tokio::time::Instant::now() > limit {
-                return Ok(Evidence::new(false, detail));
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
+        let done = std::fs::metadata(&count).map_or(0, |meta| meta.len());
+        let dead = world.reap(target.node).await?;
+        let detail = format!("{done} fsync calls intercepted; the process exited: {dead}");
+        Ok(Evidence::new(done > 0 && (dead || !self.dies), detail))
     }
 
     fn takes_out(&self, target: FaultTarget) -> Vec<u64> {

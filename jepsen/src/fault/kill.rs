@@ -82,10 +82,6 @@ impl Fault for Kill {
         let moved = super::slots_moved(world, target.node, MOVE_LIMIT).await;
         Ok(Evidence::new(moved.took_effect, format!("the process exited; {}", moved.detail)))
     }
-
-    async fn heal(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
-        Ok(())
-    }
 }
 
 /// Time limit for a takeover.

@@ -15,7 +15,6 @@ mod empty_majority;
 mod fsync;
 mod kill;
 mod loss;
-mod mtu;
 mod partition;
 mod pause;
 mod power;
@@ -77,6 +76,11 @@ pub trait Fault: Send {
         Ok(())
     }
 
+    /// Returns for how long the runner repeats [`Fault::evidence`] while it shows no effect.
+    fn takes_effect_within(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Verifies that the fault took effect, while it is still active.
     async fn evidence(
         &mut self,
@@ -97,7 +101,9 @@ pub trait Fault: Send {
     }
 
     /// Ends the fault. Dead nodes are restarted afterwards by [`World::converge`].
-    async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()>;
+    async fn heal(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
+        Ok(())
+    }
 }
 
 /// The description and constructor of a fault.
@@ -158,7 +164,7 @@ pub fn all() -> Vec<FaultSpec> {
         quorum_loss::SPECS.as_slice(),
         partition::SPECS.as_slice(),
         &[loss::SPEC, delay::SPEC, bandwidth::SPEC],
-        mtu::SPECS.as_slice(),
+        partition::SPECS_MTU.as_slice(),
         &[delay::SPEC_LATE],
         &[clock_jump::SPEC, clock_rate::SPEC, clock_offsets::SPEC],
         clock_at_restart::SPECS.as_slice(),
@@ -215,6 +221,12 @@ impl Evidence {
 /// Returns the fake clocks of a node.
 fn clocks(world: &World, node: u64) -> anyhow::Result<&FakeClocks> {
     world.clocks.get(&node).context("this run has no fake clocks")
+}
+
+/// Returns whether a library whose path contains `name` is loaded in the node's process.
+fn is_loaded(world: &mut World, node: u64, name: &str) -> anyhow::Result<bool> {
+    let pid = world.cluster.node(node)?.pid().unwrap_or_default();
+    Ok(std::fs::read_to_string(format!("/proc/{pid}/maps"))?.contains(name))
 }
 
 /// Waits up to `limit` until another node reports that `node` owns no slots.

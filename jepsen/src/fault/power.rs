@@ -31,22 +31,16 @@ struct Power {
 #[async_trait]
 impl Fault for Power {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        let targeted: Vec<u64> = world.ids().filter(|id| self.all || *id == target.node).collect();
+        self.cut = world.ids().filter(|id| self.all || *id == target.node).collect();
         let tools =
             world.tools.clone().ok_or_else(|| anyhow::anyhow!("the C helpers were not built"))?;
         // Shut down the file systems first. Otherwise the kernel could still flush a killed
         // process's writes.
-        for id in &targeted {
-            if let Some(disk) = world.disks.get(id) {
-                disk.cut_power(&tools)?;
-                self.cut.push(*id);
-            }
+        for id in &self.cut {
+            world.disk(*id)?.cut_power(&tools)?;
         }
-        for id in targeted {
-            // The node may already have exited on an I/O error.
-            if !world.reap(id).await? {
-                world.cluster.kill(id)?;
-            }
+        for id in &self.cut {
+            world.ensure_dead(*id).await?;
         }
         Ok(())
     }
@@ -54,26 +48,19 @@ impl Fault for Power {
     async fn evidence(
         &mut self,
         world: &mut World,
-        target: FaultTarget,
+        _target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        let targeted: Vec<u64> = world.ids().filter(|id| self.all || *id == target.node).collect();
         let mut dead = Vec::new();
         for id in &self.cut {
             // A file system that was shut down fails every write with EIO.
-            let write = world.disks.get(id).map(|disk| std::fs::write(disk.path().join("x"), "x"));
-            if write.is_some_and(|result| result.is_err()) {
+            if std::fs::write(world.disk(*id)?.path().join("x"), "x").is_err() {
                 dead.push(*id);
             }
         }
-        Ok(Evidence::new(dead == targeted, format!("the disks of nodes {dead:?} reject writes")))
+        Ok(Evidence::new(dead == self.cut, format!("the disks of nodes {dead:?} reject writes")))
     }
 
     async fn heal(&mut self, world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
-        for id in &self.cut {
-            if let Some(disk) = world.disks.get(id) {
-                disk.power_on()?;
-            }
-        }
-        Ok(())
+        self.cut.iter().try_for_each(|id| Ok(world.disk(*id)?.power_on()?))
     }
 }

@@ -1,14 +1,13 @@
 //! Rolls a node's data directory back by a few seconds, as when a VM snapshot is restored. The node
 //! loses log entries that it acknowledged and that counted towards a quorum.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
-use crate::world::{World, run};
+use crate::world::World;
 
 pub(super) const SPECS: [FaultSpec; 2] = [
     spec(
@@ -35,16 +34,8 @@ struct Rollback {
 
 /// The age of the snapshot when it is restored.
 const LATER: Duration = Duration::from_secs(3);
-/// Time limit for the node to detect the rollback.
-const NOTICED_WITHIN: Duration = Duration::from_secs(15);
 /// The text that the node logs when it detects the rollback.
 const NOTICED: &str = "this node has lost acknowledged log entries";
-
-/// Returns the paths of the node's data directory and of its snapshot.
-fn dirs(world: &mut World, node: u64) -> anyhow::Result<(PathBuf, PathBuf)> {
-    let copy = world.cluster.dir().join(format!("snapshot-{node}"));
-    Ok((world.cluster.node(node)?.data_dir.clone(), copy))
-}
 
 /// Returns how often the node has logged [`NOTICED`].
 fn noticed(world: &mut World, node: u64) -> anyhow::Result<usize> {
@@ -55,25 +46,22 @@ fn noticed(world: &mut World, node: u64) -> anyhow::Result<usize> {
 #[async_trait]
 impl Fault for Rollback {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        let (data, copy) = dirs(world, target.node)?;
         self.noticed_before = noticed(world, target.node)?;
         // Pause the node so that the copy is atomic, like a hypervisor's snapshot.
         world.cluster.node(target.node)?.pause().await?;
-        let copied = run(&format!("cp -a {} {}", data.display(), copy.display()));
+        let copied = world.save_data(target.node);
         world.cluster.node(target.node)?.resume()?;
-        Ok(copied.map(drop)?)
+        copied
     }
 
     async fn proceed(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
         sleep(LATER).await;
-        world.cluster.kill(target.node)?;
-        let (data, copy) = dirs(world, target.node)?;
-        // The data directory is a mount point if any fault of the run needs a disk, so only its
-        // contents can be replaced.
-        run(&format!("find {} -mindepth 1 -delete", data.display()))?;
-        run(&format!("cp -a {}/. {}", copy.display(), data.display()))?;
-        std::fs::remove_dir_all(&copy)?;
+        world.restore_data(target.node)?;
         Ok(world.cluster.restart(target.node)?)
+    }
+
+    fn takes_effect_within(&self) -> Duration {
+        Duration::from_secs(15)
     }
 
     async fn evidence(
@@ -81,18 +69,7 @@ impl Fault for Rollback {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        let begun = Instant::now();
-        while begun.elapsed() < NOTICED_WITHIN {
-            if noticed(world, target.node)? > self.noticed_before {
-                let detail = format!("the node detected the rollback after {:?}", begun.elapsed());
-                return Ok(Evidence::new(true, detail));
-            }
-            sleep(Duration::from_millis(20)).await;
-        }
-        Ok(Evidence::new(false, "the node did not detect the rollback"))
-    }
-
-    async fn heal(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
-        Ok(())
+        let detected = noticed(world, target.node)? > self.noticed_before;
+        Ok(Evidence::new(detected, format!("the node detected the rollback: {detected}")))
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
-use crate::world::World;
+use crate::world::{NODES, World};
 
 pub(super) const SPEC: FaultSpec = FaultSpec::new(
     ("rolling-restart", "restart the nodes one at a time (SIGTERM)"),
@@ -27,14 +27,11 @@ struct Rolling {
 #[async_trait]
 impl Fault for Rolling {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        let order = world.ids().map(|id| (id + target.node - 1) % crate::world::NODES + 1);
-        for id in order.collect::<Vec<_>>() {
+        for id in world.ids_from(target.node % NODES + 1) {
             let node = world.cluster.node(id)?;
             let before = node.pid().unwrap_or_default();
             node.terminate(STOP_LIMIT).await?;
-            world.cluster.restart(id)?;
-            let back = world.converge(BACK_LIMIT).await;
-            anyhow::ensure!(back.ok, "node {id} did not recover: {}", back.missing);
+            world.recover(id, BACK_LIMIT).await?;
             self.restarted.push((id, before));
         }
         Ok(())
@@ -49,10 +46,6 @@ impl Fault for Rolling {
         for (id, before) in &self.restarted {
             new += u64::from(world.cluster.node(*id)?.pid() != Some(*before));
         }
-        Ok(Evidence::new(new == crate::world::NODES, format!("{new} nodes restarted")))
-    }
-
-    async fn heal(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
-        Ok(())
+        Ok(Evidence::new(new == NODES, format!("{new} nodes restarted")))
     }
 }

@@ -1,6 +1,8 @@
 //! Kills a node and restarts it a second later. Its virtual IP stays on its host while another node
 //! acquires it.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 
 use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
@@ -37,8 +39,12 @@ impl Fault for StaleVirtualIp {
         world.cluster.kill(target.node)?;
         self.had = Self::is_there(world, target.node)?;
         // After this pause, two hosts have the virtual IP.
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
         Ok(world.cluster.restart(target.node)?)
+    }
+
+    fn takes_effect_within(&self) -> Duration {
+        Duration::from_secs(3)
     }
 
     async fn evidence(
@@ -47,17 +53,8 @@ impl Fault for StaleVirtualIp {
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
         // A restarted node must release any virtual IP that it finds but does not own.
-        let limit = tokio::time::Instant::now() + std::time::Duration::from_secs(3);
-        let mut left = true;
-        while left && tokio::time::Instant::now() < limit {
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-            left = Self::is_there(world, target.node)?;
-        }
+        let left = Self::is_there(world, target.node)?;
         let detail = format!("virtual IP left after the kill: {}; still present: {left}", self.had);
         Ok(Evidence::new(self.had && !left, detail))
-    }
-
-    async fn heal(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
-        Ok(())
     }
 }

@@ -44,8 +44,7 @@ impl Fault for VmPause {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        let pid = world.cluster.node(target.node)?.pid().unwrap_or_default();
-        let preloaded = std::fs::read_to_string(format!("/proc/{pid}/maps"))?.contains("clocks.so");
+        let preloaded = super::is_loaded(world, target.node, "clocks.so")?;
         let moved = super::slots_moved(world, target.node, MOVE_LIMIT).await;
         let detail = format!("clock shim loaded: {preloaded}; {}", moved.detail);
         Ok(Evidence::new(preloaded && moved.took_effect, detail))

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use tokio::time::{Instant, sleep};
 
 use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::{NODES, Needs, World};
@@ -21,11 +22,14 @@ pub(super) const SPEC: FaultSpec = FaultSpec {
     )
 };
 
-/// How long the first node stays down, while the calls produce enough CDRs for a long backfill.
-const LEAD_IN: Duration = Duration::from_secs(15);
 /// Fetching this many CDRs takes longer than everything else that a rebuilt node has to do.
 const ENOUGH: f64 = 50.0;
-/// Time limit for a node to get its data back.
+/// The first node stays down until this many CDRs exist. It gets the newest ones from the log, and
+/// has to fetch only the others.
+const LEAD_IN_CDRS: usize = 100;
+/// Polling interval for the number of CDRs.
+const POLL: Duration = Duration::from_millis(500);
+/// Time limit for the calls to produce those CDRs, and for a node to get its data back.
 const BACK_LIMIT: Duration = Duration::from_secs(180);
 
 #[derive(Debug, Default)]
@@ -41,12 +45,17 @@ impl Fault for WipeInTurn {
     }
 
     async fn proceed(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        tokio::time::sleep(LEAD_IN).await;
-        for id in (0..NODES).map(|step| (target.node - 1 + step) % NODES + 1) {
+        let survivor = world.cluster.admin(target.node % NODES + 1);
+        // If there are still too few CDRs at the deadline, the evidence shows it.
+        let deadline = Instant::now() + BACK_LIMIT;
+        while survivor.cdrs().await.map_or(0, |all| all.len()) < LEAD_IN_CDRS
+            && Instant::now() < deadline
+        {
+            sleep(POLL).await;
+        }
+        for id in world.ids_from(target.node) {
             world.cluster.wipe(id)?;
-            world.cluster.restart(id)?;
-            let back = world.converge(BACK_LIMIT).await;
-            anyhow::ensure!(back.ok, "node {id} did not recover: {}", back.missing);
+            world.recover(id, BACK_LIMIT).await?;
             let metrics = world.cluster.admin(id).metrics().await?;
             self.fetched.push(metrics.sum("holdline_cdrs_fetched_total", &[]));
         }
@@ -61,9 +70,5 @@ impl Fault for WipeInTurn {
         // A backfill that ends before the node votes again proves nothing.
         let detail = format!("the emptied nodes fetched {:?} CDRs", self.fetched);
         Ok(Evidence::new(self.fetched.iter().all(|count| *count >= ENOUGH), detail))
-    }
-
-    async fn heal(&mut self, _world: &mut World, _target: FaultTarget) -> anyhow::Result<()> {
-        Ok(())
     }
 }

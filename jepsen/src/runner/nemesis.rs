@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::Run;
 use super::target_calls::{Half, TargetCalls};
 use crate::fact::{Effect, Heal, Inject, Outage};
-use crate::fault::{FaultSpec, FaultTarget, TargetRole};
+use crate::fault::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::runner::Workload;
 use crate::workload::{Kind, Registers};
 
@@ -23,6 +23,8 @@ const FLIGHT_US: u64 = 6000;
 const EXPIRING: u32 = 10;
 /// The interval between those calls.
 const EXPIRE_APART: Duration = Duration::from_millis(25);
+/// Polling interval for the effect of a fault.
+const POLL: Duration = Duration::from_millis(20);
 /// The number of admin API clients during a fault.
 const CLIENTS: u64 = 4;
 /// How long the admin API clients run before the fault is injected.
@@ -60,10 +62,8 @@ impl Run<'_> {
         target_calls.send_racing(Half::After).await?;
         fault.proceed(&mut self.world, target).await.context("the fault's second step failed")?;
         let from = recorder.nanos(Instant::now());
-        let seen = fault
-            .evidence(&mut self.world, target)
-            .await
-            .context("cannot verify the fault's effect")?;
+        let seen = self.evidence(fault.as_mut(), target).await;
+        let seen = seen.context("cannot verify the fault's effect")?;
         (self.progress)(&format!("  {}", seen.detail));
         let (took_effect, evidence) = (seen.took_effect, seen.detail);
         recorder.fact("nemesis", "effect", &Effect { id, took_effect, evidence });
@@ -80,12 +80,28 @@ impl Run<'_> {
         recorder.fact("nemesis", "healed", &Heal { id });
         clients.shutdown().await;
         if self.plan.workload == Workload::Admin {
-            self.start_dead().await?;
+            self.world.start_dead().await?;
             self.registers.clear(super::CLEAR_LIMIT).await.map_err(anyhow::Error::msg)?;
         }
         self.converged(Some(id)).await;
         target_calls.finish().await?;
         Ok(())
+    }
+
+    /// Waits until the fault shows its effect, or its time limit has passed.
+    async fn evidence(
+        &mut self,
+        fault: &mut dyn Fault,
+        target: FaultTarget,
+    ) -> anyhow::Result<Evidence> {
+        let deadline = Instant::now() + fault.takes_effect_within();
+        loop {
+            let seen = fault.evidence(&mut self.world, target).await?;
+            if seen.took_effect || Instant::now() >= deadline {
+                return Ok(seen);
+            }
+            tokio::time::sleep(POLL).await;
+        }
     }
 
     /// Starts clients that write and read one register during the fault. The register never belongs
@@ -120,16 +136,5 @@ impl Run<'_> {
             TargetRole::Any => *all.choose(&mut self.rng).unwrap_or(&leader),
         };
         Ok(FaultTarget { node, leader })
-    }
-
-    /// Restarts the nodes that have exited.
-    async fn start_dead(&mut self) -> anyhow::Result<()> {
-        for id in self.world.ids() {
-            self.world.reap(id).await?;
-            if !self.world.cluster.node(id)?.started() {
-                self.world.cluster.restart(id)?;
-            }
-        }
-        Ok(())
     }
 }

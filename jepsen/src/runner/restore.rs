@@ -18,7 +18,9 @@ use tokio::time::Instant;
 
 use super::plan::{commit, now};
 use super::{CONVERGE_LIMIT, END_LIMIT, FRESH, Progress, background};
-use crate::fact::{AnsweredFact, BilledFact, Effect, Heal, Inject, RestoreFact, Run};
+use crate::fact::{
+    Aborted, AnsweredFact, BilledFact, Converged, Effect, Heal, Inject, RestoreFact, Run,
+};
 use crate::history::{History, OpType, Recorder};
 use crate::workload::{Calls, Kind};
 use crate::world::{NODES, Network, World};
@@ -65,7 +67,14 @@ pub async fn run_restore(
         let took_effect = evidence.contains("calls ended");
         recorder.fact("nemesis", "effect", &Effect { id: number, took_effect, evidence });
         let back = world.converge(CONVERGE_LIMIT).await;
-        anyhow::ensure!(back.ok, "not converged after restore {number}: {}", back.missing);
+        if !back.ok {
+            // The switch has failed. The run is also incomplete, so no other checker applies.
+            let ms = u64::try_from(back.took.as_millis())?;
+            let stuck = Converged { after: Some(number), ok: false, ms, missing: back.missing };
+            recorder.fact("nemesis", "converged", &stuck);
+            recorder.fact("run", "aborted", &Aborted { error: "the cluster is down".into() });
+            return Ok(recorder.history());
+        }
         let restored = recorder.nanos(Instant::now());
         recorder.end(OPERATOR, OpType::Ok, "restore", &number, None);
         recorder.fact("nemesis", "healed", &Heal { id: number });

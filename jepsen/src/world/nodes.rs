@@ -1,6 +1,7 @@
 //! Starts and supervises the cluster and the two user agents.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use holdline_cluster_tests::cluster::{
 use holdline_cluster_tests::ua::Agent;
 use tokio::time::Instant;
 
+use super::command::run;
 use super::disk::Disk;
 use super::lan::{CONTROL, INTERFACE, Lan, NETWORK};
 use super::network::{FAKETIME, Needs, Network};
@@ -55,7 +57,7 @@ pub struct World {
     /// The C helpers, if a fault needs them.
     pub tools: Option<Tools>,
     /// Each node's dedicated file system, if a fault needs one.
-    pub disks: BTreeMap<u64, Disk>,
+    disks: BTreeMap<u64, Disk>,
     /// Each node's fake clocks, if a fault needs them.
     pub clocks: BTreeMap<u64, FakeClocks>,
     // Declared last, so that the namespaces are dropped after the processes.
@@ -195,6 +197,14 @@ impl World {
         self.lan().context("this run has no network namespaces")
     }
 
+    /// Returns the node's dedicated file system.
+    ///
+    /// # Errors
+    /// Fails unless a planned fault has [`Needs::Disk`].
+    pub fn disk(&self, id: u64) -> anyhow::Result<&Disk> {
+        self.disks.get(&id).context("the node has no dedicated file system")
+    }
+
     /// Returns `lan` or `loopback`.
     #[must_use]
     pub const fn network(&self) -> &'static str {
@@ -204,6 +214,11 @@ impl World {
     /// Returns the node ids.
     pub fn ids(&self) -> impl Iterator<Item = u64> + use<> {
         1..=NODES
+    }
+
+    /// Returns the node ids, starting at `first` and wrapping around.
+    pub fn ids_from(&self, first: u64) -> impl Iterator<Item = u64> + use<> {
+        (first..=NODES).chain(1..first)
     }
 
     /// Returns an admin API client for each node.
@@ -259,14 +274,37 @@ impl World {
         }
     }
 
-    /// Describes the first unmet condition for convergence; empty if there is none.
-    async fn missing(&mut self) -> anyhow::Result<String> {
+    /// Restarts a stopped node, and waits for the cluster to converge.
+    ///
+    /// # Errors
+    /// [`Stuck`] if it does not converge within `limit`.
+    pub async fn recover(&mut self, id: u64, limit: Duration) -> anyhow::Result<()> {
+        self.cluster.restart(id)?;
+        let back = self.converge(limit).await;
+        anyhow::ensure!(back.ok, Stuck(format!("node {id} did not recover: {}", back.missing)));
+        Ok(())
+    }
+
+    /// Restarts the nodes that have exited, and returns the last of them.
+    ///
+    /// # Errors
+    /// Fails if a process cannot be started.
+    pub async fn start_dead(&mut self) -> anyhow::Result<Option<u64>> {
+        let mut last = None;
         for id in self.ids() {
             self.reap(id).await?;
             if !self.cluster.node(id)?.started() {
                 self.cluster.restart(id)?;
-                return Ok(format!("node {id} {STARTED}"));
+                last = Some(id);
             }
+        }
+        Ok(last)
+    }
+
+    /// Describes the first unmet condition for convergence; empty if there is none.
+    async fn missing(&mut self) -> anyhow::Result<String> {
+        if let Some(id) = self.start_dead().await? {
+            return Ok(format!("node {id} {STARTED}"));
         }
         for (id, admin) in self.admins() {
             let health = match admin.health().await {
@@ -304,6 +342,46 @@ impl World {
         }
         node.wait_exit(Duration::from_secs(1)).await?;
         Ok(true)
+    }
+
+    /// Kills the node unless it has already exited, for example on an I/O error.
+    ///
+    /// # Errors
+    /// Fails if there is no such node.
+    pub async fn ensure_dead(&mut self, id: u64) -> anyhow::Result<()> {
+        self.reap(id).await?;
+        if self.cluster.node(id)?.started() {
+            self.cluster.kill(id)?;
+        }
+        Ok(())
+    }
+
+    /// Copies the data directory of a dead or paused node, for [`World::restore_data`].
+    ///
+    /// # Errors
+    /// Fails if the files cannot be copied.
+    pub fn save_data(&mut self, id: u64) -> anyhow::Result<()> {
+        let (data, copy) = self.data_and_copy(id)?;
+        run(&format!("cp -a {} {}", data.display(), copy.display()))?;
+        Ok(())
+    }
+
+    /// Kills the node, and replaces the content of its data directory with the saved copy.
+    ///
+    /// # Errors
+    /// Fails if there is no copy, or it cannot be written back.
+    pub fn restore_data(&mut self, id: u64) -> anyhow::Result<()> {
+        let (data, copy) = self.data_and_copy(id)?;
+        self.cluster.wipe(id)?;
+        run(&format!("cp -a {}/. {}", copy.display(), data.display()))?;
+        // The copy replaces synced files, and a later fault may cut the power.
+        run(&format!("sync -f {}", data.display()))?;
+        Ok(std::fs::remove_dir_all(copy)?)
+    }
+
+    fn data_and_copy(&mut self, id: u64) -> anyhow::Result<(PathBuf, PathBuf)> {
+        let copy = self.cluster.dir().join(format!("saved-{id}"));
+        Ok((self.cluster.node(id)?.data_dir.clone(), copy))
     }
 }
 
