@@ -90,6 +90,8 @@ pub struct Outcome {
     pub answered: usize,
     /// The number of elections.
     pub leaders: usize,
+    /// The number of green verdicts checked.
+    pub green: usize,
     /// The highest applied index.
     pub entries: u64,
     pub simulated_ms: u64,
@@ -345,6 +347,7 @@ impl Run {
             calls: workload.placed(),
             answered: answered.filter(|entry| entry.final_status() == Some(200)).count(),
             leaders: world.leaders.elections(),
+            green: world.tolerance.checked,
             entries: world.checker.applied(),
             simulated_ms: world.now_ms(),
             counts: world.net.counts(),
@@ -355,13 +358,14 @@ impl Run {
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { nodes, calls, answered, leaders, entries, simulated_ms, counts, .. } = self;
+        let Self { nodes, calls, answered, leaders, green, entries, simulated_ms, counts, .. } =
+            self;
         let (hash, lines) = self.trace;
         write!(
             f,
             "{nodes} nodes, {simulated_ms} ms, {} faults, {calls} calls ({answered} \
-             answered), {entries} entries, {leaders} leaders, {} datagrams ({} lost, {} \
-             duplicated), trace {hash:016x} of {lines} lines",
+             answered), {entries} entries, {leaders} leaders, {green} green verdicts, {} \
+             datagrams ({} lost, {} duplicated), trace {hash:016x} of {lines} lines",
             self.planned.len(),
             counts.sent,
             counts.lost,

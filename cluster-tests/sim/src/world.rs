@@ -19,6 +19,7 @@ use crate::host::{Clocks, Host};
 use crate::invariants::alarms::Pager;
 use crate::invariants::leader::Leaders;
 use crate::invariants::owner::{self, Acting};
+use crate::invariants::tolerance::Tolerance;
 use crate::net::{HostId, Link, Net};
 use crate::rng::SimRng;
 use crate::run::Mutant;
@@ -37,6 +38,7 @@ pub struct World {
     /// The callee and the failover trunk.
     pub callees: [UserAgent; 2],
     pub leaders: Leaders,
+    pub tolerance: Tolerance,
     /// Whether clock drift may make leases overlap, which disables the `owner` invariant.
     pub lease_unsafe: bool,
     now_ms: u64,
@@ -98,6 +100,7 @@ impl World {
             caller,
             callees,
             leaders: Leaders::default(),
+            tolerance: Tolerance::default(),
             lease_unsafe: false,
             now_ms: 0,
             restart_at: BTreeMap::new(),
@@ -188,6 +191,9 @@ impl World {
 
     /// Checks the invariants that apply at every step.
     fn check_invariants(&mut self) {
+        if let Some(violation) = self.tolerance.step(self.now_ms, &self.hosts) {
+            self.checker.report(violation);
+        }
         let mut acting = Vec::new();
         // A paused process serves no slots, and its clock is stale.
         for host in self.hosts.iter().filter(|host| !host.is_paused()) {

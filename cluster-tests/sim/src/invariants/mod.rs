@@ -8,6 +8,7 @@
 //! | `commit_first` | no message precedes the commit it depends on; retransmissions are identical | every datagram |
 //! | `sequence` | CSeq and SDP versions never decrease | every datagram |
 //! | `alarms` | exactly the committed events are delivered, in order | every notification |
+//! | `tolerance` | a green status claims no more failure tolerance than there is | four times a second |
 //! | `ledgers` | every call ends; one CDR per admitted call; nothing acknowledged is lost | at the end |
 //! | `convergence` | after healing: one leader, all nodes caught up, new calls succeed | at the end |
 //!
@@ -21,6 +22,7 @@ pub mod leader;
 pub mod ledgers;
 pub mod owner;
 pub mod sequence;
+pub mod tolerance;
 
 /// What the simulation does not check. It is printed after a batch of seeds.
 pub const SKIPPED: &str = "SKIPPED: enforcement of rate limits (see `jepsen run --workload limits`) and concurrent \
