@@ -2,8 +2,9 @@
 //!
 //! Every node that names a file proposes it, and the first proposal wins.
 //!
-//! Invariant: the file is read only after a linearizable read has shown that the cluster has no configuration. A node that
-//! restarts with an empty data directory therefore does not depend on a file that was deleted or is out of date.
+//! Invariant: the file is read only after a linearizable read has shown that the cluster has no
+//! configuration. A node that restarts with an empty data directory therefore does not depend on a
+//! file that was deleted or is out of date.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -40,7 +40,8 @@ struct MeasuredTiming {
 }
 
 impl RaftTiming {
-    /// Tunes the timeouts in `config`. `seeds` are nodes to measure in addition to the members.
+    /// Tunes the timeouts in `config`. `seeds` are nodes to measure in addition to the members,
+    /// and `measure` returns the round-trip time to the farthest of the given nodes.
     pub async fn new<F: Future<Output = Option<Duration>>>(
         config: &mut Config,
         seeds: &[SocketAddr],
@@ -53,8 +54,8 @@ impl RaftTiming {
         }
         let directory = &config.node.data_dir;
         let file = NumberFile::new(directory, "ROUND_TRIP");
-        let known = file.read()?;
-        let ms = match known {
+        let stored = file.read()?;
+        let ms = match stored {
             Some(ms) => ms.min(MAX_ROUND_TRIP_MS),
             None => {
                 let me = config.node.id;
@@ -78,7 +79,10 @@ impl RaftTiming {
                 "election and lease timeouts tuned to the round-trip time to the farthest voter"
             );
         }
-        Ok(Self { max_round_trip, auto_tune: Some(MeasuredTiming { file, configured, ms: known }) })
+        Ok(Self {
+            max_round_trip,
+            auto_tune: Some(MeasuredTiming { file, configured, ms: stored }),
+        })
     }
 
     /// Returns the round-trip time that the active timeouts allow for, and whether auto-tuning is

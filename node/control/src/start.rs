@@ -19,11 +19,9 @@ use crate::admin_backend::api::NodeApi;
 use crate::admin_backend::diagnostics::Diagnostics;
 use crate::admin_backend::member_changes::MemberChanges;
 use crate::audit_trail::AuditTrail;
-use crate::controller::cdrs::{self, CdrMaintenance};
-use crate::controller::formats;
-use crate::controller::leader::{self, LeaderLoop};
-use crate::controller::rejected_moves::RejectedMoves;
 use crate::key_rotation::KeyRotation;
+use crate::leader::cdrs::{self, CdrMaintenance};
+use crate::leader::{self, LeaderLoop, formats};
 use crate::raft_timing::RaftTiming;
 use crate::{followers, initial_config, query_handlers, round_trips};
 
@@ -91,7 +89,7 @@ fn start_leader_tasks(
         clock: clock.clone(),
         tasks: tasks.clone(),
     };
-    runtime.spawn(leader::run(leader_loop, RejectedMoves::new(publish)));
+    runtime.spawn(leader::run(leader_loop, publish));
     runtime.spawn(cdrs::run(CdrMaintenance {
         raft: parts.raft.clone(),
         state: parts.raft.state(),

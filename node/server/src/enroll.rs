@@ -9,8 +9,9 @@ use holdline_raft::{JoinClient, Joining};
 use holdline_rpc::ClusterIdCell;
 use holdline_storage::DataDir;
 use holdline_switch::clock::Clock;
+use holdline_trust::name;
 
-use crate::links::{PeerLinks, node_of};
+use crate::links::PeerLinks;
 use crate::machine::Machine;
 use crate::{NodeError, keys};
 
@@ -49,7 +50,8 @@ pub(crate) async fn enroll<M: Machine>(
         // The certificate supplies the node ID. The cluster name must be configured, because it is
         // needed to verify the peer's certificate.
         if config.node.id == NodeId(0) {
-            config.node.id = node_of(&files.certificate).unwrap_or_default();
+            config.node.id =
+                name::of_file(&files.certificate).map(|it| it.node).unwrap_or_default();
         }
         if config.cluster.name.is_empty() {
             return Err(NodeError::ClusterNameRequired);

@@ -2,6 +2,7 @@
 //! failed, where, and what to do.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 use holdline_admin::AdminServerError;
 use holdline_model::{Format, NodeId};
@@ -23,24 +24,14 @@ pub enum NodeError {
          into a new directory with `holdline snapshot restore`",
         path.display()
     )]
-    Corrupt {
-        /// The data directory.
-        path: std::path::PathBuf,
-        /// A description of the corruption.
-        what: String,
-    },
+    Corrupt { path: PathBuf, what: String },
     /// The store has lost acknowledged writes, so this node must not vote with it.
     #[error(
         "the store in {} has lost acknowledged writes ({what}): restart the node, and it \
          will fetch the state from the other nodes",
         path.display()
     )]
-    RolledBack {
-        /// The data directory.
-        path: std::path::PathBuf,
-        /// A description of the loss.
-        what: String,
-    },
+    RolledBack { path: PathBuf, what: String },
     /// The store has a newer format than `cluster.max_format` allows.
     #[error(
         "the store in {} has format {found}, but cluster.max_format is {max_format}, and a \
@@ -48,17 +39,12 @@ pub enum NodeError {
          before the upgrade with the previous Holdline version",
         path.display()
     )]
-    Format {
-        /// The data directory.
-        path: std::path::PathBuf,
-        found: Format,
-        max_format: Format,
-    },
+    Format { path: PathBuf, found: Format, max_format: Format },
     /// A file in the data directory cannot be written.
     #[error("cannot write {}: {cause}", path.display())]
     Write {
         /// The file, or the directory that contains it.
-        path: std::path::PathBuf,
+        path: PathBuf,
         cause: std::io::Error,
     },
     /// The configured encryption keys do not match the data directory.
@@ -108,12 +94,7 @@ pub enum NodeError {
          issue one with `holdline ca issue {node}`",
         path.display()
     )]
-    WrongCertificate {
-        /// The certificate file.
-        path: std::path::PathBuf,
-        node: NodeId,
-        cluster: String,
-    },
+    WrongCertificate { path: PathBuf, node: NodeId, cluster: String },
     /// The admin server cannot start.
     #[error(transparent)]
     Admin(#[from] AdminServerError),
@@ -143,7 +124,6 @@ pub enum NodeError {
          revoked: empty the data directory and join with a new node id"
     )]
     Revoked {
-        /// This node.
         node: NodeId,
         /// The node that reported the revocation.
         by: NodeId,

@@ -1,17 +1,14 @@
 //! Connections between nodes: mutual TLS, with certificates that are configured or derived from the
 //! cluster key.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use holdline_config::{Config, name_hash};
-use holdline_model::NodeId;
 use holdline_rpc::Connect;
 use holdline_switch::runtime::NodeRuntime;
 use holdline_transport::{Tls, TlsFiles};
 use holdline_trust::{ClusterKeyring, ConnectionInspector, NodeTls, Revocations, name, secure};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use tonic::service::Routes;
 use tracing::error;
 
@@ -51,9 +48,8 @@ impl PeerLinks {
         };
         let trust = NodeTls::new(Some(cluster), Tls::for_port("cluster"));
         trust.tls.load(files).map_err(NodeError::ClusterTls)?;
-        let named = named(&files.certificate);
-        let ours = name::CertificateName { cluster, node: config.node.id };
-        if named != Some(ours) {
+        let expected = name::CertificateName { cluster, node: config.node.id };
+        if name::of_file(&files.certificate) != Some(expected) {
             return Err(NodeError::WrongCertificate {
                 path: files.certificate.clone(),
                 node: config.node.id,
@@ -91,15 +87,6 @@ impl PeerLinks {
         let inspector = ConnectionInspector { peer_of: M::peer_of, permit_of: M::permit_of };
         rpc::serve(Box::pin(secure(incoming, trust, inspector)), routes, tasks, halt.clone());
     }
-}
-
-/// Returns the node that a certificate file was issued for.
-pub(crate) fn node_of(path: &Path) -> Option<NodeId> {
-    named(path).map(|named| named.node)
-}
-
-fn named(path: &Path) -> Option<name::CertificateName> {
-    name::of_certificate(&CertificateDer::from_pem_file(path).ok()?)
 }
 
 /// How often the certificate files are checked for changes.

@@ -44,7 +44,7 @@ pub(crate) fn transports(
 /// Builds the locator from the configured name servers, or from those of the host.
 pub(crate) fn locator(machine: &impl Machine, runtime: &NodeRuntime) -> Locator {
     let NodeRuntime { config, tasks, halt, .. } = runtime;
-    let means = names::means(&config.sip.listeners);
+    let capabilities = names::capabilities(&config.sip.listeners);
     let DnsConfig { servers, locator } = &config.dns;
     // Without name servers, only the trunks that have a host name are unusable.
     let resolver = machine.resolver(servers).unwrap_or_else(|error| {
@@ -52,7 +52,7 @@ pub(crate) fn locator(machine: &impl Machine, runtime: &NodeRuntime) -> Locator 
         None
     });
     match resolver {
-        Some(it) => Locator::new(it, means, locator.clone(), tasks.clone(), halt.clone()),
-        None => Locator::without_dns(means),
+        Some(it) => Locator::new(it, capabilities, locator.clone(), tasks.clone(), halt.clone()),
+        None => Locator::without_dns(capabilities),
     }
 }

@@ -227,8 +227,8 @@ mod tests {
         ClockFile::new(directory.path()).write(saved).unwrap();
         let clock = Clock::start();
         assert!(clock.now() < saved.now);
-        let keeper = ClusterClock::new(clock.clone(), directory.path());
-        assert_eq!(keeper.saved(), Some(saved));
+        let cluster_clock = ClusterClock::new(clock.clone(), directory.path());
+        assert_eq!(cluster_clock.saved(), Some(saved));
         assert!(clock.now().0.abs_diff(saved.now.0) < 60_000 && !clock.is_set());
         assert!(clock.host_ahead_ms().abs() < 60_000);
     }

@@ -31,7 +31,7 @@ impl Names for KnownNames {
 
 /// Returns the transports and address families that these listeners support. The order of
 /// preference is UDP, TCP, TLS.
-pub fn means(listeners: &[Listener]) -> LocateCapabilities {
+pub fn capabilities(listeners: &[Listener]) -> LocateCapabilities {
     let mut transports: Vec<_> = listeners.iter().map(|listener| listener.transport).collect();
     transports.sort_unstable();
     transports.dedup();

@@ -86,8 +86,8 @@ impl TrunkChannels {
 }
 
 impl TrunkSender {
-    pub(crate) fn send(&self, what: ToTrunks) {
-        if self.0.try_send(what).is_err() {
+    pub(crate) fn send(&self, message: ToTrunks) {
+        if self.0.try_send(message).is_err() {
             holdline_metrics::trunk_events_dropped_total().increment(1);
         }
     }

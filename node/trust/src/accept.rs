@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use holdline_transport::ConnectionPermit;
+use rustls::CertificateError;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::guarded::GuardedConnection;
+use super::guarded::{GuardedConnection, is_tls_error};
 use super::{NodeTls, PeerRejection};
 
 /// Returns the connections whose peers authenticate as cluster members. Other connections are
@@ -77,7 +78,9 @@ impl NodeTls {
         let handshake = TlsAcceptor::from(server).accept(connection);
         let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok(stream)) => stream,
-            Ok(Err(error)) if is_revoked(&error) => return Err(PeerRejection::Revoked),
+            Ok(Err(error)) if is_tls_error(&error, &CertificateError::Revoked.into()) => {
+                return Err(PeerRejection::Revoked);
+            }
             Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 return Err(PeerRejection::Silent);
             }
@@ -91,12 +94,6 @@ impl NodeTls {
         }
         Ok(GuardedConnection::new(stream, peer, self.revocations.clone(), generation))
     }
-}
-
-/// Returns whether a handshake failed because the peer's certificate is revoked.
-fn is_revoked(error: &io::Error) -> bool {
-    let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
-    inner == Some(&rustls::Error::InvalidCertificate(rustls::CertificateError::Revoked))
 }
 
 /// Exceeds the connection quota, so that silent peers cannot delay other handshakes.

@@ -53,7 +53,7 @@ pub enum AuthorityError {
     Exists(PathBuf),
     /// The directory contains no CA.
     #[error("{} contains no certificate authority: create one with `holdline ca init --cluster NAME`", .0.display())]
-    None(PathBuf),
+    Missing(PathBuf),
     /// A file of the CA is malformed.
     #[error("{} is not a valid `holdline ca` file: {}", .0.display(), .1)]
     Malformed(PathBuf, String),
@@ -62,7 +62,7 @@ pub enum AuthorityError {
     Io(PathBuf, io::Error),
     /// A certificate cannot be generated.
     #[error("cannot create the certificate: {0}")]
-    Make(#[from] rcgen::Error),
+    Generate(#[from] rcgen::Error),
 }
 
 type AuthorityResult<T> = Result<T, AuthorityError>;
@@ -190,7 +190,7 @@ impl CertificateAuthority {
 fn header(directory: &Path) -> AuthorityResult<(String, OffsetDateTime)> {
     let path = directory.join(ISSUED);
     if !path.exists() {
-        return Err(AuthorityError::None(directory.to_owned()));
+        return Err(AuthorityError::Missing(directory.to_owned()));
     }
     let text = read(&path)?;
     let mut lines = text.lines();

@@ -6,7 +6,6 @@
 
 use std::error::Error;
 
-use hmac::{Hmac, Mac};
 use holdline_config::{ClusterKey, NameHash};
 use holdline_model::NodeId;
 use holdline_transport::{ClientCertificates, TlsIdentity};
@@ -16,15 +15,15 @@ use rcgen::{
 };
 use rustls::RootCertStore;
 use rustls::pki_types::PrivatePkcs8KeyDer;
-use sha2::Sha256;
 
 use super::authority::of_node;
 use super::name;
 use super::ring::ClusterKeys;
+use super::secrets::derive_secret;
 
 /// The name in every derived certificate. It lets a joining node verify a peer before it knows the
 /// cluster's ID.
-pub(crate) const SHARED_NAME: &str = "kin.holdline";
+pub(crate) const SHARED_NAME: &str = "member.holdline";
 
 /// Returns a node's certificate, signed by the active key's CA, and trusts the CAs of all accepted
 /// keys.
@@ -79,9 +78,7 @@ fn authority(
     key: &ClusterKey,
     (label, common_name): (&str, &str),
 ) -> Result<(CertificateParams, KeyPair), rcgen::Error> {
-    let mac =
-        <Hmac<Sha256> as Mac>::new_from_slice(key.link()).expect("HMAC accepts keys of any length");
-    let seed = mac.chain_update(label).finalize().into_bytes();
+    let seed = derive_secret(key.link(), label);
     let der = PrivatePkcs8KeyDer::from([ED25519_PKCS8, seed.as_slice()].concat());
     let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)?;
     let mut params = CertificateParams::default();

@@ -5,12 +5,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use holdline_rpc::{Connect, OTHER_KEY};
+use rustls::CertificateError;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::guarded::GuardedConnection;
+use super::guarded::{GuardedConnection, is_tls_error};
 use super::{NodeTls, PeerRejection};
 
 /// An authenticated outgoing connection.
@@ -39,7 +40,9 @@ impl NodeTls {
             if error.kind() == io::ErrorKind::InvalidData {
                 self.report_rejection(&PeerRejection::Handshake(error.to_string()), Some(address));
             }
-            if self.cluster.is_none() && is_unknown(&error) {
+            if self.cluster.is_none()
+                && is_tls_error(&error, &CertificateError::UnknownIssuer.into())
+            {
                 return io::Error::new(io::ErrorKind::PermissionDenied, OTHER_KEY);
             }
             error
@@ -55,10 +58,4 @@ impl NodeTls {
             }
         }
     }
-}
-
-/// Returns whether a handshake failed because the peer's certificate has an unknown issuer.
-fn is_unknown(error: &io::Error) -> bool {
-    let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
-    inner == Some(&rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer))
 }

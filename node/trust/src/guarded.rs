@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 
 use holdline_model::{CertifiedNode, NodeId};
 use rustls::AlertDescription;
+use rustls::Error::AlertReceived;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
@@ -54,7 +55,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedConnection<S> {
         self.check()?;
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
         if let Poll::Ready(Err(error)) = &read
-            && is_revocation_alert(error)
+            && is_tls_error(error, &AlertReceived(AlertDescription::CertificateRevoked))
         {
             self.revocations.set_revoked_by(self.peer);
         }
@@ -62,10 +63,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedConnection<S> {
     }
 }
 
-/// Returns whether the peer closed the connection because our certificate is revoked.
-pub(crate) fn is_revocation_alert(error: &io::Error) -> bool {
-    let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
-    inner == Some(&rustls::Error::AlertReceived(AlertDescription::CertificateRevoked))
+/// Returns whether `error` wraps the TLS error `expected`.
+pub(crate) fn is_tls_error(error: &io::Error, expected: &rustls::Error) -> bool {
+    error.get_ref().and_then(|inner| inner.downcast_ref()) == Some(expected)
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for GuardedConnection<S> {

@@ -1,10 +1,11 @@
-//! Mutual TLS between nodes.
+//! Certificates, cluster keys and mutual TLS between nodes.
 //!
 //! | module | purpose |
 //! |---|---|
 //! | `name` | encodes the cluster and node in a certificate's names |
 //! | `authority` | the operator's CA (`holdline ca`) |
 //! | `derived_ca` | certificates derived from the cluster key |
+//! | `secrets` | secrets derived from the cluster key |
 //! | `ring` | the key rotation protocol, without I/O |
 //! | `keyring` | this node's keys, in memory and on disk |
 //! | `revocations` | the revocation list of removed nodes |
@@ -32,6 +33,7 @@ mod keyring;
 pub mod name;
 mod revocations;
 mod ring;
+mod secrets;
 #[cfg(test)]
 mod tests;
 
@@ -46,10 +48,10 @@ use tokio::time::Instant;
 
 pub use accept::{ConnectionInspector, secure};
 pub use derived_ca::admin_identity;
-pub use keyring::ClusterKeyring;
-pub use keyring::ClusterKeyringError;
+pub use keyring::{ClusterKeyring, ClusterKeyringError};
 pub use revocations::Revocations;
 pub use ring::{ClusterKeys, KeyringStatus};
+pub use secrets::derive_secret;
 
 /// The TLS state for connections between nodes. Clones share it.
 #[derive(Clone, Debug)]

@@ -3,9 +3,12 @@
 //! The cluster name is `c<name hash in hexadecimal>.holdline`, and is verified on outgoing
 //! connections. The node name is `node-<node ID>.` followed by the cluster name.
 
+use std::path::Path;
+
 use holdline_config::NameHash;
 use holdline_model::NodeId;
 use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 
 /// The identity in a node certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,22 +19,28 @@ pub struct CertificateName {
 
 /// Returns the name that all nodes of a cluster share.
 #[must_use]
-pub fn of_cluster(cluster: NameHash) -> String {
+pub(crate) fn of_cluster(cluster: NameHash) -> String {
     format!("c{:016x}.holdline", cluster.0)
 }
 
 /// Returns the name of one node.
 #[must_use]
-pub fn of_node(cluster: NameHash, node: NodeId) -> String {
+pub(crate) fn of_node(cluster: NameHash, node: NodeId) -> String {
     format!("node-{}.{}", node.0, of_cluster(cluster))
 }
 
 /// Returns the identity in a DER certificate, or `None` if it names no node.
 #[must_use]
-pub fn of_certificate(der: &[u8]) -> Option<CertificateName> {
+pub(crate) fn of_certificate(der: &[u8]) -> Option<CertificateName> {
     let der = CertificateDer::from(der);
     let certificate = webpki::EndEntityCert::try_from(&der).ok()?;
     certificate.valid_dns_names().find_map(parse)
+}
+
+/// Returns the identity in a PEM file, or `None` if the file is unreadable or names no node.
+#[must_use]
+pub fn of_file(path: &Path) -> Option<CertificateName> {
+    of_certificate(&CertificateDer::from_pem_file(path).ok()?)
 }
 
 fn parse(name: &str) -> Option<CertificateName> {

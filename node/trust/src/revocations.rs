@@ -29,7 +29,7 @@ impl Revocations {
     }
 
     /// Returns the key generation. Connections opened in an earlier generation must close.
-    pub fn generation(&self) -> u64 {
+    pub(crate) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
 

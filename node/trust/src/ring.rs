@@ -34,7 +34,7 @@ pub struct KeyringStatus {
 }
 
 impl ClusterKeys {
-    pub fn new(key: ClusterKey) -> Self {
+    pub(crate) fn new(key: ClusterKey) -> Self {
         Self { active: key, accepted: BTreeSet::from([key]) }
     }
 
@@ -57,7 +57,7 @@ impl ClusterKeys {
 
     /// Encodes one key per line, the active key first, so that the file can replace
     /// `cluster.key_file`.
-    pub fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         let others = self.accepted.iter().filter(|key| **key != self.active);
         std::iter::once(&self.active).chain(others).map(|key| key.to_text() + "\n").collect()
     }

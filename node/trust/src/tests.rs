@@ -85,25 +85,25 @@ async fn peers_are_identified_by_certificate_until_they_are_removed() {
     let [one, two] = [1, 2].map(|node| trust(directory.path(), directory.path(), node));
     let revocations = one.revocations.clone();
     let (address, mut accepted) = listening(one).await;
-    let (dialled, served) = tokio::join!(two.dial(address), next(&mut accepted));
-    let (mut dialled, mut served) = (dialled.unwrap(), served.unwrap());
+    let (dialed, served) = tokio::join!(two.dial(address), next(&mut accepted));
+    let (mut dialed, mut served) = (dialed.unwrap(), served.unwrap());
     assert_eq!(served.connect_info(), CertifiedNode(NodeId(2)));
-    assert_eq!(dialled.connect_info(), CertifiedNode(NodeId(1)));
+    assert_eq!(dialed.connect_info(), CertifiedNode(NodeId(1)));
     let mut read = [0; 5];
-    dialled.write_all(b"hello").await.unwrap();
-    dialled.flush().await.unwrap();
+    dialed.write_all(b"hello").await.unwrap();
+    dialed.flush().await.unwrap();
     served.read_exact(&mut read).await.unwrap();
     assert_eq!(&read, b"hello");
     revocations.follow_roster(&removed(2), Millis(20_000));
-    dialled.write_all(b"again").await.unwrap();
-    dialled.flush().await.unwrap();
+    dialed.write_all(b"again").await.unwrap();
+    dialed.flush().await.unwrap();
     let error = served.read_exact(&mut read).await.unwrap_err();
     assert!(error.to_string().contains("node 2 was removed"), "{error}");
     // The removed node cannot reconnect either, and learns why after a restart.
     let again = trust(directory.path(), directory.path(), 2);
     let notified = async {
-        let mut dialled = again.dial(address).await.unwrap();
-        let _rejected = dialled.read(&mut read).await.unwrap_err();
+        let mut dialed = again.dial(address).await.unwrap();
+        let _rejected = dialed.read(&mut read).await.unwrap_err();
         again.revocations.revoked().await
     };
     let (revoked_by, served) = tokio::join!(notified, next(&mut accepted));
@@ -131,7 +131,7 @@ async fn unauthenticated_peers_are_rejected() {
     // A peer that trusts our CA but has a certificate from another one.
     let other = certificates(CLUSTER);
     let forger = trust(other.path(), directory.path(), 2);
-    let (_dialled, served) = tokio::join!(forger.dial(address), next(&mut accepted));
+    let (_dialed, served) = tokio::join!(forger.dial(address), next(&mut accepted));
     assert!(served.is_none(), "a certificate from another CA");
     // A certificate from our CA, but for another cluster.
     let mixed = TempDir::new().unwrap();
@@ -141,13 +141,13 @@ async fn unauthenticated_peers_are_rejected() {
     let authority = CertificateAuthority::open(mixed.path(), |_| NameHash(8)).unwrap();
     authority.issue(NodeId(2), &[], 1, OffsetDateTime::now_utc()).unwrap();
     let elsewhere = trust(mixed.path(), mixed.path(), 2);
-    let (_dialled, served) = tokio::join!(elsewhere.dial(address), next(&mut accepted));
+    let (_dialed, served) = tokio::join!(elsewhere.dial(address), next(&mut accepted));
     assert!(served.is_none(), "a certificate of another cluster");
     // The other direction: the server belongs to another cluster.
     let (address, mut incoming) = listening(elsewhere).await;
     let two = trust(directory.path(), directory.path(), 2);
-    let (dialled, _served) = tokio::join!(two.dial(address), next(&mut incoming));
-    assert!(dialled.is_err(), "the server's certificate lacks our cluster's name");
+    let (dialed, _served) = tokio::join!(two.dial(address), next(&mut incoming));
+    assert!(dialed.is_err(), "the server's certificate lacks our cluster's name");
     // A plaintext client.
     let mut plaintext = TcpStream::connect(address).await.unwrap();
     plaintext.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
@@ -171,16 +171,16 @@ async fn a_holder_of_the_key_is_accepted_until_the_key_is_rotated() {
     assert_eq!(rejected.unwrap_err().to_string(), holdline_rpc::OTHER_KEY);
     assert!(served.is_none());
     let two = derived(old, 2);
-    let (dialled, served) = tokio::join!(two.dial(address), next(&mut accepted));
-    let (mut dialled, mut served) = (dialled.unwrap(), served.unwrap());
+    let (dialed, served) = tokio::join!(two.dial(address), next(&mut accepted));
+    let (mut dialed, mut served) = (dialed.unwrap(), served.unwrap());
     assert_eq!(served.connect_info(), CertifiedNode(NodeId(2)));
-    assert!(arrives(&mut dialled, &mut served).await);
+    assert!(arrives(&mut dialed, &mut served).await);
     // Node 1 accepts a new key, activates it, and then drops the old one.
     let mut ring = ClusterKeys::new(old);
     ring.begin([3; 32]);
     one.renew(&ring, CLUSTER, NodeId(1)).unwrap();
     assert!(
-        arrives(&mut dialled, &mut served).await,
+        arrives(&mut dialed, &mut served).await,
         "connections stay open until the old key is dropped"
     );
     let (again, _served) = tokio::join!(two.dial(address), next(&mut accepted));
@@ -188,7 +188,7 @@ async fn a_holder_of_the_key_is_accepted_until_the_key_is_rotated() {
     ring.advance(&[]);
     one.renew(&ring, CLUSTER, NodeId(1)).unwrap();
     assert!(
-        !arrives(&mut dialled, &mut served).await,
+        !arrives(&mut dialed, &mut served).await,
         "connections made with the old key are closed"
     );
     let (again, served) = tokio::join!(two.dial(address), next(&mut accepted));
@@ -223,6 +223,6 @@ async fn dialling_a_plaintext_server_fails() {
         stream
     };
     let node = derived(ClusterKey::first([1; 32]), 1);
-    let (dialled, _stream) = tokio::join!(node.dial(address), server);
-    assert_eq!(dialled.unwrap_err().kind(), std::io::ErrorKind::InvalidData);
+    let (dialed, _stream) = tokio::join!(node.dial(address), server);
+    assert_eq!(dialed.unwrap_err().kind(), std::io::ErrorKind::InvalidData);
 }

@@ -10,7 +10,7 @@ use holdline_trace::HepTransport;
 use holdline_transport::{ClientCertificates, TlsFiles, read_authorities};
 use serde::{Deserialize, Serialize};
 
-/// What a node has to offer, apart from its files.
+/// A node's capabilities, apart from its files.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeSetup<'a> {
     pub(crate) config: &'a Config,

@@ -10,7 +10,7 @@ use holdline_raft::{ProposeError, SubmitError, low_priority};
 use holdline_storage::CdrQuery;
 
 use super::api::NodeApi;
-use crate::controller::cdrs::{self, PurgeError};
+use crate::leader::cdrs::{self, PurgeError};
 
 #[async_trait]
 impl CdrApi for NodeApi {

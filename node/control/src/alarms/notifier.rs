@@ -55,9 +55,9 @@ impl Notifier {
         self.receivers.retain(|name, _| receivers.iter().any(|it| it.name == *name));
         for receiver in receivers {
             let state = self.receivers.entry(receiver.name.clone()).or_default();
-            let over = state.attempt.take_if(|attempt| attempt.is_finished());
-            if let Some(Ok(Some(outcome))) = over.and_then(|attempt| attempt.now_or_never()) {
-                state.take(&receiver.name, outcome, now, period(api));
+            let finished = state.attempt.take_if(|attempt| attempt.is_finished());
+            if let Some(Ok(Some(outcome))) = finished.and_then(|attempt| attempt.now_or_never()) {
+                state.record(&receiver.name, outcome, now, period(api));
             }
             let Some(cursor) = table.receivers.get(&receiver.name) else { continue };
             if state.attempt.is_some() || state.retry_at > Some(now) {
@@ -92,7 +92,7 @@ impl Notifier {
 }
 
 impl ReceiverState {
-    fn take(&mut self, receiver: &str, outcome: io::Result<()>, now: Instant, period: Duration) {
+    fn record(&mut self, receiver: &str, outcome: io::Result<()>, now: Instant, period: Duration) {
         if let Err(error) = &outcome {
             if self.backoff.is_zero() {
                 warn!(event = "alarm.delivery_failed", receiver, %error, "cannot deliver an alarm notification; retrying");
@@ -122,8 +122,8 @@ impl OutboxRelay {
         let delivery = Delivery::new(&api.cluster, &receiver, &table, &events);
         let (up_to, mut outcome) = self.deliver(&receiver, delivery, cursor).await;
         if up_to > cursor {
-            let note = AlarmCommand::Delivered { receiver: receiver.name.clone(), up_to };
-            api.change_alarms(note).await.ok()?;
+            let advance = AlarmCommand::Delivered { receiver: receiver.name.clone(), up_to };
+            api.change_alarms(advance).await.ok()?;
         }
         // Refresh only when the receiver has exactly the events in `table`, so that the refresh
         // contradicts none of them.
@@ -154,7 +154,11 @@ impl OutboxRelay {
                 Ok(()) => {
                     for (seq, error) in rejected.drain(..) {
                         count(to, "abandoned");
-                        warn!(event = "alarm.delivery_abandoned", receiver = %to.name, seq, %error, "abandoning a notification that the receiver rejected, because it accepts later ones");
+                        warn!(
+                            event = "alarm.delivery_abandoned", receiver = %to.name, seq, %error,
+                            "abandoning a notification that the receiver rejected, because it \
+                             accepts later ones"
+                        );
                     }
                     up_to = seq;
                 }

@@ -54,7 +54,10 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
     let (active, disabled) = (Arc::clone(&api.config.borrow()), api.state.disabled_trunks());
     let active_version = active.version;
     let describe = |problems: &[NodeProblem]| {
-        let is_disabled = |it: &&NodeProblem| matches!(&it.resource, Resource::Trunk(name) if disabled.since(name).is_some());
+        let is_disabled = |it: &&NodeProblem| match &it.resource {
+            Resource::Trunk(name) => disabled.since(name).is_some(),
+            Resource::Receiver(_) | Resource::Collector(_) => false,
+        };
         problems.iter().filter(|it| !is_disabled(it)).map(ToString::to_string).collect()
     };
     NodeVitals {

@@ -16,15 +16,15 @@ use tracing::{error, info, warn};
 
 /// The task that indexes, purges and compacts CDRs.
 #[derive(Debug)]
-pub struct CdrMaintenance {
-    pub raft: RaftHandle,
-    pub state: StateReader,
-    pub clock: Clock,
-    pub tasks: TaskTracker,
+pub(crate) struct CdrMaintenance {
+    pub(crate) raft: RaftHandle,
+    pub(crate) state: StateReader,
+    pub(crate) clock: Clock,
+    pub(crate) tasks: TaskTracker,
 }
 
 /// Runs the maintenance loop.
-pub async fn run(maintenance: CdrMaintenance) {
+pub(crate) async fn run(maintenance: CdrMaintenance) {
     let (mut purged_at, mut compacted_at) =
         (maintenance.clock.monotonic(), maintenance.clock.monotonic());
     let mut compacted = maintenance.state.cdr_retention().floor;
@@ -98,7 +98,7 @@ impl CdrMaintenance {
     /// Purges expired CDRs, one bounded batch per log entry, until a batch is not full.
     async fn purge_old(&self) {
         let retention = self.state.cdr_retention();
-        holdline_metrics::cdr_sinks().set(count(retention.sinks.len()));
+        holdline_metrics::cdr_sinks().set(retention.sinks.len() as f64);
         // Delete nothing under a retention period that may still be rolled back.
         if self.state.config().is_some_and(|it| it.confirm_by.is_some()) {
             return;
@@ -133,11 +133,11 @@ impl CdrMaintenance {
     /// returns the peak size of the CDRs since the index was last compacted. Returns `None` if
     /// there is not enough free space to compact the index.
     async fn compact(&self, peak_bytes: u64) -> Option<u64> {
-        self.compact_by(StateReader::compact_cdrs).await;
+        self.run_compaction(StateReader::compact_cdrs).await;
         let bytes = self.state.estimated_cdr_bytes();
         match index_compaction_space(peak_bytes, bytes) {
             Some(space) if self.raft.has_free_space(space).await => {
-                self.compact_by(StateReader::compact_cdr_index).await;
+                self.run_compaction(StateReader::compact_cdr_index).await;
                 Some(bytes)
             }
             Some(_) => None,
@@ -145,7 +145,7 @@ impl CdrMaintenance {
         }
     }
 
-    async fn compact_by(&self, compact: fn(&StateReader) -> Result<(), StateError>) {
+    async fn run_compaction(&self, compact: fn(&StateReader) -> Result<(), StateError>) {
         let state = self.state.clone();
         if let Ok(Err(error)) = low_priority(&self.tasks, move || compact(&state)).await {
             error!(event = "cdr.compaction_failed", %error, "compaction failed, so purged CDRs still use disk space");
@@ -224,11 +224,6 @@ async fn wait_for_floor(state: &StateReader, floor: CdrId) {
         }
         tokio::time::sleep(FLOOR_POLL_INTERVAL).await;
     }
-}
-
-#[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
-const fn count(number: usize) -> f64 {
-    number as f64
 }
 
 /// How often to check for unindexed CDRs.

@@ -1,4 +1,5 @@
-//! Rolls back a configuration version that was not confirmed in time, because it may have locked its author out.
+//! Rolls back a configuration version that was not confirmed in time, because it may have locked
+//! its author out.
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use holdline_model::Command;
 use holdline_switch::rate_cache::RateCache;
 use tracing::{error, warn};
 
-use super::leader::LeaderLoop;
+use super::LeaderLoop;
 use crate::plan_context::ReplicaContext;
 
 impl LeaderLoop {

@@ -5,7 +5,7 @@ use holdline_model::deck::StoredRates;
 use holdline_switch::rate_cache::stored_rates;
 use tracing::warn;
 
-use super::leader::LeaderLoop;
+use super::LeaderLoop;
 
 impl LeaderLoop {
     /// Deletes at most one unused rate table, so that more urgent leader tasks are not delayed.

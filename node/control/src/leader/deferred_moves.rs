@@ -14,7 +14,7 @@ use holdline_model::{CallRecord, NodeId, Phase, SlotId, SlotMove, TransferReason
 use holdline_storage::StateReader;
 use tracing::info;
 
-use super::leader::LeaderLoop;
+use super::LeaderLoop;
 
 /// For each preferred owner whose slots should move: when the move was first deferred, and when to
 /// check again.
@@ -39,12 +39,12 @@ impl LeaderLoop {
         }
         let mut due = Vec::new();
         for (preferred_owner, group) in by_preferred_owner {
-            let waits = match deferred.wait(preferred_owner, now, max_delay) {
+            let is_deferred = match deferred.wait(preferred_owner, now, max_delay) {
                 None => false,
                 Some(Deferral::RecentlyChecked) => true,
                 Some(Deferral::Check) => self.has_calls_in_setup(&group).await,
             };
-            if !waits {
+            if !is_deferred {
                 due.extend(group);
             }
         }
@@ -129,8 +129,8 @@ fn has_call_in_setup(state: &StateReader, slot: SlotId) -> bool {
 /// Returns whether a call is being set up with a peer that is reached over a connection.
 fn needs_connection(call: &CallRecord) -> bool {
     let callees = call.round().filter_map(|attempt| call.targets.get(usize::from(attempt)));
-    let mut hops = std::iter::once(call.admission.flow).chain(callees.map(|target| target.flow));
-    call.phase == Phase::Inviting && hops.any(|flow| flow.transport.is_reliable())
+    let mut flows = std::iter::once(call.admission.flow).chain(callees.map(|target| target.flow));
+    call.phase == Phase::Inviting && flows.any(|flow| flow.transport.is_reliable())
 }
 
 /// The limit is short because stopping or removing a node waits for its drain.

@@ -19,7 +19,7 @@ use holdline_switch::protect::Protection;
 use holdline_switch::runtime::NodeRuntime;
 use tracing::{error, info, warn};
 
-use super::leader::LeaderLoop;
+use super::LeaderLoop;
 
 /// Returns the newest format that each member's current incarnation supports, if known.
 pub(crate) fn readers(
@@ -28,17 +28,17 @@ pub(crate) fn readers(
     view: &ClusterView,
 ) -> BTreeMap<NodeId, Option<Format>> {
     let read = |node: &NodeId| {
-        let run = state.node(*node)?.incarnation;
+        let incarnation = state.node(*node)?.incarnation;
         let status = &view.live.get(node)?.status;
-        (status.incarnation == run).then_some(status.reads)
+        (status.incarnation == incarnation).then_some(status.reads)
     };
     members.keys().map(|node| (*node, read(node))).collect()
 }
 
-/// Returns the newest format that all members support, if it is newer than `now`.
-fn next(readers: &BTreeMap<NodeId, Option<Format>>, now: Format) -> Option<Format> {
+/// Returns the newest format that all members support, if it is newer than `active`.
+fn next(readers: &BTreeMap<NodeId, Option<Format>>, active: Format) -> Option<Format> {
     let common = readers.values().copied().min().flatten()?;
-    (common > now).then_some(common)
+    (common > active).then_some(common)
 }
 
 impl LeaderLoop {
@@ -60,7 +60,7 @@ impl LeaderLoop {
 
 /// Records the cluster's format in the data directory, and passes the call identifier key to the
 /// dispatcher. A format that this binary does not support stops the node.
-pub async fn follow(
+pub(crate) async fn follow(
     runtime: NodeRuntime,
     state: StateReader,
     data_dir: Arc<DataDir>,

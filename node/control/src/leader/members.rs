@@ -6,11 +6,11 @@ use holdline_model::{Command, Name, NodeId, NodeRole, RemoveNode, SetPreferredOw
 use holdline_raft::{ChangeError, MemberChange, RaftStatus};
 use tracing::{debug, info};
 
-use super::leader::{LeaderLoop, UpSince};
+use super::{LeaderLoop, UpSince};
 
 impl LeaderLoop {
     /// Runs the membership tasks. Called once a second on the leader.
-    pub(crate) async fn reconcile_members(&self, up: &mut UpSince, waits: &mut Option<NodeId>) {
+    pub(super) async fn reconcile_members(&self, up: &mut UpSince, logged: &mut Option<NodeId>) {
         let status = self.raft.status();
         let nodes = self.nodes(up);
         if self.finish_removal(&status, &nodes).await {
@@ -18,7 +18,7 @@ impl LeaderLoop {
         }
         self.rebalance(&nodes).await;
         if self.config.cluster.auto_promote {
-            self.promote(&status, &nodes, waits);
+            self.promote(&status, &nodes, logged);
         }
         if let Some(node) =
             better_leader(self.me, &nodes, &status, &self.config.cluster.leader_pops, &self.plan)
@@ -46,10 +46,12 @@ impl LeaderLoop {
     async fn rebalance(&self, nodes: &[NodeState]) {
         let slots = self.state.slots();
         // Do not rebalance while a failback is pending.
-        let back = |preferred_owner| {
+        let is_alive = |preferred_owner| {
             nodes.iter().any(|it| it.node == preferred_owner && it.verdict == Presence::Alive)
         };
-        if slots.iter().any(|slot| slot.owner != slot.preferred_owner && back(slot.preferred_owner))
+        if slots
+            .iter()
+            .any(|slot| slot.owner != slot.preferred_owner && is_alive(slot.preferred_owner))
         {
             return;
         }
@@ -66,9 +68,9 @@ impl LeaderLoop {
         self.propose(Command::SetPreferredOwners(set), "rebalance the slots").await;
     }
 
-    /// Promotes a learner that has caught up. `waits` is the last node whose deferred promotion was
+    /// Promotes a learner that has caught up. `logged` is the last node whose deferred promotion was
     /// logged.
-    fn promote(&self, status: &RaftStatus, nodes: &[NodeState], waits: &mut Option<NodeId>) {
+    fn promote(&self, status: &RaftStatus, nodes: &[NodeState], logged: &mut Option<NodeId>) {
         let Some(cluster) = self.state.cluster() else { return };
         let eligible = |state: &&NodeState| {
             !status.voters.contains(&state.node)
@@ -84,7 +86,7 @@ impl LeaderLoop {
         let can_wait = vote_can_wait(status.voters.len(), alive, learners.len());
         let Some(&node) = learners.iter().find(|node| !can_wait || is_settled(node)) else {
             if let Some(&node) =
-                learners.first().filter(|node| waits.replace(**node) != Some(**node))
+                learners.first().filter(|node| logged.replace(**node) != Some(**node))
             {
                 info!(
                     event = "member.promotion_deferred", %node,
@@ -149,8 +151,8 @@ fn better_leader(
 ) -> Option<NodeId> {
     let rank = |node: NodeId| {
         let member = status.members.get(&node)?;
-        let place = pops.iter().position(|pop| *pop == member.pop).unwrap_or(pops.len());
-        Some((member.role == NodeRole::Witness, place))
+        let preference = pops.iter().position(|pop| *pop == member.pop).unwrap_or(pops.len());
+        Some((member.role == NodeRole::Witness, preference))
     };
     let own = rank(me)?;
     let eligible = nodes.iter().filter(|state| {

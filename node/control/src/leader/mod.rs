@@ -4,12 +4,32 @@
 //! The task runs on every node and is idle unless the node leads. Every command states its
 //! preconditions, such as slot epochs, so one that is late, duplicated or proposed by a former
 //! leader has no effect.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `deferred_moves` | defers planned moves while calls are being set up over connections |
+//! | `rejected_moves` | reports slot moves that keep being rejected |
+//! | `members` | promotes learners, rebalances slots, completes removals |
+//! | `formats` | upgrades the cluster's format and records it in each data directory |
+//! | `config` | rolls back a configuration that was not confirmed |
+//! | `decks` | deletes unused rate tables |
+//! | `cdrs` | purges expired CDRs, and indexes the local ones |
+
+pub(crate) mod cdrs;
+mod config;
+mod decks;
+mod deferred_moves;
+pub(crate) mod formats;
+mod members;
+mod rejected_moves;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdline_cluster::gossip::ClusterView;
 use holdline_cluster::ownership::{NodeState, PlanOptions, Presence, plan};
+use holdline_config::Config;
 use holdline_model::{
     Command, FormCluster, LimitTick, Millis, NodeId, NodeRecord, NodeRole, Rejection, SetDraining,
     SlotId, SlotMove, SlotRecord, Sweep, SweepBindings, TransferSlots,
@@ -21,33 +41,34 @@ use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
-use super::deferred_moves::DeferredMoves;
-use super::rejected_moves::RejectedMoves;
+use self::deferred_moves::DeferredMoves;
+use self::rejected_moves::RejectedMoves;
 
 /// The leader's control loop.
 #[derive(Debug)]
-pub struct LeaderLoop {
-    pub me: NodeId,
+pub(crate) struct LeaderLoop {
+    pub(crate) me: NodeId,
     /// The node file.
-    pub config: std::sync::Arc<holdline_config::Config>,
-    pub plan: PlanOptions,
-    pub raft: RaftHandle,
-    pub state: StateReader,
+    pub(crate) config: Arc<Config>,
+    pub(crate) plan: PlanOptions,
+    pub(crate) raft: RaftHandle,
+    pub(crate) state: StateReader,
     /// The status that each node publishes by gossip.
-    pub view: watch::Receiver<ClusterView>,
-    pub clock: Clock,
-    pub tasks: TaskTracker,
+    pub(crate) view: watch::Receiver<ClusterView>,
+    pub(crate) clock: Clock,
+    pub(crate) tasks: TaskTracker,
 }
 
 /// Since when this leader has seen each node continuously alive.
 #[derive(Debug, Default)]
-pub(crate) struct UpSince(BTreeMap<NodeId, (holdline_model::Incarnation, Instant)>);
+struct UpSince(BTreeMap<NodeId, (holdline_model::Incarnation, Instant)>);
 
-/// Runs the loop.
-pub async fn run(leader_loop: LeaderLoop, mut rejected_moves: RejectedMoves) {
+/// Runs the loop. `rejection` receives the reason why slot moves keep being rejected.
+pub(crate) async fn run(leader_loop: LeaderLoop, rejection: watch::Sender<Option<String>>) {
+    let mut rejected_moves = RejectedMoves::new(rejection);
     let mut up = UpSince::default();
     let mut deferred = DeferredMoves::default();
-    let mut waits_for_vote = None;
+    let mut deferred_promotion = None;
     let mut swept_at = leader_loop.clock.monotonic();
     let mut collected_at = swept_at;
     let mut in_service_at = None;
@@ -83,7 +104,7 @@ pub async fn run(leader_loop: LeaderLoop, mut rejected_moves: RejectedMoves) {
             swept_at = now;
             leader_loop.sweep().await;
             leader_loop.tick().await;
-            leader_loop.reconcile_members(&mut up, &mut waits_for_vote).await;
+            leader_loop.reconcile_members(&mut up, &mut deferred_promotion).await;
             leader_loop.upgrade_format().await;
             leader_loop.roll_back_unconfirmed_config().await;
         }
@@ -168,7 +189,7 @@ impl LeaderLoop {
     }
 
     /// Returns the state of each member, from Raft contacts, the replicated state and gossip.
-    pub fn nodes(&self, up: &mut UpSince) -> Vec<NodeState> {
+    fn nodes(&self, up: &mut UpSince) -> Vec<NodeState> {
         let contacts = self.raft.contacts();
         let status = self.raft.status();
         let now = self.clock.monotonic();
@@ -239,7 +260,7 @@ impl LeaderLoop {
     }
 
     /// Proposes a command. Returns the rejection if the state machine rejected it.
-    pub async fn propose(&self, command: Command, what: &'static str) -> Option<Rejection> {
+    async fn propose(&self, command: Command, what: &'static str) -> Option<Rejection> {
         match self.raft.propose(&command).await {
             Ok(holdline_model::Reply::Rejected(rejection)) => {
                 holdline_metrics::leader_proposals_rejected_total().increment(1);
@@ -266,14 +287,15 @@ impl UpSince {
         record: Option<&NodeRecord>,
         now: Instant,
     ) -> u64 {
-        let run = record.map(|record| record.incarnation).filter(|_| verdict == Presence::Alive);
-        let Some(run) = run else {
+        let incarnation =
+            record.map(|record| record.incarnation).filter(|_| verdict == Presence::Alive);
+        let Some(incarnation) = incarnation else {
             self.0.remove(&node);
             return 0;
         };
-        let (known, since) = self.0.entry(node).or_insert((run, now));
-        if *known != run {
-            (*known, *since) = (run, now);
+        let (known, since) = self.0.entry(node).or_insert((incarnation, now));
+        if *known != incarnation {
+            (*known, *since) = (incarnation, now);
         }
         let up = now.saturating_duration_since(*since);
         Millis::from(up).0
@@ -301,7 +323,7 @@ fn presence_of(contact: Option<&NodeContact>, record: Option<&NodeRecord>) -> Pr
 }
 
 /// Returns the command that sets or clears a node's draining flag.
-pub const fn drain(node: NodeId, draining: bool, clock: holdline_model::Millis) -> Command {
+pub(crate) const fn drain(node: NodeId, draining: bool, clock: holdline_model::Millis) -> Command {
     Command::SetDraining(SetDraining { node, draining, at: clock })
 }
 

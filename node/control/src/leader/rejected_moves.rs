@@ -10,13 +10,13 @@ use tokio::sync::watch;
 
 /// Publishes the reason for the rejection once it has persisted.
 #[derive(Debug)]
-pub struct RejectedMoves {
+pub(crate) struct RejectedMoves {
     since: Option<Instant>,
     reason: watch::Sender<Option<String>>,
 }
 
 impl RejectedMoves {
-    pub const fn new(reason: watch::Sender<Option<String>>) -> Self {
+    pub(crate) const fn new(reason: watch::Sender<Option<String>>) -> Self {
         Self { since: None, reason }
     }
 

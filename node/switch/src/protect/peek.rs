@@ -33,7 +33,7 @@ pub(super) fn is_in_dialog(bytes: &Bytes, key: Option<&IdentifierKey>) -> bool {
 
 /// Returns whether a message responds to a challenge that we sent to `address`. Called only for
 /// messages that would be dropped, and parses only those that contain credentials.
-pub(super) fn was_heard_at(bytes: &Bytes, now: Millis, address: IpAddr, key: &NonceKey) -> bool {
+pub(super) fn has_nonce_for(bytes: &Bytes, now: Millis, address: IpAddr, key: &NonceKey) -> bool {
     bytes.windows(CREDENTIALS.len()).any(|window| window.eq_ignore_ascii_case(CREDENTIALS))
         && Message::parse(bytes.clone())
             .is_ok_and(|message| key.verifies_source(now, address, &message))

@@ -70,7 +70,7 @@ impl DatagramScreen<'_> {
             return true;
         }
         let (address, is_verified) = source;
-        if is_verified || !peek::was_heard_at(bytes, self.now, address, &self.protection.nonces) {
+        if is_verified || !peek::has_nonce_for(bytes, self.now, address, &self.protection.nonces) {
             return self.drop_message(cause.as_str());
         }
         // An attacker may be spoofing this address, so verified traffic has its own limit.

@@ -72,7 +72,7 @@ impl StatsService {
         &self,
         read: impl FnOnce(StatsReader<'_, DiskRollups>) -> Result<T, StateError> + Send + 'static,
     ) -> Result<T, StatsError> {
-        let _turn = self.query_lock.lock().await;
+        let _lock = self.query_lock.lock().await;
         self.advance(true, |fold| read(fold.reader())).await
     }
 
@@ -81,7 +81,7 @@ impl StatsService {
         let (mut pause, mut evaluated_ms) = (FOLD_EVERY, None);
         loop {
             tokio::time::sleep(pause).await;
-            pause = match self.turn(&mut evaluated_ms).await {
+            pause = match self.step(&mut evaluated_ms).await {
                 Ok(pause) => pause,
                 Err(StatsError::Stopping) => return,
                 Err(error) => {
@@ -98,7 +98,7 @@ impl StatsService {
 
     /// Counts one batch and detects anomalies if that is due. Returns the pause before the next
     /// step.
-    async fn turn(&self, evaluated_ms: &mut Option<u64>) -> Result<Duration, StatsError> {
+    async fn step(&self, evaluated_ms: &mut Option<u64>) -> Result<Duration, StatsError> {
         let (is_behind, is_saving) =
             self.advance(false, |fold| Ok((fold.reader().is_behind, fold.is_saving()))).await?;
         self.is_behind.store(is_behind, Ordering::Relaxed);
@@ -118,17 +118,17 @@ impl StatsService {
     async fn detect_anomalies(&self) -> Result<(), StatsError> {
         let state = self.state.clone();
         let compared = self.advance(true, move |fold| {
-            let known = fold::read_anomalies(&state)?;
-            Ok((fold.reader().compare(RECENT_MS, None, &known)?, known))
+            let stored = fold::read_anomalies(&state)?;
+            Ok((fold.reader().compare(RECENT_MS, None, &stored)?, stored))
         });
-        let (found, known) = compared.await?;
+        let (found, stored) = compared.await?;
         if matches!(found.coverage, Coverage::CatchingUp(_)) {
             return Ok(());
         }
         let (state, found) = (self.state.clone(), found.anomalies);
         holdline_metrics::stats_anomalies().set(found.len() as f64);
         self.anomalies.send_replace(Some(found.clone()));
-        if found != known {
+        if found != stored {
             flatten(offload(&self.tasks, move || fold::write_anomalies(&state, &found)).await)?;
         }
         Ok(())
@@ -139,24 +139,24 @@ impl StatsService {
         is_query: bool,
         read: impl FnOnce(&CdrFold) -> Result<T, StateError> + Send + 'static,
     ) -> Result<T, StatsError> {
-        let mut turn = Arc::clone(&self.fold).lock_owned().await;
+        let mut guard = Arc::clone(&self.fold).lock_owned().await;
         let (state, clock) = (self.state.clone(), self.clock.clone());
         let fetched = offload(&self.tasks, move || {
-            let fold = turn.take().map_or_else(|| CdrFold::open(state, clock), Ok)?;
-            let batch = turn.insert(fold).fetch(is_query)?;
-            Ok((turn, batch))
+            let fold = guard.take().map_or_else(|| CdrFold::open(state, clock), Ok)?;
+            let batch = guard.insert(fold).fetch(is_query)?;
+            Ok((guard, batch))
         });
-        let (mut turn, batch) = flatten(fetched.await)?;
+        let (mut guard, batch) = flatten(fetched.await)?;
         let counted = low_priority(&self.tasks, move || {
-            let fold = turn.as_mut().expect("the rollups were opened under the same lock");
+            let fold = guard.as_mut().expect("the rollups were opened under the same lock");
             batch.map_or(Ok(()), |batch| fold.count(batch))?;
             let output = read(fold)?;
-            Ok((turn, output))
+            Ok((guard, output))
         });
-        let (mut turn, output) = flatten(counted.await)?;
-        if turn.as_ref().is_some_and(CdrFold::is_saving) {
+        let (mut guard, output) = flatten(counted.await)?;
+        if guard.as_ref().is_some_and(CdrFold::is_saving) {
             flatten(
-                offload(&self.tasks, move || turn.as_mut().map_or(Ok(()), CdrFold::save_some))
+                offload(&self.tasks, move || guard.as_mut().map_or(Ok(()), CdrFold::save_some))
                     .await,
             )?;
         }

@@ -21,7 +21,7 @@ use crate::active_config::ActiveConfig;
 pub struct TraceTap {
     traces: Arc<Traces>,
     config: Arc<ActiveConfig>,
-    turn: Vec<(Millis, Observation)>,
+    batch: Vec<(Millis, Observation)>,
     /// Whether the last observation is the message that the engine is handling.
     has_message: bool,
     /// The reason for the rejection that is about to be sent.
@@ -43,7 +43,7 @@ impl TraceTap {
         Self {
             traces: Arc::clone(traces),
             config: Arc::clone(&traces.config.borrow()),
-            turn: Vec::new(),
+            batch: Vec::new(),
             has_message: false,
             rejection: None,
             failures: FailureLog::new(traces.failed.clone()),
@@ -121,7 +121,9 @@ impl TraceTap {
                     CallEnding::rejected(482, RejectReason::Merged.as_str(), Name::default());
                 self.ended(now, call, trunk.as_ref(), ending);
             }
-            Reply::Rejected(why) => self.remark(now, call, format!("{change} was rejected: {why}")),
+            Reply::Rejected(reason) => {
+                self.remark(now, call, format!("{change} was rejected: {reason}"))
+            }
             _ => self.note(
                 now,
                 call,
@@ -162,7 +164,7 @@ impl TraceTap {
             Event::Attempted { call, .. } => {
                 let Some(event) = engine.record(*call).map(TraceEvent::failed_over) else { return };
                 // The engine emits this event for each target of a parallel attempt.
-                if !matches!(self.turn.last(), Some((_, Observation::Call(_, last))) if *last == event)
+                if !matches!(self.batch.last(), Some((_, Observation::Call(_, last))) if *last == event)
                 {
                     self.note(now, *call, event);
                 }
@@ -190,7 +192,7 @@ impl TraceTap {
 
     /// Passes the observations to the recorder at the end of an iteration.
     pub(crate) fn hand_over(&mut self) {
-        self.traces.offer(&mut self.turn);
+        self.traces.offer(&mut self.batch);
     }
 
     fn gained(&mut self, now: Millis, slot: SlotId, epoch: Epoch, calls: &[CallRecord]) {
@@ -203,11 +205,11 @@ impl TraceTap {
         });
     }
 
-    fn unsent(&mut self, now: Millis, branch: Option<&str>, why: &str) {
+    fn unsent(&mut self, now: Millis, branch: Option<&str>, reason: &str) {
         if let Some(token) =
             branch.and_then(|it| holdline_model::CallIdentifier::from_branch(it.as_bytes()))
         {
-            self.remark(now, token.call, why.to_owned());
+            self.remark(now, token.call, reason.to_owned());
         }
     }
 
@@ -227,7 +229,7 @@ impl TraceTap {
     fn observe(&mut self, now: Millis, observation: impl FnOnce() -> Observation) {
         self.has_message = false;
         if self.config.shared.trace.enabled {
-            self.turn.push((now, observation()));
+            self.batch.push((now, observation()));
         }
     }
 }
