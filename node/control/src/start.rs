@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::Gossip;
 use holdline_cluster::ownership::PlanOptions;
 use holdline_raft::RaftHandle;
@@ -30,6 +31,7 @@ use crate::{followers, initial_config, query_handlers, round_trips};
 pub struct ControlParts {
     pub raft: RaftHandle,
     pub switch: Switch,
+    pub forwarder: Forwarder,
     pub gossip: Arc<Gossip>,
     pub data_dir: Arc<DataDir>,
     pub keyring: ClusterKeyring,
@@ -58,7 +60,7 @@ pub fn start(
     runtime.spawn(active_config::run(tasks.clone(), raft.clone(), switch.clone(), loader, active));
     runtime.spawn(followers::load(Arc::clone(gossip), raft.clone(), switch.clone()));
     runtime.spawn(followers::revocations(parts.revocations.clone(), raft.state(), clock.clone()));
-    let forwarder = switch.egress.forwarder.clone();
+    let forwarder = parts.forwarder.clone();
     runtime.spawn(followers::forwarding_peers(forwarder, raft.leadership(), gossip.view()));
     let (data_dir, protection) = (Arc::clone(&parts.data_dir), Arc::clone(&switch.protection));
     runtime.spawn(formats::follow(runtime.clone(), raft.state(), data_dir, protection));
@@ -106,7 +108,7 @@ fn backend(
 ) -> Result<NodeApi, StateError> {
     let ControlParts { raft, switch, gossip, .. } = parts;
     let NodeRuntime { config, clock, tasks, .. } = runtime;
-    let forwarder = &switch.egress.forwarder;
+    let forwarder = &parts.forwarder;
     let sip_files = config.sip.tls.as_ref();
     Ok(NodeApi {
         audit: AuditTrail::start(runtime, raft)?,
@@ -140,8 +142,8 @@ fn backend(
         changes: MemberChanges::default(),
         stats: Arc::clone(&switch.stats),
         timing: parts.timing.clone(),
-        table: switch.egress.table.clone(),
-        ports: switch.egress.ports.clone(),
+        table: switch.table().clone(),
+        ports: switch.ports().clone(),
         certificate: sip_files.map(|it| (it.certificate.clone(), parts.sip_tls.clone())),
     })
 }

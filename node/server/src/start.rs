@@ -75,6 +75,7 @@ pub(crate) async fn start<M: Machine>(
     let parts = ControlParts {
         raft: raft.clone(),
         switch: switch.clone(),
+        forwarder: parts.forwarder.clone(),
         gossip,
         data_dir: Arc::new(data_dir),
         keyring: links.keyring.clone(),

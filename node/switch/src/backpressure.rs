@@ -13,7 +13,7 @@ use crate::shard::ToShard;
 
 /// Inputs that are waiting for a shard, in order of arrival.
 #[derive(Debug)]
-pub struct BackpressureQueue(pub(crate) Mutex<WaitQueue<(), (usize, Input)>>);
+pub(crate) struct BackpressureQueue(pub(crate) Mutex<WaitQueue<(), (usize, Input)>>);
 
 impl Default for BackpressureQueue {
     fn default() -> Self {
@@ -39,7 +39,7 @@ impl BackpressureQueue {
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.lock().is_empty()
     }
 

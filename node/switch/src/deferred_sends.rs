@@ -22,7 +22,7 @@ use crate::catch_up;
 
 /// The queue of deferred messages. Clones share it.
 #[derive(Clone, Debug)]
-pub struct DeferredSends {
+pub(crate) struct DeferredSends {
     pub(crate) queue: Arc<Mutex<WaitQueue<(), (Flow, Message)>>>,
     pushed: Arc<Notify>,
 }

@@ -13,7 +13,7 @@ use holdline_sip::message::{Message, Method, Start, Uri};
 
 /// The destination of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Destination {
+pub(crate) enum Destination {
     /// The owner of this slot.
     Slot(SlotId),
     /// Any node, because the message belongs to no call.
@@ -38,7 +38,7 @@ pub(crate) fn identifier_of(message: &Message) -> Option<CallIdentifier<'_>> {
 
 /// Returns the destination of a message that arrived at `local`. `key` verifies call identifiers,
 /// if it is known.
-pub fn find(
+pub(crate) fn find(
     message: &Message,
     local: SocketAddr,
     table: &SlotTable,

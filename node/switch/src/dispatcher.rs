@@ -32,24 +32,25 @@ use crate::destination::{self, Destination};
 use crate::egress::Egress;
 use crate::protect::Protection;
 use crate::protect::pressure::{Pressure, QueueWatch};
+use crate::report::dropped;
 use crate::shard::ToShard;
 use crate::trunks::{ToTrunks, TrunkSender};
 use crate::{SharedTable, report, shard_of, unanswered};
 
 /// The dispatcher task.
 #[derive(Debug)]
-pub struct Dispatcher {
-    pub me: NodeId,
-    pub table: SharedTable,
-    pub shards: Vec<mpsc::Sender<ToShard>>,
-    pub forwarder: Forwarder,
-    pub egress: Egress,
-    pub protection: Arc<Protection>,
-    pub to_trunks: TrunkSender,
+pub(crate) struct Dispatcher {
+    pub(crate) me: NodeId,
+    pub(crate) table: SharedTable,
+    pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
+    pub(crate) forwarder: Forwarder,
+    pub(crate) egress: Egress,
+    pub(crate) protection: Arc<Protection>,
+    pub(crate) to_trunks: TrunkSender,
     /// Used to check whether any trunk is authenticated by its TLS certificate.
-    pub config: watch::Receiver<Arc<ActiveConfig>>,
+    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
     /// Inputs that are waiting for capacity in a shard's queue.
-    pub backlog: BackpressureQueue,
+    pub(crate) backlog: BackpressureQueue,
 }
 
 /// The dispatcher's inputs.
@@ -64,7 +65,7 @@ pub struct Sources {
 }
 
 /// Runs until `stop` is cancelled.
-pub async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: CancellationToken) {
+pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: CancellationToken) {
     let mut watch = Pressure::dispatcher();
     let mut redelivery = tokio::time::interval(unanswered::POLL_INTERVAL);
     redelivery.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -288,8 +289,4 @@ impl Dispatcher {
             dropped("shard_queue_full");
         }
     }
-}
-
-pub fn dropped(reason: &'static str) {
-    holdline_metrics::sip_dropped_total(reason).increment(1);
 }

@@ -20,17 +20,17 @@ use crate::{SharedTable, next_hop};
 
 /// The path of outgoing messages. Clones share their state.
 #[derive(Clone, Debug)]
-pub struct Egress {
-    pub me: NodeId,
-    pub ports: Ports,
-    pub forwarder: Forwarder,
-    pub table: SharedTable,
-    pub tls_peers: Arc<TlsPeers>,
-    pub flows: FlowLookup,
-    pub deferred: DeferredSends,
+pub(crate) struct Egress {
+    pub(crate) me: NodeId,
+    pub(crate) ports: Ports,
+    pub(crate) forwarder: Forwarder,
+    pub(crate) table: SharedTable,
+    pub(crate) tls_peers: Arc<TlsPeers>,
+    pub(crate) flows: FlowLookup,
+    pub(crate) deferred: DeferredSends,
     /// Requests from this node's connections that have no response yet.
-    pub unanswered: UnansweredRequests,
-    pub parked: ParkedSends,
+    pub(crate) unanswered: UnansweredRequests,
+    pub(crate) parked: ParkedSends,
 }
 
 impl Egress {
@@ -60,7 +60,7 @@ impl Egress {
     /// Sends a message without blocking. If that is impossible, it is dropped and counted, or left
     /// to [`ParkedSends`]. `hops` is the number of times that it has been forwarded: 0 for this
     /// node's own messages.
-    pub fn send(&self, flow: Flow, bytes: Bytes, hops: u8) {
+    pub(crate) fn send(&self, flow: Flow, bytes: Bytes, hops: u8) {
         // The address may move between the check and the send. Other failures are counted where
         // they are detected.
         let is_here = self.ports.is_open(flow.transport, flow.local);

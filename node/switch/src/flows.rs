@@ -17,9 +17,9 @@ use crate::clock::Clock;
 
 /// Looks up flows in the replicated bindings.
 #[derive(Clone, Debug)]
-pub struct FlowLookup {
-    pub state: StateReader,
-    pub clock: Clock,
+pub(crate) struct FlowLookup {
+    pub(crate) state: StateReader,
+    pub(crate) clock: Clock,
 }
 
 /// The result of looking up a request's target device.

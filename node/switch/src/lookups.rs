@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 /// The responses of one shard that are waiting for DNS.
 #[derive(Debug)]
-pub struct PendingLookups {
+pub(crate) struct PendingLookups {
     locator: Locator,
     pub(crate) waiting: WaitQueue<LocateRequest, Input>,
     in_flight: FuturesUnordered<BoxFuture<'static, LocateRequest>>,
@@ -34,7 +34,7 @@ pub struct PendingLookups {
 }
 
 impl PendingLookups {
-    pub fn new(locator: Locator) -> Self {
+    pub(crate) fn new(locator: Locator) -> Self {
         Self {
             locator,
             waiting: WaitQueue::new("dns", MAX_WAITING),
@@ -45,7 +45,7 @@ impl PendingLookups {
 
     /// Returns the input unless it has to wait. `is_expected` checks that a response matches one of
     /// our requests.
-    pub fn pass(
+    pub(crate) fn pass(
         &mut self,
         input: Input,
         is_expected: impl FnOnce(&Message) -> bool,

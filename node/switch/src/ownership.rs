@@ -38,22 +38,22 @@ use crate::{SharedTable, shard_of};
 
 /// The reconciler task.
 #[derive(Debug)]
-pub struct SlotReconciler {
-    pub me: NodeId,
-    pub announcement: NodeUp,
-    pub raft: RaftHandle,
-    pub state: StateReader,
-    pub lease: Lease,
-    pub table: SharedTable,
-    pub shards: Vec<mpsc::Sender<ToShard>>,
-    pub virtual_ips: VirtualIps,
-    pub ports: Ports,
-    pub config: watch::Receiver<Arc<crate::active_config::ActiveConfig>>,
-    pub clock: Clock,
-    pub tasks: TaskTracker,
-    pub progress: watch::Sender<OwnershipProgress>,
+pub(crate) struct SlotReconciler {
+    pub(crate) me: NodeId,
+    pub(crate) announcement: NodeUp,
+    pub(crate) raft: RaftHandle,
+    pub(crate) state: StateReader,
+    pub(crate) lease: Lease,
+    pub(crate) table: SharedTable,
+    pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
+    pub(crate) virtual_ips: VirtualIps,
+    pub(crate) ports: Ports,
+    pub(crate) config: watch::Receiver<Arc<crate::active_config::ActiveConfig>>,
+    pub(crate) clock: Clock,
+    pub(crate) tasks: TaskTracker,
+    pub(crate) progress: watch::Sender<OwnershipProgress>,
     /// Stops the node with an error message.
-    pub failed: mpsc::Sender<String>,
+    pub(crate) failed: mpsc::Sender<String>,
 }
 
 /// The reconciler's status.
@@ -97,7 +97,7 @@ struct KnownOutages {
 }
 
 /// Runs until `stop` is cancelled.
-pub async fn run(reconciler: SlotReconciler, stop: CancellationToken) {
+pub(crate) async fn run(reconciler: SlotReconciler, stop: CancellationToken) {
     let mut holdings = OwnedSlots::default();
     let mut listeners = Arc::default();
     let mut announced: Option<Instant> = None;

@@ -16,14 +16,14 @@ use parking_lot::Mutex;
 
 /// The parked messages of each listener. Clones share them.
 #[derive(Clone, Debug)]
-pub struct ParkedSends {
+pub(crate) struct ParkedSends {
     pub(crate) queue: Arc<Mutex<WaitQueue<Listener, (Flow, Bytes)>>>,
     /// Held while messages leave the queue.
     flushing: Arc<Mutex<()>>,
 }
 
 /// A local transport and address.
-pub type Listener = (Transport, SocketAddr);
+pub(crate) type Listener = (Transport, SocketAddr);
 
 impl Default for ParkedSends {
     fn default() -> Self {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use holdline_call::Input;
 use holdline_model::{SlotId, WaitQueue};
 
-use crate::dispatcher::dropped;
+use crate::report::dropped;
 
 /// The slots that are being loaded, and their queued inputs.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use tracing::{debug, error, info, warn};
 use crate::protect::allowances;
 
 /// Counts and logs an engine event.
-pub fn event(event: &Event) {
+pub(crate) fn event(event: &Event) {
     match event {
         Event::Request { method } => {
             holdline_metrics::sip_requests_received_total(*method).increment(1);
@@ -54,7 +54,7 @@ pub fn event(event: &Event) {
                 "malformed message from a trunk was rejected or dropped"
             );
         }
-        Event::Dropped { reason } => dropped(*reason),
+        Event::Dropped { reason } => dropped_by_engine(*reason),
         Event::Undecided { call } => {
             holdline_metrics::call_proposals_undecided_total().increment(1);
             debug!(%call, "the outcome of a proposal is unknown; retrying");
@@ -79,7 +79,7 @@ pub fn event(event: &Event) {
 }
 
 /// Logs a rejected request.
-pub fn rejected(trunk: Option<&Name>, from: IpAddr, method: &str, reason: &str) {
+pub(crate) fn rejected(trunk: Option<&Name>, from: IpAddr, method: &str, reason: &str) {
     match trunk {
         Some(trunk) => info!(
             event = "sip.request_rejected", %trunk, %from, method, reason,
@@ -124,7 +124,7 @@ fn progress(event: &Event) {
 }
 
 /// Records a slot's recovery, and the time since its change of owner was seen.
-pub fn recovered(slot: SlotId, epoch: Epoch, calls: usize, took: Duration) {
+pub(crate) fn recovered(slot: SlotId, epoch: Epoch, calls: usize, took: Duration) {
     holdline_metrics::call_recovery_duration_seconds().record(took.as_secs_f64());
     info!(event = "slot.recovered", %slot, %epoch, calls, ?took, "slot recovered");
 }
@@ -142,7 +142,7 @@ pub(crate) fn queue(WaitReport { reason, entered, left, overflowed }: WaitReport
 }
 
 /// Updates the gauge of queued messages after a count changed from `before` to `now`.
-pub fn waiting(reason: &'static str, before: usize, now: usize) {
+pub(crate) fn waiting(reason: &'static str, before: usize, now: usize) {
     if before != now {
         let count = |count| f64::from(u32::try_from(count).unwrap_or(u32::MAX));
         holdline_metrics::sip_queued_messages(reason).increment(count(now) - count(before));
@@ -197,7 +197,7 @@ fn state_changed(trunk: &str, state: &TrunkState) {
 }
 
 /// Sets the gauges of all trunks. A trunk whose DNS lookup failed is reported as down.
-pub fn trunks(view: &TrunksView, unresolved: &BTreeSet<Name>) {
+pub(crate) fn trunks(view: &TrunksView, unresolved: &BTreeSet<Name>) {
     for (trunk, health) in &view.trunks {
         let is_down = unresolved.contains(trunk)
             && !matches!(health.state, TrunkState::Disabled | TrunkState::Unusable(_));
@@ -236,8 +236,13 @@ fn trunk_status(trunk: &Name, state: Option<&str>, reachability: Option<Reachabi
     }
 }
 
-fn dropped(reason: DropReason) {
-    holdline_metrics::sip_dropped_total(reason.as_str()).increment(1);
+/// Counts a dropped message.
+pub(crate) fn dropped(reason: &'static str) {
+    holdline_metrics::sip_dropped_total(reason).increment(1);
+}
+
+fn dropped_by_engine(reason: DropReason) {
+    dropped(reason.as_str());
     if reason == DropReason::BadRecord {
         holdline_metrics::calls_lost_total().increment(1);
         error!(

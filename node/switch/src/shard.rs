@@ -71,34 +71,34 @@ pub enum ToShard {
 
 /// The dependencies of a shard.
 #[derive(Debug)]
-pub struct ShardParts {
-    pub engine: CallEngine,
-    pub inputs: mpsc::Receiver<ToShard>,
-    pub raft: RaftHandle,
-    pub lease: Lease,
-    pub egress: Egress,
-    pub clock: Clock,
-    pub protection: Arc<Protection>,
+pub(crate) struct ShardParts {
+    pub(crate) engine: CallEngine,
+    pub(crate) inputs: mpsc::Receiver<ToShard>,
+    pub(crate) raft: RaftHandle,
+    pub(crate) lease: Lease,
+    pub(crate) egress: Egress,
+    pub(crate) clock: Clock,
+    pub(crate) protection: Arc<Protection>,
     /// Measures how long inputs wait.
     pub(crate) watch: QueueWatch,
     /// Publishes the number of active calls.
-    pub calls: Arc<AtomicUsize>,
+    pub(crate) calls: Arc<AtomicUsize>,
     /// The active configuration.
-    pub config: watch::Receiver<Arc<ActiveConfig>>,
+    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
     /// The health of the trunks.
-    pub trunks: watch::Receiver<Arc<TrunksView>>,
+    pub(crate) trunks: watch::Receiver<Arc<TrunksView>>,
     /// Publishes this shard's number of calls per trunk.
-    pub trunk_calls: watch::Sender<BTreeMap<Name, u64>>,
+    pub(crate) trunk_calls: watch::Sender<BTreeMap<Name, u64>>,
     /// Reports call outcomes to the trunk monitor.
-    pub to_trunks: TrunkSender,
+    pub(crate) to_trunks: TrunkSender,
     /// Responses that are waiting for DNS.
-    pub lookups: PendingLookups,
+    pub(crate) lookups: PendingLookups,
     /// Observes the engine's inputs and outputs for tracing.
-    pub tap: TraceTap,
+    pub(crate) tap: TraceTap,
 }
 
 /// Runs a shard until `stop` is cancelled.
-pub async fn run(parts: ShardParts, stop: CancellationToken) {
+pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
     let (to, decided) = mpsc::channel(DECIDED_QUEUE);
     let publish_counts_at = parts.clock.monotonic();
     let catch_up = CatchUp::new(parts.raft.clone());

@@ -64,7 +64,6 @@ pub struct SwitchParts {
 #[derive(Clone, Debug)]
 pub struct Switch {
     pub config: watch::Receiver<Arc<ActiveConfig>>,
-    pub egress: Egress,
     pub shards: Vec<mpsc::Sender<ToShard>>,
     pub protection: Arc<Protection>,
     pub traces: Arc<Traces>,
@@ -76,6 +75,7 @@ pub struct Switch {
     pub fill: Option<watch::Receiver<DiskFill>>,
     pub progress: watch::Receiver<OwnershipProgress>,
     pub trunks: watch::Receiver<Arc<TrunksView>>,
+    egress: Egress,
     to_trunks: TrunkSender,
     /// Each shard's number of active calls.
     calls: Vec<Arc<AtomicUsize>>,
@@ -145,6 +145,14 @@ impl Switch {
     /// [`ActiveConfig::install`].
     pub fn install(&self, active: &ActiveConfig) {
         active.install(&self.protection, &self.egress.ports, &self.egress.tls_peers);
+    }
+
+    pub const fn ports(&self) -> &Ports {
+        &self.egress.ports
+    }
+
+    pub const fn table(&self) -> &SharedTable {
+        &self.egress.table
     }
 
     /// Returns the number of calls that this node owns.

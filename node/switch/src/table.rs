@@ -17,7 +17,7 @@ impl SharedTable {
         SlotTable::clone(&self.table.load())
     }
 
-    pub fn publish(&self, table: SlotTable) {
+    pub(crate) fn publish(&self, table: SlotTable) {
         self.table.store(Arc::new(table));
     }
 }

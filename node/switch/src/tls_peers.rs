@@ -21,7 +21,7 @@ use crate::next_hop;
 
 /// The certificates that peers have presented on this node's connections.
 #[derive(Clone, Debug)]
-pub struct PeerCertificates(pub Ports);
+pub(crate) struct PeerCertificates(pub(crate) Ports);
 
 impl Certificates for PeerCertificates {
     fn identities(&self, flow: Flow) -> Option<Arc<[String]>> {

@@ -44,41 +44,41 @@ pub(crate) enum ToTrunks {
 /// Sends to the trunk monitor without blocking. If the queue is full, the message is dropped and
 /// counted; later calls provide the same information.
 #[derive(Clone, Debug)]
-pub struct TrunkSender(mpsc::Sender<ToTrunks>);
+pub(crate) struct TrunkSender(mpsc::Sender<ToTrunks>);
 
 /// The channels between the trunk monitor and the shards.
 #[derive(Debug)]
-pub struct TrunkChannels {
-    pub sender: TrunkSender,
+pub(crate) struct TrunkChannels {
+    pub(crate) sender: TrunkSender,
     pub(crate) inbox: mpsc::Receiver<ToTrunks>,
-    pub view: watch::Receiver<Arc<TrunksView>>,
-    pub publish: watch::Sender<Arc<TrunksView>>,
+    pub(crate) view: watch::Receiver<Arc<TrunksView>>,
+    pub(crate) publish: watch::Sender<Arc<TrunksView>>,
 }
 
 /// The trunk monitor task.
 #[derive(Debug)]
-pub struct TrunkMonitor {
-    pub me: NodeId,
-    pub pop: Name,
-    pub trunks: Trunks,
+pub(crate) struct TrunkMonitor {
+    pub(crate) me: NodeId,
+    pub(crate) pop: Name,
+    pub(crate) trunks: Trunks,
     pub(crate) inbox: mpsc::Receiver<ToTrunks>,
     /// Each shard's number of calls per trunk.
-    pub calls: Vec<watch::Receiver<BTreeMap<Name, u64>>>,
-    pub publish: watch::Sender<Arc<TrunksView>>,
-    pub gossip: Arc<Gossip>,
-    pub cluster: watch::Receiver<ClusterView>,
-    pub state: StateReader,
-    pub lease: Lease,
-    pub egress: Egress,
-    pub clock: Clock,
-    pub locator: Locator,
+    pub(crate) calls: Vec<watch::Receiver<BTreeMap<Name, u64>>>,
+    pub(crate) publish: watch::Sender<Arc<TrunksView>>,
+    pub(crate) gossip: Arc<Gossip>,
+    pub(crate) cluster: watch::Receiver<ClusterView>,
+    pub(crate) state: StateReader,
+    pub(crate) lease: Lease,
+    pub(crate) egress: Egress,
+    pub(crate) clock: Clock,
+    pub(crate) locator: Locator,
     /// The trunks whose last DNS lookup failed.
-    pub unresolved: BTreeSet<Name>,
-    pub config: watch::Receiver<Arc<ActiveConfig>>,
+    pub(crate) unresolved: BTreeSet<Name>,
+    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
 }
 
 impl TrunkChannels {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let (sender, inbox) = mpsc::channel(QUEUE);
         let (publish, view) = watch::channel(Arc::default());
         Self { sender: TrunkSender(sender), inbox, view, publish }
@@ -94,7 +94,7 @@ impl TrunkSender {
 }
 
 /// Runs until `stop` is cancelled.
-pub async fn run(mut monitor: TrunkMonitor, stop: CancellationToken) {
+pub(crate) async fn run(mut monitor: TrunkMonitor, stop: CancellationToken) {
     // Wait for the cluster's time. Setting the clock could move it backward and postpone every
     // deadline.
     tokio::select! {

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 
 /// The requests that have no response yet. Clones share them.
 #[derive(Clone, Debug)]
-pub struct UnansweredRequests {
+pub(crate) struct UnansweredRequests {
     /// By transaction.
     pub(crate) queue: Arc<Mutex<WaitQueue<u64, UnansweredRequest>>>,
     keys: RandomState,
@@ -67,7 +67,7 @@ impl UnansweredRequests {
     }
 
     /// Stops tracking a request when a final response, or any response to an INVITE, is sent.
-    pub fn answered(&self, bytes: &Bytes) {
+    pub(crate) fn answered(&self, bytes: &Bytes) {
         if !bytes.starts_with(b"SIP/2.0 ") || self.is_empty() {
             return;
         }
@@ -79,7 +79,7 @@ impl UnansweredRequests {
     }
 
     /// Returns the requests to redeliver now, and forgets those that have timed out.
-    pub fn due(&self, now: Millis) -> Vec<(Flow, Bytes)> {
+    pub(crate) fn due(&self, now: Millis) -> Vec<(Flow, Bytes)> {
         let (mut queue, mut due) = (self.queue.lock(), Vec::new());
         queue.expire(now);
         queue.take_if(|_, UnansweredRequest { flow, client, .. }| {
@@ -99,7 +99,7 @@ impl UnansweredRequests {
         due
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.queue.lock().is_empty()
     }
 
@@ -113,7 +113,7 @@ impl UnansweredRequests {
 }
 
 /// How often to check for requests to redeliver.
-pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long an INVITE is redelivered. A node that was paused can read an INVITE late, when the caller
 /// has already completed that call over a new connection. Only the call's tombstone then absorbs the

@@ -68,8 +68,8 @@ impl LeaderLoop {
         self.propose(Command::SetPreferredOwners(set), "rebalance the slots").await;
     }
 
-    /// Promotes a learner that has caught up. `logged` is the last node whose deferred promotion was
-    /// logged.
+    /// Promotes a learner that has caught up. `logged` is the last node whose deferred promotion
+    /// was logged.
     fn promote(&self, status: &RaftStatus, nodes: &[NodeState], logged: &mut Option<NodeId>) {
         let Some(cluster) = self.state.cluster() else { return };
         let eligible = |state: &&NodeState| {

@@ -26,14 +26,14 @@ mod emergency;
 mod fail2ban;
 #[cfg(test)]
 mod numbers;
-pub mod overload;
+pub(crate) mod overload;
 mod peek;
-pub mod pressure;
+pub(crate) mod pressure;
 mod screen;
 mod source_limiters;
 #[cfg(test)]
 mod tests;
-pub mod token_leases;
+pub(crate) mod token_leases;
 pub mod tops;
 
 use std::net::IpAddr;
@@ -73,7 +73,7 @@ pub struct Protection {
     /// Verifies that a sender has received one of our digest challenges.
     nonces: NonceKey,
     /// Sources that are never rate-limited or banned.
-    pub allow: ArcSwap<CidrSet>,
+    pub(crate) allow: ArcSwap<CidrSet>,
     pub bans: ArcSwap<Bans>,
     /// The active routing table, which knows the emergency numbers.
     pub routing: ArcSwap<Routing>,
@@ -94,7 +94,7 @@ pub struct Protection {
     pub tops: TopTalkers,
     pub gate: AdmissionGate,
     pub allowances: Allowances,
-    pub pressure: Pressure,
+    pub(crate) pressure: Pressure,
     /// The overload state and the delays that caused it.
     overload: Mutex<(OverloadState, MinDelays)>,
     ban_events: mpsc::Sender<BanEvent>,
@@ -192,7 +192,7 @@ impl Protection {
 
     /// Applies new settings. `trusted` sources are never limited or banned. Limiters whose rates
     /// change are reset.
-    pub fn configure(&self, config: &ProtectionConfig, trusted: &[Cidr]) {
+    pub(crate) fn configure(&self, config: &ProtectionConfig, trusted: &[Cidr]) {
         self.allow.store(Arc::new(trusted.iter().copied().collect()));
         self.gate.set_retry_after(config.retry_after_s, config.retry_after_s);
         let before = self.config.swap(Arc::new(config.clone()));

@@ -13,7 +13,7 @@ use super::Protection;
 use super::pressure::nanos;
 
 /// Runs until `stop` is cancelled.
-pub async fn run(protection: Arc<Protection>, ports: Ports, stop: CancellationToken) {
+pub(crate) async fn run(protection: Arc<Protection>, ports: Ports, stop: CancellationToken) {
     while !stop.is_cancelled() {
         let options = protection.config.load().overload;
         match options {

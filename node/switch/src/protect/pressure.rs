@@ -8,7 +8,7 @@ use holdline_guard::MinDelays;
 
 /// The delay measurements of the current interval.
 #[derive(Debug)]
-pub struct Pressure {
+pub(crate) struct Pressure {
     /// One entry for the dispatcher, then one per shard.
     queues: Vec<LeastDelay>,
     commits: LeastDelay,
@@ -42,22 +42,22 @@ impl Pressure {
     }
 
     /// Returns the watch for the dispatcher's queue.
-    pub const fn dispatcher() -> QueueWatch {
+    pub(crate) const fn dispatcher() -> QueueWatch {
         QueueWatch { queue: 0, since: None }
     }
 
     /// Returns the watch for a shard's queue.
-    pub const fn shard(index: usize) -> QueueWatch {
+    pub(crate) const fn shard(index: usize) -> QueueWatch {
         QueueWatch { queue: index + 1, since: None }
     }
 
     /// Records the latency of a commit.
-    pub fn committed(&self, after_ns: u64) {
+    pub(crate) fn committed(&self, after_ns: u64) {
         self.commits.note(after_ns);
     }
 
     /// Counts a decided call admission.
-    pub fn admitted(&self) {
+    pub(crate) fn admitted(&self) {
         self.admissions.fetch_add(1, Ordering::Relaxed);
     }
 

@@ -47,7 +47,7 @@ pub struct StatsService {
 
 impl StatsService {
     /// Starts the task that aggregates CDRs.
-    pub fn start(runtime: &NodeRuntime, state: StateReader) -> Arc<Self> {
+    pub(crate) fn start(runtime: &NodeRuntime, state: StateReader) -> Arc<Self> {
         let (clock, tasks) = (runtime.clock.clone(), runtime.tasks.clone());
         let (fold, query_lock, anomalies, is_behind) = Default::default();
         let service =

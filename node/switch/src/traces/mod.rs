@@ -16,7 +16,7 @@ mod collector;
 mod disk;
 mod failure_log;
 mod recording;
-pub mod tap;
+pub(crate) mod tap;
 
 use std::io;
 use std::sync::Arc;
@@ -71,7 +71,7 @@ struct UnwrittenLoss(Mutex<Option<TraceLoss>>);
 
 impl Traces {
     /// Starts recording.
-    pub fn start(
+    pub(crate) fn start(
         runtime: &NodeRuntime,
         state: StateReader,
         config: watch::Receiver<Arc<ActiveConfig>>,

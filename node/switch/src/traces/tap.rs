@@ -18,7 +18,7 @@ use crate::active_config::ActiveConfig;
 
 /// The trace tap of one shard.
 #[derive(Debug)]
-pub struct TraceTap {
+pub(crate) struct TraceTap {
     traces: Arc<Traces>,
     config: Arc<ActiveConfig>,
     batch: Vec<(Millis, Observation)>,
@@ -39,7 +39,7 @@ pub(crate) struct TappedProposal {
 }
 
 impl TraceTap {
-    pub fn new(traces: &Arc<Traces>) -> Self {
+    pub(crate) fn new(traces: &Arc<Traces>) -> Self {
         Self {
             traces: Arc::clone(traces),
             config: Arc::clone(&traces.config.borrow()),
@@ -55,7 +55,7 @@ impl TraceTap {
     }
 
     /// Observes an input before the engine handles it.
-    pub fn input(&mut self, now: Millis, input: &Input) {
+    pub(crate) fn input(&mut self, now: Millis, input: &Input) {
         (self.has_message, self.rejection) = (false, None);
         match input {
             Input::Sip { flow, message, .. }
@@ -77,7 +77,7 @@ impl TraceTap {
         }
     }
 
-    pub fn sent(&mut self, now: Millis, engine: &CallEngine, flow: Flow, bytes: &Bytes) {
+    pub(crate) fn sent(&mut self, now: Millis, engine: &CallEngine, flow: Flow, bytes: &Bytes) {
         if let Some(cause) = self.rejection.take()
             && let Some((trace, status)) = self.traces.reader.keys.rejected_invite(flow, bytes)
         {
@@ -132,7 +132,7 @@ impl TraceTap {
         }
     }
 
-    pub fn event(&mut self, now: Millis, engine: &CallEngine, event: &Event) {
+    pub(crate) fn event(&mut self, now: Millis, engine: &CallEngine, event: &Event) {
         match event {
             // A merged request that apply detected was already recorded when it was decided.
             Event::RequestRejected { reason: RejectReason::Merged, .. } if !self.has_message => {}
