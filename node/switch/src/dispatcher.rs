@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_call::Input;
-use holdline_cluster::forward::{Direction, ForwardedDatagram, Forwarder, ReceivedDatagram};
+use holdline_cluster::forward::{Direction, ForwardedDatagram, Forwarder};
 use holdline_cluster::ownership::SlotTable;
 use holdline_model::{CallIdentifier, Flow, NodeId, Transport};
 use holdline_routing::ProbeId;
@@ -61,7 +61,7 @@ pub struct Sources {
     pub undelivered: mpsc::Receiver<Datagram>,
     /// `None` on a machine without connection-oriented transports.
     pub streams: Option<StreamEvents>,
-    pub nodes: mpsc::Receiver<Vec<ReceivedDatagram>>,
+    pub nodes: mpsc::Receiver<Vec<ForwardedDatagram>>,
 }
 
 /// Runs until `stop` is cancelled.
@@ -185,10 +185,9 @@ impl Dispatcher {
         is_ours.then(|| shard_of(slot, self.shards.len()))
     }
 
-    fn forwarded(&self, batch: Vec<ReceivedDatagram>) {
+    fn forwarded(&self, batch: Vec<ForwardedDatagram>) {
         let table = self.table.load();
-        for ReceivedDatagram { datagram, .. } in batch {
-            let ForwardedDatagram { direction, flow, bytes, hops } = datagram;
+        for ForwardedDatagram { direction, flow, bytes, hops } in batch {
             match direction {
                 Direction::Ingress => self.arrived(&table, flow, bytes, hops),
                 Direction::Egress => self.egress.send(flow, bytes, hops),

@@ -29,13 +29,15 @@ pub struct Forwarder {
 pub(super) struct ForwarderShared {
     pub(super) options: ForwardOptions,
     /// Read without a lock for every forwarded datagram, and replaced as a whole.
-    links: ArcSwap<BTreeMap<NodeId, PeerLink>>,
+    pub(super) links: ArcSwap<BTreeMap<NodeId, PeerLink>>,
     change: Mutex<()>,
     /// By [`super::Query::NAME`].
     pub(super) handlers: RwLock<BTreeMap<&'static str, Handler>>,
     pub(super) tasks: TaskTracker,
     pub(super) stop: CancellationToken,
     unknown_node: Counter,
+    queue_full: Counter,
+    too_many_hops: Counter,
 }
 
 /// A peer's address and presumed liveness.
@@ -50,13 +52,11 @@ pub struct ForwardPeer {
 
 /// The sending side of the link to one peer.
 #[derive(Clone)]
-pub struct PeerLink {
-    queue: mpsc::Sender<QueuedDatagram>,
+pub(super) struct PeerLink {
+    pub(super) queue: mpsc::Sender<QueuedDatagram>,
     peer: watch::Sender<ForwardPeer>,
     channels: Arc<PeerChannels>,
     stop: CancellationToken,
-    queue_full: Counter,
-    too_many_hops: Counter,
 }
 
 /// The result of forwarding a datagram. Anything but `Queued` means that it was dropped.
@@ -84,6 +84,8 @@ impl Forwarder {
             tasks,
             stop,
             unknown_node: dropped("unknown_node"),
+            queue_full: dropped("queue_full"),
+            too_many_hops: dropped("hops"),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -112,17 +114,6 @@ impl Forwarder {
         self.inner.links.store(Arc::new(links));
     }
 
-    /// Returns the link to `node`. If the node is unknown, counts a dropped datagram and returns
-    /// `None`.
-    #[must_use]
-    pub fn to(&self, node: NodeId) -> Option<PeerLink> {
-        let link = self.inner.links.load().get(&node).cloned();
-        if link.is_none() {
-            self.inner.unknown_node.increment(1);
-        }
-        link
-    }
-
     /// Forwards a received datagram to the node that owns its slot. `hops` is the number of times
     /// that it has already been forwarded, which is 0 if it came directly from the network.
     pub fn ingress(&self, node: NodeId, flow: Flow, bytes: Bytes, hops: u8) -> ForwardOutcome {
@@ -143,8 +134,24 @@ impl Forwarder {
         bytes: Bytes,
         hops: u8,
     ) -> ForwardOutcome {
-        let Some(link) = self.to(node) else { return ForwardOutcome::UnknownNode };
-        link.forward(ForwardedDatagram { direction, flow, bytes, hops: hops.saturating_add(1) })
+        let (links, hops) = (self.inner.links.load(), hops.saturating_add(1));
+        let Some(link) = links.get(&node) else {
+            self.inner.unknown_node.increment(1);
+            return ForwardOutcome::UnknownNode;
+        };
+        if hops > MAX_HOPS {
+            self.inner.too_many_hops.increment(1);
+            return ForwardOutcome::TooManyHops;
+        }
+        let datagram = ForwardedDatagram { direction, flow, bytes, hops };
+        match link.queue.try_send(QueuedDatagram { datagram, since: Instant::now() }) {
+            Ok(()) => ForwardOutcome::Queued,
+            Err(mpsc::error::TrySendError::Full(_)) => {
+                self.inner.queue_full.increment(1);
+                ForwardOutcome::QueueFull
+            }
+            Err(mpsc::error::TrySendError::Closed(_)) => ForwardOutcome::UnknownNode,
+        }
     }
 
     /// Returns a peer's address and a client for it.
@@ -162,42 +169,9 @@ impl Forwarder {
         let channels = Arc::new(PeerChannels::new(options.clone()));
         let stop = self.inner.stop.child_token();
         let route = SenderAndReceiver { from: options.node, to: node };
-        let link = PeerStream::new(
-            route,
-            options.clone(),
-            queued,
-            watch,
-            Arc::clone(&channels),
-            stop.clone(),
-        );
-        self.inner.tasks.spawn(link.run());
-        let (queue_full, too_many_hops) = (dropped("queue_full"), dropped("hops"));
-        PeerLink { queue, peer, channels, stop, queue_full, too_many_hops }
-    }
-}
-
-impl PeerLink {
-    /// Returns the number of datagrams queued for this peer.
-    #[must_use]
-    pub fn backlog(&self) -> usize {
-        self.queue.max_capacity().saturating_sub(self.queue.capacity())
-    }
-
-    /// Queues a datagram without waiting. Its `hops` must already include this hop.
-    pub fn forward(&self, datagram: ForwardedDatagram) -> ForwardOutcome {
-        if datagram.hops > MAX_HOPS {
-            self.too_many_hops.increment(1);
-            return ForwardOutcome::TooManyHops;
-        }
-        let queued = QueuedDatagram { datagram, since: Instant::now() };
-        match self.queue.try_send(queued) {
-            Ok(()) => ForwardOutcome::Queued,
-            Err(mpsc::error::TrySendError::Full(_)) => {
-                self.queue_full.increment(1);
-                ForwardOutcome::QueueFull
-            }
-            Err(mpsc::error::TrySendError::Closed(_)) => ForwardOutcome::UnknownNode,
-        }
+        let stream = PeerStream::new(route, queued, Arc::clone(&channels));
+        self.inner.tasks.spawn(stop.clone().run_until_cancelled_owned(stream.run(watch)));
+        PeerLink { queue, peer, channels, stop }
     }
 }
 
@@ -205,11 +179,5 @@ impl fmt::Debug for Forwarder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let links = self.inner.links.load();
         f.debug_struct("Forwarder").field("peers", &links.keys()).finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for PeerLink {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PeerLink").field("peer", &*self.peer.borrow()).finish_non_exhaustive()
     }
 }

@@ -6,15 +6,13 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use holdline_metrics::Counter;
 use holdline_rpc::RpcCredentials;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tokio_util::sync::CancellationToken;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
@@ -43,11 +41,8 @@ pub(super) struct PeerChannels {
 /// Runs the stream to one peer.
 pub(super) struct PeerStream {
     route: SenderAndReceiver,
-    options: ForwardOptions,
     queue: mpsc::Receiver<QueuedDatagram>,
-    peer: watch::Receiver<ForwardPeer>,
     channels: Arc<PeerChannels>,
-    stop: CancellationToken,
     /// The datagram that caused the stream to be opened.
     first: Option<QueuedDatagram>,
     failures: u32,
@@ -107,113 +102,79 @@ impl PeerChannels {
 impl PeerStream {
     pub(super) fn new(
         route: SenderAndReceiver,
-        options: ForwardOptions,
         queue: mpsc::Receiver<QueuedDatagram>,
-        peer: watch::Receiver<ForwardPeer>,
         channels: Arc<PeerChannels>,
-        stop: CancellationToken,
     ) -> Self {
-        Self {
-            route,
-            options,
-            queue,
-            peer,
-            channels,
-            stop,
-            first: None,
-            failures: 0,
-            sent: holdline_metrics::forward_sent_total(),
-            stale: dropped("stale"),
+        let (sent, stale) = (holdline_metrics::forward_sent_total(), dropped("stale"));
+        Self { route, queue, channels, first: None, failures: 0, sent, stale }
+    }
+
+    /// Runs until it is dropped or the queue is closed.
+    pub(super) async fn run(mut self, mut peer: watch::Receiver<ForwardPeer>) {
+        while let Some(first) = self.next().await {
+            self.first = Some(first);
+            match self.stream(&mut peer).await {
+                StreamEnd::Stopped => return,
+                StreamEnd::Moved => {}
+                StreamEnd::Broken(status) => self.pause_after(&status, &mut peer).await,
+            }
         }
     }
 
-    /// Runs until `stop` is cancelled.
-    pub(super) async fn run(mut self) {
-        let stop = self.stop.clone();
-        loop {
-            if self.first.is_none() {
-                self.first = tokio::select! {
-                    biased;
-                    () = stop.cancelled() => return,
-                    queued = self.queue.recv() => queued,
-                };
-                if self.first.is_none() {
-                    return;
-                }
-            }
-            let ended = tokio::select! {
-                biased;
-                () = stop.cancelled() => return,
-                ended = self.stream() => ended,
-            };
-            match ended {
-                StreamEnd::Stopped => return,
-                StreamEnd::Moved => {}
-                StreamEnd::Broken(status) => self.pause_after(&status).await,
-            }
+    /// Waits for the next datagram. Cancel-safe.
+    async fn next(&mut self) -> Option<QueuedDatagram> {
+        match self.first.take() {
+            Some(first) => Some(first),
+            None => self.queue.recv().await,
         }
     }
 
     /// Opens a stream and sends on it until it ends.
-    async fn stream(&mut self) -> StreamEnd {
-        let rpc = self.peer.borrow_and_update().rpc;
+    async fn stream(&mut self, peer: &mut watch::Receiver<ForwardPeer>) -> StreamEnd {
+        let rpc = peer.borrow_and_update().rpc;
         let (batches, outgoing) = mpsc::channel(BATCHES_IN_FLIGHT);
-        let mut client = self.channels.client(rpc);
-        let opening = client.datagrams(ReceiverStream::new(outgoing));
-        let limit = self.options.connect_timeout.saturating_mul(2);
-        let mut incoming = match tokio::time::timeout(limit, opening).await {
-            Ok(Ok(response)) => response.into_inner(),
-            Ok(Err(status)) => return StreamEnd::Broken(status),
-            Err(_) => {
-                return StreamEnd::Broken(Status::deadline_exceeded(
-                    "timed out opening the stream",
-                ));
-            }
+        let mut incoming = match self.open(rpc, outgoing).await {
+            Ok(incoming) => incoming,
+            Err(status) => return StreamEnd::Broken(status),
         };
-        match tokio::time::timeout(limit, incoming.message()).await {
-            Ok(Ok(Some(hello))) if hello.node == self.route.to => {}
-            Ok(Ok(Some(hello))) => {
-                let reason = format!("the address belongs to node {}", hello.node);
-                return StreamEnd::Broken(Status::failed_precondition(reason));
-            }
-            Ok(Ok(None)) => {
-                return StreamEnd::Broken(Status::unavailable("the peer closed the stream"));
-            }
-            Ok(Err(status)) => return StreamEnd::Broken(status),
-            Err(_) => {
-                return StreamEnd::Broken(Status::deadline_exceeded(
-                    "timed out waiting for the peer's hello",
-                ));
-            }
-        }
         info!(event = "forward.opened", node = %self.route.to, %rpc, "opened the forwarding stream");
         holdline_metrics::forward_streams_total("opened").increment(1);
         self.failures = 0;
-        self.pump(rpc, &batches, &mut incoming).await
-    }
-
-    async fn pump(
-        &mut self,
-        rpc: SocketAddr,
-        batches: &mpsc::Sender<DatagramBatch>,
-        incoming: &mut Streaming<StreamHello>,
-    ) -> StreamEnd {
         tokio::select! {
             biased;
-            ended = watch_stream(incoming) => ended,
-            () = moved(&mut self.peer, rpc) => StreamEnd::Moved,
-            ended = send_all(
-                &mut self.queue, &mut self.first, batches, self.route, &self.options,
-                &self.sent, &self.stale,
-            ) => ended,
+            ended = watch_stream(&mut incoming) => ended,
+            () = moved(peer, rpc) => StreamEnd::Moved,
+            ended = self.send_all(&batches) => ended,
         }
     }
 
-    async fn pause_after(&mut self, status: &Status) {
+    /// Opens a stream, and checks in the peer's hello that it is the intended node.
+    async fn open(
+        &self,
+        rpc: SocketAddr,
+        outgoing: mpsc::Receiver<DatagramBatch>,
+    ) -> Result<Streaming<StreamHello>, Status> {
+        let mut client = self.channels.client(rpc);
+        let limit = self.channels.options.connect_timeout.saturating_mul(2);
+        let opened = timeout(limit, client.datagrams(ReceiverStream::new(outgoing))).await;
+        let opened =
+            opened.map_err(|_| Status::deadline_exceeded("timed out opening the stream"))?;
+        let mut incoming = opened?.into_inner();
+        let hello = timeout(limit, incoming.message()).await;
+        match hello.map_err(|_| Status::deadline_exceeded("timed out waiting for the hello"))?? {
+            Some(hello) if hello.node == self.route.to => Ok(incoming),
+            Some(StreamHello { node }) => {
+                Err(Status::failed_precondition(format!("the address belongs to node {node}")))
+            }
+            None => Err(Status::unavailable("the peer closed the stream")),
+        }
+    }
+
+    async fn pause_after(&mut self, status: &Status, peer: &mut watch::Receiver<ForwardPeer>) {
         holdline_metrics::forward_streams_total("broken").increment(1);
         let factor = 1u32 << self.failures.min(16);
-        let pause = self.options.retry_pause.saturating_mul(factor);
-        let pause = pause.min(self.options.retry_pause_max);
+        let pause = self.channels.options.retry_pause.saturating_mul(factor);
+        let pause = pause.min(self.channels.options.retry_pause_max);
         // Warn about the first failure only. Later ones are counted and logged at debug level.
         if self.failures == 0 {
             warn!(
@@ -224,68 +185,49 @@ impl PeerStream {
             debug!(node = %self.route.to, reason = %status.message(), ?pause, "failed to reopen the forwarding stream");
         }
         self.failures = self.failures.saturating_add(1);
-        let stop = self.stop.clone();
-        tokio::select! {
-            () = stop.cancelled() => {}
-            () = tokio::time::sleep(pause) => {}
-            () = reported_alive(&mut self.peer) => self.failures = 0,
+        if timeout(pause, reported_alive(peer)).await.is_ok() {
+            self.failures = 0;
         }
-        self.drop_stale();
+        self.first = self.first.take().and_then(|first| self.unless_stale(first));
     }
 
-    /// Drops the pending datagram if it became stale during the backoff.
-    fn drop_stale(&mut self) {
-        if self.first.as_ref().is_some_and(|queued| is_stale(queued, self.options.stale_after)) {
-            self.stale.increment(1);
-            self.first = None;
-        }
-    }
-}
-
-/// Moves datagrams from the queue to the stream, in batches.
-async fn send_all(
-    queue: &mut mpsc::Receiver<QueuedDatagram>,
-    first: &mut Option<QueuedDatagram>,
-    batches: &mpsc::Sender<DatagramBatch>,
-    route: SenderAndReceiver,
-    options: &ForwardOptions,
-    sent: &Counter,
-    stale: &Counter,
-) -> StreamEnd {
-    loop {
-        // Reserve capacity before dequeuing, so that queued datagrams survive if the stream fails
-        // meanwhile.
-        let Ok(permit) = batches.reserve().await else {
-            return StreamEnd::Broken(Status::unavailable("the stream ended"));
-        };
-        if first.is_none() {
-            *first = queue.recv().await;
-        }
-        let Some(mut next) = first.take() else { return StreamEnd::Stopped };
-        let mut batch = DatagramBatch { route, datagrams: Vec::new() };
-        let mut bytes = 0;
+    /// Moves datagrams from the queue to the stream, in batches.
+    async fn send_all(&mut self, batches: &mpsc::Sender<DatagramBatch>) -> StreamEnd {
         loop {
-            if is_stale(&next, options.stale_after) {
-                stale.increment(1);
-            } else {
-                bytes += next.datagram.bytes.len();
-                batch.datagrams.push(next.datagram);
+            // Reserve capacity before dequeuing, so that queued datagrams survive if the stream
+            // fails meanwhile.
+            let Ok(permit) = batches.reserve().await else {
+                return StreamEnd::Broken(Status::unavailable("the stream ended"));
+            };
+            let Some(mut next) = self.next().await else { return StreamEnd::Stopped };
+            let mut batch = DatagramBatch { route: self.route, datagrams: Vec::new() };
+            let mut bytes = 0;
+            loop {
+                if let Some(QueuedDatagram { datagram, .. }) = self.unless_stale(next) {
+                    bytes += datagram.bytes.len();
+                    batch.datagrams.push(datagram);
+                }
+                if batch.datagrams.len() >= BATCH_DATAGRAMS || bytes >= BATCH_BYTES {
+                    break;
+                }
+                let Ok(queued) = self.queue.try_recv() else { break };
+                next = queued;
             }
-            if batch.datagrams.len() >= BATCH_DATAGRAMS || bytes >= BATCH_BYTES {
-                break;
+            if !batch.datagrams.is_empty() {
+                self.sent.increment(batch.datagrams.len() as u64);
+                permit.send(batch);
             }
-            let Ok(queued) = queue.try_recv() else { break };
-            next = queued;
-        }
-        if !batch.datagrams.is_empty() {
-            sent.increment(batch.datagrams.len() as u64);
-            permit.send(batch);
         }
     }
-}
 
-fn is_stale(queued: &QueuedDatagram, limit: Duration) -> bool {
-    queued.since.elapsed() > limit
+    /// Drops and counts a datagram that its sender has retransmitted by now.
+    fn unless_stale(&self, queued: QueuedDatagram) -> Option<QueuedDatagram> {
+        if queued.since.elapsed() > self.channels.options.stale_after {
+            self.stale.increment(1);
+            return None;
+        }
+        Some(queued)
+    }
 }
 
 /// Waits until the stream ends.
@@ -304,7 +246,7 @@ async fn watch_stream(incoming: &mut Streaming<StreamHello>) -> StreamEnd {
 /// Waits until the peer's address changes.
 async fn moved(peer: &mut watch::Receiver<ForwardPeer>, rpc: SocketAddr) {
     if peer.wait_for(|peer| peer.rpc != rpc).await.is_err() {
-        // The forwarder was dropped. `stop` or the closed queue will end the task.
+        // The forwarder was dropped. Its stop token or the closed queue will end the task.
         std::future::pending::<()>().await;
     }
 }

@@ -30,11 +30,11 @@ mod query;
 mod server;
 mod wire;
 
-pub use forwarder::{ForwardOutcome, ForwardPeer, Forwarder, PeerLink};
+pub use forwarder::{ForwardOutcome, ForwardPeer, Forwarder};
 pub use options::ForwardOptions;
 pub use query::{Query, QueryError, Responses};
 pub use server::{ForwardService, service};
-pub use wire::{Direction, ForwardedDatagram, ReceivedDatagram};
+pub use wire::{Direction, ForwardedDatagram};
 
 /// The maximum number of times that a datagram is forwarded: once to the owner, and once more if
 /// the slot has just moved.

@@ -18,7 +18,7 @@ use tracing::{debug, warn};
 use super::generated::forward_server::{Forward, ForwardServer};
 use super::link::{MESSAGE_LIMIT_BYTES, dropped};
 use super::wire::{DatagramBatch, PeerQuery, PeerQueryResponse, SenderAndReceiver, StreamHello};
-use super::{Forwarder, MAX_HOPS, ReceivedDatagram};
+use super::{ForwardedDatagram, Forwarder, MAX_HOPS};
 
 /// The service to pass to `Server::builder().add_service`.
 pub type ForwardService = InterceptedService<ForwardServer<Inbox>, RpcAuthenticator>;
@@ -27,7 +27,7 @@ pub type ForwardService = InterceptedService<ForwardServer<Inbox>, RpcAuthentica
 ///
 /// Streams run until their peer closes them or the forwarder stops. Queries go to its handlers.
 #[must_use]
-pub fn service(forwarder: &Forwarder) -> (ForwardService, mpsc::Receiver<Vec<ReceivedDatagram>>) {
+pub fn service(forwarder: &Forwarder) -> (ForwardService, mpsc::Receiver<Vec<ForwardedDatagram>>) {
     let options = &forwarder.inner.options;
     let (deliver, received) = mpsc::channel(options.inbox_batches.max(1));
     let counters = ForwardCounters {
@@ -59,7 +59,7 @@ pub fn service(forwarder: &Forwarder) -> (ForwardService, mpsc::Receiver<Vec<Rec
 #[derive(Clone)]
 pub struct Inbox {
     me: holdline_model::NodeId,
-    deliver: mpsc::Sender<Vec<ReceivedDatagram>>,
+    deliver: mpsc::Sender<Vec<ForwardedDatagram>>,
     forwarder: Forwarder,
     counters: Arc<ForwardCounters>,
 }
@@ -106,21 +106,14 @@ impl Inbox {
     ) -> Result<(), Status> {
         while let Some(batch) = batches.message().await? {
             self.check(identity, batch.route)?;
-            self.take(batch);
+            self.take(batch.datagrams);
         }
         Ok(())
     }
 
-    fn take(&self, batch: DatagramBatch) {
-        let from = batch.route.from;
-        let total = batch.datagrams.len();
-        let within = |hops: u8| (1..=MAX_HOPS).contains(&hops);
-        let received: Vec<_> = batch
-            .datagrams
-            .into_iter()
-            .filter(|datagram| within(datagram.hops))
-            .map(|datagram| ReceivedDatagram { from, datagram })
-            .collect();
+    fn take(&self, mut received: Vec<ForwardedDatagram>) {
+        let total = received.len();
+        received.retain(|datagram| (1..=MAX_HOPS).contains(&datagram.hops));
         self.counters.hops.increment(total.saturating_sub(received.len()) as u64);
         if received.is_empty() {
             return;

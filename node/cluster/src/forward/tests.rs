@@ -46,7 +46,7 @@ fn serve_queries(forwarder: &Forwarder) -> Arc<u64> {
 struct ForwardingNode {
     rpc: SocketAddr,
     forwarder: Forwarder,
-    received: mpsc::Receiver<Vec<ReceivedDatagram>>,
+    received: mpsc::Receiver<Vec<ForwardedDatagram>>,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
@@ -70,7 +70,7 @@ async fn serve_at(options: &ForwardOptions, at: SocketAddr) -> ForwardingNode {
 }
 
 impl ForwardingNode {
-    async fn next(&mut self) -> Vec<ReceivedDatagram> {
+    async fn next(&mut self) -> Vec<ForwardedDatagram> {
         let batch = tokio::time::timeout(LIMIT, self.received.recv()).await;
         batch.expect("a batch in time").expect("an open queue")
     }
@@ -79,7 +79,7 @@ impl ForwardingNode {
     async fn payloads(&mut self, count: usize) -> Vec<Bytes> {
         let mut payloads = Vec::new();
         while payloads.len() < count {
-            payloads.extend(self.next().await.into_iter().map(|received| received.datagram.bytes));
+            payloads.extend(self.next().await.into_iter().map(|received| received.bytes));
         }
         payloads
     }
@@ -132,7 +132,7 @@ async fn ingress_and_egress_datagrams_arrive_intact_and_in_order() {
         datagram(Direction::Ingress, Bytes::from_static(b"INVITE"), 1),
         datagram(Direction::Egress, big, 2),
     ];
-    assert_eq!(got, expected.map(|datagram| ReceivedDatagram { from: NodeId(1), datagram }));
+    assert_eq!(got, expected);
 }
 
 #[tokio::test]
@@ -147,7 +147,7 @@ async fn many_datagrams_travel_in_batches() {
     let mut batches = 0;
     let mut got = Vec::new();
     while got.len() < sent.len() {
-        got.extend(two.next().await.into_iter().map(|received| received.datagram.bytes));
+        got.extend(two.next().await.into_iter().map(|received| received.bytes));
         batches += 1;
     }
     assert_eq!(got, sent);
@@ -172,7 +172,7 @@ async fn nothing_is_forwarded_to_an_unknown_node_or_to_itself() {
     let (one, ..) = forwarder(options(1));
     assert_eq!(ingress(&one, "x"), ForwardOutcome::UnknownNode);
     set_peer(&one, 1, local(), true);
-    assert!(one.to(NodeId(1)).is_none());
+    assert_eq!(one.ingress(NodeId(1), flow(), "x".into(), 0), ForwardOutcome::UnknownNode);
     let error = one.query(NodeId(2), &Divide(6)).await.unwrap_err();
     assert!(matches!(error, QueryError::UnknownNode { node: NodeId(2) }), "{error}");
 }
@@ -194,22 +194,14 @@ async fn a_slow_consumer_does_not_block_the_stream() {
     set_peer(&one, 2, two.rpc, true);
     ingress(&one, "first");
     // While the first batch is not consumed, the rest is dropped instead of piling up.
-    let drained = async {
-        while one.to(NodeId(2)).is_some_and(|link| link.backlog() > 0) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(LIMIT, drained).await.expect("the first is sent");
+    let queue = one.inner.links.load()[&NodeId(2)].queue.clone();
+    let drained = || queue.reserve_many(queue.max_capacity());
+    tokio::time::timeout(LIMIT, drained()).await.expect("the first is sent").map(drop).unwrap();
     tokio::time::sleep(Duration::from_millis(100)).await;
     for number in 0..2000 {
         ingress(&one, &number.to_string());
     }
-    let drained = async {
-        while one.to(NodeId(2)).is_some_and(|link| link.backlog() > 0) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(LIMIT, drained).await.expect("the stream flows");
+    tokio::time::timeout(LIMIT, drained()).await.expect("the stream flows").map(drop).unwrap();
     assert_eq!(two.payloads(1).await, ["first"]);
 }
 

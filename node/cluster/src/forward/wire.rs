@@ -26,14 +26,6 @@ pub struct ForwardedDatagram {
     pub hops: u8,
 }
 
-/// A forwarded datagram, as delivered to this node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReceivedDatagram {
-    /// The node that forwarded it.
-    pub from: NodeId,
-    pub datagram: ForwardedDatagram,
-}
-
 /// A batch of datagrams.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatagramBatch {
