@@ -195,7 +195,7 @@ async fn schemathesis_finds_no_5xx_and_no_data_leak_between_roles() {
             .envs([("WHO", who), ("KNOWN", &known.to_string())])
             .args(line.split(' '))
             .args(["-H", &format!("Authorization: Bearer {secret}")])
-            .args(["--max-examples", &set("SCHEMATHESIS_EXAMPLES", "20")])
+            .args(["--max-examples", &set("SCHEMATHESIS_EXAMPLES", "8")])
             .status()
             .expect("schemathesis must be on the PATH, or its path set in SCHEMATHESIS");
         failed.extend((!status.success()).then(|| who.to_owned()));

@@ -3,11 +3,13 @@
 The checks search responses for canary values, so they do not rely only on the permissions in the OpenAPI document.
 """
 
+import atexit
 import json
 import os
 import zlib
 
 import schemathesis
+from schemathesis.config import OperationConfig
 
 ROLE, TENANT = os.environ["WHO"].split(":")
 KNOWN = json.loads(os.environ["KNOWN"])
@@ -34,6 +36,37 @@ EXISTING = {
     "domains": ["users.test", "own.test"],
 }
 
+NOT_CALLED = set()
+
+
+def may_call(definition):
+    access = definition.get("x-access")
+    return not access or (ROLE in access["roles"] and (not TENANT or access["one_tenant"]))
+
+
+@schemathesis.hook
+def after_load_schema(ctx, schema):
+    """Spends the time on the operations whose handlers this role reaches."""
+    for path, methods in schema.raw_schema["paths"].items():
+        for method, definition in methods.items():
+            label = f"{method.upper()} {path}"
+            NOT_CALLED.add(label)
+            # Coverage sends about 45 requests per operation.
+            brief = {"include-name": label, "phases": {"coverage": {"enabled": False}}}
+            if not may_call(definition):
+                brief["generation"] = {"max-examples": 2}
+            # A change that is not restricted to a tenant runs the same code as the admin's.
+            if not may_call(definition) or (method != "get" and not TENANT and ROLE != "admin"):
+                schema.config.operations.operations.append(OperationConfig.from_dict(brief))
+
+
+@atexit.register
+def every_operation_was_called():
+    # Schemathesis leaves out the operation that serves the document.
+    if missing := NOT_CALLED - {"GET /v1/openapi.json"}:
+        print(f"{ROLE} of {TENANT or 'all'} never called {sorted(missing)}", flush=True)
+        os._exit(1)
+
 
 @schemathesis.hook
 def before_call(ctx, case, kwargs):
@@ -51,9 +84,9 @@ def before_call(ctx, case, kwargs):
 def respects_role(ctx, response, case):
     path, method = case.operation.path, case.method.upper()
     succeeded = response.status_code < 300
-    access = case.operation.definition.raw.get("x-access")
-    if access and method == case.operation.method.upper():
-        may = ROLE in access["roles"] and (not TENANT or access["one_tenant"])
+    if method == case.operation.method.upper():
+        NOT_CALLED.discard(case.operation.label)
+        may = may_call(case.operation.definition.raw)
         assert may or not succeeded, f"{ROLE} of {TENANT or 'all'} was granted access"
     assert ROLE != "viewer" or method in ("GET", "HEAD") or not succeeded, "a viewer made a change"
     # The OpenAPI document is public, and a backup contains everything.
