@@ -1,11 +1,12 @@
 //! The records that storage persists after each batch, so that the limits survive a restart.
 
+use holdline_model::Millis;
+use holdline_model::limit::LimitConfig;
 use serde::{Deserialize, Serialize};
 
 use crate::lease::{LeaseKey, TokenLease};
 use crate::per_key::BucketKey;
 use crate::rejections::{InviteDigest, RememberedRejection};
-use crate::table::LimitSettings;
 use crate::{Bucket, ClassLevels, LimitClock, TrunkNames};
 
 /// The key of a stored record.
@@ -40,4 +41,16 @@ pub enum TableChange {
     Rejection(InviteDigest, RememberedRejection),
     /// The current and former names of the trunks.
     Trunks(TrunkNames),
+}
+
+/// The active limits configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LimitSettings {
+    /// Incremented whenever the limits change; 0 before the first change. This is not the version
+    /// of the cluster configuration.
+    pub version: u64,
+    /// The time of the last change, on the proposer's clock.
+    pub set_at: Millis,
+    /// The limits as configured.
+    pub config: LimitConfig,
 }

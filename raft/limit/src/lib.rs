@@ -58,7 +58,7 @@ mod tests;
 
 pub use bucket::{Bucket, BucketShape};
 pub use calls::ActiveCall;
-pub use change::{LimitRecord, TableChange};
+pub use change::{LimitRecord, LimitSettings, TableChange};
 pub use clock::LimitClock;
 pub use invites::InviteIndex;
 pub use lease::{LeaseKey, TokenLease};
@@ -66,7 +66,7 @@ pub use per_key::BucketKey;
 pub use plan::{LeasableClass, LimitPlan, check};
 pub use rejections::{InviteDigest, RememberedRejection};
 pub use state::LimitState;
-pub use table::{AdmissionRequest, LimitSettings, LimitTable};
+pub use table::{AdmissionRequest, LimitTable};
 pub use tree::ClassLevels;
 pub use trunk_names::TrunkNames;
 pub use view::{ClassView, ConcurrentView, LimitView, PerKeyView};

@@ -19,7 +19,7 @@
 //! `rb`; the tags next to it authenticate it (see `node/call`).
 
 use crate::ids::hex;
-use crate::{CallId, CallKey, Side, SlotId};
+use crate::{CallId, CallKey, IdentifierKey, Side, SlotId};
 
 /// The kind of a call identifier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,9 +45,9 @@ pub struct CallIdentifier<'a> {
     pub call: CallId,
     /// The kind of identifier.
     pub kind: IdentifierKind,
-    pub(crate) mac: Option<u64>,
+    mac: Option<u64>,
     /// The bytes that the MAC covers.
-    pub(crate) name: &'a [u8],
+    name: &'a [u8],
 }
 
 /// Generates and verifies the identifiers of one call.
@@ -167,6 +167,24 @@ impl CallIdentifiers {
         let mac: [u8; MAC_LEN] = hex(self.signing_key.mac(name.as_bytes()));
         let mac = std::str::from_utf8(&mac).unwrap_or_default();
         [mark, &call, "-", mac, name].concat()
+    }
+}
+
+impl IdentifierKey {
+    /// Returns whether an identifier has a wrong MAC, or lacks the MAC that its kind requires.
+    #[must_use]
+    pub fn is_forged(&self, identifier: &CallIdentifier<'_>) -> bool {
+        let is_public =
+            matches!(identifier.kind, IdentifierKind::Stateless | IdentifierKind::HandedOver(_));
+        (identifier.is_signed() || !is_public)
+            && !self.for_call(identifier.call).has_signed(identifier)
+    }
+}
+
+impl CallKey {
+    /// Returns whether the identifier was signed with this key.
+    fn has_signed(&self, identifier: &CallIdentifier<'_>) -> bool {
+        identifier.mac == Some(self.mac(identifier.name))
     }
 }
 

@@ -11,7 +11,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use siphasher::{sip, sip128};
 
-use crate::{CallId, CallIdentifier, IdentifierKind};
+use crate::CallId;
 
 /// The cluster's key, from which the key of every call is derived. [`crate::FormCluster`] sets it.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,15 +37,6 @@ impl IdentifierKey {
         nonce.copy_from_slice(&call.nonce.to_be_bytes());
         CallKey(sip128::SipHasher24::new_with_key(&self.0).hash(&text).as_bytes())
     }
-
-    /// Returns whether an identifier has a wrong MAC, or lacks the MAC that its kind requires.
-    #[must_use]
-    pub fn is_forged(&self, identifier: &CallIdentifier<'_>) -> bool {
-        let is_public =
-            matches!(identifier.kind, IdentifierKind::Stateless | IdentifierKind::HandedOver(_));
-        (identifier.is_signed() || !is_public)
-            && !self.for_call(identifier.call).has_signed(identifier)
-    }
 }
 
 impl CallKey {
@@ -54,11 +45,6 @@ impl CallKey {
 
     pub(crate) fn mac(&self, text: &[u8]) -> u64 {
         sip::SipHasher24::new_with_key(&self.0).hash(text)
-    }
-
-    /// Returns whether the identifier was signed with this key.
-    pub(crate) fn has_signed(&self, identifier: &CallIdentifier<'_>) -> bool {
-        identifier.mac == Some(self.mac(identifier.name))
     }
 }
 

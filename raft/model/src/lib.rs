@@ -37,15 +37,7 @@ mod wait;
 pub use aor::{Aor, InvalidAor};
 pub use certified::CertifiedNode;
 pub use cidr::{Cidr, InvalidCidr};
-pub use command::{
-    AckSeen, Admit, AdmitNode, Attempt, BindingChange, BranchFailed, CallChange, CallCommand,
-    CalleeAnswer, Cancel, CdrCommand, CdrCursor, Command, ConfirmConfig, CseqAdvanced, Early, End,
-    Fail, FormCluster, LimitTick, LocalRequest, NewTarget, NodeUp, Pracked, PreferredOwnerChange,
-    PurgeCdrs, PutUser, Register, RegisterBounds, Reinvited, Reinviting, Rejection, RemoveBindings,
-    RemoveNode, RemoveUser, Reply, ResetLimits, SetConfig, SetDraining, SetFormat,
-    SetManualPromotion, SetPreferredOwners, SetTrunk, SlotMove, Sweep, SweepBindings,
-    TransferSlots, Updated,
-};
+pub use command::*;
 pub use flow::{Flow, Transport};
 pub use format::Format;
 pub use identifier::{CallIdentifier, CallIdentifiers, IdentifierKind};

@@ -12,10 +12,9 @@ use holdline_model::limit::{
 };
 use holdline_model::{Name, limits};
 
-pub(crate) use matcher::Matcher;
-
 use crate::BucketShape;
-use crate::tree::take::path_to_root;
+
+pub(crate) use matcher::Matcher;
 
 /// A validated limits configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -349,4 +348,10 @@ pub(crate) fn truncate(text: &str) -> &str {
         end -= 1;
     }
     text.get(..end).unwrap_or_default()
+}
+
+/// Returns a class and its ancestors, ending with the root.
+pub(crate) fn path_to_root(plan: &LimitPlan, leaf: usize) -> impl Iterator<Item = (usize, &Class)> {
+    let class = |at: usize| plan.classes.get(at).map(|class| (at, class));
+    std::iter::successors(class(leaf), move |(_, below)| below.parent.and_then(class))
 }

@@ -12,10 +12,9 @@ use std::sync::Arc;
 
 use holdline_model::limit::{Dimension, LimitConfig, LimitConfigError, LimitRejection};
 use holdline_model::{CallId, CallRecord, Millis, Name, NodeId, Rejection, TrunkIdentity};
-use serde::{Deserialize, Serialize};
 
 use crate::calls::{ActiveCall, ActiveCalls};
-use crate::change::LimitRecord;
+use crate::change::{LimitRecord, LimitSettings};
 use crate::invites::InviteIndex;
 use crate::lease::{LeaseKey, TokenLease};
 use crate::per_key::{BucketKey, PerKeyBuckets};
@@ -25,18 +24,6 @@ use crate::tree::{ClassLevel, ClassLevels};
 use crate::{LimitClock, TrunkNames};
 
 pub use admit::AdmissionRequest;
-
-/// The active limits configuration.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LimitSettings {
-    /// Incremented whenever the limits change; 0 before the first change. This is not the version
-    /// of the cluster configuration.
-    pub version: u64,
-    /// The time of the last change, on the proposer's clock.
-    pub set_at: Millis,
-    /// The limits as configured.
-    pub config: LimitConfig,
-}
 
 /// All limits and their current state.
 #[derive(Clone, Debug, PartialEq, Eq)]

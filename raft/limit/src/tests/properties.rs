@@ -279,7 +279,7 @@ fn check_work_conservation(limits: &LimitConfig, rng: &mut TestRng) -> Result<()
     let open: Vec<_> = (0..plan.classes.len())
         .filter(|at| plan.classes.get(*at).is_some_and(|class| class.children.is_empty()))
         .filter(|at| {
-            crate::tree::take::path_to_root(&plan, *at).all(|(_, class)| {
+            crate::plan::path_to_root(&plan, *at).all(|(_, class)| {
                 class.parent.is_none()
                     || (class.ceiling.is_none() && class.borrow == Borrow::Parent)
             })

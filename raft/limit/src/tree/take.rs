@@ -5,7 +5,7 @@ use holdline_model::limit::{Borrow, LimitReason};
 
 use super::{BORROWS_MS, ClassLevels, ClassShortage, TokenSources, retry_ms};
 use crate::bucket::wait_ms;
-use crate::plan::{Class, LimitPlan, Penalty};
+use crate::plan::{Class, LimitPlan, Penalty, path_to_root};
 
 /// The state of a search for tokens from a class up to its root.
 #[derive(Debug)]
@@ -183,12 +183,6 @@ fn borrowed_through(plan: &LimitPlan, leaf: usize, sources: &mut TokenSources) {
             sources.ceilings.push((at, borrowed));
         }
     }
-}
-
-/// Returns a class and its ancestors, ending with the root.
-pub(crate) fn path_to_root(plan: &LimitPlan, leaf: usize) -> impl Iterator<Item = (usize, &Class)> {
-    let class = |at: usize| plan.classes.get(at).map(|class| (at, class));
-    std::iter::successors(class(leaf), move |(_, below)| below.parent.and_then(class))
 }
 
 /// Returns the guaranteed combined refill rate of the buckets from `leaf` up to `last`.

@@ -2,44 +2,34 @@
 //!
 //! A command carries the proposer's time where it needs one. A command for a call also carries the
 //! epoch of the call's slot and a step number. `raft/apply` implements the commands.
+//!
+//! Commands for a call are in `call`. Tokens, alarms and rate decks have their commands next to
+//! their records. All others are here.
 
 mod call;
-mod cdr;
-mod cluster;
-mod config;
-mod limits;
-mod membership;
-mod registrar;
 mod reply;
 mod session;
-mod slots;
-mod trunk;
 
 pub use call::{
     AckSeen, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Early,
     End, Fail,
 };
-pub use cdr::{CdrCommand, CdrCursor, PurgeCdrs};
-pub use cluster::{FormCluster, NodeUp, SetDraining, SetFormat, Sweep};
-pub use config::{ConfirmConfig, SetConfig};
-pub use limits::{LimitTick, ResetLimits};
-pub use membership::{
-    AdmitNode, PreferredOwnerChange, RemoveNode, SetManualPromotion, SetPreferredOwners,
-};
-pub use registrar::{
-    BindingChange, PutUser, Register, RegisterBounds, RemoveBindings, RemoveUser, SweepBindings,
-};
 pub use reply::{Rejection, Reply};
 pub use session::{CseqAdvanced, LocalRequest, NewTarget, Pracked, Reinvited, Reinviting, Updated};
-pub use slots::{SlotMove, TransferSlots};
-pub use trunk::SetTrunk;
+
+use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
 use crate::access::AccessCommand;
 use crate::alarm::AlarmCommand;
 use crate::deck::DeckCommand;
-use crate::limit::LeaseTokens;
+use crate::limit::{LeaseTokens, LimitConfig};
+use crate::{
+    Aor, Binding, CdrId, CdrRange, ClusterId, ConfigVersion, Epoch, Format, IdentifierKey,
+    Incarnation, Listener, Millis, Name, NodeId, NodeRole, SlotId, TransferReason, TrunkIdentity,
+    UserRecord,
+};
 
 /// A command in the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,4 +89,365 @@ pub enum Command {
     Deck(Box<DeckCommand>),
     /// Changes the alarms.
     Alarm(Box<AlarmCommand>),
+}
+
+/// Forms the cluster and assigns the slots to the members round-robin. A second such command has no
+/// effect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormCluster {
+    /// The ID that distinguishes this cluster from others.
+    pub cluster: ClusterId,
+    /// The number of slots, from 1 to [`crate::limits::MAX_SLOTS`].
+    pub slots: u16,
+    /// The initial slot owners, ordered by ID.
+    pub members: Vec<NodeId>,
+    /// The key that signs call identifiers, generated at random by the proposer.
+    pub identifier_key: IdentifierKey,
+    /// The proposer's time.
+    pub at: Millis,
+}
+
+/// Announces that a node has started, and ends any drain of it.
+///
+/// The slots that the node still owns move to a new epoch, which fences proposals from its previous
+/// run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeUp {
+    /// The node that has started.
+    pub node: NodeId,
+    /// The ID of this run. A second announcement by the same run has no effect.
+    pub incarnation: Incarnation,
+    /// The node's PoP.
+    pub pop: Name,
+    /// The node's virtual IP addresses for SIP.
+    pub sip: Vec<SocketAddr>,
+    /// The address for RPCs from other nodes.
+    pub rpc: SocketAddr,
+    /// The address of the admin API.
+    pub admin: SocketAddr,
+    /// The software version.
+    pub version: String,
+    /// The proposer's time.
+    pub at: Millis,
+    /// The listeners at the addresses in `sip`.
+    pub listeners: Vec<Listener>,
+    /// The gossip address.
+    pub gossip: SocketAddr,
+    /// The node's role.
+    pub role: NodeRole,
+}
+
+/// Starts or ends the drain of a node. The leader moves its slots afterwards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetDraining {
+    /// The node to drain or undrain.
+    pub node: NodeId,
+    /// Whether the node should own no slots.
+    pub draining: bool,
+    /// The proposer's time.
+    pub at: Millis,
+}
+
+/// Removes expired tombstones, at most [`crate::limits::SWEEP_LIMIT`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sweep {
+    /// Tombstones that expire at or before this time are removed.
+    pub up_to: Millis,
+}
+
+/// Upgrades the cluster's format, once every member supports the new one. A format that is not
+/// newer than the current one is ignored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetFormat {
+    /// The new format.
+    pub format: Format,
+    /// The proposer's time.
+    pub at: Millis,
+}
+
+/// Moves slots to new owners. A move takes effect only if the slot is still in the epoch that the
+/// leader saw, so a duplicate or late command has no effect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransferSlots {
+    /// The slots and their new owners.
+    pub moves: Vec<SlotMove>,
+    /// The reason for the moves.
+    pub reason: TransferReason,
+    /// The proposer's time.
+    pub at: Millis,
+}
+
+/// The move of one slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SlotMove {
+    /// The slot to move.
+    pub slot: SlotId,
+    /// The epoch that the leader saw.
+    pub expected: Epoch,
+    /// The new owner.
+    pub to: NodeId,
+}
+
+/// Assigns an ID to a node that joins or is expected to join. If the address already has an ID that
+/// has not been used yet, that ID is returned again. The set of voters is changed separately, by
+/// Raft's membership entries.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdmitNode {
+    /// The requested ID, which must be above every ID ever used. `None` takes the next ID.
+    pub node: Option<NodeId>,
+    /// Whether an administrator announces the node in advance. Otherwise the node itself is joining.
+    pub expected: bool,
+    /// The address for RPCs from other nodes.
+    pub rpc: SocketAddr,
+    /// The node's PoP.
+    pub pop: Name,
+    /// The node's role.
+    pub role: NodeRole,
+    /// Whether the node stays a learner until an administrator promotes it.
+    pub manual_promotion: bool,
+    /// The proposer's time.
+    pub at: Millis,
+}
+
+/// Removes a node permanently. The node must not own any slots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveNode {
+    /// The node to remove.
+    pub node: NodeId,
+    /// The node that becomes the preferred owner of its slots, and so inherits its virtual IPs.
+    pub successor: Option<NodeId>,
+    /// The proposer's time.
+    pub at: Millis,
+}
+
+/// Changes the preferred owners of slots. A change is skipped if the slot's preferred owner is not
+/// the expected one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetPreferredOwners {
+    /// The changes, at most [`crate::limits::MAX_SLOTS`].
+    pub preferred_owners: Vec<PreferredOwnerChange>,
+    /// The proposer's time.
+    pub at: Millis,
+}
+
+/// The new preferred owner of one slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PreferredOwnerChange {
+    /// The slot to change.
+    pub slot: SlotId,
+    /// The preferred owner that the proposer saw.
+    pub expected: NodeId,
+    /// The new preferred owner.
+    pub preferred_owner: NodeId,
+}
+
+/// Sets whether a node stays a learner until an administrator promotes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetManualPromotion {
+    /// The node to change.
+    pub node: NodeId,
+    /// Whether automatic promotion is disabled.
+    pub manual_promotion: bool,
+    /// The proposer's time.
+    pub at: Millis,
+}
+
+/// Adds or replaces a user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutUser {
+    /// The new user record.
+    pub record: UserRecord,
+    /// Whether an existing user may be replaced. If not, the command is rejected when the user
+    /// exists.
+    pub replace: bool,
+}
+
+/// Removes a user and their bindings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveUser {
+    /// The user's address of record.
+    pub aor: Aor,
+}
+
+/// A REGISTER that changes bindings. Only the owner of the AOR's slot proposes it. The changes are
+/// applied atomically.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Register {
+    /// The address of record.
+    pub aor: Aor,
+    /// The slot that the address of record belongs to.
+    pub slot: SlotId,
+    /// The epoch in which the proposer owns the slot. Apply rejects any other epoch.
+    pub epoch: Epoch,
+    /// The proposer's time.
+    pub at: Millis,
+    /// A hash that identifies the request, so that a duplicate has no effect.
+    pub request: u128,
+    /// The request's Call-ID.
+    pub call_id: String,
+    /// The request's CSeq number.
+    pub cseq: u32,
+    /// The changes in order, at most [`crate::limits::MAX_BINDINGS_PER_AOR`].
+    pub changes: Vec<BindingChange>,
+    /// The limits from the proposer's configuration.
+    pub bounds: RegisterBounds,
+}
+
+/// A change to the bindings of an address of record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BindingChange {
+    /// Adds or replaces a binding.
+    Put(Box<Binding>),
+    /// Removes a binding.
+    Remove {
+        /// The [`Binding::key`] of the binding.
+        key: String,
+    },
+    /// Removes all bindings of the address of record.
+    RemoveAll,
+}
+
+/// Limits on the number of bindings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RegisterBounds {
+    /// The maximum per address of record, unless the user record overrides it.
+    pub per_aor: u16,
+    /// Whether a binding above that limit replaces the least recently changed one. Otherwise it is
+    /// rejected.
+    pub replace_oldest: bool,
+    /// The maximum for the whole cluster.
+    pub total: u64,
+}
+
+/// Removes bindings at an administrator's request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveBindings {
+    /// The address of record.
+    pub aor: Aor,
+    /// The [`Binding::key`] of the binding to remove, or `None` for all.
+    pub key: Option<String>,
+}
+
+/// Removes expired bindings from at most [`crate::limits::SWEEP_LIMIT`] addresses of record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SweepBindings {
+    /// Bindings that expire at or before this time are removed.
+    pub up_to: Millis,
+}
+
+/// Refills the bucket of a class and of its descendants, or all buckets. The bound of rate × time +
+/// burst starts again from this point.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResetLimits {
+    /// The class or per-key limit to refill, or `None` for all.
+    pub class: Option<Name>,
+    /// The proposer's time.
+    pub at: Millis,
+}
+
+/// Advances the clock of the buckets.
+///
+/// The leader proposes this while any bucket is not full, so that buckets refill in an idle cluster
+/// too. That in turn lets apply bound how far any one entry may advance the clock
+/// (`raft/limit/src/clock.rs`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LimitTick {
+    /// The proposing node.
+    pub node: NodeId,
+    /// The proposer's time.
+    pub at: Millis,
+}
+
+/// Enables or disables outbound calls to a trunk on all nodes. The setting survives restarts, and
+/// the trunk does not have to exist in the configuration.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetTrunk {
+    /// The name of the trunk, at most [`crate::limits::MAX_NAME_BYTES`].
+    pub trunk: Name,
+    /// Whether calls may be routed to the trunk.
+    pub enabled: bool,
+    /// The proposer's time.
+    pub at: Millis,
+}
+
+/// Activates a new configuration version atomically, together with the settings from it that apply
+/// needs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetConfig {
+    /// The new version. Its number must be the current one plus one.
+    pub config: ConfigVersion,
+    /// The limits and emergency numbers of the new version.
+    pub limits: LimitConfig,
+    /// The trunks of the new version, in document order, for recognizing renamed ones.
+    pub trunks: Vec<TrunkIdentity>,
+    /// The CDR retention of the new version in milliseconds, or 0 to keep CDRs forever.
+    pub cdr_keep_ms: u64,
+    /// Whether to apply the command only if the current version is still unconfirmed.
+    pub if_unconfirmed: bool,
+    /// The proposer's cluster clock. The grace period of a shorter retention starts then.
+    pub at: Millis,
+}
+
+/// Confirms a configuration version, so that it is not rolled back automatically.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfirmConfig {
+    /// The version to confirm, which must be the newest.
+    pub version: u64,
+    /// The proposer's time.
+    pub at: Millis,
+}
+
+/// A change to the CDR bookkeeping.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CdrCommand {
+    /// Moves or removes the cursor of a sink.
+    Cursor(CdrCursor),
+    /// Removes the oldest CDRs.
+    Purge(PurgeCdrs),
+    /// Records that every member lacks these CDRs, so that the nodes stop waiting for them.
+    Lose {
+        range: CdrRange,
+        /// The proposer's time.
+        at: Millis,
+    },
+    /// Marks the lost ranges that lie within this range as accepted by an operator.
+    AcceptLoss(CdrRange),
+    /// Activates the pending retention, if its grace period has ended.
+    Shorten {
+        /// The proposer's cluster clock.
+        at: Millis,
+    },
+    /// Ends the pause in purging that a restore started.
+    Resume,
+}
+
+/// The new cursor of a sink, an external consumer of CDRs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CdrCursor {
+    /// The name of the sink, at most [`crate::limits::MAX_NAME_BYTES`].
+    pub sink: Name,
+    /// The last CDR that the sink has processed. `None` removes the sink.
+    pub cursor: Option<CdrId>,
+    /// The proposer's time.
+    pub at: Millis,
+}
+
+/// Removes all CDRs before a given one.
+///
+/// The proposer checks the ages of the CDRs. The command includes the state that the decision was
+/// based on, and is rejected if that state has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PurgeCdrs {
+    /// The first CDR to keep. It must not be beyond this log entry.
+    pub before: CdrId,
+    /// The number of CDRs to remove, at most [`crate::limits::PURGE_LIMIT`].
+    pub records: u32,
+    /// The [`crate::CdrRetention::floor`] that the proposer saw.
+    pub floor: CdrId,
+    /// The [`crate::CdrRetention::version`] that the proposer saw.
+    pub version: u64,
+    /// Whether to purge even CDRs that a sink has not processed yet.
+    pub forced: bool,
+    /// The proposer's time.
+    pub at: Millis,
 }

@@ -7,8 +7,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::record::Side;
-use crate::{Flow, Millis};
+use crate::{Flow, Millis, Side};
 
 /// A relayed re-INVITE that is slow to complete. Committed before any provisional response to it is
 /// sent.
