@@ -8,6 +8,7 @@ use holdline_model::access::{
 };
 use holdline_model::{ConfigVersion, Millis, NodeId, Rejection, Reply, State, limits};
 
+use crate::outcome::out_of_bounds;
 use crate::{ApplyOutcome, LogPosition, idempotency};
 
 pub(crate) fn apply<S: State>(
@@ -151,10 +152,6 @@ fn purge<S: State>(
         chain.bytes = chain.bytes.saturating_sub(oldest.event.bytes());
     }
     Ok(())
-}
-
-fn out_of_bounds(what: &str) -> Rejection {
-    Rejection::OutOfBounds { what: what.to_owned() }
 }
 
 /// The maximum number of entries of one kind that a command purges. It is small because calls wait

@@ -12,6 +12,7 @@ use holdline_model::{
     PendingRetention, PurgeCdrs, Rejection, Reply, State, limits,
 };
 
+use crate::outcome::out_of_bounds;
 use crate::{ApplyOutcome, LogPosition};
 
 pub(crate) fn apply<S: State>(
@@ -164,8 +165,4 @@ fn raise_floor(
 /// Returns the smallest ID above `id`.
 const fn successor(id: CdrId) -> CdrId {
     CdrId { index: id.index, position: id.position.saturating_add(1) }
-}
-
-fn out_of_bounds(what: &str) -> Rejection {
-    Rejection::OutOfBounds { what: what.to_owned() }
 }

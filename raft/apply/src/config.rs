@@ -9,6 +9,7 @@
 use holdline_limit::LimitState;
 use holdline_model::{ConfigVersion, ConfirmConfig, Rejection, Reply, SetConfig, State, limits};
 
+use crate::outcome::out_of_bounds;
 use crate::{Action, ApplyOutcome, LogPosition};
 
 pub(crate) fn set<S: LimitState>(
@@ -33,7 +34,7 @@ pub(crate) fn set<S: LimitState>(
         ),
     ] {
         if is_too_long {
-            return Ok(Err(Rejection::OutOfBounds { what: what.to_owned() }));
+            return Ok(Err(out_of_bounds(what)));
         }
     }
     if let Err(rejection) = set_limits_and_retention(state, set)? {
@@ -70,7 +71,7 @@ fn set_limits_and_retention<S: LimitState>(
 ) -> Result<Result<(), Rejection>, S::Error> {
     let keep_ms = set.cdr_keep_ms;
     if keep_ms != 0 && keep_ms < limits::MIN_CDR_KEEP_MS {
-        return Ok(Err(Rejection::OutOfBounds { what: "CDR retention".to_owned() }));
+        return Ok(Err(out_of_bounds("CDR retention")));
     }
     if state.limits(|table| table.settings().config != set.limits)?
         && let Err(rejection) = state.limits(|table| table.set(&set.limits, set.config.at))?

@@ -20,7 +20,6 @@
 
 mod access;
 mod admit;
-mod admit_node;
 mod alarm;
 mod answer;
 mod attempt;
@@ -28,32 +27,22 @@ mod branch_failed;
 mod call;
 mod cdr;
 mod cdrs;
+mod cluster;
 mod config;
 mod deck;
 mod early;
 mod end;
 mod fail;
-mod form_cluster;
 mod idempotency;
 mod limits;
 mod location;
+mod members;
 mod merged;
-mod node_up;
 mod outage;
+mod outcome;
 mod proposal;
-mod put_user;
-mod register;
-mod remove_bindings;
-mod remove_node;
-mod remove_user;
-mod set_draining;
-mod set_format;
-mod set_manual_promotion;
-mod set_preferred_owners;
-mod set_trunk;
-mod sweep;
-mod sweep_bindings;
-mod transfer_slots;
+mod registrar;
+mod slots;
 
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -61,56 +50,10 @@ pub mod testing;
 mod tests;
 
 use holdline_limit::LimitState;
-use holdline_model::{CallId, Command, Epoch, NodeId, Rejection, Reply, SlotId, TransferReason};
+use holdline_model::{Command, Reply};
 
-pub use proposal::{Proposal, apply_proposal};
-
-/// The position of a command in the Raft log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogPosition {
-    /// The index of the log entry.
-    pub index: u64,
-    /// The position of the command within that entry.
-    pub position: u32,
-}
-
-/// A state change that the local node must react to. Actions are produced in log order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
-    /// A slot has a new owner, or the same owner in a new epoch.
-    SlotMoved {
-        /// The slot that moved.
-        slot: SlotId,
-        /// The previous owner, or `None` when the cluster was formed.
-        from: Option<NodeId>,
-        /// The new owner.
-        to: NodeId,
-        /// The new epoch.
-        epoch: Epoch,
-        /// The reason for the move.
-        reason: TransferReason,
-    },
-    /// A node started or was removed, or its drain started or ended.
-    NodeChanged(NodeId),
-    /// The cluster was formed.
-    Formed,
-    /// A copy of an unanswered call's INVITE arrived at another address. The call's owner must
-    /// reject the copy or cancel the call.
-    InviteCopied {
-        /// The unanswered call.
-        call: CallId,
-        /// The [`holdline_model::Admit::copy_id`] of the copy.
-        copy: u64,
-    },
-    /// An outage was added to the [`holdline_model::ServiceHistory`], or extended.
-    OutageRecorded,
-    /// The preferred owners of some slots changed.
-    PreferredOwnersChanged,
-    /// This version of the cluster configuration became active.
-    ConfigChanged(u64),
-    /// The rates of a deck are about to become active.
-    RatesPinned,
-}
+use outcome::ApplyOutcome;
+pub use outcome::{Action, LogPosition};
 
 /// Applies one command, and appends the resulting actions to `actions`.
 ///
@@ -124,31 +67,31 @@ pub fn apply<S: LimitState>(
 ) -> Result<Reply, S::Error> {
     let outcome = match command {
         Command::Call(command) => call::apply(state, position, command, actions)?,
-        Command::TransferSlots(command) => transfer_slots::apply(state, command, actions)?,
-        Command::NodeUp(command) => node_up::apply(state, command, actions)?,
-        Command::SetDraining(command) => set_draining::apply(state, position, *command, actions)?,
-        Command::FormCluster(command) => form_cluster::apply(state, command, actions)?,
-        Command::Sweep(command) => sweep::apply(state, *command)?,
+        Command::TransferSlots(command) => slots::transfer_slots(state, command, actions)?,
+        Command::NodeUp(command) => members::node_up(state, command, actions)?,
+        Command::SetDraining(command) => members::set_draining(state, position, *command, actions)?,
+        Command::FormCluster(command) => cluster::form_cluster(state, command, actions)?,
+        Command::Sweep(command) => cluster::sweep(state, *command)?,
         Command::InService(at) => outage::in_service(state, *at, actions)?,
-        Command::PutUser(command) => put_user::apply(state, position, command)?,
-        Command::RemoveUser(command) => remove_user::apply(state, position, command)?,
-        Command::Register(command) => register::apply(state, position, command)?,
-        Command::RemoveBindings(command) => remove_bindings::apply(state, command)?,
-        Command::SweepBindings(command) => sweep_bindings::apply(state, *command)?,
+        Command::PutUser(command) => registrar::put_user(state, position, command)?,
+        Command::RemoveUser(command) => registrar::remove_user(state, position, command)?,
+        Command::Register(command) => registrar::register(state, position, command)?,
+        Command::RemoveBindings(command) => registrar::remove_bindings(state, command)?,
+        Command::SweepBindings(command) => registrar::sweep_bindings(state, *command)?,
         Command::ResetLimits(command) => limits::reset(state, position, command)?,
         Command::LeaseTokens(command) => limits::lease(state, command)?,
         Command::LimitTick(command) => limits::tick(state, *command)?,
-        Command::SetTrunk(command) => set_trunk::apply(state, position, command)?,
-        Command::AdmitNode(command) => admit_node::apply(state, command)?,
-        Command::RemoveNode(command) => remove_node::apply(state, position, *command, actions)?,
+        Command::SetTrunk(command) => cluster::set_trunk(state, position, command)?,
+        Command::AdmitNode(command) => members::admit_node(state, command)?,
+        Command::RemoveNode(command) => members::remove_node(state, position, *command, actions)?,
         Command::SetPreferredOwners(command) => {
-            set_preferred_owners::apply(state, command, actions)?
+            slots::set_preferred_owners(state, command, actions)?
         }
         Command::SetManualPromotion(command) => {
-            set_manual_promotion::apply(state, position, *command)?
+            members::set_manual_promotion(state, position, *command)?
         }
         Command::Cdr(command) => cdrs::apply(state, position, command)?,
-        Command::SetFormat(command) => set_format::apply(state, position, *command)?,
+        Command::SetFormat(command) => cluster::set_format(state, position, *command)?,
         Command::SetConfig(command) => config::set(state, position, command, actions)?,
         Command::ConfirmConfig(command) => config::confirm(state, position, *command)?,
         Command::Access(command) => access::apply(state, position, command)?,
@@ -158,5 +101,42 @@ pub fn apply<S: LimitState>(
     Ok(outcome.unwrap_or_else(Reply::Rejected))
 }
 
-/// The reply to a command, or the reason why it had no effect.
-type ApplyOutcome = Result<Reply, Rejection>;
+/// The contents of a log entry.
+#[derive(Clone, Debug)]
+pub struct Proposal {
+    /// The commit index that the proposer had seen when it first sent the commands.
+    pub seen: u64,
+    /// The index to which the leader advances the horizon.
+    pub horizon: u64,
+    /// The commands, each with an ID that all of its copies share.
+    pub commands: Vec<(u64, Command)>,
+}
+
+/// Applies the entry at `index`. Returns a reply for each command, or `None` if the proposal has
+/// expired and no command was applied.
+///
+/// # Errors
+/// As for [`apply`].
+pub fn apply_proposal<S: LimitState>(
+    state: &mut S,
+    index: u64,
+    proposal: &Proposal,
+    actions: &mut Vec<Action>,
+) -> Result<Option<Vec<Reply>>, S::Error> {
+    // An index from the future belongs to another history.
+    if !(proposal::advance_horizon(state, proposal.horizon)?..index).contains(&proposal.seen) {
+        return Ok(None);
+    }
+    let mut replies = Vec::with_capacity(proposal.commands.len());
+    for (position, (id, command)) in (0_u32..).zip(&proposal.commands) {
+        let position = LogPosition { index, position };
+        replies.push(if matches!(command, Command::Call(_)) {
+            apply(state, position, command, actions)?
+        } else {
+            proposal::once(state, proposal.seen, *id, |state| {
+                apply(state, position, command, actions)
+            })?
+        });
+    }
+    Ok(Some(replies))
+}

@@ -8,62 +8,21 @@
 //! Invariant: a tombstone or a remembered reply is removed only together with an advance of the
 //! horizon beyond the proposals that it deduplicates.
 
-use holdline_limit::LimitState;
 use holdline_model::proposal::{Horizon, RememberedReply};
-use holdline_model::{Command, Reply, State};
+use holdline_model::{Reply, State};
 
-use crate::{Action, LogPosition, apply};
-
-/// The contents of a log entry.
-#[derive(Clone, Debug)]
-pub struct Proposal {
-    /// The commit index that the proposer had seen when it first sent the commands.
-    pub seen: u64,
-    /// The index to which the leader advances the horizon.
-    pub horizon: u64,
-    /// The commands, each with an ID that all of its copies share.
-    pub commands: Vec<(u64, Command)>,
-}
-
-/// Applies the entry at `index`. Returns a reply for each command, or `None` if the proposal has
-/// expired and no command was applied.
-///
-/// # Errors
-/// As for [`apply`].
-pub fn apply_proposal<S: LimitState>(
+/// Runs `apply` unless the command with this ID has a remembered reply.
+pub(crate) fn once<S: State>(
     state: &mut S,
-    index: u64,
-    proposal: &Proposal,
-    actions: &mut Vec<Action>,
-) -> Result<Option<Vec<Reply>>, S::Error> {
-    // An index from the future belongs to another history.
-    if !(advance_horizon(state, proposal.horizon)?..index).contains(&proposal.seen) {
-        return Ok(None);
-    }
-    let mut replies = Vec::with_capacity(proposal.commands.len());
-    for (position, (id, command)) in (0_u32..).zip(&proposal.commands) {
-        let position = LogPosition { index, position };
-        replies.push(if matches!(command, Command::Call(_)) {
-            apply(state, position, command, actions)?
-        } else {
-            apply_once(state, position, (proposal.seen, *id), command, actions)?
-        });
-    }
-    Ok(Some(replies))
-}
-
-fn apply_once<S: LimitState>(
-    state: &mut S,
-    position: LogPosition,
-    (seen, id): (u64, u64),
-    command: &Command,
-    actions: &mut Vec<Action>,
+    seen: u64,
+    id: u64,
+    apply: impl FnOnce(&mut S) -> Result<Reply, S::Error>,
 ) -> Result<Reply, S::Error> {
     let key = reply_key(seen, id);
     if let Some(RememberedReply(reply)) = state.keyed(&key)? {
         return Ok(reply);
     }
-    let remembered = RememberedReply(apply(state, position, command, actions)?);
+    let remembered = RememberedReply(apply(state)?);
     // A sweep in this entry may have advanced the horizon. A reply below it would never be removed.
     if seen >= horizon(state)? {
         state.put_keyed(&key, &remembered)?;

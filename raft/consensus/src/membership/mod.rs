@@ -14,7 +14,7 @@
 //! Invariants:
 //! - Unless it is forced, no removal takes away the only known or possible copy of any CDRs.
 //! - Only one change is in progress at a time.
-//! - Node IDs come from the roster, which never reuses one (`raft/apply/src/admit_node.rs`).
+//! - Node IDs come from the roster, which never reuses one (`raft/apply/src/members.rs`).
 
 mod change;
 mod follow;

@@ -1,21 +1,23 @@
-//! `TransferSlots`: moves slots to new owners, each in a new epoch. A move is skipped if its slot
-//! is no longer in the epoch that the leader saw, so a duplicate or late command is harmless.
+//! Commands that assign slots to nodes.
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    Epoch, Millis, NodeId, OwnerSpan, Rejection, Reply, SlotRecord, State, TransferReason,
-    TransferSlots, limits, mutant,
+    Epoch, Millis, NodeId, OwnerSpan, Rejection, Reply, SetPreferredOwners, SlotRecord, State,
+    TransferReason, TransferSlots, limits, mutant,
 };
 
+use crate::outcome::out_of_bounds;
 use crate::{Action, ApplyOutcome, outage};
 
-pub(crate) fn apply<S: LimitState>(
+/// Moves slots to new owners, each in a new epoch. A move is skipped if its slot is no longer in
+/// the epoch that the leader saw, so a duplicate or late command is harmless.
+pub(crate) fn transfer_slots<S: LimitState>(
     state: &mut S,
     transfer: &TransferSlots,
     actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     if transfer.moves.len() > usize::from(limits::MAX_SLOTS) {
-        return Ok(Err(Rejection::OutOfBounds { what: "number of moves".to_owned() }));
+        return Ok(Err(out_of_bounds("number of moves")));
     }
     for slot_move in &transfer.moves {
         match state.node(slot_move.to)? {
@@ -60,6 +62,38 @@ pub(crate) fn assign_owner(
     }
     slot.history.push(OwnerSpan { node: to, epoch: slot.epoch, since: at, reason });
     Action::SlotMoved { slot: slot.slot, from, to, epoch: slot.epoch, reason }
+}
+
+/// Changes the preferred owners of slots, for example to give a new member its share. Ownership
+/// follows later through `TransferSlots`, so no call moves yet.
+pub(crate) fn set_preferred_owners<S: State>(
+    state: &mut S,
+    set: &SetPreferredOwners,
+    actions: &mut Vec<Action>,
+) -> Result<ApplyOutcome, S::Error> {
+    if set.preferred_owners.len() > usize::from(limits::MAX_SLOTS) {
+        return Ok(Err(out_of_bounds("number of slots")));
+    }
+    for to in &set.preferred_owners {
+        if state.node(to.preferred_owner)?.is_none_or(|node| node.removed.is_some()) {
+            return Ok(Err(Rejection::UnknownNode { node: to.preferred_owner }));
+        }
+    }
+    let mut moved = 0;
+    for to in &set.preferred_owners {
+        let Some(mut slot) = state.slot(to.slot)? else { continue };
+        if slot.preferred_owner != to.expected {
+            continue;
+        }
+        slot.preferred_owner = to.preferred_owner;
+        state.put_slot(&slot)?;
+        moved += 1;
+    }
+    if moved > 0 {
+        actions.push(Action::PreferredOwnersChanged);
+    }
+    assert_slots(state)?;
+    Ok(Ok(Reply::Count(moved)))
 }
 
 /// Asserts the invariants of the slot table. Every command that changes a slot ends with this.

@@ -1,21 +1,78 @@
-//! `Register`: changes the bindings of an address of record atomically (RFC 3261 section 10.3,
-//! steps 6 to 8).
-//!
-//! The reply contains the log index. The owner may receive the reply before it has applied the
-//! entry itself, and uses the index to wait for its own tables.
-//!
-//! Invariant: a REGISTER whose epoch differs from that of its slot changes nothing.
-//!
-//! Invariant: a duplicate request changes nothing.
+//! Commands that change users and their bindings.
 
 use holdline_model::{
-    Binding, BindingChange, FormerContact, LocationRecord, Register, Rejection, Reply, State,
-    limits,
+    Binding, BindingChange, FormerContact, LocationRecord, PutUser, Register, Rejection,
+    RemoveBindings, RemoveUser, Reply, State, SweepBindings, UserRecord, limits,
 };
 
+use crate::outcome::out_of_bounds;
 use crate::{ApplyOutcome, LogPosition, location};
 
-pub(crate) fn apply<S: State>(
+/// Adds or replaces a user. Existing bindings are kept.
+pub(crate) fn put_user<S: State>(
+    state: &mut S,
+    position: LogPosition,
+    command: &PutUser,
+) -> Result<ApplyOutcome, S::Error> {
+    let before = state.user(&command.record.aor)?;
+    let changed_at = command.record.changed_at;
+    if before.clone().map(|user| UserRecord { changed_at, ..user }).as_ref()
+        == Some(&command.record)
+    {
+        // This is a retry after an unknown outcome.
+        return Ok(Ok(Reply::At(position.index)));
+    }
+    if before.is_some() && !command.replace {
+        return Ok(Err(Rejection::UserExists));
+    }
+    if before.is_none() {
+        let mut totals = state.registrar_totals()?;
+        if totals.users >= limits::MAX_USERS {
+            let (what, limit) = ("users".to_owned(), limits::MAX_USERS);
+            return Ok(Err(Rejection::RegistrarFull { what, limit }));
+        }
+        totals.users += 1;
+        state.put_registrar_totals(totals)?;
+    }
+    state.put_user(command.record.clone())?;
+    Ok(Ok(Reply::At(position.index)))
+}
+
+/// Removes a user and their bindings. A REGISTER that is already in flight is rejected when it is
+/// applied.
+pub(crate) fn remove_user<S: State>(
+    state: &mut S,
+    position: LogPosition,
+    command: &RemoveUser,
+) -> Result<ApplyOutcome, S::Error> {
+    if state.user(&command.aor)?.is_none() {
+        return Ok(Err(Rejection::UnknownUser));
+    }
+    state.delete_user(&command.aor)?;
+    let mut totals = state.registrar_totals()?;
+    totals.users = totals.users.saturating_sub(1);
+    state.put_registrar_totals(totals)?;
+    if let Some(before) = state.location(&command.aor)? {
+        let none = LocationRecord {
+            aor: command.aor.clone(),
+            bindings: Vec::new(),
+            requests: Vec::new(),
+            former: Vec::new(),
+        };
+        location::replace(state, Some(&before), none)?;
+    }
+    Ok(Ok(Reply::At(position.index)))
+}
+
+/// Changes the bindings of an address of record atomically (RFC 3261 section 10.3, steps 6 to 8).
+///
+/// The reply contains the log index. The owner may receive the reply before it has applied the
+/// entry itself, and uses the index to wait for its own tables.
+///
+/// Invariant: a REGISTER whose epoch differs from that of its slot changes nothing.
+///
+/// Invariant: a duplicate request changes nothing.
+pub(crate) fn register<S: State>(
     state: &mut S,
     position: LogPosition,
     command: &Register,
@@ -36,8 +93,8 @@ pub(crate) fn apply<S: State>(
     if before.as_ref().is_some_and(|record| record.requests.contains(&command.request)) {
         return Ok(Ok(Reply::At(position.index)));
     }
-    if let Some(what) = out_of_bounds(command) {
-        return Ok(Err(Rejection::OutOfBounds { what: what.to_owned() }));
+    if let Some(what) = exceeded_bound(command) {
+        return Ok(Err(out_of_bounds(what)));
     }
     let per_aor = user.max_bindings.unwrap_or(command.bounds.per_aor);
     let after = match changed(before.as_ref(), command, per_aor) {
@@ -137,7 +194,7 @@ fn remove(
     Ok(())
 }
 
-fn out_of_bounds(command: &Register) -> Option<&'static str> {
+fn exceeded_bound(command: &Register) -> Option<&'static str> {
     if command.changes.len() > limits::MAX_BINDINGS_PER_AOR {
         return Some("number of changes");
     }
@@ -155,4 +212,41 @@ fn out_of_bounds(command: &Register) -> Option<&'static str> {
         BindingChange::RemoveAll => false,
     });
     bad.then_some("size of a binding")
+}
+
+/// Removes bindings at an administrator's request. The device can register again unless its user is
+/// removed too.
+pub(crate) fn remove_bindings<S: State>(
+    state: &mut S,
+    command: &RemoveBindings,
+) -> Result<ApplyOutcome, S::Error> {
+    let Some(before) = state.location(&command.aor)? else { return Ok(Ok(Reply::Count(0))) };
+    let mut after = before.clone();
+    after.bindings.retain(|binding| command.key.as_ref().is_some_and(|key| *key != binding.key));
+    let gone = before.bindings.len() - after.bindings.len();
+    if gone > 0 {
+        location::replace(state, Some(&before), after)?;
+    }
+    Ok(Ok(Reply::Count(u32::try_from(gone).unwrap_or(u32::MAX))))
+}
+
+/// Removes expired bindings. Routing does not depend on this, because readers check the expiry time
+/// themselves.
+pub(crate) fn sweep_bindings<S: State>(
+    state: &mut S,
+    sweep: SweepBindings,
+) -> Result<ApplyOutcome, S::Error> {
+    let mut swept = 0_u32;
+    for (at, aor) in state.ended_bindings(sweep.up_to, limits::SWEEP_LIMIT)? {
+        let Some(before) = state.location(&aor)? else {
+            state.delete_binding_end(at, &aor)?;
+            continue;
+        };
+        let mut after = before.clone();
+        after.bindings.retain(|binding| binding.until > sweep.up_to);
+        let gone = before.bindings.len() - after.bindings.len();
+        swept = swept.saturating_add(u32::try_from(gone).unwrap_or(u32::MAX));
+        location::replace(state, Some(&before), after)?;
+    }
+    Ok(Ok(Reply::Count(swept)))
 }

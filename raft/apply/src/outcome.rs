@@ -1,0 +1,58 @@
+//! The inputs and results that all command handlers share.
+
+use holdline_model::{CallId, Epoch, NodeId, Rejection, Reply, SlotId, TransferReason};
+
+/// The position of a command in the Raft log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogPosition {
+    /// The index of the log entry.
+    pub index: u64,
+    /// The position of the command within that entry.
+    pub position: u32,
+}
+
+/// A state change that the local node must react to. Actions are produced in log order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// A slot has a new owner, or the same owner in a new epoch.
+    SlotMoved {
+        /// The slot that moved.
+        slot: SlotId,
+        /// The previous owner, or `None` when the cluster was formed.
+        from: Option<NodeId>,
+        /// The new owner.
+        to: NodeId,
+        /// The new epoch.
+        epoch: Epoch,
+        /// The reason for the move.
+        reason: TransferReason,
+    },
+    /// A node started or was removed, or its drain started or ended.
+    NodeChanged(NodeId),
+    /// The cluster was formed.
+    Formed,
+    /// A copy of an unanswered call's INVITE arrived at another address. The call's owner must
+    /// reject the copy or cancel the call.
+    InviteCopied {
+        /// The unanswered call.
+        call: CallId,
+        /// The [`holdline_model::Admit::copy_id`] of the copy.
+        copy: u64,
+    },
+    /// An outage was added to the [`holdline_model::ServiceHistory`], or extended.
+    OutageRecorded,
+    /// The preferred owners of some slots changed.
+    PreferredOwnersChanged,
+    /// This version of the cluster configuration became active.
+    ConfigChanged(u64),
+    /// The rates of a deck are about to become active.
+    RatesPinned,
+}
+
+/// The reply to a command, or the reason why it had no effect.
+pub(crate) type ApplyOutcome = Result<Reply, Rejection>;
+
+/// Rejects a command in which `what` exceeds its bound.
+pub(crate) fn out_of_bounds(what: &str) -> Rejection {
+    Rejection::OutOfBounds { what: what.to_owned() }
+}
