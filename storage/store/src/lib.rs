@@ -26,8 +26,10 @@ pub mod encryption;
 pub mod engine;
 #[cfg(test)]
 mod formats;
+mod key;
 pub mod log;
 pub mod snapshot;
+mod state;
 pub mod tables;
 
 pub use data_dir::{
@@ -39,8 +41,9 @@ pub use engine::{
 };
 pub use log::{LogError, LogOptions, LogStore, OnDurable, SyncMark, SyncedWrites, WakeFlusher};
 pub use snapshot::{SnapshotError, SnapshotFile, SnapshotHeader, SnapshotReceiver, SnapshotStore};
+pub use state::StateStore;
 pub use tables::{
     AuditSpool, CallCounts, CallPage, CdrBatch, CdrBatchError, CdrPage, CdrQuery, CdrRange,
     CdrReadError, IndexBacklog, IndexState, OldestCdrs, RollupTable, StateBatch, StateError,
-    StateReader, StateStore,
+    StateReader,
 };

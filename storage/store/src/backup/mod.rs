@@ -30,4 +30,3 @@ pub use frame::{BackupFrame, FrameReader, FrameWriter};
 pub use header::{BackupEncryption, BackupHeader, BackupMetadata};
 pub use load::{BackupContents, load, verify_backup};
 pub use save::OnGap;
-pub(crate) use save::save;

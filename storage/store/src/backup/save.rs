@@ -10,8 +10,9 @@ use holdline_model::{ClusterRecord, Format, GroupId};
 use super::load::BackupCounts;
 use super::{BackupError, BackupFrame, BackupHeader, BackupMetadata, FrameWriter};
 use crate::engine::{Engine, KeyRange, ScanOrder, Table};
+use crate::key::group_range;
 use crate::snapshot::{BLOCK_BYTES, push_record};
-use crate::tables::{applied_key, cluster_key, format_key, gaps_of, group_range, lost_cdrs};
+use crate::tables::{StateReader, applied_key, cluster_key, format_key, gaps_of, lost_cdrs};
 
 /// What a backup does about CDRs that the node is still fetching.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,8 +23,28 @@ pub enum OnGap {
     RecordAsLost,
 }
 
-/// Writes a consistent view of the state without blocking apply, and returns the number of records.
-pub(crate) fn save(
+impl StateReader {
+    /// Writes a consistent plaintext backup to `out` without blocking apply, and returns the number
+    /// of records. Blocks on disk I/O and on `out`.
+    ///
+    /// # Errors
+    /// [`BackupError::NoState`] before the cluster is formed, [`BackupError::MissingCdrs`], or an
+    /// I/O error.
+    pub fn back_up(
+        &self,
+        metadata: BackupMetadata,
+        on_gap: OnGap,
+        out: &mut dyn Write,
+    ) -> Result<u64, BackupError> {
+        let bytes = Table::STATE.map(|table| self.shared.raw_engine().estimated_bytes(table));
+        let metadata = BackupMetadata { estimated_bytes: bytes.iter().sum(), ..metadata };
+        let engine = self.shared.engine();
+        let engine = engine.map_err(|cause| BackupError::State { cause: Box::new(cause) })?;
+        save(engine, self.shared.group, metadata, on_gap, out)
+    }
+}
+
+fn save(
     engine: &dyn Engine,
     group: GroupId,
     metadata: BackupMetadata,

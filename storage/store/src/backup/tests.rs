@@ -6,11 +6,12 @@ use holdline_model::{CdrId, GroupId, Millis, NodeId, Phase, State as _};
 use tempfile::TempDir;
 
 use super::*;
+use crate::StateStore;
 use crate::encryption::EncryptionKey;
 use crate::engine::MemoryEngine;
 use crate::formats::samples::{call, call_id, cdr, cluster, location, node, slot, user};
 use crate::snapshot::SnapshotStore;
-use crate::tables::{CdrQuery, StateStore};
+use crate::tables::CdrQuery;
 
 const GROUP: GroupId = GroupId(0);
 

@@ -28,8 +28,8 @@ use parking_lot::RwLock;
 use crate::encryption::{KeyId, Keyring, NONCE, NotAuthentic};
 use crate::engine::batch::{EngineBatch, Op};
 use crate::engine::{
-    Durability, Engine, EngineError, KeyRange, OnCorruption, Read, ScanOrder, SortedEntries,
-    StagedIndex, Table, Visit,
+    Durability, Engine, EngineError, IndexFloor, KeyRange, OnCorruption, Read, ScanOrder,
+    SortedEntries, StagedIndex, Table, Visit,
 };
 
 /// An engine that encrypts all data before passing it to another engine.
@@ -202,8 +202,8 @@ impl Engine for EncryptedEngine {
         self.inner.may_ingest_index()
     }
 
-    fn set_cdr_floor(&self, group: GroupId, index: u64) {
-        self.inner.set_cdr_floor(group, index);
+    fn set_index_floor(&self, group: GroupId, floor: IndexFloor) {
+        self.inner.set_index_floor(group, floor);
     }
 
     fn compact(&self, table: Table, range: KeyRange<'_>) -> Result<(), EngineError> {

@@ -11,9 +11,11 @@
 mod batch;
 mod encrypted;
 mod error;
+#[cfg(test)]
+pub(crate) mod hooked;
 mod memory;
 mod rocks;
-mod rocks_floors;
+mod rocks_filter;
 mod rocks_options;
 mod table;
 
@@ -39,6 +41,15 @@ pub type SortedEntries<'a, 'b> = &'a mut dyn Iterator<Item = (&'b [u8], &'b [u8]
 /// Entries prepared by [`Engine::stage_index`]. Empty if the engine staged them in a file.
 #[derive(Debug)]
 pub struct StagedIndex(EngineBatch);
+
+/// Selects the obsolete entries of [`Table::CdrIndex`], whose key layout the engine does not know.
+#[derive(Clone, Copy, Debug)]
+pub struct IndexFloor {
+    /// The log index below which all CDRs have been purged.
+    pub index: u64,
+    /// Returns whether a key belongs to a CDR from before the given log index.
+    pub is_below: fn(&[u8], u64) -> bool,
+}
 
 /// Read access, either to the current state of an [`Engine`] or to a fixed view of it.
 pub trait Read {
@@ -103,9 +114,8 @@ pub trait Engine: Read + fmt::Debug + Send + Sync {
         true
     }
 
-    /// Allows the engine to drop [`Table::CdrIndex`] entries for CDRs from log entries before
-    /// `index`.
-    fn set_cdr_floor(&self, _group: GroupId, _index: u64) {}
+    /// Allows the engine to drop [`Table::CdrIndex`] entries below `floor`.
+    fn set_index_floor(&self, _group: GroupId, _floor: IndexFloor) {}
 
     /// Reclaims the space of deleted keys in a range. The duration is proportional to the size of
     /// the range.

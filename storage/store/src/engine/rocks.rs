@@ -21,10 +21,10 @@ use rocksdb::{
 };
 
 use crate::engine::batch::{EngineBatch, Op};
-use crate::engine::rocks_floors::CdrFloors;
+use crate::engine::rocks_filter::IndexFilter;
 use crate::engine::{
-    Durability, Engine, EngineError, KeyRange, Read, RocksOptions, ScanOrder, SortedEntries,
-    StagedIndex, Table, Visit,
+    Durability, Engine, EngineError, IndexFloor, KeyRange, Read, RocksOptions, ScanOrder,
+    SortedEntries, StagedIndex, Table, Visit,
 };
 
 /// A RocksDB database.
@@ -35,7 +35,7 @@ pub struct RocksEngine {
     /// Set by the first failed write. RocksDB can recover from some failures on its own, but the
     /// result of a failed sync is unknown until the log is read again.
     failed: AtomicBool,
-    floors: Arc<CdrFloors>,
+    floors: Arc<IndexFilter>,
     /// Options for the SST files that are ingested.
     index_options: Options,
     /// Called once, when corruption is first detected.
@@ -55,11 +55,11 @@ impl RocksEngine {
     /// [`EngineError::DiskFull`] or [`EngineError::Io`].
     pub fn open(path: &Path, options: &RocksOptions) -> Result<Self, EngineError> {
         let cache = Cache::new_lru_cache(options.block_cache_bytes);
-        let floors = Arc::new(CdrFloors::default());
+        let floors = Arc::new(IndexFilter::default());
         let tables = Table::ALL.map(|table| {
             let mut of_table = table_options(table, options, &cache);
             if table == Table::CdrIndex {
-                CdrFloors::drop_below(&floors, &mut of_table);
+                Arc::clone(&floors).install(&mut of_table);
             }
             ColumnFamilyDescriptor::new(table.as_str(), of_table)
         });
@@ -232,8 +232,8 @@ impl Engine for RocksEngine {
         self.property(Table::CdrIndex, LEVEL0_FILES) < MAX_LEVEL0_FILES
     }
 
-    fn set_cdr_floor(&self, group: GroupId, index: u64) {
-        self.floors.raise(group, index);
+    fn set_index_floor(&self, group: GroupId, floor: IndexFloor) {
+        self.floors.set(group, floor);
     }
 
     fn compact(&self, table: Table, range: KeyRange<'_>) -> Result<(), EngineError> {

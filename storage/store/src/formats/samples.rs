@@ -521,6 +521,59 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     all
 }
 
+/// Returns the replies and rejections.
+pub(crate) fn replies() -> Vec<Reply> {
+    let permit = LimitPermit { marks: vec!["X-A: b".into()], hold_ms: 3, first: 1, late_ms: 9 };
+    let (class, shortage) = ("a".into(), LimitReason::Ceiling);
+    let rejection = LimitRejection { class, shortage, status: 429, retry_after_ms: 8 };
+    let (granted, version) = (Tokens(4), 7);
+    let grant = TokenGrant { granted, valid_ms: 5, retry_after_ms: 6, version };
+    let call = call_id(7, 1);
+    let (slot, proposed, current) = (SlotId(7), Epoch(1), Epoch(2));
+    let stale = Rejection::StaleEpoch { slot, proposed, current, owner: NodeId(3) };
+    let CdrRetention { floor, .. } = cdr_retention();
+    let cursor = CdrId { index: 5, position: 6 };
+    let gap = Rejection::StepGap { call, committed: Step(1), proposed: Step(3) };
+    let rejections = [
+        stale,
+        Rejection::UnknownSlot { slot },
+        Rejection::UnknownCall { call },
+        gap,
+        Rejection::WrongPhase { call, phase: Phase::Answered },
+        Rejection::OutOfBounds { what: "x".to_owned() },
+        Rejection::UnknownNode { node: NodeId(3) },
+        Rejection::AlreadyFormed,
+        Rejection::NotFormed,
+        Rejection::UnknownUser,
+        Rejection::UserExists,
+        Rejection::OldCSeq { committed: 5, proposed: 4 },
+        Rejection::TooManyBindings { limit: 3 },
+        Rejection::RegistrarFull { what: "x".to_owned(), limit: 3 },
+        Rejection::Limits(Box::new(LimitConfigError::UnknownClass { class: "a".into() })),
+        Rejection::StaleIncarnation { node: NodeId(3) },
+        Rejection::NodeUsed { node: NodeId(3), highest: NodeId(4) },
+        Rejection::AddressTaken { rpc: addr(7), node: NodeId(3) },
+        Rejection::NodeRemoved { node: NodeId(3) },
+        Rejection::StillOwner { node: NodeId(3), slots: 5 },
+        Rejection::CdrRetention { expected: 4, current: 5 },
+        Rejection::CdrHeld { sink: "a".into(), cursor },
+        Rejection::CursorGoesBack { sink: "a".into(), committed: cursor, proposed: floor },
+        Rejection::CdrsPurged { floor },
+        Rejection::ConfigVersion { proposed: 4, current: 5 },
+    ];
+    let replies = [
+        Reply::Done,
+        Reply::Ended(CdrId { index: 5, position: 6 }),
+        Reply::Count(7),
+        Reply::At(7),
+        Reply::Admitted(permit),
+        Reply::Limited(rejection),
+        Reply::Leased(grant),
+        Reply::Node(NodeId(4)),
+    ];
+    replies.into_iter().chain(rejections.map(Reply::Rejected)).collect()
+}
+
 fn membership_commands(at: Millis) -> Vec<(&'static str, Command)> {
     let node = NodeId(4);
     let admit = AdmitNode {

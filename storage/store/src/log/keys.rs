@@ -4,7 +4,7 @@ use bytes::Bytes;
 use holdline_model::GroupId;
 use serde::{Deserialize, Serialize};
 
-use crate::tables::TableKey;
+use crate::key::TableKey;
 
 /// Identifies the last purged entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

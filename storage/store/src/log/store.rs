@@ -11,6 +11,7 @@ use holdline_model::GroupId;
 use parking_lot::MutexGuard;
 
 use crate::engine::{Engine, EngineError, KeyRange, ScanOrder, Table};
+use crate::key::group_range;
 use crate::log::flusher::{Flusher, LogShared, LogState, WakeFlusher};
 use crate::log::job::{LogChange, LogJob, OnDurable};
 use crate::log::keys::{
@@ -18,7 +19,6 @@ use crate::log::keys::{
 };
 use crate::log::window::LogWindow;
 use crate::log::{LogError, LogOptions, SyncMark, SyncedWrites};
-use crate::tables::group_range;
 
 /// A shared handle to the log and hard state of one group. Dropping the last clone writes the
 /// remaining queue and stops the flusher thread.
@@ -309,7 +309,7 @@ impl LogStore {
         Ok(entries)
     }
 
-    fn key(&self, index: u64) -> crate::tables::TableKey {
+    fn key(&self, index: u64) -> crate::key::TableKey {
         entry_key(self.shared.group, index)
     }
 

@@ -8,13 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdline_model::GroupId;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use proptest::prelude::*;
 
-use crate::engine::{
-    DiskFault, Durability, Engine, EngineBatch, EngineError, KeyRange, MemoryEngine, Read,
-    ScanOrder, Table, Visit,
-};
+use crate::engine::hooked::{Hooked, Moment};
+use crate::engine::{DiskFault, Engine, EngineError, MemoryEngine};
 use crate::log::{LogError, LogOptions, LogStore, OnDurable};
 
 const GROUP: GroupId = GroupId(3);
@@ -51,65 +49,25 @@ fn ok(from: &Receiver<Report>) -> u64 {
     number
 }
 
-/// An engine whose writes block until it is released.
-#[derive(Debug)]
-struct Gate {
-    engine: MemoryEngine,
-    open: Mutex<bool>,
-    changed: Condvar,
-    arrived: SyncSender<()>,
-}
-
-impl Gate {
-    fn new(engine: &MemoryEngine) -> (Arc<Self>, Receiver<()>) {
-        let (arrived, arrivals) = sync_channel(64);
-        let (open, changed) = (Mutex::new(false), Condvar::new());
-        (Arc::new(Self { engine: engine.clone(), open, changed, arrived }), arrivals)
-    }
-
-    fn release(&self) {
-        *self.open.lock() = true;
-        self.changed.notify_all();
-    }
-}
-
-impl Read for Gate {
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
-        self.engine.get(table, key)
-    }
-
-    fn scan(
-        &self,
-        table: Table,
-        range: KeyRange<'_>,
-        direction: ScanOrder,
-        visit: Visit<'_>,
-    ) -> Result<(), EngineError> {
-        self.engine.scan(table, range, direction, visit)
-    }
-}
-
-impl Engine for Gate {
-    fn write(&self, batch: EngineBatch, durability: Durability) -> Result<(), EngineError> {
-        let _ = self.arrived.try_send(());
-        self.changed.wait_while(&mut self.open.lock(), |open| !*open);
-        self.engine.write(batch, durability)
-    }
-
-    fn view(&self) -> Box<dyn Read + '_> {
-        self.engine.view()
-    }
-
-    fn flush_state(&self) -> Result<(), EngineError> {
-        self.engine.flush_state()
-    }
+/// Returns an engine whose writes block until the sender is dropped, and a receiver of one message
+/// for each write that has started.
+fn gated(engine: &MemoryEngine) -> (Arc<dyn Engine>, SyncSender<()>, Receiver<()>) {
+    let ((arrived, arrivals), (gate, opened)) = (sync_channel(64), sync_channel(0));
+    let opened = Mutex::new(opened);
+    let wait = move |moment| {
+        if moment == Moment::BeforeWrite {
+            let _ = arrived.try_send(());
+            let _ = opened.lock().recv();
+        }
+    };
+    (Arc::new(Hooked(engine.clone(), wait)), gate, arrivals)
 }
 
 #[test]
 fn queued_appends_share_one_sync_and_complete_in_order() {
     let engine = MemoryEngine::new();
-    let (gate, arrivals) = Gate::new(&engine);
-    let log = LogStore::open(gate.clone(), GROUP, LogOptions::default()).unwrap();
+    let (gated, gate, arrivals) = gated(&engine);
+    let log = LogStore::open(gated, GROUP, LogOptions::default()).unwrap();
     let (to, from) = reports();
     log.append(entries(1..2, 1), report(&to, 0)).unwrap();
     arrivals.recv_timeout(TIMEOUT).unwrap();
@@ -119,7 +77,7 @@ fn queued_appends_share_one_sync_and_complete_in_order() {
     log.save_vote(Bytes::from_static(b"v"), report(&to, 100)).unwrap();
     assert!(from.try_recv().is_err(), "nothing is durable yet");
     assert_eq!(log.read(1..200, usize::MAX).unwrap().len(), 100, "queued entries must be readable");
-    gate.release();
+    drop(gate);
     for number in 0..=100 {
         assert_eq!(ok(&from), number);
     }
@@ -129,9 +87,9 @@ fn queued_appends_share_one_sync_and_complete_in_order() {
 #[test]
 fn a_full_queue_blocks_the_caller() {
     let engine = MemoryEngine::new();
-    let (gate, arrivals) = Gate::new(&engine);
+    let (gated, gate, arrivals) = gated(&engine);
     let options = LogOptions { queue_jobs: 2.try_into().unwrap(), ..LogOptions::default() };
-    let log = LogStore::open(gate.clone(), GROUP, options).unwrap();
+    let log = LogStore::open(gated, GROUP, options).unwrap();
     let (to, from) = reports();
     log.append(entries(1..2, 1), report(&to, 1)).unwrap();
     arrivals.recv_timeout(TIMEOUT).unwrap();
@@ -145,7 +103,7 @@ fn a_full_queue_blocks_the_caller() {
     }
     let while_full = (log.blocked_callers(), log.last_index());
     // Release before asserting: a panic drops the log, which waits for the flusher.
-    gate.release();
+    drop(gate);
     assert_eq!(while_full, (1, Some(3)));
     waiting.join().unwrap().unwrap();
     assert_eq!((1..5).map(|_| ok(&from)).collect::<Vec<_>>(), [1, 2, 3, 4]);
@@ -244,15 +202,15 @@ fn purging_beyond_the_end_empties_the_log_and_appends_continue_there() {
 fn a_failed_write_fails_all_waiters_and_all_later_writes() {
     for (fault, full) in [(DiskFault::Io, false), (DiskFault::DiskFull, true)] {
         let engine = MemoryEngine::new();
-        let (gate, arrivals) = Gate::new(&engine);
-        let log = LogStore::open(gate.clone(), GROUP, LogOptions::default()).unwrap();
+        let (gated, gate, arrivals) = gated(&engine);
+        let log = LogStore::open(gated, GROUP, LogOptions::default()).unwrap();
         let (to, from) = reports();
         log.append(entries(1..2, 1), report(&to, 1)).unwrap();
         arrivals.recv_timeout(TIMEOUT).unwrap();
         log.append(entries(2..3, 1), report(&to, 2)).unwrap();
         log.save_vote(Bytes::new(), report(&to, 3)).unwrap();
         engine.inject(fault);
-        gate.release();
+        drop(gate);
         for expected in 1..4 {
             let (number, result) = from.recv_timeout(TIMEOUT).unwrap();
             assert_eq!(number, expected);

@@ -14,9 +14,10 @@ use holdline_codec as codec;
 use holdline_model::GroupId;
 
 use crate::engine::{Durability, Engine, EngineBatch, EngineError, Table};
+use crate::key::group_range;
 use crate::log::installing_key;
 use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotStore};
-use crate::tables::{StateError, group_range, reconcile_cdrs};
+use crate::tables::{StateError, reconcile_cdrs};
 
 /// The size at which a write batch is submitted to the engine, in bytes.
 const BATCH_BYTES: usize = 1 << 20;

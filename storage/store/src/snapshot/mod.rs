@@ -30,4 +30,4 @@ pub use receiver::SnapshotReceiver;
 pub use store::SnapshotStore;
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -13,9 +13,10 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::encryption::{FileReader, FileWriter, Keyring};
 use crate::engine::{Engine, KeyRange, Read, ScanOrder, Table};
+use crate::key::group_range;
 use crate::snapshot::writer::SnapshotWriter;
 use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotHeader, SnapshotReceiver};
-use crate::tables::{applied_key, cluster_key, group_range, membership_key, omitted_cdrs};
+use crate::tables::{applied_key, cluster_key, membership_key, omitted_cdrs};
 
 /// The maximum size of a snapshot, in bytes.
 const MAX_RECEIVED_BYTES: u64 = 64 << 30;

@@ -2,19 +2,17 @@
 
 use std::fs;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
-use holdline_model::{ClusterId, GroupId, Millis, Phase, State};
+use holdline_model::{ClusterId, GroupId, Millis, Phase, State as _};
 use tempfile::TempDir;
 
+use crate::StateStore;
 use crate::encryption::{EncryptionKey, Keyring};
-use crate::engine::{
-    DiskFault, Durability, Engine, EngineBatch, EngineError, KeyRange, MemoryEngine, Read,
-    ScanOrder, Table, Visit,
-};
+use crate::engine::hooked::{Hooked, Moment, power_cut};
+use crate::engine::{KeyRange, MemoryEngine, Read, ScanOrder, Table};
 use crate::formats::samples::{call, call_id, cdr, cluster, node, slot};
 use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotStore};
-use crate::tables::{StateError, StateStore};
+use crate::tables::StateError;
 
 const GROUP: GroupId = GroupId(5);
 
@@ -125,9 +123,12 @@ fn a_snapshot_is_built_sent_and_installed() {
 fn a_snapshot_is_consistent_despite_concurrent_commits() {
     let fixture = Fixture::new();
     fixture.fill(1, 10);
-    let (before, unused) = (contents(&fixture.engine), fixture.build());
-    let act = |it: &Interrupted<'_>| it.fixture.fill(2, 10);
-    let engine = Interrupted { engine: &fixture.engine, act, fixture: &fixture, received: &unused };
+    let before = contents(&fixture.engine);
+    let engine = Hooked(fixture.engine.clone(), |moment| {
+        if moment == Moment::AfterView {
+            fixture.fill(2, 10);
+        }
+    });
     let built = fixture.snapshots.build(&engine, GROUP).unwrap();
     assert_ne!(contents(&fixture.engine), before, "the commit must have reached the engine");
 
@@ -197,60 +198,20 @@ fn every_corrupted_byte_and_every_truncation_is_detected() {
     assert!(matches!(rejected, Err(SnapshotError::Corrupt { .. })));
 }
 
-/// An engine that runs `act` in the middle of a build, right after the view is taken.
-#[derive(Debug)]
-struct Interrupted<'a> {
-    engine: &'a MemoryEngine,
-    act: fn(&Self),
-    fixture: &'a Fixture,
-    received: &'a SnapshotFile,
-}
-
-impl Read for Interrupted<'_> {
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
-        self.engine.get(table, key)
-    }
-
-    fn scan(
-        &self,
-        table: Table,
-        range: KeyRange<'_>,
-        direction: ScanOrder,
-        visit: Visit<'_>,
-    ) -> Result<(), EngineError> {
-        self.engine.scan(table, range, direction, visit)
-    }
-}
-
-impl Engine for Interrupted<'_> {
-    fn write(&self, batch: EngineBatch, durability: Durability) -> Result<(), EngineError> {
-        self.engine.write(batch, durability)
-    }
-
-    fn view(&self) -> Box<dyn Read + '_> {
-        let view = self.engine.view();
-        (self.act)(self);
-        view
-    }
-
-    fn flush_state(&self) -> Result<(), EngineError> {
-        self.engine.flush_state()
-    }
-}
-
 #[test]
 fn an_installation_supersedes_a_concurrent_build() {
     let (source, sink) = (Fixture::new(), Fixture::new());
     source.fill(1, 3);
     sink.fill(2, 3);
     let received = send(&source.build(), &sink.snapshots, 1000).unwrap();
-    let act = |it: &Interrupted<'_>| {
-        it.fixture.state.install_snapshot(&it.fixture.snapshots, it.received).unwrap();
+    let install = |moment| {
+        if moment == Moment::AfterView {
+            sink.state.install_snapshot(&sink.snapshots, &received).unwrap();
+        }
     };
-    let (engine, fixture, received) = (&sink.engine, &sink, &received);
-    let built = sink.snapshots.build(&Interrupted { engine, act, fixture, received }, GROUP);
+    let built = sink.snapshots.build(&Hooked(sink.engine.clone(), install), GROUP);
     assert!(matches!(built, Err(SnapshotError::Superseded { group: GROUP })), "{built:?}");
-    assert_eq!(sink.snapshots.newest(GROUP).unwrap().as_ref(), Some(received));
+    assert_eq!(sink.snapshots.newest(GROUP).unwrap(), Some(received));
     assert_eq!(sink.files(), 1);
 }
 
@@ -311,59 +272,6 @@ fn out_of_order_chunks_and_invalid_files_are_rejected() {
     assert_eq!(sink.files(), 0);
 }
 
-/// An engine that simulates a power failure: all writes fail after a given number have succeeded.
-#[derive(Debug)]
-pub(crate) struct PowerCut {
-    engine: MemoryEngine,
-    left: AtomicUsize,
-}
-
-impl PowerCut {
-    pub(crate) fn after(writes: usize, engine: &MemoryEngine) -> Arc<Self> {
-        Arc::new(Self { engine: engine.clone(), left: AtomicUsize::new(writes) })
-    }
-
-    fn count(&self) {
-        if self.left.fetch_sub(1, Ordering::SeqCst) == 0 {
-            self.engine.inject(DiskFault::Io);
-        }
-    }
-}
-
-impl Read for PowerCut {
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
-        self.engine.get(table, key)
-    }
-
-    fn scan(
-        &self,
-        table: Table,
-        range: KeyRange<'_>,
-        direction: ScanOrder,
-        visit: Visit<'_>,
-    ) -> Result<(), EngineError> {
-        self.engine.scan(table, range, direction, visit)
-    }
-}
-
-impl Engine for PowerCut {
-    fn write(&self, batch: EngineBatch, durability: Durability) -> Result<(), EngineError> {
-        self.count();
-        self.engine.write(batch, durability)?;
-        // Simulate the worst case, in which every state write is flushed immediately.
-        if durability == Durability::State { self.engine.flush_state() } else { Ok(()) }
-    }
-
-    fn view(&self) -> Box<dyn Read + '_> {
-        self.engine.view()
-    }
-
-    fn flush_state(&self) -> Result<(), EngineError> {
-        self.count();
-        self.engine.flush_state()
-    }
-}
-
 #[test]
 fn an_interrupted_installation_leaves_the_old_or_the_new_state() {
     let source = Fixture::new();
@@ -376,7 +284,7 @@ fn an_interrupted_installation_leaves_the_old_or_the_new_state() {
         sink.state.flush().unwrap();
         let before = contents(&sink.engine);
         let received = send(&built, &sink.snapshots, 1 << 20).unwrap();
-        let engine = PowerCut::after(cut, &sink.engine);
+        let engine = power_cut(cut, &sink.engine);
         let state = StateStore::open(engine, GROUP, &sink.snapshots).unwrap();
         let installed = state.install_snapshot(&sink.snapshots, &received);
         let left = sink.engine.crash();
@@ -407,7 +315,7 @@ fn an_interrupted_installation_without_its_file_fails_to_open() {
     let source = Fixture::new();
     source.fill(1, 3);
     let built = source.build();
-    let engine = PowerCut::after(2, &source.engine);
+    let engine = power_cut(2, &source.engine);
     let state = StateStore::open(engine, GROUP, &source.snapshots).unwrap();
     assert!(state.install_snapshot(&source.snapshots, &built).is_err());
     fs::remove_file(built.path()).unwrap();

@@ -15,7 +15,7 @@ use crate::log::spool_key;
 use crate::tables::StateError;
 use crate::tables::batch::put;
 use crate::tables::cache::scan;
-use crate::tables::store::StateShared;
+use crate::tables::shared::StateShared;
 
 /// A persistent queue, mirrored in memory. The caller limits its length. Changes block on disk I/O.
 #[derive(Debug)]

@@ -18,12 +18,13 @@ use holdline_model::{
 use serde::Serialize;
 
 use crate::engine::{EngineBatch, KeyRange, ScanOrder, Table};
+use crate::key::group_range;
 use crate::tables::keyed::KeyedWrites;
 use crate::tables::reader::read_written_call;
 use crate::tables::registrar::RegistrarWrites;
-use crate::tables::store::StateShared;
+use crate::tables::shared::StateShared;
 use crate::tables::unwritten::BatchWrites;
-use crate::tables::{StateError, cdrs, expiry, group_range, membership_key, meta, nodes, slots};
+use crate::tables::{StateError, cdrs, expiry, membership_key, meta, nodes, slots};
 
 /// Uncommitted writes on top of the committed state. Dropping the batch without
 /// [`StateBatch::commit`] discards them.
@@ -52,7 +53,7 @@ pub struct StateBatch {
 }
 
 impl StateBatch {
-    pub(super) fn new(shared: Arc<StateShared>) -> Self {
+    pub(crate) fn new(shared: Arc<StateShared>) -> Self {
         Self {
             shared,
             cluster: None,

@@ -4,8 +4,8 @@
 use holdline_codec::FORMAT_VERSION;
 use holdline_model::{Aor, GroupId, Millis};
 
-use crate::tables::TableKey;
-use crate::tables::key::after_prefix;
+use crate::key::TableKey;
+use crate::key::after_prefix;
 
 /// The value of every entry. All information is in the key.
 pub(super) const VALUE: [u8; 1] = [FORMAT_VERSION];

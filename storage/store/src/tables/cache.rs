@@ -16,7 +16,8 @@ use holdline_model::{
 use serde::de::DeserializeOwned;
 
 use crate::engine::{KeyRange, Read, ScanOrder, Table};
-use crate::tables::{StateError, group_range, meta};
+use crate::key::group_range;
+use crate::tables::{StateError, meta};
 
 #[derive(Debug, Default)]
 pub(super) struct RecordCache {

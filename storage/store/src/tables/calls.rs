@@ -8,10 +8,9 @@ use holdline_model::{CallId, CallRecord, Epoch, GroupId, Phase, SlotId, Step};
 use serde::Deserialize;
 
 use crate::engine::{KeyRange, Read, Table};
-use crate::tables::batch;
+use crate::key::{TableKey, after_prefix};
 use crate::tables::cache::{self, scan_by};
-use crate::tables::key::after_prefix;
-use crate::tables::{StateError, TableKey};
+use crate::tables::{StateError, batch};
 
 pub(super) fn key(group: GroupId, call: CallId) -> TableKey {
     TableKey::new(group).u16(call.slot.0).u64(call.nonce)

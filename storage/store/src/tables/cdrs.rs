@@ -7,8 +7,9 @@ use holdline_codec as codec;
 use holdline_model::{Cdr, CdrId, GroupId};
 
 use crate::engine::{KeyRange, Read, Table};
+use crate::key::TableKey;
+use crate::tables::StateError;
 use crate::tables::cache::scan_by;
-use crate::tables::{StateError, TableKey};
 
 pub(super) fn key(group: GroupId, id: CdrId) -> TableKey {
     TableKey::new(group).u64(id.index).u32(id.position)

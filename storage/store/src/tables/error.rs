@@ -62,6 +62,6 @@ pub enum StateError {
     HalfInstalled {
         path: PathBuf,
         #[source]
-        cause: Box<crate::snapshot::SnapshotError>,
+        cause: Box<dyn std::error::Error + Send + Sync>,
     },
 }

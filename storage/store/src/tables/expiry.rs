@@ -5,8 +5,8 @@
 use holdline_codec::FORMAT_VERSION;
 use holdline_model::{CallId, GroupId, Millis, SlotId};
 
-use crate::tables::TableKey;
-use crate::tables::key::{split_u16, split_u64};
+use crate::key::TableKey;
+use crate::key::{split_u16, split_u64};
 
 /// The value of every entry. All information is in the key.
 pub(super) const VALUE: [u8; 1] = [FORMAT_VERSION];
@@ -17,7 +17,7 @@ pub(super) fn key(group: GroupId, at: Millis, call: CallId) -> TableKey {
 
 /// Returns the exclusive upper bound for entries at or before `up_to`.
 pub(super) fn end(group: GroupId, up_to: Millis) -> Vec<u8> {
-    crate::tables::key::after_prefix(&TableKey::new(group).u64(up_to.0))
+    crate::key::after_prefix(&TableKey::new(group).u64(up_to.0))
 }
 
 /// A lower bound for all stored expiry entries.

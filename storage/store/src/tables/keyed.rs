@@ -12,7 +12,7 @@ use holdline_model::{GroupId, Keyed, KeyedRecords};
 use crate::engine::{EngineBatch, KeyRange, ScanOrder, Table};
 use crate::tables::batch::encode;
 use crate::tables::cache::decode;
-use crate::tables::store::StateShared;
+use crate::tables::shared::StateShared;
 use crate::tables::{StateError, meta};
 
 /// A batch's writes (`Some`) and deletions (`None`), by full key.

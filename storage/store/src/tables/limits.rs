@@ -19,9 +19,10 @@ use holdline_limit::{LimitRecord, LimitTable, TableChange};
 use holdline_model::GroupId;
 
 use crate::engine::{EngineBatch, Read, Table};
+use crate::key::{TableKey, group_range};
 use crate::tables::batch::encode;
 use crate::tables::cache::scan;
-use crate::tables::{StateError, TableKey, calls, group_range};
+use crate::tables::{StateError, calls};
 
 pub(super) fn key(group: GroupId, record: &LimitRecord) -> Vec<u8> {
     let key = TableKey::new(group);

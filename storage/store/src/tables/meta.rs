@@ -14,7 +14,7 @@
 
 use holdline_model::GroupId;
 
-use crate::tables::TableKey;
+use crate::key::TableKey;
 
 pub(crate) fn applied_key(group: GroupId) -> TableKey {
     TableKey::new(group).u8(0)

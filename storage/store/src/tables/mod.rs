@@ -18,7 +18,6 @@ mod cdr_index;
 mod cdrs;
 mod error;
 mod expiry;
-mod key;
 mod keyed;
 mod limits;
 pub(crate) mod locations;
@@ -29,8 +28,8 @@ mod reader;
 mod recent;
 mod registrar;
 mod rollups;
+mod shared;
 mod slots;
-mod store;
 mod unwritten;
 mod users;
 
@@ -39,16 +38,14 @@ pub use batch::StateBatch;
 pub use calls::CallCounts;
 pub use cdr_gaps::{CdrBatch, CdrBatchError, CdrRange};
 pub(crate) use cdr_gaps::{gaps_of, lost_cdrs, omitted_cdrs, reconcile_cdrs};
-pub(crate) use cdr_index::is_index_entry_below;
 pub use cdr_index::{IndexBacklog, IndexState, OldestCdrs};
 pub use error::{CdrReadError, StateError};
 pub use query::{CallPage, CdrPage, CdrQuery, LocationPage, UserPage};
 pub use reader::StateReader;
 pub use rollups::RollupTable;
-pub use store::StateStore;
 
-pub(crate) use key::{TableKey, group_range};
 pub(crate) use meta::{applied_key, cluster_key, format_key, membership_key};
+pub(crate) use shared::StateShared;
 
 #[cfg(test)]
 mod tests;

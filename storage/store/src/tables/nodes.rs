@@ -3,7 +3,7 @@
 
 use holdline_model::{GroupId, NodeId};
 
-use crate::tables::TableKey;
+use crate::key::TableKey;
 
 pub(super) fn key(group: GroupId, node: NodeId) -> TableKey {
     TableKey::new(group).u64(node.0)

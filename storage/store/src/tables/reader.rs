@@ -1,7 +1,6 @@
 //! Read access to the state outside apply, for takeovers, the API and health checks.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -13,18 +12,18 @@ use holdline_model::{
     NodeRecord, RegistrarTotals, SlotId, SlotRecord, State as _, UserRecord,
 };
 
-use crate::backup::{self, BackupError, BackupMetadata};
 use crate::engine::{KeyRange, ScanOrder, Table};
+use crate::key::group_range;
 use crate::tables::cache::scan_by;
-use crate::tables::calls::CallHead;
+use crate::tables::calls::{self, CallHead};
 use crate::tables::cdr_gaps::{self, CdrBatch, CdrBatchError, CdrRange};
 use crate::tables::keyed::KeyedWrites;
 use crate::tables::query::{CallPage, CdrPage, CdrQuery, LocationPage, UserPage};
 use crate::tables::registrar::{read_location, read_user};
-use crate::tables::store::StateShared;
+use crate::tables::shared::StateShared;
 use crate::tables::{
     AuditSpool, CallCounts, CdrReadError, IndexBacklog, IndexState, OldestCdrs, RollupTable,
-    StateBatch, StateError, calls, cdr_index, cdrs, group_range, locations, users,
+    StateBatch, StateError, cdr_index, cdrs, locations, users,
 };
 
 /// Reads the last committed state of one group. Cheap to clone.
@@ -33,11 +32,11 @@ use crate::tables::{
 /// memory. Methods that read calls or CDRs may block on disk I/O.
 #[derive(Clone, Debug)]
 pub struct StateReader {
-    shared: Arc<StateShared>,
+    pub(crate) shared: Arc<StateShared>,
 }
 
 impl StateReader {
-    pub(super) fn new(shared: Arc<StateShared>) -> Self {
+    pub(crate) fn new(shared: Arc<StateShared>) -> Self {
         Self { shared }
     }
 
@@ -284,7 +283,7 @@ impl StateReader {
     pub fn compact_cdr_index(&self) -> Result<(), StateError> {
         let (engine, group) = (self.shared.raw_engine(), self.shared.group);
         let (from, to) = group_range(group);
-        engine.set_cdr_floor(group, self.cdr_retention().floor.index);
+        engine.set_index_floor(group, cdr_index::floor(self.cdr_retention().floor));
         Ok(engine.compact(Table::CdrIndex, KeyRange { from: &from, to: &to })?)
     }
 
@@ -292,25 +291,6 @@ impl StateReader {
     #[must_use]
     pub fn estimated_cdr_bytes(&self) -> u64 {
         self.shared.raw_engine().estimated_bytes(Table::Cdrs)
-    }
-
-    /// Writes a consistent plaintext backup to `out` without blocking apply, and returns the number
-    /// of records. Blocks on disk I/O and on `out`.
-    ///
-    /// # Errors
-    /// [`BackupError::NoState`] before the cluster is formed, [`BackupError::MissingCdrs`], or an
-    /// I/O error.
-    pub fn back_up(
-        &self,
-        metadata: BackupMetadata,
-        on_gap: backup::OnGap,
-        out: &mut dyn Write,
-    ) -> Result<u64, BackupError> {
-        let bytes = Table::STATE.map(|table| self.shared.raw_engine().estimated_bytes(table));
-        let metadata = BackupMetadata { estimated_bytes: bytes.iter().sum(), ..metadata };
-        let engine = self.shared.engine();
-        let engine = engine.map_err(|cause| BackupError::State { cause: Box::new(cause) })?;
-        backup::save(engine, self.shared.group, metadata, on_gap, out)
     }
 
     pub fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, StateError> {

@@ -8,9 +8,10 @@ use bytes::Bytes;
 use holdline_model::{Aor, Format, LocationRecord, Millis, RegistrarTotals, UserRecord};
 
 use crate::engine::{EngineBatch, KeyRange, ScanOrder, Table};
+use crate::key::group_range;
 use crate::tables::batch::put;
-use crate::tables::store::StateShared;
-use crate::tables::{StateError, binding_ends, group_range, locations, meta, users};
+use crate::tables::shared::StateShared;
+use crate::tables::{StateError, binding_ends, locations, meta, users};
 
 /// A batch's writes to the registrar's tables.
 #[derive(Debug, Default)]

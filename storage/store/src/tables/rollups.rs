@@ -15,7 +15,7 @@ use crate::engine::{Durability, EngineBatch, Table};
 use crate::log::rollup_key;
 use crate::tables::StateError;
 use crate::tables::cache::decode;
-use crate::tables::store::StateShared;
+use crate::tables::shared::StateShared;
 
 /// Rollups by tier and time. All methods block on disk I/O.
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! The state store of one group, which creates readers and the batches that apply writes.
+//! The caches and write buffer of one group, shared by its store, readers and batches.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,27 +8,17 @@ use holdline_model::GroupId;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::engine::{Durability, Engine, EngineBatch, Table};
-use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotStore, install};
 use crate::tables::cache::RecordCache;
 use crate::tables::cdr_gaps::CdrHoldings;
 use crate::tables::expiry::ExpiryFloor;
-use crate::tables::limits;
 use crate::tables::recent::RecentCalls;
 use crate::tables::unwritten::UnwrittenState;
-use crate::tables::{StateBatch, StateError, StateReader, applied_key, membership_key};
-
-/// The replicated state of one group.
-///
-/// Invariant: only the apply task commits batches and installs snapshots. Any task may use a reader
-/// at any time.
-pub struct StateStore {
-    shared: Arc<StateShared>,
-}
+use crate::tables::{StateError, applied_key, limits};
 
 /// State shared by the store, its readers and its batches.
-pub(super) struct StateShared {
+pub(crate) struct StateShared {
     engine: Arc<dyn Engine>,
-    pub(super) group: GroupId,
+    pub(crate) group: GroupId,
     unwritten: Mutex<UnwrittenState>,
     /// The applied marker up to which all writes are visible to readers.
     applied: Mutex<Option<Vec<u8>>>,
@@ -44,24 +34,13 @@ pub(super) struct StateShared {
     indexing: Mutex<()>,
 }
 
-impl StateStore {
-    /// Opens a group's state. First completes any interrupted snapshot installation from its file
-    /// in `snapshots`. Blocks on disk I/O.
-    ///
-    /// # Errors
-    /// [`StateError::HalfInstalled`] if that installation cannot be completed, or an engine or
-    /// decoding error.
-    pub fn open(
-        engine: Arc<dyn Engine>,
-        group: GroupId,
-        snapshots: &SnapshotStore,
-    ) -> Result<Self, StateError> {
-        install::resume(engine.as_ref(), group, snapshots)?;
+impl StateShared {
+    pub(crate) fn load(engine: Arc<dyn Engine>, group: GroupId) -> Result<Self, StateError> {
         let cache = RwLock::new(RecordCache::load(engine.as_ref(), group)?);
         let limits = Mutex::new(Some(limits::load(engine.as_ref(), group)?));
         let holdings = Mutex::new(CdrHoldings::load(engine.as_ref(), group)?);
         let applied = Mutex::new(engine.get(Table::Meta, &applied_key(group))?);
-        let shared = StateShared {
+        Ok(Self {
             engine,
             group,
             unwritten: Mutex::default(),
@@ -72,112 +51,38 @@ impl StateStore {
             limits,
             holdings,
             indexing: Mutex::default(),
-        };
-        Ok(Self { shared: Arc::new(shared) })
+        })
     }
 
-    /// Disables write buffering, for tests that inspect the engine. Call this before the first
-    /// commit.
-    #[must_use]
-    pub fn unbuffered(self) -> Self {
-        self.shared.unwritten().disable_buffering();
-        self
-    }
-
-    #[must_use]
-    pub fn group(&self) -> GroupId {
-        self.shared.group
-    }
-
-    /// Returns a reader, which is cheap to create and to clone.
-    #[must_use]
-    pub fn reader(&self) -> StateReader {
-        StateReader::new(Arc::clone(&self.shared))
-    }
-
-    /// Returns an empty batch on top of the current state.
-    #[must_use]
-    pub fn batch(&self) -> StateBatch {
-        StateBatch::new(Arc::clone(&self.shared))
-    }
-
-    /// Returns the applied marker of the last commit, or `None` before the first.
-    #[must_use]
-    pub fn applied(&self) -> Option<Vec<u8>> {
-        self.shared.applied().clone()
-    }
-
-    /// Returns the last written membership, if any.
-    pub fn membership(&self) -> Result<Option<Vec<u8>>, StateError> {
-        Ok(self.shared.raw_engine().get(Table::Meta, &membership_key(self.shared.group))?)
-    }
-
-    /// Writes the buffered commits to the engine, which takes about a millisecond. Call this before
-    /// reading on a low-priority thread, so that apply does not have to wait for that thread to
-    /// write them.
-    pub fn write_out(&self) -> Result<(), StateError> {
-        self.shared.engine().map(drop)
-    }
-
-    /// Makes all commits durable. Blocks on disk I/O. Afterwards the log may be purged up to the
-    /// entry that was applied before the call ([`crate::LogStore::note_state_flushed`]).
-    pub fn flush(&self) -> Result<(), StateError> {
-        Ok(self.shared.engine()?.flush_state()?)
-    }
-
-    /// Builds a snapshot of the current state and removes older ones. It reads from a view, so
-    /// apply continues. Blocks on disk I/O.
-    ///
-    /// # Errors
-    /// [`SnapshotError::Superseded`] if a snapshot was installed concurrently (use that one
-    /// instead), [`SnapshotError::NoState`] before the first commit, or a disk error.
-    pub fn build_snapshot(&self, snapshots: &SnapshotStore) -> Result<SnapshotFile, SnapshotError> {
-        snapshots.build(self.shared.newest()?, self.shared.group)
-    }
-
-    /// Durably replaces the state with a snapshot. After a crash, [`StateStore::open`] completes
-    /// the installation. Readers may see a mix of both states until this returns. Blocks on disk
-    /// I/O.
-    ///
-    /// # Errors
-    /// [`SnapshotError::OtherGroup`] and a failed initial verification ([`SnapshotError::Corrupt`])
-    /// leave the state unchanged. All other errors are fatal, because the state may be partly
-    /// replaced until it is reopened.
-    pub fn install_snapshot(
+    /// Runs `install`, which replaces the engine's state, and reloads the caches if it succeeds.
+    pub(crate) fn replace<E>(
         &self,
-        snapshots: &SnapshotStore,
-        file: &SnapshotFile,
-    ) -> Result<(), SnapshotError> {
-        let shared = &self.shared;
-        let _guard = shared.indexing();
-        // Write out the buffer first, because the old state remains if the snapshot is rejected.
-        // Apply is not running, so the buffer stays empty.
-        let engine = shared.newest()?;
-        shared.holdings().begin_to_replace();
-        let installed = install::install(engine, shared.group, snapshots, file);
-        let held = CdrHoldings::load(engine, shared.group)
-            .map_err(|cause| SnapshotError::Reload { cause: Box::new(cause) })?;
-        shared.holdings().replace(held);
-        installed?;
-        let fresh = RecordCache::load(shared.engine.as_ref(), shared.group)
-            .map_err(|cause| SnapshotError::Reload { cause: Box::new(cause) })?;
-        let limits = limits::load(shared.engine.as_ref(), shared.group)
-            .map_err(|cause| SnapshotError::Reload { cause: Box::new(cause) })?;
-        *shared.cache_mut() = fresh;
-        *shared.limits_slot() = Some(limits);
-        shared.recent().clear();
-        shared.floor().forget();
-        let applied = shared.engine.get(Table::Meta, &applied_key(shared.group));
-        *shared.applied() =
-            applied.map_err(|cause| SnapshotError::Reload { cause: Box::new(cause.into()) })?;
-        Ok(())
+        install: impl FnOnce() -> Result<(), E>,
+    ) -> Result<Result<(), E>, StateError> {
+        let (engine, group) = (self.raw_engine(), self.group);
+        let _guard = self.indexing();
+        self.holdings().begin_to_replace();
+        let installed = install();
+        let held = CdrHoldings::load(engine, group)?;
+        self.holdings().replace(held);
+        if installed.is_ok() {
+            let (cache, limits) = (RecordCache::load(engine, group)?, limits::load(engine, group)?);
+            *self.cache_mut() = cache;
+            *self.limits_slot() = Some(limits);
+            self.recent().clear();
+            self.floor().forget();
+            *self.applied() = engine.get(Table::Meta, &applied_key(group))?;
+        }
+        Ok(installed)
     }
-}
 
-impl StateShared {
+    pub(crate) fn disable_buffering(&self) {
+        self.unwritten().disable_buffering();
+    }
+
     /// Writes out the buffered commits and returns the engine. Use this to read any table covered
     /// by [`BatchWrites`](crate::tables::unwritten::BatchWrites).
-    pub(super) fn engine(&self) -> Result<&dyn Engine, StateError> {
+    pub(crate) fn engine(&self) -> Result<&dyn Engine, StateError> {
         let mut unwritten = self.unwritten();
         if !unwritten.is_empty() {
             self.write(&mut unwritten, EngineBatch::new())?;
@@ -185,18 +90,13 @@ impl StateShared {
         Ok(self.engine.as_ref())
     }
 
-    /// Like [`Self::engine`], with a snapshot error type.
-    fn newest(&self) -> Result<&dyn Engine, SnapshotError> {
-        self.engine().map_err(|cause| SnapshotError::Unwritten { cause: Box::new(cause) })
-    }
-
     /// Locks the applied marker, which is set only after the writes that it covers are visible.
-    pub(super) fn applied(&self) -> MutexGuard<'_, Option<Vec<u8>>> {
+    pub(crate) fn applied(&self) -> MutexGuard<'_, Option<Vec<u8>>> {
         self.applied.lock()
     }
 
     /// Returns the engine without writing out buffered commits.
-    pub(super) fn raw_engine(&self) -> &dyn Engine {
+    pub(crate) fn raw_engine(&self) -> &dyn Engine {
         self.engine.as_ref()
     }
 
@@ -271,12 +171,6 @@ impl StateShared {
 
     pub(super) fn cache_mut(&self) -> RwLockWriteGuard<'_, RecordCache> {
         self.cache.write()
-    }
-}
-
-impl fmt::Debug for StateStore {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.shared.fmt(f)
     }
 }
 

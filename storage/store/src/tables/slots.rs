@@ -3,7 +3,7 @@
 
 use holdline_model::{GroupId, SlotId};
 
-use crate::tables::TableKey;
+use crate::key::TableKey;
 
 pub(super) fn key(group: GroupId, slot: SlotId) -> TableKey {
     TableKey::new(group).u16(slot.0)

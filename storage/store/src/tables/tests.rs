@@ -14,14 +14,16 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use tempfile::TempDir;
 
+use crate::StateStore;
 use crate::engine::{DiskFault, Durability, Engine, EngineBatch, MemoryEngine, Read, Table};
 use crate::formats::samples::{
     aor, call, call_id, cdr, cluster, config_version, disabled_trunks, location, node, slot, user,
 };
+use crate::key::TableKey;
 use crate::snapshot::SnapshotStore;
 use crate::tables::{
-    CallCounts, CdrQuery, StateBatch, StateError, StateStore, TableKey, binding_ends, calls, cdrs,
-    expiry, locations, meta, nodes, slots, users,
+    CallCounts, CdrQuery, StateBatch, StateError, binding_ends, calls, cdrs, expiry, locations,
+    meta, nodes, slots, users,
 };
 
 const GROUP: GroupId = GroupId(0x0102);

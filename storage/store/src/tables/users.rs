@@ -4,12 +4,14 @@
 //! after the first release: every version is decoded, and the newest one that the cluster's format
 //! allows is written.
 
-use holdline_codec::{self as codec, CodecError};
+use holdline_codec as codec;
+use holdline_codec::CodecError;
 use holdline_model::{Aor, Format, GroupId, Ha1, Millis, Name, UserRecord};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::Table;
-use crate::tables::{StateError, TableKey};
+use crate::key::TableKey;
+use crate::tables::StateError;
 
 /// Returns a user's key. Within a group, keys sort by address of record.
 pub(super) fn key(group: GroupId, aor: &Aor) -> Vec<u8> {

@@ -21,13 +21,15 @@ mod transfer;
 use std::ops::ControlFlow;
 
 use holdline_codec as codec;
-pub use holdline_model::CdrRange;
 use holdline_model::{CdrId, CdrRetention, GroupId};
 
 use crate::engine::{EngineBatch, KeyRange, Read, ScanOrder, Table};
+use crate::key::{TableKey, group_range};
 use crate::tables::cache::decode;
 use crate::tables::cdr_index::{FIRST, id_from, successor};
-use crate::tables::{StateError, TableKey, cdrs, group_range, meta};
+use crate::tables::{StateError, cdrs, meta};
+
+pub use holdline_model::CdrRange;
 
 pub use transfer::{CdrBatch, CdrBatchError};
 pub(super) use transfer::{fill, read};

@@ -8,11 +8,12 @@ use proptest::prelude::*;
 use tempfile::TempDir;
 
 use super::{CdrBatch, CdrBatchError};
+use crate::StateStore;
+use crate::engine::hooked::power_cut;
 use crate::engine::{KeyRange, MemoryEngine, Read as _, ScanOrder, Table};
 use crate::formats::samples::cdr;
-use crate::snapshot::tests::PowerCut;
 use crate::snapshot::{SnapshotFile, SnapshotStore};
-use crate::tables::{CdrQuery, CdrReadError, StateReader, StateStore};
+use crate::tables::{CdrQuery, CdrReadError, StateReader};
 
 const GROUP: GroupId = GroupId(5);
 
@@ -93,7 +94,7 @@ impl GapsNode {
     fn half_install_from(&self, other: &Self, writes: usize) -> Self {
         let received = self.receive_from(other);
         self.state.write_out().unwrap();
-        let cutting = PowerCut::after(writes, &self.engine);
+        let cutting = power_cut(writes, &self.engine);
         let state = StateStore::open(cutting, GROUP, &self.snapshots).unwrap();
         let installed = state.install_snapshot(&self.snapshots, &received);
         assert!(installed.is_err() || writes > 3);
@@ -282,7 +283,7 @@ fn filling_a_gap_is_safe_across_a_power_failure_at_any_write() {
     let mut cuts = 0;
     for cut in 0.. {
         let left = lacking.crash();
-        let cutting = StateStore::open(PowerCut::after(cut, &left.engine), GROUP, &left.snapshots);
+        let cutting = StateStore::open(power_cut(cut, &left.engine), GROUP, &left.snapshots);
         let reader = cutting.unwrap().reader();
         let mut failed = false;
         while let Some(gap) = reader.cdr_gaps().first().filter(|_| !failed) {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{CdrRange, end, save};
 use crate::engine::{Durability, EngineBatch, KeyRange, ScanOrder, Table};
 use crate::tables::cdr_index::{id_from, successor};
-use crate::tables::store::StateShared;
+use crate::tables::shared::StateShared;
 use crate::tables::{StateError, cdrs};
 
 /// All CDRs in a range, in their stored encoding.

@@ -9,9 +9,10 @@ use super::dates::Dates;
 use super::terms::{ENTRY, HINTS, TermHasher};
 use super::{FIRST, IndexProgress, id_bytes, progress, progress_key, successor, time_key};
 use crate::engine::{Durability, EngineBatch, StagedIndex, Table};
+use crate::key::{TableKey, group_range};
 use crate::tables::cdr_gaps::CdrHoldings;
-use crate::tables::store::StateShared;
-use crate::tables::{StateError, TableKey, cdrs, group_range};
+use crate::tables::shared::StateShared;
+use crate::tables::{StateError, cdrs};
 
 /// The number of CDRs indexed per write batch. Each has about eleven entries. Larger batches
 /// outgrow the allocator's caches, and the allocation then costs more than the indexing.
@@ -102,7 +103,7 @@ impl IndexBatch {
         let (engine, group) = (shared.raw_engine(), shared.group);
         let hash = TermHasher::new(group, engine.index_key());
         let floor = shared.cache().retention.floor;
-        engine.set_cdr_floor(group, floor.index);
+        engine.set_index_floor(group, super::floor(floor));
         at.next = at.next.max(floor);
         let (mut times, mut terms) = (Vec::new(), Vec::new());
         let mut state = IndexState { indexed: 0, more: false };

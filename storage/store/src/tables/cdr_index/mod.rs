@@ -22,12 +22,13 @@ mod terms;
 #[cfg(test)]
 mod tests;
 
+use holdline_codec as codec;
 use holdline_model::{CdrId, GroupId, Millis};
 use serde::{Deserialize, Serialize};
 
-use crate::engine::{Read, Table};
-use crate::tables::{StateError, TableKey};
-use holdline_codec as codec;
+use crate::engine::{IndexFloor, Read, Table};
+use crate::key::TableKey;
+use crate::tables::StateError;
 
 pub use build::{IndexBacklog, IndexState, OldestCdrs};
 pub(super) use build::{index, ingest, oldest, sort_backlog};
@@ -100,8 +101,11 @@ pub(super) const FIRST: CdrId = CdrId { index: 0, position: 0 };
 /// The largest ID that fits into the key of an index entry.
 const LAST: CdrId = CdrId { index: (1 << 48) - 1, position: u16::MAX as u32 };
 
-/// Returns true if `key` is a term entry for a CDR from a log entry before `index`.
-pub(crate) fn is_index_entry_below(key: &[u8], index: u64) -> bool {
-    key.get(2).is_some_and(|kind| *kind > TIME)
-        && terms::id_of(key).is_some_and(|id| id.index < index)
+/// Returns the floor that selects the term entries of CDRs from log entries before that of `first`.
+pub(super) fn floor(first: CdrId) -> IndexFloor {
+    let is_below = |key: &[u8], index: u64| {
+        key.get(2).is_some_and(|kind| *kind > TIME)
+            && terms::id_of(key).is_some_and(|id| id.index < index)
+    };
+    IndexFloor { index: first.index, is_below }
 }

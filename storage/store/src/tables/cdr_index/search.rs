@@ -14,9 +14,10 @@ use holdline_model::{Cdr, CdrId, Millis};
 use super::terms::{IndexTerm, TermHasher, TermHint, id_of};
 use super::{BUCKET_MS, FIRST, IndexProgress, LAST, id_from, progress, successor, time_key};
 use crate::engine::{KeyRange, Read, ScanOrder, Table};
+use crate::key::group_range;
 use crate::tables::query::{CdrPage, CdrQuery};
-use crate::tables::store::StateShared;
-use crate::tables::{CdrRange, CdrReadError, StateError, cdrs, group_range};
+use crate::tables::shared::StateShared;
+use crate::tables::{CdrRange, CdrReadError, StateError, cdrs};
 
 /// Returns a page of matching CDRs in log order. A page never skips missing or purged CDRs.
 pub(crate) fn search(shared: &StateShared, query: &CdrQuery) -> Result<CdrPage, CdrReadError> {

@@ -9,12 +9,13 @@ use holdline_model::{
 use proptest::prelude::*;
 use tempfile::TempDir;
 
+use crate::StateStore;
 use crate::engine::{
     Durability, EngineBatch, KeyRange, MemoryEngine, RocksEngine, RocksOptions, ScanOrder, Table,
 };
 use crate::formats::samples::cdr;
 use crate::snapshot::SnapshotStore;
-use crate::tables::{CdrQuery, IndexState, StateReader, StateStore};
+use crate::tables::{CdrQuery, IndexState, StateReader};
 
 const GROUP: GroupId = GroupId(3);
 
