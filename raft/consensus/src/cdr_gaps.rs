@@ -8,9 +8,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use holdline_model::NodeId;
+use holdline_model::{CdrCommand, Command, Millis, NodeId, Reply};
 use holdline_storage::{CdrBatch, CdrBatchError, CdrRange, StateReader};
-
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -193,3 +192,34 @@ const WARN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The timeout for fetching one batch.
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+impl RaftHandle {
+    /// On the leader, commits the loss of the ranges that every member lacks, so that the nodes
+    /// stop waiting for them. `at` is the current date and time.
+    pub async fn record_lost_cdrs(&self, at: Millis) {
+        let suspected: Vec<_> = self.cdr_copies().without_copy().collect();
+        if suspected.is_empty() {
+            return;
+        }
+        let lead = self.lead();
+        let Ok(_membership) = lead.try_lock() else { return };
+        // The reports of one round are not simultaneous, so a copy could have moved between two.
+        let confirmed = self.shared.cdr_survey.survey().await;
+        if !self.shared.observer.leads() {
+            return;
+        }
+        let both = |range: CdrRange| suspected.iter().find_map(|it| it.intersection(range));
+        let lost: Vec<_> = confirmed.without_copy().filter_map(both).collect();
+        for range in lost {
+            let lose = Command::Cdr(CdrCommand::Lose { range, at });
+            // After a failure, the range still has no copy, so the next call tries again.
+            if let Ok(Reply::At(_)) = self.propose(&lose).await {
+                tracing::error!(
+                    event = "cdr.lost", %range,
+                    "no member has these CDRs any more: recover them from a backup, an export or a \
+                     quarantined store, then run `holdline cdr accept-loss`"
+                );
+            }
+        }
+    }
+}

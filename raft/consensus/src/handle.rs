@@ -4,23 +4,26 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdline_model::{Command, Millis, NodeId, Reply, Sweep};
+use holdline_model::{ClusterId, Command, Millis, NodeId, Reply, Sweep};
+use holdline_rpc::ClusterIdCell;
 use holdline_storage::StateReader;
+use parking_lot::Mutex;
 use tokio::sync::{broadcast, watch};
 
-use crate::RaftInstance;
 use crate::applied::{AppliedEffect, Subscription};
-use crate::cdr_copies::CdrSurvey;
-use crate::clock;
-use crate::join::{Eviction, Founding, Participation, SyncHistory};
-use crate::leadership::{Leadership, RaftObserver, quorum_age};
-use crate::lease::{Contacts, FailureDetector, Impairment, Lease, Liveness};
+use crate::cdr_copies::{CdrCopies, CdrSurvey};
+use crate::founding::{Founded, Founding, FoundingProblem};
+use crate::leadership::{Leadership, Participation, RaftObserver, quorum_age};
+use crate::lease::{Contacts, FailureDetector, Lease, Liveness};
 use crate::network::peers::Peers;
 use crate::options::WallClock;
 use crate::proposal::{Proposals, ProposeError, ReplyTo, SubmitError};
-use crate::read::Freshness;
 use crate::round_trips::RoundTrips;
 use crate::status::RaftStatus;
+use crate::store::applied_index;
+use crate::sync_history::SyncHistory;
+use crate::wire::{Impairment, InitError};
+use crate::{RaftInstance, clock};
 
 /// A handle to a running Raft node. Clones refer to the same node.
 #[derive(Clone, Debug)]
@@ -203,6 +206,55 @@ impl RaftHandle {
         RaftStatus::read(&self.shared.observer.metrics(), acked, clock::now(), silent_after)
     }
 
+    /// Returns the index of the last entry that is visible through [`RaftHandle::state`]. Unlike
+    /// the index in [`RaftHandle::status`], it comes from the state itself, so it never lags behind
+    /// an earlier read.
+    #[must_use]
+    pub fn applied_index(&self) -> Option<u64> {
+        let mark = self.shared.reader.applied()?;
+        applied_index(&mark).ok()
+    }
+
+    /// Returns the ID of this node's cluster, which is empty until the node has entered one.
+    #[must_use]
+    pub fn cluster_id(&self) -> ClusterIdCell {
+        self.shared.founding.cluster.clone()
+    }
+
+    /// Returns what keeps this node and the other members from being one cluster.
+    #[must_use]
+    pub fn founding_problems(&self) -> Vec<FoundingProblem> {
+        let RaftShared { founding, observer, lease, .. } = &*self.shared;
+        founding.problems(&observer.leadership().voters, lease.is_valid(clock::now()))
+    }
+
+    /// Founds a cluster of the configured members. `fresh` is a random number, which becomes its ID
+    /// unless this node was restored from a backup. With `force`, a minority of the members may be
+    /// unreachable. Dropping the future does not stop the attempt.
+    ///
+    /// # Errors
+    /// See [`InitError`].
+    pub async fn init(&self, fresh: ClusterId, force: bool) -> Result<Founded, InitError> {
+        let handle = self.clone();
+        let attempt = self.shared.founding.tasks.spawn(async move {
+            let RaftShared { founding, raft, participation, .. } = &*handle.shared;
+            let is_whole = || handle.founding_problems().is_empty();
+            founding.init(raft, participation, (fresh, force), is_whole).await
+        });
+        attempt.await.map_err(|error| InitError::Storage(error.to_string()))?
+    }
+
+    /// Allows this node to vote, accept entries and become leader.
+    pub(crate) fn participate(&self) {
+        self.shared.participation.enter(&self.shared.raft);
+    }
+
+    /// Returns which members have which CDRs, according to their latest reports. No I/O.
+    #[must_use]
+    pub fn cdr_copies(&self) -> CdrCopies {
+        self.shared.cdr_survey.copies()
+    }
+
     /// Returns a reader of the replicated state, as applied on this node.
     #[must_use]
     pub fn state(&self) -> StateReader {
@@ -345,5 +397,31 @@ fn describe(cause: &dyn std::error::Error) -> String {
 impl std::fmt::Debug for RaftShared {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("RaftShared").field("node", &self.peers.node()).finish_non_exhaustive()
+    }
+}
+
+/// The reason why a node must leave the cluster and exit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Eviction {
+    /// The cluster rejected or removed the node, or the node must restart. Contains the message for
+    /// the operator.
+    Rejected(String),
+    /// The node's store was rolled back and the leader has demoted the node. The store must be
+    /// quarantined. Contains a description of the problem.
+    RolledBack(String),
+}
+
+/// When the state was last known to be up to date.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Freshness(Arc<Mutex<Option<Instant>>>);
+
+impl Freshness {
+    pub(crate) fn at_least(&self, at: Instant) {
+        let mut fresh = self.0.lock();
+        *fresh = (*fresh).max(Some(at));
+    }
+
+    pub(crate) fn get(&self) -> Option<Instant> {
+        *self.0.lock()
     }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use holdline_model::NodeId;
@@ -9,13 +11,11 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::vote::RaftLeaderId;
 use openraft::{Instant as _, RaftMetrics, ServerState};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::RaftInstance;
-use crate::clock;
-use crate::join::Participation;
 use crate::types::{TypeConfig, Vote};
+use crate::{RaftInstance, clock};
 
 /// This node's view of the leadership and membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -183,4 +183,46 @@ fn log(seen: &Leadership) {
     }
     holdline_metrics::raft_leader_changes_total().increment(1);
     holdline_metrics::raft_is_leader().set(if seen.is_me { 1.0 } else { 0.0 });
+}
+
+/// Whether this node participates in Raft, and whether it admits new nodes. Clones share state.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Participation {
+    is_open: Arc<AtomicBool>,
+    opened: Arc<Notify>,
+    is_admission_suspended: Arc<AtomicBool>,
+}
+
+impl Participation {
+    pub(crate) fn is_open(&self) -> bool {
+        self.is_open.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn open(&self) {
+        self.is_open.store(true, Ordering::Release);
+        self.opened.notify_waiters();
+    }
+
+    /// Allows this node to vote, accept entries and become leader.
+    pub(crate) fn enter(&self, raft: &RaftInstance) {
+        raft.runtime_config().elect(true);
+        self.open();
+    }
+
+    /// Waits until this node participates. Cancel-safe.
+    pub(crate) async fn opened(&self) {
+        let opened = self.opened.notified();
+        if !self.is_open() {
+            opened.await;
+        }
+    }
+
+    /// Returns whether the admission of new nodes is suspended.
+    pub(crate) fn is_admission_suspended(&self) -> bool {
+        self.is_admission_suspended.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn suspend_admission(&self, is_closed: bool) {
+        self.is_admission_suspended.store(is_closed, Ordering::Release);
+    }
 }

@@ -5,28 +5,34 @@
 //! gRPC routes to serve. `holdline-apply` defines what commands do, and the node decides when to
 //! form the cluster, move slots or drain. No other crate uses `openraft` directly.
 //!
+//! A module imports only from those below it in this table.
+//!
 //! | module | purpose |
 //! |---|---|
 //! | `node` | startup |
+//! | `server` | the gRPC handlers |
+//! | `restore` | starting a new cluster from a backup |
+//! | `join` | admission and rollback detection |
+//! | `membership` | adding, promoting and removing members |
+//! | `read` | linearizable reads and staleness |
+//! | `cdr_gaps` | fetching CDRs that a snapshot omits |
+//! | `placement`, `resign` | moving leadership to where the calls are, and off an impaired node |
 //! | `handle` | the interface to the rest of the node |
+//! | `founding` | founding a cluster, and the cluster ID |
+//! | `cdr_copies` | counting the copies of each range of CDRs |
+//! | `lease` | leases and failure detection |
+//! | `proposal` | batching and retrying commands |
+//! | `round_trips` | round-trip times to the other members |
+//! | `network` | connections and gRPC clients |
+//! | `time` | the cluster time, used for all timestamps |
+//! | `horizon`, `max_lease` | the maximum age of a proposal, and the longest lease |
+//! | `status`, `leadership` | this node's view of the group |
+//! | `wire` | the messages between nodes |
+//! | `store` | openraft's storage traits |
 //! | `applied` | subscriptions to applied entries |
 //! | `options` | timeouts and limits, and their validation |
 //! | `types` | openraft's type parameters |
-//! | `store` | openraft's storage traits |
-//! | `network` | gRPC clients, handlers and messages |
 //! | `offload` | threads for blocking work |
-//! | `proposal` | batching and retrying commands |
-//! | `lease` | leases and failure detection |
-//! | `time` | the cluster time, used for all timestamps |
-//! | `membership` | adding, promoting and removing members |
-//! | `join` | founding, admission and rollback detection |
-//! | `read` | linearizable reads and staleness |
-//! | `restore` | starting a new cluster from a backup |
-//! | `cdr_copies` | counting the copies of each range of CDRs |
-//! | `cdr_gaps` | fetching CDRs that a snapshot omits |
-//! | `leadership`, `status` | this node's view of the group |
-//! | `placement` | moving leadership to where the calls are |
-//! | `round_trips` | round-trip times to the other members |
 //!
 //! Invariants:
 //! - An accepted proposal gets exactly one outcome, unless its proposer has gone away.
@@ -36,10 +42,14 @@ mod applied;
 mod cdr_copies;
 mod cdr_gaps;
 mod clock;
+mod committed;
+mod founding;
 mod handle;
+mod horizon;
 mod join;
 mod leadership;
 mod lease;
+mod max_lease;
 mod membership;
 mod millis;
 mod network;
@@ -49,12 +59,17 @@ mod options;
 mod placement;
 mod proposal;
 mod read;
+mod resign;
 mod restore;
 mod round_trips;
+mod server;
 mod status;
 mod store;
+mod sync_history;
 mod time;
+mod tolerance;
 mod types;
+mod wire;
 
 #[cfg(test)]
 mod tests;
@@ -63,17 +78,15 @@ pub use holdline_apply::Action;
 
 pub use applied::{AppliedEffect, Subscription};
 pub use cdr_copies::{CdrCopies, RangeCopies};
-pub use handle::{Fence, RaftHandle, RaftStopped, TransferError};
-pub use join::{
-    CLOCK_LIMIT, Eviction, Founded, FoundingProblem, InitError, JoinClient, JoinError,
-    JoinRejection, Joined, Joining, join,
-};
+pub use founding::{Founded, FoundingProblem};
+pub use handle::{Eviction, Fence, RaftHandle, RaftStopped, TransferError};
+pub use join::{JoinError, Joined, Joining, join};
 pub use leadership::Leadership;
 pub use lease::{
-    Contact, Contacts, Impairment, Lease, LeaseTimes, Liveness, LivenessProbe, NodeContact,
-    ProbeOutcome, verdict,
+    Contact, Contacts, Lease, LeaseTimes, Liveness, LivenessProbe, NodeContact, ProbeOutcome,
+    verdict,
 };
-pub use membership::{ChangeError, ChangedMembership, MemberChange, Tolerance, Votes};
+pub use network::join_client::JoinClient;
 pub use node::{RaftNode, StartError, Storage};
 pub use offload::{low_priority, offload, throttled};
 pub use options::{OptionsError, RaftOptions, RaftTuning, Timekeeper, WallClock};
@@ -83,7 +96,11 @@ pub use restore::{Restore, RestoreError, Restored};
 pub use status::{RaftStatus, Role};
 pub use store::{Replay, ReplayedEntry, applied_index};
 pub use time::CLOCK_SAVE_INTERVAL;
+pub use tolerance::{Tolerance, Votes};
 pub use types::{CommandBatch, Member, Replies, TypeConfig};
+pub use wire::{
+    CLOCK_LIMIT, ChangeError, ChangedMembership, Impairment, InitError, JoinRejection, MemberChange,
+};
 
 /// openraft, instantiated with Holdline's types.
 pub(crate) type RaftInstance = openraft::Raft<types::TypeConfig, store::StateMachine>;

@@ -12,28 +12,28 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
-use crate::RaftInstance;
 use crate::applied::{self, AppliedEffect};
-use crate::cdr_copies::{self, CdrSurvey};
+use crate::cdr_copies::CdrSurvey;
 use crate::cdr_gaps::{self, GapFiller};
-use crate::clock;
-use crate::handle::{RaftHandle, RaftShared};
-use crate::join::{
-    self, Bootstrap, Eviction, Founding, JoinClient, JoinService, Joining, Participation,
-    SyncHistory,
-};
-use crate::leadership::{self, Leadership, RaftObserver};
-use crate::lease::{self, FailureDetector, Lease, LeaseTimes, MaxLease};
+use crate::founding::Founding;
+use crate::handle::{Eviction, Freshness, RaftHandle, RaftShared};
+use crate::join::{self, Bootstrap, JoinService, Joining};
+use crate::leadership::{self, Leadership, Participation, RaftObserver};
+use crate::lease::{self, FailureDetector, Lease, LeaseTimes};
+use crate::max_lease::{self, MaxLease};
 use crate::network::client::Network;
+use crate::network::join_client::JoinClient;
+use crate::network::paths::probe_paths;
 use crate::network::peers::Peers;
-use crate::network::server::RaftService;
 use crate::options::{OptionsError, RaftOptions, RaftTuning};
-use crate::placement::{self, HandoverRule, ProposalCount, ProposalOrigins};
-use crate::proposal::Proposals;
-use crate::read::{self, Freshness};
+use crate::placement::{self, HandoverRule, ProposalOrigins};
+use crate::proposal::{ProposalCount, Proposals};
 use crate::round_trips::{self, RoundTrips};
+use crate::server::RaftService;
 use crate::store::{LogStorage, PendingSyncs, Snapshots, StateMachine};
+use crate::sync_history::SyncHistory;
 use crate::types::TypeConfig;
+use crate::{RaftInstance, clock, read, resign};
 
 /// The opened on-disk stores of one group.
 #[derive(Debug)]
@@ -186,7 +186,7 @@ impl RaftParts {
             proposed.clone(),
             cancel.clone(),
         ));
-        tasks.spawn(lease::tidy(peers.max_lease().clone(), tasks.clone(), cancel.clone()));
+        tasks.spawn(max_lease::tidy(peers.max_lease().clone(), tasks.clone(), cancel.clone()));
         tasks.spawn(lease::watch_nodes(
             failure_detector.clone(),
             lease.clone(),
@@ -198,6 +198,7 @@ impl RaftParts {
         let proposals =
             Proposals::start(&raft, &peers, &leadership, proposed.clone(), &tasks, &cancel);
         let shared = RaftShared {
+            cdr_survey: CdrSurvey::new(peers.clone(), observer.clone(), reader.clone()),
             raft,
             peers,
             observer,
@@ -215,7 +216,6 @@ impl RaftParts {
             sync_history: SyncHistory::default(),
             fresh: Freshness::default(),
             round_trips: RoundTrips::default(),
-            cdr_survey: CdrSurvey::default(),
             snapshots,
         };
         let handle = RaftHandle { shared: Arc::new(shared) };
@@ -270,7 +270,9 @@ fn start_monitors(
         leadership.clone(),
         cancel.clone(),
     ));
-    tasks.spawn(cancel.clone().run_until_cancelled_owned(cdr_copies::watch(handle.clone())));
+    let shared = Arc::clone(&handle.shared);
+    let survey = async move { shared.cdr_survey.watch().await };
+    tasks.spawn(cancel.clone().run_until_cancelled_owned(survey));
     let filler = GapFiller {
         handle: handle.clone(),
         peers: handle.shared.peers.clone(),
@@ -280,9 +282,9 @@ fn start_monitors(
     tasks.spawn(cdr_gaps::fill(filler, cancel.clone()));
     let RaftShared { peers, observer, .. } = &*handle.shared;
     tasks.spawn(peers.horizon().clone().track(observer.clone(), cancel.clone()));
-    tasks.spawn(lease::probe_paths(peers.clone(), leadership.clone(), cancel.clone()));
-    tasks.spawn(lease::log_impairment(handle.clone(), cancel.clone()));
-    tasks.spawn(lease::resign(handle.clone(), cancel.clone()));
+    tasks.spawn(probe_paths(peers.clone(), leadership.clone(), cancel.clone()));
+    tasks.spawn(resign::log_impairment(handle.clone(), cancel.clone()));
+    tasks.spawn(resign::resign(handle.clone(), cancel.clone()));
     tasks.spawn(read::watch_freshness(handle.clone(), leadership.clone(), cancel.clone()));
 }
 

@@ -11,7 +11,6 @@ use holdline_model::{ClockReading, GroupId, Millis, NodeId, UtcOffset, limits};
 use holdline_rpc::{ClusterIdCell, ClusterSecret, Connect};
 use openraft::{Config, SnapshotPolicy};
 
-use crate::lease::MAX_LEASE;
 use crate::millis;
 use crate::types::Member;
 
@@ -404,6 +403,10 @@ impl RaftTuning {
 
 /// Entries are purged in batches of this size, because each purge is a separate write.
 const PURGE_BATCH: u64 = 1_024;
+
+/// The upper bound on a lease duration. No valid configuration reaches it, and larger reported
+/// values are clamped to it.
+pub(crate) const MAX_LEASE: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 mod tests {

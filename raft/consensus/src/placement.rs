@@ -14,7 +14,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdline_model::NodeId;
@@ -23,21 +22,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use crate::handle::RaftHandle;
-
-/// Counts the commands that this node has proposed since its last report to the leader. Clones
-/// share the counter.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ProposalCount(Arc<AtomicU64>);
-
-impl ProposalCount {
-    pub(crate) fn one(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub(crate) fn take(&self) -> u64 {
-        self.0.swap(0, Ordering::Relaxed)
-    }
-}
+use crate::proposal::ProposalCount;
 
 /// The recent reports of one follower.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -8,21 +8,18 @@
 //! of a quorum round. The age of its state is the time since the last such request whose index it
 //! has applied. On a partitioned node, the age keeps growing.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::raft::ReadPolicy;
-use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::RaftInstance;
-use crate::clock;
 use crate::handle::RaftHandle;
 use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
-use crate::network::wire::{ReadIndexRequest, ReadIndexResponse};
+use crate::wire::{ReadIndexRequest, ReadIndexResponse};
+use crate::{RaftInstance, clock};
 
 /// A linearizable read is not possible at the moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,10 +30,6 @@ pub enum ReadError {
     #[error("this node has not caught up with entry {index} within {} ms", within.as_millis())]
     Behind { index: u64, within: Duration },
 }
-
-/// When the state was last known to be up to date.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Freshness(Arc<Mutex<Option<Instant>>>);
 
 impl RaftHandle {
     /// Waits until this node's state includes everything that was committed before the call.
@@ -127,17 +120,6 @@ pub(crate) async fn watch_freshness(
             () = sleep(INTERVAL) => {}
             changed = leadership.changed() => if changed.is_err() { return },
         }
-    }
-}
-
-impl Freshness {
-    fn at_least(&self, at: Instant) {
-        let mut fresh = self.0.lock();
-        *fresh = (*fresh).max(Some(at));
-    }
-
-    fn get(&self) -> Option<Instant> {
-        *self.0.lock()
     }
 }
 

@@ -34,9 +34,10 @@ use holdline_model::{
 use holdline_storage::{Engine, LogOptions, LogStore, SnapshotStore, StateBatch, StateStore};
 use openraft::Membership;
 
+use crate::RaftHandle;
 use crate::store::mark::{from_bytes, to_bytes};
 use crate::types::{LogId, Member, StoredMembership, Vote};
-use crate::{CLOCK_LIMIT, RaftHandle};
+use crate::wire::CLOCK_LIMIT;
 
 /// The input of a restore.
 #[derive(Debug)]

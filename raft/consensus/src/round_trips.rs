@@ -18,7 +18,6 @@ use tokio_util::sync::CancellationToken;
 use crate::clock;
 use crate::leadership::Leadership;
 use crate::network::peers::Peers;
-use crate::time::probe;
 
 /// The recent round-trip times to the other members. Clones share state.
 #[derive(Clone, Debug, Default)]
@@ -97,7 +96,7 @@ pub(crate) async fn measure(
         let pending = others.map(|(node, address)| {
             let (peers, node, address) = (&peers, *node, *address);
             // Ignore an unresponsive member here. The failure detector deals with it.
-            async move { Some((node, timeout(TIMEOUT, probe(peers, node, address)).await.ok()??)) }
+            async move { Some((node, timeout(TIMEOUT, peers.probe(node, address)).await.ok()??)) }
         });
         let reports: BTreeMap<_, _> = join_all(pending).await.into_iter().flatten().collect();
         for (node, (_, took)) in &reports {

@@ -6,9 +6,7 @@ use std::time::{Duration, Instant};
 use holdline_model::NodeId;
 use openraft::{RaftMetrics, ServerState};
 
-use crate::handle::RaftHandle;
 use crate::leadership::as_std;
-use crate::store::applied_index;
 use crate::types::{LogId, Member, TypeConfig};
 
 /// A node's Raft role.
@@ -50,17 +48,6 @@ pub struct RaftStatus {
     /// On the leader: how many more voters may fail without losing the quorum. `None` on other
     /// nodes, because only the leader is in contact with all voters.
     pub failures_tolerated: Option<usize>,
-}
-
-impl RaftHandle {
-    /// Returns the index of the last entry that is visible through [`RaftHandle::state`]. Unlike
-    /// the index in [`RaftHandle::status`], it comes from the state itself, so it never lags behind
-    /// an earlier read.
-    #[must_use]
-    pub fn applied_index(&self) -> Option<u64> {
-        let mark = self.shared.reader.applied()?;
-        applied_index(&mark).ok()
-    }
 }
 
 impl RaftStatus {

@@ -8,6 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use bytes::Bytes;
 use holdline_model::{Name, NodeId, NodeRole, Reply};
+use holdline_storage::SnapshotFile;
 use serde::{Deserialize, Serialize};
 
 openraft::declare_raft_types!(
@@ -83,4 +84,11 @@ pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
 /// A membership, with the ID of the entry that contains it.
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
-pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, crate::store::SnapshotData>;
+pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>;
+
+/// A verified snapshot file. openraft may also request a snapshot of the empty state, which has no
+/// file and is never sent or installed.
+#[derive(Clone, Debug)]
+pub(crate) struct SnapshotData {
+    pub(crate) file: Option<SnapshotFile>,
+}

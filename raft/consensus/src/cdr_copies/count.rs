@@ -3,20 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_model::{CdrId, CdrRange, NodeId};
-use serde::{Deserialize, Serialize};
 
-/// A member's statement of which CDRs it has.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct CdrReport {
-    /// The index of the last applied entry.
-    pub(crate) applied: u64,
-    /// The index of the last entry purged from its log.
-    pub(crate) purged: u64,
-    /// It has purged the CDRs before this ID.
-    pub(crate) floor: CdrId,
-    /// The CDRs up to `applied` that it lacks.
-    pub(crate) gaps: Vec<CdrRange>,
-}
+use crate::wire::CdrReport;
 
 /// Which members have which CDRs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -13,6 +13,5 @@
 mod count;
 mod survey;
 
-pub(crate) use count::CdrReport;
 pub use count::{CdrCopies, RangeCopies};
-pub(crate) use survey::{CdrSurvey, watch};
+pub(crate) use survey::CdrSurvey;

@@ -3,63 +3,24 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
 use holdline_model::{ClusterId, NodeId};
 use holdline_storage::LogStore;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 use crate::RaftHandle;
-use crate::join::client::rejection;
-use crate::join::founding::RESERVED_FOR;
+use crate::founding::{Founding, RESERVED_FOR};
+use crate::handle::Eviction;
 use crate::join::newcomer::try_join;
-use crate::join::{
-    Eviction, Founding, GreetingResponse, Holding, JoinClient, JoinError, Joining, detect_rollback,
-    join,
-};
-use crate::leadership::RaftObserver;
+use crate::join::{JoinError, Joining, detect_rollback, join};
+use crate::leadership::{Participation, RaftObserver};
+use crate::network::join_client::{JoinClient, rejection};
 use crate::network::peers::Peers;
 use crate::options::WallClock;
 use crate::types::Member;
-
-/// Whether this node participates in Raft, and whether it admits new nodes. Clones share state.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Participation {
-    is_open: Arc<AtomicBool>,
-    opened: Arc<Notify>,
-    is_admission_suspended: Arc<AtomicBool>,
-}
-
-impl Participation {
-    pub(crate) fn is_open(&self) -> bool {
-        self.is_open.load(Ordering::Acquire)
-    }
-
-    pub(crate) fn open(&self) {
-        self.is_open.store(true, Ordering::Release);
-        self.opened.notify_waiters();
-    }
-
-    /// Waits until this node participates. Cancel-safe.
-    pub(crate) async fn opened(&self) {
-        let opened = self.opened.notified();
-        if !self.is_open() {
-            opened.await;
-        }
-    }
-
-    /// Returns whether the admission of new nodes is suspended.
-    pub(crate) fn is_admission_suspended(&self) -> bool {
-        self.is_admission_suspended.load(Ordering::Acquire)
-    }
-
-    pub(crate) fn suspend_admission(&self, is_closed: bool) {
-        self.is_admission_suspended.store(is_closed, Ordering::Release);
-    }
-}
+use crate::wire::{GreetingResponse, Holding};
 
 /// The state that a starting node needs to gain permission to participate in Raft.
 pub(crate) struct Bootstrap {

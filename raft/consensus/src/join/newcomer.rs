@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use holdline_model::{ClusterId, Millis, Name, NodeId, NodeRole};
 
-use crate::join::client::rejection;
-use crate::join::{JoinClient, JoinRejection, JoinRequest, JoinResponse};
+use crate::network::join_client::{JoinClient, rejection};
+use crate::wire::{JoinRejection, JoinRequest, JoinResponse};
 
 /// The identity of a node that wants to join.
 #[derive(Clone, Debug)]

@@ -5,16 +5,17 @@ use holdline_rpc::certified;
 use tonic::{Request, Response, Status};
 
 use crate::handle::RaftHandle;
-use crate::join::service::join_rpc_server;
-use crate::join::{
-    GreetingResponse, Holding, Invitation, InvitationResponse, JoinGreeting, JoinRejection,
-    JoinRequest, JoinResponse, Participation, RollbackCheck, RollbackCheckResponse,
-};
+use crate::leadership::Participation;
 use crate::lease::Liveness;
-use crate::membership::{ChangeError, admit};
+use crate::membership::admit;
 use crate::options::WallClock;
 use crate::status::Role;
 use crate::types::Member;
+use crate::wire::service::join_rpc_server;
+use crate::wire::{
+    ChangeError, GreetingResponse, Holding, Invitation, InvitationResponse, JoinGreeting,
+    JoinRejection, JoinRequest, JoinResponse, RollbackCheck, RollbackCheckResponse,
+};
 
 /// The join service of one node.
 #[derive(Clone)]

@@ -7,7 +7,8 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use crate::clock;
-use crate::join::{Bootstrap, Holding, JoinRejection};
+use crate::join::Bootstrap;
+use crate::wire::{Holding, JoinRejection};
 
 /// Polls the silent members, and logs the problems that it finds. Returns if this node was removed.
 pub(crate) async fn watch(bootstrap: &Bootstrap) {

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use holdline_model::mutant;
 
 use crate::clock::{self, ClockOffsets};
-use crate::lease::Impairment;
 use crate::store::PendingSyncs;
+use crate::wire::Impairment;
 
 /// The time until which this node may act as the owner of its slots. Clones share the lease.
 ///

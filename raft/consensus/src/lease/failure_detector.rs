@@ -8,12 +8,11 @@ use std::time::Instant;
 use holdline_model::NodeId;
 use parking_lot::Mutex;
 
-use crate::lease::committed::CommitMarks;
+use crate::committed::CommitMarks;
 use crate::lease::exclusion::{Exclusion, Roles, Topology};
-use crate::lease::{
-    Contact, Impairment, LeaseTimes, Liveness, LivenessProbe, MaxLease, ProbeOutcome, SelfReport,
-    verdict,
-};
+use crate::lease::{Contact, LeaseTimes, Liveness, LivenessProbe, ProbeOutcome, verdict};
+use crate::max_lease::MaxLease;
+use crate::wire::{Impairment, SelfReport};
 
 /// The leader's record of its contact with each member. Clones share state. The lock is never held
 /// across an await.

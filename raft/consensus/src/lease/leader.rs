@@ -12,7 +12,8 @@ use tokio_util::sync::CancellationToken;
 use crate::clock;
 use crate::leadership::{Leadership, RaftObserver};
 use crate::lease::exclusion::Roles;
-use crate::lease::{FailureDetector, Lease, ProbeOutcome, SelfReport};
+use crate::lease::renewal::self_report;
+use crate::lease::{FailureDetector, Lease, ProbeOutcome};
 use crate::network::peers::{Lane, Peers};
 
 /// Monitors the members while this node is the leader, until `cancel` is triggered.
@@ -41,7 +42,7 @@ pub(crate) async fn watch_nodes(
             _ = tick.tick(), if leads => {
                 let now = clock::now();
                 failure_detector.committed(observer.committed(), now);
-                let (me, report) = (peers.node(), SelfReport::new(&lease, &peers));
+                let (me, report) = (peers.node(), self_report(&lease, &peers));
                 failure_detector.review(me, report, now, || roles(me, &observer));
                 for node in failure_detector.nodes_to_probe(now) {
                     let address = leadership.borrow().members.get(&node).copied();

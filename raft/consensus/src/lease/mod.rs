@@ -33,26 +33,15 @@
 //! This module does not move slots. The node does that, based on [`Liveness`].
 
 mod cell;
-mod committed;
 mod exclusion;
 mod failure_detector;
-mod impairment;
 mod leader;
 mod liveness;
-mod max_lease;
-mod paths;
 mod renewal;
-mod resign;
 
 pub use cell::Lease;
-pub(crate) use committed::CommitMarks;
 pub(crate) use failure_detector::FailureDetector;
 pub use failure_detector::{Contacts, NodeContact};
-pub use impairment::Impairment;
-pub(crate) use impairment::{SelfReport, log_impairment};
 pub(crate) use leader::watch_nodes;
 pub use liveness::{Contact, LeaseTimes, Liveness, LivenessProbe, ProbeOutcome, verdict};
-pub(crate) use max_lease::{MAX_LEASE, MaxLease, tidy};
-pub(crate) use paths::{Paths, probe_paths};
 pub(crate) use renewal::{grant, renew};
-pub(crate) use resign::resign;

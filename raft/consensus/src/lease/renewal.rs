@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use holdline_model::NodeId;
 use tokio::sync::watch;
 use tokio::time::{sleep_until, timeout};
@@ -12,12 +14,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::{self, ClockOffsets};
 use crate::leadership::{Leadership, RaftObserver, quorum_age};
-use crate::lease::{FailureDetector, Lease, SelfReport};
+use crate::lease::{FailureDetector, Lease};
 use crate::network::exchange::ExchangePool;
 use crate::network::peers::{Lane, Peers};
-use crate::network::wire::{LeaseRenewal, LeaseRequest, LeaseResponse, RenewalResponse};
-use crate::placement::ProposalCount;
+use crate::proposal::ProposalCount;
 use crate::round_trips::LatestRoundTrips;
+use crate::time::TimeReport;
+use crate::wire::{
+    LeaseRenewal, LeaseRequest, LeaseResponse, RenewalResponse, SelfReport, TimeCertainty,
+};
 
 /// Renews the lease until `cancel` is triggered.
 pub(crate) async fn renew(
@@ -53,7 +58,7 @@ pub(crate) async fn renew(
             let stream = streams.entry(address).or_insert_with(LeaseStream::new);
             let request = LeaseRenewal {
                 applied,
-                report: SelfReport::new(&lease, &peers),
+                report: self_report(&lease, &peers),
                 proposed: proposed.take(),
                 round_trip_us: micros(stream.round_trip.best().unwrap_or_default()),
             };
@@ -88,8 +93,25 @@ fn until_next_extension(renew: Duration, left: Duration) -> Duration {
 /// Synchronises this node with the cluster time if necessary, and returns whether it is
 /// synchronised.
 async fn settle(lease: &Lease, peers: &Peers, leadership: &Leadership) -> bool {
-    let time = peers.time();
-    time.is_known() || time.settle(peers, leadership, || lease.is_valid(clock::now())).await
+    if peers.time().is_known() {
+        return true;
+    }
+    let (me, voters) = (peers.node(), &leadership.voters);
+    let others =
+        leadership.members.iter().filter(|(node, _)| **node != me && voters.contains(node));
+    let mut poll: FuturesUnordered<_> = others.map(|(node, at)| peers.probe(*node, *at)).collect();
+    let mut reports: Vec<TimeReport> = Vec::new();
+    // One synchronized voter is enough, so stop at the first.
+    let responses = async {
+        while let Some(response) = poll.next().await {
+            reports.extend(response.map(|(it, _)| it));
+            if reports.last().is_some_and(|it| it.response.certainty == TimeCertainty::Certain) {
+                break;
+            }
+        }
+    };
+    let _late = timeout(peers.tuning().lease_renew * 2, responses).await;
+    peers.time().settle(me, voters, &reports, || lease.is_valid(clock::now()))
 }
 
 /// Extends the leader's own lease for as long as openraft lets it lead without a new quorum
@@ -179,6 +201,11 @@ pub(crate) fn grant(
         Some(time) if !time.is_zero() => LeaseResponse::Granted { time, safe },
         Some(_) | None => LeaseResponse::Rejected,
     }
+}
+
+/// Returns the problems that this node has detected by itself.
+pub(super) fn self_report(lease: &Lease, peers: &Peers) -> SelfReport {
+    SelfReport { declined: lease.declined(), black_holes: peers.paths().black_holes(clock::now()) }
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock;
 use crate::handle::RaftHandle;
-use crate::membership::{ChangeError, ChangedMembership, MemberChange};
 use crate::network::peers::Lane;
+use crate::wire::{ChangeError, ChangedMembership, MemberChange};
 
 impl RaftHandle {
     /// Changes the membership through the leader. If `abandoned` is cancelled, a change that has not

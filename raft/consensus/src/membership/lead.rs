@@ -13,14 +13,14 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use tokio::sync::MutexGuard;
 use tokio_util::sync::CancellationToken;
 
-use crate::RaftInstance;
-use crate::clock;
 use crate::handle::{RaftHandle, RaftShared};
 use crate::lease::Liveness;
-use crate::membership::{ChangeError, ChangedMembership, MemberChange, Votes};
 use crate::proposal::ProposeError;
 use crate::status::{RaftStatus, Role};
+use crate::tolerance::Votes;
 use crate::types::{Member, TypeConfig};
+use crate::wire::{ChangeError, ChangedMembership, MemberChange};
+use crate::{RaftInstance, clock};
 
 /// The leader's side of a membership change.
 pub(crate) struct MembershipLeader {
@@ -292,7 +292,7 @@ impl MembershipLeader {
 
     /// Fails if `node` has, or may have, CDRs that no other member is known to have.
     async fn check_cdr_copies(&self, node: NodeId) -> Result<(), ChangeError> {
-        match self.handle.survey_cdrs().await.only_on(node) {
+        match self.shared().cdr_survey.survey().await.only_on(node) {
             None => Ok(()),
             Some(it) if it.holders.contains(&node) => {
                 Err(ChangeError::HasOnlyCopy { node, records: it.range })

@@ -2,8 +2,6 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `tolerance` | failure tolerance before and after a change (pure) |
-//! | `change` | the changes and their errors |
 //! | `lead` | executes a change on the leader |
 //! | `follow` | sends a change to the leader |
 //!
@@ -16,11 +14,7 @@
 //! - Only one change is in progress at a time.
 //! - Node IDs come from the roster, which never reuses one (`raft/apply/src/members.rs`).
 
-mod change;
 mod follow;
 mod lead;
-mod tolerance;
 
-pub use change::{ChangeError, ChangedMembership, MemberChange};
 pub(crate) use lead::{admit, ready};
-pub use tolerance::{Tolerance, Votes};

@@ -32,8 +32,8 @@ use tonic::{Status, Streaming};
 use crate::clock;
 use crate::network::client::{MemberNetwork, failure};
 use crate::network::delayed_followers::{Followers, PendingAppends};
-use crate::network::wire::{Append, AppendOutcome};
 use crate::types::{LogId, TypeConfig};
+use crate::wire::{Append, AppendOutcome};
 
 type AppendRequest = AppendEntriesRequest<TypeConfig>;
 type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
@@ -276,7 +276,7 @@ fn late(link: &MemberNetwork, limit: Duration) -> RPCError<TypeConfig> {
 
 /// Serves the follower's side: passes appends to openraft and returns its responses in order. The
 /// first rejected message ends the stream.
-pub(super) fn serve(
+pub(crate) fn serve(
     raft: &crate::RaftInstance,
     open: impl Fn(Append) -> Result<AppendRequest, Status> + Send + 'static,
     incoming: Streaming<Append>,

@@ -26,13 +26,12 @@ use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use tonic::{Code, Response, Status};
 
 use crate::clock;
-use crate::network::append_stream;
 use crate::network::exchange::ExchangePool;
 use crate::network::peers::{Lane, MemberClient, Peers};
-use crate::network::snapshot_stream;
-use crate::network::wire::{Append, AppendOutcome};
-use crate::store::{SnapshotData, Snapshots};
-use crate::types::{Member, Snapshot, TypeConfig, Vote};
+use crate::network::{append_stream, snapshot_stream};
+use crate::store::Snapshots;
+use crate::types::{Member, Snapshot, SnapshotData, TypeConfig, Vote};
+use crate::wire::{Append, AppendOutcome};
 
 /// The responses to a stream of appends.
 type AppendResponses<'s> =

@@ -98,7 +98,7 @@ impl Followers {
     }
 
     /// Records how many commands `follower` has proposed since its last report.
-    pub(super) fn record_proposals(&self, follower: NodeId, commands: u64) {
+    pub(crate) fn record_proposals(&self, follower: NodeId, commands: u64) {
         let mut inner = self.lock();
         let known = inner.proposed.entry(follower).or_default();
         *known = (*known - known.div_ceil(8)).saturating_add(commands);

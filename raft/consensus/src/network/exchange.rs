@@ -67,7 +67,7 @@ impl<Q, A> ExchangeStream<Q, A> {
 
 /// Serves the other side: responds to each request in turn, until the stream ends or a request
 /// fails.
-pub(super) fn serve<Q, A, F>(
+pub(crate) fn serve<Q, A, F>(
     requests: Streaming<Q>,
     handler: impl Fn(Q) -> F + Send + 'static,
 ) -> BoxStream<'static, Result<A, Status>>

@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdline_model::{GroupId, NodeId};
 use holdline_rpc::{ActiveFormat, Connect, RpcCredentials};
@@ -16,15 +17,17 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-use crate::join::service::join_rpc_client::JoinRpcClient;
-use crate::lease::{MaxLease, Paths};
+use crate::clock;
+use crate::horizon::LocalHorizon;
+use crate::max_lease::MaxLease;
 use crate::network::delayed_followers::Followers;
 use crate::network::exchange::ExchangePool;
-use crate::network::service::raft_client::RaftClient;
-use crate::network::wire::{Envelope, Propose, ProposeResponse};
+use crate::network::paths::Paths;
 use crate::options::{RaftOptions, RaftTuning};
-use crate::proposal::LocalHorizon;
-use crate::time::ClusterTime;
+use crate::time::{ClusterTime, TimeReport};
+use crate::wire::service::join_rpc_client::JoinRpcClient;
+use crate::wire::service::raft_client::RaftClient;
+use crate::wire::{Envelope, Propose, ProposeResponse};
 
 /// Adds this node's credentials and lease duration to every request.
 #[derive(Clone, Debug)]
@@ -169,6 +172,22 @@ impl Peers {
         let open =
             |requests| async move { self.client(address, Lane::Log).proposals(requests).await };
         pool.call(proposal, open).await
+    }
+
+    /// Probes one node, and returns its clocks and the round-trip time.
+    pub(crate) async fn probe(
+        &self,
+        node: NodeId,
+        address: SocketAddr,
+    ) -> Option<(TimeReport, Duration)> {
+        if self.is_cut(node) {
+            return None;
+        }
+        let mut client = self.client(address, Lane::Control);
+        let sent = clock::now();
+        let response = client.probe(self.envelope(node, ())).await.ok()?;
+        let took = clock::now().saturating_duration_since(sent);
+        Some((TimeReport { response: response.into_inner(), at: sent + took / 2 }, took))
     }
 
     /// Addresses a message to `to`.

@@ -18,9 +18,9 @@ use tonic::Status;
 
 use crate::clock;
 use crate::network::peers::Peers;
-use crate::network::wire::{Envelope, SnapshotFrame, SnapshotHead, SnapshotOffered};
-use crate::store::{ArrivingSnapshot, SnapshotData, SnapshotReception, Snapshots};
-use crate::types::{Snapshot, Vote};
+use crate::store::{ArrivingSnapshot, SnapshotReception, Snapshots};
+use crate::types::{Snapshot, SnapshotData, Vote};
+use crate::wire::{Envelope, SnapshotFrame, SnapshotHead, SnapshotOffered};
 
 /// Returns the offer that precedes the transfer of `snapshot`.
 pub(super) fn offer(snapshot: &Snapshot) -> SnapshotOffered {
@@ -85,7 +85,7 @@ pub(crate) fn transfer_time(bytes: u64, per_second: NonZeroU64) -> Duration {
 }
 
 /// Returns the offset at which the transfer of an offered snapshot should start.
-pub(super) async fn wanted(
+pub(crate) async fn wanted(
     snapshots: &Snapshots,
     offered: &SnapshotOffered,
 ) -> Result<u64, Status> {
@@ -107,7 +107,7 @@ async fn check_free_space(snapshots: &Snapshots, bytes: u64) -> Result<(), Statu
 }
 
 /// Reads the first frame, which identifies the snapshot and its sender.
-pub(super) async fn head(
+pub(crate) async fn head(
     frames: &mut (impl Stream<Item = Result<SnapshotFrame, Status>> + Unpin + Send),
 ) -> Result<Envelope<SnapshotHead>, Status> {
     match frames.next().await.transpose()? {
@@ -119,7 +119,7 @@ pub(super) async fn head(
 }
 
 /// Writes the remaining frames to a file and verifies it.
-pub(super) async fn file(
+pub(crate) async fn file(
     frames: &mut (impl Stream<Item = Result<SnapshotFrame, Status>> + Unpin + Send),
     snapshots: &Snapshots,
     head: &SnapshotHead,

@@ -7,10 +7,10 @@ use holdline_model::limits;
 
 use crate::RaftInstance;
 use crate::network::peers::Peers;
-use crate::network::wire::{Proposal, ProposeResponse};
 use crate::proposal::commit::CommitAttempt;
 use crate::proposal::local;
 use crate::types::CommandBatch;
+use crate::wire::{Proposal, ProposeResponse};
 
 /// Writes the batch and waits up to `propose_timeout` for its outcome.
 pub(crate) async fn write_forwarded(

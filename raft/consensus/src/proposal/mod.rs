@@ -17,7 +17,6 @@
 
 mod commit;
 mod from_peer;
-mod horizon;
 mod interval;
 mod local;
 mod queue;
@@ -26,6 +25,5 @@ mod to_leader;
 mod writer;
 
 pub(crate) use from_peer::write_forwarded;
-pub(crate) use horizon::LocalHorizon;
-pub(crate) use queue::Proposals;
+pub(crate) use queue::{ProposalCount, Proposals};
 pub use reply::{DecidedProposal, ProposeError, ReplyTo, SubmitError, UnknownOutcome};

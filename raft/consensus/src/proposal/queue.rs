@@ -12,14 +12,12 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::RaftInstance;
-use crate::clock;
 use crate::leadership::Leadership;
 use crate::network::peers::Peers;
-use crate::placement::ProposalCount;
 use crate::proposal::commit::Decider;
 use crate::proposal::writer::ProposalWriter;
 use crate::proposal::{DecidedProposal, ProposeError, ReplyTo, SubmitError, UnknownOutcome};
+use crate::{RaftInstance, clock};
 
 /// Accepts proposals. Clones feed the same writer.
 #[derive(Clone, Debug)]
@@ -126,5 +124,20 @@ impl PendingProposal {
         }
         // The proposer has gone away. The command's effect on the state remains.
         holdline_metrics::proposal_replies_dropped_total().increment(1);
+    }
+}
+
+/// Counts the commands that this node has proposed since its last report to the leader. Clones
+/// share the counter.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ProposalCount(Arc<AtomicU64>);
+
+impl ProposalCount {
+    pub(crate) fn one(&self) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn take(&self) -> u64 {
+        self.0.swap(0, Ordering::Relaxed)
     }
 }

@@ -8,9 +8,9 @@ use tokio::time::timeout;
 
 use crate::millis;
 use crate::network::peers::Peers;
-use crate::network::wire::{Proposal, ProposeResponse};
 use crate::proposal::commit::CommitAttempt;
 use crate::types::CommandBatch;
+use crate::wire::{Proposal, ProposeResponse};
 
 /// Sends the batch and waits up to `limit` for the outcome.
 pub(super) async fn send(

@@ -24,9 +24,10 @@ use crate::applied::AppliedEffect;
 use crate::clock;
 use crate::store::decode;
 use crate::store::mark::{from_bytes, to_bytes};
-use crate::store::snapshot::{SnapshotBuilder, SnapshotData, Snapshots};
+use crate::store::snapshot::{SnapshotBuilder, Snapshots};
 use crate::types::{
-    CommandBatch, LogId, Replies, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
+    CommandBatch, LogId, Replies, Snapshot, SnapshotData, SnapshotMeta, StoredMembership,
+    TypeConfig,
 };
 
 /// openraft's state machine, implemented on [`StateStore`].

@@ -24,5 +24,5 @@ pub(crate) use log::LogStorage;
 pub(crate) use machine::StateMachine;
 pub use mark::applied_index;
 pub use replay::{Replay, ReplayedEntry};
-pub(crate) use snapshot::{ArrivingSnapshot, SnapshotData, SnapshotReception, Snapshots};
+pub(crate) use snapshot::{ArrivingSnapshot, SnapshotReception, Snapshots};
 pub(crate) use syncs::PendingSyncs;

@@ -13,15 +13,8 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::store::mark::from_bytes;
-use crate::types::{LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::types::{LogId, Snapshot, SnapshotData, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::{low_priority, offload};
-
-/// A verified snapshot file. openraft may also request a snapshot of the empty state, which has no
-/// file and is never sent or installed.
-#[derive(Clone, Debug)]
-pub(crate) struct SnapshotData {
-    pub(crate) file: Option<SnapshotFile>,
-}
 
 /// The snapshots of this node's group. Clones share one lock, because only one task at a time may
 /// build, receive or install a snapshot in the directory.

@@ -7,10 +7,10 @@ use tonic::Code;
 
 use super::calls;
 use super::cluster::{Cluster, Kind, slow_tuning};
-use crate::join::Participation;
-use crate::lease::MaxLease;
+use crate::leadership::Participation;
+use crate::max_lease::MaxLease;
 use crate::network::peers::{Lane, Peers};
-use crate::network::server::open;
+use crate::server::open;
 
 fn max_lease(options: &crate::RaftOptions) -> MaxLease {
     let directory = tempfile::tempdir().unwrap();

@@ -7,7 +7,7 @@ use holdline_storage::MemoryEngine;
 
 use super::calls;
 use super::cluster::{Cluster, Kind, eventually, slow_tuning};
-use crate::join::Invitation;
+use crate::wire::Invitation;
 use crate::{FoundingProblem, InitError};
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];

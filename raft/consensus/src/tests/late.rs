@@ -4,7 +4,7 @@ use holdline_model::Reply;
 
 use super::calls;
 use super::cluster::{Cluster, Kind, eventually, slow_tuning};
-use crate::network::wire::{Proposal, ProposeResponse};
+use crate::wire::{Proposal, ProposeResponse};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proposal_expires_by_age_and_a_new_leader_knows_it() {

@@ -9,12 +9,13 @@ use proptest::prelude::*;
 
 use crate::clock::{self, ClockOffsets};
 use crate::lease::{
-    Contact, FailureDetector, Lease, LeaseTimes, Liveness, LivenessProbe, MaxLease, ProbeOutcome,
-    SelfReport, grant, verdict,
+    Contact, FailureDetector, Lease, LeaseTimes, Liveness, LivenessProbe, ProbeOutcome, grant,
+    verdict,
 };
-use crate::network::wire::LeaseResponse;
+use crate::max_lease::MaxLease;
 use crate::options::RaftTuning;
 use crate::store::PendingSyncs;
+use crate::wire::{LeaseResponse, SelfReport};
 
 const NODE: NodeId = NodeId(2);
 

@@ -14,9 +14,9 @@ use tokio::time::timeout;
 
 use super::calls;
 use super::cluster::{Cluster, GROUP, Kind, TIMEOUT, slow_tuning};
-use crate::network::wire::{Proposal, ProposeResponse};
 use crate::store::mark::to_bytes;
 use crate::types::{LogEntry, LogId};
+use crate::wire::{Proposal, ProposeResponse};
 use crate::{CommandBatch, Replay};
 
 /// Starts with a format version that does not exist.

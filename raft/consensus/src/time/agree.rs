@@ -3,20 +3,8 @@
 use std::time::Duration;
 
 use holdline_model::{ClockReading, Millis, UtcOffset};
-use serde::{Deserialize, Serialize};
 
-use crate::network::wire::ProbeResponse;
-
-/// How sure a node is of the cluster time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum TimeCertainty {
-    /// The node has just started and has only its system clock.
-    Unknown,
-    /// The node was synchronised, but may have been paused since.
-    Suspect,
-    /// The node is synchronised.
-    Certain,
-}
+use crate::wire::{ProbeResponse, TimeCertainty};
 
 /// Derives the cluster time from the voters' reports, including this node's if it is a voter. All
 /// reports must describe the same moment.

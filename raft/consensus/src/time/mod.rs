@@ -13,31 +13,26 @@
 
 mod agree;
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
+use agree::{OFF_MS, agree, system_time};
 use holdline_model::{ClockReading, Millis, NodeId, UtcOffset};
 use parking_lot::Mutex;
-use tokio::time::timeout;
 
 use crate::clock::{self, AwakeSince};
 use crate::leadership::Leadership;
-use crate::network::peers::{Lane, Peers};
-use crate::network::wire::ProbeResponse;
 use crate::options::WallClock;
+use crate::wire::{ProbeResponse, TimeCertainty};
+
 pub use agree::CLOCK_SAVE_INTERVAL;
-pub(crate) use agree::TimeCertainty;
-use agree::{OFF_MS, agree, system_time};
 
 /// Another node's clocks, and when they were read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimeReport {
-    response: ProbeResponse,
-    at: Instant,
+    pub(crate) response: ProbeResponse,
+    pub(crate) at: Instant,
 }
 
 impl TimeReport {
@@ -112,34 +107,16 @@ impl ClusterTime {
         ProbeResponse { certainty, clock, machine, saved: keeper.saved() }
     }
 
-    /// Polls the voters and sets this node's clock from their reports. Returns whether the node is
-    /// now synchronised. The clock is not moved backwards by more than a second while `acts` returns true,
-    /// that is, while the node holds a lease.
-    pub(crate) async fn settle(
+    /// Sets this node's clock from the reports of the other voters. Returns whether the node is now
+    /// synchronized. The clock is not moved backwards by more than a second while `acts` returns
+    /// true, that is, while the node holds a lease.
+    pub(crate) fn settle(
         &self,
-        peers: &Peers,
-        leadership: &Leadership,
+        me: NodeId,
+        voters: &BTreeSet<NodeId>,
+        reports: &[TimeReport],
         acts: impl Fn() -> bool,
     ) -> bool {
-        let me = peers.node();
-        let voters = &leadership.voters;
-        let mut reports: Vec<TimeReport> = Vec::new();
-        let others = voters.iter().filter(|node| **node != me);
-        let others = others.filter_map(|node| Some((*node, *leadership.members.get(node)?)));
-        let mut poll: FuturesUnordered<_> =
-            others.map(|(node, address)| probe(peers, node, address)).collect();
-        let limit = peers.tuning().lease_renew * 2;
-        // One synchronised voter is enough, so stop at the first.
-        let responses = async {
-            while let Some(response) = poll.next().await {
-                reports.extend(response.map(|(it, _)| it));
-                if reports.last().is_some_and(|it| it.response.certainty == TimeCertainty::Certain)
-                {
-                    break;
-                }
-            }
-        };
-        let _late = timeout(limit, responses).await;
         let own = self.probe_response();
         let reported = reports.iter().map(|it| it.current());
         let reported: Vec<_> = reported.chain(voters.contains(&me).then_some(own)).collect();
@@ -241,22 +218,6 @@ impl ClusterTime {
         }
         state.warned = is_off;
     }
-}
-
-/// Probes one node, and returns its clocks and the round-trip time.
-pub(crate) async fn probe(
-    peers: &Peers,
-    node: NodeId,
-    address: SocketAddr,
-) -> Option<(TimeReport, Duration)> {
-    if peers.is_cut(node) {
-        return None;
-    }
-    let mut client = peers.client(address, Lane::Control);
-    let sent = clock::now();
-    let response = client.probe(peers.envelope(node, ())).await.ok()?;
-    let took = clock::now().saturating_duration_since(sent);
-    Some((TimeReport { response: response.into_inner(), at: sent + took / 2 }, took))
 }
 
 fn ahead(theirs: Millis, ours: Millis) -> i64 {

@@ -2,16 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::time::Duration;
 
 use holdline_model::NodeId;
 use serde::{Deserialize, Serialize};
-use tokio_util::sync::CancellationToken;
-
-use crate::clock;
-use crate::handle::RaftHandle;
-use crate::lease::Lease;
-use crate::network::peers::Peers;
 
 /// The reason why a node that is in contact with the leader cannot serve calls. It is displayed as
 /// the rest of a sentence whose subject is the node.
@@ -68,34 +61,3 @@ pub(crate) struct SelfReport {
     /// The members that receive this node's small messages, but not its large ones.
     pub(crate) black_holes: BTreeSet<NodeId>,
 }
-
-impl SelfReport {
-    pub(crate) fn new(lease: &Lease, peers: &Peers) -> Self {
-        Self { declined: lease.declined(), black_holes: peers.paths().black_holes(clock::now()) }
-    }
-}
-
-/// Logs each change of this node's impairment, until `cancel` is triggered.
-pub(crate) async fn log_impairment(handle: RaftHandle, cancel: CancellationToken) {
-    let mut logged = None;
-    loop {
-        let current = handle.impairments().get(&handle.shared.peers.node()).copied();
-        holdline_metrics::node_impaired().set(f64::from(u8::from(current.is_some())));
-        if std::mem::replace(&mut logged, current) != current {
-            match current {
-                Some(why) => tracing::warn!(
-                    event = "node.impaired",
-                    next_step = why.next_step(),
-                    "this node cannot serve calls: it {why}"
-                ),
-                None => tracing::info!(event = "node.recovered", "this node is no longer impaired"),
-            }
-        }
-        tokio::select! {
-            () = tokio::time::sleep(POLL_INTERVAL) => {}
-            () = cancel.cancelled() => return,
-        }
-    }
-}
-
-const POLL_INTERVAL: Duration = Duration::from_millis(250);

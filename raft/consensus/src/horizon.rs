@@ -11,8 +11,8 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock;
+use crate::committed::CommitMarks;
 use crate::leadership::RaftObserver;
-use crate::lease::CommitMarks;
 
 /// The commit index of [`MAX_AGE`] ago, or 0 if it is unknown. Clones share it.
 #[derive(Clone, Debug, Default)]

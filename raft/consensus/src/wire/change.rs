@@ -7,7 +7,7 @@ use holdline_model::{Name, NodeId, NodeRole, Rejection};
 use holdline_storage::CdrRange;
 use serde::{Deserialize, Serialize};
 
-use crate::membership::Tolerance;
+use crate::tolerance::Tolerance;
 
 /// A change to the membership or leadership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

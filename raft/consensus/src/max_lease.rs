@@ -32,17 +32,13 @@ use tokio_util::task::TaskTracker;
 use tonic::Status;
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-use crate::clock;
-use crate::millis;
 use crate::offload::offload;
+use crate::options::MAX_LEASE;
+use crate::{clock, millis};
 
 /// In a request, the duration of the leases that the sender grants. In a vote response, the longest
 /// duration that the voter has recorded. In milliseconds.
 const HEADER: &str = "holdline-lease-ms";
-
-/// The upper bound on a lease duration. No valid configuration reaches it, and larger reported
-/// values are clamped to it.
-pub(crate) const MAX_LEASE: Duration = Duration::from_secs(60);
 
 const TIDY_EVERY: Duration = Duration::from_secs(5);
 

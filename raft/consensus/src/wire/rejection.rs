@@ -7,7 +7,7 @@ use holdline_model::{Millis, NodeId};
 use holdline_rpc::OTHER_KEY;
 use serde::{Deserialize, Serialize};
 
-use crate::membership::Tolerance;
+use crate::tolerance::Tolerance;
 
 /// The maximum clock skew of a joining node.
 pub const CLOCK_LIMIT: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@ use holdline_model::{ClusterId, Millis, Name, NodeId, NodeRole};
 use holdline_storage::SyncedWrites;
 use serde::{Deserialize, Serialize};
 
-use crate::join::{InitError, JoinRejection};
+use crate::wire::JoinRejection;
 
 /// A request for a node's view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +41,7 @@ pub(crate) enum Holding {
 }
 
 impl Holding {
-    pub(super) const fn cluster(self) -> Option<ClusterId> {
+    pub(crate) const fn cluster(self) -> Option<ClusterId> {
         match self {
             Self::Nothing | Self::Quarantined => None,
             Self::Restored(cluster) | Self::Cluster(cluster) => Some(cluster),
@@ -116,4 +116,25 @@ pub(crate) struct RollbackCheckResponse {
     pub(crate) leads: bool,
     /// The sender once reported more, so its store was rolled back.
     pub(crate) is_rolled_back: bool,
+}
+
+/// The reason why no cluster was founded.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum InitError {
+    #[error("node {node} already belongs to a cluster (ID {cluster})")]
+    Exists { node: NodeId, cluster: ClusterId },
+    #[error("node {node} holds a restored backup")]
+    Restored { node: NodeId },
+    #[error("node {node} has a quarantined store of an earlier cluster")]
+    Quarantined { node: NodeId },
+    #[error("node {node} has another cluster.name or cluster.members, or is at another address")]
+    OtherMembers { node: NodeId },
+    /// `members` describes each member that did not respond. `has_quorum` means that the others
+    /// are a majority.
+    #[error("not all members are reachable: {}", members.join("; "))]
+    Unreachable { members: Vec<String>, has_quorum: bool },
+    #[error("node {founder} is initializing the cluster")]
+    InProgress { founder: NodeId },
+    #[error("cannot store the new cluster: {0}")]
+    Storage(String),
 }

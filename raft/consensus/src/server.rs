@@ -1,4 +1,7 @@
 //! The handlers of the Raft gRPC service.
+//!
+//! Invariant: no message is decoded before the cluster secret has been verified, and none is acted
+//! on unless it is addressed to this cluster, group and node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,31 +17,25 @@ use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::RaftInstance;
-use crate::cdr_gaps;
-use crate::clock;
 use crate::handle::RaftHandle;
-use crate::join::service::join_rpc_server::JoinRpcServer;
-use crate::join::{JoinService, Participation};
-use crate::leadership::RaftObserver;
+use crate::join::JoinService;
+use crate::leadership::{Participation, RaftObserver};
 use crate::lease::{FailureDetector, grant};
 use crate::membership::ready;
-use crate::network::append_stream;
-use crate::network::exchange;
 use crate::network::peers::Peers;
-use crate::network::service::raft_server::{Raft, RaftServer};
-use crate::network::snapshot_stream;
-use crate::network::wire::{
+use crate::network::{append_stream, exchange, snapshot_stream};
+use crate::placement::ProposalOrigins;
+use crate::store::Snapshots;
+use crate::types::{Snapshot, SnapshotData, TypeConfig};
+use crate::wire::service::join_rpc_server::JoinRpcServer;
+use crate::wire::service::raft_server::{Raft, RaftServer};
+use crate::wire::{
     self, Append, AppendOutcome, CdrGaps, CdrRequest, CdrResponse, Envelope, LeaseRequest,
     LeaseResponse, MembershipRequest, MembershipResponse, Probe, ProbeResponse, Propose,
     ProposeResponse, ReadIndexResponse, SnapshotFrame, SnapshotOffer, SnapshotResult,
     SnapshotWanted, TransferLeader, TransferLeaderResult, VoteResult,
 };
-use crate::placement::ProposalOrigins;
-use crate::proposal;
-use crate::read;
-use crate::store::{SnapshotData, Snapshots};
-use crate::types::{Snapshot, TypeConfig};
+use crate::{RaftInstance, cdr_gaps, clock, proposal, read};
 
 /// Serves the RPCs of one Raft group.
 #[derive(Clone)]
@@ -317,7 +314,7 @@ impl Raft for RaftService {
 
     async fn cdr_gaps(&self, request: Request<Probe>) -> Result<Response<CdrGaps>, Status> {
         self.take(request)?;
-        Ok(Response::new(self.handle.cdr_report()))
+        Ok(Response::new(self.handle.shared.cdr_survey.report()))
     }
 
     async fn read_index(

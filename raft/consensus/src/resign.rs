@@ -1,4 +1,6 @@
-//! Makes an unhealthy leader step down. A leader whose disk has stalled still sends heartbeats, so
+//! Logs this node's impairments, and makes an unhealthy leader step down.
+//!
+//! A leader whose disk has stalled still sends heartbeats, so
 //! no other node would start an election. The leader therefore transfers leadership if its log is
 //! not being synced and applied, or if it is impaired. A transfer also stops the heartbeats, so the
 //! others hold an election even if the request for the transfer cannot reach them.
@@ -9,8 +11,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::clock;
+use crate::committed::CommitMarks;
 use crate::handle::RaftHandle;
-use crate::lease::committed::CommitMarks;
 
 /// Monitors this node while it is the leader, until `cancel` is triggered.
 pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
@@ -57,3 +59,28 @@ pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
 /// The delay between attempts, so that leadership does not circulate rapidly when all disks are
 /// slow.
 const PAUSE: Duration = Duration::from_secs(5);
+
+/// Logs each change of this node's impairment, until `cancel` is triggered.
+pub(crate) async fn log_impairment(handle: RaftHandle, cancel: CancellationToken) {
+    let mut logged = None;
+    loop {
+        let current = handle.impairments().get(&handle.shared.peers.node()).copied();
+        holdline_metrics::node_impaired().set(f64::from(u8::from(current.is_some())));
+        if std::mem::replace(&mut logged, current) != current {
+            match current {
+                Some(why) => tracing::warn!(
+                    event = "node.impaired",
+                    next_step = why.next_step(),
+                    "this node cannot serve calls: it {why}"
+                ),
+                None => tracing::info!(event = "node.recovered", "this node is no longer impaired"),
+            }
+        }
+        tokio::select! {
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
+            () = cancel.cancelled() => return,
+        }
+    }
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);

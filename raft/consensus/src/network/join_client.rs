@@ -8,15 +8,15 @@ use holdline_rpc::{
 };
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
+use tonic::{Code, Response, Status};
 
-use crate::join::service::join_rpc_client::JoinRpcClient;
-use crate::join::{
+use crate::network::peers::endpoint;
+use crate::options::RaftTuning;
+use crate::wire::service::join_rpc_client::JoinRpcClient;
+use crate::wire::{
     GreetingResponse, Invitation, InvitationResponse, JoinGreeting, JoinRejection, JoinRequest,
     JoinResponse,
 };
-use crate::network::peers::endpoint;
-use crate::options::RaftTuning;
 
 /// A client of the join service.
 #[derive(Clone, Debug)]
@@ -54,42 +54,41 @@ impl JoinClient {
             .max_encoding_message_size(MESSAGE_BYTES)
     }
 
-    pub(super) async fn greet(
+    pub(crate) async fn greet(
         &self,
         address: SocketAddr,
         greeting: JoinGreeting,
     ) -> Result<GreetingResponse, Status> {
-        let mut client = self.client(address);
-        let pending = tokio::time::timeout(TIMEOUT, client.greet(greeting)).await;
-        let responded = pending.map_err(|_| Status::deadline_exceeded("the request timed out"))?;
-        Ok(responded?.into_inner())
+        within(TIMEOUT, self.client(address).greet(greeting)).await
     }
 
-    pub(super) async fn invite(
+    pub(crate) async fn invite(
         &self,
         address: SocketAddr,
         invitation: Invitation,
     ) -> Result<InvitationResponse, Status> {
-        let mut client = self.client(address);
-        let pending = tokio::time::timeout(TIMEOUT, client.invite(invitation)).await;
-        let responded = pending.map_err(|_| Status::deadline_exceeded("the request timed out"))?;
-        Ok(responded?.into_inner())
+        within(TIMEOUT, self.client(address).invite(invitation)).await
     }
 
-    pub(super) async fn join(
+    pub(crate) async fn join(
         &self,
         address: SocketAddr,
         request: JoinRequest,
     ) -> Result<JoinResponse, Status> {
-        let mut client = self.client(address);
-        let pending = tokio::time::timeout(TIMEOUT * 5, client.join(request)).await;
-        let responded = pending.map_err(|_| Status::deadline_exceeded("the request timed out"))?;
-        Ok(responded?.into_inner())
+        within(TIMEOUT * 5, self.client(address).join(request)).await
     }
 }
 
+async fn within<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, Status> {
+    let response = tokio::time::timeout(limit, call).await;
+    Ok(response.map_err(|_| Status::deadline_exceeded("the request timed out"))??.into_inner())
+}
+
 /// Returns the rejection that `status` represents, or `None` if a retry may succeed.
-pub(super) fn rejection(status: &Status) -> Option<JoinRejection> {
+pub(crate) fn rejection(status: &Status) -> Option<JoinRejection> {
     match status.code() {
         Code::Unauthenticated => Some(JoinRejection::OtherKey),
         Code::Unavailable if status.message().contains(OTHER_KEY) => Some(JoinRejection::OtherKey),

@@ -15,6 +15,8 @@
 //! - An invitation does not survive a restart. A node that adopts an ID by invitation has therefore
 //!   been empty since before the cluster existed, and has forgotten no vote or entry.
 
+mod problem;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
@@ -24,18 +26,21 @@ use futures::future::join_all;
 use holdline_model::{ClusterId, NodeId};
 use holdline_rpc::ClusterIdCell;
 use holdline_storage::NumberFile;
-use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, Notify};
 use tokio_util::task::TaskTracker;
 use tonic::Status;
 
-use crate::join::problem::{FoundingProblem, problems};
-use crate::join::{GreetingResponse, Holding, Invitation, JoinClient, JoinGreeting};
+use crate::founding::problem::problems;
+use crate::leadership::Participation;
+use crate::network::join_client::JoinClient;
 use crate::options::RaftOptions;
 use crate::types::Member;
-use crate::{RaftHandle, clock, offload};
+use crate::wire::{GreetingResponse, Holding, InitError, Invitation, JoinGreeting};
+use crate::{RaftInstance, clock, offload};
 
-/// The result of [`RaftHandle::init`].
+pub use problem::FoundingProblem;
+
+/// The result of [`crate::RaftHandle::init`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Founded {
     pub cluster: ClusterId,
@@ -45,43 +50,22 @@ pub struct Founded {
     pub absent: Vec<NodeId>,
 }
 
-/// The reason why no cluster was founded.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum InitError {
-    #[error("node {node} already belongs to a cluster (ID {cluster})")]
-    Exists { node: NodeId, cluster: ClusterId },
-    #[error("node {node} holds a restored backup")]
-    Restored { node: NodeId },
-    #[error("node {node} has a quarantined store of an earlier cluster")]
-    Quarantined { node: NodeId },
-    #[error("node {node} has another cluster.name or cluster.members, or is at another address")]
-    OtherMembers { node: NodeId },
-    /// `members` describes each member that did not respond. `has_quorum` means that the others
-    /// are a majority.
-    #[error("not all members are reachable: {}", members.join("; "))]
-    Unreachable { members: Vec<String>, has_quorum: bool },
-    #[error("node {founder} is initializing the cluster")]
-    InProgress { founder: NodeId },
-    #[error("cannot store the new cluster: {0}")]
-    Storage(String),
-}
-
 /// This node's cluster ID, and the state from which it gets one.
 #[derive(Debug)]
 pub(crate) struct Founding {
     me: NodeId,
-    pub(super) name: String,
+    pub(crate) name: String,
     members: BTreeMap<NodeId, Member>,
-    cluster: ClusterIdCell,
+    pub(crate) cluster: ClusterIdCell,
     file: NumberFile,
     /// What this node holds until it has a cluster ID.
     at_start: Holding,
     /// Sends no cluster ID, so that nodes of other clusters respond to greetings too.
     client: JoinClient,
-    tasks: TaskTracker,
+    pub(crate) tasks: TaskTracker,
     /// The latest invitation and when it arrived. The lock is also held while the ID is stored.
     invitation: Mutex<Option<(Invitation, Instant)>>,
-    pub(super) invited: Notify,
+    pub(crate) invited: Notify,
     /// Held while this node acts as the founder.
     initializing: Mutex<()>,
     /// What the nodes that responded to the latest greetings hold.
@@ -126,21 +110,21 @@ impl Founding {
         })
     }
 
-    pub(super) fn holding(&self) -> Holding {
+    pub(crate) fn holding(&self) -> Holding {
         self.cluster.get().map_or(self.at_start, Holding::Cluster)
     }
 
-    pub(super) async fn greet(&self, address: SocketAddr) -> Result<GreetingResponse, Status> {
+    pub(crate) async fn greet(&self, address: SocketAddr) -> Result<GreetingResponse, Status> {
         self.client.greet(address, JoinGreeting { from: self.me }).await
     }
 
-    /// Records the responses to a round of greetings, for [`RaftHandle::founding_problems`].
-    pub(super) fn observe(&self, responses: &[GreetingResponse]) {
+    /// Records the responses to a round of greetings, for [`Self::problems`].
+    pub(crate) fn observe(&self, responses: &[GreetingResponse]) {
         *self.peers.lock() = responses.iter().map(|it| (it.node, it.holding)).collect();
     }
 
     /// Returns the cluster to which this node was last invited, and how long ago.
-    pub(super) async fn invitation(&self) -> Option<(ClusterId, Duration)> {
+    pub(crate) async fn invitation(&self) -> Option<(ClusterId, Duration)> {
         let invitation = self.invitation.lock().await;
         invitation.as_ref().map(|(it, at)| (it.cluster, clock::now() - *at))
     }
@@ -165,7 +149,7 @@ impl Founding {
     }
 
     /// Makes this node a part of `cluster`. Returns false if it already belongs to a cluster.
-    pub(super) async fn adopt(&self, cluster: ClusterId) -> io::Result<bool> {
+    pub(crate) async fn adopt(&self, cluster: ClusterId) -> io::Result<bool> {
         let _storing = self.invitation.lock().await;
         if self.cluster.get().is_some() {
             return Ok(false);
@@ -228,102 +212,91 @@ impl Founding {
         }
         Ok(())
     }
-}
-
-impl RaftHandle {
-    /// Returns the ID of this node's cluster, which is empty until the node has entered one.
-    #[must_use]
-    pub fn cluster_id(&self) -> ClusterIdCell {
-        self.shared.founding.cluster.clone()
-    }
 
     /// Returns what keeps this node and the other members from being one cluster.
-    #[must_use]
-    pub fn founding_problems(&self) -> Vec<FoundingProblem> {
-        let founding = &self.shared.founding;
-        let (me, holding, peers) = (founding.me, founding.holding(), founding.peers.lock().clone());
-        let voters = self.shared.observer.leadership().voters;
+    pub(crate) fn problems(
+        &self,
+        voters: &BTreeSet<NodeId>,
+        has_lease: bool,
+    ) -> Vec<FoundingProblem> {
+        let (me, holding, peers) = (self.me, self.holding(), self.peers.lock().clone());
         let present = voters.iter().filter(|it| **it == me || peers.get(*it) == Some(&holding));
-        let has_quorum =
-            present.count() * 2 > voters.len() || self.shared.lease.is_valid(clock::now());
-        problems(me, holding, &peers, has_quorum)
+        problems(me, holding, &peers, present.count() * 2 > voters.len() || has_lease)
     }
 
-    /// Founds a cluster of the configured members. `fresh` is a random number, which becomes its ID
-    /// unless this node was restored from a backup. With `force`, a minority of the members may be
-    /// unreachable. Dropping the future does not stop the attempt.
-    ///
-    /// # Errors
-    /// See [`InitError`].
-    pub async fn init(&self, fresh: ClusterId, force: bool) -> Result<Founded, InitError> {
-        let handle = self.clone();
-        let attempt = self.shared.founding.tasks.spawn(async move {
-            let founding = &handle.shared.founding;
-            let _initializing = founding.initializing.lock().await;
-            let deadline = clock::now() + RESERVED_FOR + RETRY_PAUSE * 2;
-            loop {
-                let outcome = handle.try_init(fresh, force).await;
-                let invited = founding.invitation().await.map(|(cluster, _)| cluster);
-                // Wait for a concurrent founder to finish or for its invitations to expire.
-                let is_pending = match &outcome {
-                    Err(InitError::InProgress { .. }) => true,
-                    Err(InitError::Exists { node, cluster }) => {
-                        *node != founding.me && invited == Some(*cluster)
-                    }
-                    Ok(_) | Err(_) => false,
-                };
-                if !is_pending || clock::now() >= deadline {
-                    return outcome;
-                }
-                tokio::time::sleep(RETRY_PAUSE).await;
-            }
-        });
-        attempt.await.map_err(storage)?
-    }
-
-    async fn try_init(&self, fresh: ClusterId, force: bool) -> Result<Founded, InitError> {
-        let founding = &self.shared.founding;
-        let (me, holding) = (founding.me, founding.holding());
-        let cluster = match holding {
-            Holding::Cluster(cluster) if self.founding_problems().is_empty() => {
+    /// Founds a cluster, or waits for a concurrent founder. `is_whole` returns whether there are no
+    /// [`Self::problems`].
+    pub(crate) async fn init(
+        &self,
+        raft: &RaftInstance,
+        participation: &Participation,
+        (fresh, force): (ClusterId, bool),
+        is_whole: impl Fn() -> bool,
+    ) -> Result<Founded, InitError> {
+        let _initializing = self.initializing.lock().await;
+        let deadline = clock::now() + RESERVED_FOR + RETRY_PAUSE * 2;
+        loop {
+            if let Holding::Cluster(cluster) = self.holding()
+                && is_whole()
+            {
                 return Ok(Founded { cluster, is_new: false, absent: Vec::new() });
             }
+            let outcome = self.try_init(raft, participation, fresh, force).await;
+            let invited = self.invitation().await.map(|(cluster, _)| cluster);
+            // Wait for a concurrent founder to finish or for its invitations to expire.
+            let is_pending = match &outcome {
+                Err(InitError::InProgress { .. }) => true,
+                Err(InitError::Exists { node, cluster }) => {
+                    *node != self.me && invited == Some(*cluster)
+                }
+                Ok(_) | Err(_) => false,
+            };
+            if !is_pending || clock::now() >= deadline {
+                return outcome;
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn try_init(
+        &self,
+        raft: &RaftInstance,
+        participation: &Participation,
+        fresh: ClusterId,
+        force: bool,
+    ) -> Result<Founded, InitError> {
+        let (me, holding) = (self.me, self.holding());
+        let cluster = match holding {
             Holding::Restored(cluster) => cluster,
             Holding::Cluster(_) | Holding::Nothing | Holding::Quarantined => fresh,
         };
         check_vacant(me, holding, me)?;
-        if founding.members.is_empty() {
+        if self.members.is_empty() {
             return Err(InitError::OtherMembers { node: me });
         }
-        let absent = founding.survey(force).await?;
-        founding.invite(cluster, &absent).await?;
+        let absent = self.survey(force).await?;
+        self.invite(cluster, &absent).await?;
 
-        let held = founding.invitation.lock().await;
-        check_vacant(me, founding.holding(), me)?;
+        let held = self.invitation.lock().await;
+        check_vacant(me, self.holding(), me)?;
         if let Some((other, _)) = held.as_ref().filter(|(it, _)| it.founder != me) {
             return Err(InitError::InProgress { founder: other.founder });
         }
-        founding.store(cluster).await.map_err(storage)?;
+        self.store(cluster).await.map_err(storage)?;
         if holding == Holding::Nothing {
-            self.shared.raft.initialize(founding.members.clone()).await.map_err(storage)?;
+            raft.initialize(self.members.clone()).await.map_err(storage)?;
             // openraft responds before the entry is synced. It saves its first vote after the entry.
-            let mut votes = self.shared.raft.watch_vote_progress();
+            let mut votes = raft.watch_vote_progress();
             let synced =
                 votes.wait_until(|vote| vote.as_ref().is_some_and(|it| it.leader_id.term > 0));
             synced.await.map_err(storage)?;
         }
         // The invited nodes adopt the ID as soon as they see it, so it is published last.
-        founding.publish(cluster);
-        self.participate();
-        let members = founding.members.len();
+        self.publish(cluster);
+        participation.enter(raft);
+        let members = self.members.len();
         tracing::info!(event = "bootstrap.founded", %cluster, members, "founded the cluster");
         Ok(Founded { cluster, is_new: true, absent })
-    }
-
-    /// Allows this node to vote, accept entries and become leader.
-    pub(crate) fn participate(&self) {
-        self.shared.raft.runtime_config().elect(true);
-        self.shared.participation.open();
     }
 }
 
@@ -348,5 +321,5 @@ fn storage(error: impl std::fmt::Display) -> InitError {
 
 /// How long an invitation excludes those of other founders. Safety does not depend on it: a node
 /// adopts only one ID, so at most one cluster gets a quorum.
-pub(super) const RESERVED_FOR: Duration = Duration::from_secs(5);
+pub(crate) const RESERVED_FOR: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use holdline_model::{ClusterId, NodeId};
 
-use crate::join::Holding;
+use crate::wire::Holding;
 
 /// A condition that keeps a node out of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
