@@ -58,7 +58,7 @@ pub(super) fn run(
 }
 
 fn run_configured(mut config: Config, runner: &dyn NodeRunner) -> Result<(), RunError> {
-    telemetry::init_log(&config)?;
+    telemetry::init_log(&config.log, config.cluster.name.as_str(), config.cluster.rpc)?;
     panic_hook::install();
     let metrics = telemetry::install_metrics()?;
     for warning in &config.warnings {

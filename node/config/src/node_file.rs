@@ -30,7 +30,7 @@ pub struct Config {
     pub sip: sip::SipConfig,
     pub dns: dns::DnsConfig,
     pub admin: admin::AdminConfig,
-    pub log: log::LogConfig,
+    pub log: holdline_telemetry::LogConfig,
     pub storage: storage::StorageConfig,
     /// Settings that are valid but probably mistakes. The node logs them at startup.
     pub warnings: Vec<String>,

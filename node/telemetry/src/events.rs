@@ -14,8 +14,6 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 use tracing_subscriber::layer::Context;
 
-use crate::otlp::OtlpExporter;
-
 /// Returns this process's latest log events, oldest first. Each line has the time, level, event
 /// name, and the numeric and boolean fields.
 #[must_use]
@@ -30,14 +28,14 @@ pub fn recent_events() -> Vec<String> {
 /// string literals, which bounds their number.
 static RECENT: Mutex<Vec<(String, VecDeque<String>)>> = Mutex::new(Vec::new());
 
-#[derive(Debug)]
-pub(crate) struct EventLayer(pub(crate) Option<OtlpExporter>);
+/// Buffers each event, and then passes it to a function.
+pub(crate) struct EventLayer<F>(pub(crate) F);
 
 /// The fields of one log event.
 #[derive(Debug, Default)]
 pub(crate) struct EventFields(pub(crate) Vec<(&'static str, Value)>);
 
-impl<S: Subscriber> Layer<S> for EventLayer {
+impl<S: Subscriber, F: Fn(Level, EventFields) + 'static> Layer<S> for EventLayer<F> {
     fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
         // Skip debug and trace events: the exporter's own HTTP client emits them, which would cause
         // a loop.
@@ -50,9 +48,7 @@ impl<S: Subscriber> Layer<S> for EventLayer {
         if event.metadata().target().starts_with("holdline") {
             fields.remember(level);
         }
-        if let Some(exporter) = &self.0 {
-            exporter.offer(level, fields);
-        }
+        self.0(level, fields);
     }
 }
 
@@ -121,7 +117,7 @@ mod tests {
     #[test]
     fn the_buffer_stores_no_text_and_a_flood_evicts_only_its_own_event() {
         tracing::subscriber::with_default(
-            tracing_subscriber::registry().with(EventLayer(None)),
+            tracing_subscriber::registry().with(EventLayer(|_: Level, _: EventFields| ())),
             || {
                 let number = "4930123";
                 tracing::warn!(event = "test.rare", node = %2, status = 503, %number, "to {number}");

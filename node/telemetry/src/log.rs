@@ -3,8 +3,8 @@
 //! Invariant: an event is one line, and its fields contain no control characters.
 
 use std::io::{self, IsTerminal, Write};
+use std::net::SocketAddr;
 
-use holdline_config::{Config, LogFormat};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
@@ -15,6 +15,30 @@ use tracing_subscriber::{EnvFilter, fmt};
 use crate::escape;
 use crate::events::EventLayer;
 use crate::otlp::OtlpExporter;
+
+/// The logging options.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogConfig {
+    pub format: LogFormat,
+    /// A validated level, or a filter such as `info,holdline_raft=debug`.
+    pub level: String,
+    /// The full URL of an OTLP/HTTP collector, including its path.
+    pub otlp: Option<String>,
+}
+
+/// The format of a log line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogFormat {
+    Text,
+    /// One JSON object per line.
+    Json,
+}
+
+impl Default for LogConfig {
+    fn default() -> Self {
+        Self { format: LogFormat::Text, level: "info".to_owned(), otlp: None }
+    }
+}
 
 /// An error while setting up logging.
 #[derive(Debug, thiserror::Error)]
@@ -27,22 +51,27 @@ pub enum LogSetupError {
     AlreadyInitialized(#[from] TryInitError),
 }
 
-/// Installs the global `tracing` subscriber. Call it once per process.
+/// Installs the global `tracing` subscriber. Call it once per process. The cluster's name and the
+/// node's RPC address identify the node in exported events.
 ///
 /// # Errors
 /// Fails if the level is invalid, the OTLP thread cannot start, or a subscriber is already
 /// installed.
-pub fn init(node: &Config) -> Result<(), LogSetupError> {
-    let config = &node.log;
+pub fn init(config: &LogConfig, cluster: &str, rpc: SocketAddr) -> Result<(), LogSetupError> {
     let resource = [
         ("service.name", "holdline".into()),
         ("service.version", env!("CARGO_PKG_VERSION").into()),
-        ("service.namespace", node.cluster.name.as_str().into()),
+        ("service.namespace", cluster.into()),
         // The RPC address identifies the instance, because a joining node has no ID yet.
-        ("service.instance.id", node.cluster.rpc.to_string().into()),
+        ("service.instance.id", rpc.to_string().into()),
     ];
     let exporter = config.otlp.clone().map(|url| OtlpExporter::start(url, &resource));
-    let events = EventLayer(exporter.transpose()?);
+    let exporter = exporter.transpose()?;
+    let events = EventLayer(move |level, fields| {
+        if let Some(exporter) = &exporter {
+            exporter.offer(level, fields);
+        }
+    });
     let filter = EnvFilter::builder()
         .parse(directives(&config.level))
         .map_err(|source| LogSetupError::Level { level: config.level.clone(), source })?;

@@ -1,33 +1,10 @@
 //! `[log]`: the level, format and destination of logs.
 
+use holdline_telemetry::{LogConfig, LogFormat};
 use tracing_subscriber::EnvFilter;
 
 use crate::error::{InvalidValue, invalid};
 use crate::reader::{Table, keys, ty};
-
-/// The `[log]` section.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogConfig {
-    pub format: LogFormat,
-    /// A validated level, or a filter such as `info,holdline_raft=debug`.
-    pub level: String,
-    /// The full URL of an OTLP/HTTP collector, including its path.
-    pub otlp: Option<String>,
-}
-
-/// The format of a log line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LogFormat {
-    Text,
-    /// One JSON object per line.
-    Json,
-}
-
-impl Default for LogConfig {
-    fn default() -> Self {
-        Self { format: LogFormat::Text, level: "info".to_owned(), otlp: None }
-    }
-}
 
 pub(super) fn read(table: &Table<'_>) -> Option<LogConfig> {
     let mut log = LogConfig::default();
