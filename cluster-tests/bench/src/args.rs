@@ -1,14 +1,13 @@
 //! Command-line options.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
-use clap::{Parser, Subcommand, value_parser};
+use clap::{Parser, Subcommand, ValueEnum, value_parser};
 use holdline_cluster_tests::cluster::ClusterOptions;
 
 use crate::rig::Load;
-use crate::scenario::Scenario;
-use crate::scenario::store::node::NodeArgs;
 use crate::system::SystemKind;
 
 /// Measure Holdline, and Kamailio for comparison. Data is stored under $TMPDIR.
@@ -83,6 +82,59 @@ pub(crate) enum Internal {
     /// Run one Raft node of the `store` scenario
     #[command(hide = true)]
     StoreNode(NodeArgs),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Scenario {
+    /// CPU time, latency, memory and I/O per call at a fixed rate, for each system
+    Load,
+    /// The highest rate that each system sustains
+    Ramp,
+    /// CPU time and latency over UDP, TCP and TLS
+    Transports,
+    /// The cost of exporting CDRs under load
+    Export,
+    /// The cost of call tracing
+    Traces,
+    /// Memory, cost of new calls and takeover time with many active calls
+    Active,
+    /// Latency and highest rate with a long round-trip time between the nodes
+    Pops,
+    /// Goodput at twice the highest rate
+    Overload,
+    /// Time from killing a call's owner to the first response from its successor
+    Takeover,
+    /// Time for an empty node to join a cluster with many CDRs and active calls
+    Join,
+    /// Throughput and latency of Raft and storage alone, without SIP
+    Store,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct NodeArgs {
+    #[arg(long)]
+    pub(crate) id: u64,
+    /// The RPC addresses of all nodes, in the order of their IDs, starting at 1
+    #[arg(long)]
+    pub(crate) members: Vec<SocketAddr>,
+    #[arg(long)]
+    pub(crate) engine: EngineKind,
+    #[arg(long)]
+    pub(crate) data_dir: PathBuf,
+    #[arg(long)]
+    pub(crate) writers: u32,
+    #[arg(long)]
+    pub(crate) seconds: u64,
+    #[arg(long)]
+    pub(crate) bytes: usize,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub(crate) enum EngineKind {
+    /// RocksDB with fsync, as in production
+    Disk,
+    /// Log and state in memory
+    Memory,
 }
 
 impl Args {

@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
-use crate::{machine, procfs};
+use crate::procfs;
 
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for the nodes to discover each other. The DMQ module offers no readiness check.
@@ -32,7 +32,7 @@ pub(crate) struct Kamailio {
 
 /// Returns Kamailio's version, or an error that names the package to install.
 pub(crate) fn version(needs_dmq: bool) -> Result<String> {
-    let version = machine::first_line("kamailio", &["-v"]);
+    let version = procfs::first_line("kamailio", &["-v"]);
     ensure!(!version.is_empty(), "Kamailio is not installed: install the package kamailio");
     ensure!(
         !needs_dmq || modules().is_some_and(|directory| directory.join("dmq.so").is_file()),

@@ -1,13 +1,13 @@
 //! Describes the machine and the build that a report was measured on.
 
 use std::io::Write as _;
-use std::process::Command;
 use std::{env, fmt, fs};
 
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::{kamailio, procfs, stats};
+use crate::procfs::{self, first_line};
+use crate::{kamailio, stats};
 
 /// The hardware and software of the host. A value that cannot be determined is empty or null.
 #[derive(Debug, Serialize)]
@@ -86,13 +86,6 @@ fn fsync_ms() -> Option<f64> {
         times.push(start.elapsed());
     }
     stats::percentile_ms(&times, 50)
-}
-
-/// Returns the first non-blank line that a command prints, or an empty string if it cannot be run.
-pub(crate) fn first_line(command: &str, args: &[&str]) -> String {
-    let output = Command::new(command).args(args).output();
-    let stdout = output.map(|output| output.stdout).unwrap_or_default();
-    String::from_utf8_lossy(&stdout).trim().lines().next().unwrap_or_default().to_owned()
 }
 
 const FSYNC_SAMPLES: usize = 50;

@@ -23,9 +23,9 @@ use anyhow::{Context as _, Result};
 use clap::{Parser as _, ValueEnum as _};
 use tokio::signal::unix::{SignalKind, signal};
 
-use self::args::{Args, Internal};
+use self::args::{Args, Internal, Scenario};
 use self::report::Report;
-use self::scenario::{Recorder, Scenario};
+use self::scenario::Recorder;
 
 // The `store` scenario runs Raft nodes from this binary, so it uses the server's allocator.
 #[global_allocator]

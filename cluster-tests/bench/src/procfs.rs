@@ -1,4 +1,4 @@
-//! Resource usage as reported by the Linux kernel.
+//! Resource usage as reported by the Linux kernel, and the output of system tools.
 
 use std::fs;
 use std::ops::Sub;
@@ -107,6 +107,13 @@ fn stat(pid: u32, number: usize) -> Option<f64> {
 
 fn ticks_per_second() -> f64 {
     rustix::param::clock_ticks_per_second() as f64
+}
+
+/// Returns the first non-blank line that a command prints, or an empty string if it cannot be run.
+pub(crate) fn first_line(command: &str, args: &[&str]) -> String {
+    let output = Command::new(command).args(args).output();
+    let stdout = output.map(|output| output.stdout).unwrap_or_default();
+    String::from_utf8_lossy(&stdout).trim().lines().next().unwrap_or_default().to_owned()
 }
 
 #[cfg(test)]

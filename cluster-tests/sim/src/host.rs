@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use holdline_config::Config;
-use holdline_server::{Clock, Node, NodeContext, NodeRunner as _};
+use holdline_server::{AlarmSender, Clock, Node, NodeContext, NodeRunner as _};
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
@@ -19,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::disk::Disk;
-use crate::invariants::alarms::Pager;
 use crate::machine::{SimMachine, Started};
 use crate::net::{HostId, Net};
 use crate::os::{self, Reading};
@@ -117,7 +116,7 @@ impl Host {
     ///
     /// # Errors
     /// Fails if it is already running or the runtime cannot be created.
-    pub fn boot(&mut self, now_ms: u64, pager: Arc<Pager>) -> anyhow::Result<()> {
+    pub fn boot(&mut self, now_ms: u64, pager: Arc<dyn AlarmSender>) -> anyhow::Result<()> {
         if self.run.is_some() {
             bail!("{} is already running", self.id);
         }

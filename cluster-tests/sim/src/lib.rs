@@ -10,7 +10,7 @@
 //! | [`machine`], [`host`] | a node's storage and network; its process and clocks |
 //! | [`user_agent`], [`workload`] | callers and callees; call scenarios |
 //! | [`faults`] | the fault schedule |
-//! | [`checker`], [`invariants`] | invariant checking |
+//! | [`invariants`] | invariant checking |
 //! | [`world`], [`run`] | the stepping loop; the phases of a run |
 //!
 //! A failing run prints the command that replays it: `cargo run --profile test -p holdline-sim --
@@ -22,7 +22,6 @@
 
 mod access;
 pub mod administrator;
-pub mod checker;
 pub mod config;
 mod decks;
 pub mod disk;

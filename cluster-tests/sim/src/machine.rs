@@ -23,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::disk::Disk;
-use crate::invariants::alarms::Pager;
 use crate::net::{Acceptor, HostId, Interface, SimStream};
 
 /// The environment of one incarnation of a node.
@@ -32,7 +31,7 @@ pub struct SimMachine {
     pub interface: Interface,
     pub disk: Disk,
     /// The receiver of its alarms.
-    pub pager: Arc<Pager>,
+    pub pager: Arc<dyn AlarmSender>,
     /// Hosts by RPC address.
     pub hosts: Arc<BTreeMap<SocketAddr, HostId>>,
     /// The node, once it has started.

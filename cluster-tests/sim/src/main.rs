@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Parser, ValueEnum as _};
+use holdline_sim::faults::Mutant;
 use holdline_sim::invariants::SKIPPED;
 use holdline_sim::os;
-use holdline_sim::run::{self, Mutant, Plan, Scenario};
+use holdline_sim::run::{self, Plan, Scenario};
 use parking_lot::Mutex;
 
 /// Simulates Holdline clusters under faults on virtual time. A seed determines each run.

@@ -9,7 +9,7 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 
 use crate::administrator::Administrator;
 use crate::config::{self, Cluster};
-use crate::faults::{self, Planned};
+use crate::faults::{self, Mutant, Planned};
 use crate::invariants::{convergence, ledgers};
 use crate::net::Counts;
 use crate::os::{self, Reading};
@@ -38,42 +38,6 @@ pub struct Plan {
     pub mutant: Option<Mutant>,
     /// A scripted fault that precedes the other work.
     pub scenario: Option<Scenario>,
-}
-
-/// A known bug in the nodes' environment, which a run must detect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mutant {
-    /// Disks acknowledge syncs without performing them. Detected by `committed`.
-    LyingDisks,
-    /// One node's clock runs at half speed, far beyond the lease's safety margin, and the node is
-    /// repeatedly partitioned. Detected by `owner`.
-    SlowClock,
-    /// Commits are hidden from the checker, so messages appear to precede them. Detected by
-    /// `commit_first`.
-    SendBeforeCommit,
-}
-
-impl fmt::Display for Mutant {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::LyingDisks => "lying-disks",
-            Self::SlowClock => "slow-clock",
-            Self::SendBeforeCommit => "send-before-commit",
-        })
-    }
-}
-
-impl std::str::FromStr for Mutant {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match text {
-            "lying-disks" => Ok(Self::LyingDisks),
-            "slow-clock" => Ok(Self::SlowClock),
-            "send-before-commit" => Ok(Self::SendBeforeCommit),
-            _ => Err("expected lying-disks, slow-clock or send-before-commit".to_owned()),
-        }
-    }
 }
 
 /// The result of a run.

@@ -11,18 +11,17 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-use crate::checker::{Checker, WireTap};
 use crate::config::{self, BACKUP, CALLEE, CALLER, Cluster};
 use crate::disk::Disk;
-use crate::faults::Fault;
+use crate::faults::{Fault, Mutant};
 use crate::host::{Clocks, Host};
 use crate::invariants::alarms::Pager;
+use crate::invariants::checker::{Checker, WireTap};
 use crate::invariants::leader::Leaders;
 use crate::invariants::owner::{self, Acting};
 use crate::invariants::tolerance::Tolerance;
 use crate::net::{HostId, Link, Net};
 use crate::rng::SimRng;
-use crate::run::Mutant;
 use crate::trace::Trace;
 use crate::user_agent::UserAgent;
 
@@ -165,7 +164,7 @@ impl World {
             return Ok(());
         };
         self.net.note(format_args!("{} started", host.id));
-        host.boot(self.now_ms, Arc::clone(&self.pager))
+        host.boot(self.now_ms, self.pager.clone())
     }
 
     /// Initializes the cluster through the last two nodes at once, as two operators might.

@@ -7,6 +7,7 @@
 
 #![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic, clippy::iter_over_hash_type)]
 
+mod address;
 mod listeners;
 mod names;
 mod ours;
@@ -16,15 +17,15 @@ mod sender;
 mod sips;
 mod trunks;
 
+pub use address::TrunkAddress;
 pub use listeners::Listeners;
 pub use names::{Names, NoNames};
 pub use ours::{OurContact, OurVia};
 pub use routing::{
     Cidr, Destination, DialogKeepalive, EMERGENCY_NUMBERS, GroupMember, HashOver, InboundCall,
     InvalidCidr, PeerSecret, Policy, RedirectPolicy, Route, Routing, RoutingError, ScreenedCall,
-    Selector, Trunk, TrunkAddress, TrunkAuth, TrunkChoice, TrunkCredentials, TrunkDeck, TrunkGroup,
-    TrunkPolicy, TrunkProxy, TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain,
-    with_number,
+    Selector, Trunk, TrunkAuth, TrunkChoice, TrunkCredentials, TrunkDeck, TrunkGroup, TrunkPolicy,
+    TrunkProxy, TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain, with_number,
 };
 pub use rules::{
     Barring, CallOrigin, Conditions, Country, HeaderAction, Hosts, NumberEdit, NumberFormat,

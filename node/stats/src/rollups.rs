@@ -5,11 +5,10 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_model::{Cdr, CdrId, Millis};
-use serde::{Deserialize, Serialize};
 
-use crate::Resolution::{Day, Hour, Minute};
+use crate::Resolution::{self, Day, Hour, Minute};
 use crate::rollup::RollupDefect;
-use crate::{Dimension, Resolution, Rollup, RollupStore, Seizure, Subject};
+use crate::{Dimension, FoldProgress, Rollup, RollupStore, Seizure, Subject};
 
 /// All rollups of a node. Methods fail only if the store fails, and a failed call may be retried.
 #[derive(Debug)]
@@ -24,22 +23,6 @@ pub struct Rollups<S> {
 }
 
 pub(crate) type RollupKey = (Resolution, Millis);
-
-/// The position of the aggregation in the sequence of CDRs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FoldProgress {
-    /// The last CDR that was counted or skipped.
-    pub cursor: Option<CdrId>,
-    /// End time of the last call that was counted.
-    pub ended_at: Option<Millis>,
-    /// CDRs of calls that ended before this time may have been purged without being counted.
-    pub purged_until: Option<Millis>,
-}
-
-impl FoldProgress {
-    /// The storage tier of this record. Tiers 0 to 2 hold the rollups of each resolution.
-    pub const TIER: u8 = 3;
-}
 
 impl<S: RollupStore> Rollups<S> {
     /// Opens the rollups and resumes from the last checkpoint.

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
-use holdline_model::Millis;
+use holdline_model::{CdrId, Millis};
+use serde::{Deserialize, Serialize};
 
-use crate::{FoldProgress, Resolution, Rollup};
+use crate::{Resolution, Rollup};
 
 /// Stores rollups by resolution and start time. A crash may lose the latest writes, but if a write
 /// survives, all earlier ones must too.
@@ -70,4 +71,20 @@ impl RollupStore for MemoryRollups {
         self.progress = progress;
         Ok(())
     }
+}
+
+/// The position of the aggregation in the sequence of CDRs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FoldProgress {
+    /// The last CDR that was counted or skipped.
+    pub cursor: Option<CdrId>,
+    /// End time of the last call that was counted.
+    pub ended_at: Option<Millis>,
+    /// CDRs of calls that ended before this time may have been purged without being counted.
+    pub purged_until: Option<Millis>,
+}
+
+impl FoldProgress {
+    /// The storage tier of this record. Tiers 0 to 2 hold the rollups of each resolution.
+    pub const TIER: u8 = 3;
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use holdline_model::{Millis, NodeId};
 
-use crate::pcap::as_v6;
+use crate::keys::as_v6;
 use crate::{CapturedMessage, HepCollector, TraceBatch, TraceEvent};
 
 /// Encodes the packets for one collector.

@@ -62,7 +62,7 @@ impl TraceKeys {
     }
 
     pub(crate) fn trace(&self, call_id: &[u8], from_tag: &[u8], source: IpAddr) -> TraceId {
-        TraceId(self.hash(0, &[call_id, b" ", from_tag, &crate::pcap::as_v6(source)]))
+        TraceId(self.hash(0, &[call_id, b" ", from_tag, &as_v6(source)]))
     }
 
     pub(crate) fn term(&self, term: IndexTerm<'_>) -> u32 {
@@ -89,5 +89,12 @@ impl TraceKeys {
 impl fmt::Debug for TraceKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("TraceKeys(…)")
+    }
+}
+
+pub(crate) const fn as_v6(address: IpAddr) -> [u8; 16] {
+    match address {
+        IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
+        IpAddr::V6(address) => address.octets(),
     }
 }

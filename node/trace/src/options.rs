@@ -7,8 +7,6 @@ use std::time::Duration;
 
 use holdline_model::{Name, NumberPattern};
 
-use crate::CallSummary;
-
 /// The tracing options. A call is traced if it meets every condition. An empty list matches all
 /// calls.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,18 +46,6 @@ impl Default for TraceOptions {
             keep: Duration::from_hours(24),
             collectors: Vec::new(),
         }
-    }
-}
-
-impl TraceOptions {
-    /// Returns whether a call to `targets` meets all conditions other than `failures_only`.
-    pub(crate) fn selects(&self, call: &CallSummary, targets: &[Name]) -> bool {
-        let mut trunks = call.trunk.iter().chain(targets);
-        let is_selected = |number| self.numbers.iter().any(|pattern| pattern.matches(number));
-        (self.tenants.is_empty() || call.tenant.iter().any(|it| self.tenants.contains(it)))
-            && (self.trunks.is_empty() || trunks.any(|it| self.trunks.contains(it)))
-            && (self.numbers.is_empty() || call.numbers().any(is_selected))
-            && call.trace.0.is_multiple_of(self.one_in.get())
     }
 }
 

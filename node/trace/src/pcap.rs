@@ -15,6 +15,7 @@ use pcap_file::pcapng::blocks::interface_description::InterfaceDescriptionBlock;
 use pcap_file::pcapng::blocks::opt_common::CommonOption;
 
 use crate::head::MessageHead;
+use crate::keys::as_v6;
 use crate::{CapturedMessage, Ladder, printable};
 
 impl Ladder {
@@ -99,13 +100,6 @@ fn checksum(parts: &[&[u8]]) -> [u8; 2] {
     let sum: u64 =
         words.map(|it| u64::from(u16::from_be_bytes([it[0], *it.get(1).unwrap_or(&0)]))).sum();
     (!((sum % 0xffff) as u16)).to_be_bytes()
-}
-
-pub(crate) const fn as_v6(address: IpAddr) -> [u8; 16] {
-    match address {
-        IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
-        IpAddr::V6(address) => address.octets(),
-    }
 }
 
 const UDP: u8 = 17;

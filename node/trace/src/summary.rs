@@ -4,8 +4,8 @@
 use holdline_model::{CallId, Millis, Name};
 use serde::{Deserialize, Serialize};
 
-use crate::TraceId;
 use crate::keys::IndexTerm;
+use crate::{TraceId, TraceOptions};
 
 /// The parties and the outcome of a traced call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +55,16 @@ pub struct TraceSearch {
 }
 
 impl CallSummary {
+    /// Returns whether this call to `targets` meets all conditions other than `failures_only`.
+    pub(crate) fn is_selected(&self, options: &TraceOptions, targets: &[Name]) -> bool {
+        let mut trunks = self.trunk.iter().chain(targets);
+        let is_listed = |number| options.numbers.iter().any(|pattern| pattern.matches(number));
+        (options.tenants.is_empty() || self.tenant.iter().any(|it| options.tenants.contains(it)))
+            && (options.trunks.is_empty() || trunks.any(|it| options.trunks.contains(it)))
+            && (options.numbers.is_empty() || self.numbers().any(is_listed))
+            && self.trace.0.is_multiple_of(options.one_in.get())
+    }
+
     /// Returns the ID shown to operators: the latest call's ID, or the trace ID if no call was
     /// admitted.
     #[must_use]

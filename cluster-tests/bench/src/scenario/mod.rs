@@ -16,37 +16,10 @@ mod traces;
 mod transports;
 
 use anyhow::Result;
-use clap::ValueEnum;
 use serde_json::Value;
 
-use crate::args::Args;
+use crate::args::{Args, Scenario};
 use crate::report::{Report, Sample};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Scenario {
-    /// CPU time, latency, memory and I/O per call at a fixed rate, for each system
-    Load,
-    /// The highest rate that each system sustains
-    Ramp,
-    /// CPU time and latency over UDP, TCP and TLS
-    Transports,
-    /// The cost of exporting CDRs under load
-    Export,
-    /// The cost of call tracing
-    Traces,
-    /// Memory, cost of new calls and takeover time with many active calls
-    Active,
-    /// Latency and highest rate with a long round-trip time between the nodes
-    Pops,
-    /// Goodput at twice the highest rate
-    Overload,
-    /// Time from killing a call's owner to the first response from its successor
-    Takeover,
-    /// Time for an empty node to join a cluster with many CDRs and active calls
-    Join,
-    /// Throughput and latency of Raft and storage alone, without SIP
-    Store,
-}
 
 impl Scenario {
     pub(crate) async fn run(self, args: &Args, recorder: &mut Recorder<'_>) -> Result<()> {

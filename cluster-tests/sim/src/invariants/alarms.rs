@@ -14,7 +14,7 @@ use holdline_model::alarm::{AlarmEvent, AlarmTable};
 use holdline_server::AlarmSender;
 use parking_lot::Mutex;
 
-use crate::checker::Checker;
+use crate::invariants::checker::Checker;
 
 /// The run's only alarm receiver.
 #[derive(Debug)]

@@ -15,6 +15,7 @@
 //! [`SKIPPED`] lists what is not checked.
 
 pub mod alarms;
+pub mod checker;
 pub mod commit_first;
 pub mod committed;
 pub mod convergence;

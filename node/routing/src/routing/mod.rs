@@ -25,9 +25,14 @@ mod trunk;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 
+use dialled::Dialled;
+use emergency::is_sos;
 use holdline_model::{CallRecord, Name, Target, Transport, TrunkTerms, limits};
 use rand::SeedableRng as _;
 use rand_xoshiro::SplitMix64;
+
+use crate::sender::Sender;
+use crate::{Barring, CallOrigin, Names, Rules, TrunkAddress};
 
 pub use cost::TrunkDeck;
 pub use destination::Destination;
@@ -42,13 +47,9 @@ pub use policy::{
 pub use route::Route;
 pub use select::{Selector, TrunkChoice, TrunkRequest};
 pub(crate) use trunk::ServerSelection;
-pub use trunk::{Trunk, TrunkAddress, TrunkProxy};
+pub use trunk::{Trunk, TrunkProxy};
 
-use crate::sender::Sender;
-use crate::{Barring, CallOrigin, Names, Rules};
-use dialled::Dialled;
 pub use dialled::{plain, with_number};
-use emergency::is_sos;
 
 /// All trunks, trunk groups and routes of one configuration version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

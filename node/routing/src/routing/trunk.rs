@@ -1,18 +1,16 @@
 //! Trunks and their addresses.
 
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
-use std::str::FromStr;
 use std::sync::Arc;
 
 use holdline_model::{Flow, Name, Target, Transport, TrunkTerms, limits};
-use holdline_sip::locate::{InvalidHost, LocateRequest, Location, ServerAddress};
+use holdline_sip::locate::{LocateRequest, Location, ServerAddress};
 use rand::RngExt as _;
 use rand_xoshiro::SplitMix64;
 
-use crate::Names;
 use crate::routing::{Cidr, RedirectPolicy, TrunkAuth, TrunkPolicy, Trust};
 use crate::sender::Sender;
+use crate::{Names, TrunkAddress};
 
 /// A carrier, PBX or other peer that we exchange calls with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,15 +28,6 @@ pub struct Trunk {
     /// Source addresses that identify the trunk. If empty, its destination addresses are used.
     pub sources: Vec<Cidr>,
     pub policy: TrunkPolicy,
-}
-
-/// The destination of a trunk.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TrunkAddress {
-    /// A fixed IP address and port.
-    Socket(SocketAddr),
-    /// A host name, resolved as in RFC 3263.
-    Name(LocateRequest),
 }
 
 /// An outbound proxy.
@@ -156,48 +145,6 @@ impl Trunk {
             format!("<sip:{};lr>", proxy.address.with_transport(proxy.transport))
         };
         self.proxy.iter().map(route).collect()
-    }
-}
-
-impl TrunkAddress {
-    /// Formats the address for a URI. The transport parameter is omitted for UDP to a fixed
-    /// address, and where DNS selects the transport.
-    fn with_transport(&self, transport: Transport) -> String {
-        let transport = match self {
-            Self::Socket(_) => Some(transport).filter(|transport| *transport != Transport::Udp),
-            Self::Name(host) => host.transport,
-        };
-        match transport {
-            Some(transport) => format!("{self};transport={}", transport.param()),
-            None => self.to_string(),
-        }
-    }
-}
-
-impl From<SocketAddr> for TrunkAddress {
-    fn from(address: SocketAddr) -> Self {
-        Self::Socket(address)
-    }
-}
-
-impl FromStr for TrunkAddress {
-    type Err = InvalidHost;
-
-    /// An address with a port, or a name with or without one.
-    fn from_str(text: &str) -> Result<Self, InvalidHost> {
-        match text.parse::<SocketAddr>() {
-            Ok(address) => Ok(Self::Socket(address)),
-            Err(_) => LocateRequest::name(text, None).map(Self::Name),
-        }
-    }
-}
-
-impl fmt::Display for TrunkAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Socket(address) => address.fmt(f),
-            Self::Name(host) => host.fmt(f),
-        }
     }
 }
 

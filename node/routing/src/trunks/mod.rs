@@ -32,16 +32,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use avoided::AvoidedAddresses;
 use bytes::Bytes;
-use holdline_model::{Flow, Millis, Name, NodeId, Transport};
+use entry::TrunkEntry;
+use holdline_model::{Cidr, Flow, Millis, Name, NodeId, Transport};
 use holdline_sip::locate::ServerAddress;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha20Rng;
 use rand_xoshiro::SplitMix64;
 
-use crate::{Cidr, Listeners, TrunkAddress};
-use avoided::AvoidedAddresses;
-use entry::TrunkEntry;
+use crate::{Listeners, TrunkAddress};
 
 pub use options::{BreakerOptions, ProbeOptions, TrunkOptions};
 pub use outcome::{CallOutcome, InviteOutcome};

@@ -110,7 +110,7 @@ impl OpenTrace {
         let unwanted = if is_known { TraceDecision::Dropped } else { TraceDecision::Pending };
         self.decision = if self.decision == TraceDecision::Kept {
             TraceDecision::Kept
-        } else if !options.selects(summary, &self.targets) {
+        } else if !summary.is_selected(options, &self.targets) {
             unwanted
         } else if options.failures_only && !summary.is_failure && !self.has_moved {
             if self.is_active { TraceDecision::Pending } else { unwanted }

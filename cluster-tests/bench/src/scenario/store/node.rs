@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
@@ -27,37 +26,11 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
 use super::writers;
+use crate::args::{EngineKind, NodeArgs};
 
 const CLUSTER: ClusterId = ClusterId(77);
 const GROUP: GroupId = GroupId(1);
 const CLUSTER_SECRET: &str = "00112233445566778899aabbccddeeff";
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct NodeArgs {
-    #[arg(long)]
-    id: u64,
-    /// The RPC addresses of all nodes, in the order of their IDs, starting at 1
-    #[arg(long)]
-    members: Vec<SocketAddr>,
-    #[arg(long)]
-    engine: EngineKind,
-    #[arg(long)]
-    data_dir: PathBuf,
-    #[arg(long)]
-    writers: u32,
-    #[arg(long)]
-    seconds: u64,
-    #[arg(long)]
-    bytes: usize,
-}
-
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-enum EngineKind {
-    /// RocksDB with fsync, as in production
-    Disk,
-    /// Log and state in memory
-    Memory,
-}
 
 pub(crate) async fn run(args: &NodeArgs) -> Result<()> {
     let member = |rpc: &SocketAddr| Member { rpc: *rpc, pop: "bench".into(), role: NodeRole::Full };

@@ -13,26 +13,8 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use holdline_cluster_tests::stage::StageError;
-use tokio::signal::unix::{SignalKind, signal};
 
-/// Places SIP calls through three Holdline nodes on loopback, kills the node that owns them in each
-/// call phase, and counts lost calls.
-#[derive(Clone, Debug, Parser)]
-#[command(name = "demo")]
-struct Args {
-    /// Number of calls per phase.
-    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=5000))]
-    calls: u32,
-    /// Seed for Call-IDs and for the choice of nodes to kill. Default: random.
-    #[arg(long)]
-    seed: Option<u32>,
-    /// Keep the cluster running until Ctrl-C, and print its addresses and some commands to try.
-    #[arg(long)]
-    keep: bool,
-    /// Print all lost calls and protocol errors, not only the first ten.
-    #[arg(long)]
-    verbose: bool,
-}
+use crate::play::{Args, interrupted};
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> ExitCode {
@@ -63,20 +45,6 @@ async fn main() -> ExitCode {
             let hung = matches!(error.downcast_ref(), Some(StageError::Calls { .. }));
             ExitCode::from(if hung { 1 } else { 2 })
         }
-    }
-}
-
-/// Returns on Ctrl-C or SIGTERM.
-pub(crate) async fn interrupted() {
-    match (signal(SignalKind::interrupt()), signal(SignalKind::terminate())) {
-        (Ok(mut interrupt), Ok(mut terminate)) => {
-            tokio::select! {
-                _ = interrupt.recv() => {}
-                _ = terminate.recv() => {}
-            }
-        }
-        // Without handlers, the default signal action terminates the process.
-        _ => std::future::pending().await,
     }
 }
 

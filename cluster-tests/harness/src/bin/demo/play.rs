@@ -3,15 +3,35 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use clap::Parser;
 use holdline_cluster_tests::cluster::{ADMIN_PORT, ClusterOptions, Site};
 use holdline_cluster_tests::reconcile::Batch;
 use holdline_cluster_tests::stage::{Scene, Stage, StagePhase, Victim};
 use holdline_cluster_tests::ua::Stray;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
-use super::Args;
 use super::screen::Screen;
 use super::summary::{Row, Summary};
+
+/// Places SIP calls through three Holdline nodes on loopback, kills the node that owns them in each
+/// call phase, and counts lost calls.
+#[derive(Clone, Debug, Parser)]
+#[command(name = "demo")]
+pub(crate) struct Args {
+    /// Number of calls per phase.
+    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=5000))]
+    pub(crate) calls: u32,
+    /// Seed for Call-IDs and for the choice of nodes to kill. Default: random.
+    #[arg(long)]
+    pub(crate) seed: Option<u32>,
+    /// Keep the cluster running until Ctrl-C, and print its addresses and some commands to try.
+    #[arg(long)]
+    keep: bool,
+    /// Print all lost calls and protocol errors, not only the first ten.
+    #[arg(long)]
+    verbose: bool,
+}
 
 /// The demo's /24. The nodes are .11 to .13, the caller is .101 and the callee is .102.
 const NETWORK: [u8; 3] = [127, 0, 0];
@@ -162,5 +182,19 @@ async fn keep(screen: &Screen, stage: &Stage) {
     ] {
         screen.line(&format!("  {command}"));
     }
-    super::interrupted().await;
+    interrupted().await;
+}
+
+/// Returns on Ctrl-C or SIGTERM.
+pub(crate) async fn interrupted() {
+    match (signal(SignalKind::interrupt()), signal(SignalKind::terminate())) {
+        (Ok(mut interrupt), Ok(mut terminate)) => {
+            tokio::select! {
+                _ = interrupt.recv() => {}
+                _ = terminate.recv() => {}
+            }
+        }
+        // Without handlers, the default signal action terminates the process.
+        _ => std::future::pending().await,
+    }
 }
