@@ -10,6 +10,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use holdline_api as api;
 use holdline_api::kind::TooManyRequests;
 use holdline_call::{Allowed, Throttled};
 use holdline_model::limit::Operation;
@@ -68,13 +69,13 @@ pub(super) fn is_exempt(path: &str) -> bool {
 }
 
 const EXEMPT: [&str; 7] = [
-    "/v1/whoami",
-    "/metrics",
-    "/v1/openapi.json",
-    "/v1/limits",
-    "/v1/config",
-    "/v1/protection",
-    "/v1/tokens",
+    api::whoami::PATH,
+    api::metrics::PATH,
+    api::openapi::PATH,
+    api::get_limits::PATH,
+    api::get_config::PATH,
+    api::show_protection::PATH,
+    api::list_tokens::PATH,
 ];
 
 /// The interval and the maximum number of retries while a token lease is pending.

@@ -61,6 +61,6 @@ async fn no_such_method(request: Request) -> Problem {
 }
 
 /// The paths of the probes, which need no token.
-pub(super) const PROBES: [&str; 2] = ["/livez", "/readyz"];
+pub(super) const PROBES: [&str; 2] = [holdline_api::livez::PATH, holdline_api::readyz::PATH];
 
-pub(super) const METRICS: &str = "/metrics";
+pub(super) const METRICS: &str = holdline_api::metrics::PATH;

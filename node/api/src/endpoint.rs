@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 use std::marker::PhantomData;
 
 use axum::body::Bytes;
-use axum::http::Method;
+use axum::http::{self, Method, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
@@ -97,6 +97,41 @@ impl<T> Request<T> {
         let body = serde_json::to_vec(body).expect("all map keys are strings");
         Self { body: Some(("application/json", body.into())), ..self }
     }
+
+    /// Sets a CSV file as the body.
+    pub fn csv(self, file: Vec<u8>) -> Self {
+        Self { body: Some(("text/csv", file.into())), ..self }
+    }
+
+    /// Lets a read return the node's local state, which needs no quorum.
+    pub fn stale(self) -> Self {
+        let is_read = self.endpoint.method == Method::GET;
+        if is_read { self.query(&[("consistency", "stale")]) } else { self }
+    }
+
+    /// Changes the type that the response is read as.
+    pub fn reading<U>(self) -> Request<U> {
+        Request { endpoint: self.endpoint, uri: self.uri, body: self.body, response: PhantomData }
+    }
+
+    #[must_use]
+    pub const fn endpoint(&self) -> &Endpoint {
+        &self.endpoint
+    }
+
+    /// Returns the request for a transport to send. Its URI is the path and the query.
+    ///
+    /// # Errors
+    /// The URI is too long.
+    pub fn into_http(self) -> Result<http::Request<Bytes>, http::Error> {
+        let mut head = http::Request::builder().method(self.endpoint.method).uri(self.uri);
+        let mut content = Bytes::new();
+        if let Some((media_type, body)) = self.body {
+            head = head.header(header::CONTENT_TYPE, media_type);
+            (head, content) = (head.header(header::CONTENT_LENGTH, body.len()), body);
+        }
+        head.body(content)
+    }
 }
 
 /// Omits the body, which may contain secrets.
@@ -106,9 +141,32 @@ impl<T> fmt::Debug for Request<T> {
     }
 }
 
-/// Percent-encodes a path segment (RFC 3986, section 2.1).
-fn encoded(text: &str) -> String {
+/// Percent-encodes a path segment or the value of a query parameter (RFC 3986, section 2.1).
+#[must_use]
+pub fn encoded(text: &str) -> String {
     const ESCAPED: &AsciiSet =
-        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b':');
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(text, ESCAPED).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{BanQuery, TestCallBody, add_ban, list_bans, place_test_call};
+
+    #[test]
+    fn parameters_cannot_escape_from_their_segment_or_query_value() {
+        let query = BanQuery { duration_s: Some(60), ..BanQuery::default() };
+        let request = add_ban("192.0.2.0/24?#", &query).query(&[("a", "+1 &b=2")]);
+        assert_eq!(
+            format!("{request:?}"),
+            "POST /v1/bans/192.0.2.0%2F24%3F%23?duration_s=60&scope=new&a=%2B1+%26b%3D2"
+        );
+    }
+
+    #[test]
+    fn only_reads_can_be_stale() {
+        assert_eq!(format!("{:?}", list_bans().stale()), "GET /v1/bans?consistency=stale");
+        let change = place_test_call(2, "monday", &TestCallBody::default()).stale();
+        assert_eq!(format!("{change:?}"), "PUT /v1/nodes/2/test-calls/monday");
+    }
 }

@@ -47,6 +47,17 @@ impl Problem {
     }
 }
 
+/// A detail of several lines, such as a list of errors, gets lines of its own.
+impl std::fmt::Display for Problem {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { title, detail, next_step, .. } = self;
+        match detail.contains('\n') {
+            true => write!(f, "{title}:\n{detail}\n{next_step}"),
+            false => write!(f, "{title}: {detail}; {next_step}"),
+        }
+    }
+}
+
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

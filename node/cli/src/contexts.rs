@@ -1,9 +1,11 @@
 //! Contexts: saved cluster connections, stored in a file that only its owner can read.
 
+use crate::credentials::{certificates, client_cert};
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
+use ureq::tls::{RootCerts, TlsConfig};
 
 use holdline_config::files;
 use serde::{Deserialize, Serialize};
@@ -82,6 +84,17 @@ fn path() -> Option<PathBuf> {
     let config_home = || set("XDG_CONFIG_HOME").or_else(|| Some(set("HOME")?.join(".config")));
     set("HOLDLINE_CONTEXTS")
         .or_else(|| Some(config_home()?.join(Path::new("holdline/contexts.toml"))))
+}
+
+impl ClusterContext {
+    /// Returns the TLS configuration: trusted CAs and client certificate.
+    pub(super) fn tls(&self) -> Result<TlsConfig, CredentialsError> {
+        let roots = self.ca.as_deref().map_or(RootCerts::WebPki, |pem| certificates(pem).into());
+        let identity = self.client_cert.as_deref();
+        let identity =
+            identity.map(|path| client_cert(path, self.client_key.as_deref().unwrap_or(path)));
+        Ok(TlsConfig::builder().root_certs(roots).client_cert(identity.transpose()?).build())
+    }
 }
 
 #[cfg(test)]

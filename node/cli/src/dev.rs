@@ -5,18 +5,32 @@ mod children;
 mod error;
 mod plan;
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::CliError;
-use super::args::DevArgs;
 use super::output::Console;
+use crate::error::CliError;
 use children::ChildNodes;
-pub(super) use error::DevError;
 use plan::DevPlan;
+
+pub(super) use error::DevError;
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct DevArgs {
+    /// Directory for configuration, logs and data. Defaults to a temporary directory
+    #[arg(long, value_name = "DIR")]
+    dir: Option<PathBuf>,
+    /// Number of nodes
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=7))]
+    nodes: u8,
+    /// SIP addresses to route calls to, tried in order. The port defaults to 5060
+    #[arg(long, value_name = "ADDRESS", num_args = 1.., value_parser = holdline_config::sip_address, default_value = "127.0.0.1:5070")]
+    carrier: Vec<SocketAddr>,
+}
 
 pub(super) fn run(args: &DevArgs, output: &mut Console) -> Result<(), CliError> {
     let (dir, temporary) = work_dir(args.dir.as_deref())?;

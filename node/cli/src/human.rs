@@ -2,7 +2,10 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use holdline_api::{CallStatsView, NodeView};
 use holdline_model::Millis;
+use serde::de::DeserializeOwned;
 
 pub(super) use holdline_model::duration::format_approx_ms as duration;
 
@@ -21,6 +24,24 @@ pub(super) fn long(seconds: u64) -> String {
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
     holdline_api::time::seconds(text)
         .ok_or_else(|| "expected a duration such as 30s, 5m, 36h or 90d".to_owned())
+}
+
+/// Parses a duration of at least one minute into seconds. `forever` is 0.
+pub(super) fn lifetime(text: &str) -> Result<u64, String> {
+    if text == "forever" {
+        return Ok(0);
+    }
+    let found = seconds(text).ok().filter(|seconds| *seconds >= 60);
+    found.ok_or_else(|| {
+        "expected a duration of at least 1m, such as 36h or 90d, or \"forever\"".to_owned()
+    })
+}
+
+/// Returns a parser for the words of an API enumeration, which `--help` lists.
+pub(super) fn one_of<T: DeserializeOwned + Clone + Send + Sync + 'static>(
+    words: impl Into<PossibleValuesParser> + 'static,
+) -> impl TypedValueParser<Value = T> {
+    words.into().try_map(|word: String| serde_json::from_value(word.into()))
 }
 
 /// Parses a date (midnight UTC), an RFC 3339 timestamp, or Unix time in milliseconds.
@@ -49,6 +70,41 @@ pub(super) fn active_calls(count: impl ToString) -> String {
 /// Formats a value, or `-` for `None`.
 pub(super) fn dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// Returns the cells for [`STATS_COLUMNS`].
+pub(super) fn stats_cells(stats: &CallStatsView) -> [String; 6] {
+    let time = |ms: Option<u64>| dash(ms.map(duration));
+    [
+        stats.attempts.to_string(),
+        percent(stats.asr_percent),
+        percent(stats.ner_percent),
+        time(stats.acd_ms),
+        time(stats.pdd_p50_ms),
+        time(stats.pdd_p95_ms),
+    ]
+}
+
+/// Formats the most frequent failure codes, such as `12×486 3×503`.
+pub(super) fn failures(stats: &CallStatsView, limit: usize) -> String {
+    let failures = stats.statuses.iter().filter(|it| it.status >= 300).take(limit);
+    failures.map(|it| format!("{}×{}", it.count, it.status)).collect::<Vec<_>>().join(" ")
+}
+
+pub(super) fn percent(percent: Option<f64>) -> String {
+    dash(percent.map(|it| format!("{it:.1}%")))
+}
+
+pub(super) const STATS_COLUMNS: [&str; 6] = ["ATTEMPTS", "ASR", "NER", "ACD", "PDD", "PDD P95"];
+
+pub(super) const fn node_state(node: &NodeView) -> &'static str {
+    match (node.alive, node.draining, node.leader) {
+        (false, _, _) if node.impairment.is_some() => "impaired",
+        (false, _, _) => "down",
+        (true, true, _) => "draining",
+        (true, false, true) => "leader",
+        (true, false, false) => "up",
+    }
 }
 
 #[cfg(test)]

@@ -13,11 +13,11 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::CliError;
+use crate::error::CliError;
 
 /// A failure to start or run a node.
 #[derive(Debug, thiserror::Error)]
-pub enum RunError {
+pub(crate) enum RunError {
     /// Logging cannot be initialized.
     #[error("{0}")]
     Log(#[from] telemetry::LogSetupError),
@@ -39,6 +39,12 @@ pub enum RunError {
     },
 }
 
+impl From<RunError> for CliError {
+    fn from(error: RunError) -> Self {
+        Self::failed(error)
+    }
+}
+
 pub(super) fn run(
     path: &Path,
     join: Option<&str>,
@@ -54,7 +60,7 @@ pub(super) fn run(
         Some(seed) => Config::load_joining(path, seed)?,
         None => Config::load(path)?,
     };
-    run_configured(config, runner).map_err(CliError::Node)
+    run_configured(config, runner).map_err(CliError::from)
 }
 
 fn run_configured(mut config: Config, runner: &dyn NodeRunner) -> Result<(), RunError> {

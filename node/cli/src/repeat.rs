@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use clap::{ArgMatches, Args as ClapArgs};
 
+use crate::error::{CliError, READ_ONLY};
 use crate::human::seconds;
 use crate::output::Console;
-use crate::{CliError, ClientError};
 
 /// The `--wait` option.
 #[derive(Clone, Copy, Debug, ClapArgs)]
@@ -31,7 +31,7 @@ impl WaitArgs {
     #[expect(clippy::disallowed_methods, reason = "a CLI command has no node clock")]
     pub(crate) fn until(
         self,
-        mut missing: impl FnMut() -> Result<Option<String>, ClientError>,
+        mut missing: impl FnMut() -> Result<Option<String>, CliError>,
     ) -> Result<(), CliError> {
         let Some(seconds) = self.wait else { return Ok(()) };
         let began = Instant::now();
@@ -39,8 +39,8 @@ impl WaitArgs {
             let missing = match missing() {
                 Ok(None) => return Ok(()),
                 Ok(Some(missing)) => missing,
-                Err(error) if is_transient(&error) => error.to_string(),
-                Err(error) => return Err(error.into()),
+                Err(CliError::Client(error)) if error.is_transient() => error.to_string(),
+                Err(error) => return Err(error),
             };
             if began.elapsed().as_secs() >= seconds {
                 return Err(CliError::WaitTimeout { seconds, missing });
@@ -64,7 +64,7 @@ pub(crate) fn watch(
     while output.new_screen()? {
         match run(output) {
             Ok(_) => {}
-            Err(CliError::Client(error)) if is_transient(&error) => {
+            Err(CliError::Client(error)) if error.is_transient() => {
                 output.error(&error.to_string())
             }
             Err(error) => return Err(error),
@@ -74,29 +74,9 @@ pub(crate) fn watch(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns whether retrying the request may succeed.
-pub(crate) const fn is_transient(error: &ClientError) -> bool {
-    matches!(error, ClientError::Unreachable { .. })
-        || matches!(error, ClientError::Rejected(problem) if matches!(problem.status, 429 | 503 | 504))
-}
-
 #[expect(clippy::disallowed_methods, reason = "CLI commands are synchronous")]
 pub(crate) fn pause(time: Duration) {
     std::thread::sleep(time);
 }
-
-/// The last words of the commands that `--watch` may repeat.
-pub(crate) const READ_ONLY: &[&str] = &[
-    "status",
-    "doctor",
-    "top",
-    "protection",
-    "list",
-    "show",
-    "history",
-    "test",
-    "stats",
-    "compare",
-];
 
 const POLL: Duration = Duration::from_millis(250);

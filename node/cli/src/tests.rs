@@ -29,7 +29,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::*;
-use crate::args::{CliCommand, NodeCommand};
+use crate::command::{CliCommand, NodeCommand};
+use crate::error::*;
 
 /// A running admin API. It stops when this is dropped.
 struct Served {
@@ -706,7 +707,7 @@ fn an_export_overtaken_by_a_purge_reports_the_missing_records() {
 #[test]
 fn a_carrier_address_without_a_port_means_5060() {
     let line = ["holdline", "dev", "--carrier", "192.0.2.1", "192.0.2.2:5080"];
-    let matches = crate::args::command().try_get_matches_from(line).unwrap();
+    let matches = crate::command::tree().try_get_matches_from(line).unwrap();
     let carriers =
         matches.subcommand_matches("dev").unwrap().get_many::<std::net::SocketAddr>("carrier");
     assert_eq!(carriers.unwrap().map(|it| it.port()).collect::<Vec<_>>(), [5060, 5080]);

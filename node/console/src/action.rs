@@ -2,17 +2,18 @@
 
 use axum::Json;
 use axum::body::Body;
-use axum::http::Method;
 use holdline_api as api;
-use holdline_api::Problem;
+use holdline_api::{
+    ConfigBody, ConfigChangedView, ConfigQuery, ConfirmQuery, Problem, Raw, Request, ResetQuery,
+    SilenceQuery,
+};
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::client::ConsoleUser;
-use crate::malformed;
-use crate::page::editor::ConfigDraft;
-use crate::text::{encoded, quoted, with_options, with_query};
+use crate::problem::malformed;
+use crate::text::{given, quoted, with_options};
 
 /// An action. A button carries it as JSON and posts it when confirmed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,12 +36,7 @@ pub(crate) enum ConsoleAction {
 pub(crate) async fn act(user: ConsoleUser, body: Body) -> Result<Json<Value>, Problem> {
     let (_turn, form) = user.form(body).await?;
     let action: ConsoleAction = serde_json::from_slice(&form).map_err(malformed)?;
-    let (method, route, subject) = action.route();
-    let subject = encoded(&subject);
-    let path: Vec<&str> =
-        route.split('/').map(|it| if it.starts_with('{') { &subject } else { it }).collect();
-    let (query, body) = action.parameters();
-    user.client.send(method, &(path.join("/") + &query), body).await?;
+    user.client.send(action.request()).await?;
     user.client.console.shared.forget().await;
     let next = matches!(action, ConsoleAction::Apply(_)).then_some("#/config");
     Ok(Json(json!({ "next": next })))
@@ -49,9 +45,9 @@ pub(crate) async fn act(user: ConsoleUser, body: Body) -> Result<Json<Value>, Pr
 impl ConsoleAction {
     /// Renders the action's button, or nothing if the user lacks the permission.
     pub(crate) fn button(&self, user: &ConsoleUser) -> Markup {
-        let ((method, route, _), (verb, object)) = (self.route(), self.title());
+        let (verb, object) = self.title();
         html! {
-            @if api::Right::of(&method, route).allows(user.identity.role, user.identity.tenant.as_deref()) {
+            @if user.identity.may(self.request().endpoint()) {
                 button.primary[matches!(self, Self::Apply(_) | Self::Confirm(_))]
                     data-click="prompt" data-action=(json!(self)) aria-label={ (verb) " " (object) }
                     data-effect=(self.effect()) title={ "holdline " (self.command()) } { (verb) }
@@ -59,37 +55,29 @@ impl ConsoleAction {
         }
     }
 
-    /// Returns the method, the OpenAPI path template, and the value of its parameter.
-    fn route(&self) -> (Method, &'static str, String) {
+    fn request(&self) -> Request<Raw> {
         match self {
-            Self::Drain(id) => (Method::POST, "/v1/nodes/{id}/drain", id.to_string()),
-            Self::Undrain(id) => (Method::DELETE, "/v1/nodes/{id}/drain", id.to_string()),
-            Self::HangUp(id) => (Method::DELETE, "/v1/calls/{id}", id.clone()),
-            Self::DisableTrunk(name) => (Method::POST, "/v1/trunks/{name}/disable", name.clone()),
-            Self::EnableTrunk(name) => (Method::DELETE, "/v1/trunks/{name}/disable", name.clone()),
-            Self::Refill(_) => (Method::POST, "/v1/limits/reset", String::new()),
-            Self::LiftBan(block) => (Method::DELETE, "/v1/bans/{cidr}", block.clone()),
-            Self::Acknowledge(id) => (Method::POST, "/v1/alarms/{id}/ack", id.to_string()),
-            Self::Silence { .. } => (Method::POST, "/v1/silences", String::new()),
-            Self::Unsilence(id) => (Method::DELETE, "/v1/silences/{id}", id.to_string()),
-            Self::Apply(_) => (Method::PUT, "/v1/config", String::new()),
-            Self::Confirm(_) => (Method::POST, "/v1/config/confirm", String::new()),
-        }
-    }
-
-    /// Returns the query string and the body.
-    fn parameters(&self) -> (String, String) {
-        match self {
-            Self::Refill(class) => (format!("?class={}", encoded(class)), String::new()),
+            Self::Drain(id) => api::drain_node(*id).reading(),
+            Self::Undrain(id) => api::undrain_node(*id).reading(),
+            Self::HangUp(id) => api::hang_up_call(id).reading(),
+            Self::DisableTrunk(name) => api::disable_trunk(name).reading(),
+            Self::EnableTrunk(name) => api::enable_trunk(name).reading(),
+            Self::Refill(class) => {
+                api::reset_limits(&ResetQuery { class: Some(class.clone()) }).reading()
+            }
+            Self::LiftBan(block) => api::remove_ban(block).reading(),
+            Self::Acknowledge(id) => api::acknowledge_alarm(*id, &Default::default()).reading(),
             Self::Silence { kind, subject, hours } => {
-                let time = format!("?duration_s={}", u64::from(*hours) * 3_600);
-                (with_query(&time, &[("kind", kind), ("subject", subject)]), String::new())
+                let (kind, subject) = (given(kind), given(subject));
+                let duration_s = Some(u64::from(*hours) * 3_600);
+                api::add_silence(&SilenceQuery { kind, subject, duration_s, comment: None })
+                    .reading()
             }
-            Self::Apply(draft) => {
-                (format!("?version={}&yes={}", draft.version, draft.yes), draft.body())
+            Self::Unsilence(id) => api::remove_silence(*id).reading(),
+            Self::Apply(draft) => draft.request(false).reading(),
+            Self::Confirm(version) => {
+                api::confirm_config(&ConfirmQuery { version: *version }).reading()
             }
-            Self::Confirm(version) => (format!("?version={version}"), String::new()),
-            _ => Default::default(),
         }
     }
 
@@ -154,5 +142,35 @@ impl ConsoleAction {
             Self::Apply(_) => "It becomes active on all nodes immediately. Active calls continue.",
             Self::Confirm(_) => "It stays active and is not rolled back.",
         }
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ConfigDraft {
+    pub(crate) version: u64,
+    text: Option<String>,
+    /// The version to restore, instead of `text`.
+    rollback_to: Option<u64>,
+    /// Whether the plan that the user saw listed destructive effects.
+    #[serde(default)]
+    pub(crate) yes: bool,
+    #[serde(default)]
+    comment: String,
+    confirm_within_s: Option<u64>,
+}
+
+impl ConfigDraft {
+    pub(crate) fn request(&self, dry_run: bool) -> Request<ConfigChangedView> {
+        let Self { version, text, rollback_to, yes, comment, confirm_within_s } = self.clone();
+        let query = ConfigQuery { version: Some(version), dry_run, yes, ..Default::default() };
+        api::set_config(&query, &ConfigBody { text, rollback_to, comment, confirm_within_s })
+    }
+
+    fn command(&self) -> String {
+        let confirm = self.confirm_within_s.map(|it| format!("{it}s")).unwrap_or_default();
+        let verb =
+            self.rollback_to.map_or("apply cluster.toml".into(), |to| format!("rollback {to}"));
+        let command = format!("config {verb} --if-version {}", self.version);
+        with_options(&command, &[("comment", &self.comment), ("confirm", &confirm)])
     }
 }

@@ -111,7 +111,7 @@ impl Lane {
     pub(crate) fn reject(&self) -> Problem {
         holdline_metrics::console_requests_rejected_total(self.name).increment(1);
         let detail = "this node is busy with other consoles; nothing was changed";
-        crate::problem(StatusCode::SERVICE_UNAVAILABLE, detail, "try again")
+        crate::problem::problem(StatusCode::SERVICE_UNAVAILABLE, detail, "try again")
     }
 }
 

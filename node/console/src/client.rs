@@ -1,24 +1,24 @@
 //! The console's client for the admin API. Requests run in-process, with the user's token and
 //! address.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
-use axum::extract::{FromRequestParts, Request};
+use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use holdline_admin::ClientConnection;
 use holdline_api as api;
-use holdline_api::{IdentityView, Problem};
+use holdline_api::{IdentityView, Problem, Request};
 use holdline_model::Millis;
 use serde::de::DeserializeOwned;
-use tokio::sync::{Mutex, OwnedSemaphorePermit};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
 use tower::ServiceExt as _;
 
-use crate::{WebConsole, malformed, problem};
+use crate::problem::{malformed, problem};
+use crate::state::WebConsole;
 
 /// An authenticated console user.
 #[derive(Clone)]
@@ -32,27 +32,6 @@ pub(crate) struct ApiClient {
     pub(crate) console: Arc<WebConsole>,
     pub(crate) connection: ClientConnection,
     pub(crate) authorization: HeaderValue,
-}
-
-/// Caches responses of the [`CACHED`] routes by role, tenant and URI. The inner lock is held during
-/// a request, so that concurrent misses share it.
-#[derive(Default)]
-pub(crate) struct ResponseCache(Mutex<BTreeMap<String, CachedResponse>>);
-
-type CachedResponse = Arc<Mutex<Option<(Instant, Bytes)>>>;
-
-impl ResponseCache {
-    pub(crate) async fn forget(&self) {
-        self.0.lock().await.clear();
-    }
-
-    async fn of(&self, key: String) -> CachedResponse {
-        let mut all = self.0.lock().await;
-        if all.len() >= MAX_CACHED_RESPONSES {
-            all.clear();
-        }
-        Arc::clone(all.entry(key).or_default())
-    }
 }
 
 impl FromRequestParts<Arc<WebConsole>> for ConsoleUser {
@@ -74,25 +53,25 @@ impl FromRequestParts<Arc<WebConsole>> for ConsoleUser {
 }
 
 impl ConsoleUser {
-    /// Returns whether the user may GET `path`, a template from the OpenAPI document.
-    pub(crate) fn may_read(&self, path: &str) -> bool {
-        api::Right::of(&Method::GET, path)
-            .allows(self.identity.role, self.identity.tenant.as_deref())
-    }
-
     pub(crate) fn now(&self) -> Millis {
         self.client.console.options.cluster.now()
     }
 
     /// Performs a stale read. [`crate::live`] catches up once per page, and shows a warning if it
     /// cannot.
-    pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, Problem> {
-        decode(&self.bytes(path).await?)
+    pub(crate) async fn read<T: DeserializeOwned>(
+        &self,
+        request: Request<T>,
+    ) -> Result<T, Problem> {
+        decode(&self.bytes(request.stale()).await?)
     }
 
     /// Like [`ConsoleUser::read`], but returns `None` if the user may not see this part of the page.
-    pub(crate) async fn part<T: DeserializeOwned>(&self, path: &str) -> Option<Result<T, Problem>> {
-        if self.may_read(route(path)) { Some(self.read(path).await) } else { None }
+    pub(crate) async fn part<T: DeserializeOwned>(
+        &self,
+        request: Request<T>,
+    ) -> Option<Result<T, Problem>> {
+        if self.identity.may(request.endpoint()) { Some(self.read(request).await) } else { None }
     }
 
     /// Reads a form, then waits for a turn to act on it.
@@ -107,38 +86,37 @@ impl ConsoleUser {
         Ok((turn, form))
     }
 
-    async fn bytes(&self, path: &str) -> Result<Bytes, Problem> {
-        let uri = format!("{path}{}consistency=stale", if path.contains('?') { '&' } else { '?' });
-        let request = self.client.send(Method::GET, &uri, String::new());
-        let Some(&(_, fresh)) = CACHED.iter().find(|(it, _)| *it == route(path)) else {
-            return request.await;
+    async fn bytes<T>(&self, request: Request<T>) -> Result<Bytes, Problem> {
+        let Some(&(_, fresh)) = CACHED.iter().find(|it| it.0 == request.endpoint().path) else {
+            return self.client.send(request).await;
         };
-        let key = format!("{:?}", (self.identity.role, &self.identity.tenant, path));
+        let key = format!("{:?}", (self.identity.role, &self.identity.tenant, &request));
         let shared = self.client.console.shared.of(key).await;
         let mut last = shared.lock().await;
         if let Some((_, response)) = last.as_ref().filter(|(at, _)| at.elapsed() < fresh) {
             return Ok(response.clone());
         }
-        let response = request.await?;
+        let response = self.client.send(request).await?;
         Ok(last.insert((Instant::now(), response)).1.clone())
     }
 }
 
 impl ApiClient {
     pub(crate) async fn identify(&self) -> Result<IdentityView, Problem> {
-        decode(&self.send(Method::GET, "/v1/whoami", String::new()).await?)
+        self.fetch(api::whoami()).await
     }
 
-    pub(crate) async fn send(
+    pub(crate) async fn fetch<T: DeserializeOwned>(
         &self,
-        method: Method,
-        uri: &str,
-        body: String,
-    ) -> Result<Bytes, Problem> {
-        let request = Request::builder().method(method).uri(uri);
-        let request = request.header(header::AUTHORIZATION, &self.authorization);
-        let request = request.header(header::CONTENT_LENGTH, body.len());
-        let request = self.connection.carry(request.body(Body::from(body)).map_err(malformed)?);
+        request: Request<T>,
+    ) -> Result<T, Problem> {
+        decode(&self.send(request).await?)
+    }
+
+    pub(crate) async fn send<T>(&self, request: Request<T>) -> Result<Bytes, Problem> {
+        let mut request = request.into_http().map_err(malformed)?.map(Body::from);
+        request.headers_mut().insert(header::AUTHORIZATION, self.authorization.clone());
+        let request = self.connection.carry(request);
         let Ok(response) = self.console.api.clone().oneshot(request).await;
         let is_success = response.status().is_success();
         let response = to_bytes(response.into_body(), RESPONSE_BYTES).await.map_err(unreadable)?;
@@ -151,7 +129,7 @@ pub(crate) async fn receive(body: Body, bytes: usize) -> Result<Bytes, Problem> 
     timeout(FORM_TIME, to_bytes(body, bytes)).await.map_err(malformed)?.map_err(malformed)
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(response: &[u8]) -> Result<T, Problem> {
+fn decode<T: DeserializeOwned>(response: &[u8]) -> Result<T, Problem> {
     serde_json::from_slice(response).map_err(unreadable)
 }
 
@@ -160,22 +138,16 @@ fn unreadable(cause: impl std::fmt::Display) -> Problem {
     problem(StatusCode::INTERNAL_SERVER_ERROR, detail, "use the command line")
 }
 
-fn route(path: &str) -> &str {
-    path.split('?').next().unwrap_or(path)
-}
-
-/// Routes that are expensive and not audited, with how long their responses are cached.
+/// Endpoints that are expensive and not audited, with how long their responses are cached.
 const CACHED: [(&str, Duration); 7] = [
-    ("/v1/cluster/health", Duration::from_millis(900)),
-    ("/v1/slots", Duration::from_millis(900)),
-    ("/v1/alarms", Duration::from_millis(900)),
-    ("/v1/trunks", Duration::from_secs(2)),
-    ("/v1/stats", Duration::from_secs(3)),
-    ("/v1/pops", Duration::from_secs(5)),
-    ("/v1/stats/compare", Duration::from_secs(15)),
+    (api::cluster_health::PATH, Duration::from_millis(900)),
+    (api::list_slots::PATH, Duration::from_millis(900)),
+    (api::list_alarms::PATH, Duration::from_millis(900)),
+    (api::list_trunks::PATH, Duration::from_secs(2)),
+    (api::show_stats::PATH, Duration::from_secs(3)),
+    (api::list_pops::PATH, Duration::from_secs(5)),
+    (api::compare_stats::PATH, Duration::from_secs(15)),
 ];
-const MAX_CACHED_RESPONSES: usize = 64;
-
 pub(crate) const FORM_BYTES: usize = 16 << 10;
 /// Fits the largest configuration with every byte escaped.
 const CONFIG_FORM_BYTES: usize = 6 << 20;

@@ -18,7 +18,9 @@ mod live;
 mod oidc;
 mod origins;
 mod page;
+mod problem;
 mod shell;
+mod state;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -27,40 +29,19 @@ mod widget;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
 use axum::response::Redirect;
 use axum::routing::{get, post};
-use holdline_admin::ClusterApi;
-use holdline_api::Problem;
-use holdline_config::{OidcConfig, SecureUrl};
-use tokio_util::sync::CancellationToken;
 
-/// The dependencies and settings of the console.
-pub struct ConsoleOptions {
-    /// Direct access to the cluster, for the clock, the members' addresses and sessions.
-    pub cluster: Arc<dyn ClusterApi>,
-    /// The URLs at which browsers reach the nodes. If empty, the members' admin addresses are used.
-    pub urls: Vec<SecureUrl>,
-    /// The identity provider for single sign-on, if any.
-    pub oidc: Option<OidcConfig>,
-    /// Ends all streams when cancelled, so that browsers reconnect to another node.
-    pub stop: CancellationToken,
-}
-
-impl std::fmt::Debug for ConsoleOptions {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ConsoleOptions").field("urls", &self.urls).finish_non_exhaustive()
-    }
-}
+pub use state::ConsoleOptions;
 
 /// Returns a router that serves the console and passes all other requests to `api`.
 pub fn router(api: Router, options: ConsoleOptions) -> Router {
-    let console = Arc::new(WebConsole {
+    let console = Arc::new(state::WebConsole {
         api: api.clone(),
         options,
         budget: budget::ConsoleBudget::default(),
-        shared: client::ResponseCache::default(),
+        shared: state::ResponseCache::default(),
     });
     let home = get(async || Redirect::temporary("/console/"));
     Router::new()
@@ -78,28 +59,4 @@ pub fn router(api: Router, options: ConsoleOptions) -> Router {
         .layer(from_fn_with_state(Arc::clone(&console), origins::guard))
         .with_state(console)
         .fallback_service(api)
-}
-
-/// The state shared by all console requests.
-struct WebConsole {
-    api: Router,
-    options: ConsoleOptions,
-    budget: budget::ConsoleBudget,
-    shared: client::ResponseCache,
-}
-
-/// Returns a console error in the API's problem format.
-fn problem(status: StatusCode, detail: impl std::fmt::Display, next_step: &str) -> Problem {
-    Problem {
-        kind: "urn:holdline:problem:console".to_owned(),
-        title: status.canonical_reason().unwrap_or_default().to_owned(),
-        status: status.as_u16(),
-        detail: detail.to_string(),
-        next_step: next_step.to_owned(),
-        version: None,
-    }
-}
-
-fn malformed(cause: impl std::fmt::Display) -> Problem {
-    problem(StatusCode::BAD_REQUEST, cause, "reload the console")
 }

@@ -23,10 +23,10 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use tokio::time::{sleep, timeout};
 
-use crate::WebConsole;
 use crate::budget::{Lane, StreamPermit};
 use crate::client::ConsoleUser;
 use crate::page::{Frame, PageQuery, PageRequest};
+use crate::state::WebConsole;
 
 pub(crate) async fn stream(
     State(console): State<Arc<WebConsole>>,

@@ -24,8 +24,9 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::client::{ConsoleUser, FORM_BYTES, receive};
+use crate::problem::{malformed, problem};
+use crate::state::WebConsole;
 use crate::text::with_query;
-use crate::{WebConsole, malformed, problem};
 use provider::{Provider, ProviderError};
 
 /// The authorization code from the provider, and the verifier that the tab stored.

@@ -11,7 +11,8 @@ use axum::response::{IntoResponse, Redirect, Response};
 use holdline_admin::{ClientConnection, is_address_or_localhost};
 use holdline_config::SecureUrl;
 
-use crate::{WebConsole, problem};
+use crate::problem::problem;
+use crate::state::WebConsole;
 
 impl WebConsole {
     /// Returns the origins that a page may fail over to. The list is empty if this node was reached

@@ -18,7 +18,8 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use holdline_api::{AlarmsView, IdentityView};
+use holdline_api as api;
+use holdline_api::IdentityView;
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 
@@ -66,20 +67,30 @@ pub(crate) struct NavSection {
     pub(crate) title: &'static str,
     /// The keyboard shortcut, typed after `g`.
     pub(crate) key: char,
-    /// The entry is shown to users who may read this API path.
-    needs: &'static str,
+    /// The entry is shown to users who may read this endpoint.
+    needs: api::Endpoint,
 }
 
 pub(crate) const SECTIONS: &[NavSection] = &[
-    NavSection { path: "overview", title: "Overview", key: 'o', needs: "/v1/cluster/health" },
-    NavSection { path: "nodes", title: "Nodes", key: 'n', needs: "/v1/cluster/health" },
-    NavSection { path: "calls", title: "Calls", key: 'c', needs: "/v1/cdrs" },
-    NavSection { path: "trunks", title: "Trunks", key: 't', needs: "/v1/trunks" },
-    NavSection { path: "stats", title: "Statistics", key: 's', needs: "/v1/stats" },
-    NavSection { path: "limits", title: "Limits", key: 'l', needs: "/v1/limits" },
-    NavSection { path: "config", title: "Configuration", key: 'f', needs: "/v1/config" },
-    NavSection { path: "alarms", title: "Alarms", key: 'a', needs: "/v1/alarms" },
-    NavSection { path: "audit", title: "Audit", key: 'u', needs: "/v1/audit" },
+    NavSection {
+        path: "overview",
+        title: "Overview",
+        key: 'o',
+        needs: api::cluster_health::ENDPOINT,
+    },
+    NavSection { path: "nodes", title: "Nodes", key: 'n', needs: api::cluster_health::ENDPOINT },
+    NavSection { path: "calls", title: "Calls", key: 'c', needs: api::list_cdrs::ENDPOINT },
+    NavSection { path: "trunks", title: "Trunks", key: 't', needs: api::list_trunks::ENDPOINT },
+    NavSection { path: "stats", title: "Statistics", key: 's', needs: api::show_stats::ENDPOINT },
+    NavSection { path: "limits", title: "Limits", key: 'l', needs: api::get_limits::ENDPOINT },
+    NavSection {
+        path: "config",
+        title: "Configuration",
+        key: 'f',
+        needs: api::get_config::ENDPOINT,
+    },
+    NavSection { path: "alarms", title: "Alarms", key: 'a', needs: api::list_alarms::ENDPOINT },
+    NavSection { path: "audit", title: "Audit", key: 'u', needs: api::list_audit::ENDPOINT },
 ];
 
 impl PageRequest {
@@ -92,12 +103,12 @@ impl PageRequest {
     }
 
     pub(crate) async fn frame(&self, user: &ConsoleUser, stale: bool) -> Frame {
-        let offered: Vec<_> = SECTIONS.iter().filter(|it| user.may_read(it.needs)).collect();
+        let offered: Vec<_> = SECTIONS.iter().filter(|it| user.identity.may(&it.needs)).collect();
         let home = offered.first().filter(|_| self.path == "home");
         let path = home.map_or(self.path.as_str(), |first| first.path);
         let (name, rest) = path.split_once('/').unwrap_or((path, ""));
         let (body, alarms) =
-            tokio::join!(self.body(user, name, rest), user.part::<AlarmsView>("/v1/alarms"));
+            tokio::join!(self.body(user, name, rest), user.part(api::list_alarms()));
         let alarms = alarms.and_then(Result::ok).map(|it| it.items).unwrap_or_default();
         let title = SECTIONS.iter().find(|it| it.path == name).map_or("Not found", |it| it.title);
         let node = user.client.console.options.cluster.local().node.0;

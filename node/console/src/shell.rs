@@ -8,8 +8,9 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 
+use crate::origins;
 use crate::page::SECTIONS;
-use crate::{WebConsole, origins};
+use crate::state::WebConsole;
 
 pub(crate) async fn document(
     State(console): State<Arc<WebConsole>>,

@@ -10,9 +10,11 @@ use futures::StreamExt as _;
 use holdline_admin::cluster_api::AccessApi as _;
 use holdline_admin::fake::{self, Fake};
 use holdline_admin::{AdminLimits, AdminOptions, ClientConnection, Person, Sessions};
+use holdline_config::SecureUrl;
 use holdline_model::access::AccessRole::{Admin, Billing, Operator, Viewer};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use serde_json::Value;
+use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
 
 use super::*;
@@ -154,7 +156,7 @@ async fn cdrs_are_paged_backwards_through_bursts_and_gaps() {
     while let Some(from) = cursor {
         let line = text::with_query("GET /v1/cdrs?reverse=true&limit=70", &[("cursor", &from)]);
         let body = to_bytes(send(&console, ROOT, &line).await.into_body(), 1 << 20).await.unwrap();
-        let page: Value = client::decode(&body).unwrap();
+        let page: Value = serde_json::from_slice(&body).unwrap();
         found.extend(page["items"].as_array().unwrap().iter().map(|it| it["id"].clone()));
         cursor = page["next"].as_str().map(str::to_owned);
     }

@@ -1,14 +1,7 @@
 //! Text formatting for display, URLs and shell commands. HTML escaping is left to maud.
 
+pub(crate) use holdline_api::encoded;
 pub(crate) use holdline_model::duration::format_approx_ms as duration;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-
-/// Percent-encodes a query parameter value or a path segment (RFC 3986 section 2.1).
-pub(crate) fn encoded(text: &str) -> String {
-    const ESCAPED: &AsciiSet =
-        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'*');
-    utf8_percent_encode(text, ESCAPED).to_string()
-}
 
 /// Appends the non-empty parameters to a URL.
 pub(crate) fn with_query(path: &str, parameters: &[(&str, &str)]) -> String {
@@ -78,4 +71,9 @@ pub(crate) fn sentence(text: &str) -> String {
 /// Formats a value, or a dash for `None`.
 pub(crate) fn dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "–".to_owned(), |value| value.to_string())
+}
+
+/// Returns a filter of a page as a query parameter. An empty filter is omitted.
+pub(crate) fn given(filter: &str) -> Option<String> {
+    (!filter.is_empty()).then(|| filter.to_owned())
 }

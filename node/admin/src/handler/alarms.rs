@@ -9,8 +9,8 @@ use axum::http::StatusCode;
 use holdline_api as api;
 use holdline_api::kind::{BadRequest, ChangeRejected, NotFound};
 use holdline_api::{
-    AcknowledgeQuery, AlarmHistoryQuery, AlarmReceiverView, AlarmView, AlarmsView, PageView,
-    Problem, SilenceQuery, SilenceView,
+    AcknowledgeQuery, AlarmReceiverView, AlarmView, AlarmsView, PageView, PagingQuery, Problem,
+    SilenceQuery, SilenceView,
 };
 use holdline_model::alarm::{
     Alarm, AlarmCommand, AlarmMatcher, AlarmStep, AlarmTable, OperatorNote, Severity, Silence,
@@ -76,18 +76,19 @@ pub(crate) async fn list(State(options): State<AdminOptions>) -> Result<Json<Ala
 /// List ended alarms, newest first
 #[utoipa::path(
     get, path = api::list_ended_alarms::PATH, operation_id = "listEndedAlarms", tag = "alarms",
-    params(AlarmHistoryQuery),
+    params(PagingQuery),
     responses((status = 200, description = "A page", body = PageView<AlarmView>), BadRequest),
 )]
 pub(crate) async fn history(
     State(options): State<AdminOptions>,
-    QueryParams(query): QueryParams<AlarmHistoryQuery>,
+    QueryParams(query): QueryParams<PagingQuery>,
 ) -> Result<Json<PageView<AlarmView>>, Problem> {
     let limit = params::limit(query.limit)?;
+    let before = query.cursor.map_or(Ok(u64::MAX), |it| params::parse("cursor", &it, "4711"))?;
     // An ended alarm has up to three events and an active one up to two, so this many events fill a
     // page.
     let enough = 3 * (limit + 1) + 2 * AlarmTable::MAX_ACTIVE;
-    let mut events = options.api.alarm_events(query.cursor.unwrap_or(u64::MAX), enough).await?;
+    let mut events = options.api.alarm_events(before, enough).await?;
     events.retain(|event| event.step == AlarmStep::Ended);
     let next = events.get(limit).map(|event| (event.seq + 1).to_string());
     let items = events.iter().take(limit).map(|event| AlarmView::new(&event.alarm, None));

@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use holdline_api as api;
 use holdline_api::kind::{BadRequest, NotFound};
-use holdline_api::{BindingQuery, PageView, Problem, RegistrationView, UsersQuery};
+use holdline_api::{BindingQuery, PageView, PagingQuery, Problem, RegistrationView};
 
 use super::users;
 use crate::cluster_api::{ClusterApiError, Page};
@@ -15,13 +15,13 @@ use crate::{AdminOptions, Caller};
 /// List registrations, ordered by address of record
 #[utoipa::path(
     get, path = api::list_registrations::PATH, operation_id = "listRegistrations", tag = "users",
-    params(UsersQuery),
+    params(PagingQuery),
     responses((status = 200, description = "A page", body = PageView<RegistrationView>), BadRequest),
 )]
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
     caller: Caller,
-    QueryParams(query): QueryParams<UsersQuery>,
+    QueryParams(query): QueryParams<PagingQuery>,
 ) -> Result<Json<PageView<RegistrationView>>, Problem> {
     let page = if caller.tenant.is_some() {
         // A registration has no tenant of its own, so page through the tenant's users.

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use hex::FromHex;
 use holdline_api as api;
 use holdline_api::kind::{AlreadyExists, BadRequest, ChangeRejected, Forbidden, NotFound};
-use holdline_api::{MIN_PASSWORD, PageView, Problem, UserBody, UserView, UsersQuery};
+use holdline_api::{MIN_PASSWORD, PageView, PagingQuery, Problem, UserBody, UserView};
 use holdline_model::{Aor, Ha1, Millis, Name, UserRecord};
 use holdline_sip::digest::ha1;
 
@@ -16,7 +16,7 @@ use crate::params::{self, PathParams, QueryParams, RequestBody, UserPath};
 use crate::{AdminOptions, Caller};
 
 /// Returns the parsed cursor and page size.
-pub(super) fn position(query: &UsersQuery) -> Result<(Option<Aor>, usize), Problem> {
+pub(super) fn position(query: &PagingQuery) -> Result<(Option<Aor>, usize), Problem> {
     let after = query.cursor.as_deref();
     let after = after.map(|text| params::parse("cursor", text, EXAMPLE)).transpose()?;
     Ok((after, params::limit(query.limit)?))
@@ -24,13 +24,13 @@ pub(super) fn position(query: &UsersQuery) -> Result<(Option<Aor>, usize), Probl
 
 /// List users, ordered by address of record
 #[utoipa::path(
-    get, path = api::list_users::PATH, operation_id = "listUsers", tag = "users", params(UsersQuery),
+    get, path = api::list_users::PATH, operation_id = "listUsers", tag = "users", params(PagingQuery),
     responses((status = 200, description = "A page", body = PageView<UserView>), BadRequest),
 )]
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
     caller: Caller,
-    QueryParams(query): QueryParams<UsersQuery>,
+    QueryParams(query): QueryParams<PagingQuery>,
 ) -> Result<Json<PageView<UserView>>, Problem> {
     let page = page(&options, &caller, &query).await?;
     let items = page.items.iter().map(UserView::from).collect();
@@ -189,7 +189,7 @@ pub(super) async fn find(
 pub(super) async fn page(
     options: &AdminOptions,
     caller: &Caller,
-    query: &UsersQuery,
+    query: &PagingQuery,
 ) -> Result<Page<UserRecord, Aor>, Problem> {
     let (mut after, limit) = position(query)?;
     if caller.tenant.is_none() {

@@ -7,12 +7,12 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::endpoint::declare;
 use crate::enums;
-use crate::page::PageView;
+use crate::page::{PageView, PagingQuery};
 use crate::time::{self, Timestamp};
 
 declare! {
     list_alarms() -> AlarmsView: GET "/v1/alarms", VIEWER, AllTenants, Never;
-    list_ended_alarms() ?AlarmHistoryQuery -> PageView<AlarmView>:
+    list_ended_alarms() ?PagingQuery -> PageView<AlarmView>:
         GET "/v1/alarms/history", VIEWER, AllTenants, Never;
     acknowledge_alarm(id: u64) ?AcknowledgeQuery -> ():
         POST "/v1/alarms/{id}/ack", OPERATOR, AllTenants, Change;
@@ -150,17 +150,6 @@ impl SilenceView {
             comment: silence.note.comment.clone(),
         }
     }
-}
-
-#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub struct AlarmHistoryQuery {
-    /// Maximum number of items
-    #[param(minimum = 1, maximum = 1000, default = 100)]
-    pub limit: Option<usize>,
-    /// `next` from the previous page
-    pub cursor: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]

@@ -6,17 +6,17 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::endpoint::declare;
 use crate::enums;
-use crate::page::PageView;
+use crate::page::{PageView, PagingQuery};
 use crate::time::{self, Timestamp};
 
 declare! {
-    list_registrations() ?UsersQuery -> PageView<RegistrationView>:
+    list_registrations() ?PagingQuery -> PageView<RegistrationView>:
         GET "/v1/registrations", OPERATOR, OwnTenant, Read;
     show_registration(id: &str) -> RegistrationView:
         GET "/v1/registrations/{id}", OPERATOR, OwnTenant, Read;
     remove_registration(id: &str) ?BindingQuery -> ():
         DELETE "/v1/registrations/{id}", OPERATOR, OwnTenant, Change;
-    list_users() ?UsersQuery -> PageView<UserView>: GET "/v1/users", OPERATOR, OwnTenant, Read;
+    list_users() ?PagingQuery -> PageView<UserView>: GET "/v1/users", OPERATOR, OwnTenant, Read;
     show_user(id: &str) -> UserView: GET "/v1/users/{id}", OPERATOR, OwnTenant, Read;
     put_user(id: &str) +UserBody -> UserView: PUT "/v1/users/{id}", OPERATOR, OwnTenant, Change;
     remove_user(id: &str) -> (): DELETE "/v1/users/{id}", OPERATOR, OwnTenant, Change;
@@ -120,17 +120,6 @@ impl BindingView {
 pub struct BindingQuery {
     /// Only the binding with this key
     pub key: Option<String>,
-}
-
-#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub struct UsersQuery {
-    /// Maximum number of items
-    #[param(minimum = 1, maximum = 1000, default = 100)]
-    pub limit: Option<usize>,
-    /// `next` from the previous page
-    pub cursor: Option<String>,
 }
 
 /// A user to create or replace. It needs either a password of at least 12 characters or both HA1

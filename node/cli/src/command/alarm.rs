@@ -1,63 +1,98 @@
 //! `holdline alarm list`, `history`, `ack`, `silence` and `unsilence`.
 
-use std::process::ExitCode;
+use clap::{ArgGroup, Subcommand};
+use holdline_api as api;
+use holdline_api::{AcknowledgeQuery, AlarmView, SilenceQuery, SilenceView};
 
-use holdline_api::{AlarmView, AlarmsView, SilenceView};
-
+use super::options::PageArgs;
 use super::paged;
-use crate::args::alarm::{AlarmCommand, SilenceArgs};
-use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::{AdminClient, query_string};
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human};
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AlarmCommand {
+    /// List active alarms and silences
+    List,
+    /// List resolved alarms, newest first
+    History(PageArgs),
+    /// Acknowledge an alarm. It stays active until its cause is resolved
+    Ack {
+        /// Alarm ID
+        id: u64,
+        /// Comment for other operators
+        #[arg(long, value_name = "TEXT")]
+        comment: Option<String>,
+    },
+    /// Suppress notifications for matching alarms
+    Silence(SilenceArgs),
+    /// End a silence early
+    Unsilence {
+        /// Silence ID
+        id: u64,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+#[command(group(ArgGroup::new("matcher").required(true).multiple(true)))]
+pub(crate) struct SilenceArgs {
+    /// Silence alarms with the same kind and subject as the alarm with this ID
+    #[arg(group = "matcher", conflicts_with_all = ["kind", "subject", "all"])]
+    id: Option<u64>,
+    /// Silence alarms of this kind, such as trunk_down
+    #[arg(long, group = "matcher")]
+    kind: Option<String>,
+    /// Silence alarms with this subject, such as node-2 or a trunk name
+    #[arg(long, group = "matcher")]
+    subject: Option<String>,
+    /// Silence all alarms
+    #[arg(long, group = "matcher", conflicts_with_all = ["kind", "subject"])]
+    all: bool,
+    /// Duration of the silence
+    #[arg(long = "for", value_name = "DURATION", value_parser = human::seconds, default_value = "1h")]
+    duration_s: u64,
+    /// Comment for other operators
+    #[arg(long, value_name = "TEXT")]
+    comment: Option<String>,
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &AlarmCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
-    let client = AdminClient::new(target)?;
-    let (json, lines) = match command {
+) -> Result<(), CliError> {
+    match command {
+        AlarmCommand::List => list(target, output),
         AlarmCommand::History(page) => {
-            let query = page.query();
+            let request = api::list_ended_alarms(&page.query());
+            let Some(page) = target.fetch(request, output)? else { return Ok(()) };
             let header = ["ID", "SEVERITY", "KIND", "SUBJECT", "STARTED", "ENDED", "CAUSE"];
-            paged::print(target, ("/v1/alarms/history", &query), (&header, &[0]), ended, output)?;
-            return Ok(ExitCode::SUCCESS);
+            paged::print(&page, (&header, &[0]), ended, output)
         }
-        AlarmCommand::List => list(&client)?,
         AlarmCommand::Ack { id, comment } => {
-            let query = query_string(&[("comment", comment.clone())]);
-            client.post(&format!("/v1/alarms/{id}/ack{query}"))?;
-            (
-                None,
-                vec![format!(
-                    "alarm {id} acknowledged; it stays active until its cause is resolved"
-                )],
-            )
+            let query = AcknowledgeQuery { comment: comment.clone() };
+            let done =
+                format!("alarm {id} acknowledged; it stays active until its cause is resolved");
+            target.perform(api::acknowledge_alarm(*id, &query), &done, output)
         }
-        AlarmCommand::Silence(args) => silence(&client, args)?,
+        AlarmCommand::Silence(args) => silence(target, args, output),
         AlarmCommand::Unsilence { id } => {
-            client.delete(&format!("/v1/silences/{id}"))?;
-            (None, vec![format!("silence {id} removed")])
+            target.perform(api::remove_silence(*id), &format!("silence {id} removed"), output)
         }
-    };
-    let lines = if target.output == OutputFormat::Json { Vec::from_iter(json) } else { lines };
-    lines.iter().try_for_each(|line| output.line(line))?;
-    Ok(ExitCode::SUCCESS)
+    }
 }
 
-/// A result as JSON, if it has such a form, and as lines of text.
-type JsonAndLines = (Option<String>, Vec<String>);
-
-fn list(client: &AdminClient) -> Result<JsonAndLines, CliError> {
-    let mut response = client.get(ALARMS, &[])?;
-    if response.read::<AlarmsView>()?.warning.is_some() {
+fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
+    let client = target.client()?;
+    let mut response = client.send(api::list_alarms())?;
+    if response.read()?.warning.is_some() {
         // The responding node may be the only one without a quorum, so prefer another node's list.
-        let mut all = client.get_all(ALARMS).0.into_iter();
-        let current = all.find(|it| it.read::<AlarmsView>().is_ok_and(|it| it.warning.is_none()));
+        let mut all = client.send_to_all(&api::list_alarms()).into_iter().flat_map(|it| it.1);
+        let current = all.find(|it| it.read().is_ok_and(|it| it.warning.is_none()));
         response = current.unwrap_or(response);
     }
-    let view: AlarmsView = response.read()?;
+    let Some(view) = target.view(&response, output)? else { return Ok(()) };
     let mut lines = Vec::from_iter(view.warning.into_iter().flat_map(|it| [it, String::new()]));
     lines.extend(view.items.is_empty().then(|| "no active alarms".to_owned()));
     lines.extend(view.items.iter().flat_map(active));
@@ -70,31 +105,34 @@ fn list(client: &AdminClient) -> Result<JsonAndLines, CliError> {
     for it in view.receivers.iter().filter(|it| it.pending + it.dropped > 0) {
         lines.push(format!("receiver {}: {} pending, {} dropped", it.name, it.pending, it.dropped));
     }
-    Ok((Some(response.body), lines))
+    Ok(lines.iter().try_for_each(|line| output.line(line))?)
 }
 
-fn silence(client: &AdminClient, args: &SilenceArgs) -> Result<JsonAndLines, CliError> {
+fn silence(
+    target: &ClusterTarget,
+    args: &SilenceArgs,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let client = target.client()?;
     let (mut kind, mut subject) = (args.kind.clone(), args.subject.clone());
     if let Some(id) = args.id {
-        let mut all = client.get(ALARMS, &[])?.read::<AlarmsView>()?.items.into_iter();
+        let mut all = client.fetch(api::list_alarms())?.items.into_iter();
         let alarm = all.find(|alarm| alarm.id == Some(id)).ok_or(CliError::NoAlarm(id))?;
         (kind, subject) = (Some(alarm.kind), Some(alarm.subject));
     }
-    let (for_s, comment) = (Some(args.duration_s.to_string()), args.comment.clone());
-    let query = [("kind", kind), ("subject", subject), ("duration_s", for_s), ("comment", comment)];
-    let response = client.post(&format!("/v1/silences{}", query_string(&query)))?;
-    let mut lines = vec![silenced(&response.read()?)];
-    if let Some(subject) = &args.subject {
-        let all = client.get(ALARMS, &[])?.read::<AlarmsView>()?.items;
-        if all.iter().all(|alarm| alarm.subject != *subject) {
-            lines.push(
-                "no active alarm has this subject; subjects must match exactly, and a node's \
-                 subject has the form node-2"
-                    .to_owned(),
-            );
-        }
+    let (duration_s, comment) = (Some(args.duration_s), args.comment.clone());
+    let request = api::add_silence(&SilenceQuery { kind, subject, duration_s, comment });
+    let Some(silence) = target.fetch(request, output)? else { return Ok(()) };
+    output.line(&silenced(&silence))?;
+    if let Some(subject) = &args.subject
+        && client.fetch(api::list_alarms())?.items.iter().all(|alarm| alarm.subject != *subject)
+    {
+        output.line(
+            "no active alarm has this subject; subjects must match exactly, and a node's \
+             subject has the form node-2",
+        )?;
     }
-    Ok((Some(response.body), lines))
+    Ok(())
 }
 
 fn active(alarm: &AlarmView) -> Vec<String> {
@@ -136,5 +174,3 @@ fn silenced(silence: &SilenceView) -> String {
 fn by(actor: &str, comment: &str) -> String {
     if comment.is_empty() { format!("by {actor}") } else { format!("by {actor}: {comment}") }
 }
-
-const ALARMS: &str = "/v1/alarms";

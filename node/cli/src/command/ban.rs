@@ -1,59 +1,62 @@
 //! `holdline ban add`, `list` and `remove`.
 
-use std::process::ExitCode;
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::{BanExtent, BanQuery, BanView};
 
-use holdline_api::{BanView, PageView};
-
-use crate::args::{BanCommand, ClusterTarget, OutputFormat};
-use crate::client::{AdminClient, encoded};
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human};
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BanCommand {
+    /// List active bans
+    List,
+    /// Ban a source address on all nodes
+    ///
+    /// Configured peers are never banned.
+    Add {
+        /// IP address or CIDR prefix, such as 192.0.2.0/24
+        cidr: String,
+        /// Duration of the ban
+        #[arg(long = "for", value_name = "DURATION", default_value = "1h")]
+        #[arg(value_parser = human::seconds)]
+        duration_s: u64,
+        /// Also block messages of active calls, and emergency calls
+        #[arg(long)]
+        all: bool,
+    },
+    /// Lift a ban on all nodes
+    Remove {
+        /// IP address or CIDR prefix, as shown by `ban list`
+        cidr: String,
+    },
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &BanCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
-    let client = AdminClient::new(target)?;
+) -> Result<(), CliError> {
     match command {
-        BanCommand::List => list(&client, target, output)?,
+        BanCommand::List => list(target, output),
         BanCommand::Add { cidr, duration_s, all } => {
-            let scope = if *all { "all" } else { "new" };
-            let path = format!("/v1/bans/{}?duration_s={duration_s}&scope={scope}", encoded(cidr));
-            let response = client.post(&path)?;
-            if target.output == OutputFormat::Json {
-                output.line(&response.body)?;
-            } else {
-                let ban: BanView = response.read()?;
-                output.line(&format!(
-                    "{} is banned until {} UTC; active calls {}",
-                    ban.cidr,
-                    human::time(&ban.until),
-                    if *all { "are blocked too" } else { "are not affected" }
-                ))?;
-            }
+            let scope = if *all { BanExtent::All } else { BanExtent::New };
+            let request = api::add_ban(cidr, &BanQuery { duration_s: Some(*duration_s), scope });
+            let Some(ban) = target.fetch(request, output)? else { return Ok(()) };
+            let (cidr, until) = (ban.cidr, human::time(&ban.until));
+            let calls = if *all { "are blocked too" } else { "are not affected" };
+            Ok(output.line(&format!("{cidr} is banned until {until} UTC; active calls {calls}"))?)
         }
         BanCommand::Remove { cidr } => {
-            client.delete(&format!("/v1/bans/{}", encoded(cidr)))?;
-            if target.output == OutputFormat::Table {
-                output.line(&format!("ban of {cidr} lifted"))?;
-            }
+            target.perform(api::remove_ban(cidr), &format!("ban of {cidr} lifted"), output)
         }
     }
-    Ok(ExitCode::SUCCESS)
 }
 
-fn list(
-    client: &AdminClient,
-    target: &ClusterTarget,
-    output: &mut Console,
-) -> Result<(), CliError> {
-    let response = client.get("/v1/bans", &[])?;
-    if target.output == OutputFormat::Json {
-        output.line(&response.body)?;
-        return Ok(());
-    }
-    let page: PageView<BanView> = response.read()?;
+fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
+    let Some(page) = target.fetch(api::list_bans(), output)? else { return Ok(()) };
     let row = |ban: &BanView| {
         vec![
             ban.cidr.clone(),

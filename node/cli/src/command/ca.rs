@@ -1,23 +1,60 @@
 //! `holdline ca init`, `issue` and `list`: the cluster's certificate authority. Works offline.
 
-use std::process::ExitCode;
+use std::path::PathBuf;
 
+use clap::Subcommand;
 use holdline_config::name_hash;
 use holdline_model::NodeId;
 use holdline_trust::authority::CertificateAuthority;
 use serde_json::json;
 use time::OffsetDateTime;
 
-use crate::CliError;
-use crate::args::{CaCommand, ClusterTarget, OutputFormat};
+use crate::error::CliError;
 use crate::output::Console;
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CaCommand {
+    /// Create the cluster's certificate authority (CA)
+    ///
+    /// Keep the CA key in a safe place. Do not copy it to the nodes.
+    Init {
+        /// Cluster name, as in cluster.name
+        #[arg(long, value_name = "NAME")]
+        cluster: String,
+        /// Directory in which to create the CA
+        #[arg(long, value_name = "DIR", default_value = "certs")]
+        dir: PathBuf,
+    },
+    /// Issue a certificate and private key for a node
+    Issue {
+        /// Node ID
+        id: u64,
+        /// Host names and IP addresses of the node's admin API, comma-separated. Lets the
+        /// certificate be used for admin.tls as well
+        #[arg(long, value_delimiter = ',')]
+        host: Vec<String>,
+        /// Validity period in days
+        #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
+        days: u32,
+        /// CA directory
+        #[arg(long, value_name = "DIR", default_value = "certs")]
+        dir: PathBuf,
+    },
+    /// List the issued certificates
+    List {
+        /// CA directory
+        #[arg(long, value_name = "DIR", default_value = "certs")]
+        dir: PathBuf,
+    },
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &CaCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
-    let json = target.output == OutputFormat::Json;
+) -> Result<(), CliError> {
+    let json = target.is_json();
     match command {
         CaCommand::Init { cluster, dir } => {
             CertificateAuthority::init(dir, cluster, name_hash(cluster), now())?;
@@ -60,7 +97,7 @@ pub(crate) fn run(
             }
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn now() -> OffsetDateTime {

@@ -1,39 +1,74 @@
 //! `holdline call list`, `show` and `hangup`.
 
-use std::process::ExitCode;
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::{CallDetailView, CallState, CallView, CallsQuery, LegView};
 
-use holdline_api::{CallDetailView, CallView, LegView};
-
-use super::{call_trace, paged};
-use crate::args::{CallCommand, CallListArgs, ClusterTarget, OutputFormat};
-use crate::client::{AdminClient, encoded};
+use super::call_trace::{self, TraceArgs};
+use super::options::PageArgs;
+use super::paged;
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human};
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CallCommand {
+    /// List calls, by default the active ones
+    List(CallListArgs),
+    /// Show a call's legs, route and owners
+    Show {
+        /// Call ID, as shown by `call list`
+        id: String,
+    },
+    /// Show a call's SIP ladder diagram and explain why it failed
+    Trace(TraceArgs),
+    /// Hang up both legs of a call
+    Hangup {
+        /// Call ID, as shown by `call list`
+        id: String,
+    },
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct CallListArgs {
+    /// Only calls in this state
+    #[arg(long, default_value = "active", value_parser = human::one_of::<CallState>(STATES))]
+    state: CallState,
+    /// Only calls with this trunk as either the inbound or the outbound trunk
+    #[arg(long, value_name = "NAME")]
+    trunk: Option<String>,
+    /// Only calls of this tenant
+    #[arg(long, value_name = "NAME")]
+    tenant: Option<String>,
+    /// Only calls from or to this number. A trailing * matches a prefix
+    #[arg(long, value_name = "NUMBER")]
+    number: Option<String>,
+    #[command(flatten)]
+    page: PageArgs,
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &CallCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
+) -> Result<(), CliError> {
     match command {
         CallCommand::List(args) => list(target, args, output)?,
         CallCommand::Show { id } => show(target, id, output)?,
         CallCommand::Trace(args) => call_trace::run(target, args, output)?,
         CallCommand::Hangup { id } => hang_up(target, id, output)?,
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn list(target: &ClusterTarget, args: &CallListArgs, output: &mut Console) -> Result<(), CliError> {
-    let filters = [
-        ("state", args.state.clone()),
-        ("trunk", args.trunk.clone()),
-        ("tenant", args.tenant.clone()),
-        ("number", args.number.clone()),
-    ];
-    let query = [&filters[..], &args.page.query()].concat();
+    let CallListArgs { state, trunk, tenant, number, page } = args.clone();
+    let query =
+        CallsQuery { state, trunk, tenant, number, limit: Some(page.limit), cursor: page.cursor };
+    let Some(page) = target.fetch(api::list_calls(&query), output)? else { return Ok(()) };
     let header = ["ID", "STATE", "NODE", "FROM", "TO", "TRUNKS", "STARTED"];
-    paged::print(target, ("/v1/calls", &query), (&header, &[2]), |call| vec![row(call)], output)
+    paged::print(&page, (&header, &[2]), |call| vec![row(call)], output)
 }
 
 fn row(call: &CallView) -> Vec<String> {
@@ -49,11 +84,7 @@ fn row(call: &CallView) -> Vec<String> {
 }
 
 fn show(target: &ClusterTarget, id: &str, output: &mut Console) -> Result<(), CliError> {
-    let response = AdminClient::new(target)?.get(&format!("/v1/calls/{}", encoded(id)), &[])?;
-    if target.output == OutputFormat::Json {
-        return Ok(output.line(&response.body)?);
-    }
-    let detail: CallDetailView = response.read()?;
+    let Some(detail) = target.fetch(api::show_call(id), output)? else { return Ok(()) };
     for (name, value) in fields(&detail) {
         output.line(&format!("{name:<10} {value}"))?;
     }
@@ -113,8 +144,8 @@ fn leg(trunk: &str, leg: &LegView) -> String {
 }
 
 fn hang_up(target: &ClusterTarget, id: &str, output: &mut Console) -> Result<(), CliError> {
-    let response = AdminClient::new(target)?.delete(&format!("/v1/calls/{}", encoded(id)))?;
-    if target.output == OutputFormat::Json {
+    let response = target.client()?.send(api::hang_up_call(id))?;
+    if target.is_json() {
         return Ok(());
     }
     let done = response.status.as_u16() == 204;
@@ -125,3 +156,5 @@ fn hang_up(target: &ClusterTarget, id: &str, output: &mut Console) -> Result<(),
     })?;
     Ok(())
 }
+
+const STATES: [&str; 6] = ["active", "inviting", "answered", "confirmed", "finished", "any"];

@@ -3,29 +3,52 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::io;
+use std::path::PathBuf;
 use std::slice::from_ref;
 use std::time::Duration;
 
-use holdline_api::{Participant, RowKind, TraceRowView, TraceView, TracedCallView, TracesView};
+use holdline_api as api;
+use holdline_api::{
+    Client, Participant, Request, RowKind, TraceRowView, TraceView, TracedCallView, TracesQuery,
+    TracesView,
+};
 use holdline_model::CallId;
 
-use crate::args::trace::TraceArgs;
-use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::{AdminClient, ApiResponse};
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::repeat::{is_transient, pause};
-use crate::{CliError, ClientError, human};
+use crate::repeat::pause;
+use crate::target::ClusterTarget;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct TraceArgs {
+    /// Call ID, phone number, or SIP Call-ID of either leg. The newest matching call is shown. If
+    /// omitted, recent traces are listed
+    call: Option<String>,
+    /// Only failed calls
+    #[arg(long)]
+    failed: bool,
+    /// Follow the call until it ends. If the number has no active call, wait for the next one
+    #[arg(long, short, requires = "call")]
+    follow: bool,
+    /// Print the full SIP messages
+    #[arg(long, requires = "call")]
+    messages: bool,
+    /// Also write the messages to a pcapng file for Wireshark or sngrep
+    #[arg(long, value_name = "FILE", requires = "call")]
+    pcap: Option<PathBuf>,
+}
 
 pub(super) fn run(
     target: &ClusterTarget,
     args: &TraceArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let (client, is_json) = (AdminClient::new(target)?, target.output == OutputFormat::Json);
-    let Some(wanted) = &args.call else { return list(&search(&client, args)?, is_json, output) };
-    let path = format!("/v1/traces/{}", find(&client, args, wanted, output)?);
+    let (client, is_json) = (target.client()?, target.is_json());
+    let Some(wanted) = &args.call else { return list(target, args, output) };
+    let id = find(&client, args, wanted, output)?;
     let mut drawing = LadderDrawing { has_messages: args.messages, ..LadderDrawing::default() };
-    let mut response = client.get(&path, &[])?;
+    let mut response = client.send(api::show_trace(&id))?;
     let mut misses = 0;
     let verdict = loop {
         let trace: TraceView = response.read()?;
@@ -41,10 +64,10 @@ pub(super) fn run(
             break Some(trace.verdict.map_or_else(|| NOT_OVER.to_owned(), |verdict| verdict.text));
         }
         pause(POLL);
-        match client.get(&path, &[]) {
+        match client.send(api::show_trace(&id)) {
             Ok(newer) => (response, misses) = (newer, 0),
             // The owner has failed, and its successor has not traced anything yet.
-            Err(error) if misses < MAX_MISSES && (is_transient(&error) || error.is_not_found()) => {
+            Err(error) if misses < MAX_MISSES && (error.is_transient() || error.is_not_found()) => {
                 misses += 1
             }
             Err(error) => return Err(error.into()),
@@ -55,27 +78,20 @@ pub(super) fn run(
         output.line(&verdict)?;
     }
     if let Some(file) = &args.pcap {
-        let mut bytes = client.download(&format!("{path}/pcap"))?;
+        let mut bytes = client.stream(api::download_trace(&id))?.body;
         let written = File::create(file).and_then(|mut file| io::copy(&mut bytes, &mut file));
         written.map_err(|error| io::Error::other(format!("{}: {error}", file.display())))?;
     }
     Ok(())
 }
 
-fn search(client: &AdminClient, args: &TraceArgs) -> Result<ApiResponse, ClientError> {
-    let limit = if args.call.is_some() { "5" } else { "50" };
-    let failed = args.failed.then(|| "true".to_owned());
-    client.get(
-        "/v1/traces",
-        &[("q", args.call.clone()), ("failed", failed), ("limit", Some(limit.to_owned()))],
-    )
+fn search(args: &TraceArgs) -> Request<TracesView> {
+    let (q, limit) = (args.call.clone(), Some(if args.call.is_some() { 5 } else { 50 }));
+    api::list_traces(&TracesQuery { q, failed: args.failed.then_some(true), limit, cursor: None })
 }
 
-fn list(response: &ApiResponse, is_json: bool, output: &mut Console) -> Result<(), CliError> {
-    if is_json {
-        return Ok(output.line(&response.body)?);
-    }
-    let found: TracesView = response.read()?;
+fn list(target: &ClusterTarget, args: &TraceArgs, output: &mut Console) -> Result<(), CliError> {
+    let Some(found) = target.fetch(search(args), output)? else { return Ok(()) };
     found.gaps.iter().for_each(|gap| output.note(gap));
     let header = ["ID", "STARTED", "TRUNK", "FROM", "TO", "STATUS"];
     Ok(output.table(&header, &[], found.items.iter().map(cells).collect())?)
@@ -95,12 +111,12 @@ fn cells(call: &TracedCallView) -> Vec<String> {
 
 /// Resolves a call ID, phone number or Call-ID to the ID of the newest matching call.
 fn find(
-    client: &AdminClient,
+    client: &Client,
     args: &TraceArgs,
     wanted: &str,
     output: &mut Console,
 ) -> Result<String, CliError> {
-    let TracesView { items, since, gaps, .. } = search(client, args)?.read()?;
+    let TracesView { items, since, gaps, .. } = client.fetch(search(args))?;
     let is_number = |call: &TracedCallView| call.call_id != wanted && !wanted.contains(&call.id);
     if wanted.parse::<CallId>().is_ok() {
         return Ok(items.first().map_or(wanted, |call| &call.id).to_owned());
@@ -109,7 +125,7 @@ fn find(
         output.note("waiting for the next matching call");
         loop {
             pause(POLL);
-            let newest = search(client, args)?.read::<TracesView>()?.items.into_iter().next();
+            let newest = client.fetch(search(args))?.items.into_iter().next();
             if let Some(call) = newest.filter(|call| items.iter().all(|old| old.id != call.id)) {
                 return Ok(call.id);
             }

@@ -2,13 +2,72 @@
 
 use std::process::ExitCode;
 
-use holdline_api::{CdrPageView, CdrView};
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::{CdrPageView, CdrView, CdrsQuery, PageView};
+use holdline_model::Millis;
 
-use super::paged;
-use crate::args::{CdrCommand, CdrListArgs, ClusterTarget};
-use crate::client::AdminClient;
+use super::cdr_export::{self, CdrExportArgs};
+use super::cdr_retention::{self, RetentionCommand, SinkCommand};
+use super::options::{CdrFilterArgs, PageArgs};
+use super::{cdr_loss, paged};
+use crate::error::{CDRS_MISSING, CliError};
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human};
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CdrCommand {
+    /// List CDRs, oldest first
+    ///
+    /// The time options select calls by their end time. Exits with code 6 if the page skips lost
+    /// records.
+    List(CdrListArgs),
+    /// Export CDRs in commit order, one per line
+    ///
+    /// The time options select calls by their end time. Exits with code 6 if records were purged or
+    /// lost before they could be exported.
+    Export(CdrExportArgs),
+    /// Show or set the retention period of CDRs
+    #[command(subcommand)]
+    Retention(RetentionCommand),
+    /// Delete old CDRs that every sink has consumed
+    Purge {
+        /// Delete the CDRs of calls that ended before this time
+        #[arg(long, value_name = "TIME", value_parser = human::instant)]
+        before: Millis,
+        /// Also delete CDRs that a sink has not consumed yet
+        #[arg(long)]
+        force: bool,
+        /// Count the CDRs without deleting them
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Accept the loss of the CDRs that no member has, and clear the alarm `cdrs_lost`
+    ///
+    /// Lists and exports still name the lost ranges until the retention period has passed them.
+    AcceptLoss,
+    /// Manage sinks: the cursors of CDR consumers, such as a billing system
+    #[command(subcommand)]
+    Sink(SinkCommand),
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct CdrListArgs {
+    #[command(flatten)]
+    filter: CdrFilterArgs,
+    /// Only the call with this SIP Call-ID on either leg
+    #[arg(long)]
+    call_id: Option<String>,
+    /// List the newest first
+    #[arg(long)]
+    reverse: bool,
+    /// Only calls from or to this number, newest first. A trailing * matches a prefix
+    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["caller", "callee"])]
+    number: Option<String>,
+    #[command(flatten)]
+    page: PageArgs,
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
@@ -16,17 +75,16 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     match command {
-        CdrCommand::List(args) => list(target, args, output),
-        CdrCommand::Export(args) => super::cdr_export::run(target, args, output),
-        CdrCommand::Retention { command } => {
-            super::cdr_retention::retention(target, command, output)
-        }
+        CdrCommand::List(args) => return list(target, args, output),
+        CdrCommand::Export(args) => return cdr_export::run(target, args, output),
+        CdrCommand::Retention(command) => cdr_retention::retention(target, command, output)?,
         CdrCommand::Purge { before, force, dry_run } => {
-            super::cdr_retention::purge(target, *before, *force, *dry_run, output)
+            cdr_retention::purge(target, *before, *force, *dry_run, output)?
         }
-        CdrCommand::AcceptLoss => super::cdr_loss::accept(target, output),
-        CdrCommand::Sink { command } => super::cdr_retention::sink(target, command, output),
+        CdrCommand::AcceptLoss => cdr_loss::accept(target, output)?,
+        CdrCommand::Sink(command) => cdr_retention::sink(target, command, output)?,
     }
+    Ok(ExitCode::SUCCESS)
 }
 
 fn list(
@@ -34,18 +92,29 @@ fn list(
     args: &CdrListArgs,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    let selection = [
-        ("call_id", args.call_id.clone()),
-        ("reverse", (args.reverse || args.number.is_some()).then(|| "true".to_owned())),
-        ("number", args.number.clone()),
-    ];
-    let query = [args.filter.query().as_slice(), &selection, &args.page.query()].concat();
+    let CdrListArgs { filter, call_id, reverse, number, page } = args.clone();
+    let (from, to) = filter.period.query();
+    let query = CdrsQuery {
+        since: None,
+        from,
+        to,
+        tenant: filter.tenant,
+        caller: filter.caller,
+        callee: filter.callee,
+        call_id,
+        reverse: reverse || number.is_some(),
+        number,
+        limit: Some(page.limit),
+        cursor: page.cursor,
+    };
     let header = ["ID", "ENDED", "TENANT", "FROM", "TO", "DISPOSITION", "DURATION", "OWNERS"];
-    let response = AdminClient::new(target)?.get("/v1/cdrs", &query)?;
-    paged::show(target, &response, (&header, &[6]), |cdr| vec![row(cdr)], output)?;
-    let CdrPageView { lost, .. } = response.read()?;
-    lost.iter().for_each(|it| output.note(&super::cdr_loss::notice(&it.from, &it.to)));
-    Ok(if lost.is_empty() { ExitCode::SUCCESS } else { crate::CDRS_MISSING.into() })
+    let response = target.client()?.send(api::list_cdrs(&query))?;
+    if let Some(CdrPageView { items, next, .. }) = target.view(&response, output)? {
+        paged::print(&PageView { items, next }, (&header, &[6]), |cdr| vec![row(cdr)], output)?;
+    }
+    let lost = response.read()?.lost;
+    lost.iter().for_each(|it| output.note(&cdr_loss::notice(&it.from, &it.to)));
+    Ok(if lost.is_empty() { ExitCode::SUCCESS } else { CDRS_MISSING.into() })
 }
 
 fn row(cdr: &CdrView) -> Vec<String> {

@@ -4,24 +4,48 @@
 //! if necessary, so every record is written exactly once even if a node is killed.
 
 use std::collections::BTreeSet;
+use std::io::BufRead as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use holdline_api::{LOST_HEADER, RESTORED_HEADER};
+use holdline_api as api;
+use holdline_api::{
+    Client, ClientError, ExportFormat, ExportQuery, LOST_HEADER, RESTORED_HEADER, ResponseStream,
+};
 use serde::Deserialize;
 
-use crate::CliError;
-use crate::args::{CdrExportArgs, ClusterTarget, ExportFormat};
-use crate::client::{AdminClient, ClientError, ResponseStream};
+use super::options::CdrFilterArgs;
+use crate::error::{CDRS_MISSING, CliError};
+use crate::human;
 use crate::output::Console;
 use crate::repeat::pause;
+use crate::target::ClusterTarget;
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct CdrExportArgs {
+    /// Export format: one JSON object per line, or CSV with a header line unless the export is
+    /// resumed
+    #[arg(long, default_value = "jsonl", value_parser = human::one_of::<ExportFormat>(["jsonl", "csv"]))]
+    format: ExportFormat,
+    /// Resume after the CDR with this ID
+    #[arg(long, value_name = "ID")]
+    after: Option<String>,
+    /// Resume at this sink's cursor, and advance the cursor as CDRs are written
+    #[arg(long, value_name = "NAME", conflicts_with = "after")]
+    sink: Option<String>,
+    /// Keep exporting new CDRs until Ctrl-C
+    #[arg(short, long)]
+    follow: bool,
+    #[command(flatten)]
+    filter: CdrFilterArgs,
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     args: &CdrExportArgs,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    let client = AdminClient::new(target)?;
+    let client = target.client()?;
     let after = match &args.sink {
         Some(sink) => super::cdr_retention::cursor(&client, sink)?,
         None => args.after.clone(),
@@ -39,7 +63,7 @@ pub(crate) fn run(
             }
             BatchOutcome::None | BatchOutcome::ReaderGone => {
                 let is_whole = export.restored.is_none() && export.lost.is_empty();
-                return Ok(if is_whole { ExitCode::SUCCESS } else { crate::CDRS_MISSING.into() });
+                return Ok(if is_whole { ExitCode::SUCCESS } else { CDRS_MISSING.into() });
             }
         }
     }
@@ -57,7 +81,7 @@ struct CdrDownload<'a> {
     /// The lost ranges that were reported.
     lost: BTreeSet<String>,
     /// Consecutive batches that were interrupted. Reset when a batch delivers records.
-    failures: u32,
+    failures: usize,
 }
 
 /// The result of fetching one batch.
@@ -69,25 +93,16 @@ enum BatchOutcome {
 }
 
 impl CdrDownload<'_> {
-    fn batch(
-        &mut self,
-        client: &AdminClient,
-        output: &mut Console,
-    ) -> Result<BatchOutcome, CliError> {
-        let batch = [
-            ("format", Some(self.args.format.word().to_owned())),
-            ("after", self.after.clone()),
-            ("limit", Some(BATCH_SIZE.to_string())),
-        ];
-        let query = [batch.as_slice(), &self.args.filter.query()].concat();
+    fn batch(&mut self, client: &Client, output: &mut Console) -> Result<BatchOutcome, CliError> {
         // Each failure moves on to the next node.
-        let mut stream = client.stream("/v1/cdrs/export", &query, self.failures)?;
+        let node = client.clone().rotated(self.failures).with_timeout(BATCH_TIMEOUT);
+        let mut stream = node.stream(api::export_cdrs(&self.query()))?;
         self.warn_about_restore(&stream, output);
         self.warn_about_losses(&stream, output);
         let mut records = 0_u64;
         let is_complete = loop {
             let mut line = Vec::new();
-            match stream.read_until(b'\n', &mut line) {
+            match stream.body.read_until(b'\n', &mut line) {
                 Ok(0) => break true,
                 // Discard a partial line. The next batch starts with the same record.
                 Ok(_) if line.last() != Some(&b'\n') => break false,
@@ -117,17 +132,27 @@ impl CdrDownload<'_> {
         }
         match (records, is_complete) {
             (0, true) => Ok(BatchOutcome::None),
-            (0, false) if self.failures >= MAX_FAILURES => Err(stream.interrupted().into()),
+            (0, false) if self.failures >= MAX_FAILURES => {
+                let tried = vec![format!("{}: the response was interrupted", stream.url)];
+                Err(ClientError::Unreachable { tried }.into())
+            }
             (0, false) => {
                 self.failures += 1;
                 pause(RETRY_DELAY);
                 Ok(BatchOutcome::Some)
             }
             (_, is_complete) => {
-                self.failures = u32::from(!is_complete);
+                self.failures = usize::from(!is_complete);
                 Ok(BatchOutcome::Some)
             }
         }
+    }
+
+    fn query(&self) -> ExportQuery {
+        let CdrFilterArgs { period, tenant, caller, callee } = self.args.filter.clone();
+        let ((from, to), after, limit) = (period.query(), self.after.clone(), Some(BATCH_SIZE));
+        let format = self.args.format;
+        ExportQuery { format, after, since: None, from, to, tenant, caller, callee, limit }
     }
 
     /// Warns when the export crosses a restore, because the consumer may already have billed some
@@ -166,7 +191,10 @@ impl CdrDownload<'_> {
         struct ExportedRecord {
             id: String,
         }
-        let unexpected = |detail: &str| stream.unexpected(detail);
+        let unexpected = |detail: &str| ClientError::Unexpected {
+            url: stream.url.clone(),
+            detail: detail.to_owned(),
+        };
         let id = match self.args.format {
             ExportFormat::Jsonl => {
                 let record = serde_json::from_slice::<ExportedRecord>(line);
@@ -186,6 +214,9 @@ impl CdrDownload<'_> {
 /// Records per request.
 const BATCH_SIZE: u64 = 20_000;
 
+/// Total time allowed for one batch.
+const BATCH_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// Polling interval of `--follow`.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -193,4 +224,4 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The export fails after this many consecutive interrupted batches.
-const MAX_FAILURES: u32 = 10;
+const MAX_FAILURES: usize = 10;

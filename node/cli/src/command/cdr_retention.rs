@@ -1,39 +1,73 @@
 //! `holdline cdr retention`, `purge` and `sink`.
 
-use std::process::ExitCode;
-
-use holdline_api::{CdrRetentionView, CdrSinkView, PurgedView};
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::{
+    CdrSinkView, Client, ClientError, CursorQuery, PurgeQuery, PurgedView, Response, YesQuery,
+};
 use holdline_model::Millis;
 
-use super::config;
-use crate::args::{ClusterTarget, OutputFormat, RetentionCommand, SinkCommand};
-use crate::client::{AdminClient, ClientError, encoded};
+use super::config::{self, ApplyArgs};
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human, send_confirmed};
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RetentionCommand {
+    /// Show the retention period, and which sink delays purging
+    Show,
+    /// Resume purging expired CDRs, which a restore pauses
+    Resume,
+    /// Set the retention period of CDRs. Shortening it requires confirmation
+    ///
+    /// A shorter period takes effect after 24 hours. Use `cdr purge` to free space now.
+    Set {
+        /// Retention period, such as 90d or 36h, or `forever`
+        period: String,
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum SinkCommand {
+    /// Show a sink's cursor
+    Show {
+        /// Sink name
+        name: String,
+    },
+    /// Move a sink's cursor, marking a CDR and all earlier ones as consumed
+    Commit {
+        /// Sink name
+        name: String,
+        /// ID of the last consumed CDR
+        id: String,
+    },
+    /// Remove a sink, so that it no longer delays the purging of CDRs
+    Remove {
+        /// Sink name
+        name: String,
+    },
+}
 
 pub(crate) fn retention(
     target: &ClusterTarget,
     command: &RetentionCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
-    let client = AdminClient::new(target)?;
-    if let RetentionCommand::Set { period, options } = command {
-        let body = serde_json::json!({ "cdrs": period }).to_string();
-        let path = "/v1/cdrs/retention";
-        config::change(target, path, options, output, |client, path| client.put(path, &body))?;
-        return Ok(ExitCode::SUCCESS);
-    }
+) -> Result<(), CliError> {
+    let client = target.client()?;
     let response = match command {
-        RetentionCommand::Resume => {
-            send_confirmed(target, output, "/v1/cdrs/retention/resume", |path| client.post(path))?
+        RetentionCommand::Show => client.send(api::get_cdr_retention())?,
+        RetentionCommand::Resume => target.send_confirmed(&client, output, |yes, _| {
+            api::resume_cdr_retention(&YesQuery { yes })
+        })?,
+        RetentionCommand::Set { period, options } => {
+            let keys = serde_json::json!({ "cdrs": period });
+            return config::change(target, options, output, |it| api::set_cdr_retention(it, &keys));
         }
-        _ => client.get("/v1/cdrs/retention", &[])?,
     };
-    if target.output == OutputFormat::Json {
-        output.line(&response.body)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let retention: CdrRetentionView = response.read()?;
+    let Some(retention) = target.view(&response, output)? else { return Ok(()) };
     let purged = match retention.purged {
         0 => "none".to_owned(),
         count => format!("{count} CDRs, all before {}", retention.purged_before),
@@ -68,7 +102,7 @@ pub(crate) fn retention(
             retention.sinks.iter().map(row).collect(),
         )?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn duration(seconds: u64) -> String {
@@ -88,69 +122,63 @@ pub(crate) fn purge(
     force: bool,
     dry_run: bool,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
-    let client = AdminClient::new(target)?;
-    let before = holdline_api::time::format(before);
-    let path =
-        format!("/v1/cdrs/purge?before={}&force={force}&dry_run={dry_run}", encoded(&before));
-    let response = send_confirmed(target, output, &path, |path| client.post(path))?;
-    if target.output == OutputFormat::Json {
-        output.line(&response.body)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let PurgedView { purged } = response.read()?;
+) -> Result<(), CliError> {
+    let client = target.client()?;
+    let response = target.send_confirmed(&client, output, |yes, _| {
+        api::purge_cdrs(&PurgeQuery {
+            before: api::time::format(before).to_string(),
+            force,
+            dry_run,
+            yes,
+        })
+    })?;
+    let Some(PurgedView { purged }) = target.view(&response, output)? else { return Ok(()) };
     output
         .line(&format!("{purged} CDRs {}", if dry_run { "would be purged" } else { "purged" }))?;
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 pub(crate) fn sink(
     target: &ClusterTarget,
     command: &SinkCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
-    let client = AdminClient::new(target)?;
+) -> Result<(), CliError> {
+    let client = target.client()?;
     let response = match command {
-        SinkCommand::Show { name } => client.get(&path(name), &[])?,
-        SinkCommand::Commit { name, id } => client.put(&cursor_path(name, id), "")?,
+        SinkCommand::Show { name } => client.send(api::get_cdr_sink(name))?,
+        SinkCommand::Commit { name, id } => commit(&client, name, id)?,
         SinkCommand::Remove { name } => {
-            send_confirmed(target, output, &path(name), |path| client.delete(path))?;
+            target.send_confirmed(&client, output, |yes, _| {
+                api::remove_cdr_sink(name, &YesQuery { yes })
+            })?;
             output.line(&format!("sink {name} removed"))?;
-            return Ok(ExitCode::SUCCESS);
+            return Ok(());
         }
     };
-    if target.output == OutputFormat::Json {
-        output.line(&response.body)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let sink: CdrSinkView = response.read()?;
+    let Some(sink) = target.view(&response, output)? else { return Ok(()) };
     let at = human::time(&sink.at);
     output.line(&format!("sink {} is at CDR {}, committed {at} UTC", sink.name, sink.cursor))?;
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Returns a sink's cursor, or `None` if the sink does not exist yet.
-pub(crate) fn cursor(client: &AdminClient, sink: &str) -> Result<Option<String>, ClientError> {
-    match client.get(&path(sink), &[]) {
-        Ok(response) => Ok(Some(response.read::<CdrSinkView>()?.cursor)),
+pub(crate) fn cursor(client: &Client, sink: &str) -> Result<Option<String>, ClientError> {
+    match client.fetch(api::get_cdr_sink(sink)) {
+        Ok(sink) => Ok(Some(sink.cursor)),
         Err(error) if error.is_not_found() => Ok(None),
         Err(error) => Err(error),
     }
 }
 
 /// Moves a sink's cursor to the record `id`.
-pub(crate) fn commit(client: &AdminClient, sink: &str, id: &str) -> Result<(), ClientError> {
-    client.put(&cursor_path(sink, id), "").map(|_| ())
+pub(crate) fn commit(
+    client: &Client,
+    sink: &str,
+    id: &str,
+) -> Result<Response<CdrSinkView>, ClientError> {
+    client.send(api::set_cdr_cursor(sink, &CursorQuery { cursor: id.to_owned() }))
 }
 
 fn row(sink: &CdrSinkView) -> Vec<String> {
     vec![sink.name.clone(), sink.cursor.clone(), human::time(&sink.at)]
-}
-
-fn path(name: &str) -> String {
-    format!("/v1/cdrs/sinks/{}", encoded(name))
-}
-
-fn cursor_path(name: &str, id: &str) -> String {
-    format!("{}?cursor={}", path(name), encoded(id))
 }

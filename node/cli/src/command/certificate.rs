@@ -1,21 +1,22 @@
 //! `holdline certificate list`: a node's SIP TLS certificates and their expiry.
 
-use std::process::ExitCode;
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::CertificateView;
 
-use holdline_api::{CertificateView, PageView};
-
-use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::AdminClient;
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human};
+use crate::target::ClusterTarget;
 
-pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<ExitCode, CliError> {
-    let response = AdminClient::new(target)?.get("/v1/certificates", &[])?;
-    if target.output == OutputFormat::Json {
-        output.line(&response.body)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let page: PageView<CertificateView> = response.read()?;
+#[derive(Debug, Subcommand)]
+pub(crate) enum CertificateCommand {
+    /// List the SIP TLS certificates of the responding node and their expiry
+    List,
+}
+
+pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
+    let Some(page) = target.fetch(api::list_certificates(), output)? else { return Ok(()) };
     let row = |certificate: &CertificateView| {
         let domains = certificate.sip_domains.iter().map(|domain| format!("sip:{domain}"));
         let names: Vec<String> = domains.chain(certificate.names.iter().cloned()).collect();
@@ -30,5 +31,5 @@ pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<ExitC
     };
     let header = ["TRUNK", "SUBJECT", "ISSUER", "NAMES", "EXPIRES", "DAYS LEFT"];
     output.table(&header, &[5], page.items.iter().map(row).collect())?;
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }

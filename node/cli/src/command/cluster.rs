@@ -1,29 +1,40 @@
 //! `holdline cluster init`: founds the cluster, and waits until it is ready.
 
-use std::process::ExitCode;
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::InitQuery;
 
-use holdline_api::ClusterInitView;
-
-use super::status::health;
-use crate::CliError;
-use crate::args::{ClusterCommand, ClusterTarget, OutputFormat};
-use crate::client::AdminClient;
+use crate::error::CliError;
 use crate::output::Console;
 use crate::repeat::WaitArgs;
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// Initialize a new cluster, and wait until it is ready
+    ///
+    /// Run this once, against one node, after starting all members with empty data directories.
+    /// After a restore, run it against the restored node. It never changes an existing cluster.
+    Init {
+        /// Proceed although a minority of the members is unreachable. Make sure that they hold no
+        /// data
+        #[arg(long)]
+        force: bool,
+    },
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &ClusterCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
+) -> Result<(), CliError> {
     let ClusterCommand::Init { force } = command;
-    let client = AdminClient::new(target)?;
-    let response = client.post(&format!("/v1/cluster/init?force={force}"))?;
-    let init: ClusterInitView = response.read()?;
+    let client = target.client()?;
+    let response = client.send(api::init_cluster(&InitQuery { force: *force }))?;
     // A node that has an initial configuration commits it within moments of being ready otherwise.
     let mut polls_without_config = 0;
     WaitArgs::DEFAULT.until(|| {
-        let mut failed = health(&client)?.failed_checks;
+        let mut failed = client.fetch(api::cluster_health())?.failed_checks;
         let config = failed.remove("configuration");
         polls_without_config = match config {
             Some(_) if failed.is_empty() => polls_without_config + 1,
@@ -32,11 +43,8 @@ pub(crate) fn run(
         let config = config.filter(|_| polls_without_config < CONFIG_POLLS);
         Ok(failed.into_values().next().or(config))
     })?;
-    if target.output == OutputFormat::Json {
-        output.line(&response.body)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let (name, id) = (health(&client)?.cluster, init.cluster_id);
+    let Some(init) = target.view(&response, output)? else { return Ok(()) };
+    let (name, id) = (client.fetch(api::cluster_health())?.cluster, init.cluster_id);
     output.line(&match init.created {
         true => format!("initialized cluster {name} with ID {id}"),
         false => format!("cluster {name} is already initialized with ID {id}; nothing was changed"),
@@ -48,7 +56,7 @@ pub(crate) fn run(
         0 => "The cluster accepts calls. Check it with: holdline status",
         _ => "It accepts calls once it has a configuration: holdline config apply FILE",
     })?;
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// How many polls wait for `cluster.initial_config`.

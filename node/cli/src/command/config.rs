@@ -2,25 +2,125 @@
 
 use std::io::Read;
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::Path;
-use std::process::{Command, ExitCode};
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use holdline_api::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::{
+    ConfigBody, ConfigChangedView, ConfigDiffView, ConfigQuery, ConfigView, ConfirmQuery,
+    DiffQuery, Request,
+};
 use holdline_config::{
     CLUSTER_EXAMPLE, Config, EXAMPLE, SharedConfig, is_node_file, read_cluster_file,
     validate_cluster_text,
 };
 
-use crate::args::{ApplyArgs, ClusterTarget, ConfigCommand, OutputFormat};
-use crate::client::{AdminClient, ApiResponse, ClientError, encoded};
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human, send_confirmed};
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ConfigCommand {
+    /// Validate a node or cluster configuration file
+    ///
+    /// Needs no cluster. Exits with code 2 if the file is invalid.
+    Validate {
+        /// Node or cluster configuration file
+        file: PathBuf,
+    },
+    /// Print a commented example of a node configuration file
+    Example {
+        /// Print an example of the cluster configuration instead
+        #[arg(long)]
+        cluster: bool,
+    },
+    /// Print the cluster configuration
+    ///
+    /// Passwords are redacted. Applying the output again leaves them unchanged.
+    Show {
+        /// Print this version instead of the active one
+        #[arg(long, value_name = "N")]
+        version: Option<u64>,
+    },
+    /// Show what applying a file would change
+    Plan {
+        /// Cluster configuration file, or - for standard input
+        file: PathBuf,
+    },
+    /// Apply a file as the new cluster configuration
+    ///
+    /// The change takes effect on all nodes, starting with the next call.
+    Apply {
+        /// Cluster configuration file, or - for standard input
+        file: PathBuf,
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+    /// Edit the cluster configuration in $VISUAL or $EDITOR
+    Edit {
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+    /// Confirm a version that was applied with --confirm, cancelling its rollback
+    Confirm,
+    /// List configuration versions and their changes
+    History,
+    /// Show the changes between two versions
+    Diff {
+        /// Older version
+        from: u64,
+        /// Newer version. Defaults to the active version
+        to: Option<u64>,
+    },
+    /// Restore an earlier version by applying it as a new version
+    Rollback {
+        /// Version to restore. Defaults to the previous version
+        version: Option<u64>,
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+}
+
+/// Options shared by all commands that change the cluster configuration.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(crate) struct ApplyArgs {
+    /// Fail unless this is the active configuration version
+    #[arg(long, value_name = "N")]
+    pub(crate) if_version: Option<u64>,
+    /// Comment to record in the configuration history
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    pub(crate) comment: String,
+    /// Roll back automatically unless `config confirm` is run within this time, such as 5m. No
+    /// other change is accepted meanwhile
+    #[arg(long, value_name = "DURATION", value_parser = confirm_time)]
+    pub(crate) confirm: Option<u64>,
+    /// Show the changes without applying them
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+impl ApplyArgs {
+    /// `planned` is the version whose destructive effects the user has confirmed.
+    pub(super) fn query(&self, yes: bool, planned: Option<u64>) -> ConfigQuery {
+        let Self { if_version, comment, confirm: confirm_within_s, dry_run } = self.clone();
+        let (version, comment) = (if_version.or(planned), Some(comment));
+        ConfigQuery { version, dry_run, yes, replace: None, comment, confirm_within_s }
+    }
+}
+
+fn confirm_time(text: &str) -> Result<u64, String> {
+    let time = human::seconds(text).ok();
+    time.filter(|time| (1..=86_400).contains(time))
+        .ok_or_else(|| "expected a duration from 1s to 1d, such as 30s or 5m".to_owned())
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &ConfigCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
+) -> Result<(), CliError> {
     match command {
         ConfigCommand::Example { cluster: false } => output.document(EXAMPLE)?,
         ConfigCommand::Example { cluster: true } => output.document(CLUSTER_EXAMPLE)?,
@@ -48,16 +148,13 @@ pub(crate) fn run(
         ConfigCommand::Edit { options } => edit(target, options, output)?,
         ConfigCommand::Confirm => {
             let version = current(target)?.version;
-            let path = format!("{PATH}/confirm?version={version}");
-            let response = AdminClient::new(target)?.post(&path)?;
-            if target.output == OutputFormat::Json {
-                output.line(&response.body)?;
-            } else {
+            let request = api::confirm_config(&ConfirmQuery { version });
+            if target.fetch(request, output)?.is_some() {
                 output.line(&format!("version {version} confirmed"))?;
             }
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn validate(file: &Path, output: &mut Console) -> Result<(), CliError> {
@@ -106,17 +203,11 @@ fn validate(file: &Path, output: &mut Console) -> Result<(), CliError> {
 }
 
 fn current(target: &ClusterTarget) -> Result<ConfigView, CliError> {
-    Ok(AdminClient::new(target)?.get(PATH, &[])?.read()?)
-}
-
-fn versions(target: &ClusterTarget) -> Result<(ApiResponse, Vec<ConfigView>), CliError> {
-    let response = AdminClient::new(target)?.get(&format!("{PATH}/versions"), &[])?;
-    let versions = response.read::<holdline_api::PageView<_>>()?.items;
-    Ok((response, versions))
+    Ok(target.client()?.fetch(api::get_config())?)
 }
 
 fn version(target: &ClusterTarget, version: u64) -> Result<ConfigView, CliError> {
-    let kept = versions(target)?.1;
+    let kept = target.client()?.fetch(api::list_config_versions())?.items;
     let found = kept.into_iter().find(|kept| kept.version == version);
     found.ok_or(CliError::UnknownConfigVersion(version))
 }
@@ -126,8 +217,8 @@ fn show(target: &ClusterTarget, number: Option<u64>, output: &mut Console) -> Re
         Some(number) => version(target, number)?,
         None => current(target)?,
     };
-    if target.output == OutputFormat::Json {
-        return Ok(output.line(&json_text(&config)?)?);
+    if target.is_json() {
+        return Ok(output.line(&serde_json::json!(config).to_string())?);
     }
     if config.version == 0 {
         output.error(
@@ -137,16 +228,9 @@ fn show(target: &ClusterTarget, number: Option<u64>, output: &mut Console) -> Re
     Ok(output.document(&config.text)?)
 }
 
-pub(super) fn json_text<T: serde::Serialize>(value: &T) -> Result<String, CliError> {
-    serde_json::to_string(value).map_err(|error| CliError::Output(std::io::Error::other(error)))
-}
-
 fn history(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
-    let (response, versions) = versions(target)?;
-    if target.output == OutputFormat::Json {
-        return Ok(output.line(&response.body)?);
-    }
-    for version in versions {
+    let Some(page) = target.fetch(api::list_config_versions(), output)? else { return Ok(()) };
+    for version in page.items {
         let ConfigView { version, at, author, comment, confirm_by, changes, .. } = version;
         let by = if author.is_empty() { String::new() } else { format!(" by {author}") };
         let why = if comment.is_empty() { String::new() } else { format!(": {comment}") };
@@ -169,12 +253,8 @@ fn diff(
     to: Option<u64>,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let query = [("from", Some(from.to_string())), ("to", to.map(|to| to.to_string()))];
-    let response = AdminClient::new(target)?.get(&format!("{PATH}/diff"), &query)?;
-    if target.output == OutputFormat::Json {
-        return Ok(output.line(&response.body)?);
-    }
-    let ConfigDiffView { changes } = response.read()?;
+    let request = api::diff_config(&DiffQuery { from, to });
+    let Some(ConfigDiffView { changes }) = target.fetch(request, output)? else { return Ok(()) };
     Ok(changes.iter().try_for_each(|change| output.line(change))?)
 }
 
@@ -197,43 +277,28 @@ fn send(
     options: &ApplyArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let body = json_text(body)?;
-    change(target, PATH, options, output, |client, path| client.put(path, &body))
+    change(target, options, output, |query| api::set_config(query, body))
 }
 
-/// Sends a configuration change to `path`, has its destructive effects confirmed, and prints the
-/// outcome.
+/// Sends a configuration change, has its destructive effects confirmed, and prints the outcome.
 pub(super) fn change(
     target: &ClusterTarget,
-    path: &str,
     options: &ApplyArgs,
     output: &mut Console,
-    send: impl Fn(&AdminClient, &str) -> Result<ApiResponse, ClientError>,
+    request: impl Fn(&ConfigQuery) -> Request<ConfigChangedView>,
 ) -> Result<(), CliError> {
-    let (client, path) = (AdminClient::new(target)?, format!("{path}?{}", query(options)));
-    let response = send_confirmed(target, output, &path, |path| send(&client, path))?;
-    print_change(target, &response, options.dry_run, output)
-}
-
-/// Returns the options of a change as a query string.
-pub(super) fn query(options: &ApplyArgs) -> String {
-    let ApplyArgs { if_version, comment, confirm, dry_run } = options;
-    let version = if_version.map(|it| format!("&version={it}")).unwrap_or_default();
-    let confirm = confirm.map(|it| format!("&confirm_within_s={it}")).unwrap_or_default();
-    format!("dry_run={dry_run}&comment={}{version}{confirm}", encoded(comment))
+    let request = |yes, version| request(&options.query(yes, version));
+    let response = target.send_confirmed(&target.client()?, output, request)?;
+    let Some(changed) = target.view(&response, output)? else { return Ok(()) };
+    print_change(changed, options.dry_run, output)
 }
 
 /// Prints the plan and the outcome of a configuration change.
 pub(super) fn print_change(
-    target: &ClusterTarget,
-    response: &ApiResponse,
+    changed: ConfigChangedView,
     is_dry_run: bool,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    if target.output == OutputFormat::Json {
-        return Ok(output.line(&response.body)?);
-    }
-    let changed: ConfigChangedView = response.read()?;
     for warning in &changed.warnings {
         output.error(&format!("warning: {warning}"));
     }
@@ -329,5 +394,3 @@ pub(super) fn read(path: &Path) -> Result<String, CliError> {
 fn file(path: &Path, error: std::io::Error) -> CliError {
     CliError::File { path: path.to_owned(), error }
 }
-
-const PATH: &str = "/v1/config";

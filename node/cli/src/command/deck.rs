@@ -1,35 +1,184 @@
 //! `holdline deck`: carrier rate decks.
 
 use std::io::Read as _;
-use std::path::Path;
-use std::process::ExitCode;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use holdline_api::{DeckChangedView, DeckFileView, DeckRateView, DeckView, PageView, RatedCall};
-use holdline_deck::{DeckImport, DeckLayout, Jurisdiction, MAX_FILE_BYTES};
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::{
+    DeckFileView, DeckQuery, DeckRateView, DeckView, PageView, RateQuery, RatedCall,
+};
+use holdline_deck::{
+    Column, Currency, DateOrder, DeckImport, DeckLayout, DialPrefix, Headings, Jurisdiction,
+    MAX_FILE_BYTES, Price, ZoneOffset,
+};
+use holdline_model::Millis;
 use serde_json::{Value, json};
 
-use super::config::{change, print_change, query};
-use crate::args::{
-    ApplyArgs, ClusterTarget, DeckFileArgs, LookupArgs, OutputFormat, RateDeckCommand,
-};
-use crate::client::{AdminClient, encoded};
+use super::config::{ApplyArgs, change, print_change};
+use crate::error::CliError;
 use crate::human::{self, dash};
 use crate::output::Console;
-use crate::{CliError, send_confirmed};
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RateDeckCommand {
+    /// Validate a carrier's CSV file and show how its columns are interpreted
+    ///
+    /// Needs no cluster. Exits with code 2 if the file is invalid.
+    Validate {
+        /// CSV file, or - for standard input
+        file: PathBuf,
+        #[command(flatten)]
+        layout: LayoutArgs,
+    },
+    /// Show what importing a CSV file would change
+    Plan(DeckFileArgs),
+    /// Import a CSV file, atomically replacing the deck's rates
+    ///
+    /// The layout options are saved and reused for the deck's next import.
+    Apply {
+        #[command(flatten)]
+        deck: DeckFileArgs,
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+    /// List rate decks
+    List,
+    /// Show a rate deck and its saved layout options
+    Show {
+        /// Deck name
+        name: String,
+    },
+    /// Look up the price of a call in each deck
+    Lookup(LookupArgs),
+    /// Remove a rate deck. Its trunks become eligible for every number again
+    Remove {
+        /// Deck name
+        name: String,
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct DeckFileArgs {
+    /// Deck name
+    name: String,
+    /// CSV file, or - for standard input
+    file: PathBuf,
+    /// Outbound trunks that the deck prices, comma-separated. A new deck defaults to the trunk of
+    /// the same name
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    trunk: Vec<String>,
+    /// Value of one unit of the deck's currency in the currency of the decks it is compared with
+    #[arg(long, value_name = "RATE")]
+    exchange_rate: Option<Price>,
+    #[command(flatten)]
+    layout: LayoutArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct LookupArgs {
+    /// Called number, including the country code
+    #[arg(value_parser = number)]
+    number: DialPrefix,
+    /// Calling number, which determines the jurisdiction
+    #[arg(long, value_name = "NUMBER", value_parser = number)]
+    caller: Option<DialPrefix>,
+    /// Start time of the call. Defaults to now
+    #[arg(long, value_name = "TIME", value_parser = human::instant)]
+    at: Option<Millis>,
+    /// Duration of the call
+    #[arg(long = "duration", value_name = "DURATION", default_value = "1m", value_parser = seconds)]
+    seconds: u32,
+    /// Only this deck
+    #[arg(long, value_name = "NAME")]
+    deck: Option<String>,
+    /// Look up the price in this CSV file, without a cluster
+    #[arg(long, conflicts_with = "deck")]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    layout: LayoutArgs,
+}
+
+#[derive(Debug, clap::Args)]
+#[group(requires = "file")]
+pub(crate) struct LayoutArgs {
+    /// Map a field to a column by heading or position, such as rate=Premium or rate=4. Can be
+    /// repeated; several prefix columns are concatenated
+    #[arg(long, value_name = "FIELD=COLUMN", value_parser = column)]
+    column: Vec<(Column, String)>,
+    /// Currency of the prices, such as EUR
+    #[arg(long, value_name = "CODE")]
+    currency: Option<Currency>,
+    /// Order of day and month in dates such as 2/1/2027: day_first or month_first
+    #[arg(long, value_name = "ORDER")]
+    dates: Option<DateOrder>,
+    /// UTC offset of times that have no time zone, such as +01:00. Defaults to UTC
+    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
+    utc_offset: Option<ZoneOffset>,
+    /// Country code to prepend to every prefix
+    #[arg(long, value_name = "CODE")]
+    country_code: Option<u16>,
+}
+
+impl LayoutArgs {
+    fn layout(&self) -> DeckLayout {
+        let Self { ref column, ref currency, dates, utc_offset, country_code } = *self;
+        let columns = column.iter().map(|(field, heading)| {
+            let all: Vec<_> =
+                column.iter().filter(|it| it.0 == *field).map(|it| it.1.clone()).collect();
+            (
+                *field,
+                if all.len() == 1 {
+                    Headings::One(heading.clone())
+                } else {
+                    Headings::Several(all)
+                },
+            )
+        });
+        DeckLayout {
+            columns: columns.collect(),
+            currency: currency.clone(),
+            dates,
+            utc_offset,
+            country_code,
+        }
+    }
+}
+
+fn column(text: &str) -> Result<(Column, String), String> {
+    let (field, heading) =
+        text.split_once('=').ok_or("expected FIELD=COLUMN, such as rate=Premium")?;
+    Ok((field.parse::<Column>().map_err(|error| error.to_string())?, heading.to_owned()))
+}
+
+fn number(text: &str) -> Result<DialPrefix, &'static str> {
+    DialPrefix::of_number(&text.replace([' ', '-', '.', '(', ')'], ""))
+        .ok_or("expected a phone number, such as +4915112345678")
+}
+
+fn seconds(text: &str) -> Result<u32, String> {
+    u32::try_from(human::seconds(text)?).map_err(|_| "the duration is too long".to_owned())
+}
 
 pub(super) fn run(
     target: &ClusterTarget,
     command: &RateDeckCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
-    let is_json = target.output == OutputFormat::Json;
+) -> Result<(), CliError> {
+    let is_json = target.is_json();
     match command {
         RateDeckCommand::Validate { file, layout } => {
             let view = DeckFileView::from(import(file, layout.layout())?.report);
             if is_json { output.line(&json!(view).to_string())? } else { show_file(&view, output)? }
         }
-        RateDeckCommand::Plan(deck) => upload(target, deck, None, output)?,
-        RateDeckCommand::Apply { deck, options } => upload(target, deck, Some(options), output)?,
+        RateDeckCommand::Plan(deck) => {
+            upload(target, deck, &ApplyArgs { dry_run: true, ..ApplyArgs::default() }, output)?
+        }
+        RateDeckCommand::Apply { deck, options } => upload(target, deck, options, output)?,
         RateDeckCommand::Lookup(args) => {
             let rates = lookup(target, args)?;
             if is_json {
@@ -39,36 +188,26 @@ pub(super) fn run(
             }
         }
         RateDeckCommand::List => {
-            let response = AdminClient::new(target)?.get("/v1/decks", &[])?;
-            if is_json {
-                output.line(&response.body)?
-            } else {
-                list(&response.read::<PageView<_>>()?.items, output)?
-            }
+            let Some(page) = target.fetch(api::list_decks(), output)? else { return Ok(()) };
+            output.table(&HEADER, &[2, 3], page.items.iter().map(row).collect())?;
         }
         RateDeckCommand::Show { name } => {
-            let response = AdminClient::new(target)?.get(&path(name), &[])?;
-            if is_json { output.line(&response.body)? } else { show(&response.read()?, output)? }
+            let Some(deck) = target.fetch(api::get_deck(name), output)? else { return Ok(()) };
+            show(&deck, output)?;
         }
         RateDeckCommand::Remove { name, options } => {
-            change(target, &path(name), options, output, AdminClient::delete)?;
+            change(target, options, output, |query| api::remove_deck(name, query))?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
-/// Uploads a deck. Without `options`, only shows the plan.
 fn upload(
     target: &ClusterTarget,
     deck: &DeckFileArgs,
-    options: Option<&ApplyArgs>,
+    options: &ApplyArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let mut keys = keys(&deck.layout.layout());
-    keys.extend((!deck.trunk.is_empty()).then(|| ("trunks".to_owned(), deck.trunk.join(","))));
-    keys.extend(deck.exchange_rate.map(|rate| ("exchange_rate".to_owned(), rate.to_string())));
-    let mut pairs = vec![options.map_or_else(|| "dry_run=true".to_owned(), query)];
-    pairs.extend(keys.iter().map(|(key, value)| format!("{key}={}", encoded(value))));
     let file = read(&deck.file)?;
     if file.len() > LARGE_BYTES {
         output.note(&format!(
@@ -76,26 +215,30 @@ fn upload(
             file.len() >> 20
         ));
     }
-    let path = format!("{}?{}", path(&deck.name), pairs.join("&"));
-    let client = AdminClient::new(target)?;
-    let response = send_confirmed(target, output, &path, |path| client.upload(path, &file))?;
-    if target.output != OutputFormat::Json {
-        show_file(&response.read::<DeckChangedView>()?.file, output)?;
-    }
-    print_change(target, &response, options.is_none_or(|options| options.dry_run), output)
+    let trunks = (!deck.trunk.is_empty()).then(|| deck.trunk.join(","));
+    let exchange_rate = deck.exchange_rate.map(|rate| rate.to_string());
+    let request =
+        api::put_deck(&deck.name, &DeckQuery { trunks, exchange_rate, ..DeckQuery::default() });
+    let request = request.query(&keys(&deck.layout.layout())).csv(file);
+    let client = target.client()?.with_timeout(UPLOAD_TIMEOUT);
+    let request = |yes, version| request.clone().query(&options.query(yes, version));
+    let response = target.send_confirmed(&client, output, request)?;
+    let Some(changed) = target.view(&response, output)? else { return Ok(()) };
+    show_file(&changed.file, output)?;
+    print_change(changed.config, options.dry_run, output)
 }
 
 fn lookup(target: &ClusterTarget, args: &LookupArgs) -> Result<PageView<DeckRateView>, CliError> {
     let LookupArgs { number: to, caller: from, at, seconds, .. } = *args;
     let Some(file) = &args.file else {
-        let query = [
-            ("callee", Some(to.to_string())),
-            ("caller", from.map(|from| from.to_string())),
-            ("at", at.map(|at| at.to_string())),
-            ("duration_s", Some(seconds.to_string())),
-            ("deck", args.deck.clone()),
-        ];
-        return Ok(AdminClient::new(target)?.get("/v1/rates", &query)?.read()?);
+        let query = RateQuery {
+            callee: to.to_string(),
+            caller: from.map(|from| from.to_string()),
+            at: at.map(|at| at.to_string()),
+            duration_s: Some(seconds),
+            deck: args.deck.clone(),
+        };
+        return Ok(target.client()?.fetch(api::look_up_rates(&query))?);
     };
     let jurisdiction = Jurisdiction::of(&from.unwrap_or_default().to_string(), &to.to_string());
     let call = RatedCall { to, at: at.unwrap_or_else(human::now), jurisdiction, seconds };
@@ -158,10 +301,6 @@ fn show_rates(rates: Vec<DeckRateView>, output: &mut Console) -> Result<(), CliE
     Ok(output.table(&header, &[7], rows.collect())?)
 }
 
-fn list(decks: &[DeckView], output: &mut Console) -> Result<(), CliError> {
-    Ok(output.table(&HEADER, &[2, 3], decks.iter().map(row).collect())?)
-}
-
 fn show(deck: &DeckView, output: &mut Console) -> Result<(), CliError> {
     let layout = keys(&DeckLayout { currency: None, ..deck.layout.clone() });
     for (key, value) in HEADER.map(str::to_lowercase).into_iter().zip(row(deck)).chain(layout) {
@@ -214,12 +353,11 @@ fn read(path: &Path) -> Result<Vec<u8>, CliError> {
     Err(CliError::File { path: path.to_owned(), error })
 }
 
-fn path(name: &str) -> String {
-    format!("/v1/decks/{}", encoded(name))
-}
-
 const HEADER: [&str; 7] =
     ["DECK", "TRUNKS", "PREFIXES", "MEMORY", "CURRENCY", "EXCHANGE RATE", "RATES"];
 
 /// Uploading a larger file takes several seconds, so a notice is printed first.
 const LARGE_BYTES: usize = 4 << 20;
+
+/// Total time allowed for uploading and activating a rate deck.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(30 * 60);

@@ -2,17 +2,17 @@
 
 use std::process::ExitCode;
 
+use holdline_api as api;
 use holdline_api::DoctorView;
 
-use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::AdminClient;
+use crate::error::{CliError, UNHEALTHY};
 use crate::output::Console;
-use crate::{CliError, UNHEALTHY};
+use crate::target::ClusterTarget;
 
 pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCode, CliError> {
-    let response = AdminClient::new(target)?.get("/v1/doctor", &[])?;
+    let response = target.client()?.send(api::doctor())?;
     let DoctorView { status, responded, members, items } = response.read()?;
-    if target.output == OutputFormat::Json {
+    if target.is_json() {
         output.line(&response.body)?;
     } else {
         for found in &items {

@@ -1,14 +1,11 @@
 //! `holdline node drain ID` and `holdline node undrain ID`.
 
-use std::process::ExitCode;
+use holdline_api as api;
 
-use holdline_api::NodeView;
-
-use crate::CliError;
-use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::AdminClient;
+use crate::error::CliError;
 use crate::output::Console;
 use crate::repeat::WaitArgs;
+use crate::target::ClusterTarget;
 
 pub(crate) fn run(
     target: &ClusterTarget,
@@ -16,13 +13,12 @@ pub(crate) fn run(
     draining: bool,
     wait: WaitArgs,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
-    let client = AdminClient::new(target)?;
-    let path = format!("/v1/nodes/{id}/drain");
-    let response = if draining { client.post(&path)? } else { client.delete(&path)? };
-    let mut node: NodeView = response.read()?;
+) -> Result<(), CliError> {
+    let client = target.client()?;
+    let mut node =
+        client.fetch(if draining { api::drain_node(id) } else { api::undrain_node(id) })?;
     wait.until(|| {
-        let members = super::status::health(&client)?.members;
+        let members = client.fetch(api::cluster_health())?.members;
         let Some(now) = members.into_iter().find(|node| node.id == id) else {
             return Ok(Some(format!("node {id} is not a member")));
         };
@@ -31,9 +27,9 @@ pub(crate) fn run(
         let is_done = if draining { owned == 0 } else { owned >= node.slots_preferred };
         Ok((!is_done).then(|| format!("node {id} owns {owned} slots")))
     })?;
-    if target.output == OutputFormat::Json {
+    if target.is_json() {
         output.line(&serde_json::json!(node).to_string())?;
-        return Ok(ExitCode::SUCCESS);
+        return Ok(());
     }
     let line = if wait.is_set() {
         format!(
@@ -52,5 +48,5 @@ pub(crate) fn run(
         )
     };
     output.line(&line)?;
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }

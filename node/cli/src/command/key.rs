@@ -7,25 +7,47 @@
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 use std::time::Duration;
 
-use holdline_api::KeyView;
-use holdline_config::files;
-use holdline_config::read_secret;
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::Client;
+use holdline_config::{files, read_secret};
 use holdline_storage::encryption::EncryptionKey;
 
-use crate::CliError;
-use crate::args::{ClusterTarget, KeyCommand};
-use crate::client::AdminClient;
+use crate::error::CliError;
 use crate::output::Console;
 use crate::repeat::pause;
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum KeyCommand {
+    /// Create a file with a new storage encryption key
+    Generate {
+        /// Key file to create. It must not exist
+        file: PathBuf,
+    },
+    /// Add a new active key to a key file, or rotate the cluster key
+    Rotate {
+        /// Storage encryption key file. Its older keys are kept for decryption
+        #[arg(required_unless_present = "cluster", conflicts_with = "cluster")]
+        file: Option<PathBuf>,
+        /// Rotate the key with which nodes authenticate each other. Calls are not interrupted
+        #[arg(long)]
+        cluster: bool,
+    },
+    /// Move all but the active key from a key file to FILE.old
+    Prune {
+        /// Storage encryption key file
+        file: PathBuf,
+    },
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &KeyCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
+) -> Result<(), CliError> {
     let line = match command {
         KeyCommand::Generate { file } => {
             let key = generate()?;
@@ -37,7 +59,7 @@ pub(crate) fn run(
             )
         }
         KeyCommand::Rotate { file: None, .. } => {
-            return rotate_cluster_key(&AdminClient::new(target)?, output);
+            return rotate_cluster_key(&target.client()?, output);
         }
         KeyCommand::Rotate { file: Some(file), .. } => {
             let mut keys = read(file)?;
@@ -71,15 +93,15 @@ pub(crate) fn run(
         }
     };
     output.document(&line)?;
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Rotates the cluster key, and waits until the old key is no longer accepted.
-fn rotate_cluster_key(client: &AdminClient, output: &mut Console) -> Result<ExitCode, CliError> {
-    client.post("/v1/key/rotate")?;
+fn rotate_cluster_key(client: &Client, output: &mut Console) -> Result<(), CliError> {
+    client.send(api::rotate_key())?;
     let (mut last, mut same) = (Vec::new(), 0);
     loop {
-        let now: KeyView = client.get("/v1/key", &[])?.read()?;
+        let now = client.fetch(api::show_key())?;
         if now.accepted.len() == 1 && now.pending_nodes.is_empty() {
             let active = now.active;
             output.line(&format!(
@@ -88,7 +110,7 @@ fn rotate_cluster_key(client: &AdminClient, output: &mut Console) -> Result<Exit
             output.line(
                 "On every node, copy cluster.key from the data directory to the path in cluster.key_file.",
             )?;
-            return Ok(ExitCode::SUCCESS);
+            return Ok(());
         }
         same = if now.pending_nodes == last { same + 1 } else { 0 };
         last = now.pending_nodes;
@@ -152,7 +174,7 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::args::Args;
+    use crate::command::Args;
 
     #[test]
     fn a_key_file_keeps_its_owner_and_its_group_access() {

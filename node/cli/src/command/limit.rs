@@ -1,50 +1,72 @@
 //! `holdline limit list`, `show`, `set` and `reset`.
 
-use std::path::Path;
-use std::process::ExitCode;
+use std::path::{Path, PathBuf};
 
-use holdline_api::LimitsView;
-use holdline_config::ConfigSection;
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::ResetQuery;
 use holdline_model::limit::LimitConfig;
 
-use super::{config, limit_simulate, resource};
-use crate::args::{ApplyArgs, ClusterTarget, LimitCommand, OutputFormat};
-use crate::client::{AdminClient, ApiResponse, encoded};
+use super::config::{self, ApplyArgs};
+use super::limit_simulate::{self, SimulateArgs};
+use super::resource::{self, ResourceCommand};
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human};
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum LimitCommand {
+    /// List rate limits and concurrent call limits with their current usage
+    List,
+    /// Print the active limits as JSON, in the format that `limit set` reads
+    Show,
+    /// Replace all limits in the cluster configuration with those in a file
+    Set {
+        /// Limits file in TOML, or in JSON if its name ends in .json
+        file: PathBuf,
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+    /// Add, change or remove a concurrent call limit
+    #[command(subcommand)]
+    Concurrent(ResourceCommand),
+    /// Refill token buckets
+    Reset {
+        /// Class (including its children) or per-key limit to refill. Defaults to all
+        class: Option<String>,
+    },
+    /// Simulate limits against a traffic pattern or exported CDRs, without a cluster
+    Simulate(SimulateArgs),
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &LimitCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
+) -> Result<(), CliError> {
     match command {
         LimitCommand::List => list(target, output)?,
         LimitCommand::Show => {
-            let limits: LimitsView = AdminClient::new(target)?.get(PATH, &[])?.read()?;
+            let limits = target.client()?.fetch(api::get_limits())?;
             let text = serde_json::to_string_pretty(&limits.config)
                 .map_err(|error| CliError::Output(std::io::Error::other(error)))?;
             output.document(&text)?;
         }
         LimitCommand::Set { file, options } => set(target, file, options, output)?,
         LimitCommand::Concurrent(command) => {
-            return resource::change(target, ConfigSection::ConcurrentLimit, command, output);
+            return resource::change(target, resource::CONCURRENT_LIMITS, command, output);
         }
         LimitCommand::Simulate(args) => limit_simulate::run(target, args, output)?,
         LimitCommand::Reset { class } => {
-            let query = class.as_ref().map(|class| format!("?class={}", encoded(class)));
-            let path = format!("{PATH}/reset{}", query.unwrap_or_default());
-            let response = AdminClient::new(target)?.post(&path)?;
-            let scope = class.as_deref().unwrap_or("all limits");
-            print_result(
-                target,
-                &response,
-                &format!("refilled the token buckets of {scope}"),
-                output,
-            )?;
+            let request = api::reset_limits(&ResetQuery { class: class.clone() });
+            if target.fetch(request, output)?.is_some() {
+                let scope = class.as_deref().unwrap_or("all limits");
+                output.line(&format!("refilled the token buckets of {scope}"))?;
+            }
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Sends only the keys that the file sets, so that no defaults are written into the configuration.
@@ -61,17 +83,7 @@ fn set(
     if keys.as_object().is_none_or(|keys| keys.is_empty()) {
         return Err(invalid(file, &NO_KEYS));
     }
-    let body = keys.to_string();
-    config::change(target, PATH, options, output, |client, path| client.put(path, &body))
-}
-
-fn print_result(
-    target: &ClusterTarget,
-    response: &ApiResponse,
-    line: &str,
-    output: &mut Console,
-) -> Result<(), CliError> {
-    Ok(output.line(if target.output == OutputFormat::Json { &response.body } else { line })?)
+    config::change(target, options, output, |query| api::set_limits(query, &keys))
 }
 
 /// Reads and validates a limits file.
@@ -110,11 +122,7 @@ fn invalid(file: &Path, error: &dyn std::fmt::Display) -> CliError {
 }
 
 fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
-    let response = AdminClient::new(target)?.get(PATH, &[])?;
-    if target.output == OutputFormat::Json {
-        return Ok(output.line(&response.body)?);
-    }
-    let limits: LimitsView = response.read()?;
+    let Some(limits) = target.fetch(api::get_limits(), output)? else { return Ok(()) };
     output.line(&human::active_calls(limits.active_calls))?;
     let header = [
         "CLASS", "PARENT", "ASSURED", "CEILING", "TOKENS", "LEASED", "ADMITTED", "MARKED",
@@ -168,7 +176,6 @@ fn integer_part(tokens: &str) -> &str {
     tokens.split_once('.').map_or(tokens, |(integer_part, _)| integer_part)
 }
 
-const PATH: &str = "/v1/limits";
 const NO_KEYS: &str =
     "the file has no keys; to remove all limits, use a file that contains `class = []`";
 const CLUSTER_FORM: &str = "a limits file has no `limits` table: write [[concurrent]] for \

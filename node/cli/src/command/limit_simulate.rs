@@ -2,18 +2,36 @@
 
 use std::fs::File;
 use std::io::BufReader;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use clap::ArgGroup;
 use holdline_api::time;
 use holdline_model::Name;
 use holdline_model::limit::{Dimension, LimitConfig, Match};
 
 use super::limit;
-use crate::args::{ClusterTarget, OutputFormat, SimulateArgs};
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
 use crate::simulate::pattern::LoadPattern;
 use crate::simulate::{ClassTally, SimulatedRejection, SimulationOutcome, cdrs, simulate};
-use crate::{CliError, human};
+use crate::target::ClusterTarget;
+
+#[derive(Clone, Debug, clap::Args)]
+#[command(group(ArgGroup::new("traffic").required(true).args(["pattern", "pattern_file", "cdrs"])))]
+pub(crate) struct SimulateArgs {
+    /// Limits file in TOML, or in JSON if its name ends in .json
+    file: PathBuf,
+    /// Traffic flows, comma-separated, such as 'tenant=acme rate=100/s for=60s'
+    #[arg(long, value_name = "FLOWS")]
+    pattern: Option<String>,
+    /// Traffic flows as a TOML file, with one `[[flow]]` table per flow
+    #[arg(long, value_name = "FILE")]
+    pattern_file: Option<PathBuf>,
+    /// Replay the calls in a file written by `cdr export` (CSV or JSON Lines)
+    #[arg(long, value_name = "FILE")]
+    cdrs: Option<PathBuf>,
+}
 
 pub(super) fn run(
     target: &ClusterTarget,
@@ -50,7 +68,7 @@ pub(super) fn run(
         }
         (None, None, None) => return Ok(()),
     };
-    if target.output == OutputFormat::Json {
+    if target.is_json() {
         let text = serde_json::to_string(&outcome)
             .map_err(|error| CliError::Output(std::io::Error::other(error)))?;
         return Ok(output.line(&text)?);

@@ -1,21 +1,22 @@
 //! `holdline listener list`: the SIP listeners and their owners.
 
-use std::process::ExitCode;
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::ListenerView;
 
-use holdline_api::{ListenerView, PageView};
-
-use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::AdminClient;
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human};
+use crate::target::ClusterTarget;
 
-pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<ExitCode, CliError> {
-    let response = AdminClient::new(target)?.get("/v1/listeners", &[])?;
-    if target.output == OutputFormat::Json {
-        output.line(&response.body)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let page: PageView<ListenerView> = response.read()?;
+#[derive(Debug, Subcommand)]
+pub(crate) enum ListenerCommand {
+    /// List SIP listeners and the node that currently owns each
+    List,
+}
+
+pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
+    let Some(page) = target.fetch(api::list_listeners(), output)? else { return Ok(()) };
     let row = |listener: &ListenerView| {
         let advertised = listener.advertised.map(|address| format!(" (advertised as {address})"));
         vec![
@@ -29,5 +30,5 @@ pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<ExitC
     };
     let header = ["ADDRESS", "TRANSPORT", "PREFERRED", "OWNER", "BOUND HERE", "CONNECTIONS"];
     output.table(&header, &[2, 3, 5], page.items.iter().map(row).collect())?;
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }

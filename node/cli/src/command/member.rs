@@ -1,69 +1,117 @@
 //! `holdline member` and `holdline leader transfer`.
 
-use std::process::ExitCode;
+use std::net::SocketAddr;
 
+use clap::Subcommand;
+use holdline_api as api;
 use holdline_api::{
-    MemberChangeView, MemberView, MembersView, MembershipChangeView, ToleranceView,
+    ExpectQuery, ExpectedRole, MemberChangeView, MemberView, ReplaceQuery, SuccessorQuery,
+    ToleranceView, TransferQuery,
 };
 
-use crate::args::{ClusterTarget, LeaderCommand, MemberCommand, OutputFormat};
-use crate::client::{AdminClient, ApiResponse, encoded};
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human, require_confirmation};
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum MemberCommand {
+    /// List members with their roles, state and replication lag
+    List,
+    /// Reserve a node ID for a node that will join the cluster
+    Add {
+        /// RPC address of the new node (its cluster.rpc)
+        #[arg(value_name = "ADDRESS")]
+        rpc: SocketAddr,
+        /// PoP of the new node
+        #[arg(long, value_name = "NAME", default_value = "default")]
+        pop: String,
+        /// Add a witness, which votes but owns no calls
+        #[arg(long)]
+        witness: bool,
+    },
+    /// Promote a learner to voter
+    Promote {
+        /// Node ID
+        id: u64,
+    },
+    /// Move a voter's slots to other nodes and demote it to learner
+    Demote {
+        /// Node ID
+        id: u64,
+    },
+    /// Remove a node permanently
+    ///
+    /// Its slots move to other nodes first. Its ID is never reused.
+    Remove {
+        /// Node ID
+        id: u64,
+        /// Node that inherits its preferred slots and SIP addresses
+        #[arg(long, value_name = "ID")]
+        successor: Option<u64>,
+        /// Remove the node even if it may have the only copy of some CDRs, which are then lost
+        #[arg(long)]
+        force: bool,
+    },
+    /// Replace a member, transferring its vote, preferred slots and SIP addresses
+    Replace {
+        /// ID of the node to remove
+        old: u64,
+        /// ID of its replacement, which must have joined and caught up
+        new: u64,
+        /// Remove the node even if it may have the only copy of some CDRs, which are then lost
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum LeaderCommand {
+    /// Transfer leadership to another voter
+    Transfer {
+        /// Node ID of the new leader. Defaults to the most up-to-date voter
+        id: Option<u64>,
+    },
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &MemberCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
-    let client = AdminClient::new(target)?;
-    match command {
-        MemberCommand::List => list(&client, target, output)?,
-        MemberCommand::Add { rpc, pop, witness } => {
-            let role = if *witness { "witness" } else { "full" };
-            let rpc = encoded(&rpc.to_string());
-            let path = format!("/v1/members?rpc={rpc}&pop={}&role={role}", encoded(pop));
-            print_change(target, &client.post(&path)?, output, |done| {
-                format!(
-                    "reserved node ID {}; start the new node with: holdline node --config FILE --join ADDRESS",
-                    done.node
-                )
-            })?;
+) -> Result<(), CliError> {
+    let (request, outcome) = match *command {
+        MemberCommand::List => return list(target, output),
+        MemberCommand::Add { rpc, ref pop, witness } => {
+            let role = if witness { ExpectedRole::Witness } else { ExpectedRole::Full };
+            let query = ExpectQuery { rpc: rpc.to_string(), pop: Some(pop.clone()), role };
+            (api::add_member(&query), None)
         }
         MemberCommand::Promote { id } => {
-            let response = client.post(&format!("/v1/members/{id}/promote"))?;
-            print_change(target, &response, output, |_| format!("node {id} promoted to voter"))?;
+            (api::promote_member(id), Some(format!("node {id} promoted to voter")))
         }
         MemberCommand::Demote { id } => {
-            let response = client.post(&format!("/v1/members/{id}/demote"))?;
-            print_change(target, &response, output, |_| {
-                format!("node {id} demoted to learner; it owns no slots")
-            })?;
+            let outcome = format!("node {id} demoted to learner; it owns no slots");
+            (api::demote_member(id), Some(outcome))
         }
         MemberCommand::Remove { id, successor, force } => {
-            require_confirmation(
-                target,
-                output,
-                &format!("Permanently remove node {id} from the cluster?{}", warning(*force)),
-            )?;
-            let query = successor.map(|id| format!("&successor={id}")).unwrap_or_default();
-            let response = client.delete(&format!("/v1/members/{id}?force={force}{query}"))?;
-            print_change(target, &response, output, |_| format!("node {id} removed"))?;
+            let question = format!("Permanently remove node {id} from the cluster?");
+            target.confirm(&(question + warning(force)), output)?;
+            let query = SuccessorQuery { successor: successor.map(|id| id.to_string()), force };
+            (api::remove_member(id, &query), Some(format!("node {id} removed")))
         }
         MemberCommand::Replace { old, new, force } => {
-            let question = format!(
-                "Replace node {old} with node {new}, and permanently remove node {old}?{}",
-                warning(*force)
-            );
-            require_confirmation(target, output, &question)?;
-            let response =
-                client.post(&format!("/v1/members/{old}/replace?with={new}&force={force}"))?;
-            print_change(target, &response, output, |_| {
-                format!("node {old} removed and replaced by node {new}")
-            })?;
+            let question =
+                format!("Replace node {old} with node {new}, and permanently remove node {old}?");
+            target.confirm(&(question + warning(force)), output)?;
+            let request = api::replace_member(old, &ReplaceQuery { with: new.to_string(), force });
+            (request, Some(format!("node {old} removed and replaced by node {new}")))
         }
-    }
-    Ok(ExitCode::SUCCESS)
+    };
+    let Some(done) = target.fetch(request, output)? else { return Ok(()) };
+    let start = "start the new node with: holdline node --config FILE --join ADDRESS";
+    output.line(&outcome.unwrap_or_else(|| format!("reserved node ID {}; {start}", done.node)))?;
+    output.line(&format!("before: {}", votes(&done.before)))?;
+    Ok(output.line(&format!("after:  {}", votes(&done.after)))?)
 }
 
 const fn warning(force: bool) -> &'static str {
@@ -74,32 +122,11 @@ pub(crate) fn leader(
     target: &ClusterTarget,
     command: &LeaderCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
-    let LeaderCommand::Transfer { id } = command;
-    let to = id.map(|id| format!("?to={id}")).unwrap_or_default();
-    let response = AdminClient::new(target)?.post(&format!("/v1/leader/transfer{to}"))?;
-    if target.output == OutputFormat::Json {
-        output.line(&response.body)?;
-    } else {
-        let done: MembershipChangeView = response.read()?;
-        output.line(&format!("node {} is the leader", done.node))?;
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-fn print_change(
-    target: &ClusterTarget,
-    response: &ApiResponse,
-    output: &mut Console,
-    line: impl FnOnce(&MembershipChangeView) -> String,
 ) -> Result<(), CliError> {
-    if target.output == OutputFormat::Json {
-        return Ok(output.line(&response.body)?);
-    }
-    let done: MembershipChangeView = response.read()?;
-    output.line(&line(&done))?;
-    output.line(&format!("before: {}", votes(&done.before)))?;
-    Ok(output.line(&format!("after:  {}", votes(&done.after)))?)
+    let LeaderCommand::Transfer { id } = command;
+    let request = api::transfer_leader(&TransferQuery { to: id.map(|id| id.to_string()) });
+    let Some(done) = target.fetch(request, output)? else { return Ok(()) };
+    Ok(output.line(&format!("node {} is the leader", done.node))?)
 }
 
 fn votes(votes: &ToleranceView) -> String {
@@ -107,16 +134,8 @@ fn votes(votes: &ToleranceView) -> String {
     format!("{voters} voters, {alive} up, quorum {quorum}, failure tolerance {failure_tolerance}")
 }
 
-fn list(
-    client: &AdminClient,
-    target: &ClusterTarget,
-    output: &mut Console,
-) -> Result<(), CliError> {
-    let response = client.get("/v1/members", &[])?;
-    if target.output == OutputFormat::Json {
-        return Ok(output.line(&response.body)?);
-    }
-    let view: MembersView = response.read()?;
+fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
+    let Some(view) = target.fetch(api::list_members(), output)? else { return Ok(()) };
     output.line(&votes(&view.votes))?;
     for warning in &view.warnings {
         output.line(&format!("  {warning}"))?;

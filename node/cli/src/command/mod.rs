@@ -1,6 +1,10 @@
-//! The implementations of the commands, and their dispatch.
+//! The commands. Each module holds the arguments and the implementation of one command; this one
+//! lists and dispatches them.
+//!
+//! The doc comments of arguments become the text of `--help`, the man pages and
+//! `docs/reference/cli.md`.
 
-pub(super) mod access;
+mod access;
 mod alarm;
 mod ban;
 mod ca;
@@ -16,35 +20,213 @@ mod config;
 mod deck;
 mod doctor;
 mod drain;
+mod help;
 mod key;
 mod limit;
 mod limit_simulate;
 mod listener;
 mod manual;
 mod member;
+mod options;
 mod paged;
 mod pop;
 mod protection;
 mod registration;
 mod resource;
 mod route;
-pub(super) mod selftest;
-pub(super) mod snapshot;
-pub(super) mod stats;
-pub(super) mod status;
+mod selftest;
+mod snapshot;
+mod stats;
+mod status;
 mod support_bundle;
 mod top;
 mod trunk;
 mod user;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
-use holdline_config::ConfigSection;
+use clap::{CommandFactory as _, Parser, Subcommand};
 use holdline_server::NodeRunner;
 
-use crate::args::{Args, CliCommand, NodeCommand};
+use crate::error::CliError;
 use crate::output::Console;
-use crate::{CliError, dev, node};
+use crate::repeat::WaitArgs;
+use crate::target::ClusterTarget;
+use crate::{dev, node};
+
+/// A clustered SIP switch that keeps calls up when a node fails.
+#[derive(Debug, Parser)]
+#[command(name = "holdline", version)]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    pub(crate) command: CliCommand,
+    #[command(flatten)]
+    pub(crate) target: ClusterTarget,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CliCommand {
+    /// Show cluster health
+    ///
+    /// Exits with code 5 if the cluster is red. With --wait, first waits until it is green.
+    Status(WaitArgs),
+    /// Show a live dashboard of nodes, CPS, trunks and failures
+    Monitor,
+    /// List, acknowledge and silence alarms
+    #[command(subcommand)]
+    Alarm(alarm::AlarmCommand),
+    /// Check every node and its host for common problems
+    ///
+    /// Exits with code 5 if a problem is found.
+    Doctor,
+    /// Place test calls through every node and trunk group
+    ///
+    /// Without --callee, only loopback calls are placed. Exits with code 5 if a call fails.
+    Selftest(selftest::SelftestArgs),
+    /// List, inspect, trace and hang up calls
+    #[command(subcommand)]
+    Call(call::CallCommand),
+    /// List, export and purge call detail records (CDRs)
+    #[command(subcommand)]
+    Cdr(cdr::CdrCommand),
+    /// Show call statistics: ASR, NER, ACD, PDD and failure codes
+    ///
+    /// The time options select calls by their start time. The default period is the last hour.
+    Stats(Box<stats::StatsArgs>),
+    /// Show the busiest sources, tenants, callers or destinations
+    Top(top::TopArgs),
+    /// Validate, show, change and roll back the configuration
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
+    /// Manage trunks and show their state
+    #[command(subcommand)]
+    Trunk(trunk::TrunkCommand),
+    /// Manage trunk groups
+    #[command(subcommand)]
+    Group(resource::SectionCommand),
+    /// Manage and test routes
+    #[command(subcommand)]
+    Route(route::RouteCommand),
+    /// Manage carrier rate decks for least-cost routing (LCR)
+    #[command(subcommand)]
+    Deck(deck::RateDeckCommand),
+    /// Manage tenants
+    #[command(subcommand)]
+    Tenant(resource::SectionCommand),
+    /// Manage the SIP domains in which users register
+    #[command(subcommand)]
+    Domain(resource::SectionCommand),
+    /// Manage the users of local SIP domains
+    #[command(subcommand)]
+    User(user::UserCommand),
+    /// List and remove SIP registrations
+    #[command(subcommand)]
+    Registration(registration::RegistrationCommand),
+    /// Manage rate limits and concurrent call limits
+    #[command(subcommand)]
+    Limit(limit::LimitCommand),
+    /// Manage barring rules, which block called or calling numbers
+    #[command(subcommand)]
+    Barring(resource::SectionCommand),
+    /// Manage bans of source addresses
+    #[command(subcommand)]
+    Ban(ban::BanCommand),
+    /// Show a node's overload control, per-source rate limiter and ban count
+    Protection,
+    /// Run a development cluster on loopback addresses until Ctrl-C
+    Dev(dev::DevArgs),
+    /// Run, drain or undrain a node
+    Node(NodeArgs),
+    /// Initialize a new cluster
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
+    /// Manage cluster membership
+    #[command(subcommand)]
+    Member(member::MemberCommand),
+    /// Transfer Raft leadership
+    #[command(subcommand)]
+    Leader(member::LeaderCommand),
+    /// Show points of presence (PoPs) and the latency between them
+    #[command(subcommand)]
+    Pop(pop::PopCommand),
+    /// Show SIP listeners
+    #[command(subcommand)]
+    Listener(listener::ListenerCommand),
+    /// Show a node's SIP TLS certificates
+    #[command(subcommand)]
+    Certificate(certificate::CertificateCommand),
+    /// Save, inspect and restore backups
+    #[command(subcommand)]
+    Snapshot(snapshot::SnapshotCommand),
+    /// Manage storage encryption keys and rotate the cluster key
+    #[command(subcommand)]
+    Key(key::KeyCommand),
+    /// Manage a certificate authority for TLS between nodes
+    #[command(subcommand)]
+    Ca(ca::CaCommand),
+    #[command(flatten)]
+    Access(access::AccessCommand),
+    /// Write a diagnostic report that contains no personal data
+    SupportBundle {
+        /// File to write
+        #[arg(default_value = "holdline-support.json")]
+        file: PathBuf,
+    },
+    /// Print a shell completion script
+    Completion {
+        /// Shell to print the script for
+        shell: clap_complete::Shell,
+    },
+    /// Write the man pages to a directory
+    Man {
+        /// Directory to write to
+        dir: PathBuf,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub(crate) struct NodeArgs {
+    /// Node configuration file
+    #[arg(long, value_name = "FILE", required = true)]
+    pub(crate) config: Option<PathBuf>,
+    /// Join an existing cluster through the node at this RPC address. Overrides cluster.members
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) join: Option<String>,
+    /// Exit when the parent process exits
+    #[arg(long, hide = true)]
+    pub(crate) exit_with_parent: bool,
+    #[command(subcommand)]
+    pub(crate) command: Option<NodeCommand>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NodeCommand {
+    /// Move a node's slots and calls to other nodes without dropping calls
+    ///
+    /// With --wait, waits until the node owns no slots and can be stopped.
+    Drain {
+        /// Node ID
+        id: u64,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+    /// Return a drained node to service
+    ///
+    /// With --wait, waits until the node owns its slots again.
+    Undrain {
+        /// Node ID
+        id: u64,
+        #[command(flatten)]
+        wait: WaitArgs,
+    },
+}
+
+/// Returns the command tree with its complete help text.
+pub(crate) fn tree() -> clap::Command {
+    help::complete(Args::command(), EXAMPLES)
+}
 
 /// Runs a command.
 pub(super) fn run(
@@ -52,60 +234,125 @@ pub(super) fn run(
     runner: &dyn NodeRunner,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    let Args { command, target } = args;
-    match command {
+    let target = &args.target;
+    let done = match args.command {
+        // These commands report their result in the exit code.
+        CliCommand::Status(wait) => return status::run(target, wait, output),
+        CliCommand::Doctor => return doctor::run(target, output),
+        CliCommand::Selftest(args) => return selftest::run(target, &args, output),
+        CliCommand::Cdr(it) => return cdr::run(target, &it, output),
+        CliCommand::Stats(args) => return stats::run(target, &args, output),
+
         CliCommand::Node(node) => match node.command {
-            Some(NodeCommand::Drain { id, wait }) => drain::run(&target, id, true, wait, output),
-            Some(NodeCommand::Undrain { id, wait }) => drain::run(&target, id, false, wait, output),
+            Some(NodeCommand::Drain { id, wait }) => drain::run(target, id, true, wait, output),
+            Some(NodeCommand::Undrain { id, wait }) => drain::run(target, id, false, wait, output),
             None => {
                 let path = node.config.unwrap_or_default();
                 node::run(&path, node.join.as_deref(), node.exit_with_parent, runner)
-                    .map(|()| ExitCode::SUCCESS)
             }
         },
-        CliCommand::Dev(dev) => dev::run(&dev, output).map(|()| ExitCode::SUCCESS),
-        CliCommand::Config { command } => config::run(&target, &command, output),
-        CliCommand::Route { command } => route::run(&target, &command, output),
-        CliCommand::Group { command } => {
-            resource::run(&target, ConfigSection::TrunkGroup, &command, output)
-        }
-        CliCommand::Tenant { command } => {
-            resource::run(&target, ConfigSection::Tenant, &command, output)
-        }
-        CliCommand::Barring { command } => {
-            resource::run(&target, ConfigSection::Barring, &command, output)
-        }
-        CliCommand::Domain { command } => {
-            resource::run(&target, ConfigSection::Domain, &command, output)
-        }
-        CliCommand::Status(wait) => status::run(&target, wait, output),
-        CliCommand::Doctor => doctor::run(&target, output),
-        CliCommand::Selftest(args) => selftest::run(&target, &args, output),
-        CliCommand::SupportBundle { file } => support_bundle::run(&target, &file, output),
-        CliCommand::Completion { shell } => manual::completion(shell, output),
-        CliCommand::Man { dir } => manual::man(&dir, output),
-        CliCommand::Cluster { command } => cluster::run(&target, &command, output),
-        CliCommand::Member { command } => member::run(&target, &command, output),
-        CliCommand::Deck { command } => deck::run(&target, &command, output),
-        CliCommand::Pop { command } => pop::run(&target, &command, output),
-        CliCommand::Ca { command } => ca::run(&target, &command, output),
-        CliCommand::Key { command } => key::run(&target, &command, output),
-        CliCommand::Leader { command } => member::leader(&target, &command, output),
-        CliCommand::Call { command } => call::run(&target, &command, output),
-        CliCommand::Limit { command } => limit::run(&target, &command, output),
-        CliCommand::Trunk { command } => trunk::run(&target, &command, output),
-        CliCommand::Listener { .. } => listener::list(&target, output),
-        CliCommand::Certificate { .. } => certificate::list(&target, output),
-        CliCommand::Snapshot { command } => snapshot::run(&target, &command, output),
-        CliCommand::Cdr { command } => cdr::run(&target, &command, output),
-        CliCommand::User { command } => user::run(&target, &command, output),
-        CliCommand::Registration { command } => registration::run(&target, &command, output),
-        CliCommand::Access(command) => access::run(&target, &command, output),
-        CliCommand::Alarm(command) => alarm::run(&target, &command, output),
-        CliCommand::Ban { command } => ban::run(&target, &command, output),
-        CliCommand::Stats(args) => stats::run(&target, &args, output),
-        CliCommand::Monitor => crate::monitor::run(&target),
-        CliCommand::Top(args) => top::run(&target, &args, output),
-        CliCommand::Protection => protection::run(&target, output),
-    }
+        CliCommand::Dev(args) => dev::run(&args, output),
+        CliCommand::Group(it) => resource::run(target, resource::GROUPS, &it, output),
+        CliCommand::Tenant(it) => resource::run(target, resource::TENANTS, &it, output),
+        CliCommand::Barring(it) => resource::run(target, resource::BARRINGS, &it, output),
+        CliCommand::Domain(it) => resource::run(target, resource::DOMAINS, &it, output),
+        CliCommand::SupportBundle { file } => support_bundle::run(target, &file, output),
+        CliCommand::Completion { shell } => manual::completion(shell, tree(), output),
+        CliCommand::Man { dir } => manual::man(&dir, tree(), output),
+        CliCommand::Leader(it) => member::leader(target, &it, output),
+        CliCommand::Listener(_) => listener::list(target, output),
+        CliCommand::Certificate(_) => certificate::list(target, output),
+        CliCommand::Pop(_) => pop::list(target, output),
+        CliCommand::Monitor => crate::monitor::run(target),
+        CliCommand::Protection => protection::run(target, output),
+        CliCommand::Access(it) => access::run(target, &it, output),
+        CliCommand::Alarm(it) => alarm::run(target, &it, output),
+        CliCommand::Ban(it) => ban::run(target, &it, output),
+        CliCommand::Ca(it) => ca::run(target, &it, output),
+        CliCommand::Call(it) => call::run(target, &it, output),
+        CliCommand::Cluster(it) => cluster::run(target, &it, output),
+        CliCommand::Config(it) => config::run(target, &it, output),
+        CliCommand::Deck(it) => deck::run(target, &it, output),
+        CliCommand::Key(it) => key::run(target, &it, output),
+        CliCommand::Limit(it) => limit::run(target, &it, output),
+        CliCommand::Member(it) => member::run(target, &it, output),
+        CliCommand::Registration(it) => registration::run(target, &it, output),
+        CliCommand::Route(it) => route::run(target, &it, output),
+        CliCommand::Snapshot(it) => snapshot::run(target, &it, output),
+        CliCommand::Top(it) => top::run(target, &it, output),
+        CliCommand::Trunk(it) => trunk::run(target, &it, output),
+        CliCommand::User(it) => user::run(target, &it, output),
+    };
+    done.map(|()| ExitCode::SUCCESS)
 }
+
+/// The examples in `--help`. Each appears in the help of its command and of the parent commands.
+/// They are pairs of a description and a command line, without the leading `holdline`.
+pub(crate) const EXAMPLES: &[(&str, &str)] = &[
+    ("Wait up to five minutes for the cluster to become green", "status --wait=5m"),
+    ("Show which trunks failed calls in the last day", "stats --since 24h"),
+    ("Show one trunk minute by minute", "stats --trunk carrier-a --step minute"),
+    ("Show one month per tenant", "stats --by tenant --from 2026-12-01 --to 2027-01-01"),
+    ("Show the numbers that call most often", "top callers"),
+    ("Place a real call through every node and trunk group", "selftest --callee +4930123456"),
+    ("List a tenant's active calls", "call list --tenant acme"),
+    ("Find out why the last failed call to a number failed", "call trace +4930123456 --failed"),
+    ("Capture the next call of a number", "call trace +4930123456 --follow --pcap call.pcap"),
+    ("List the calls of a number in the last hour", "cdr list --number +4930123456 --since 1h"),
+    (
+        "Export a tenant's CDRs for one month",
+        "cdr export --format csv --tenant acme --from 2026-12-01 --to 2027-01-01",
+    ),
+    ("Stream CDRs to billing, resuming after a restart", "cdr export --sink billing --follow"),
+    ("Clear the alarm for lost CDRs after reconciling them", "cdr accept-loss"),
+    ("Count the CDRs that a purge would delete", "cdr purge --before 2026-01-01 --dry-run"),
+    ("Silence a trunk's alarms during maintenance", "alarm silence --subject carrier-a --for 2h"),
+    ("Start a cluster configuration from the example", "config example --cluster"),
+    ("Apply a file, and roll back unless confirmed", "config apply cluster.toml --confirm 5m"),
+    ("Return to the previous version", "config rollback"),
+    ("Add a carrier", "trunk add carrier-a address=198.51.100.10"),
+    (
+        "Set a trunk's credentials, reading the password from a file",
+        "trunk set carrier-a credentials.username=acme credentials.password=@password.txt",
+    ),
+    ("Take a trunk out of service", "trunk disable carrier-a"),
+    ("Group two carriers for least-cost routing", "group add lcr members=a,b policy=least_cost"),
+    ("Route a prefix to one trunk, with failover to another", "route add +49 trunks=a,b"),
+    ("Route all other numbers to a trunk group", "route add any group=lcr"),
+    ("Explain the routing of a call from a PBX", "route test +4930123456 --trunk office"),
+    ("Add a customer", "tenant add acme"),
+    ("Accept registrations for a domain", "domain add example.com tenant=acme"),
+    ("Add a user with a generated password", "user add alice@example.com --generate"),
+    ("Import a carrier's rates", "deck apply carrier-a rates.csv --currency EUR"),
+    ("Compare the price of a five-minute call", "deck lookup +4930123456 --duration 5m"),
+    (
+        "Limit a tenant to 30 concurrent calls",
+        "limit concurrent add acme calls=30 match.tenant=acme",
+    ),
+    (
+        "Test limits against 100 CPS from one tenant",
+        "limit simulate limits.toml --pattern 'tenant=acme rate=100/s for=60s'",
+    ),
+    ("Ban a network for a day", "ban add 192.0.2.0/24 --for 1d"),
+    ("Route calls to a SIP server on this host", "dev --carrier 127.0.0.1:5070"),
+    ("Run a node", "node --config /etc/holdline/node.toml"),
+    ("Initialize a cluster whose nodes have just started", "cluster init"),
+    ("Prepare node 2 for a restart", "node drain 2 --wait"),
+    ("Replace node 3 with node 4", "member replace 3 4"),
+    ("Save a backup", "snapshot save holdline.backup --key-file backup.key"),
+    (
+        "Restore one node from a backup",
+        "snapshot restore holdline.backup --config node.toml --key-file backup.key",
+    ),
+    ("Rotate the cluster key", "key rotate --cluster"),
+    ("Create a CA", "ca init --cluster example"),
+    ("Issue the certificate of node 1", "ca issue 1 --host node1.example.com"),
+    (
+        "Log in from another host",
+        "login production --url https://node1.example.com:8060 --ca-file admin-ca.pem",
+    ),
+    ("Create a read-only token for monitoring", "token create prometheus --role viewer --ttl 365d"),
+    ("List the changes of the last day", "audit list --kind change --since 1d"),
+    ("Print the script for bash, to be sourced from .bashrc", "completion bash"),
+    ("Install the man pages", "man /usr/local/share/man/man1"),
+];

@@ -1,26 +1,21 @@
 //! `holdline pop list`: the PoPs and the round-trip times between them.
 
-use std::process::ExitCode;
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::PopView;
 
-use holdline_api::{PopView, PopsView};
-
-use crate::CliError;
-use crate::args::{ClusterTarget, OutputFormat, PopCommand};
-use crate::client::AdminClient;
+use crate::error::CliError;
 use crate::output::Console;
+use crate::target::ClusterTarget;
 
-pub(crate) fn run(
-    target: &ClusterTarget,
-    command: &PopCommand,
-    output: &mut Console,
-) -> Result<ExitCode, CliError> {
-    let PopCommand::List = command;
-    let response = AdminClient::new(target)?.get("/v1/pops", &[])?;
-    if target.output == OutputFormat::Json {
-        output.line(&response.body)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let view: PopsView = response.read()?;
+#[derive(Debug, Subcommand)]
+pub(crate) enum PopCommand {
+    /// List PoPs and the round-trip times between nodes
+    List,
+}
+
+pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
+    let Some(view) = target.fetch(api::list_pops(), output)? else { return Ok(()) };
     for warning in &view.warnings {
         output.line(warning)?;
     }
@@ -37,7 +32,7 @@ pub(crate) fn run(
     output.line(&format!(
         "This node's election and lease timeouts allow round-trip times of up to {fit} ms."
     ))?;
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn row(pop: &PopView) -> Vec<String> {

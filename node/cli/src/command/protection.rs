@@ -1,22 +1,15 @@
 //! `holdline protection`: overload control, per-source rate limiter and bans of the responding
 //! node.
 
-use std::process::ExitCode;
+use holdline_api as api;
+use holdline_api::TokenLeaseView;
 
-use holdline_api::{ProtectionView, TokenLeaseView};
-
-use crate::CliError;
-use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::AdminClient;
+use crate::error::CliError;
 use crate::output::Console;
+use crate::target::ClusterTarget;
 
-pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCode, CliError> {
-    let response = AdminClient::new(target)?.get("/v1/protection", &[])?;
-    if target.output == OutputFormat::Json {
-        output.line(&response.body)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let view: ProtectionView = response.read()?;
+pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
+    let Some(view) = target.fetch(api::show_protection(), output)? else { return Ok(()) };
     let overload = &view.overload;
     let state = match overload.cps_limit {
         None => "is not overloaded".to_owned(),
@@ -53,7 +46,7 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
         let header = ["CLASS", "LEASED", "SPENT", "RETURNED", "MISSED", "HELD"];
         output.table(&header, &[1, 2, 3, 4, 5], rows.collect())?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn millis(us: u64) -> String {

@@ -1,39 +1,61 @@
 //! `holdline registration list`, `show` and `remove`.
 
-use std::process::ExitCode;
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::{BindingQuery, BindingView, RegistrationView};
 
-use holdline_api::{BindingView, RegistrationView};
-
+use super::options::PageArgs;
 use super::paged;
-use crate::args::{ClusterTarget, OutputFormat, PageArgs, RegistrationCommand};
-use crate::client::{AdminClient, encoded};
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human};
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RegistrationCommand {
+    /// List registered contacts
+    List(PageArgs),
+    /// Show a user's registered contacts
+    Show {
+        /// Address of record: user@domain
+        aor: String,
+    },
+    /// Remove a user's registrations. Its devices can register again
+    Remove {
+        /// Address of record: user@domain
+        aor: String,
+        /// Only the binding with this key, as shown by `registration show`
+        #[arg(long)]
+        key: Option<String>,
+    },
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &RegistrationCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
+) -> Result<(), CliError> {
     match command {
         RegistrationCommand::List(page) => list(target, page, output)?,
         RegistrationCommand::Show { aor } => show(target, aor, output)?,
-        RegistrationCommand::Remove { aor, key } => remove(target, aor, key.as_ref(), output)?,
+        RegistrationCommand::Remove { aor, key } => {
+            let request = api::remove_registration(aor, &BindingQuery { key: key.clone() });
+            let done = format!("removed registrations of {aor}; its devices can register again");
+            target.perform(request, &done, output)?;
+        }
     }
-    Ok(ExitCode::SUCCESS)
-}
-
-fn path(aor: &str) -> String {
-    format!("/v1/registrations/{}", encoded(aor))
+    Ok(())
 }
 
 fn list(target: &ClusterTarget, page: &PageArgs, output: &mut Console) -> Result<(), CliError> {
-    let query = page.query();
+    let Some(page) = target.fetch(api::list_registrations(&page.query()), output)? else {
+        return Ok(());
+    };
     let rows = |registration: &RegistrationView| {
         registration.bindings.iter().map(|binding| row(registration, binding)).collect()
     };
     let header = ["USER", "CONTACT", "SOURCE", "EXPIRES"];
-    paged::print(target, ("/v1/registrations", &query), (&header, &[]), rows, output)
+    paged::print(&page, (&header, &[]), rows, output)
 }
 
 fn row(registration: &RegistrationView, binding: &BindingView) -> Vec<String> {
@@ -42,11 +64,9 @@ fn row(registration: &RegistrationView, binding: &BindingView) -> Vec<String> {
 }
 
 fn show(target: &ClusterTarget, aor: &str, output: &mut Console) -> Result<(), CliError> {
-    let response = AdminClient::new(target)?.get(&path(aor), &[])?;
-    if target.output == OutputFormat::Json {
-        return Ok(output.line(&response.body)?);
-    }
-    let registration: RegistrationView = response.read()?;
+    let Some(registration) = target.fetch(api::show_registration(aor), output)? else {
+        return Ok(());
+    };
     if registration.bindings.is_empty() {
         output.line(&format!("user {} is not registered", registration.aor))?;
     }
@@ -64,20 +84,6 @@ fn show(target: &ClusterTarget, aor: &str, output: &mut Console) -> Result<(), C
         ] {
             output.line(&format!("{name:<10} {value}"))?;
         }
-    }
-    Ok(())
-}
-
-fn remove(
-    target: &ClusterTarget,
-    aor: &str,
-    key: Option<&String>,
-    output: &mut Console,
-) -> Result<(), CliError> {
-    let key = key.map_or(String::new(), |key| format!("?key={}", encoded(key)));
-    AdminClient::new(target)?.delete(&format!("{}{key}", path(aor)))?;
-    if target.output == OutputFormat::Table {
-        output.line(&format!("removed registrations of {aor}; its devices can register again"))?;
     }
     Ok(())
 }

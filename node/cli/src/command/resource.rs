@@ -3,74 +3,137 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::process::ExitCode;
 
-use holdline_api::{PageView, ResourceView};
-use holdline_config::{ConfigSection, is_secret};
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::{ConfigQuery, ResourceKind, ResourceView};
+use holdline_config::{ConfigSection as Section, is_secret};
 use toml::Value;
 
-use super::config::{self, json_text, read};
-use crate::args::{ClusterTarget, OutputFormat, ResourceArgs, ResourceCommand, SectionCommand};
-use crate::client::{AdminClient, encoded};
+use super::config::{self, ApplyArgs, read};
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human};
+use crate::target::ClusterTarget;
+
+/// Subcommands for one section of the cluster configuration.
+#[derive(Debug, Subcommand)]
+pub(crate) enum SectionCommand {
+    /// List resources
+    List,
+    /// Show the settings of a resource
+    Show {
+        /// Name of the resource
+        name: String,
+    },
+    #[command(flatten)]
+    Change(ResourceCommand),
+}
+
+/// Subcommands that change one resource.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ResourceCommand {
+    /// Add a resource
+    Add(ResourceArgs),
+    /// Change the settings of a resource. KEY= with no value restores the default
+    Set(ResourceArgs),
+    /// Remove a resource, unless other configuration refers to it
+    Remove {
+        /// Name of the resource
+        name: String,
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ResourceArgs {
+    /// Name of the resource
+    name: String,
+    /// Settings. Separate list items with commas. To read a secret from a file use KEY=@FILE, or
+    /// KEY=@- for standard input
+    #[arg(value_name = "KEY=VALUE")]
+    keys: Vec<String>,
+    #[command(flatten)]
+    options: ApplyArgs,
+}
+
+/// A kind of resource, with the command that manages it and its name in `--help`.
+#[derive(Clone, Copy)]
+pub(super) struct Kind {
+    pub(super) command: &'static str,
+    pub(super) noun: &'static str,
+    pub(super) section: Section,
+    api: ResourceKind,
+}
+
+const fn kind(
+    command: &'static str,
+    noun: &'static str,
+    section: Section,
+    api: ResourceKind,
+) -> Kind {
+    Kind { command, noun, section, api }
+}
+
+pub(super) const TRUNKS: Kind = kind("trunk", "trunk", Section::Trunk, api::TRUNKS);
+pub(super) const GROUPS: Kind = kind("group", "trunk group", Section::TrunkGroup, api::GROUPS);
+pub(super) const ROUTES: Kind = kind("route", "route", Section::Route, api::ROUTES);
+pub(super) const TENANTS: Kind = kind("tenant", "tenant", Section::Tenant, api::TENANTS);
+pub(super) const BARRINGS: Kind = kind("barring", "barring rule", Section::Barring, api::BARRINGS);
+pub(super) const DOMAINS: Kind = kind("domain", "domain", Section::Domain, api::DOMAINS);
+pub(super) const CONCURRENT_LIMITS: Kind = kind(
+    "limit concurrent",
+    "concurrent call limit",
+    Section::ConcurrentLimit,
+    api::CONCURRENT_LIMITS,
+);
+pub(super) const ALL: [Kind; 7] =
+    [TRUNKS, GROUPS, ROUTES, TENANTS, BARRINGS, DOMAINS, CONCURRENT_LIMITS];
 
 pub(super) fn run(
     target: &ClusterTarget,
-    section: ConfigSection,
+    kind: Kind,
     command: &SectionCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
-    let name = match command {
-        SectionCommand::Change(command) => return change(target, section, command, output),
-        SectionCommand::List => String::new(),
-        SectionCommand::Show { name } => format!("/{}", encoded(name)),
-    };
-    let response = AdminClient::new(target)?.get(&format!("{}{name}", path(section)), &[])?;
+) -> Result<(), CliError> {
     match command {
-        _ if target.output == OutputFormat::Json => output.line(&response.body)?,
-        SectionCommand::List => list(&response.read::<PageView<ResourceView>>()?.items, output)?,
-        _ => show(&response.read::<ResourceView>()?.config, output)?,
+        SectionCommand::Change(command) => change(target, kind, command, output),
+        SectionCommand::List => {
+            let Some(page) = target.fetch(kind.api.list(), output)? else { return Ok(()) };
+            Ok(list(&page.items, output)?)
+        }
+        SectionCommand::Show { name } => {
+            let Some(resource) = target.fetch(kind.api.show(name), output)? else { return Ok(()) };
+            Ok(show(&resource.config, output)?)
+        }
     }
-    Ok(ExitCode::SUCCESS)
 }
 
 pub(super) fn change(
     target: &ClusterTarget,
-    section: ConfigSection,
+    kind: Kind,
     command: &ResourceCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
-    let (ResourceCommand::Add(ResourceArgs { name, options, .. })
-    | ResourceCommand::Set(ResourceArgs { name, options, .. })
-    | ResourceCommand::Remove { name, options }) = command;
-    let body = match command {
-        ResourceCommand::Add(args) | ResourceCommand::Set(args) => body(section, &args.keys)?,
-        ResourceCommand::Remove { .. } => String::new(),
-    };
-    let path = format!("{}/{}", path(section), encoded(name));
-    config::change(target, &path, options, output, |client, path| match command {
-        ResourceCommand::Add(_) => client.put(&format!("{path}&replace=false"), &body),
-        ResourceCommand::Set(_) => client.patch(path, &body),
-        ResourceCommand::Remove { .. } => client.delete(path),
-    })?;
-    Ok(ExitCode::SUCCESS)
-}
-
-const fn path(section: ConfigSection) -> &'static str {
-    match section {
-        ConfigSection::Trunk => "/v1/trunks",
-        ConfigSection::TrunkGroup => "/v1/groups",
-        ConfigSection::Route => "/v1/routes",
-        ConfigSection::Barring => "/v1/barrings",
-        ConfigSection::Tenant => "/v1/tenants",
-        ConfigSection::Deck => "/v1/decks",
-        ConfigSection::Domain => "/v1/domains",
-        ConfigSection::ConcurrentLimit => "/v1/limits/concurrent",
+) -> Result<(), CliError> {
+    match command {
+        ResourceCommand::Add(ResourceArgs { name, keys, options }) => {
+            let keys = body(kind.section, keys)?;
+            config::change(target, options, output, |query| {
+                kind.api.put(name, &ConfigQuery { replace: Some(false), ..query.clone() }, &keys)
+            })
+        }
+        ResourceCommand::Set(ResourceArgs { name, keys, options }) => {
+            let keys = body(kind.section, keys)?;
+            config::change(target, options, output, |query| kind.api.set(name, query, &keys))
+        }
+        ResourceCommand::Remove { name, options } => {
+            config::change(target, options, output, |query| kind.api.remove(name, query))
+        }
     }
 }
 
-fn body(section: ConfigSection, keys: &[String]) -> Result<String, CliError> {
+fn body(section: Section, keys: &[String]) -> Result<serde_json::Value, CliError> {
     let mut all = BTreeMap::new();
     for text in keys {
         let (key, text) = text.split_once('=').ok_or_else(|| CliError::Key(text.clone()))?;
@@ -80,7 +143,7 @@ fn body(section: ConfigSection, keys: &[String]) -> Result<String, CliError> {
         };
         all.insert(key, value);
     }
-    json_text(&all)
+    Ok(serde_json::json!(all))
 }
 
 /// Prints settings in TOML syntax.

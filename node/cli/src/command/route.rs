@@ -1,28 +1,64 @@
 //! `holdline route`.
 
-use std::process::ExitCode;
-
+use clap::Subcommand;
+use holdline_api as api;
 use holdline_api::{RouteTestBody, RouteTestView};
+use holdline_model::Millis;
 
-use super::config::json_text;
-use super::resource;
-use crate::CliError;
-use crate::args::{ClusterTarget, OutputFormat, RouteCommand};
-use crate::client::AdminClient;
+use super::resource::{self, SectionCommand};
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RouteCommand {
+    /// Show how a call would be routed, without placing it
+    Test(Box<RouteTestArgs>),
+    #[command(flatten)]
+    Change(SectionCommand),
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct RouteTestArgs {
+    /// Called number or SIP URI
+    #[arg(required_unless_present = "cdr")]
+    number: Option<String>,
+    /// Calling number or SIP URI. Defaults to anonymous
+    #[arg(long, value_name = "NUMBER")]
+    caller: Option<String>,
+    /// Inbound trunk on which the call arrives. Without it, the call comes from a user
+    #[arg(long, value_name = "NAME")]
+    trunk: Option<String>,
+    /// Tenant of the call, if the caller is not a known user
+    #[arg(long, value_name = "NAME", conflicts_with = "trunk")]
+    tenant: Option<String>,
+    /// PoP at which the call arrives. Defaults to the PoP of the responding node
+    #[arg(long, value_name = "NAME")]
+    pop: Option<String>,
+    /// Time at which the call arrives. Defaults to now
+    #[arg(long, value_name = "TIME", value_parser = human::instant)]
+    at: Option<Millis>,
+    /// Additional header field of the INVITE. Can be repeated
+    #[arg(long = "header", value_name = "NAME: VALUE")]
+    headers: Vec<String>,
+    /// Route a past call with the active configuration. Takes a CDR ID or a call ID
+    #[arg(long, value_name = "ID")]
+    cdr: Option<String>,
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &RouteCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
+) -> Result<(), CliError> {
     let args = match command {
         RouteCommand::Change(change) => {
-            return resource::run(target, holdline_config::ConfigSection::Route, change, output);
+            return resource::run(target, resource::ROUTES, change, output);
         }
         RouteCommand::Test(args) => args.clone(),
     };
-    let body = json_text(&RouteTestBody {
+    let request = api::test_route(&RouteTestBody {
         to: args.number,
         from: args.caller,
         trunk: args.trunk,
@@ -31,13 +67,9 @@ pub(crate) fn run(
         at: args.at.map(|at| at.to_string()),
         headers: args.headers,
         cdr: args.cdr,
-    })?;
-    let response = AdminClient::new(target)?.post_body("/v1/route-tests", &body)?;
-    if target.output == OutputFormat::Json {
-        output.line(&response.body)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let RouteTestView { config_version, steps, targets, limits, status } = response.read()?;
+    });
+    let Some(view) = target.fetch(request, output)? else { return Ok(()) };
+    let RouteTestView { config_version, steps, targets, limits, status } = view;
     output.line(&match config_version {
         0 => "the cluster has no configuration yet".to_owned(),
         version => format!("configuration version {version}"),
@@ -58,5 +90,5 @@ pub(crate) fn run(
             output.line(&format!("     {field}"))?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }

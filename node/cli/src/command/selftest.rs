@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use holdline_api::{ClusterHealthView, ConfigView, TestCallBody, TestCallView};
+use holdline_api as api;
+use holdline_api::{Client, TestCallBody, TestCallView};
 use serde_json::json;
 
-use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::AdminClient;
+use crate::error::{CliError, UNHEALTHY};
 use crate::output::Console;
-use crate::{CliError, UNHEALTHY, repeat, require_confirmation};
+use crate::repeat;
+use crate::target::{ClusterTarget, OutputFormat};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SelftestArgs {
@@ -29,9 +30,9 @@ pub(crate) fn run(
     args: &SelftestArgs,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    let client = AdminClient::new(target)?;
-    let health: ClusterHealthView = client.get("/v1/cluster/health", &[])?.read()?;
-    let groups = routed_groups(&client.get("/v1/config", &[])?.read::<ConfigView>()?.text);
+    let client = target.client()?;
+    let health = client.fetch(api::cluster_health())?;
+    let groups = routed_groups(&client.fetch(api::get_config())?.text);
     let calls = args.calls(&groups);
     let (nodes, idle): (Vec<_>, Vec<_>) =
         health.members.iter().partition(|node| !node.alive || node.slots_owned > 0);
@@ -39,16 +40,12 @@ pub(crate) fn run(
     if let count @ 1.. = (calls.len() - 1) * nodes.len()
         && output.is_interactive()
     {
-        require_confirmation(
-            target,
-            output,
-            &format!("Place {count} calls, which carriers may charge for?"),
-        )?;
+        target.confirm(&format!("Place {count} calls, which carriers may charge for?"), output)?;
     }
     let (mut items, mut failed) = (Vec::new(), Vec::new());
     for (call, node) in calls.iter().flat_map(|call| nodes.iter().map(move |it| (call, it.id))) {
         let result = place(&client, node, call)?;
-        if target.output == OutputFormat::Table {
+        if !target.is_json() {
             output.line(&line(node, call, &result))?;
             if result.passed != Some(true) && !result.call_id.is_empty() {
                 output.line(&format!("        details: holdline call trace {}", result.call_id))?;
@@ -114,15 +111,15 @@ fn routed_groups(config: &str) -> BTreeSet<String> {
 
 /// Places one test call and waits for its result. An unreachable node counts as a failed call, but
 /// a rejected request aborts the test.
-fn place(client: &AdminClient, node: u64, call: &TestCallBody) -> Result<TestCallView, CliError> {
+fn place(client: &Client, node: u64, call: &TestCallBody) -> Result<TestCallView, CliError> {
     let name = getrandom::u64().map_err(|error| std::io::Error::other(error.to_string()))?;
-    let path = format!("/v1/nodes/{node}/test-calls/{name:016x}");
-    let mut response = client.put(&path, &json!(call).to_string());
+    let name = format!("{name:016x}");
+    let mut response = client.fetch(api::place_test_call(node, &name, call));
     let mut view = TestCallView::default();
     loop {
         match response {
-            Ok(response) => view = response.read()?,
-            Err(error) if view.call_id.is_empty() && !repeat::is_transient(&error) => {
+            Ok(newer) => view = newer,
+            Err(error) if view.call_id.is_empty() && !error.is_transient() => {
                 return Err(error.into());
             }
             Err(error) => (view.passed, view.detail) = (Some(false), error.to_string()),
@@ -131,7 +128,7 @@ fn place(client: &AdminClient, node: u64, call: &TestCallBody) -> Result<TestCal
             return Ok(view);
         }
         repeat::pause(Duration::from_millis(100));
-        response = client.get(&path, &[]);
+        response = client.fetch(api::show_test_call(node, &name));
     }
 }
 

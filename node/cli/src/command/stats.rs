@@ -3,12 +3,17 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use holdline_api::{CallStatsView, StatsComparisonView, StatsRowView, StatsView};
+use holdline_api as api;
+use holdline_api::{
+    CallStatsView, ClientError, CompareParams, Request, StatsComparisonView, StatsParams,
+    StatsRowView, StatsStep, StatsView,
+};
 
-use crate::args::{ClusterTarget, OutputFormat, PeriodArgs};
-use crate::client::{AdminClient, ApiResponse};
+use super::options::PeriodArgs;
+use crate::error::{CliError, UNHEALTHY};
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, ClientError, UNHEALTHY, human};
+use crate::target::ClusterTarget;
 
 #[derive(Debug, Args)]
 pub(crate) struct StatsArgs {
@@ -21,8 +26,8 @@ pub(crate) struct StatsArgs {
     #[command(flatten)]
     period: PeriodArgs,
     /// Add a time series with this interval. Without --by, it covers all calls together
-    #[arg(long, value_parser = ["minute", "hour", "day"])]
-    step: Option<String>,
+    #[arg(long, value_parser = human::one_of::<StatsStep>(["minute", "hour", "day"]))]
+    step: Option<StatsStep>,
     /// Only attempts to this outbound trunk
     #[arg(long, value_name = "NAME")]
     trunk: Option<String>,
@@ -63,10 +68,10 @@ pub(crate) fn run(
     args: &StatsArgs,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    let (client, is_json) = (AdminClient::new(target)?, target.output == OutputFormat::Json);
+    let (client, is_json) = (target.client()?, target.is_json());
     if let Some(StatsCommand::Compare { since }) = &args.command {
-        let query = [("since", Some(format!("{since}s"))), ("tenant", args.tenant.clone())];
-        let response = client.get("/v1/stats/compare", &query)?;
+        let query = CompareParams { since: Some(format!("{since}s")), tenant: args.tenant.clone() };
+        let response = client.send(api::compare_stats(&query))?;
         let found: StatsComparisonView = response.read()?;
         let lines = if is_json { vec![response.body] } else { describe(&found) };
         lines.iter().try_for_each(|line| output.line(line))?;
@@ -75,38 +80,35 @@ pub(crate) fn run(
     let default_by =
         if args.trunk.is_some() || args.trunk_in.is_some() { "destination" } else { "trunk" };
     let mut by = args.by.as_deref().or(args.step.is_none().then_some(default_by));
-    let response = match args.fetch(&client, by) {
+    let response = match client.send(args.request(by)) {
         // A tenant's token may not see trunks, so fall back to destinations.
         Err(ClientError::Rejected(problem)) if problem.status == 403 && args.by.is_none() => {
             by = Some("destination");
-            args.fetch(&client, by)?
+            client.send(args.request(by))?
         }
         other => other?,
     };
-    if is_json {
-        output.line(&response.body)?;
-    } else {
-        args.show(&response.read()?, by.unwrap_or_default(), output)?;
+    if let Some(stats) = target.view(&response, output)? {
+        args.show(&stats, by.unwrap_or_default(), output)?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
 impl StatsArgs {
-    fn fetch(&self, client: &AdminClient, by: Option<&str>) -> Result<ApiResponse, ClientError> {
-        let query = [
-            ("by", by.map(str::to_owned)),
-            ("since", self.period.since.map(|seconds| format!("{seconds}s"))),
-            ("from", self.period.from.map(|at| at.to_string())),
-            ("to", self.period.to.map(|at| at.to_string())),
-            ("step", self.step.clone()),
-            ("trunk", self.trunk.clone()),
-            ("trunk_in", self.trunk_in.clone()),
-            ("tenant", self.tenant.clone()),
-            ("destination", self.destination.clone()),
-            ("pop", self.pop.clone()),
-            ("limit", Some(self.limit.to_string())),
-        ];
-        client.get("/v1/stats", &query)
+    fn request(&self, by: Option<&str>) -> Request<StatsView> {
+        api::show_stats(&StatsParams {
+            by: by.map(str::to_owned),
+            since: self.period.since.map(|seconds| format!("{seconds}s")),
+            from: self.period.from.map(|at| at.to_string()),
+            to: self.period.to.map(|at| at.to_string()),
+            step: self.step,
+            trunk: self.trunk.clone(),
+            trunk_in: self.trunk_in.clone(),
+            tenant: self.tenant.clone(),
+            destination: self.destination.clone(),
+            pop: self.pop.clone(),
+            limit: Some(self.limit),
+        })
     }
 
     fn show(&self, stats: &StatsView, by: &str, output: &mut Console) -> Result<(), CliError> {
@@ -114,7 +116,7 @@ impl StatsArgs {
         output.line(&format!("calls started between {from} and {to} UTC"))?;
         let by = by.to_uppercase();
         let mut header = vec![by.as_str()];
-        header.extend(COLUMNS.iter().chain(&["MINUTES", "ACTIVE", "PEAK"]));
+        header.extend(human::STATS_COLUMNS.iter().chain(&["MINUTES", "ACTIVE", "PEAK"]));
         header.extend(
             ["SEER", "ISA", "SDC", "PDD P99", "CPS", "CPS PEAK"].iter().filter(|_| self.wide),
         );
@@ -155,20 +157,20 @@ impl StatsArgs {
         current: Option<&StatsRowView>,
     ) -> Vec<String> {
         let mut row = vec![name];
-        row.extend(cells(stats));
+        row.extend(human::stats_cells(stats));
         row.push(format!("{:.1}", stats.minutes));
         row.extend([human::dash(current.map(|it| it.active_calls)), human::dash(stats.calls_peak)]);
         if self.wide {
             row.extend([
-                percent(stats.seer_percent),
-                percent(stats.isa_percent),
+                human::percent(stats.seer_percent),
+                human::percent(stats.isa_percent),
                 stats.sdc.to_string(),
                 human::dash(stats.pdd_p99_ms.map(human::duration)),
                 human::dash(current.and_then(|it| it.current_cps)),
                 human::dash(stats.cps_peak),
             ]);
         }
-        row.push(failures(stats, if self.wide { usize::MAX } else { 3 }));
+        row.push(human::failures(stats, if self.wide { usize::MAX } else { 3 }));
         row
     }
 }
@@ -198,28 +200,3 @@ fn describe(found: &StatsComparisonView) -> Vec<String> {
     lines.extend(found.incomplete.iter().map(|why| format!("incomplete: {why}")));
     lines
 }
-
-/// Returns the cells for [`COLUMNS`].
-pub(crate) fn cells(stats: &CallStatsView) -> [String; 6] {
-    let time = |ms: Option<u64>| human::dash(ms.map(human::duration));
-    [
-        stats.attempts.to_string(),
-        percent(stats.asr_percent),
-        percent(stats.ner_percent),
-        time(stats.acd_ms),
-        time(stats.pdd_p50_ms),
-        time(stats.pdd_p95_ms),
-    ]
-}
-
-/// Formats the most frequent failure codes, such as `12×486 3×503`.
-pub(crate) fn failures(stats: &CallStatsView, limit: usize) -> String {
-    let failures = stats.statuses.iter().filter(|it| it.status >= 300).take(limit);
-    failures.map(|it| format!("{}×{}", it.count, it.status)).collect::<Vec<_>>().join(" ")
-}
-
-fn percent(percent: Option<f64>) -> String {
-    human::dash(percent.map(|it| format!("{it:.1}%")))
-}
-
-pub(crate) const COLUMNS: [&str; 6] = ["ATTEMPTS", "ASR", "NER", "ACD", "PDD", "PDD P95"];

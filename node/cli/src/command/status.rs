@@ -5,13 +5,14 @@
 
 use std::process::ExitCode;
 
-use holdline_api::{ClusterHealthView, HealthStatus, NodeView};
+use holdline_api as api;
+use holdline_api::{Client, ClientError, ClusterHealthView, HealthStatus, NodeView, Response};
 
-use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::{AdminClient, ApiResponse};
+use crate::error::{CliError, UNHEALTHY};
+use crate::human;
 use crate::output::Console;
 use crate::repeat::WaitArgs;
-use crate::{CliError, ClientError, UNHEALTHY, human};
+use crate::target::ClusterTarget;
 
 pub(crate) fn run(
     target: &ClusterTarget,
@@ -21,11 +22,11 @@ pub(crate) fn run(
     wait.until(|| {
         // Create a new client for each attempt, to discover local nodes that have just started and
         // to read their new tokens.
-        let (_, health, _) = best(&AdminClient::new(target)?)?;
+        let (_, health, _) = best(&target.client()?)?;
         Ok(health.reasons.into_iter().next().map(|reason| reason.detail))
     })?;
-    let (response, health, failures) = best(&AdminClient::new(target)?)?;
-    if target.output == OutputFormat::Json {
+    let (response, health, failures) = best(&target.client()?)?;
+    if target.is_json() {
         output.line(&response.body)?;
     } else {
         show(&health, &failures, output)?;
@@ -37,26 +38,27 @@ pub(crate) fn run(
     })
 }
 
-/// Returns the cluster health as reported by the first node that responds.
-pub(crate) fn health(client: &AdminClient) -> Result<ClusterHealthView, ClientError> {
-    client.get("/v1/cluster/health", &[])?.read()
-}
-
 /// Returns the best-informed response, and an error message for each node that did not respond.
 fn best(
-    client: &AdminClient,
-) -> Result<(ApiResponse, ClusterHealthView, Vec<String>), ClientError> {
-    let (responses, failures) = client.get_all("/v1/cluster/health");
-    let views = responses.into_iter().map(|it| Ok((it.read::<ClusterHealthView>()?, it)));
-    let views = views.collect::<Result<Vec<_>, ClientError>>()?;
+    client: &Client,
+) -> Result<(Response<ClusterHealthView>, ClusterHealthView, Vec<String>), ClientError> {
+    let (mut views, mut failures, mut rejection) = (Vec::new(), Vec::new(), None);
+    for (url, response) in client.send_to_all(&api::cluster_health()) {
+        match response {
+            Ok(response) => views.push((response.read()?, response)),
+            Err(ClientError::Unreachable { tried }) => failures.extend(tried),
+            Err(error) => {
+                failures.push(format!("{url}: {error}"));
+                rejection.get_or_insert(error);
+            }
+        }
+    }
     // Only the leader knows the replication lag.
     let best = views.into_iter().rev().max_by_key(|(view, _)| {
         (view.has_quorum(), view.leader == Some(view.served_by), view.term)
     });
     let Some((view, response)) = best else {
-        // Repeat the request to get a typed error, such as a rejected token.
-        health(client)?;
-        return Err(ClientError::Unreachable { tried: failures });
+        return Err(rejection.unwrap_or(ClientError::Unreachable { tried: failures }));
     };
     Ok((response, view, failures))
 }
@@ -109,21 +111,11 @@ fn format_line(health: &ClusterHealthView) -> Option<String> {
     })
 }
 
-pub(crate) const fn state(node: &NodeView) -> &'static str {
-    match (node.alive, node.draining, node.leader) {
-        (false, _, _) if node.impairment.is_some() => "impaired",
-        (false, _, _) => "down",
-        (true, true, _) => "draining",
-        (true, false, true) => "leader",
-        (true, false, false) => "up",
-    }
-}
-
 fn row(node: &NodeView) -> Vec<String> {
     vec![
         node.id.to_string(),
         node.pop.clone(),
-        state(node).to_owned(),
+        human::node_state(node).to_owned(),
         node.slots_owned.to_string(),
         node.slots_preferred.to_string(),
         node.calls.to_string(),

@@ -5,36 +5,38 @@
 //! a newly added key is redacted by default.
 
 use std::path::Path;
-use std::process::ExitCode;
 
 use holdline_admin::alarm::AlarmKind;
-use holdline_api::ClusterHealthView;
+use holdline_api as api;
+use holdline_api::Request;
 use serde_json::{Value, json};
 
-use crate::CliError;
-use crate::args::ClusterTarget;
-use crate::client::AdminClient;
+use crate::error::CliError;
 use crate::output::Console;
+use crate::target::ClusterTarget;
 
 pub(crate) fn run(
     target: &ClusterTarget,
     file: &Path,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
+) -> Result<(), CliError> {
     // The bundle is needed most when the cluster has no quorum.
-    let mut target = target.clone();
-    target.stale = true;
-    let client = AdminClient::new(&target)?;
-    let health: ClusterHealthView = client.get("/v1/cluster/health", &[])?.read()?;
+    let client = target.client()?.with_stale_reads(true);
+    let health = client.fetch(api::cluster_health())?;
     let mut missing = Vec::new();
-    let mut part = |path: &str| {
-        let response = client.get(&format!("/v1/{path}"), &[]).and_then(|it| it.read::<Value>());
-        response.map_err(|error| missing.push(format!("{path}: {error}"))).unwrap_or_default()
+    let mut part = |request: Request<Value>| {
+        let name = format!("{request:?}");
+        client
+            .fetch(request)
+            .map_err(|error| missing.push(format!("{name}: {error}")))
+            .unwrap_or_default()
     };
     let mut bundle = json!({ "holdline": env!("CARGO_PKG_VERSION"), "health": health });
-    for path in ["doctor", "members", "pops", "slots", "listeners"] {
-        bundle[path] = part(path);
-    }
+    bundle["doctor"] = part(api::doctor().reading());
+    bundle["members"] = part(api::list_members().reading());
+    bundle["pops"] = part(api::list_pops().reading());
+    bundle["slots"] = part(api::list_slots().reading());
+    bundle["listeners"] = part(api::list_listeners().reading());
     // Alarms quote peers' addresses, dialed prefixes and receivers' errors.
     for (list, code) in [("/health/reasons", "code"), ("/doctor/items", "check")] {
         let items = bundle.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
@@ -45,10 +47,13 @@ pub(crate) fn run(
         }
     }
     for node in &health.members {
-        bundle["nodes"][node.id.to_string()] = part(&format!("nodes/{}/report", node.id));
+        bundle["nodes"][node.id.to_string()] = part(api::node_report(node.id).reading());
     }
-    for path in ["trunks", "alarms", "config"] {
-        let mut document = part(path);
+    for (path, mut document) in [
+        ("trunks", part(api::list_trunks().reading())),
+        ("alarms", part(api::list_alarms().reading())),
+        ("config", part(api::get_config().reading())),
+    ] {
         if let Some(text) = document.get_mut("text") {
             *text = json!(text.as_str().and_then(|text| text.parse::<toml::Table>().ok()));
         }
@@ -60,7 +65,7 @@ pub(crate) fn run(
     std::fs::write(file, format!("{bundle:#}\n")).map_err(unwritten)?;
     missing.iter().for_each(|part| output.note(&format!("omitted: {part}")));
     output.document(&format!("Wrote {}. {CONTENTS}", file.display()))?;
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Redacts the strings in `value` that are not on the allowlist. `path` is the dotted key path of

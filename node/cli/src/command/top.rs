@@ -1,28 +1,34 @@
 //! `holdline top`: the busiest sources, tenants, callers or destinations.
 
-use std::process::ExitCode;
+use holdline_api as api;
+use holdline_api::{TopItemView, TopQuery, TopScope};
 
-use holdline_api::{TopItemView, TopView};
-
-use crate::args::{ClusterTarget, OutputFormat, TopArgs};
-use crate::client::{AdminClient, encoded};
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human};
+use crate::target::ClusterTarget;
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct TopArgs {
+    /// Dimension to rank: sources, tenants, callers or destinations
+    #[arg(default_value = "sources")]
+    dimension: String,
+    /// Maximum number of rows, 1 to 100
+    #[arg(long, value_name = "N", default_value_t = 20)]
+    limit: usize,
+    /// Count only the traffic of the responding node
+    #[arg(long)]
+    local: bool,
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     args: &TopArgs,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
-    let scope = args.local.then(|| "node".to_owned());
-    let query = [("limit", Some(args.limit.to_string())), ("scope", scope)];
-    let path = format!("/v1/top/{}", encoded(&args.dimension));
-    let response = AdminClient::new(target)?.get(&path, &query)?;
-    if target.output == OutputFormat::Json {
-        output.line(&response.body)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let top: TopView = response.read()?;
+) -> Result<(), CliError> {
+    let scope = if args.local { TopScope::Node } else { TopScope::Cluster };
+    let query = TopQuery { limit: Some(args.limit), scope };
+    let Some(top) = target.fetch(api::top(&args.dimension, &query), output)? else { return Ok(()) };
     let unit = if top.dimension == "sources" { "datagrams" } else { "new calls" };
     let nodes = if top.nodes == 1 { "node" } else { "nodes" };
     output.line(&format!(
@@ -46,5 +52,5 @@ pub(crate) fn run(
         &[1, 2, 3],
         top.items.iter().map(row).collect(),
     )?;
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }

@@ -1,38 +1,60 @@
 //! `holdline trunk list`, `show`, `disable` and `enable`.
 
-use std::process::ExitCode;
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::{TrunkChangedView, TrunkDetailView, TrunkServerView, TrunkView};
 
-use holdline_api::{PageView, TrunkChangedView, TrunkDetailView, TrunkServerView, TrunkView};
-
-use super::resource;
-use crate::args::{ClusterTarget, OutputFormat, TrunkCommand};
-use crate::client::{AdminClient, encoded};
+use super::resource::{self, ResourceCommand};
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human};
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum TrunkCommand {
+    /// List trunks with their state: up, down, recovering or disabled
+    List,
+    /// Show a trunk's state, resolved addresses and configuration
+    Show {
+        /// Trunk name
+        name: String,
+    },
+    /// Stop routing calls to a trunk
+    ///
+    /// Active calls are not affected. The trunk stays disabled on all nodes, also after a restart,
+    /// until it is enabled.
+    Disable {
+        /// Trunk name
+        name: String,
+    },
+    /// Resume routing calls to a disabled trunk
+    Enable {
+        /// Trunk name
+        name: String,
+    },
+    #[command(flatten)]
+    Change(ResourceCommand),
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &TrunkCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
+) -> Result<(), CliError> {
     match command {
         TrunkCommand::List => list(target, output)?,
         TrunkCommand::Show { name } => show(target, name, output)?,
         TrunkCommand::Disable { name } => set(target, name, false, output)?,
         TrunkCommand::Enable { name } => set(target, name, true, output)?,
         TrunkCommand::Change(change) => {
-            return resource::change(target, holdline_config::ConfigSection::Trunk, change, output);
+            return resource::change(target, resource::TRUNKS, change, output);
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
-    let response = AdminClient::new(target)?.get("/v1/trunks", &[])?;
-    if target.output == OutputFormat::Json {
-        return Ok(output.line(&response.body)?);
-    }
-    let page: PageView<TrunkView> = response.read()?;
+    let Some(page) = target.fetch(api::list_trunks(), output)? else { return Ok(()) };
     let header = ["NAME", "ADDRESS", "STATE", "PROBE", "PROBED BY", "LATENCY", "CALLS"];
     output.table(&header, &[4, 5, 6], page.items.iter().map(row).collect())?;
     for trunk in &page.items {
@@ -56,11 +78,10 @@ fn row(trunk: &TrunkView) -> Vec<String> {
 }
 
 fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), CliError> {
-    let response = AdminClient::new(target)?.get(&format!("/v1/trunks/{}", encoded(name)), &[])?;
-    if target.output == OutputFormat::Json {
-        return Ok(output.line(&response.body)?);
-    }
-    let TrunkDetailView { trunk, config } = response.read()?;
+    let Some(TrunkDetailView { trunk, config }) = target.fetch(api::get_trunk(name), output)?
+    else {
+        return Ok(());
+    };
     let until = trunk
         .down_until
         .as_deref()
@@ -106,13 +127,10 @@ fn set(
     enabled: bool,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let client = AdminClient::new(target)?;
-    let path = format!("/v1/trunks/{}/disable", encoded(name));
-    let response = if enabled { client.delete(&path)? } else { client.post(&path)? };
-    if target.output == OutputFormat::Json {
-        return Ok(output.line(&response.body)?);
-    }
-    let TrunkChangedView { trunk, nodes_behind } = response.read()?;
+    let request = if enabled { api::enable_trunk(name) } else { api::disable_trunk(name) };
+    let Some(TrunkChangedView { trunk, nodes_behind }) = target.fetch(request, output)? else {
+        return Ok(());
+    };
     let line = if enabled {
         format!("trunk {name} enabled")
     } else {

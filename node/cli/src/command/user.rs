@@ -5,47 +5,93 @@
 //! cluster.
 
 use std::io::Read;
-use std::path::Path;
-use std::process::ExitCode;
+use std::path::{Path, PathBuf};
 
-use holdline_api::{MIN_PASSWORD, UserView};
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::{MIN_PASSWORD, UserBody, UserView};
 use holdline_model::Aor;
 use holdline_sip::digest::ha1;
-use serde_json::json;
 
+use super::options::PageArgs;
 use super::paged;
-use crate::args::{ClusterTarget, OutputFormat, PageArgs, PasswordArgs, UserAddArgs, UserCommand};
-use crate::client::{AdminClient, encoded};
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human, require_confirmation};
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum UserCommand {
+    /// Add a user
+    ///
+    /// The password is read from standard input unless --password-file or --generate is given.
+    Add(UserAddArgs),
+    /// List users
+    List(PageArgs),
+    /// Show a user
+    Show {
+        /// Address of record: user@domain
+        aor: String,
+    },
+    /// Remove a user and its registrations
+    Remove {
+        /// Address of record: user@domain
+        aor: String,
+    },
+    /// Add users from a file
+    Import {
+        /// File with one user per line: user@domain,password or user@domain,password,tenant
+        file: PathBuf,
+        /// Replace existing users
+        #[arg(long)]
+        replace: bool,
+    },
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct UserAddArgs {
+    /// Address of record: user@domain
+    aor: String,
+    /// Tenant that the user's calls belong to. Defaults to the domain's tenant
+    #[arg(long, value_name = "NAME")]
+    tenant: Option<String>,
+    /// Maximum number of devices registered at the same time, 1 to 32
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=32))]
+    max_bindings: Option<u16>,
+    /// Replace the user if it exists
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    password: PasswordArgs,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct PasswordArgs {
+    /// Read the password from this file
+    #[arg(long, value_name = "FILE", conflicts_with = "generate")]
+    password_file: Option<PathBuf>,
+    /// Generate a password and print it. It cannot be retrieved later
+    #[arg(long)]
+    generate: bool,
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &UserCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
+) -> Result<(), CliError> {
     match command {
         UserCommand::Add(args) => add(target, args, output)?,
         UserCommand::List(page) => list(target, page, output)?,
         UserCommand::Show { aor } => show(target, aor, output)?,
         UserCommand::Remove { aor } => {
-            require_confirmation(
-                target,
-                output,
-                &format!("Remove user {aor} and its registrations?"),
-            )?;
-            AdminClient::new(target)?.delete(&path(aor))?;
-            if target.output == OutputFormat::Table {
-                output.line(&format!("user {aor} and its registrations removed"))?;
-            }
+            target.confirm(&format!("Remove user {aor} and its registrations?"), output)?;
+            let done = format!("user {aor} and its registrations removed");
+            target.perform(api::remove_user(aor), &done, output)?;
         }
         UserCommand::Import { file, replace } => import(target, file, *replace, output)?,
     }
-    Ok(ExitCode::SUCCESS)
-}
-
-fn path(aor: &str) -> String {
-    format!("/v1/users/{}", encoded(aor))
+    Ok(())
 }
 
 fn add(target: &ClusterTarget, args: &UserAddArgs, output: &mut Console) -> Result<(), CliError> {
@@ -55,15 +101,11 @@ fn add(target: &ClusterTarget, args: &UserAddArgs, output: &mut Console) -> Resu
         Some(made) => made.clone(),
         None => read_password(&args.password)?,
     };
-    let user = NewUser {
-        password: &password,
-        tenant: args.tenant.as_deref(),
-        max_bindings: args.max_bindings,
-        replace: args.replace,
-    };
-    let response = user.send(&AdminClient::new(target)?, &aor)?;
-    if target.output == OutputFormat::Json && made.is_none() {
-        return Ok(output.line(&response)?);
+    let (tenant, max_bindings) = (args.tenant.clone(), args.max_bindings);
+    let user = UserBody { tenant, max_bindings, replace: args.replace, ..hashed(&aor, &password)? };
+    let response = target.client()?.send(api::put_user(aor.as_str(), &user))?;
+    if target.is_json() && made.is_none() {
+        return Ok(output.line(&response.body)?);
     }
     match made {
         Some(made) => output.line(&made)?,
@@ -72,33 +114,15 @@ fn add(target: &ClusterTarget, args: &UserAddArgs, output: &mut Console) -> Resu
     Ok(())
 }
 
-struct NewUser<'a> {
-    password: &'a str,
-    tenant: Option<&'a str>,
-    max_bindings: Option<u16>,
-    replace: bool,
-}
-
-impl NewUser<'_> {
-    fn send(&self, client: &AdminClient, aor: &Aor) -> Result<String, CliError> {
-        let length = self.password.chars().count();
-        if length < MIN_PASSWORD {
-            return Err(CliError::Password { aor: aor.to_string(), length, min: MIN_PASSWORD });
-        }
-        let ha1 = ha1(aor.user(), aor.domain(), self.password);
-        let mut body = json!({
-            "ha1_md5": hex::encode(ha1.md5),
-            "ha1_sha256": hex::encode(ha1.sha256),
-            "replace": self.replace,
-        });
-        if let Some(tenant) = self.tenant {
-            body["tenant"] = tenant.into();
-        }
-        if let Some(max) = self.max_bindings {
-            body["max_bindings"] = max.into();
-        }
-        Ok(client.put(&path(aor.as_str()), &body.to_string())?.body)
+/// Validates a password, and returns a user that has only its hashes.
+fn hashed(aor: &Aor, password: &str) -> Result<UserBody, CliError> {
+    let length = password.chars().count();
+    if length < MIN_PASSWORD {
+        return Err(CliError::Password { aor: aor.to_string(), length, min: MIN_PASSWORD });
     }
+    let ha1 = ha1(aor.user(), aor.domain(), password);
+    let (ha1_md5, ha1_sha256) = (Some(hex::encode(ha1.md5)), Some(hex::encode(ha1.sha256)));
+    Ok(UserBody { ha1_md5, ha1_sha256, ..UserBody::default() })
 }
 
 fn read_aor(text: &str) -> Result<Aor, CliError> {
@@ -138,21 +162,17 @@ fn generate() -> Result<String, CliError> {
 }
 
 fn list(target: &ClusterTarget, page: &PageArgs, output: &mut Console) -> Result<(), CliError> {
-    let query = page.query();
+    let Some(page) = target.fetch(api::list_users(&page.query()), output)? else { return Ok(()) };
     let row = |user: &UserView| {
         let changed = human::time(&user.changed_at);
         vec![vec![user.aor.clone(), user.tenant.clone(), human::dash(user.max_bindings), changed]]
     };
     let header = ["USER", "TENANT", "MAX BINDINGS", "UPDATED"];
-    paged::print(target, ("/v1/users", &query), (&header, &[2]), row, output)
+    paged::print(&page, (&header, &[2]), row, output)
 }
 
 fn show(target: &ClusterTarget, aor: &str, output: &mut Console) -> Result<(), CliError> {
-    let response = AdminClient::new(target)?.get(&path(aor), &[])?;
-    if target.output == OutputFormat::Json {
-        return Ok(output.line(&response.body)?);
-    }
-    let user: UserView = response.read()?;
+    let Some(user) = target.fetch(api::show_user(aor), output)? else { return Ok(()) };
     for (name, value) in [
         ("user", user.aor),
         ("tenant", user.tenant),
@@ -185,18 +205,15 @@ fn import(
         else {
             return Err(CliError::Line { path: file.to_owned(), line: number });
         };
-        let aor = read_aor(aor)?;
-        let length = password.chars().count();
-        if length < MIN_PASSWORD {
-            return Err(CliError::Password { aor: aor.to_string(), length, min: MIN_PASSWORD });
-        }
-        users.push((aor, password, tenant.filter(|tenant| !tenant.is_empty())));
+        let (aor, tenant) = (read_aor(aor)?, tenant.filter(|it| !it.is_empty()).map(str::to_owned));
+        let user = UserBody { tenant, replace, ..hashed(&aor, password)? };
+        users.push((aor, user));
     }
-    let client = AdminClient::new(target)?;
+    let client = target.client()?;
     if replace && !target.yes {
         let mut existing = 0;
         for (aor, ..) in &users {
-            match client.get(&path(aor.as_str()), &[]) {
+            match client.send(api::show_user(aor.as_str())) {
                 Ok(_) => existing += 1,
                 Err(error) if error.is_not_found() => {}
                 Err(error) => return Err(error.into()),
@@ -205,12 +222,11 @@ fn import(
         if existing > 0 {
             let question =
                 format!("Replace the passwords and settings of {existing} existing users?");
-            require_confirmation(target, output, &question)?;
+            target.confirm(&question, output)?;
         }
     }
-    for (aor, password, tenant) in &users {
-        let user = NewUser { password, tenant: *tenant, max_bindings: None, replace };
-        user.send(&client, aor)?;
+    for (aor, user) in &users {
+        client.send(api::put_user(aor.as_str(), user))?;
     }
     output.line(&format!("{} users imported", users.len()))?;
     Ok(())

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use holdline_api as api;
+use holdline_api::{Client, ClientError};
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
@@ -64,23 +64,24 @@ impl ChildNodes {
 
     /// Initializes the cluster if it is new, and waits until `/readyz` succeeds on every node.
     pub(super) async fn ready(&mut self, limit: Duration) -> Result<(), DevError> {
-        let mut why = "no response".to_owned();
+        let mut why;
         let mut tries = limit.as_millis() / POLL.as_millis();
         let token = std::fs::read_to_string(&self.token_file);
         let token = token.map_err(|source| DevError::file(&self.token_file, source))?;
         for running in &mut self.running {
+            let (url, token) = (format!("http://{}", running.admin), token.trim().to_owned());
+            let client = Client::new(vec![url], Default::default(), move |_| Some(token.clone()));
+            let client = client.with_timeout(PROBE_TIMEOUT);
             loop {
                 if let Ok(Some(status)) = running.child.try_wait() {
                     let (log, tail) = (running.log.clone(), tail(&running.log));
                     return Err(DevError::Ended { node: running.node, status, log, tail });
                 }
-                match timeout(PROBE_TIMEOUT, probe(running.admin, token.trim())).await {
-                    Ok(Ok(response)) if response.starts_with("HTTP/1.1 200") => break,
-                    Ok(Ok(response)) => {
-                        why = response.lines().last().unwrap_or_default().to_owned()
-                    }
+                let client = client.clone();
+                match tokio::task::spawn_blocking(move || probe(&client)).await {
+                    Ok(Ok(())) => break,
                     Ok(Err(error)) => why = error.to_string(),
-                    Err(_) => {}
+                    Err(error) => why = error.to_string(),
                 }
                 tries = tries.saturating_sub(1);
                 if tries == 0 {
@@ -113,25 +114,15 @@ impl ChildNodes {
     }
 }
 
-/// Requests `/readyz` and returns the raw HTTP response. If the node is not initialized, also
-/// requests that, which succeeds once all nodes are listening.
-async fn probe(admin: std::net::SocketAddr, token: &str) -> std::io::Result<String> {
-    let response = request(admin, "GET /readyz", token).await?;
-    if response.contains("is not initialized") {
-        request(admin, "POST /v1/cluster/init", token).await?;
+/// Succeeds if the node is ready. If it is not initialized, also requests that, which succeeds once
+/// all nodes are listening.
+fn probe(client: &Client) -> Result<(), ClientError> {
+    let ready = client.send(api::readyz(&Default::default())).map(drop);
+    if matches!(&ready, Err(ClientError::Rejected(it)) if it.detail.contains("is not initialized"))
+    {
+        client.send(api::init_cluster(&Default::default()))?;
     }
-    Ok(response)
-}
-
-async fn request(admin: std::net::SocketAddr, line: &str, token: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect(admin).await?;
-    let request = format!(
-        "{line} HTTP/1.1\r\nHost: {admin}\r\nAuthorization: Bearer {token}\r\nConnection: close\r\n\r\n"
-    );
-    stream.write_all(request.as_bytes()).await?;
-    let mut response = String::new();
-    stream.take(MAX_RESPONSE_BYTES).read_to_string(&mut response).await?;
-    Ok(response)
+    ready
 }
 
 fn tail(log: &Path) -> String {
@@ -143,5 +134,4 @@ fn tail(log: &Path) -> String {
 
 const POLL: Duration = Duration::from_millis(100);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-const MAX_RESPONSE_BYTES: u64 = 16 << 10;
 const TAIL_LINES: usize = 12;

@@ -1,11 +1,12 @@
 //! Errors of `holdline dev`.
 
+use crate::error::CliError;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 /// A failure to run a development cluster.
 #[derive(Debug, thiserror::Error)]
-pub enum DevError {
+pub(crate) enum DevError {
     /// An address cannot be bound.
     #[error(
         "cannot bind {address} ({service} of node {node}): {source}; another cluster may be \
@@ -53,5 +54,11 @@ pub enum DevError {
 impl DevError {
     pub(super) fn file(path: &Path, source: std::io::Error) -> Self {
         Self::File { path: path.to_owned(), source }
+    }
+}
+
+impl From<DevError> for CliError {
+    fn from(error: DevError) -> Self {
+        Self::failed(error)
     }
 }

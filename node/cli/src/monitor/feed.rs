@@ -4,13 +4,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use holdline_api::{ClusterHealthView, PageView, StatsView, TrunkView};
+use holdline_api as api;
+use holdline_api::{Client, ClientError, ClusterHealthView, StatsParams, StatsView, TrunkView};
 
-use crate::ClientError;
-use crate::args::ClusterTarget;
-use crate::client::AdminClient;
-use crate::command::status::health;
 use crate::contexts::ClusterContext;
+use crate::error::CliError;
+use crate::target::ClusterTarget;
 
 /// The most recent data received.
 #[derive(Clone, Debug)]
@@ -30,22 +29,28 @@ pub(crate) struct MonitorFeed {
     /// The given URLs and those learned from the member list. The first one is polled.
     urls: VecDeque<String>,
     /// The client for the first URL, and the number of polls that it has served.
-    current: Option<(AdminClient, u64)>,
+    current: Option<(Client, u64)>,
     state: MonitorState,
 }
 
 impl MonitorFeed {
     /// Connects to the cluster. This runs before the terminal is taken over, so errors are printed
     /// normally.
-    pub(crate) fn connect(target: &ClusterTarget) -> Result<Self, ClientError> {
+    pub(crate) fn connect(target: &ClusterTarget) -> Result<Self, CliError> {
         // The monitor is needed most when the cluster has no quorum.
         let mut target = target.clone();
         target.stale = true;
         let context = ClusterContext::of(&target)?;
-        let client = AdminClient::of(&target, context.clone())?.with_timeout(TIMEOUT);
+        let client = target.client_for(context.clone())?.with_timeout(TIMEOUT);
         let stats = Err("not fetched yet".to_owned());
         let (trunks, rates, error) = Default::default();
-        let state = MonitorState { health: health(&client)?, trunks, stats, rates, error };
+        let state = MonitorState {
+            health: client.fetch(api::cluster_health())?,
+            trunks,
+            stats,
+            rates,
+            error,
+        };
         Ok(Self {
             urls: client.per_node().map(|(url, _)| url).collect(),
             target,
@@ -73,7 +78,7 @@ impl MonitorFeed {
         self.state.clone()
     }
 
-    fn poll_first(&mut self) -> Result<(), ClientError> {
+    fn poll_first(&mut self) -> Result<(), CliError> {
         let url = self.urls.front().cloned().unwrap_or_default();
         let (client, polls) = match self.current.take() {
             Some(current) => current,
@@ -81,14 +86,14 @@ impl MonitorFeed {
             None => {
                 let mut context = self.context.clone();
                 context.urls = vec![url.clone()];
-                (AdminClient::of(&self.target, context)?.with_timeout(TIMEOUT), 0)
+                (self.target.client_for(context)?.with_timeout(TIMEOUT), 0)
             }
         };
         let stats = self.poll_stats(&client);
         // Computing health scans every call, so it is polled less often under load. After an error
         // it is polled at once, to find out whether the node is down.
         if stats.is_err() || polls.is_multiple_of(1 + self.state.health.calls as u64 / 10_000) {
-            self.state.health = health(&client)?;
+            self.state.health = client.fetch(api::cluster_health())?;
             self.learn_members(&url);
         }
         self.state.stats = stats.map_err(|error| error.to_string());
@@ -96,9 +101,15 @@ impl MonitorFeed {
         Ok(())
     }
 
-    fn poll_stats(&mut self, client: &AdminClient) -> Result<StatsView, ClientError> {
-        self.state.trunks = client.get("/v1/trunks", &[])?.read::<PageView<_>>()?.items;
-        client.get("/v1/stats?by=trunk&since=5m&limit=1000", &[])?.read()
+    fn poll_stats(&mut self, client: &Client) -> Result<StatsView, ClientError> {
+        self.state.trunks = client.fetch(api::list_trunks())?.items;
+        let (by, since) = (Some("trunk".to_owned()), Some("5m".to_owned()));
+        client.fetch(api::show_stats(&StatsParams {
+            by,
+            since,
+            limit: Some(1_000),
+            ..Default::default()
+        }))
     }
 
     /// Adds the members' admin URLs. Over plain HTTP this is done only if the polled URL is one of

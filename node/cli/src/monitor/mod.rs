@@ -5,19 +5,18 @@ pub(crate) mod feed;
 pub(crate) mod screen;
 
 use std::io::{self, IsTerminal as _};
-use std::process::ExitCode;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyModifiers};
 
-use crate::CliError;
-use crate::args::ClusterTarget;
+use crate::error::CliError;
 use crate::repeat::pause;
+use crate::target::ClusterTarget;
 use feed::{MonitorFeed, MonitorState};
 
-pub(crate) fn run(target: &ClusterTarget) -> Result<ExitCode, CliError> {
+pub(crate) fn run(target: &ClusterTarget) -> Result<(), CliError> {
     if !io::stdout().is_terminal() {
         return Err(CliError::NoTerminal);
     }
@@ -31,7 +30,7 @@ pub(crate) fn run(target: &ClusterTarget) -> Result<ExitCode, CliError> {
     });
     let shown = ratatui::try_init().and_then(|mut terminal| show(&mut terminal, first, &states));
     ratatui::restore();
-    Ok(shown.map(|()| ExitCode::SUCCESS)?)
+    Ok(shown?)
 }
 
 fn show(

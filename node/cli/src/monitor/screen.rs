@@ -11,7 +11,6 @@ use ratatui::text::Line;
 use ratatui::widgets::{Block, Borders, Paragraph, RenderDirection, Row, Sparkline, Table, Wrap};
 
 use super::feed::MonitorState;
-use crate::command::{stats, status};
 use crate::human;
 
 /// Draws one frame. `scroll` is the number of trunk rows to skip, and is clamped to the rows
@@ -72,7 +71,8 @@ fn nodes(state: &MonitorState) -> Table<'static> {
     let mut members: Vec<_> = state.health.members.iter().collect();
     members.sort_by_key(|node| node.alive);
     let rows = members.into_iter().map(|node| {
-        let mut cells = vec![node.id.to_string(), node.pop.clone(), status::state(node).to_owned()];
+        let mut cells =
+            vec![node.id.to_string(), node.pop.clone(), human::node_state(node).to_owned()];
         cells.extend([node.slots_owned.to_string(), node.calls.to_string(), human::dash(node.lag)]);
         (cells, !node.alive)
     });
@@ -92,7 +92,7 @@ fn rate(frame: &mut Frame<'_>, state: &MonitorState, area: Rect) {
 /// Builds the trunk table: the total first, then trunks that are not up, then the busiest.
 fn trunks(state: &MonitorState, area: Rect, scroll: &mut usize) -> Table<'static> {
     // A narrow screen omits the last statistic.
-    let shown = stats::COLUMNS.len() - usize::from(area.width < 100);
+    let shown = human::STATS_COLUMNS.len() - usize::from(area.width < 100);
     let row = |name: &str, of: Option<&StatsRowView>| {
         let trunk_state =
             state.trunks.iter().find(|it| it.name == name).map_or("", |it| it.state.as_str());
@@ -102,8 +102,8 @@ fn trunks(state: &MonitorState, area: Rect, scroll: &mut usize) -> Table<'static
             trunk_state.to_owned(),
             of.map_or(0, |it| it.active_calls).to_string(),
         ];
-        cells.extend(stats::cells(&call_stats).into_iter().take(shown));
-        cells.push(stats::failures(&call_stats, 6));
+        cells.extend(human::stats_cells(&call_stats).into_iter().take(shown));
+        cells.push(human::failures(&call_stats, 6));
         (cells, !["", "up"].contains(&trunk_state))
     };
     let used = state.stats.as_ref().map_or(&[][..], |it| &it.rows);
@@ -118,7 +118,8 @@ fn trunks(state: &MonitorState, area: Rect, scroll: &mut usize) -> Table<'static
         ..*scroll,
         state.stats.iter().map(|it| row(&it.total.subject.name, Some(&it.total))),
     );
-    let header = [&["TRUNK", "STATE", "ACTIVE"], &stats::COLUMNS[..shown], &["FAILURES"]].concat();
+    let header =
+        [&["TRUNK", "STATE", "ACTIVE"], &human::STATS_COLUMNS[..shown], &["FAILURES"]].concat();
     table(&header, 2..header.len() - 1, rows).block(titled(&title))
 }
 

@@ -51,7 +51,7 @@ fn is_placeholder(word: &str) -> bool {
 /// placeholders, because prose often names a command without them.
 fn unknown_word(line: &str) -> Option<String> {
     static ROOT: LazyLock<Command> = LazyLock::new(|| {
-        let mut root = crate::args::command();
+        let mut root = crate::command::tree();
         root.build();
         root
     });

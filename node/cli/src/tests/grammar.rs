@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::{Arg, Command};
 
 use super::*;
-use crate::args::examples::EXAMPLES;
+use crate::command::EXAMPLES;
 
 /// Returns every command with its path, such as `holdline trunk add`, in the order of `--help`.
 pub(super) fn commands() -> Vec<(String, Command)> {
@@ -15,7 +15,7 @@ pub(super) fn commands() -> Vec<(String, Command)> {
             visit(format!("{path} {}", subcommand.get_name()), subcommand, all);
         }
     }
-    let mut root = crate::args::command();
+    let mut root = crate::command::tree();
     root.build();
     let mut all = Vec::new();
     visit("holdline".to_owned(), &root, &mut all);
@@ -53,7 +53,7 @@ fn accepts(arg: &Arg, value: &str) -> bool {
 
 #[test]
 fn the_command_tree_is_valid_and_has_no_aliases() {
-    crate::args::command().debug_assert();
+    crate::command::tree().debug_assert();
     for (path, command) in commands() {
         assert_eq!(command.get_all_aliases().count(), 0, "{path}");
     }

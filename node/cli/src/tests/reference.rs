@@ -5,7 +5,7 @@ use std::path::Path;
 use clap::{Arg, Command};
 
 use super::grammar::{commands, own_arguments, value_name};
-use crate::EXIT_CODES;
+use crate::error::EXIT_CODES;
 
 const INTRODUCTION: &str = "\
 # Command-line reference

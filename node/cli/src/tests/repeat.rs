@@ -22,7 +22,7 @@ fn watch_survives_an_outage_and_rejects_commands_that_make_changes() {
     let watch = |words: &[&str]| {
         let line = Args::command().get_matches_from([&["holdline"], words].concat());
         let mut output = Console::plain(Box::new(Buffer::default()), Box::new(Buffer::default()));
-        let unreachable = ClientError::Unreachable { tried: Vec::new() };
+        let unreachable = holdline_api::ClientError::Unreachable { tried: Vec::new() };
         let mut ends = vec![CliError::Declined, unreachable.into()];
         crate::repeat::watch(&line, 1, &mut output, |_| Err(ends.pop().unwrap())).unwrap_err()
     };
@@ -46,9 +46,9 @@ fn a_request_does_not_reuse_the_previous_connection() {
         }
     });
     let line = ["holdline", "status", "--url", &url, "--token-file", token_file()];
-    let client = crate::client::AdminClient::new(&Args::parse_from(line).target).unwrap();
+    let client = Args::parse_from(line).target.client().unwrap();
     for _ in 0..2 {
-        client.get("/v1/nodes", &[]).unwrap();
+        client.send(holdline_api::list_nodes()).unwrap();
     }
     node.join().unwrap();
 }

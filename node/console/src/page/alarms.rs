@@ -1,20 +1,19 @@
 //! The alarms page: active alarms with next steps, silences, and ended alarms.
 
-use holdline_api::{AlarmView, AlarmsView, PageView, SilenceView};
+use holdline_api as api;
+use holdline_api::{AlarmView, PagingQuery, SilenceView};
 use maud::{Markup, html};
 
 use super::{PageQuery, older};
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
-use crate::text::{sentence, with_query};
+use crate::text::{given, sentence};
 use crate::widget::{Tone, badge, card, notice, render, table, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
-    let history = with_query("/v1/alarms/history?limit=25", &[("cursor", &query.cursor)]);
-    let (alarms, history) = tokio::join!(
-        user.read::<AlarmsView>("/v1/alarms"),
-        user.read::<PageView<AlarmView>>(&history),
-    );
+    let history = PagingQuery { limit: Some(25), cursor: given(&query.cursor) };
+    let (alarms, history) =
+        tokio::join!(user.read(api::list_alarms()), user.read(api::list_ended_alarms(&history)));
     render(&alarms, |alarms| {
         html! {
             (card("Active", "alarm list", &html! {

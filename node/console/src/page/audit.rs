@@ -1,19 +1,26 @@
 //! The audit log page, newest first.
 
-use holdline_api::{AuditEntryView, PageView};
+use holdline_api as api;
+use holdline_api::{AuditEntryView, AuditQuery};
+use holdline_model::access::AuditKind;
 use maud::{Markup, html};
 
 use super::{PageQuery, older};
 use crate::client::ConsoleUser;
-use crate::text::{dash, with_options, with_query};
+use crate::text::{dash, given, with_options, with_query};
 use crate::widget::{Tone, badge, card, render, select, table, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     let (kind, title) = *KINDS.iter().find(|it| it.0 == query.kind).unwrap_or(&KINDS[0]);
     let filter = [("kind", kind), ("actor", query.actor.trim())];
-    let path =
-        with_query("/v1/audit?reverse=true", &[filter[0], filter[1], ("cursor", &query.cursor)]);
-    let list = render(&user.read::<PageView<AuditEntryView>>(&path).await, |page| {
+    let wanted = AuditQuery {
+        kind: AuditKind::ALL.into_iter().find(|it| it.as_str() == kind),
+        actor: given(query.actor.trim()),
+        reverse: true,
+        cursor: given(&query.cursor),
+        ..AuditQuery::default()
+    };
+    let list = render(&user.read(api::list_audit(&wanted)).await, |page| {
         // An intent is shown only if its result is missing.
         let has_result =
             |of: &str| page.items.iter().any(|it| it.request == of && it.status.is_some());

@@ -2,7 +2,7 @@
 
 use axum::body::{Body, Bytes};
 use axum::extract::Path;
-use axum::http::Method;
+use holdline_api as api;
 use holdline_api::{CallDetailView, Problem, TraceView, number_of};
 use maud::{Markup, html};
 
@@ -13,9 +13,7 @@ use crate::text::{dash, encoded, quoted};
 use crate::widget::{Tone, card, failure, notice, render, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser, id: &str) -> Markup {
-    let [call, trace] = ["calls", "traces"].map(|list| format!("/v1/{list}/{}", encoded(id)));
-    let (call, trace) =
-        tokio::join!(user.read::<CallDetailView>(&call), user.read::<TraceView>(&trace));
+    let (call, trace) = tokio::join!(user.read(api::show_call(id)), user.read(api::show_trace(id)));
     let command = format!("call trace {}", quoted(id));
     html! {
         div.heading {
@@ -49,8 +47,7 @@ pub(crate) async fn pcap(
     body: Body,
 ) -> Result<Bytes, Problem> {
     let _turn = user.form(body).await?;
-    let path = format!("/v1/traces/{}/pcap", encoded(&id));
-    user.client.send(Method::GET, &path, String::new()).await
+    user.client.send(api::download_trace(&id)).await
 }
 
 fn details(user: &ConsoleUser, detail: &CallDetailView) -> Markup {

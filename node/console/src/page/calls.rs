@@ -1,21 +1,23 @@
 //! Lists of active calls, CDRs and traces of failed calls, all searchable by number.
 
-use holdline_api::{CallView, CdrPageView, PageView, TracesView, number_of};
+use holdline_api as api;
+use holdline_api::{CallView, CallsQuery, CdrPageView, CdrsQuery, TracesQuery, number_of};
 use maud::{Markup, html};
 
 use super::{PageQuery, older};
 use crate::client::ConsoleUser;
-use crate::text::{dash, duration, encoded, with_options, with_query};
+use crate::text::{dash, duration, encoded, given, with_options, with_query};
 use crate::widget::{Tone, age_ms, badge, card, notice, render, table, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     let number = normalized(&query.number);
     let pattern = if number.is_empty() { String::new() } else { format!("{number}*") };
     let filter = [("number", &*pattern)];
+    let (cursor, limit) = (given(&query.cursor), Some(25));
     let records =
-        with_query("/v1/cdrs?reverse=true&limit=25", &[filter[0], ("cursor", &query.cursor)]);
+        CdrsQuery { reverse: true, number: given(&pattern), limit, cursor, ..Default::default() };
     let (active, records) =
-        tokio::join!(active(user, &pattern), user.read::<CdrPageView>(&records));
+        tokio::join!(active(user, &pattern), user.read(api::list_cdrs(&records)));
     html! {
         (search(user, "calls", "Number or prefix", query))
         @if let Some(active) = active { (card("Active", &with_options("call list", &filter), &active)) }
@@ -32,9 +34,9 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
 /// Renders the failed calls from traces. This includes calls rejected before admission, which have
 /// no CDR.
 pub(super) async fn failed(user: &ConsoleUser, query: &PageQuery) -> Markup {
-    let filter = [("q", query.number.trim()), ("cursor", &query.cursor)];
-    let traces =
-        user.read::<TracesView>(&with_query("/v1/traces?failed=true&limit=50", &filter)).await;
+    let (q, cursor) = (given(query.number.trim()), given(&query.cursor));
+    let wanted = TracesQuery { q, failed: Some(true), limit: Some(50), cursor };
+    let traces = user.read(api::list_traces(&wanted)).await;
     let list = render(&traces, |traces| {
         html! {
             @for gap in &traces.gaps { (notice(Tone::Warn, gap, "")) }
@@ -74,7 +76,7 @@ fn search(user: &ConsoleUser, page: &str, label: &str, query: &PageQuery) -> Mar
     html! { form.filter role="search" data-submit="filter" data-page=(page) data-keep {
         label { (label) input #search type="search" name="number" value=(query.number) maxlength="120" autocomplete="off"; }
         button.primary { "Search" }
-        @if user.may_read("/v1/traces") { div.tabs {
+        @if user.identity.may(&api::list_traces::ENDPOINT) { div.tabs {
             @for (path, title) in [("calls", "All calls"), ("calls/failed", "Failed and rejected")] {
                 a href={ "#/" (with_query(path, &[("number", &query.number)])) }
                     aria-current=[(path == page).then_some("true")] { (title) }
@@ -84,17 +86,17 @@ fn search(user: &ConsoleUser, page: &str, label: &str, query: &PageQuery) -> Mar
 }
 
 async fn active(user: &ConsoleUser, pattern: &str) -> Option<Markup> {
-    let (mut calls, mut cursor) = (Vec::new(), String::new());
+    let mut query = CallsQuery { number: given(pattern), limit: Some(25), ..Default::default() };
+    let mut calls = Vec::new();
     // The API scans a bounded number of calls per page, so a page can be empty.
     for _ in 0..PAGES {
-        let path = with_query("/v1/calls?limit=25", &[("number", pattern), ("cursor", &cursor)]);
-        let page = match user.part::<PageView<CallView>>(&path).await? {
+        let page = match user.part(api::list_calls(&query)).await? {
             Ok(page) => page,
             Err(problem) => return Some(crate::widget::failure(&problem)),
         };
         calls.extend(page.items);
-        cursor = page.next.unwrap_or_default();
-        if cursor.is_empty() || calls.len() >= 25 {
+        query.cursor = page.next;
+        if query.cursor.is_none() || calls.len() >= 25 {
             break;
         }
     }
@@ -112,7 +114,7 @@ async fn active(user: &ConsoleUser, pattern: &str) -> Option<Markup> {
                 td { (dash(call.owner)) }
             } }
         }))
-        @if !cursor.is_empty() { p.more.muted { "Not all active calls are shown. Search by number to narrow the list." } }
+        @if query.cursor.is_some() { p.more.muted { "Not all active calls are shown. Search by number to narrow the list." } }
     })
 }
 
@@ -144,7 +146,7 @@ fn parties(user: &ConsoleUser, id: &str, to: &str, from: &str) -> Markup {
     let to = if to.is_empty() { "no number" } else { to };
     html! {
         th.number {
-            @if user.may_read("/v1/calls/{id}") { a href={ "#/calls/" (encoded(id)) } { (to) } } @else { (to) }
+            @if user.identity.may(&api::show_call::ENDPOINT) { a href={ "#/calls/" (encoded(id)) } { (to) } } @else { (to) }
         }
         td.number { (from) }
     }

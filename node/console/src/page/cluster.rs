@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdline_api::{ClusterHealthView, NodeView, PageView, PopsView, SlotView};
+use holdline_api as api;
+use holdline_api::{ClusterHealthView, NodeView, PopsView, SlotView};
 use maud::{Markup, html};
 
 use crate::action::ConsoleAction;
@@ -12,9 +13,9 @@ use crate::widget::{Tone, badge, card, notice, render, table, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let (health, pops, slots) = tokio::join!(
-        user.read::<ClusterHealthView>("/v1/cluster/health"),
-        user.read::<PopsView>("/v1/pops"),
-        user.read::<PageView<SlotView>>("/v1/slots"),
+        user.read(api::cluster_health()),
+        user.read(api::list_pops()),
+        user.read(api::list_slots()),
     );
     let all = slots.as_ref().map_or(&[][..], |it| &it.items);
     render(&health, |health| {

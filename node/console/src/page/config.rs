@@ -1,7 +1,7 @@
 //! The configuration page: the active version and its history.
 
 use holdline_api as api;
-use holdline_api::{CdrRetentionView, ConfigView, PageView};
+use holdline_api::ConfigView;
 use maud::{Markup, html};
 
 use crate::action::ConsoleAction;
@@ -10,9 +10,9 @@ use crate::widget::{Tone, card, notice, render, table, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let (retention, config, history) = tokio::join!(
-        user.part::<CdrRetentionView>("/v1/cdrs/retention"),
-        user.read::<ConfigView>("/v1/config"),
-        user.read::<PageView<ConfigView>>("/v1/config/versions"),
+        user.part(api::get_cdr_retention()),
+        user.read(api::get_config()),
+        user.read(api::list_config_versions()),
     );
     let warning = retention.and_then(Result::ok).and_then(|it| it.warning());
     let may_edit = user.identity.may(&api::set_config::ENDPOINT);

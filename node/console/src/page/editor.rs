@@ -4,47 +4,16 @@
 //! edited.
 
 use axum::body::Body;
-use axum::http::Method;
 use axum::response::Html;
 use holdline_api as api;
-use holdline_api::{ConfigChangedView, ConfigView, Problem};
+use holdline_api::Problem;
 use maud::{Markup, html};
-use serde::{Deserialize, Serialize};
-use serde_json::json;
 
-use crate::action::ConsoleAction;
-use crate::client::{ConsoleUser, decode};
-use crate::malformed;
-use crate::text::{visible, with_options};
+use crate::action::{ConfigDraft, ConsoleAction};
+use crate::client::ConsoleUser;
+use crate::problem::malformed;
+use crate::text::visible;
 use crate::widget::{Tone, card, notice, render, select, table};
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ConfigDraft {
-    pub(crate) version: u64,
-    text: Option<String>,
-    /// The version to restore, instead of `text`.
-    rollback_to: Option<u64>,
-    /// Whether the plan that the user saw listed destructive effects.
-    #[serde(default)]
-    pub(crate) yes: bool,
-    #[serde(default)]
-    comment: String,
-    confirm_within_s: Option<u64>,
-}
-
-impl ConfigDraft {
-    pub(crate) fn body(&self) -> String {
-        json!({ "text": self.text, "rollback_to": self.rollback_to, "comment": self.comment, "confirm_within_s": self.confirm_within_s }).to_string()
-    }
-
-    pub(crate) fn command(&self) -> String {
-        let confirm = self.confirm_within_s.map(|it| format!("{it}s")).unwrap_or_default();
-        let verb =
-            self.rollback_to.map_or("apply cluster.toml".into(), |to| format!("rollback {to}"));
-        let command = format!("config {verb} --if-version {}", self.version);
-        with_options(&command, &[("comment", &self.comment), ("confirm", &confirm)])
-    }
-}
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
     if !user.identity.may(&api::set_config::ENDPOINT) {
@@ -55,7 +24,7 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
         );
     }
     let times = [("", "never"), ("300", "after 5 minutes"), ("1800", "after 30 minutes")];
-    render(&user.read::<ConfigView>("/v1/config").await, |config| {
+    render(&user.read(api::get_config()).await, |config| {
         html! { div.columns id={ "editor-" (config.version) } data-keep {
             (card(&format!("Edit version {}", config.version), "config edit", &html! { form data-submit="plan" {
                 input type="hidden" name="version" value=(config.version);
@@ -77,10 +46,10 @@ pub(super) async fn page(user: &ConsoleUser) -> Markup {
 
 pub(crate) async fn plan(user: ConsoleUser, body: Body) -> Result<Html<String>, Problem> {
     let (_turn, form) = user.form(body).await?;
-    let draft: ConfigDraft = serde_urlencoded::from_bytes(&form).map_err(malformed)?;
-    let path = format!("/v1/config?dry_run=true&version={}", draft.version);
-    let response = user.client.send(Method::PUT, &path, draft.body()).await;
-    let planned = render(&response.and_then(|it| decode::<ConfigChangedView>(&it)), |plan| {
+    let mut draft: ConfigDraft = serde_urlencoded::from_bytes(&form).map_err(malformed)?;
+    let plan = user.client.fetch(draft.request(true)).await;
+    draft.yes = plan.as_ref().is_ok_and(|plan| !plan.effects.is_empty());
+    let planned = render(&plan, |plan| {
         html! {
             (table("Planned changes", "No changes that affect calls.", &html! {
                 @for change in &plan.changes { tr { td.wrap { (visible(change)) } } }
@@ -91,7 +60,7 @@ pub(crate) async fn plan(user: ConsoleUser, body: Body) -> Result<Html<String>, 
                 p { "Of " (calls.calls) " calls in the last hour, " (calls.changed) " would have been routed differently." }
                 @for it in &calls.moves { p { (it.from) " → " (it.to) ": " (it.calls) } }
             } }
-            div.more { (ConsoleAction::Apply(ConfigDraft { yes: !plan.effects.is_empty(), ..draft }).button(&user)) }
+            div.more { (ConsoleAction::Apply(draft).button(&user)) }
         }
     });
     Ok(Html(planned.0))

@@ -1,7 +1,8 @@
 //! The limits page: who is currently limited, and the usage of classes, per-key limits and
 //! concurrent call limits.
 
-use holdline_api::{BanView, LimitsView, PageView, ProtectionView};
+use holdline_api as api;
+use holdline_api::{BanView, LimitsView};
 use maud::{Markup, html};
 
 use crate::action::ConsoleAction;
@@ -11,9 +12,9 @@ use crate::widget::{Tone, badge, card, notice, render, table, timestamp};
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let (limits, bans, protection) = tokio::join!(
-        user.read::<LimitsView>("/v1/limits"),
-        user.read::<PageView<BanView>>("/v1/bans"),
-        user.read::<ProtectionView>("/v1/protection"),
+        user.read(api::get_limits()),
+        user.read(api::list_bans()),
+        user.read(api::show_protection()),
     );
     render(&limits, |limits| {
         html! {

@@ -1,7 +1,8 @@
 //! The overview page: overall health and next steps. It reads no personal data, so it is safe for a
 //! wall display.
 
-use holdline_api::{ClusterHealthView, HealthStatus, PageView, StatsView, TrunkView};
+use holdline_api as api;
+use holdline_api::{ClusterHealthView, HealthStatus, StatsParams, StatsStep};
 use maud::{Markup, html};
 
 use super::{chart, cluster, stats, trunks};
@@ -10,10 +11,11 @@ use crate::text::counted;
 use crate::widget::{Tone, card, notice, render};
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
+    let hour = StatsParams { step: Some(StatsStep::Minute), ..StatsParams::default() };
     let (health, stats, trunks) = tokio::join!(
-        user.read::<ClusterHealthView>("/v1/cluster/health"),
-        user.read::<StatsView>("/v1/stats?since=1h&step=minute"),
-        user.read::<PageView<TrunkView>>("/v1/trunks"),
+        user.read(api::cluster_health()),
+        user.read(api::show_stats(&hour)),
+        user.read(api::list_trunks()),
     );
     render(&health, |health| {
         html! {

@@ -1,11 +1,12 @@
 //! The statistics page, grouped by trunk, tenant, destination or PoP.
 
-use holdline_api::{CallStatsView, StatsView};
+use holdline_api as api;
+use holdline_api::{CallStatsView, StatsParams, StatsView};
 use maud::{Markup, html};
 
 use super::{PageQuery, chart};
 use crate::client::ConsoleUser;
-use crate::text::{dash, duration, grouped, with_options, with_query};
+use crate::text::{dash, duration, given, grouped, with_options};
 use crate::widget::{Tone, card, notice, render, select, table, tile};
 
 pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
@@ -16,8 +17,11 @@ pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
         *PERIODS.iter().find(|it| it.0 == query.since).unwrap_or(&PERIODS[0]);
     let [over_time, in_rows] =
         [("step", step), ("by", by)].map(|it| [it, ("since", since), ("trunk", &*query.trunk)]);
-    let [total, rows] = [&over_time, &in_rows].map(|it| with_query("/v1/stats", it));
-    let (total, rows) = tokio::join!(user.read::<StatsView>(&total), user.read::<StatsView>(&rows));
+    let filter =
+        StatsParams { since: given(since), trunk: given(&query.trunk), ..Default::default() };
+    let total = api::show_stats(&filter).query(&[("step", step)]);
+    let rows = api::show_stats(&StatsParams { by: given(by), ..filter });
+    let (total, rows) = tokio::join!(user.read(total), user.read(rows));
     let rows = render(&rows, |stats| {
         html! {
             (table(&format!("{column}|>Active|>Minutes|>SEER|>ISA|{COLUMNS}"), "No calls in this period.", &html! {

@@ -1,22 +1,23 @@
 //! The trunks page: state, statistics and anomalies.
 
-use holdline_api::{PageView, StatsComparisonView, StatsView, TrunkView};
+use holdline_api as api;
+use holdline_api::{CompareParams, StatsParams, StatsView, TrunkView};
 use maud::{Markup, html};
 
 use super::stats;
 use crate::action::ConsoleAction;
 use crate::client::ConsoleUser;
-use crate::text::{dash, grouped, with_query};
+use crate::text::{dash, given, grouped, with_query};
 use crate::widget::{Tone, badge, card, failure, notice, render, table};
 
 pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let is_tenant = user.identity.tenant.is_some();
     let (by, side) = if is_tenant { ("trunk_in", "from") } else { ("trunk", "to") };
-    let path = format!("/v1/stats?by={by}&since=1h&limit=1000");
+    let hour = StatsParams { by: given(by), limit: Some(1000), ..StatsParams::default() };
     let (trunks, stats, compared) = tokio::join!(
-        user.read::<PageView<TrunkView>>("/v1/trunks"),
-        user.read::<StatsView>(&path),
-        user.part::<StatsComparisonView>("/v1/stats/compare"),
+        user.read(api::list_trunks()),
+        user.read(api::show_stats(&hour)),
+        user.part(api::compare_stats(&CompareParams::default())),
     );
     let of = |name: &str| {
         let mut rows = stats.as_ref().ok()?.rows.iter();

@@ -1,22 +1,110 @@
 //! `holdline audit list`, `export` and `retention`.
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use holdline_api::{AuditEntryView, AuditLogView, PageView};
+use clap::{Subcommand, ValueEnum};
+use holdline_api as api;
+use holdline_api::{
+    AuditEntryView, AuditQuery, AuditRetentionQuery, Client, ClientError, PageView,
+};
+use holdline_model::access::AuditKind;
 use serde_json::json;
 
 use super::syslog::{self, SyslogSender};
 use super::verify;
-use crate::args::access::{
-    AuditCommand, AuditExportArgs, AuditFilter, AuditFormat, AuditRetentionCommand,
-};
-use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::{AdminClient, query_string};
+use crate::command::options::{PageArgs, PeriodArgs};
 use crate::command::paged;
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, ClientError, human, send_confirmed};
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AuditCommand {
+    /// List audit entries, newest first
+    List {
+        #[command(flatten)]
+        filter: AuditFilter,
+        #[command(flatten)]
+        page: PageArgs,
+    },
+    /// Export audit entries, oldest first, one per line
+    Export(AuditExportArgs),
+    /// Verify the hash chains of the audit log on each node, or in an export
+    Verify {
+        /// Verify this JSON Lines export instead of the cluster
+        #[arg(long, value_name = "FILE")]
+        file: Option<PathBuf>,
+        /// Fail unless an entry has this previously recorded hash. Can be repeated
+        #[arg(long, value_name = "HASH")]
+        expect: Vec<String>,
+    },
+    /// Show or set the retention of the audit log
+    #[command(subcommand)]
+    Retention(AuditRetentionCommand),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AuditRetentionCommand {
+    /// Show the retention period and the size of the audit log
+    Show,
+    /// Set the retention period and size limit for the whole cluster
+    Set {
+        /// Retention period, such as 400d. At least 1d
+        #[arg(value_name = "DURATION", value_parser = human::lifetime, required_unless_present = "max_mib")]
+        keep: Option<u64>,
+        /// Size limit in MiB for each kind of entry. The oldest entries are evicted first
+        #[arg(long, value_name = "MIB")]
+        max_mib: Option<u64>,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct AuditExportArgs {
+    #[command(flatten)]
+    filter: AuditFilter,
+    /// Export format
+    #[arg(long, value_enum, default_value_t = AuditFormat::Jsonl)]
+    format: AuditFormat,
+    /// Resume after the entry with this sequence number
+    #[arg(long, value_name = "ID", default_value_t = 0)]
+    after: u64,
+    /// Keep exporting new entries until Ctrl-C, failing over between nodes
+    #[arg(short, long)]
+    follow: bool,
+    /// Send the entries to a syslog server: udp://HOST:514 or tcp://HOST:601
+    #[arg(long, value_name = "URL", conflicts_with = "format")]
+    syslog: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum AuditFormat {
+    /// One JSON object per line
+    Jsonl,
+    /// Syslog messages (RFC 5424)
+    Syslog,
+}
+
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct AuditFilter {
+    /// Only entries of this kind
+    #[arg(long, value_parser = human::one_of::<AuditKind>(AuditKind::ALL.map(AuditKind::as_str)))]
+    kind: Option<AuditKind>,
+    /// Only actions of the token with this name
+    #[arg(long, value_name = "NAME")]
+    actor: Option<String>,
+    #[command(flatten)]
+    period: PeriodArgs,
+}
+
+impl AuditFilter {
+    fn query(&self) -> AuditQuery {
+        let (from, to) = self.period.query();
+        AuditQuery { kind: self.kind, actor: self.actor.clone(), from, to, ..AuditQuery::default() }
+    }
+}
 
 pub(super) fn run(
     target: &ClusterTarget,
@@ -25,20 +113,20 @@ pub(super) fn run(
 ) -> Result<(), CliError> {
     match command {
         AuditCommand::List { filter, page } => {
-            let mut query = filter.query();
-            query.extend(page.query());
-            query.push(("reverse", Some("true".to_owned())));
+            let (limit, cursor) = (Some(page.limit), page.cursor.clone());
+            let query = AuditQuery { reverse: true, limit, cursor, ..filter.query() };
+            let Some(page) = target.fetch(api::list_audit(&query), output)? else { return Ok(()) };
             // A change is logged twice: as an intent, then with its result. The list is newest
             // first, so an intent is hidden when its result has already been shown.
-            let seen = RefCell::new(BTreeSet::new());
+            let mut seen = BTreeSet::new();
             let rows = |entry: &AuditEntryView| {
-                let is_new = seen.borrow_mut().insert(entry.request.clone());
+                let is_new = seen.insert(entry.request.clone());
                 if is_new || entry.status.is_some() { rows(entry) } else { Vec::new() }
             };
             let header = ["SEQ", "TIME", "KIND", "ACTOR", "SOURCE", "NODE", "STATUS", "ACTION"];
-            paged::print(target, (PATH, &query), (&header, &[0, 5]), rows, output)
+            paged::print(&page, (&header, &[0, 5]), rows, output)
         }
-        AuditCommand::Export(args) => export(&AdminClient::new(target)?, args, output),
+        AuditCommand::Export(args) => export(&target.client()?, args, output),
         AuditCommand::Verify { file, expect } => {
             verify::run(target, file.as_deref(), expect, output)
         }
@@ -65,33 +153,26 @@ fn rows(entry: &AuditEntryView) -> Vec<Vec<String>> {
 
 /// Fetches the page after sequence number `after`, and advances `after` past it.
 pub(super) fn page(
-    client: &AdminClient,
+    client: &Client,
     filter: &AuditFilter,
     after: &mut u64,
 ) -> Result<PageView<AuditEntryView>, ClientError> {
-    let mut query = filter.query();
-    query.extend([("limit", Some("1000".to_owned())), ("cursor", Some(after.to_string()))]);
-    let page: PageView<AuditEntryView> = client.get(PATH, &query)?.read()?;
+    let query =
+        AuditQuery { limit: Some(1_000), cursor: Some(after.to_string()), ..filter.query() };
+    let page = client.fetch(api::list_audit(&query))?;
     let next = page.next.as_ref().and_then(|next| next.parse().ok());
     *after = next.or_else(|| page.items.last().map(|last| last.seq)).unwrap_or(*after);
     Ok(page)
 }
 
-fn export(
-    client: &AdminClient,
-    args: &AuditExportArgs,
-    output: &mut Console,
-) -> Result<(), CliError> {
+fn export(client: &Client, args: &AuditExportArgs, output: &mut Console) -> Result<(), CliError> {
     let unsent = |after, error| CliError::Syslog { after, error };
     let server = args.syslog.as_deref().map(SyslogSender::connect).transpose();
     let mut server = server.map_err(|error| unsent(args.after, error))?;
     let mut after = args.after;
     loop {
         let page = match page(client, &args.filter, &mut after) {
-            Err(error)
-                if args.follow
-                    && !matches!(&error, ClientError::Rejected(it) if it.status < 429) =>
-            {
+            Err(error) if args.follow && error.status().is_none_or(|status| status >= 429) => {
                 output.note(&format!("{error}; retrying"));
                 PageView { items: Vec::new(), next: None }
             }
@@ -122,20 +203,16 @@ fn retention(
     command: &AuditRetentionCommand,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let client = AdminClient::new(target)?;
-    let response = match command {
-        AuditRetentionCommand::Show => client.get(RETENTION, &[])?,
-        AuditRetentionCommand::Set { keep, max_mib } => {
-            let query = [("retention_s", keep), ("max_mib", max_mib)]
-                .map(|(key, it)| (key, it.map(|it| it.to_string())));
-            let path = format!("{RETENTION}{}", query_string(&query));
-            send_confirmed(target, output, &path, |path| client.put(path, ""))?
+    let client = target.client()?;
+    let response = match *command {
+        AuditRetentionCommand::Show => client.send(api::get_audit_retention())?,
+        AuditRetentionCommand::Set { keep: retention_s, max_mib } => {
+            target.send_confirmed(&client, output, |yes, _| {
+                api::set_audit_retention(&AuditRetentionQuery { retention_s, max_mib, yes })
+            })?
         }
     };
-    if target.output == OutputFormat::Json {
-        return Ok(output.line(&response.body)?);
-    }
-    let log: AuditLogView = response.read()?;
+    let Some(log) = target.view(&response, output)? else { return Ok(()) };
     let keep = human::long(log.retention_s);
     output.line(&format!("retention: {keep}, up to {} MiB per kind of entry", log.max_mib))?;
     let rows = log.chains.iter().map(|chain| {
@@ -145,6 +222,3 @@ fn retention(
     });
     Ok(output.table(&["KIND", "ENTRIES", "KIB", "EVICTED"], &[1, 2, 3], rows.collect())?)
 }
-
-const PATH: &str = "/v1/audit";
-pub(super) const RETENTION: &str = "/v1/audit/retention";

@@ -2,16 +2,27 @@
 
 use std::io;
 
+use clap::Subcommand;
+use holdline_api as api;
 use serde_json::json;
 
-use super::{WHOAMI, describe};
-use crate::CliError;
-use crate::args::access::ContextCommand;
-use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::AdminClient;
+use super::describe;
 use crate::contexts::{ClusterContext, Contexts};
 use crate::credentials::{CredentialsError, TokenFile};
+use crate::error::CliError;
 use crate::output::Console;
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ContextCommand {
+    /// List contexts
+    List,
+    /// Switch to another context
+    Use {
+        /// Context name
+        name: String,
+    },
+}
 
 /// Verifies the credentials and saves the context. Settings that are not given are taken from an
 /// existing context of that name, except for the token.
@@ -33,7 +44,7 @@ pub(super) fn login(
         };
         context.token = Some(TokenFile(typed.trim().to_owned()));
     }
-    let identity = describe(&AdminClient::of(target, context.clone())?.get(WHOAMI, &[])?.read()?);
+    let identity = describe(&target.client_for(context.clone())?.fetch(api::whoami())?);
     contexts.context.insert(name.to_owned(), context);
     contexts.current = Some(name.to_owned());
     let path = contexts.save()?;
@@ -65,7 +76,7 @@ pub(super) fn context(
         .iter()
         .map(|(name, it)| (contexts.current.as_ref() == Some(name), name, &it.urls));
     match command {
-        ContextCommand::List if target.output == OutputFormat::Json => {
+        ContextCommand::List if target.is_json() => {
             let items = all.map(
                 |(current, name, urls)| json!({"name": name, "current": current, "urls": urls}),
             );

@@ -7,23 +7,49 @@ mod syslog;
 mod token;
 mod verify;
 
-use std::process::ExitCode;
-
+use clap::Subcommand;
+use holdline_api as api;
 use holdline_api::IdentityView;
 
-pub(crate) use verify::ChainError;
-
-use crate::args::access::AccessCommand;
-use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::AdminClient;
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human};
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AccessCommand {
+    /// Log in to a cluster and save the connection as the current context
+    ///
+    /// Name the cluster with --url. The token is read from a prompt or from standard input, unless
+    /// --token-file or --client-cert is given.
+    Login {
+        /// Context name
+        #[arg(default_value = "default")]
+        name: String,
+    },
+    /// Delete a context. Its token stays valid until it is revoked
+    Logout {
+        /// Context name. Defaults to the current context
+        name: Option<String>,
+    },
+    /// List saved cluster connections (contexts) and switch between them
+    #[command(subcommand)]
+    Context(login::ContextCommand),
+    /// Show the name, role and tenant that you are authenticated as
+    Whoami,
+    /// Manage API tokens
+    #[command(subcommand)]
+    Token(token::TokenCommand),
+    /// List, export and verify the audit log
+    #[command(subcommand)]
+    Audit(audit::AuditCommand),
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &AccessCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
+) -> Result<(), CliError> {
     match command {
         AccessCommand::Login { name } => login::login(target, name, output)?,
         AccessCommand::Logout { name } => {
@@ -33,14 +59,12 @@ pub(crate) fn run(
         AccessCommand::Token(command) => token::run(target, command, output)?,
         AccessCommand::Audit(command) => audit::run(target, command, output)?,
         AccessCommand::Whoami => {
-            let response = AdminClient::new(target)?.get(WHOAMI, &[])?;
-            match target.output {
-                OutputFormat::Json => output.line(&response.body)?,
-                OutputFormat::Table => output.line(&describe(&response.read()?))?,
+            if let Some(identity) = target.fetch(api::whoami(), output)? {
+                output.line(&describe(&identity))?;
             }
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn describe(identity: &IdentityView) -> String {
@@ -56,5 +80,3 @@ fn describe(identity: &IdentityView) -> String {
         until.unwrap_or_default()
     )
 }
-
-const WHOAMI: &str = "/v1/whoami";

@@ -1,62 +1,101 @@
 //! `holdline token create`, `list`, `renew` and `revoke`. A new secret is the only text on standard
 //! output, so it can be redirected to a file.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use holdline_api::TokenView;
-use serde_json::json;
+use clap::Subcommand;
+use holdline_api as api;
+use holdline_api::{RenewQuery, TokenBody, TokenView};
+use holdline_model::access::AccessRole;
 
 use super::describe;
-use crate::args::access::TokenCommand;
-use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::{AdminClient, encoded};
 use crate::command::paged;
 use crate::credentials::{self, CredentialsError};
+use crate::error::CliError;
+use crate::human;
 use crate::output::Console;
-use crate::{CliError, human, require_confirmation};
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum TokenCommand {
+    /// Create a token and print its secret, which cannot be retrieved later
+    Create {
+        /// Token name, typically the person or application that will use it
+        name: String,
+        /// Role, which determines the token's permissions
+        #[arg(long, value_parser = human::one_of::<AccessRole>(AccessRole::ALL.map(AccessRole::as_str)))]
+        role: AccessRole,
+        /// Restrict the token to this tenant
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
+        /// Lifetime, such as 90d or 36h, or `forever`
+        #[arg(long, value_name = "DURATION", default_value = "90d", value_parser = human::lifetime)]
+        ttl: u64,
+        /// Authenticate with this client certificate (PEM) instead of a secret
+        #[arg(long, value_name = "FILE")]
+        certificate: Option<PathBuf>,
+    },
+    /// List tokens
+    List,
+    /// Set a new expiry time for a token
+    Renew {
+        /// Token name
+        name: String,
+        /// Lifetime from now, such as 90d or 36h, or `forever`
+        #[arg(long, value_name = "DURATION", default_value = "90d", value_parser = human::lifetime)]
+        ttl: u64,
+        /// Also replace the secret. The old secret stops working immediately
+        #[arg(long)]
+        rotate: bool,
+    },
+    /// Revoke a token on all nodes
+    Revoke {
+        /// Token name
+        name: String,
+    },
+}
 
 pub(super) fn run(
     target: &ClusterTarget,
     command: &TokenCommand,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let client = AdminClient::new(target)?;
-    let response = match command {
+    let request = match command {
         TokenCommand::List => {
             let header =
                 ["NAME", "ROLE", "TENANT", "CREDENTIAL", "EXPIRES", "CREATED", "CREATED BY"];
-            return paged::print(target, (PATH, &[]), (&header, &[]), |it| vec![row(it)], output);
+            let Some(page) = target.fetch(api::list_tokens(), output)? else { return Ok(()) };
+            return paged::print(&page, (&header, &[]), |it| vec![row(it)], output);
         }
         TokenCommand::Revoke { name } => {
-            require_confirmation(target, output, &format!("Permanently revoke token {name}?"))?;
-            client.delete(&format!("{PATH}/{}", encoded(name)))?;
-            if target.output == OutputFormat::Table {
-                output.line(&format!("token {name} revoked"))?;
-            }
-            return Ok(());
+            target.confirm(&format!("Permanently revoke token {name}?"), output)?;
+            return target.perform(
+                api::revoke_token(name),
+                &format!("token {name} revoked"),
+                output,
+            );
         }
         TokenCommand::Create { name, role, tenant, ttl, certificate } => {
-            let pem = certificate.as_deref().map(first_certificate).transpose()?;
-            let body = json!({"name": name, "role": role, "tenant": tenant, "ttl_s": ttl, "certificate": pem});
-            client.post_body(PATH, &body.to_string())?
+            let certificate = certificate.as_deref().map(first_certificate).transpose()?;
+            let (name, tenant) = (name.clone(), tenant.clone());
+            api::create_token(&TokenBody {
+                name,
+                role: *role,
+                tenant,
+                ttl_s: Some(*ttl),
+                certificate,
+            })
         }
         TokenCommand::Renew { name, ttl, rotate } => {
-            client.post(&format!("{PATH}/{}/renew?ttl_s={ttl}&rotate={rotate}", encoded(name)))?
+            api::renew_token(name, &RenewQuery { ttl_s: Some(*ttl), rotate: *rotate })
         }
     };
-    let token: TokenView = response.read()?;
-    match (target.output, &token.secret) {
-        (OutputFormat::Json, _) => output.line(&response.body)?,
-        (OutputFormat::Table, None) => output.line(&describe(&token.identity))?,
-        (OutputFormat::Table, Some(secret)) => {
-            output.note(&format!(
-                "{}; save the secret now, it cannot be shown again",
-                describe(&token.identity)
-            ));
-            output.line(secret)?;
-        }
+    let Some(token) = target.fetch(request, output)? else { return Ok(()) };
+    let identity = describe(&token.identity);
+    if token.secret.is_some() {
+        output.note(&format!("{identity}; save the secret now, it cannot be shown again"));
     }
-    Ok(())
+    Ok(output.line(&token.secret.unwrap_or(identity))?)
 }
 
 /// Returns only the first certificate of a PEM file, so that a private key in the same file is
@@ -81,5 +120,3 @@ fn row(token: &TokenView) -> Vec<String> {
         token.created_by.clone(),
     ]
 }
-
-const PATH: &str = "/v1/tokens";

@@ -5,20 +5,19 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
-use holdline_api::{AuditEntryView, AuditLogView};
+use holdline_api as api;
+use holdline_api::{AuditEntryView, AuditLogView, Client};
 use holdline_model::access::AuditKind;
 use serde_json::json;
 
-use super::audit::{RETENTION, page};
-use crate::CliError;
-use crate::args::access::AuditFilter;
-use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::AdminClient;
+use super::audit::{AuditFilter, page};
+use crate::error::CliError;
 use crate::output::Console;
+use crate::target::ClusterTarget;
 
 /// An integrity error in a copy of the audit log.
 #[derive(Debug, thiserror::Error)]
-pub enum ChainError {
+enum ChainError {
     /// A line of an export cannot be parsed.
     #[error("line {0} is not a JSON audit entry")]
     Unreadable(usize),
@@ -58,8 +57,8 @@ pub(super) fn run(
     if let Some(path) = file {
         return begin(path.display().to_string()).of_file(path)?.finish(target, output);
     }
-    let client = AdminClient::new(target)?;
-    let log: AuditLogView = client.get(RETENTION, &[])?.read()?;
+    let client = target.client()?;
+    let log = client.fetch(api::get_audit_retention())?;
     // An error on one node must not prevent the others from being verified.
     let mut failed = None;
     for (url, node) in client.per_node() {
@@ -84,7 +83,7 @@ impl ChainCheck<'_> {
     }
 
     /// Verifies that a node's entries form unbroken chains from its anchors to the heads in `log`.
-    fn of_node(mut self, node: &AdminClient, log: &AuditLogView) -> Result<Self, CliError> {
+    fn of_node(mut self, node: &Client, log: &AuditLogView) -> Result<Self, CliError> {
         let mut after = 0;
         loop {
             let page = page(node, &AuditFilter::default(), &mut after)?;
@@ -97,7 +96,7 @@ impl ChainCheck<'_> {
             }
         }
         // Entries may have been purged while they were read, so fetch the anchors again.
-        let later: AuditLogView = node.get(RETENTION, &[])?.read()?;
+        let later = node.fetch(api::get_audit_retention())?;
         for (chain, later) in log.chains.iter().zip(&later.chains) {
             let head = match self.chains.get(&chain.kind) {
                 Some((first, ..))
@@ -136,7 +135,7 @@ impl ChainCheck<'_> {
             return Err(self.broken(ChainError::Expected(hash.clone())));
         }
         let entries: u64 = self.chains.values().map(|(.., count)| count).sum();
-        if target.output == OutputFormat::Json {
+        if target.is_json() {
             let heads = self.chains.iter().map(|(kind, (_, last, _))| (kind, &last.hash));
             let heads: BTreeMap<_, _> = heads.collect();
             return Ok(output.line(
@@ -158,6 +157,7 @@ impl ChainCheck<'_> {
     }
 
     fn broken(&self, error: ChainError) -> CliError {
-        CliError::Audit { copy: self.copy.clone(), error }
+        let advice = "compare it with another node's audit log or with an earlier export";
+        CliError::failed(format!("{}: {error}; {advice}", self.copy))
     }
 }

@@ -9,26 +9,88 @@ mod restore;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::time::Duration;
 
+use clap::Subcommand;
+use holdline_api as api;
 use holdline_api::time;
-use holdline_storage::backup::{BackupContents, verify_backup};
 use holdline_storage::backup::{
-    BackupEncryption, BackupError, BackupFrame, BackupHeader, FrameReader, FrameWriter,
+    BackupContents, BackupEncryption, BackupError, BackupFrame, BackupHeader, FrameReader,
+    FrameWriter, verify_backup,
 };
 use holdline_storage::encryption::EncryptionKey;
 
 use self::progress::ProgressBar;
-use crate::CliError;
-use crate::args::{ClusterTarget, KeyArgs, SnapshotCommand};
-use crate::client::AdminClient;
+use crate::error::{CliError, FAILED, USAGE};
 use crate::output::Console;
+use crate::target::ClusterTarget;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum SnapshotCommand {
+    /// Save an encrypted backup of the running cluster
+    Save {
+        /// Backup file to create, or - for standard output
+        file: PathBuf,
+        #[command(flatten)]
+        key: KeyArgs,
+    },
+    /// Show a backup's metadata and verify it
+    ///
+    /// Without the key, only the checksums are verified.
+    Inspect {
+        /// Backup file
+        file: PathBuf,
+        #[command(flatten)]
+        key: KeyArgs,
+    },
+    /// Create a node's data directory from a backup
+    ///
+    /// Run this on one node of the new cluster. Then start all nodes, the others with empty data
+    /// directories, and run `holdline cluster init` against the restored node.
+    Restore {
+        /// Backup file
+        file: PathBuf,
+        /// Node configuration file
+        #[arg(long, value_name = "FILE")]
+        config: PathBuf,
+        #[command(flatten)]
+        key: KeyArgs,
+        /// Cluster key of the backed-up cluster, if the new cluster has a different key. Needed to
+        /// decrypt trunk passwords
+        #[arg(long, value_name = "FILE")]
+        old_cluster_key_file: Option<PathBuf>,
+        /// Restore without the old cluster key. Trunk passwords must then be set again
+        #[arg(long, conflicts_with = "old_cluster_key_file")]
+        without_secrets: bool,
+        /// Restore a backup that is dated in the future, because this host's clock is correct
+        #[arg(long)]
+        trust_clock: bool,
+    },
+}
+
+/// The source of the backup encryption key.
+#[derive(Clone, clap::Args)]
+pub(crate) struct KeyArgs {
+    /// File that contains the backup key: 32 bytes in hex or base64. Alternatively, set
+    /// HOLDLINE_BACKUP_KEY
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// The backup key, read from the environment
+    #[arg(long = "backup-key", env = "HOLDLINE_BACKUP_KEY", hide = true, hide_env_values = true)]
+    key: Option<String>,
+}
+
+impl std::fmt::Debug for KeyArgs {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("KeyArgs").field("key_file", &self.key_file).finish_non_exhaustive()
+    }
+}
 
 pub(crate) fn run(
     target: &ClusterTarget,
     command: &SnapshotCommand,
     output: &mut Console,
-) -> Result<ExitCode, CliError> {
+) -> Result<(), CliError> {
     match command {
         SnapshotCommand::Save { file, key } => save(target, file, key, output)?,
         SnapshotCommand::Inspect { file, key } => inspect(file, key, output)?,
@@ -45,12 +107,12 @@ pub(crate) fn run(
             restore::run(file, config, &required_key(key)?, &secrets, *trust_clock, output)?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// A failure to save, read or restore a backup.
 #[derive(Debug, thiserror::Error)]
-pub enum BackupCommandError {
+pub(crate) enum BackupCommandError {
     /// No key was given.
     #[error(
         "a backup key is required: use --key-file FILE or set HOLDLINE_BACKUP_KEY (generate \
@@ -85,6 +147,15 @@ pub enum BackupCommandError {
     Restore(String),
 }
 
+impl From<BackupCommandError> for CliError {
+    fn from(error: BackupCommandError) -> Self {
+        use BackupCommandError::{Exists, Key, NoKey};
+        let exit_code =
+            if matches!(error, NoKey | Key { .. } | Exists(_)) { USAGE } else { FAILED };
+        Self::Command { exit_code, error: error.into() }
+    }
+}
+
 fn save(
     target: &ClusterTarget,
     file: &Path,
@@ -96,11 +167,10 @@ fn save(
     if !is_standard_output && file.exists() {
         return Err(BackupCommandError::Exists(file.to_owned()).into());
     }
-    let client = AdminClient::new(target)?;
-    let stream = client.download("/v1/snapshot")?;
+    let stream = target.client()?.with_timeout(DOWNLOAD_TIMEOUT).stream(api::back_up())?;
     let from = "the node's response".to_owned();
     let broken = |cause| BackupCommandError::Backup { from: from.clone(), cause };
-    let mut reader = FrameReader::begin(BufReader::new(stream)).map_err(broken)?;
+    let mut reader = FrameReader::begin(stream.body).map_err(broken)?;
     let mut nonce = [0; 16];
     getrandom::fill(&mut nonce).map_err(|error| BackupCommandError::Restore(error.to_string()))?;
     let encryption = Some(BackupEncryption { key: key.id(), nonce });
@@ -266,3 +336,6 @@ impl Write for StandardOutput<'_> {
         self.0.flush().map(|_| ())
     }
 }
+
+/// Total time allowed for downloading a backup.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);

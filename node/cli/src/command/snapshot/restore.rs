@@ -15,7 +15,7 @@ use holdline_storage::encryption::EncryptionKey;
 use holdline_storage::{Engine, SnapshotStore, StateStore};
 
 use super::{BackupCommandError, invalid, open};
-use crate::CliError;
+use crate::error::CliError;
 use crate::output::Console;
 
 /// How to decrypt the secrets in the backed-up configuration.

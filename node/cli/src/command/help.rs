@@ -1,46 +1,33 @@
 //! Completes the derived help text with resource names, keys, examples and exit codes.
 
-use clap::{Command, CommandFactory as _};
-use holdline_config::{ConfigKey, ConfigSection};
+use clap::Command;
+use holdline_config::ConfigKey;
 
-use super::Args;
-use super::examples::EXAMPLES;
-use crate::EXIT_CODES;
+use super::resource;
+use crate::error::EXIT_CODES;
 
-/// Commands that manage a kind of resource, with the resource's name and configuration section.
-const RESOURCES: [(&str, &str, ConfigSection); 7] = [
-    ("trunk", "trunk", ConfigSection::Trunk),
-    ("group", "trunk group", ConfigSection::TrunkGroup),
-    ("route", "route", ConfigSection::Route),
-    ("tenant", "tenant", ConfigSection::Tenant),
-    ("barring", "barring rule", ConfigSection::Barring),
-    ("domain", "domain", ConfigSection::Domain),
-    ("limit concurrent", "concurrent call limit", ConfigSection::ConcurrentLimit),
-];
-
-/// Returns the command tree with its complete help text.
-pub(crate) fn command() -> Command {
+/// Completes the command tree. `examples` are pairs of a description and a command line.
+pub(super) fn complete(root: Command, examples: &[(&str, &str)]) -> Command {
     let codes = EXIT_CODES.map(|(code, meaning)| format!("  {code}  {meaning}"));
-    Args::command()
-        .after_help(format!("Exit codes:\n{}", codes.join("\n")))
-        .mut_subcommands(|command| complete(command, ""))
+    root.after_help(format!("Exit codes:\n{}", codes.join("\n")))
+        .mut_subcommands(|command| complete_below(command, "", examples))
 }
 
 /// Completes a command and its subcommands. `parents` holds the preceding words, each followed
 /// by a space.
-fn complete(mut command: Command, parents: &str) -> Command {
+fn complete_below(mut command: Command, parents: &str, all: &[(&str, &str)]) -> Command {
     let path = format!("{parents}{} ", command.get_name());
     let mut after_help = Vec::new();
-    if let Some((_, resource, section)) = RESOURCES.iter().find(|it| it.0 == parents.trim_end()) {
-        command = name_resource(command, resource);
+    if let Some(kind) = resource::ALL.iter().find(|it| it.command == parents.trim_end()) {
+        command = name_resource(command, kind.noun);
         if command.get_arguments().any(|arg| arg.get_id() == "keys") {
             // The name is a positional argument, not a setting.
-            let keys = section.keys().iter().filter(|key| key.name != "name");
+            let keys = kind.section.keys().iter().filter(|key| key.name != "name");
             let lines: Vec<_> = keys.flat_map(|key| describe_key(key, "")).collect();
             after_help.push(format!("Keys:\n{}", lines.join("\n")));
         }
     }
-    let examples: Vec<_> = EXAMPLES
+    let examples: Vec<_> = all
         .iter()
         .filter(|(_, line)| format!("{line} ").starts_with(&path))
         .map(|(description, line)| format!("  # {description}\n  holdline {line}"))
@@ -51,7 +38,7 @@ fn complete(mut command: Command, parents: &str) -> Command {
     if !after_help.is_empty() {
         command = command.after_help(after_help.join("\n\n"));
     }
-    command.mut_subcommands(|subcommand| complete(subcommand, &path))
+    command.mut_subcommands(|subcommand| complete_below(subcommand, &path, all))
 }
 
 /// Returns the help lines of a key and of the keys nested in it. `prefix` is the dotted path of

@@ -1,30 +1,29 @@
 //! Options that several commands share, so that each has one name and one meaning.
 
-use clap::Args as ClapArgs;
+use holdline_api::PagingQuery;
 use holdline_model::Millis;
 
 use crate::human;
 
 /// Pagination of a list.
-#[derive(Clone, Debug, ClapArgs)]
+#[derive(Clone, Debug, clap::Args)]
 pub(crate) struct PageArgs {
     /// Maximum number of items, 1 to 1000
     #[arg(long, value_name = "N", default_value_t = 100)]
-    limit: usize,
+    pub(crate) limit: usize,
     /// Show the next page, using the cursor printed after the previous one
     #[arg(long, value_name = "CURSOR")]
-    cursor: Option<String>,
+    pub(crate) cursor: Option<String>,
 }
 
 impl PageArgs {
-    /// Returns the options as API query parameters.
-    pub(crate) fn query(&self) -> [(&'static str, Option<String>); 2] {
-        [("limit", Some(self.limit.to_string())), ("cursor", self.cursor.clone())]
+    pub(crate) fn query(&self) -> PagingQuery {
+        PagingQuery { limit: Some(self.limit), cursor: self.cursor.clone() }
     }
 }
 
 /// A period of time.
-#[derive(Clone, Debug, Default, ClapArgs)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct PeriodArgs {
     /// Only this long back from now, such as 30m, 1h or 7d
     #[arg(long, value_name = "DURATION", value_parser = human::seconds)]
@@ -44,11 +43,27 @@ pub(crate) struct PeriodArgs {
 
 impl PeriodArgs {
     /// Returns the period as the API query parameters `from` and `to`.
-    pub(crate) fn query(&self) -> [(&'static str, Option<String>); 2] {
+    pub(crate) fn query(&self) -> (Option<String>, Option<String>) {
         let start = |seconds: u64| Millis(self.now.0.saturating_sub(seconds.saturating_mul(1_000)));
         let from = self.from.or(self.since.map(start));
-        [("from", from.map(|at| at.to_string())), ("to", self.to.map(|at| at.to_string()))]
+        (from.map(|at| at.to_string()), self.to.map(|at| at.to_string()))
     }
+}
+
+/// Filters shared by `cdr list` and `cdr export`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct CdrFilterArgs {
+    #[command(flatten)]
+    pub(crate) period: PeriodArgs,
+    /// Only calls of this tenant
+    #[arg(long, value_name = "NAME")]
+    pub(crate) tenant: Option<String>,
+    /// Only calls from this number. A trailing * matches a prefix
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) caller: Option<String>,
+    /// Only calls to this number. A trailing * matches a prefix
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) callee: Option<String>,
 }
 
 #[cfg(test)]
@@ -60,7 +75,7 @@ mod tests {
         let from = |since| {
             let period =
                 PeriodArgs { since: Some(since), now: Millis(90_000), ..Default::default() };
-            period.query()[0].1.clone().unwrap()
+            period.query().0.unwrap()
         };
         assert_eq!(from(60), "30000");
         assert_eq!(from(u64::MAX), "0");
