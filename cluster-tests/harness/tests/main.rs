@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod access;
-mod agents;
 mod agents_on_sockets;
 mod alarms;
 mod attacks;

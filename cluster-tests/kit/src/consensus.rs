@@ -1,126 +1,205 @@
-//! The replicated state machine.
+//! The replicated state in memory. Consensus is assumed to work, and `holdline_apply` applies each
+//! command.
 
-use holdline_apply::{Action, LogPosition, apply};
-use holdline_model::{
-    CallCommand, CallId, CallRecord, ClusterId, Command, Epoch, FormCluster, Incarnation,
-    LimitTick, Millis, Name, NodeId, NodeUp, Reply, SlotId, SlotMove, Sweep, TransferReason,
-    TransferSlots,
-};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 
-use super::limit::Limit;
-use super::point::Mutant;
 use holdline_apply::testing::MapState;
+use holdline_apply::{Action, LogPosition, apply};
+use holdline_call::{Directory, Input, Unreadable};
+use holdline_model::{
+    Aor, Binding, CallId, CallRecord, ClusterId, Command, Flow, FormCluster, IdentifierKey,
+    Incarnation, LocationRecord, Millis, NodeId, NodeRole, NodeUp, PutUser, Reply, SlotId,
+    SlotMove, TransferReason, TransferSlots, UserRecord,
+};
+use holdline_sip::digest::ha1;
+use parking_lot::Mutex;
 
-/// Number of slots. The preferred owner of slot `n` is node `n % 3 + 1`.
-pub(crate) const SLOTS: u16 = 6;
+/// The key with which the cluster is formed.
+pub const IDENTIFIER_KEY: IdentifierKey = IdentifierKey::new([7; 16]);
 
-/// The replicated state of the whole cluster.
+/// The state of a whole cluster. It dereferences to the tables.
 #[derive(Debug)]
-pub(crate) struct Consensus {
-    pub(crate) tables: MapState,
+pub struct Consensus {
+    tables: MapState,
+    /// The actions of the applied commands, until they are taken.
+    pub actions: Vec<Action>,
     index: u64,
-    mutant: Mutant,
+    replica: Arc<Mutex<Replica>>,
+}
+
+/// The part of the tables that engines read.
+#[derive(Debug, Default)]
+struct Replica {
+    is_behind: bool,
+    users: BTreeMap<Aor, UserRecord>,
+    locations: BTreeMap<Aor, LocationRecord>,
+    calls: BTreeMap<CallId, CallRecord>,
 }
 
 impl Consensus {
-    /// Creates a formed cluster of three nodes.
-    pub(crate) fn new(now: Millis, mutant: Mutant, limit: Limit) -> Self {
-        let tables = MapState::default();
-        let mut this = Self { tables, index: 0, mutant };
-        let members: Vec<NodeId> = (1..=3).map(NodeId).collect();
-        for node in &members {
-            let address = |port: u16| format!("10.1.0.{node}:{port}").parse().expect("constant");
-            this.run(&Command::NodeUp(Box::new(NodeUp {
-                node: *node,
-                incarnation: Incarnation(1),
-                pop: Name::from("pop"),
-                sip: vec![address(5060)],
-                rpc: address(7060),
-                admin: address(8060),
+    /// Forms a cluster with one node per SIP address, numbered from 1. The slots are dealt to the
+    /// nodes in turn.
+    #[must_use]
+    pub fn new(at: Millis, addresses: &[SocketAddr], slots: u16) -> Self {
+        let (tables, replica) = (MapState::default(), Arc::default());
+        let mut this = Self { tables, actions: Vec::new(), index: 0, replica };
+        for (node, address) in (1..).map(NodeId).zip(addresses.iter().copied()) {
+            this.apply(&Command::NodeUp(Box::new(NodeUp {
+                node,
+                incarnation: Incarnation(node.0),
+                pop: "pop".into(),
+                sip: vec![address],
+                rpc: address,
+                admin: address,
                 version: "test".to_owned(),
-                at: now,
+                at,
                 listeners: Vec::new(),
-                gossip: address(7060),
-                role: holdline_model::NodeRole::Full,
+                gossip: address,
+                role: NodeRole::Full,
             })));
         }
-        let form = FormCluster {
-            identifier_key: holdline_model::IdentifierKey::new([7; 16]),
-            cluster: ClusterId(1),
-            slots: SLOTS,
+        let members = this.tables.nodes.keys().copied().collect();
+        let (identifier_key, cluster) = (IDENTIFIER_KEY, ClusterId(1));
+        this.apply(&Command::FormCluster(FormCluster {
+            identifier_key,
+            cluster,
+            slots,
             members,
-            at: now,
-        };
-        this.run(&Command::FormCluster(form));
-        limit.set(&mut this.tables, now);
+            at,
+        }));
         this
     }
 
-    /// Applies a call command.
-    pub(crate) fn call(&mut self, command: &CallCommand) -> Reply {
-        let mut command = command.clone();
-        if self.mutant == Mutant::NoFence
-            && let Some(slot) = self.tables.slots.get(&command.call.slot)
-        {
-            command.epoch = slot.epoch;
-        }
-        let reply = self.run(&Command::Call(command));
-        if let (Mutant::DuplicateCdr, Reply::Ended(_)) = (self.mutant, &reply) {
-            let again = self.tables.cdrs.last().cloned();
-            self.tables.cdrs.extend(again);
-        }
+    /// Commits and applies a command.
+    pub fn apply(&mut self, command: &Command) -> Reply {
+        self.index += 1;
+        let position = LogPosition { index: self.index, position: 0 };
+        let Ok(reply) = apply(&mut self.tables, position, command, &mut self.actions);
+        self.replicate();
         reply
     }
 
-    /// Moves all slots of one node to another. Returns each slot with its new epoch and its calls.
-    pub(crate) fn transfer(
+    fn replicate(&self) {
+        if Arc::strong_count(&self.replica) > 1 {
+            let mut replica = self.replica.lock();
+            replica.users.clone_from(&self.tables.users);
+            replica.locations.clone_from(&self.tables.locations);
+            replica.calls.clone_from(&self.tables.calls);
+        }
+    }
+
+    /// Moves all slots of one node to another, and returns them.
+    pub fn transfer(
         &mut self,
-        now: Millis,
+        at: Millis,
         from: NodeId,
         to: NodeId,
         reason: TransferReason,
-    ) -> Vec<(SlotId, Epoch, Vec<CallRecord>)> {
-        let owned = self.tables.slots.values().filter(|slot| slot.owner == from);
-        let moves: Vec<SlotMove> =
-            owned.map(|slot| SlotMove { slot: slot.slot, expected: slot.epoch, to }).collect();
-        self.run(&Command::TransferSlots(TransferSlots { moves: moves.clone(), reason, at: now }));
-        moves.iter().map(|moved| self.ownership(moved.slot)).collect()
+    ) -> Vec<SlotId> {
+        let slots = self.slots_of(from);
+        let moved = |slot: &SlotId| SlotMove { slot: *slot, expected: self.slots[slot].epoch, to };
+        let moves = slots.iter().map(moved).collect();
+        self.apply(&Command::TransferSlots(TransferSlots { moves, reason, at }));
+        assert_eq!(self.slots_of(from), [], "the slots have moved");
+        slots
     }
 
-    /// Returns the slot, epoch and calls that a new owner receives.
-    pub(crate) fn ownership(&self, slot: SlotId) -> (SlotId, Epoch, Vec<CallRecord>) {
-        let epoch = self.tables.slots.get(&slot).expect("the slot exists").epoch;
-        let calls = self.tables.calls.values().filter(|call| call.call.slot == slot);
-        (slot, epoch, calls.cloned().collect())
+    #[must_use]
+    pub fn slots_of(&self, node: NodeId) -> Vec<SlotId> {
+        self.slots.values().filter(|slot| slot.owner == node).map(|slot| slot.slot).collect()
     }
 
-    /// Returns the slots that `node` owns.
-    pub(crate) fn slots_of(&self, node: NodeId) -> Vec<SlotId> {
-        let owned = self.tables.slots.values().filter(|slot| slot.owner == node);
-        owned.map(|slot| slot.slot).collect()
+    /// Returns the input that gives a slot and its calls to the current owner's engine.
+    #[must_use]
+    pub fn gained(&self, slot: SlotId) -> Input {
+        let calls = self.calls.iter().filter(|(call, _)| call.slot == slot);
+        let calls = calls.map(|(_, record)| record.clone()).collect();
+        Input::Gained { slot, epoch: self.slots[&slot].epoch, calls }
     }
 
-    /// Removes expired tombstones.
-    pub(crate) fn sweep(&mut self, up_to: Millis) {
-        self.run(&Command::Sweep(Sweep { up_to }));
+    /// Adds or replaces a user.
+    pub fn put_user(&mut self, aor: Aor, tenant: &str, password: &str) {
+        let ha1 = ha1(aor.user(), aor.domain(), password);
+        let replace = self.users.contains_key(&aor);
+        let (tenant, changed_at) = (tenant.into(), Millis(0));
+        let record = UserRecord { aor, tenant, ha1, max_bindings: None, changed_at };
+        self.apply(&Command::PutUser(Box::new(PutUser { record, replace })));
     }
 
-    /// Applies a limit tick from the leader. Node 3 leads because it is the last to fail.
-    pub(crate) fn tick(&mut self, at: Millis) {
-        self.run(&Command::LimitTick(LimitTick { node: NodeId(3), at }));
+    /// Registers devices with their q-values at the address `local`. Earlier ones are tried first.
+    pub fn bind(&mut self, aor: Aor, local: SocketAddr, devices: &[(SocketAddr, u16)]) {
+        let bindings = (0..).zip(devices).map(|(index, (device, q))| Binding {
+            key: device.to_string(),
+            contact: format!("sip:{}@{device}", aor.user()),
+            q: *q,
+            path: Vec::new(),
+            instance: None,
+            reg_id: None,
+            call_id: format!("register-{index}"),
+            cseq: 1,
+            flow: Flow::udp(local, *device),
+            at: Millis(1_000 - index),
+            granted_s: 3_600,
+            until: Millis(u64::MAX),
+        });
+        let bindings = bindings.collect();
+        let location = LocationRecord { aor, bindings, requests: Vec::new(), former: Vec::new() };
+        self.locations.insert(location.aor.clone(), location);
+        self.replicate();
     }
 
-    /// Returns a call that has not ended.
-    pub(crate) fn live_call(&self) -> Option<CallId> {
-        let mut calls = self.tables.calls.values();
-        calls.find(|call| call.end.is_none()).map(|call| call.call)
+    /// Returns an engine's view of the users, bindings and calls.
+    #[must_use]
+    pub fn directory(&self, key: IdentifierKey) -> Arc<dyn Directory> {
+        let directory = Arc::new(View(Arc::clone(&self.replica), key));
+        self.replicate();
+        directory
     }
 
-    fn run(&mut self, command: &Command) -> Reply {
-        self.index += 1;
-        let position = LogPosition { index: self.index, position: 0 };
-        let mut actions: Vec<Action> = Vec::new();
-        apply(&mut self.tables, position, command, &mut actions)
-            .expect("in-memory tables cannot fail")
+    /// Makes the engines' view report that it has applied no entry, or all of them.
+    pub fn set_behind(&self, is_behind: bool) {
+        self.replica.lock().is_behind = is_behind;
+    }
+}
+
+impl Deref for Consensus {
+    type Target = MapState;
+
+    fn deref(&self) -> &MapState {
+        &self.tables
+    }
+}
+
+impl DerefMut for Consensus {
+    fn deref_mut(&mut self) -> &mut MapState {
+        &mut self.tables
+    }
+}
+
+#[derive(Debug)]
+struct View(Arc<Mutex<Replica>>, IdentifierKey);
+
+impl Directory for View {
+    fn applied(&self) -> u64 {
+        if self.0.lock().is_behind { 0 } else { u64::MAX }
+    }
+
+    fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, Unreadable> {
+        Ok(self.0.lock().users.get(aor).cloned())
+    }
+
+    fn location(&self, aor: &Aor) -> Result<Option<LocationRecord>, Unreadable> {
+        Ok(self.0.lock().locations.get(aor).cloned())
+    }
+
+    fn call(&self, call: CallId) -> Result<Option<CallRecord>, Unreadable> {
+        Ok(self.0.lock().calls.get(&call).cloned())
+    }
+
+    fn identifier_key(&self) -> Option<IdentifierKey> {
+        Some(self.1)
     }
 }

@@ -1,16 +1,17 @@
 //! Tests the user agents against each other, on virtual time and with scripted packet loss. The
 //! cluster tests rely on them to detect errors.
 
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_cluster_tests::ua::{
+use holdline_kit::peer::{
     Anomaly, CalleeScript, CallerPlan, Endpoint, Kind, Last, Ledger, Order, Trigger, UaDatagram,
     UaMethod, Way, When,
 };
-use tokio::time::Instant;
 
 const CALLER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 const CALLEE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 2);
@@ -19,15 +20,15 @@ const ACK: Kind = Kind::Request(UaMethod::Ack);
 const BYE: Kind = Kind::Request(UaMethod::Bye);
 
 struct Pair {
-    now: Instant,
-    caller: (Endpoint, Ledger),
-    callee: (Endpoint, Ledger),
+    now: Duration,
+    caller: (Endpoint<Duration>, Ledger<Duration>),
+    callee: (Endpoint<Duration>, Ledger<Duration>),
     lose: Box<dyn FnMut(&str) -> bool>,
 }
 
 impl Pair {
     fn new(script: CalleeScript, plan: CallerPlan) -> Self {
-        let now = Instant::now();
+        let now = Duration::ZERO;
         let mut pair = Self {
             now,
             caller: (Endpoint::new(CALLER, 1), Ledger::default()),
@@ -245,7 +246,7 @@ fn call_can_be_rejected_after_ringing() {
 
 #[test]
 fn triggers_before_the_invite_apply_when_it_arrives() {
-    let now = Instant::now();
+    let now = Duration::ZERO;
     let mut pair = Pair::new(CalleeScript::wait(), plan());
     pair.callee.0.order(now, &mut pair.callee.1, Order::Trigger("100".into(), Trigger::Ring));
     pair.callee.0.order(now, &mut pair.callee.1, Order::Trigger("100".into(), Trigger::Answer));

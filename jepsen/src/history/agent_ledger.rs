@@ -121,17 +121,8 @@ pub fn kind_text(kind: Kind) -> String {
     }
 }
 
-const METHODS: [UaMethod; 6] = [
-    UaMethod::Invite,
-    UaMethod::Ack,
-    UaMethod::Bye,
-    UaMethod::Cancel,
-    UaMethod::Options,
-    UaMethod::Other,
-];
-
 fn method(text: &str) -> Option<UaMethod> {
-    METHODS.into_iter().find(|method| method.to_string() == text)
+    Some(UaMethod::read(text)).filter(|method| method.as_str() == text)
 }
 
 fn kind(text: &str) -> Option<Kind> {
@@ -150,6 +141,7 @@ fn anomaly_text(anomaly: &Anomaly) -> String {
         Anomaly::Altered(kind) => with("altered", kind),
         Anomaly::NoSdp(kind) => with("no-sdp", kind),
         Anomaly::WrongSource(kind) => with("wrong-source", kind),
+        Anomaly::Misaddressed(kind) => with("misaddressed", kind),
         Anomaly::Unanswered(method) => format!("unanswered: {method}"),
         Anomaly::DoesNotExist(method) => format!("does-not-exist: {method}"),
         Anomaly::SecondInvite => "second-invite".into(),
@@ -168,6 +160,7 @@ fn anomaly(text: &str) -> Option<Anomaly> {
         "altered" => Anomaly::Altered(kind(about)?),
         "no-sdp" => Anomaly::NoSdp(kind(about)?),
         "wrong-source" => Anomaly::WrongSource(kind(about)?),
+        "misaddressed" => Anomaly::Misaddressed(kind(about)?),
         "unanswered" => Anomaly::Unanswered(method(about)?),
         "does-not-exist" => Anomaly::DoesNotExist(method(about)?),
         "second-invite" => Anomaly::SecondInvite,
@@ -192,6 +185,7 @@ mod tests {
             Anomaly::Altered(Kind::Request(UaMethod::Other)),
             Anomaly::NoSdp(about),
             Anomaly::WrongSource(about),
+            Anomaly::Misaddressed(about),
             Anomaly::Unanswered(UaMethod::Cancel),
             Anomaly::DoesNotExist(UaMethod::Bye),
             Anomaly::SecondInvite,

@@ -19,10 +19,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::endpoint::Endpoint;
-use super::ledger::Ledger;
-use super::plan::Order;
 use super::stream::{Over, UaStreams};
+use super::{Endpoint, Ledger, Order};
 
 /// Requested socket buffer size in bytes. The kernel may grant less.
 const SOCKET_BUFFER: usize = 4 << 20;

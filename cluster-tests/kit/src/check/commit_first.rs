@@ -6,10 +6,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use holdline_model::hash::fnv1a;
 use holdline_model::{CallChange, CallCommand, Reply, Side};
 
-use super::text::Text;
-use super::trace::TraceEntry;
+use crate::peer::{UaMessage, UaMethod};
+
+/// The committed state of each call, and the messages sent so far.
+#[derive(Debug, Default)]
+pub struct CommitFirst {
+    /// Whether the peers give the switch no reason to reject a request without a commit.
+    is_strict: bool,
+    calls: BTreeMap<String, Committed>,
+    /// The latest call by the caller's Call-ID.
+    by_caller: BTreeMap<String, String>,
+    /// The hash of each message's first transmission, by its identity.
+    sent: BTreeMap<String, u64>,
+}
 
 /// The committed state of one call.
 #[derive(Debug, Default)]
@@ -26,6 +38,8 @@ struct Committed {
     /// Provisional responses with SDP.
     early: Vec<Bytes>,
     pracked: bool,
+    /// Whether a copy of the INVITE was rejected.
+    merged: bool,
     canceled: bool,
     answered: bool,
     ack_seen: bool,
@@ -58,52 +72,80 @@ impl Committed {
     }
 }
 
-/// Returns all violations in a trace.
-pub(crate) fn violations(trace: &[TraceEntry]) -> Vec<String> {
-    let mut calls: BTreeMap<String, Committed> = BTreeMap::new();
-    let mut sent: BTreeMap<String, Bytes> = BTreeMap::new();
-    let mut violations = Vec::new();
-    for traced in trace {
-        match traced {
-            TraceEntry::Applied { command, reply, .. } => commit(&mut calls, command, reply),
-            TraceEntry::Sent { bytes, node, .. } => {
-                let Some(text) = Text::parse(bytes) else {
-                    violations.push(format!("node {node} sent an unparsable message"));
-                    continue;
-                };
-                if let Some(missing) = missing(&mut calls, &text) {
-                    violations.push(format!(
-                        "node {node} sent before committing {missing}: {}",
-                        text.brief()
-                    ));
-                }
-                let first = sent.entry(identity(&text)).or_insert_with(|| bytes.clone());
-                if first != bytes {
-                    violations.push(format!(
-                        "node {node} retransmitted different bytes: {}",
-                        text.brief()
-                    ));
-                }
-            }
-            TraceEntry::Peer { .. } | TraceEntry::Note { .. } => {}
+impl CommitFirst {
+    /// Creates a checker that also reports stateless rejections.
+    #[must_use]
+    pub fn strict() -> Self {
+        Self { is_strict: true, ..Self::default() }
+    }
+
+    /// Records an applied command.
+    pub fn commit(&mut self, command: &CallCommand, reply: &Reply) {
+        let (limited, first) = match (reply, &command.change) {
+            (Reply::Done | Reply::Ended(_), _) => (false, 0),
+            (Reply::Admitted(permit), _) => (false, permit.first),
+            // Any other limited command changes nothing: a full target is skipped.
+            (Reply::Limited(_), CallChange::Admit(_)) => (true, 0),
+            _ => return,
+        };
+        if let CallChange::Admit(admit) = &command.change {
+            self.by_caller.insert(admit.call_id.clone(), command.call.to_string());
+        }
+        let call = self.calls.entry(command.call.to_string()).or_default();
+        call.limited |= limited;
+        call.attempt = call.attempt.max(first);
+        record(call, &command.change);
+    }
+
+    /// Checks a message that a node sent.
+    pub fn sent(&mut self, message: &UaMessage) -> Option<String> {
+        let hash = fnv1a(&message.raw);
+        let first = *self.sent.entry(self.identity(message)).or_insert(hash);
+        match self.missing(message) {
+            Some(entry) => Some(format!("sent before committing {entry}: {}", message.brief())),
+            None => (first != hash)
+                .then(|| format!("retransmitted different bytes: {}", message.brief())),
         }
     }
-    violations.extend(branches(trace));
-    violations
+
+    /// Returns the log entry that the message depends on, if it is not yet committed.
+    fn missing(&mut self, message: &UaMessage) -> Option<&'static str> {
+        // The tag of a stateless response need not belong to a call.
+        let is_stateless = self.is_strict && message.tag("to").is_some_and(|it| it.ends_with('s'));
+        let id = call_of(message).filter(|id| !is_stateless || self.calls.contains_key(*id));
+        let id = id.or_else(|| self.by_caller.get(message.call_id()).map(String::as_str));
+        match (message.status(), message.cseq().1, id.and_then(|id| self.calls.get_mut(id))) {
+            (Some(400..), _, None) | (Some(200..=299), UaMethod::Options, None)
+                if !self.is_strict =>
+            {
+                None
+            }
+            (_, _, None) => Some("the admission"),
+            (Some(400..), method, _) if method != UaMethod::Invite && !self.is_strict => None,
+            (Some(status), _, Some(call)) => missing_for_response(call, status, message),
+            (None, _, Some(call)) => missing_for_request(call, message),
+        }
+    }
+
+    /// Returns a key that is equal for a message and its retransmissions.
+    fn identity(&self, message: &UaMessage) -> String {
+        let what = match message.status() {
+            // A 491 may be generated locally or, after a takeover, relayed from the other side. Glare
+            // changes no state (RFC 3261 section 14.1), so the two may differ.
+            Some(491) => message.brief(),
+            // Each parallel branch has its own tag, and a callee may change its early media.
+            Some(status @ ..200) => {
+                let body = if self.is_strict { 0 } else { fnv1a(&message.body) };
+                format!("{status} {:?} {body}", message.tag("to"))
+            }
+            status => format!("{status:?}"),
+        };
+        format!("{what} {} {} {}", message.get("cseq"), message.call_id(), message.branch())
+    }
 }
 
-fn commit(calls: &mut BTreeMap<String, Committed>, command: &CallCommand, reply: &Reply) {
-    let (limited, first) = match (reply, &command.change) {
-        (Reply::Done | Reply::Ended(_), _) => (false, 0),
-        (Reply::Admitted(permit), _) => (false, permit.first),
-        // Any other limited command changes nothing: a full target is skipped.
-        (Reply::Limited(_), CallChange::Admit(_)) => (true, 0),
-        _ => return,
-    };
-    let call = calls.entry(command.call.to_string()).or_default();
-    call.limited |= limited;
-    call.attempt = call.attempt.max(first);
-    match &command.change {
+fn record(call: &mut Committed, change: &CallChange) {
+    match change {
         CallChange::Admit(admit) => {
             call.caller_call_id.clone_from(&admit.call_id);
             call.cseq = admit.cseq;
@@ -119,7 +161,7 @@ fn commit(calls: &mut BTreeMap<String, Committed>, command: &CallCommand, reply:
             call.over.insert(over.attempt);
             call.declined |= over.best.as_ref().is_some_and(|best| best.status >= 600);
         }
-        CallChange::BranchesCanceled | CallChange::Merged(_) | CallChange::Verified(_) => {}
+        CallChange::Merged(_) => call.merged = true,
         CallChange::LocalRequest(request) => {
             call.local_requests.insert((request.to, request.cseq));
         }
@@ -145,30 +187,20 @@ fn commit(calls: &mut BTreeMap<String, Committed>, command: &CallCommand, reply:
             call.updated.insert((change.from, change.cseq));
         }
         CallChange::Pracked(_) => call.pracked = true,
-        CallChange::CseqAdvanced(_) => {}
+        CallChange::BranchesCanceled | CallChange::CseqAdvanced(_) | CallChange::Verified(_) => {}
     }
 }
 
-/// Returns the log entry that the message depends on, if it is not yet committed.
-fn missing(calls: &mut BTreeMap<String, Committed>, text: &Text) -> Option<&'static str> {
-    let call =
-        match call_of(text).filter(|id| !text.tag("To").ends_with('s') || calls.contains_key(id)) {
-            Some(id) => calls.get_mut(&id),
-            None => calls.values_mut().find(|call| call.caller_call_id == text.call_id()),
-        };
-    let Some(call) = call else { return Some("the admission") };
-    match text.status() {
-        Some(status) => missing_for_response(call, status, text),
-        None => missing_for_request(call, text),
-    }
-}
-
-fn missing_for_response(call: &mut Committed, status: u16, text: &Text) -> Option<&'static str> {
+fn missing_for_response(
+    call: &mut Committed,
+    status: u16,
+    message: &UaMessage,
+) -> Option<&'static str> {
     let over = call.answered || call.failed;
-    let from = if text.call_id() == call.caller_call_id { Side::Caller } else { Side::Callee };
-    let key = (from, text.cseq().0);
-    let is_in_dialog = from == Side::Callee || text.cseq().0 != call.cseq;
-    if is_in_dialog && text.method() == "INVITE" {
+    let from = if message.call_id() == call.caller_call_id { Side::Caller } else { Side::Callee };
+    let key = (from, message.cseq().0);
+    let is_in_dialog = from == Side::Callee || message.cseq().0 != call.cseq;
+    if is_in_dialog && message.cseq().1.as_str() == "INVITE" {
         let (allowed, entry) = match status {
             // These rejections change no state.
             491 | 500 => {
@@ -181,13 +213,14 @@ fn missing_for_response(call: &mut Committed, status: u16, text: &Text) -> Optio
         };
         return (!allowed).then_some(entry);
     }
-    let (allowed, entry) = match (status, text.method()) {
-        (100..=199, "INVITE") if text.has_sdp() => {
-            let body = text.body.as_bytes();
+    let (allowed, entry) = match (status, message.cseq().1.as_str()) {
+        (100..=199, "INVITE") if message.has_sdp() => {
+            let body = &message.body;
             (call.early.iter().any(|early| early.ends_with(body)), "the provisional response")
         }
         (100..=199, "INVITE") => (true, ""),
         (200..=299, "INVITE") => (call.answered, "the answer"),
+        (482, "INVITE") => (call.answered || call.merged, "the rejection of the copy"),
         (300..=699, "INVITE") => (call.failed || call.limited, "the failure or rejection"),
         (200, "CANCEL") if is_in_dialog => (true, ""),
         (200..=299, "UPDATE") => (call.updated.contains(&key), "the UPDATE"),
@@ -200,8 +233,8 @@ fn missing_for_response(call: &mut Committed, status: u16, text: &Text) -> Optio
     (!allowed).then_some(entry)
 }
 
-fn missing_for_request(call: &Committed, text: &Text) -> Option<&'static str> {
-    let suffix = text.branch().split_once('.').map_or("", |(_, suffix)| suffix);
+fn missing_for_request(call: &Committed, message: &UaMessage) -> Option<&'static str> {
+    let suffix = message.branch().split_once('.').map_or("", |(_, suffix)| suffix);
     let kind = suffix.chars().next().unwrap_or(' ');
     let target: u16 = suffix
         .get(1..)
@@ -209,14 +242,14 @@ fn missing_for_request(call: &Committed, text: &Text) -> Option<&'static str> {
         .and_then(|rest| rest.parse().ok())
         .unwrap_or(0);
     if matches!(kind, 'p' | 'k') {
-        return missing_for_passed(call, text, suffix);
+        return missing_for_passed(call, message, suffix);
     }
     let is_fork = suffix.contains('.');
     let given_up =
         call.attempt > target || call.failed || call.declined || call.over.contains(&target);
     // Once a parallel branch has answered, the others have lost.
     let has_lost = call.answered && call.is_tried(target);
-    let (allowed, entry) = match (text.method(), kind) {
+    let (allowed, entry) = match (message.cseq().1.as_str(), kind) {
         ("INVITE", 'i') => (call.is_tried(target), "the attempt"),
         ("CANCEL", 'i') => (call.canceled || given_up || has_lost, "the cancellation"),
         ("ACK", 'i') => (given_up || has_lost, "the outcome of the failed attempt"),
@@ -229,7 +262,7 @@ fn missing_for_request(call: &Committed, text: &Text) -> Option<&'static str> {
         }
         ("OPTIONS" | "UPDATE", 'q') => {
             let to = if suffix.get(1..2) == Some("a") { Side::Caller } else { Side::Callee };
-            (call.local_requests.contains(&(to, text.cseq().0)), "the CSeq of the local request")
+            (call.local_requests.contains(&(to, message.cseq().0)), "the CSeq of the local request")
         }
         ("BYE", 'y') => (call.ended || call.late_answer, "the end of the call"),
         _ => (false, "anything (unknown request)"),
@@ -239,12 +272,12 @@ fn missing_for_request(call: &Committed, text: &Text) -> Option<&'static str> {
 
 /// Checks a relayed request. Its branch suffix encodes the destination side and the original CSeq
 /// number.
-fn missing_for_passed(call: &Committed, text: &Text, suffix: &str) -> Option<&'static str> {
+fn missing_for_passed(call: &Committed, message: &UaMessage, suffix: &str) -> Option<&'static str> {
     let from = if suffix.get(1..2) == Some("a") { Side::Callee } else { Side::Caller };
     let number = suffix.get(2..).and_then(|number| number.parse().ok()).unwrap_or(0);
     let status = call.reinvited.get(&(from, number)).copied().unwrap_or(0);
     let kind = suffix.chars().next().unwrap_or(' ');
-    let (allowed, entry) = match (text.method(), kind) {
+    let (allowed, entry) = match (message.cseq().1.as_str(), kind) {
         // The ACK is also allowed if the sender already got a rejection and will not retransmit.
         ("ACK", 'p') => {
             let rejected = call.rejected.contains(&(from, number));
@@ -263,82 +296,11 @@ fn missing_for_passed(call: &Committed, text: &Text, suffix: &str) -> Option<&'s
     (!allowed).then_some(entry)
 }
 
-/// Returns the call ID from the first of our call identifiers in the message.
-fn call_of(text: &Text) -> Option<String> {
-    let tags = [text.tag("To"), text.tag("From"), text.call_id()];
-    let tagged = tags.iter().filter_map(|identifier| identifier.strip_prefix("hl"));
-    let branch = text.branch().strip_prefix("z9hG4bKhl");
+/// Returns the call ID from the first of the switch's call identifiers in the message.
+fn call_of(message: &UaMessage) -> Option<&str> {
+    let tags = [message.tag("to"), message.tag("from"), Some(message.call_id())];
+    let tagged = tags.into_iter().flatten().filter_map(|identifier| identifier.strip_prefix("hl"));
+    let branch = message.branch().strip_prefix("z9hG4bKhl");
     let mut identifiers = tagged.chain(branch).filter_map(|identifier| identifier.get(..20));
-    identifiers.find(|id| id.bytes().all(|b| b.is_ascii_hexdigit())).map(str::to_owned)
-}
-
-/// Returns a key that is equal for retransmissions of the same message.
-fn identity(text: &Text) -> String {
-    let what = match text.status() {
-        // A 491 may be generated locally or, after a takeover, relayed from the other side. Glare
-        // changes no state (RFC 3261 section 14.1), so the two may differ.
-        Some(491) => text.brief(),
-        Some(status) => status.to_string(),
-        None => text.method().to_owned(),
-    };
-    // Each parallel branch has its own tag.
-    let is_early = text.status().is_some_and(|status| status < 200);
-    let tag = if is_early { text.tag("To") } else { "" };
-    format!("{what} {} {} {} {tag}", text.get("CSeq"), text.call_id(), text.branch())
-}
-
-/// Checks that all initial INVITEs to one target use the same branch.
-fn branches(trace: &[TraceEntry]) -> Vec<String> {
-    let mut by_target: BTreeMap<String, String> = BTreeMap::new();
-    let mut violations = Vec::new();
-    for traced in trace {
-        let TraceEntry::Sent { to, bytes, .. } = traced else { continue };
-        let Some(text) = Text::parse(bytes) else { continue };
-        let is_in_dialog = !text.tag("To").is_empty();
-        if text.status().is_some() || text.method() != "INVITE" || is_in_dialog {
-            continue;
-        }
-        // A retry with credentials is a new transaction.
-        let target = format!("{to} {}", text.get("Authorization"));
-        let first = by_target.entry(target).or_insert_with(|| text.branch().to_owned());
-        if first != text.branch() {
-            violations.push(format!(
-                "{to} received INVITEs with two different branches: {first}, {}",
-                text.branch()
-            ));
-        }
-    }
-    violations
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use holdline_model::NodeId;
-
-    fn sent(text: &str) -> TraceEntry {
-        let address = "10.1.0.1:5060".parse().expect("constant");
-        let bytes = Bytes::from(text.to_owned());
-        TraceEntry::Sent { at: 0, node: NodeId(1), from: address, to: address, bytes }
-    }
-
-    #[test]
-    fn a_message_without_a_committed_entry_is_a_violation() {
-        let trying = "SIP/2.0 100 Trying\r\nVia: SIP/2.0/UDP a;branch=z9hG4bKx\r\n\
-            From: <sip:a@a>;tag=1\r\nTo: <sip:b@b>\r\nCall-ID: c\r\nCSeq: 1 INVITE\r\n\
-            Content-Length: 0\r\n\r\n";
-        assert_eq!(violations(&[sent(trying)]).len(), 1);
-    }
-
-    #[test]
-    fn two_branches_to_one_target_are_a_violation() {
-        let invite = |branch: &str| {
-            sent(&format!(
-                "INVITE sip:b@b SIP/2.0\r\nVia: SIP/2.0/UDP a;branch={branch}\r\n\
-                 Call-ID: c\r\nCSeq: 1 INVITE\r\nContent-Length: 0\r\n\r\n"
-            ))
-        };
-        assert_eq!(branches(&[invite("z9hG4bK1"), invite("z9hG4bK1")]).len(), 0);
-        assert_eq!(branches(&[invite("z9hG4bK1"), invite("z9hG4bK2")]).len(), 1);
-    }
+    identifiers.find(|id| id.bytes().all(|b| b.is_ascii_hexdigit()))
 }

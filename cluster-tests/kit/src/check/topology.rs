@@ -11,9 +11,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::peer::syntax::param;
+
 /// The values collected so far and the parties that they belong to.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Topology {
+pub struct Topology {
     secrets: BTreeMap<String, Secret>,
 }
 
@@ -36,7 +38,7 @@ const REFERENCES: [&str; 2] = ["Refer-To", "Referred-By"];
 
 impl Topology {
     /// Records a message received from party `whose`. `ours` is our address as that party sees it.
-    pub(crate) fn record_received(&mut self, whose: &str, ours: &str, bytes: &[u8]) {
+    pub fn record_received(&mut self, whose: &str, ours: &str, bytes: &[u8]) {
         let Some(message) = Head::parse(bytes) else { return };
         let is_request = !message.start.starts_with("SIP/2.0 ");
         let is_redirection = message.is_redirection();
@@ -50,7 +52,7 @@ impl Topology {
         for (name, value) in &message.fields {
             match *name {
                 "Via" => {
-                    let branch = parameter(value, "branch");
+                    let branch = param(value, "branch").unwrap_or_default();
                     if !branch.starts_with(OUR_BRANCH) {
                         learn("branch", branch);
                         let host = value.split(' ').nth(1).unwrap_or_default();
@@ -76,7 +78,8 @@ impl Topology {
     }
 
     /// Checks a message sent to party `to` and describes the first leak, if any.
-    pub(crate) fn find_leak(&self, to: &str, bytes: &[u8]) -> Option<String> {
+    #[must_use]
+    pub fn find_leak(&self, to: &str, bytes: &[u8]) -> Option<String> {
         let message = Head::parse(bytes)?;
         let is_redirection = message.is_redirection();
         for (secret, Secret { whose, what }) in &self.secrets {
@@ -84,7 +87,7 @@ impl Topology {
                 continue;
             }
             let is_address = what.starts_with("address");
-            let in_start = message.start.contains(secret);
+            let in_start = contains(message.start, secret);
             let mut fields = message.fields.iter();
             let found = fields.find(|(name, value)| {
                 let is_exempt = (is_address && REFERENCES.contains(name))
@@ -147,14 +150,8 @@ fn parameters(value: &str) -> &str {
     value.rsplit_once('>').map_or("", |(_, parameters)| parameters)
 }
 
-fn parameter<'a>(value: &'a str, name: &str) -> &'a str {
-    let outside = value.rsplit_once('>').map_or(value, |(_, outside)| outside);
-    let mut parameters = outside.split(';').filter_map(|part| part.split_once('='));
-    parameters.find(|(key, _)| key.trim() == name).map_or("", |(_, value)| value.trim())
-}
-
 fn own_tag(value: &str) -> &str {
-    let tag = parameter(value, "tag");
+    let tag = param(value, "tag").unwrap_or_default();
     if tag.starts_with(OUR_PREFIX) { "" } else { tag }
 }
 

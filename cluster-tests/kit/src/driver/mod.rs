@@ -1,4 +1,7 @@
-//! Test driver for one engine, with a caller, two targets, a virtual clock and replicated state.
+//! A driver for one engine on virtual time. A test delivers one message at a time and asserts the
+//! exact outputs. The driver commits proposals with the real `apply`, or withholds them.
+
+mod fixture;
 
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
@@ -6,58 +9,41 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_apply::{Action, LogPosition, apply};
-use holdline_model::{
-    CallCommand, CallId, CallRecord, Cdr, ClusterId, Command, Epoch, Flow, FormCluster,
-    IdentifierKey, Incarnation, Millis, NodeId, NodeUp, Rejection, Reply, ServiceHistory, SlotId,
-    SlotMove, TransferReason, TransferSlots, Transport,
-};
-use holdline_sip::digest::NonceKey;
-use holdline_sip::message::{Builder, HeaderName, Message};
-
-use super::topology::Topology;
-use holdline_apply::testing::MapState;
+use holdline_apply::Action;
 use holdline_call::{
     CallEngine, CallOptions, Event, Input, NoUsers, Output, RegistrarOptions, Undecided,
 };
-use holdline_routing::{Route, Routing, Trunk};
+use holdline_model::{
+    CallCommand, CallId, CallRecord, Cdr, Command, Epoch, Flow, Millis, NodeId, Rejection, Reply,
+    ServiceHistory, SlotId, State as _, TransferReason, Transport,
+};
+use holdline_routing::Routing;
+use holdline_sip::digest::NonceKey;
+use holdline_sip::message::Message;
 
-pub(super) const SLOT: SlotId = SlotId(0);
-pub(super) const START: Millis = Millis(1_000_000);
-pub(super) const SDP: &str = "v=0\r\no=- 1 1 IN IP4 192.0.2.10\r\ns=-\r\n";
+use crate::check::Topology;
+use crate::consensus::{Consensus, IDENTIFIER_KEY};
+pub use fixture::*;
 
-pub(super) fn caller() -> SocketAddr {
-    "192.0.2.10:5060".parse().unwrap()
-}
-
-pub(super) fn switch() -> SocketAddr {
-    "192.0.2.1:5060".parse().unwrap()
-}
-
-/// Returns another address of the cluster.
-pub(super) fn second_address() -> SocketAddr {
-    "192.0.2.2:5060".parse().unwrap()
-}
-
-pub(super) fn target(index: u8) -> SocketAddr {
-    format!("198.51.100.{}:5060", index + 1).parse().unwrap()
-}
+pub const SLOT: SlotId = SlotId(0);
+pub const START: Millis = Millis(1_000_000);
+pub const NONCE_KEY: [u8; 32] = [7; 32];
 
 /// A datagram that the engine sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Sent {
-    pub(super) flow: Flow,
-    pub(super) to: SocketAddr,
-    pub(super) bytes: Bytes,
+pub struct Sent {
+    pub flow: Flow,
+    pub to: SocketAddr,
+    pub bytes: Bytes,
 }
 
 impl Sent {
-    pub(super) fn message(&self) -> Message {
+    pub fn message(&self) -> Message {
         Message::parse(self.bytes.clone()).unwrap()
     }
 
     /// Returns a summary such as `INVITE > target0` or `200 INVITE > caller`.
-    pub(super) fn summary(&self) -> String {
+    pub fn summary(&self) -> String {
         let message = self.message();
         let who = if self.to == caller() {
             "caller".to_owned()
@@ -77,159 +63,117 @@ impl Sent {
 
 /// How the driver handles proposals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Decide {
+pub enum Decide {
     /// Applies them and reports the result immediately.
     Commit,
     /// Keeps them in `held`.
     Withhold,
 }
 
-pub(super) struct World {
-    pub(super) now: Millis,
-    pub(super) engine: CallEngine,
-    pub(super) state: MapState,
-    pub(super) decide: Decide,
-    pub(super) held: Vec<CallCommand>,
-    pub(super) proposed: usize,
-    pub(super) events: Vec<Event>,
-    pub(super) epoch: Epoch,
+/// Creates the engine that owns the slot in an epoch.
+type Build = Box<dyn Fn(&Consensus, Epoch) -> CallEngine>;
+
+/// The engine that owns [`SLOT`] in a cluster of two nodes.
+#[allow(missing_debug_implementations, reason = "it holds a closure")]
+pub struct World {
+    pub now: Millis,
+    pub engine: CallEngine,
+    pub state: Consensus,
+    pub decide: Decide,
+    pub held: Vec<CallCommand>,
+    pub proposed: usize,
+    pub events: Vec<Event>,
+    pub epoch: Epoch,
     /// Whether a call's address is served when a copy of its INVITE arrives, or `None` if its owner
     /// is not notified.
-    pub(super) is_served: Option<bool>,
-    actions: Vec<Action>,
+    pub is_served: Option<bool>,
+    /// The REGISTER proposals and read barriers, which the test must complete.
+    pub requests: Vec<Output>,
+    /// Whether the peers are the fixture's. The driver then checks each message and each commit.
+    is_checked: bool,
     owner: NodeId,
     suspended: bool,
     sent: Vec<Sent>,
     /// Checks every message for topology leaks between legs.
     topology: Topology,
-    index: u64,
-    options: CallOptions,
-}
-
-pub(super) fn routing() -> Arc<Routing> {
-    routing_over(Transport::Udp)
-}
-
-/// Returns routing that reaches the targets over `transport`.
-pub(super) fn routing_over(transport: Transport) -> Arc<Routing> {
-    let trunk = |name: &str, address: SocketAddr| Trunk {
-        name: name.into(),
-        tenant: "acme".into(),
-        address: address.into(),
-        transport,
-        proxy: None,
-        sources: vec![],
-        policy: Default::default(),
-    };
-    let trunks =
-        vec![trunk("pbx", caller()), trunk("carrier-a", target(0)), trunk("carrier-b", target(1))];
-    Arc::new(Routing::new(trunks, routes()).unwrap())
-}
-
-pub(super) fn routes() -> Vec<Route> {
-    let route = |prefix: &str, trunks: &[&str]| Route {
-        prefix: prefix.to_owned(),
-        trunks: trunks.iter().map(|name| (*name).into()).collect(),
-        ..Route::default()
-    };
-    vec![route("+1", &["carrier-a"]), route("+49", &["carrier-a", "carrier-b"])]
-}
-
-/// Creates an engine that signs its call identifiers.
-fn engine(options: CallOptions, routing: Arc<Routing>) -> CallEngine {
-    let no_users = NoUsers { identifier_key: IdentifierKey::new([7; 16]) };
-    let (registrar, key) = (RegistrarOptions::default(), NonceKey::new([7; 32]));
-    CallEngine::new(options, routing, [7; 32]).with_registrar(registrar, key, Arc::new(no_users))
+    build: Build,
 }
 
 /// Applies one of the engine's builder methods in place.
-pub(super) fn extend(engine: &mut CallEngine, change: impl FnOnce(CallEngine) -> CallEngine) {
+pub fn extend(engine: &mut CallEngine, change: impl FnOnce(CallEngine) -> CallEngine) {
     let placeholder = CallEngine::new(CallOptions::default(), routing(), [0; 32]);
     *engine = change(std::mem::replace(engine, placeholder));
 }
 
 /// Returns the depth of one of the engine's queues.
-pub(super) fn waiting(engine: &CallEngine, queue: &str) -> usize {
+pub fn waiting(engine: &CallEngine, queue: &str) -> usize {
     engine.waiting().into_iter().find(|(name, _)| *name == queue).unwrap().1
 }
 
+impl Default for World {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl World {
-    pub(super) fn new() -> Self {
+    pub fn new() -> Self {
         Self::with(|_| {})
     }
 
-    pub(super) fn with(change: impl FnOnce(&mut CallOptions)) -> Self {
+    pub fn with(change: impl FnOnce(&mut CallOptions)) -> Self {
         // Disable lazy commits so that the record is always current. They are tested separately.
         let mut options = CallOptions {
             max_calls: NonZeroUsize::new(100).unwrap(),
-            lazy_commit_interval: std::time::Duration::ZERO,
+            lazy_commit_interval: Duration::ZERO,
             ..CallOptions::default()
         };
         change(&mut options);
         options.validate().unwrap();
-        let engine = engine(options.clone(), routing());
+        let world = Self::of(move |_, _| {
+            let no_users = Arc::new(NoUsers { identifier_key: IDENTIFIER_KEY });
+            let engine = CallEngine::new(options.clone(), routing(), [7; 32]);
+            engine.with_registrar(RegistrarOptions::default(), NonceKey::new(NONCE_KEY), no_users)
+        });
+        Self { is_checked: true, ..world }
+    }
+
+    /// Creates a world for other engines and peers than the fixture's.
+    pub fn of(build: impl Fn(&Consensus, Epoch) -> CallEngine + 'static) -> Self {
+        let state = Consensus::new(START, &[switch(); 2], 2);
+        let epoch = state.slots[&SLOT].epoch;
         let mut world = Self {
             now: START,
-            engine,
-            state: MapState::default(),
+            engine: build(&state, epoch),
+            state,
             decide: Decide::Commit,
             held: Vec::new(),
             proposed: 0,
             events: Vec::new(),
-            epoch: Epoch(1),
+            epoch,
             is_served: Some(true),
-            actions: Vec::new(),
+            requests: Vec::new(),
+            is_checked: false,
             owner: NodeId(1),
             suspended: false,
             sent: Vec::new(),
             topology: Topology::default(),
-            index: 0,
-            options,
+            build: Box::new(build),
         };
-        for node in [NodeId(1), NodeId(2)] {
-            world.command(Command::NodeUp(Box::new(NodeUp {
-                node,
-                incarnation: Incarnation(node.0),
-                pop: "pop".into(),
-                sip: vec![switch()],
-                rpc: switch(),
-                admin: switch(),
-                version: "test".to_owned(),
-                at: START,
-                listeners: Vec::new(),
-                gossip: switch(),
-                role: holdline_model::NodeRole::Full,
-            })));
-        }
-        world.command(Command::FormCluster(FormCluster {
-            identifier_key: holdline_model::IdentifierKey::new([7; 16]),
-            cluster: ClusterId(1),
-            slots: 2,
-            members: vec![NodeId(1), NodeId(2)],
-            at: START,
-        }));
-        world.epoch = holdline_model::State::slot(&world.state, SLOT).unwrap().unwrap().epoch;
-        let epoch = world.epoch;
-        world.input(Input::Gained { slot: SLOT, epoch, calls: vec![] });
+        world.input(world.state.gained(SLOT));
         world
     }
 
     /// Creates a world whose targets are reached over `transport`.
-    pub(super) fn to_targets_over(transport: Transport) -> Self {
+    pub fn to_targets_over(transport: Transport) -> Self {
         let mut world = Self::new();
         world.engine.set_routing(routing_over(transport));
         world
     }
 
-    fn command(&mut self, command: Command) -> Reply {
-        self.index += 1;
-        let position = LogPosition { index: self.index, position: 0 };
-        apply(&mut self.state, position, &command, &mut self.actions).unwrap()
-    }
-
     /// Notifies the engine of the applied actions, as the node does.
     fn notify(&mut self) {
-        for action in std::mem::take(&mut self.actions) {
+        for action in std::mem::take(&mut self.state.actions) {
             if let (Action::InviteCopied { call, copy }, Some(is_served)) = (action, self.is_served)
             {
                 self.input(Input::InviteCopied { call, copy, is_served });
@@ -240,18 +184,18 @@ impl World {
     }
 
     fn load_outages(&mut self) {
-        let history = holdline_model::State::keyed::<ServiceHistory>(&self.state, &[]).unwrap();
+        let history = self.state.keyed::<ServiceHistory>(&[]).unwrap();
         self.input(Input::Outages(history.unwrap_or_default().outages.into()));
     }
 
     /// Records that the cluster is in service, as the leader does every second.
-    pub(super) fn in_service(&mut self) {
-        self.command(Command::InService(self.now));
+    pub fn in_service(&mut self) {
+        self.state.apply(&Command::InService(self.now));
         self.notify();
     }
 
     /// Feeds an input to the engine and processes its outputs.
-    pub(super) fn input(&mut self, input: Input) {
+    pub fn input(&mut self, input: Input) {
         if let Input::Suspended(suspended) = &input {
             self.suspended = *suspended;
         }
@@ -263,24 +207,15 @@ impl World {
         while let Some(output) = self.engine.poll() {
             match output {
                 Output::Send { flow, bytes } => {
-                    assert!(
-                        [switch(), second_address()].contains(&flow.local),
-                        "messages must be sent from the call's address"
-                    );
-                    // Any other address belongs to one of these parties after a move.
-                    let known = [caller(), target(0), target(1)].contains(&flow.peer);
-                    // Both targets may use the same tag.
-                    let is_shared = |leak: &String| {
-                        leak.starts_with("tag callee ") || leak.starts_with("tag other ")
-                    };
-                    let leak = self.topology.find_leak(&flow.peer.ip().to_string(), &bytes);
-                    let leak = leak.filter(|leak| known && !is_shared(leak));
-                    assert_eq!(leak, None, "{}", String::from_utf8_lossy(&bytes));
+                    if self.is_checked {
+                        self.check(flow, &bytes);
+                    }
                     self.sent.push(Sent { flow, to: flow.peer, bytes });
                 }
                 Output::Event(event) => self.events.push(event),
                 Output::Register { .. } | Output::CatchUp { .. } => {
-                    panic!("this driver has no registrar")
+                    assert!(!self.is_checked, "this engine has no registrar");
+                    self.requests.push(output);
                 }
                 Output::Propose(command) => {
                     self.proposed += 1;
@@ -293,11 +228,24 @@ impl World {
         }
     }
 
+    fn check(&self, flow: Flow, bytes: &Bytes) {
+        let is_ours = [switch(), second_address()].contains(&flow.local);
+        assert!(is_ours, "messages must be sent from the call's address");
+        // Any other address belongs to one of these parties after a move.
+        let known = [caller(), target(0), target(1)].contains(&flow.peer);
+        // Both targets may use the same tag.
+        let is_shared =
+            |leak: &str| leak.starts_with("tag callee ") || leak.starts_with("tag other ");
+        let leak = self.topology.find_leak(&flow.peer.ip().to_string(), bytes);
+        let leak = leak.filter(|leak| known && !is_shared(leak));
+        assert_eq!(leak, None, "{}", String::from_utf8_lossy(bytes));
+    }
+
     /// Applies the withheld proposals and reports the results to the engine. Asserts that the
     /// engine's record matches the replicated one.
-    pub(super) fn commit_held(&mut self) {
+    pub fn commit_held(&mut self) {
         for command in std::mem::take(&mut self.held) {
-            let reply = self.command(Command::Call(command.clone()));
+            let reply = self.state.apply(&Command::Call(command.clone()));
             let (call, step) = (command.call, command.step);
             // A duplicate proposal may be applied after the call has advanced.
             let committed = self.state.calls.get(&call).map(|record| record.step);
@@ -307,11 +255,15 @@ impl World {
                 reply,
                 Reply::Rejected(Rejection::Merged { .. } | Rejection::MergePending { .. })
             );
-            assert!(!rejected || late || is_copy, "{command:?} returned {reply:?}");
+            assert!(
+                !rejected || late || is_copy || !self.is_checked,
+                "{command:?} returned {reply:?}"
+            );
             self.input(Input::Decided { call, step, outcome: Ok(reply) });
             if let Some(record) = self.engine.record(call)
                 && self.held.is_empty()
                 && !self.suspended
+                && self.is_checked
             {
                 assert_eq!(
                     Some(record),
@@ -325,52 +277,54 @@ impl World {
 
     /// Applies the withheld proposals without notifying the engine, as if the node crashed right
     /// after the commit.
-    pub(super) fn commit_held_unnotified(&mut self) {
+    pub fn commit_held_unnotified(&mut self) {
         for command in std::mem::take(&mut self.held) {
-            self.command(Command::Call(command));
+            self.state.apply(&Command::Call(command));
         }
     }
 
     /// Reports the outcome of the withheld proposals as unknown.
-    pub(super) fn leave_held_undecided(&mut self) {
+    pub fn leave_held_undecided(&mut self) {
         for command in std::mem::take(&mut self.held) {
             let (call, step) = (command.call, command.step);
             self.input(Input::Decided { call, step, outcome: Err(Undecided) });
         }
     }
 
-    /// Moves the slot to a new engine that has only the replicated state.
-    pub(super) fn take_over(&mut self) {
-        self.take_over_with(routing());
+    /// Moves the slot to a new engine that has only the replicated state. Returns the old engine,
+    /// which is not notified.
+    pub fn take_over(&mut self) -> CallEngine {
+        self.replace_engine(None)
     }
 
     /// Like `take_over`, but the new owner uses `routing`.
-    pub(super) fn take_over_with(&mut self, routing: Arc<Routing>) {
-        let before = self.epoch;
-        self.owner = NodeId(3 - self.owner.0);
-        let moves = vec![SlotMove { slot: SLOT, expected: before, to: self.owner }];
-        let reason = TransferReason::Failure;
-        self.command(Command::TransferSlots(TransferSlots { moves, reason, at: self.now }));
-        self.epoch = holdline_model::State::slot(&self.state, SLOT).unwrap().unwrap().epoch;
-        assert_eq!(self.epoch, before.next(), "the slot has moved");
-        self.suspended = false;
-        self.engine = engine(self.options.clone(), routing);
+    pub fn take_over_with(&mut self, routing: Arc<Routing>) {
+        self.replace_engine(Some(routing));
+    }
+
+    fn replace_engine(&mut self, routing: Option<Arc<Routing>>) -> CallEngine {
+        let successor = NodeId(3 - self.owner.0);
+        self.state.transfer(self.now, self.owner, successor, TransferReason::Failure);
+        (self.owner, self.epoch) = (successor, self.state.slots[&SLOT].epoch);
+        let old = std::mem::replace(&mut self.engine, (self.build)(&self.state, self.epoch));
+        if let Some(routing) = routing {
+            self.engine.set_routing(routing);
+        }
+        (self.suspended, self.decide) = (false, Decide::Commit);
         self.held.clear();
         self.sent.clear();
-        self.decide = Decide::Commit;
         self.load_outages();
-        let calls: Vec<CallRecord> = self.state.calls.values().cloned().collect();
-        let epoch = self.epoch;
-        self.input(Input::Gained { slot: SLOT, epoch, calls });
+        self.input(self.state.gained(SLOT));
+        old
     }
 
     /// Delivers a message over UDP.
-    pub(super) fn receive(&mut self, peer: SocketAddr, bytes: impl Into<Bytes>) {
+    pub fn receive(&mut self, peer: SocketAddr, bytes: impl Into<Bytes>) {
         self.receive_over(Flow::udp(switch(), peer), bytes);
     }
 
     /// Delivers a message over `flow`.
-    pub(super) fn receive_over(&mut self, flow: Flow, bytes: impl Into<Bytes>) {
+    pub fn receive_over(&mut self, flow: Flow, bytes: impl Into<Bytes>) {
         let bytes = bytes.into();
         let (whose, ours) = (flow.peer.ip().to_string(), flow.local.ip().to_string());
         self.topology.record_received(&whose, &ours, &bytes);
@@ -379,7 +333,7 @@ impl World {
     }
 
     /// Delivers a message while the node is shedding load.
-    pub(super) fn shed(&mut self, peer: SocketAddr, bytes: impl Into<Bytes>, after: Duration) {
+    pub fn shed(&mut self, peer: SocketAddr, bytes: impl Into<Bytes>, after: Duration) {
         let message = Message::parse(bytes.into()).unwrap();
         let input = Input::Sip { flow: Flow::udp(switch(), peer), message, slot: SLOT };
         self.engine.shed(self.now, input, after);
@@ -387,14 +341,14 @@ impl World {
     }
 
     /// Returns whether the message would start a new call.
-    pub(super) fn begins_call(&self, peer: SocketAddr, bytes: impl Into<Bytes>) -> bool {
+    pub fn begins_call(&self, peer: SocketAddr, bytes: impl Into<Bytes>) -> bool {
         let message = Message::parse(bytes.into()).unwrap();
         let input = Input::Sip { flow: Flow::udp(switch(), peer), message, slot: SLOT };
         self.engine.new_call(self.now, &input).is_some()
     }
 
     /// Advances the clock by `ms`, firing each timer that falls due.
-    pub(super) fn pass(&mut self, ms: u64) {
+    pub fn pass(&mut self, ms: u64) {
         let end = self.now.plus_ms(ms);
         let mut wakes = 0;
         while let Some(at) = self.engine.next_timer().filter(|at| *at <= end) {
@@ -406,19 +360,24 @@ impl World {
         self.now = end;
     }
 
+    /// Advances the clock by `ms` without firing timers.
+    pub fn skip(&mut self, ms: u64) {
+        self.now = self.now.plus_ms(ms);
+    }
+
     /// Takes the messages sent since the last call.
-    pub(super) fn sent(&mut self) -> Vec<Sent> {
+    pub fn sent(&mut self) -> Vec<Sent> {
         std::mem::take(&mut self.sent)
     }
 
     /// Like `sent`, but returns summaries.
-    pub(super) fn summaries(&mut self) -> Vec<String> {
+    pub fn summaries(&mut self) -> Vec<String> {
         self.sent().iter().map(Sent::summary).collect()
     }
 
     /// Takes the sent messages and returns the one with this summary. Panics unless there is
     /// exactly one.
-    pub(super) fn expect_sent(&mut self, summary: &str) -> Sent {
+    pub fn expect_sent(&mut self, summary: &str) -> Sent {
         let sent = self.sent();
         let mut found = sent.iter().filter(|sent| sent.summary() == summary);
         match (found.next(), found.next()) {
@@ -427,27 +386,27 @@ impl World {
         }
     }
 
-    pub(super) fn call(&self) -> CallId {
+    pub fn call(&self) -> CallId {
         *self.state.calls.keys().next().unwrap()
     }
 
-    pub(super) fn record(&self) -> &CallRecord {
+    pub fn record(&self) -> &CallRecord {
         self.state.calls.values().next().unwrap()
     }
 
-    pub(super) fn cdr(&self) -> &Cdr {
+    pub fn cdr(&self) -> &Cdr {
         assert_eq!(self.state.cdrs.len(), 1, "expected exactly one CDR");
         self.state.cdrs.first().unwrap()
     }
 
     /// Starts a call and returns the INVITE sent to target 0.
-    pub(super) fn inviting(&mut self) -> Message {
+    pub fn inviting(&mut self) -> Message {
         self.receive(caller(), invite("1"));
         self.expect_sent("INVITE > target0").message()
     }
 
     /// Like `inviting`, and target 0 responds with 180.
-    pub(super) fn ringing(&mut self) -> Message {
+    pub fn ringing(&mut self) -> Message {
         let invite = self.inviting();
         self.receive(target(0), response(&invite, 180, ""));
         assert_eq!(self.summaries(), ["180 INVITE > caller"]);
@@ -456,7 +415,7 @@ impl World {
 
     /// Sets up an answered call that awaits the caller's ACK. Returns the outgoing INVITE and the
     /// 200 sent to the caller.
-    pub(super) fn answered(&mut self) -> (Message, Message) {
+    pub fn answered(&mut self) -> (Message, Message) {
         let invite = self.ringing();
         self.receive(target(0), response(&invite, 200, SDP));
         let sent = self.sent();
@@ -466,7 +425,7 @@ impl World {
     }
 
     /// Like `answered`, and the caller sends its ACK.
-    pub(super) fn up(&mut self) -> (Message, Message) {
+    pub fn up(&mut self) -> (Message, Message) {
         let (invite, ok) = self.answered();
         self.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
         assert_eq!(self.summaries(), Vec::<String>::new());
@@ -476,104 +435,8 @@ impl World {
 
 /// Sets up a call and relays a re-INVITE from the caller. Returns the call's 200 and the relayed
 /// re-INVITE.
-pub(super) fn reinviting(world: &mut World) -> (Message, Message) {
+pub fn reinviting(world: &mut World) -> (Message, Message) {
     let (_, ok) = world.up();
     world.receive(caller(), request_from_caller("INVITE", 2, &ok, SDP));
     (ok, world.expect_sent("INVITE > target0").message())
-}
-
-/// Returns the caller's INVITE to +1555.
-pub(super) fn invite(id: &str) -> String {
-    invite_to(id, "+1555", SDP)
-}
-
-pub(super) fn invite_to(id: &str, number: &str, sdp: &str) -> String {
-    let content = if sdp.is_empty() { "" } else { "Content-Type: application/sdp\r\n" };
-    format!(
-        "INVITE sip:{number}@192.0.2.1 SIP/2.0\r\n\
-         Via: SIP/2.0/UDP 192.0.2.10:5060;branch=z9hG4bKcaller{id}\r\n\
-         Record-Route: <sip:192.0.2.10;lr>\r\n\
-         From: \"Alice\" <sip:alice@192.0.2.10>;tag=from{id}\r\n\
-         To: <sip:{number}@192.0.2.1>\r\n\
-         Call-ID: call{id}@192.0.2.10\r\n\
-         CSeq: 1 INVITE\r\n\
-         Contact: <sip:alice@192.0.2.10:5060>\r\n\
-         Max-Forwards: 70\r\n\
-         Supported: 100rel, timer, histinfo\r\n\
-         X-Custom: kept, as \"it is\"\r\n\
-         {content}Content-Length: {}\r\n\r\n{sdp}",
-        sdp.len()
-    )
-}
-
-/// Returns the CANCEL for `invite(id)`.
-pub(super) fn cancel(id: &str) -> String {
-    format!(
-        "CANCEL sip:+1555@192.0.2.1 SIP/2.0\r\n\
-         Via: SIP/2.0/UDP 192.0.2.10:5060;branch=z9hG4bKcaller{id}\r\n\
-         From: \"Alice\" <sip:alice@192.0.2.10>;tag=from{id}\r\n\
-         To: <sip:+1555@192.0.2.1>\r\n\
-         Call-ID: call{id}@192.0.2.10\r\nCSeq: 1 CANCEL\r\nContent-Length: 0\r\n\r\n"
-    )
-}
-
-/// Returns a peer's response to `request`, with To tag `callee`.
-pub(super) fn response(request: &Message, status: u16, sdp: &str) -> Bytes {
-    response_tagged(request, status, sdp, "callee")
-}
-
-pub(super) fn response_tagged(request: &Message, status: u16, sdp: &str, tag: &str) -> Bytes {
-    let mut builder = Builder::response_to(request, status, "");
-    let is_second = request.request_uri().is_some_and(|uri| uri.contains("198.51.100.2"));
-    let peer = target(u8::from(is_second));
-    if status > 100 {
-        builder = builder
-            .to_tag(tag)
-            .header(HeaderName::Contact, format!("<sip:bob@{peer}>"))
-            .header_named("X-Callee", "kept");
-    }
-    if !sdp.is_empty() {
-        builder = builder.header(HeaderName::ContentType, "application/sdp");
-    }
-    builder.body(sdp.as_bytes())
-}
-
-/// Returns a request from the caller in the dialog that our response created.
-pub(super) fn request_from_caller(method: &str, cseq: u32, answer: &Message, sdp: &str) -> String {
-    let (from, to) = (answer.from().text(), answer.to().text());
-    let call_id = answer.call_id();
-    in_dialog(method, cseq, "192.0.2.10", (&from, &to, call_id), sdp)
-}
-
-/// Returns a request from the callee in the dialog that `invite` created.
-pub(super) fn request_from_callee(method: &str, cseq: u32, invite: &Message) -> String {
-    let from = format!("{};tag=callee", invite.to().text());
-    let to = invite.from().text();
-    in_dialog(method, cseq, "198.51.100.1", (&from, &to, invite.call_id()), "")
-}
-
-fn in_dialog(
-    method: &str,
-    cseq: u32,
-    host: &str,
-    (from, to, call_id): (&str, &str, &str),
-    sdp: &str,
-) -> String {
-    let content = if sdp.is_empty() { "" } else { "Content-Type: application/sdp\r\n" };
-    format!(
-        "{method} sip:anyone@ignored.example SIP/2.0\r\n\
-         Via: SIP/2.0/UDP {host}:5060;branch=z9hG4bK{method}{cseq}\r\n\
-         From: {from}\r\nTo: {to}\r\nCall-ID: {call_id}\r\nCSeq: {cseq} {method}\r\n\
-         Max-Forwards: 70\r\n{content}Content-Length: {}\r\n\r\n{sdp}",
-        sdp.len()
-    )
-}
-
-/// Returns the values of all header fields named `name`.
-pub(super) fn values(message: &Message, name: &str) -> Vec<String> {
-    message
-        .headers()
-        .filter(|header| header.raw_name.eq_ignore_ascii_case(name))
-        .map(|header| String::from_utf8_lossy(header.value).into_owned())
-        .collect()
 }

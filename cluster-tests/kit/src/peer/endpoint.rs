@@ -7,15 +7,14 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use tokio::time::Instant;
 
-use super::callee::UaCallee;
-use super::caller::UaCaller;
+use super::call::{Call, Cx, Exchange, Role};
+use super::dialog::{Flavor, Path};
 use super::ids::Ids;
-use super::ledger::{Anomaly, Entry, Kind, Ledger, Stray, UaRole, Way};
-use super::message::{Draft, UaMessage, UaMethod, UaStartLine};
+use super::ledger::{Anomaly, Entry, Kind, Ledger, Stray, UaRole};
+use super::message::{Draft, UaMessage, UaMethod};
 use super::plan::{CalleeScript, CallerPlan, Order, Trigger};
-use super::session::reply_address;
+use super::resend::Time;
 use super::syntax;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,68 +25,39 @@ pub struct UaDatagram {
 
 /// The calls of one agent.
 #[derive(Debug)]
-pub struct Endpoint {
-    local: SocketAddr,
+pub struct Endpoint<T> {
+    pub path: Path,
     ids: Ids,
-    calls: Vec<UaCall>,
+    calls: Vec<UaCall<T>>,
     by_tag: HashMap<String, usize>,
     by_branch: HashMap<String, usize>,
     by_call_id: HashMap<String, usize>,
     scripts: Vec<(String, CalleeScript)>,
     early_triggers: HashMap<String, Vec<Trigger>>,
-    timers: BTreeSet<(Instant, usize)>,
+    timers: BTreeSet<(T, usize)>,
     out: VecDeque<UaDatagram>,
 }
 
 #[derive(Debug)]
-struct UaCall {
-    machine: UaMachine,
+struct UaCall<T> {
+    machine: Call<T>,
     call_id: String,
-    invite_cseq: u32,
-    armed: Option<Instant>,
+    armed: Option<T>,
 }
 
-#[derive(Debug)]
-enum UaMachine {
-    Caller(Box<UaCaller>),
-    Callee(Box<UaCallee>),
-}
-
-/// The state that a call may modify while handling an input.
-#[derive(Debug)]
-pub(super) struct Cx<'a> {
-    pub(super) now: Instant,
-    pub(super) local: SocketAddr,
-    pub(super) entry: &'a mut Entry,
-    pub(super) ids: &'a mut Ids,
-    out: &'a mut VecDeque<UaDatagram>,
-}
-
-impl Cx<'_> {
-    /// Sends a message and records it.
-    pub(super) fn send(&mut self, to: SocketAddr, bytes: &Bytes, kind: Kind, repeat: bool) {
-        self.entry.record(self.now, Way::Sent, kind, repeat);
-        self.out.push_back(UaDatagram { to, bytes: bytes.clone() });
-    }
-
-    /// Records a received message.
-    pub(super) fn record_received(&mut self, kind: Kind, repeat: bool) {
-        self.entry.record(self.now, Way::Received, kind, repeat);
-    }
-
-    /// Records an anomaly.
-    pub(super) fn anomaly(&mut self, anomaly: Anomaly) {
-        self.entry.anomalies.push(anomaly);
-    }
-}
-
-impl Endpoint {
+impl<T: Time> Endpoint<T> {
     /// Creates an endpoint. Incoming calls ring and are answered immediately unless a script
     /// applies. Each endpoint in a test needs its own seed.
     #[must_use]
     pub fn new(local: SocketAddr, seed: u64) -> Self {
+        Self::on(Path::new(Flavor::Plain, local), seed)
+    }
+
+    /// Like [`Endpoint::new`], for a peer of any flavor.
+    #[must_use]
+    pub fn on(path: Path, seed: u64) -> Self {
         Self {
-            local,
+            path,
             ids: Ids::new(seed),
             calls: Vec::new(),
             by_tag: HashMap::new(),
@@ -101,7 +71,7 @@ impl Endpoint {
     }
 
     /// Executes an order.
-    pub fn order(&mut self, now: Instant, ledger: &mut Ledger, order: Order) {
+    pub fn order(&mut self, now: T, ledger: &mut Ledger<T>, order: Order) {
         match order {
             Order::Place(plan) => self.place(now, ledger, plan),
             Order::Script(prefix, script) => {
@@ -110,10 +80,10 @@ impl Endpoint {
             }
             Order::Trigger(number, trigger) => {
                 let known: Vec<usize> = (0..self.calls.len())
-                    .filter(|place| ledger.entry(*place).is_some_and(|e| e.number == number))
+                    .filter(|index| ledger.entry(*index).is_some_and(|e| e.number == number))
                     .collect();
-                for place in &known {
-                    self.with(now, ledger, *place, |machine, cx| machine.trigger(cx, trigger));
+                for index in &known {
+                    self.with(now, ledger, *index, |machine, cx| machine.trigger(cx, trigger));
                 }
                 if known.is_empty() {
                     self.early_triggers.entry(number).or_default().push(trigger);
@@ -123,44 +93,45 @@ impl Endpoint {
     }
 
     /// Handles a datagram.
-    pub fn receive(
-        &mut self,
-        now: Instant,
-        ledger: &mut Ledger,
-        from: SocketAddr,
-        datagram: &Bytes,
-    ) {
-        let message = match UaMessage::parse(datagram) {
-            Ok(message) => message,
-            Err(fault) => {
-                let call_id = String::new();
-                return ledger.stray(Stray { at: now, from, what: Err(fault), call_id });
+    pub fn receive(&mut self, now: T, ledger: &mut Ledger<T>, from: SocketAddr, datagram: &Bytes) {
+        match UaMessage::parse(datagram) {
+            Ok(message) => self.receive_at(now, ledger, (from, self.path.source), message),
+            Err(error) => {
+                ledger.stray(Stray { at: now, from, what: Err(error), call_id: String::new() });
             }
-        };
-        match self.index_of(&message) {
-            Some(place) => self.with(now, ledger, place, |machine, cx| {
-                machine.receive(cx, &message, datagram, from);
-            }),
-            None => self.unknown(now, ledger, from, message, datagram),
         }
     }
 
+    /// Handles a message that arrived at `at`, one of the peer's addresses.
+    pub fn receive_at(
+        &mut self,
+        now: T,
+        ledger: &mut Ledger<T>,
+        (from, at): (SocketAddr, SocketAddr),
+        message: UaMessage,
+    ) {
+        let Some(index) = self.index_of(&message) else {
+            return self.unknown(now, ledger, from, message);
+        };
+        self.with(now, ledger, index, |call, cx| match message.status() {
+            Some(status) => call.on_response(cx, &message, status, from),
+            None => call.on_request(cx, message, (from, at)),
+        });
+    }
+
     /// Fires the timers that are due at `now`.
-    pub fn tick(&mut self, now: Instant, ledger: &mut Ledger) {
-        while let Some(&(at, place)) = self.timers.first()
+    pub fn tick(&mut self, now: T, ledger: &mut Ledger<T>) {
+        while let Some(&(at, index)) = self.timers.first()
             && at <= now
         {
             self.timers.pop_first();
-            if let Some(call) = self.calls.get_mut(place) {
-                call.armed = None;
-            }
-            self.with(now, ledger, place, |machine, cx| machine.tick(cx));
+            self.with(now, ledger, index, |machine, cx| machine.tick(cx));
         }
     }
 
     /// When [`Endpoint::tick`] is due.
     #[must_use]
-    pub fn next_deadline(&self) -> Option<Instant> {
+    pub fn next_deadline(&self) -> Option<T> {
         self.timers.first().map(|(at, _)| *at)
     }
 
@@ -169,94 +140,93 @@ impl Endpoint {
         self.out.pop_front()
     }
 
-    fn place(&mut self, now: Instant, ledger: &mut Ledger, plan: CallerPlan) {
+    /// Returns whether no call is retransmitting or waiting for a response.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.calls.iter().all(|call| call.machine.is_idle())
+    }
+
+    /// Returns what the peer may retransmit next: each message whose timer is running, and the last
+    /// ACK of each call.
+    #[must_use]
+    pub fn retransmissions(&self) -> Vec<UaDatagram> {
+        let mut all = Vec::new();
+        for UaCall { machine, .. } in &self.calls {
+            let ack = machine.clients.iter().rev().find_map(|client| client.ack.clone());
+            all.extend(ack.map(|(to, bytes)| UaDatagram { to, bytes }));
+            all.extend(machine.retransmissions());
+        }
+        all
+    }
+
+    /// Returns the transactions of the call with this index in the ledger: first those that it
+    /// started, then those that it served, each in order.
+    pub fn exchanges(&self, index: usize) -> impl Iterator<Item = Exchange<'_>> {
+        self.calls.get(index).into_iter().flat_map(|call| call.machine.exchanges())
+    }
+
+    fn place(&mut self, now: T, ledger: &mut Ledger<T>, plan: CallerPlan) {
         let (tag, call_id) = (self.ids.token(), self.ids.token());
-        let place = ledger.open(Entry::new(&plan.number, UaRole::Caller, &call_id));
-        let Some(entry) = ledger.entry(place) else { return };
-        let (local, ids, out) = (self.local, &mut self.ids, &mut self.out);
-        let mut cx = Cx { now, local, entry, ids, out };
-        let machine = UaMachine::Caller(Box::new(UaCaller::place(&mut cx, plan, &tag, &call_id)));
-        self.add(machine, tag, call_id, 1);
+        let entry = Entry::new(&plan.number, UaRole::Caller, &call_id);
+        let index = self.add(ledger, entry, Call::new(Role::Caller(plan.clone()), tag));
+        self.with(now, ledger, index, |call, cx| call.invite(cx, &plan, plan.to));
     }
 
     /// Returns the index of the call that a message belongs to.
     fn index_of(&self, message: &UaMessage) -> Option<usize> {
-        let ours = match &message.start {
-            UaStartLine::Response { .. } => message.tag("from"),
-            UaStartLine::Request { .. } => message.tag("to"),
+        let is_request = message.status().is_none();
+        let index = match message.tag(if is_request { "to" } else { "from" }) {
+            Some(tag) => self.by_tag.get(tag),
+            None => self.by_branch.get(message.branch()).filter(|_| is_request),
         };
-        let place = match (&message.start, ours) {
-            (_, Some(tag)) => self.by_tag.get(tag),
-            (UaStartLine::Request { .. }, None) => self.by_branch.get(message.branch()),
-            (UaStartLine::Response { .. }, None) => None,
-        };
-        let place = *place?;
-        (self.calls.get(place)?.call_id == message.call_id()).then_some(place)
+        index.copied().filter(|index| self.calls[*index].call_id == message.call_id())
     }
 
-    fn unknown(
-        &mut self,
-        now: Instant,
-        ledger: &mut Ledger,
-        from: SocketAddr,
-        message: UaMessage,
-        raw: &Bytes,
-    ) {
-        let method = match &message.start {
-            UaStartLine::Request { method, .. } => *method,
-            UaStartLine::Response { .. } => return self.stray(now, ledger, from, &message),
-        };
-        let new = message.tag("to").is_none();
-        let status = match method {
-            UaMethod::Invite if new => return self.take(now, ledger, from, message, raw),
-            UaMethod::Options if new => 200,
-            UaMethod::Invite | UaMethod::Bye | UaMethod::Cancel | UaMethod::Options => {
-                self.stray(now, ledger, from, &message);
-                481
+    fn unknown(&mut self, now: T, ledger: &mut Ledger<T>, from: SocketAddr, message: UaMessage) {
+        let (kind, is_new) = (Kind::of(&message), message.tag("to").is_none());
+        let status = match kind {
+            Kind::Request(UaMethod::Invite) if is_new => {
+                return self.take(now, ledger, from, message);
             }
-            UaMethod::Ack => return self.stray(now, ledger, from, &message),
-            UaMethod::Register | UaMethod::Other => {
-                self.stray(now, ledger, from, &message);
-                501
-            }
+            Kind::Request(UaMethod::Options) if is_new => Some(200),
+            Kind::Request(UaMethod::Ack) | Kind::Response(..) => None,
+            Kind::Request(
+                UaMethod::Invite | UaMethod::Bye | UaMethod::Cancel | UaMethod::Options,
+            ) => Some(481),
+            Kind::Request(_) => Some(501),
         };
-        let bytes = Draft::response(&message, status, Some(&self.ids.token())).end(None);
-        self.out.push_back(UaDatagram { to: reply_address(&message, from), bytes });
+        if status != Some(200) {
+            let call_id = message.call_id().to_owned();
+            ledger.stray(Stray { at: now, from, what: Ok(kind), call_id });
+        }
+        if let Some(status) = status {
+            let bytes = Draft::response(&message, status, Some(&self.ids.token())).end(None);
+            self.out.push_back(UaDatagram { to: message.reply_address(from), bytes });
+        }
     }
 
-    fn take(
-        &mut self,
-        now: Instant,
-        ledger: &mut Ledger,
-        from: SocketAddr,
-        invite: UaMessage,
-        raw: &Bytes,
-    ) {
+    fn take(&mut self, now: T, ledger: &mut Ledger<T>, from: SocketAddr, invite: UaMessage) {
         let tag = self.ids.token();
-        let (call_id, cseq) = (invite.call_id().to_owned(), invite.cseq().0);
-        if let Some(&place) = self.by_call_id.get(&call_id)
-            && self.calls.get(place).is_some_and(|call| call.invite_cseq == cseq)
+        if let Some(&index) = self.by_call_id.get(invite.call_id())
+            && self.calls[index].machine.servers[0].request.cseq() == invite.cseq()
         {
-            return self.with(now, ledger, place, |_, cx| {
-                UaCallee::second_invite(cx, &invite, from, &tag);
+            // A merged request (RFC 3261 section 8.2.2.2).
+            return self.with(now, ledger, index, |_, cx| {
+                cx.record_received(Kind::of(&invite), true);
+                cx.anomaly(Anomaly::SecondInvite);
+                let response = Draft::response(&invite, 482, Some(&tag)).end(None);
+                let kind = Kind::Response(482, UaMethod::Invite);
+                cx.send(invite.reply_address(from), &response, kind, false);
             });
         }
-        let number = match &invite.start {
-            UaStartLine::Request { uri, .. } => syntax::user(uri).unwrap_or_default().to_owned(),
-            UaStartLine::Response { .. } => return,
-        };
-        let branch = invite.branch().to_owned();
-        let script = self.script(&number);
-        let place = ledger.open(Entry::new(&number, UaRole::Callee, &call_id));
-        let Some(entry) = ledger.entry(place) else { return };
-        let (local, ids, out) = (self.local, &mut self.ids, &mut self.out);
-        let mut cx = Cx { now, local, entry, ids, out };
-        let callee = UaCallee::take(&mut cx, script, invite, raw.clone(), from, tag.clone());
-        self.by_branch.insert(branch, place);
-        self.by_call_id.insert(call_id.clone(), place);
-        self.add(UaMachine::Callee(Box::new(callee)), tag, call_id, cseq);
+        let number = syntax::user(invite.uri()).unwrap_or_default().to_owned();
+        let entry = Entry::new(&number, UaRole::Callee, invite.call_id());
+        let index = self.add(ledger, entry, Call::new(Role::Callee(self.script(&number)), tag));
+        self.by_branch.insert(invite.branch().to_owned(), index);
+        self.by_call_id.insert(invite.call_id().to_owned(), index);
+        self.with(now, ledger, index, |call, cx| call.on_invite(cx, invite, from));
         for trigger in self.early_triggers.remove(&number).unwrap_or_default() {
-            self.with(now, ledger, place, |machine, cx| machine.trigger(cx, trigger));
+            self.with(now, ledger, index, |call, cx| call.trigger(cx, trigger));
         }
     }
 
@@ -267,83 +237,29 @@ impl Endpoint {
         longest.map_or(CalleeScript::answer_after_ms(0), |(_, script)| *script)
     }
 
-    fn add(&mut self, machine: UaMachine, tag: String, call_id: String, invite_cseq: u32) {
-        let place = self.calls.len();
-        self.by_tag.insert(tag, place);
-        self.calls.push(UaCall { machine, call_id, invite_cseq, armed: None });
-        self.arm(place);
+    fn add(&mut self, ledger: &mut Ledger<T>, entry: Entry<T>, machine: Call<T>) -> usize {
+        self.by_tag.insert(machine.tag.clone(), self.calls.len());
+        self.calls.push(UaCall { machine, call_id: entry.call_id.clone(), armed: None });
+        ledger.open(entry)
     }
 
     /// Runs `handle` on one call and re-arms its timer.
     fn with(
         &mut self,
-        now: Instant,
-        ledger: &mut Ledger,
-        place: usize,
-        handle: impl FnOnce(&mut UaMachine, &mut Cx<'_>),
+        now: T,
+        ledger: &mut Ledger<T>,
+        index: usize,
+        handle: impl FnOnce(&mut Call<T>, &mut Cx<'_, T>),
     ) {
-        let (Some(call), Some(entry)) = (self.calls.get_mut(place), ledger.entry(place)) else {
+        let (Some(call), Some(entry)) = (self.calls.get_mut(index), ledger.entry(index)) else {
             return;
         };
-        let (local, ids, out) = (self.local, &mut self.ids, &mut self.out);
-        handle(&mut call.machine, &mut Cx { now, local, entry, ids, out });
-        self.arm(place);
-    }
-
-    fn arm(&mut self, place: usize) {
-        let Some(call) = self.calls.get_mut(place) else { return };
+        let (path, ids, out) = (&self.path, &mut self.ids, &mut self.out);
+        handle(&mut call.machine, &mut Cx { now, path, entry, ids, out });
         let next = call.machine.deadline();
-        if next == call.armed {
-            return;
+        if let Some(old) = std::mem::replace(&mut call.armed, next) {
+            self.timers.remove(&(old, index));
         }
-        if let Some(old) = call.armed {
-            self.timers.remove(&(old, place));
-        }
-        call.armed = next;
-        self.timers.extend(next.map(|at| (at, place)));
+        self.timers.extend(next.map(|at| (at, index)));
     }
-
-    fn stray(&self, at: Instant, ledger: &mut Ledger, from: SocketAddr, message: &UaMessage) {
-        let call_id = message.call_id().to_owned();
-        ledger.stray(Stray { at, from, what: Ok(Kind::of(message)), call_id });
-    }
-}
-
-impl UaMachine {
-    fn receive(&mut self, cx: &mut Cx<'_>, message: &UaMessage, raw: &Bytes, from: SocketAddr) {
-        match self {
-            Self::Caller(call) => call.receive(cx, message, raw, from),
-            Self::Callee(call) => call.receive(cx, message, raw, from),
-        }
-    }
-
-    fn trigger(&mut self, cx: &mut Cx<'_>, trigger: Trigger) {
-        match self {
-            Self::Caller(call) => call.trigger(cx, trigger),
-            Self::Callee(call) => call.trigger(cx, trigger),
-        }
-    }
-
-    fn tick(&mut self, cx: &mut Cx<'_>) {
-        match self {
-            Self::Caller(call) => call.tick(cx),
-            Self::Callee(call) => call.tick(cx),
-        }
-    }
-
-    fn deadline(&self) -> Option<Instant> {
-        match self {
-            Self::Caller(call) => call.deadline(),
-            Self::Callee(call) => call.deadline(),
-        }
-    }
-}
-
-/// Returns an SDP body with the agent's address. No media is sent.
-pub(super) fn sdp(local: SocketAddr, who: &str) -> String {
-    let (family, ip) = (if local.is_ipv4() { "IP4" } else { "IP6" }, local.ip());
-    format!(
-        "v=0\r\no={who} 1 1 IN {family} {ip}\r\ns=-\r\nc=IN {family} {ip}\r\nt=0 0\r\n\
-         m=audio 40000 RTP/AVP 0\r\na=rtpmap:0 PCMU/8000\r\n"
-    )
 }

@@ -3,9 +3,8 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 
-use tokio::time::Instant;
-
 use super::message::{Malformed, UaMessage, UaMethod, UaStartLine};
+use super::resend::Time;
 
 /// Maximum number of events per call. Further events are counted in [`Entry::unrecorded`].
 const EVENT_LIMIT: usize = 512;
@@ -46,8 +45,8 @@ impl Kind {
 
 /// A message that was sent or received.
 #[derive(Clone, Copy, Debug)]
-pub struct LedgerEvent {
-    pub at: Instant,
+pub struct LedgerEvent<T> {
+    pub at: T,
     pub way: Way,
     pub kind: Kind,
     /// Whether it was a retransmission.
@@ -79,20 +78,22 @@ pub enum Anomaly {
     FailureNotAcked,
     /// A response came from an address other than the request's destination.
     WrongSource(Kind),
+    /// A request had the wrong destination, Request-URI, route, tag or branch.
+    Misaddressed(Kind),
     /// A 481 was received.
     DoesNotExist(UaMethod),
 }
 
 /// The record of one call.
 #[derive(Clone, Debug)]
-pub struct Entry {
+pub struct Entry<T> {
     /// The called number.
     pub number: String,
     pub role: UaRole,
     /// The Call-ID of this leg.
     pub call_id: String,
     /// All messages sent and received, in order.
-    pub events: Vec<LedgerEvent>,
+    pub events: Vec<LedgerEvent<T>>,
     /// Number of events dropped because of the limit.
     pub unrecorded: u32,
     pub anomalies: Vec<Anomaly>,
@@ -101,7 +102,7 @@ pub struct Entry {
     pub over: bool,
 }
 
-impl Entry {
+impl<T: Time> Entry<T> {
     pub(super) fn new(number: &str, role: UaRole, call_id: &str) -> Self {
         Self {
             number: number.to_owned(),
@@ -114,7 +115,7 @@ impl Entry {
         }
     }
 
-    pub(super) fn record(&mut self, at: Instant, way: Way, kind: Kind, repeat: bool) {
+    pub(super) fn record(&mut self, at: T, way: Way, kind: Kind, repeat: bool) {
         if self.events.len() < EVENT_LIMIT {
             self.events.push(LedgerEvent { at, way, kind, repeat });
         } else {
@@ -124,13 +125,13 @@ impl Entry {
 
     /// Returns when a message of this kind was first sent.
     #[must_use]
-    pub fn sent(&self, kind: Kind) -> Option<Instant> {
+    pub fn sent(&self, kind: Kind) -> Option<T> {
         self.first(Way::Sent, kind)
     }
 
     /// Returns when a message of this kind was first received.
     #[must_use]
-    pub fn received(&self, kind: Kind) -> Option<Instant> {
+    pub fn received(&self, kind: Kind) -> Option<T> {
         self.first(Way::Received, kind)
     }
 
@@ -155,8 +156,8 @@ impl Entry {
 
     /// Returns when the first response after `since` was received.
     #[must_use]
-    pub fn response_after(&self, since: Instant) -> Option<Instant> {
-        let response = |event: &&LedgerEvent| {
+    pub fn response_after(&self, since: T) -> Option<T> {
+        let response = |event: &&LedgerEvent<T>| {
             event.way == Way::Received
                 && event.at > since
                 && matches!(event.kind, Kind::Response(..))
@@ -183,16 +184,16 @@ impl Entry {
         self.final_status().is_some_and(|status| status < 300) && acked.is_some() && !self.over
     }
 
-    fn first(&self, way: Way, kind: Kind) -> Option<Instant> {
-        let same = |event: &&LedgerEvent| event.way == way && event.kind == kind;
+    fn first(&self, way: Way, kind: Kind) -> Option<T> {
+        let same = |event: &&LedgerEvent<T>| event.way == way && event.kind == kind;
         self.events.iter().find(same).map(|event| event.at)
     }
 }
 
 /// A message that belongs to no call of the agent.
 #[derive(Clone, Debug)]
-pub struct Stray {
-    pub at: Instant,
+pub struct Stray<T> {
+    pub at: T,
     pub from: SocketAddr,
     /// The kind of message, or the parse error.
     pub what: Result<Kind, Malformed>,
@@ -201,18 +202,25 @@ pub struct Stray {
 }
 
 /// All calls of one agent.
-#[derive(Debug, Default)]
-pub struct Ledger {
-    entries: Vec<Entry>,
+#[derive(Debug)]
+pub struct Ledger<T> {
+    entries: Vec<Entry<T>>,
     by_number: HashMap<String, Vec<usize>>,
-    strays: Vec<Stray>,
+    strays: Vec<Stray<T>>,
     /// Number of strays dropped because of the limit.
     pub unrecorded_strays: u64,
 }
 
-impl FromIterator<Entry> for Ledger {
+impl<T> Default for Ledger<T> {
+    fn default() -> Self {
+        let (entries, strays) = (Vec::new(), Vec::new());
+        Self { entries, by_number: HashMap::new(), strays, unrecorded_strays: 0 }
+    }
+}
+
+impl<T> FromIterator<Entry<T>> for Ledger<T> {
     /// Builds a ledger from recorded entries.
-    fn from_iter<I: IntoIterator<Item = Entry>>(entries: I) -> Self {
+    fn from_iter<I: IntoIterator<Item = Entry<T>>>(entries: I) -> Self {
         let mut ledger = Self::default();
         for entry in entries {
             ledger.open(entry);
@@ -221,55 +229,51 @@ impl FromIterator<Entry> for Ledger {
     }
 }
 
-impl Ledger {
+impl<T> Ledger<T> {
     /// All calls, in the order of their INVITEs.
     #[must_use]
-    pub fn entries(&self) -> &[Entry] {
+    pub fn entries(&self) -> &[Entry<T>] {
         &self.entries
     }
 
     /// Returns the first call to `number`.
     #[must_use]
-    pub fn call(&self, number: &str) -> Option<&Entry> {
+    pub fn call(&self, number: &str) -> Option<&Entry<T>> {
         self.entries.get(*self.by_number.get(number)?.first()?)
     }
 
     /// Returns all calls to `number`. More than one at the callee means that the call was
     /// duplicated.
-    pub fn calls<'a>(&'a self, number: &str) -> impl Iterator<Item = &'a Entry> {
+    pub fn calls<'a>(&'a self, number: &str) -> impl Iterator<Item = &'a Entry<T>> {
         let indexes = self.by_number.get(number).map_or(&[][..], Vec::as_slice);
         indexes.iter().filter_map(|index| self.entries.get(*index))
     }
 
     /// Messages that belonged to no call.
     #[must_use]
-    pub fn strays(&self) -> &[Stray] {
+    pub fn strays(&self) -> &[Stray<T>] {
         &self.strays
     }
 
     /// All anomalies of all calls, with the call's number.
     #[must_use]
     pub fn anomalies(&self) -> Vec<(&str, &Anomaly)> {
-        let each = |entry: &'_ Entry| entry.anomalies.len();
-        let mut all = Vec::with_capacity(self.entries.iter().map(each).sum());
-        for entry in &self.entries {
-            all.extend(entry.anomalies.iter().map(|a| (entry.number.as_str(), a)));
-        }
-        all
+        let entries = self.entries.iter();
+        entries.flat_map(|it| it.anomalies.iter().map(|one| (it.number.as_str(), one))).collect()
     }
 
-    pub(super) fn open(&mut self, entry: Entry) -> usize {
+    pub(super) fn open(&mut self, entry: Entry<T>) -> usize {
         let index = self.entries.len();
         self.by_number.entry(entry.number.clone()).or_default().push(index);
         self.entries.push(entry);
         index
     }
 
-    pub(super) fn entry(&mut self, index: usize) -> Option<&mut Entry> {
+    pub(super) fn entry(&mut self, index: usize) -> Option<&mut Entry<T>> {
         self.entries.get_mut(index)
     }
 
-    pub(super) fn stray(&mut self, stray: Stray) {
+    pub(super) fn stray(&mut self, stray: Stray<T>) {
         if self.strays.len() < STRAY_LIMIT {
             self.strays.push(stray);
         } else {

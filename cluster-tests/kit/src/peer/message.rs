@@ -1,9 +1,11 @@
 //! Parses and builds SIP messages (RFC 3261 section 7).
 //!
-//! The parser is slow and strict. The switch must send canonical SIP, so any message that it
+//! The parser is strict. The switch must send canonical SIP, so any message that it
 //! rejects counts as a defect of the switch.
 
 use std::fmt;
+use std::net::SocketAddr;
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -18,6 +20,11 @@ pub enum UaMethod {
     Cancel,
     Options,
     Register,
+    Prack,
+    Update,
+    Info,
+    Refer,
+    Notify,
     Other,
 }
 
@@ -31,15 +38,22 @@ impl UaMethod {
             Self::Cancel => "CANCEL",
             Self::Options => "OPTIONS",
             Self::Register => "REGISTER",
+            Self::Prack => "PRACK",
+            Self::Update => "UPDATE",
+            Self::Info => "INFO",
+            Self::Refer => "REFER",
+            Self::Notify => "NOTIFY",
             Self::Other => "(other)",
         }
     }
 
-    fn read(text: &str) -> Self {
-        [Self::Invite, Self::Ack, Self::Bye, Self::Cancel, Self::Options, Self::Register]
-            .into_iter()
-            .find(|method| method.as_str() == text)
-            .unwrap_or(Self::Other)
+    /// The inverse of [`UaMethod::as_str`].
+    #[must_use]
+    pub fn read(text: &str) -> Self {
+        let basic =
+            [Self::Invite, Self::Ack, Self::Bye, Self::Cancel, Self::Options, Self::Register];
+        let extensions = [Self::Prack, Self::Update, Self::Info, Self::Refer, Self::Notify];
+        basic.into_iter().chain(extensions).find(|it| it.as_str() == text).unwrap_or(Self::Other)
     }
 }
 
@@ -60,9 +74,15 @@ pub enum UaStartLine {
 #[derive(Clone, Debug)]
 pub struct UaMessage {
     pub start: UaStartLine,
-    /// All headers in order; names in lower case and in their long form.
-    pub headers: Vec<(String, String)>,
     pub body: Bytes,
+    /// The whole message as it was parsed.
+    pub raw: Bytes,
+    /// The start line and the headers, with folded lines joined.
+    head: String,
+    /// The name and value of each header, as ranges of `head`.
+    fields: Vec<(Range<usize>, Range<usize>)>,
+    cseq: (u32, UaMethod),
+    branch: String,
 }
 
 /// Why a datagram is not a SIP message.
@@ -87,28 +107,55 @@ impl UaMessage {
     pub fn parse(datagram: &Bytes) -> Result<Self, Malformed> {
         let end = datagram.windows(4).position(|w| w == b"\r\n\r\n").ok_or(Malformed::NoEnd)?;
         let head = std::str::from_utf8(&datagram[..end]).map_err(|_| Malformed::NotText)?;
-        let mut lines = head.split("\r\n");
-        let start = read_start(lines.next().unwrap_or_default()).ok_or(Malformed::BadStart)?;
-        let mut headers: Vec<(String, String)> = Vec::new();
+        let (mut lines, mut fields) =
+            (head.split("\r\n"), Vec::<(Range<_>, Range<_>)>::with_capacity(16));
+        let first = lines.next().unwrap_or_default();
+        let start = read_start(first).ok_or(Malformed::BadStart)?;
+        let mut head = String::with_capacity(end);
+        let mut append = |text: &str| {
+            head.push_str(text);
+            head.len() - text.len()..head.len()
+        };
+        append(first);
+        append("\n");
         for line in lines {
             if line.starts_with([' ', '\t']) {
-                let (_, value) = headers.last_mut().ok_or(Malformed::BadHeader)?;
-                value.push(' ');
-                value.push_str(line.trim());
+                append(" ");
+                fields.last_mut().ok_or(Malformed::BadHeader)?.1.end = append(line.trim()).end;
             } else {
                 let (name, value) = line.split_once(':').ok_or(Malformed::BadHeader)?;
-                headers.push((long_name(name.trim()), value.trim().to_owned()));
+                fields.push((append(long_name(name.trim())), append(value.trim())));
             }
         }
-        let message = Self { start, headers, body: datagram.slice(end + 4..) };
-        message.check()?;
+        let (body, raw, cseq) = (datagram.slice(end + 4..), datagram.clone(), (0, UaMethod::Other));
+        let mut message = Self { start, body, raw, head, fields, cseq, branch: String::new() };
+        message.cseq = message.check()?;
+        message.branch = syntax::param(message.top_via(), "branch").unwrap_or_default().to_owned();
         Ok(message)
     }
 
-    /// Returns the first header with this name, which must be in long form and lower case.
+    /// Returns the first header with this name, which must be in long form.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         self.all(name).next()
+    }
+
+    /// Like [`UaMessage::header`], with an empty string for a missing header.
+    #[must_use]
+    pub fn get(&self, name: &str) -> &str {
+        self.header(name).unwrap_or_default()
+    }
+
+    /// Returns the status of a response.
+    #[must_use]
+    pub const fn status(&self) -> Option<u16> {
+        if let UaStartLine::Response { status } = self.start { Some(status) } else { None }
+    }
+
+    /// Returns the Request-URI, or an empty string for a response.
+    #[must_use]
+    pub fn uri(&self) -> &str {
+        if let UaStartLine::Request { uri, .. } = &self.start { uri } else { "" }
     }
 
     /// All values of a header whose values are separated by commas, in order.
@@ -119,19 +166,19 @@ impl UaMessage {
 
     /// Number and method of the CSeq.
     #[must_use]
-    pub fn cseq(&self) -> (u32, UaMethod) {
-        self.header("cseq").and_then(read_cseq).unwrap_or((0, UaMethod::Other))
+    pub const fn cseq(&self) -> (u32, UaMethod) {
+        self.cseq
     }
 
     /// The branch of the top Via; empty if it has none.
     #[must_use]
     pub fn branch(&self) -> &str {
-        self.list("via").first().and_then(|via| syntax::param(via, "branch")).unwrap_or_default()
+        &self.branch
     }
 
     #[must_use]
     pub fn call_id(&self) -> &str {
-        self.header("call-id").unwrap_or_default()
+        self.get("call-id")
     }
 
     /// The tag of From or To.
@@ -147,12 +194,41 @@ impl UaMessage {
             && self.header("content-type").is_some_and(|kind| kind.starts_with("application/sdp"))
     }
 
-    /// Returns all headers with this name, which must be in long form and lower case.
-    pub fn all<'a, 'n>(&'a self, name: &'n str) -> impl Iterator<Item = &'a str> + use<'a, 'n> {
-        self.headers.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
+    /// Returns whether this is a keepalive or a session refresh without an offer.
+    #[must_use]
+    pub fn is_keepalive(&self) -> bool {
+        self.cseq.1 == UaMethod::Options || (self.cseq.1 == UaMethod::Update && !self.has_sdp())
     }
 
-    fn check(&self) -> Result<(), Malformed> {
+    /// Returns all headers with this name, which must be in long form.
+    pub fn all<'a, 'n>(&'a self, name: &'n str) -> impl Iterator<Item = &'a str> + use<'a, 'n> {
+        let is_it = move |key: &Range<usize>| {
+            key.len() == name.len() && self.head[key.clone()].eq_ignore_ascii_case(name)
+        };
+        let fields = self.fields.iter().filter(move |(key, _)| is_it(key));
+        fields.map(|(_, value)| &self.head[value.clone()])
+    }
+
+    /// Returns a one-line summary: start line, CSeq, branch and Call-ID.
+    #[must_use]
+    pub fn brief(&self) -> String {
+        let start = self.head.lines().next().unwrap_or_default();
+        format!("{start} | {} | {} | {}", self.get("cseq"), self.branch, self.call_id())
+    }
+
+    /// Returns the destination of the response to this request (RFC 3261 section 18.2.2, RFC 3581).
+    pub(super) fn reply_address(&self, from: SocketAddr) -> SocketAddr {
+        let top = self.top_via();
+        let sent_by = syntax::sent_by(top).filter(|_| syntax::param(top, "rport").is_none());
+        sent_by.map_or(from, |address| SocketAddr::new(from.ip(), address.port()))
+    }
+
+    fn top_via(&self) -> &str {
+        self.get("via").split(',').next().unwrap_or_default()
+    }
+
+    /// Checks the mandatory headers and returns the CSeq.
+    fn check(&self) -> Result<(u32, UaMethod), Malformed> {
         for name in ["via", "from", "to", "call-id", "cseq"] {
             self.header(name).ok_or(Malformed::Missing(name))?;
         }
@@ -164,8 +240,8 @@ impl UaMessage {
         }
         let length = self.header("content-length").map(str::parse::<usize>);
         match length {
-            None => Ok(()),
-            Some(Ok(length)) if length == self.body.len() => Ok(()),
+            None => Ok(cseq),
+            Some(Ok(length)) if length == self.body.len() => Ok(cseq),
             Some(_) => Err(Malformed::BadLength),
         }
     }
@@ -189,16 +265,26 @@ impl Draft {
         for via in request.all("via") {
             draft = draft.line("Via", via);
         }
-        let to = request.header("to").unwrap_or_default();
+        let to = request.get("to");
         let to = match tag {
             Some(tag) if request.tag("to").is_none() => format!("{to};tag={tag}"),
             _ => to.to_owned(),
         };
         draft
-            .line("From", request.header("from").unwrap_or_default())
+            .line("From", request.get("from"))
             .line("To", &to)
             .line("Call-ID", request.call_id())
-            .line("CSeq", request.header("cseq").unwrap_or_default())
+            .line("CSeq", request.get("cseq"))
+    }
+
+    /// Adds the mandatory headers of a request, apart from Via.
+    #[must_use]
+    pub fn identify(self, [from, to, call_id]: [&str; 3], cseq: u32, method: UaMethod) -> Self {
+        self.line("Max-Forwards", "70")
+            .line("From", from)
+            .line("To", to)
+            .line("Call-ID", call_id)
+            .line("CSeq", &format!("{cseq} {method}"))
     }
 
     /// Adds a header.
@@ -239,19 +325,18 @@ fn read_cseq(value: &str) -> Option<(u32, UaMethod)> {
     Some((number.parse().ok()?, UaMethod::read(method.trim())))
 }
 
-fn long_name(name: &str) -> String {
-    let name = name.to_ascii_lowercase();
-    let long = match name.as_str() {
-        "v" => "via",
-        "f" => "from",
-        "t" => "to",
-        "i" => "call-id",
-        "m" => "contact",
-        "l" => "content-length",
-        "c" => "content-type",
-        _ => return name,
-    };
-    long.to_owned()
+fn long_name(name: &str) -> &str {
+    let [letter] = name.as_bytes() else { return name };
+    match letter.to_ascii_lowercase() {
+        b'v' => "via",
+        b'f' => "from",
+        b't' => "to",
+        b'i' => "call-id",
+        b'm' => "contact",
+        b'l' => "content-length",
+        b'c' => "content-type",
+        _ => name,
+    }
 }
 
 const fn reason(status: u16) -> &'static str {

@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::message::UaMethod;
+
 /// When a scripted step happens. A [`Trigger`] always makes it happen immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum When {
@@ -33,9 +35,10 @@ pub struct CallerPlan {
     pub to: SocketAddr,
     /// When the caller sends BYE, measured from its ACK.
     pub hang_up: When,
-    /// When the caller sends CANCEL, measured from the first 18x. It is never sent before a
-    /// provisional response.
+    /// When the caller sends CANCEL, measured from the first response with at least the status
+    /// `cancel_from`. It is never sent before a provisional response.
     pub cancel: When,
+    pub cancel_from: u16,
     /// When the caller ACKs the 2xx.
     pub ack: When,
     /// The INVITE carries no SDP; the ACK does.
@@ -44,6 +47,8 @@ pub struct CallerPlan {
     pub in_dialog_to: Option<SocketAddr>,
     /// Performs [`Trigger::Duplicate`] with this address when the call is answered.
     pub duplicate_to: Option<SocketAddr>,
+    /// With `None`, any in-dialog request but BYE and OPTIONS is an anomaly.
+    pub in_dialog: Option<InDialog>,
 }
 
 impl CallerPlan {
@@ -55,10 +60,12 @@ impl CallerPlan {
             to,
             hang_up: When::OnTrigger,
             cancel: When::OnTrigger,
+            cancel_from: 101,
             ack: When::AT_ONCE,
             late_offer: false,
             in_dialog_to: None,
             duplicate_to: None,
+            in_dialog: None,
         }
     }
 
@@ -80,10 +87,43 @@ pub struct CalleeScript {
     pub ring: Option<When>,
     /// Sends 183 with SDP instead of 180.
     pub early_media: bool,
+    /// Retransmits the 183 until its PRACK (RFC 3262).
+    pub is_reliable: bool,
+    /// Responds with 401 to an INVITE without credentials, which counts as a call of its own.
+    pub challenges: bool,
+    /// Accepts a CANCEL but keeps ringing.
+    pub ignores_cancel: bool,
     /// The final response, timed from the ringing, or from the INVITE if it does not ring.
     pub last: Last,
     /// When it sends BYE, measured from the ACK.
     pub hang_up: When,
+    /// Additional headers of the final response.
+    pub headers: &'static [(&'static str, &'static str)],
+    /// With `None`, any in-dialog request but BYE and OPTIONS is an anomaly.
+    pub in_dialog: Option<InDialog>,
+}
+
+/// What a peer does in an established call.
+#[derive(Clone, Copy, Debug)]
+pub struct InDialog {
+    /// The requests that it sends, one at a time. It retries after a 491.
+    pub requests: &'static [PlannedRequest],
+    /// Its response to a re-INVITE or UPDATE. Other requests get 200.
+    pub status: u16,
+    /// The delay before each final response. A delayed re-INVITE gets 180 immediately.
+    pub wait_ms: u64,
+}
+
+/// An in-dialog request to send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PlannedRequest {
+    /// The delay from the ACK.
+    pub after_ms: u64,
+    pub method: UaMethod,
+    /// Whether it carries SDP. If a re-INVITE does not, its ACK does.
+    pub has_offer: bool,
+    /// When a re-INVITE is canceled, measured from the request.
+    pub cancel: When,
 }
 
 /// A final response and its timing.
@@ -95,6 +135,13 @@ pub enum Last {
     Reject(u16, When),
 }
 
+impl Last {
+    pub(super) const fn when(self) -> When {
+        let (Self::Answer(when) | Self::Reject(_, when)) = self;
+        when
+    }
+}
+
 impl CalleeScript {
     /// Rings immediately, answers after `ms` milliseconds and waits for the BYE.
     #[must_use]
@@ -103,8 +150,13 @@ impl CalleeScript {
             trying: true,
             ring: Some(When::AT_ONCE),
             early_media: false,
+            is_reliable: false,
+            challenges: false,
+            ignores_cancel: false,
             last: Last::Answer(When::ms(ms)),
             hang_up: When::OnTrigger,
+            headers: &[],
+            in_dialog: None,
         }
     }
 

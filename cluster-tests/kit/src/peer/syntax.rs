@@ -8,7 +8,7 @@ const DEFAULT_PORT: u16 = 5060;
 
 /// Returns a header parameter of a name-addr or Via, or an empty string if it has no value. URI
 /// parameters inside angle brackets are ignored.
-pub(super) fn param<'a>(value: &'a str, name: &str) -> Option<&'a str> {
+pub(crate) fn param<'a>(value: &'a str, name: &str) -> Option<&'a str> {
     let outside = value.rsplit_once('>').map_or(value, |(_, rest)| rest);
     uri_param(outside, name)
 }

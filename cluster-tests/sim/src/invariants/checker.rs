@@ -5,11 +5,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdline_kit::check::CommitFirst;
+use holdline_kit::peer::UaMessage;
+use holdline_model::Command;
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
 
 use crate::disk::{DiskObserver, StateHash};
-use crate::invariants::commit_first::CommitFirst;
 use crate::invariants::committed::Committed;
 use crate::invariants::sequence::Sequence;
 use crate::net::{HostId, Tap};
@@ -96,7 +98,13 @@ impl DiskObserver for Checker {
         let CheckerState { committed, commit_first, violations, commits_hidden, .. } = &mut *state;
         match committed.applied(host, mark, hash) {
             Ok(_) if *commits_hidden => {}
-            Ok(accepted) => accepted.iter().for_each(|(command, _)| commit_first.commit(command)),
+            Ok(accepted) => {
+                for (command, reply) in &accepted {
+                    if let Command::Call(command) = command {
+                        commit_first.commit(command, reply);
+                    }
+                }
+            }
             Err(violation) => violations.push(violation),
         }
     }
@@ -109,8 +117,15 @@ pub struct WireTap(pub Checker);
 impl Tap for WireTap {
     fn sent(&mut self, at_us: u64, host: HostId, _from: SocketAddr, to: SocketAddr, bytes: &Bytes) {
         let mut state = self.0.0.lock();
-        let found =
-            state.commit_first.sent(bytes).into_iter().chain(state.sequence.sent(to, bytes));
+        let found = match UaMessage::parse(bytes) {
+            Ok(message) => {
+                let early =
+                    state.commit_first.sent(&message).map(|it| format!("commit first: {it}"));
+                [early, state.sequence.sent(to, &message)]
+            }
+            Err(error) => [Some(format!("sent a malformed message: {error}")), None],
+        };
+        let found = found.into_iter().flatten();
         let ms = at_us / 1000;
         let found: Vec<_> =
             found.map(|violation| format!("{ms} ms: {host} to {to}: {violation}")).collect();

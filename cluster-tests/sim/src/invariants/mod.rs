@@ -5,7 +5,7 @@
 //! | `leader` | election safety | every step |
 //! | `owner` | one active owner per slot and epoch, and per slot outside planned moves | every step |
 //! | `committed` | applied entries are durable on a majority; equal applied index, equal state | every write |
-//! | `commit_first` | no message precedes the commit it depends on; retransmissions are identical | every datagram |
+//! | `CommitFirst` (kit) | no message precedes its commit; retransmissions are identical | every datagram |
 //! | `sequence` | CSeq and SDP versions never decrease | every datagram |
 //! | `alarms` | exactly the committed events are delivered, in order | every notification |
 //! | `tolerance` | a green status claims no more failure tolerance than there is | four times a second |
@@ -16,7 +16,6 @@
 
 pub mod alarms;
 pub mod checker;
-pub mod commit_first;
 pub mod committed;
 pub mod convergence;
 pub mod leader;

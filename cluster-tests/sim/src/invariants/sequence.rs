@@ -4,8 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use bytes::Bytes;
-use holdline_cluster_tests::ua::{UaMessage, UaMethod, UaStartLine};
+use holdline_kit::peer::{UaMessage, UaMethod, UaStartLine};
 
 /// The highest values sent so far.
 #[derive(Debug, Default)]
@@ -18,9 +17,8 @@ pub struct Sequence {
 
 impl Sequence {
     /// Checks a datagram sent by a node, and returns the violation, if any.
-    pub fn sent(&mut self, to: SocketAddr, bytes: &Bytes) -> Option<String> {
-        let message = UaMessage::parse(bytes).ok()?;
-        self.cseq(to, &message).or_else(|| self.version(to, &message))
+    pub fn sent(&mut self, to: SocketAddr, message: &UaMessage) -> Option<String> {
+        self.cseq(to, message).or_else(|| self.version(to, message))
     }
 
     fn cseq(&mut self, to: SocketAddr, message: &UaMessage) -> Option<String> {
@@ -62,15 +60,16 @@ impl Sequence {
 mod tests {
     use super::*;
 
-    fn request(method: &str, cseq: u32, version: u64) -> Bytes {
+    fn request(method: &str, cseq: u32, version: u64) -> UaMessage {
         let body = format!("v=0\r\no=x 1 {version} IN IP4 192.0.2.1\r\n");
-        Bytes::from(format!(
+        let text = format!(
             "{method} sip:b@192.0.2.2 SIP/2.0\r\nVia: SIP/2.0/UDP 192.0.2.1;branch=z9hG4bK{cseq}\r\n\
              From: <sip:a@192.0.2.1>;tag=1\r\nTo: <sip:b@192.0.2.2>;tag=2\r\nCall-ID: c\r\n\
              CSeq: {cseq} {method}\r\nContent-Type: application/sdp\r\n\
              Content-Length: {}\r\n\r\n{body}",
             body.len()
-        ))
+        );
+        UaMessage::parse(&text.into()).unwrap()
     }
 
     #[test]

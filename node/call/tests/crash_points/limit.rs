@@ -6,7 +6,7 @@ use holdline_model::limit::{
 };
 use holdline_model::{Millis, NodeId};
 
-use holdline_apply::testing::MapState;
+use holdline_kit::consensus::Consensus;
 
 /// The configured limit and its state when the call arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ impl Limit {
     }
 
     /// Installs the limit in the replicated state.
-    pub(crate) fn set(self, tables: &mut MapState, now: Millis) {
+    pub(crate) fn set(self, tables: &mut Consensus, now: Millis) {
         let config = match self {
             Self::Free => return,
             Self::NoCalls => {
@@ -52,7 +52,7 @@ impl Limit {
             operation: Operation::Invite,
             pop: "pop",
             tenant: "acme",
-            trunk: "in",
+            trunk: "in-0",
             source: [10, 9, 9, 9].into(),
             caller: "other",
             called: "else",

@@ -1,8 +1,10 @@
 //! Mutation tests for the checkers. Each test injects a bug and asserts that the sweep reports the
 //! expected violation.
 
+use holdline_kit::peer::Flavor;
+
 use super::point::{Fault, InFlight, Mutant, Point};
-use super::script::{Flavor, script};
+use super::script::script;
 use super::verdict::{Run, against, run};
 
 /// Runs a script with a mutant at each of the given fault points and returns all violations.
@@ -60,7 +62,7 @@ fn dropped_tombstones_are_detected() {
         before_each_decision,
     );
     assert_found(&found, "481");
-    assert_found(&found, "a callee is left connected");
+    assert_found(&found, "a peer is left connected");
 }
 
 #[test]
@@ -80,7 +82,7 @@ fn lost_calls_are_detected() {
 #[test]
 fn a_changed_branch_after_takeover_is_detected() {
     let found = violations("no_answer", Mutant::NewBranches, InFlight::Lost, after_each_send);
-    assert_found(&found, "a second INVITE");
+    assert_found(&found, "SecondInvite");
     assert_found(&found, "INVITEs with two different branches");
 }
 
@@ -88,7 +90,7 @@ fn a_changed_branch_after_takeover_is_detected() {
 fn changed_bytes_after_takeover_are_detected() {
     let found = violations("no_answer", Mutant::NewBytes, InFlight::Lost, after_each_send);
     assert_found(&found, "retransmitted different bytes");
-    assert_found(&found, "the INVITE was not retransmitted byte for byte");
+    assert_found(&found, "Altered(Request(Invite))");
 }
 
 /// For each kind of log entry that a message must wait for, a script detects sending that message
@@ -121,6 +123,19 @@ fn every_commit_dependency_is_checked() {
         let early = run(&Point { mutant, ..Point::new(script(name), Flavor::Rfc) });
         assert_found(&early.violations, &format!("sent before committing {entry}: "));
     }
+}
+
+#[test]
+fn a_successor_that_rejects_a_forwarded_request_is_detected() {
+    let found = violations("reinvite_by_caller", Mutant::Rejects, InFlight::Lost, after_each_send);
+    assert_found(&found, "rejected a request that its predecessor forwarded");
+}
+
+#[test]
+fn a_2xx_without_an_ack_is_detected() {
+    let found = violations("reinvite_by_callee", Mutant::NoAcks, InFlight::Lost, after_each_send);
+    assert_found(&found, "Caller 0: a 2xx got no ACK");
+    assert_found(&found, "Callee 0: a 2xx got no ACK");
 }
 
 #[test]

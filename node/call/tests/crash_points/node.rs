@@ -6,19 +6,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_call::{CallEngine, CallOptions, Input, NoUsers, RegistrarOptions};
-use holdline_model::{Millis, Name, NodeId, SessionTimer, Transport};
+use holdline_kit::consensus::Consensus;
+use holdline_kit::driver::{NONCE_KEY, trunk};
+use holdline_kit::peer::UaRole;
+use holdline_model::{IdentifierKey, Millis, NodeId, SessionTimer};
 use holdline_routing::{
     DialogKeepalive, Reachability, RedirectPolicy, Route, Routing, Trunk, TrunkCredentials,
     TrunkHealth, TrunkPolicy, TrunkSecret, TrunkState, TrunksView,
 };
 use holdline_sip::digest::NonceKey;
 
-use super::directory::{Bindings, identifier_key};
+use super::party::source;
 use super::point::Fault;
-use super::script::{
-    ALIVE_MS, ANSWER_TIMEOUT_MS, MAX_ALIVE_MS, MAX_DURATION_MS, Originates, Script,
-    TARGET_TIMEOUT_MS,
-};
+use super::script::{Originates, Script};
+
+/// Maximum ringing time.
+const ANSWER_TIMEOUT_MS: u64 = 30_000;
+/// Time to wait for a target's first response.
+const TARGET_TIMEOUT_MS: u64 = 6_000;
+/// Maximum duration of an answered call.
+const MAX_DURATION_MS: u64 = 40_000;
+/// Maximum duration in scripts where the switch sends keepalives or refreshes.
+const MAX_ALIVE_MS: u64 = 120_000;
+/// Interval between keepalives or refreshes.
+const ALIVE_MS: u64 = 20_000;
+/// The domain of the registered user.
+pub(crate) const DOMAIN: &str = "10.1.0.1";
 
 /// A simulated node. Its counters start when it becomes the owner of the call's slot.
 #[derive(Debug)]
@@ -42,25 +55,29 @@ pub(crate) struct Counts {
 }
 
 impl ModelNode {
-    /// Creates a node. `users` is set if the call goes to a registered user.
     pub(crate) fn new(
         id: NodeId,
         script: &Script,
         routing: &Arc<Routing>,
-        users: Option<&Bindings>,
+        state: &Consensus,
     ) -> Self {
-        let seed = [u8::try_from(id.0).expect("node IDs fit in a byte"); 32];
-        let mut engine = CallEngine::new(options(script), Arc::clone(routing), seed);
+        let byte = u8::try_from(id.0).expect("node IDs fit in a byte");
+        let mut engine = CallEngine::new(options(script), Arc::clone(routing), [byte; 32]);
         if script.reconfigured {
             engine.set_routing(super::versions::routing(routing, id.0));
         }
-        let key = NonceKey::new([7; 32]);
-        engine = match users {
-            Some(users) => engine.with_registrar(users.registrar(), key, users.of(id)),
-            None => {
-                let no_users = NoUsers { identifier_key: identifier_key(id) };
-                engine.with_registrar(RegistrarOptions::default(), key, Arc::new(no_users))
-            }
+        // Each node has another key, to show that a successor needs only the key in the call's record.
+        let (identifier_key, key) = (IdentifierKey::new([byte; 16]), NonceKey::new(NONCE_KEY));
+        engine = if script.bindings.is_empty() {
+            engine.with_registrar(
+                RegistrarOptions::default(),
+                key,
+                Arc::new(NoUsers { identifier_key }),
+            )
+        } else {
+            let options =
+                RegistrarOptions { domains: vec![DOMAIN.to_owned()], ..Default::default() };
+            engine.with_registrar(options, key, state.directory(identifier_key))
         };
         engine.handle(Millis(0), Input::Trunks(trunks_seen_by(id, routing)));
         let counts = Counts::default();
@@ -94,7 +111,7 @@ fn trunks_seen_by(id: NodeId, routing: &Routing) -> Arc<TrunksView> {
 
 /// Returns the SIP address that moves with a node's slots.
 pub(crate) fn address(node: NodeId) -> SocketAddr {
-    format!("10.1.0.{node}:5060").parse().expect("constant")
+    ([10, 1, 0, u8::try_from(node.0).expect("node IDs fit in a byte")], 5060).into()
 }
 
 fn options(script: &Script) -> CallOptions {
@@ -121,36 +138,33 @@ fn credentials() -> TrunkCredentials {
     TrunkCredentials { username: "us".to_owned(), secret }
 }
 
-/// Returns routing with one inbound trunk and one trunk per target, tried in order.
-pub(crate) fn routing(script: &Script, caller: SocketAddr, callees: &[SocketAddr]) -> Arc<Routing> {
+/// Returns routing with one trunk per peer, unless the callees are bindings.
+pub(crate) fn routing(script: &Script) -> Arc<Routing> {
     let alive = DialogKeepalive {
         interval: Duration::from_millis(ALIVE_MS),
         failures: NonZeroU16::new(2).expect("constant"),
     };
-    let trunk = |name: &str, address: SocketAddr| Trunk {
-        name: Name::from(name),
-        tenant: Name::from("acme"),
-        address: address.into(),
-        transport: Transport::Udp,
-        proxy: None,
-        sources: Vec::new(),
-        policy: TrunkPolicy {
+    let trunk = |role: UaRole, index: usize| {
+        let is_callee = role == UaRole::Callee;
+        let name = format!("{}-{index}", if is_callee { "out" } else { "in" });
+        let policy = TrunkPolicy {
             credentials: Some(credentials()),
             redirect: RedirectPolicy::Follow,
-            alive: (script.originates == Originates::Alive && name != "in").then_some(alive),
+            alive: (script.originates == Originates::Alive && is_callee).then_some(alive),
             ..TrunkPolicy::default()
-        },
+        };
+        Trunk { policy, ..trunk(&name, source(role, index)) }
     };
-    let mut trunks = vec![trunk("in", caller)];
-    let mut names = Vec::new();
-    for (index, address) in callees.iter().enumerate() {
-        let name = format!("out-{index}");
-        trunks.push(trunk(&name, *address));
-        names.push(Name::from(name));
-    }
-    if names.is_empty() {
-        return Arc::new(Routing::new(trunks, Vec::new()).expect("the test's routing is valid"));
-    }
-    let route = Route { prefix: "+49".to_owned(), trunks: names, ..Route::default() };
-    Arc::new(Routing::new(trunks, vec![route]).expect("the test's routing is valid"))
+    let targets = if script.bindings.is_empty() { script.callees.len() } else { 0 };
+    let outbound: Vec<Trunk> = (0..targets).map(|index| trunk(UaRole::Callee, index)).collect();
+    let route = |prefix: String, trunks: &[Trunk]| {
+        let trunks = trunks.iter().map(|trunk| trunk.name.clone()).collect();
+        Route { prefix, trunks, ..Route::default() }
+    };
+    let mut routes: Vec<Route> =
+        (0..targets).map(|at| route(format!("+1{at}"), &outbound[at..=at])).collect();
+    routes.extend((targets > 0).then(|| route("+49".to_owned(), &outbound)));
+    let inbound = (0..script.callers.len()).map(|index| trunk(UaRole::Caller, index));
+    let routing = Routing::new(inbound.chain(outbound).collect(), routes);
+    Arc::new(routing.expect("the test's routing is valid"))
 }

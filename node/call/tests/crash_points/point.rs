@@ -1,13 +1,17 @@
 //! One point of the sweep, which holds all inputs of a run. A failing run prints the point's text
 //! form, which replays it exactly.
 
-use super::script::{FLAVORS, Flavor, Script, script};
+use holdline_kit::peer::Flavor;
+
+use super::script::{Script, script};
+
+pub(crate) const FLAVORS: [Flavor; 3] = [Flavor::Rfc, Flavor::Proxied, Flavor::Sipp];
 
 /// The environment variable that selects the point for the `replay` test.
 pub(crate) const REPLAY: &str = "HOLDLINE_CRASH_POINT";
 
 /// A fault injected into the owner. Counts start when it becomes the owner, and an input is a
-/// message, tick or administrative hang-up.
+/// message, tick or injection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// The owner crashes on receiving its k-th input, before it proposes anything.
@@ -54,6 +58,10 @@ pub(crate) enum Mutant {
     NewBranches,
     /// The new owner sends an INVITE with a different header value.
     NewBytes,
+    /// The new owner replaces each 200 by a 500.
+    Rejects,
+    /// The new owner sends no ACK.
+    NoAcks,
     /// Apply does not check epochs.
     NoFence,
     /// The CDR is written twice.
@@ -77,6 +85,9 @@ pub(crate) struct Point {
     pub(crate) loss: u64,
     pub(crate) seed: u64,
     pub(crate) mutant: Mutant,
+    /// If set, all messages that the peers are retransmitting reach each successor right after its
+    /// takeover, in the permutation with this number.
+    pub(crate) order: Option<usize>,
 }
 
 impl Point {
@@ -91,6 +102,7 @@ impl Point {
             loss: 0,
             seed: 0,
             mutant: Mutant::None,
+            order: None,
         }
     }
 
@@ -103,7 +115,7 @@ impl Point {
     pub(crate) fn text(&self) -> String {
         let faults: Vec<String> = self.faults.iter().map(|fault| fault_text(*fault)).collect();
         format!(
-            "{},{:?},{},{:?},{},{},{},{},{:?}",
+            "{},{:?},{},{:?},{},{},{},{},{:?}{}",
             self.script.name,
             self.flavor,
             if faults.is_empty() { "None".to_owned() } else { faults.join("+") },
@@ -112,7 +124,8 @@ impl Point {
             self.takeover_ms,
             self.loss,
             self.seed,
-            self.mutant
+            self.mutant,
+            self.order.map_or(String::new(), |order| format!(",{order}"))
         )
     }
 
@@ -134,7 +147,19 @@ impl Point {
         let seed = next()?.parse().ok()?;
         let mutant_text = next()?;
         let mutant = MUTANTS.into_iter().find(|m| format!("{m:?}") == mutant_text)?;
-        Some(Self { script, flavor, faults, in_flight, commit_ms, takeover_ms, loss, seed, mutant })
+        let order = next().map(str::parse).transpose().ok()?;
+        Some(Self {
+            script,
+            flavor,
+            faults,
+            in_flight,
+            commit_ms,
+            takeover_ms,
+            loss,
+            seed,
+            mutant,
+            order,
+        })
     }
 
     /// Returns the command that replays this point.
@@ -146,45 +171,27 @@ impl Point {
     }
 }
 
-const MUTANTS: [Mutant; 8] = [
+const MUTANTS: [Mutant; 10] = [
     Mutant::None,
     Mutant::SendsEarly,
     Mutant::DropsTombstones,
     Mutant::ForgetsCalls,
     Mutant::NewBranches,
     Mutant::NewBytes,
+    Mutant::Rejects,
+    Mutant::NoAcks,
     Mutant::NoFence,
     Mutant::DuplicateCdr,
 ];
 
 fn fault_text(fault: Fault) -> String {
-    let (name, k) = match fault {
-        Fault::BeforeInput(k) => ("BeforeInput", k),
-        Fault::BeforeDecision(k) => ("BeforeDecision", k),
-        Fault::AfterSend(k) => ("AfterSend", k),
-        Fault::LostSend(k) => ("LostSend", k),
-        Fault::Handover(k) => ("Handover", k),
-        Fault::Suspended(k) => ("Suspended", k),
-        Fault::CutOff(k) => ("CutOff", k),
-        Fault::UnknownCommitted(k) => ("UnknownCommitted", k),
-        Fault::UnknownLost(k) => ("UnknownLost", k),
-    };
-    format!("{name}:{k}")
+    format!("{fault:?}").replace('(', ":").replace(')', "")
 }
 
 fn parse_fault(text: &str) -> Option<Fault> {
-    let (name, k) = text.split_once(':')?;
-    let k = k.parse().ok()?;
-    Some(match name {
-        "BeforeInput" => Fault::BeforeInput(k),
-        "BeforeDecision" => Fault::BeforeDecision(k),
-        "AfterSend" => Fault::AfterSend(k),
-        "LostSend" => Fault::LostSend(k),
-        "Handover" => Fault::Handover(k),
-        "Suspended" => Fault::Suspended(k),
-        "CutOff" => Fault::CutOff(k),
-        "UnknownCommitted" => Fault::UnknownCommitted(k),
-        "UnknownLost" => Fault::UnknownLost(k),
-        _ => return None,
-    })
+    use Fault::*;
+    let k = text.split_once(':')?.1.parse().ok()?;
+    let crashes = [BeforeInput(k), BeforeDecision(k), AfterSend(k), LostSend(k)];
+    let others = [Handover(k), Suspended(k), CutOff(k), UnknownCommitted(k), UnknownLost(k)];
+    crashes.into_iter().chain(others).find(|fault| fault_text(*fault) == text)
 }

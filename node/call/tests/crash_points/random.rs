@@ -5,8 +5,8 @@
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
 
-use super::point::{Fault, InFlight, Point};
-use super::script::{FLAVORS, SCRIPTS};
+use super::point::{FLAVORS, Fault, InFlight, Point};
+use super::script::SCRIPTS;
 use super::sweep::SweepResults;
 use super::verdict::run;
 use super::world::START;
@@ -54,6 +54,7 @@ fn point(seed: u64) -> Point {
     point.takeover_ms = [300, 600, 1_500][below(rng, 3)];
     point.loss = [0, 20, 60][below(rng, 3)];
     point.seed = seed;
+    point.order = (below(rng, 3) == 0).then(|| below(rng, 24));
     point
 }
 

@@ -1,74 +1,47 @@
 //! Call scripts: one for each kind of log entry that a message depends on, plus the races between
-//! them.
+//! them. Each script gets one test per sweep, so that they run in parallel.
 
-use super::in_dialog::{ACCEPTS, Body, PlannedRequest, ResponsePlan};
+use std::sync::LazyLock;
+
+use holdline_call::Input;
+use holdline_kit::consensus::Consensus;
+use holdline_kit::peer::{
+    CalleeScript, CallerPlan, InDialog, Last, PlannedRequest, UaMethod, When,
+};
+use holdline_model::NodeId;
+
 use super::limit::Limit;
+use super::node::address;
 
-/// How the peers behave on the wire.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Flavor {
-    /// RFC 3261: in-dialog requests go to the Contact, which uses a different port than the initial
-    /// request.
-    Rfc,
-    /// RFC 3261 with a record-routing proxy on each side.
-    Proxied,
-    /// Like SIPp's built-in `uac` and `uas`: all requests use the original destination and
-    /// Request-URI, and dialogs are matched by Call-ID alone.
-    Sipp,
+/// The external description of one call.
+#[derive(Clone, Debug)]
+pub(crate) struct Script {
+    pub(crate) name: &'static str,
+    /// The peers that call the switch, each with the delay before its INVITE.
+    pub(crate) callers: Vec<(u64, CallerPlan)>,
+    /// The peers that the switch can call. [`NUMBER`] tries them in order, and `+10`, `+11` and so on
+    /// reach one each.
+    pub(crate) callees: Vec<CalleeScript>,
+    /// If not empty, [`NUMBER`] is a registered user, the callees are its bindings and these are
+    /// their q-values. Bindings with equal q-values ring in parallel.
+    pub(crate) bindings: Vec<u16>,
+    /// Requests that the switch originates during the call.
+    pub(crate) originates: Originates,
+    pub(crate) injections: Vec<Injection>,
+    /// Whether log order decides between two valid results, so that a crash may change the result.
+    pub(crate) race: bool,
+    /// The limit that applies to the call.
+    pub(crate) limit: Limit,
+    /// Whether each owner has a different configuration version with different rules.
+    pub(crate) reconfigured: bool,
 }
 
-pub(crate) const FLAVORS: [Flavor; 3] = [Flavor::Rfc, Flavor::Proxied, Flavor::Sipp];
-
-/// The caller's behavior.
+/// An engine input that no peer causes, such as an API request. A crashed node may lose it, so it
+/// is repeated every second until `input` finds its effect in the replicated state and returns `None`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct CallerPlan {
-    /// Whether the INVITE carries SDP. Otherwise the ACK does.
-    pub(crate) offers: bool,
-    /// Delay from the first provisional response to the CANCEL.
-    pub(crate) cancel_after_ms: Option<u64>,
-    /// Delay from the answer to the BYE.
-    pub(crate) hang_up_after_ms: Option<u64>,
-    /// Whether the caller acknowledges the 2xx.
-    pub(crate) acks: bool,
-    /// In-dialog requests to send.
-    pub(crate) requests: &'static [PlannedRequest],
-    /// How the caller responds to in-dialog requests.
-    pub(crate) response_plan: ResponsePlan,
-}
-
-/// A callee's behavior.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct CalleePlan {
-    /// The provisional response, sent after 50 ms.
-    pub(crate) ring: Ring,
-    /// Status of the final response and its delay after the INVITE.
-    pub(crate) answer: Option<(u16, u64)>,
-    /// Indexes of the callees that its 302 lists, each under a different number.
-    pub(crate) redirects_to: &'static [usize],
-    /// Delay from the ACK to the BYE.
-    pub(crate) hang_up_after_ms: Option<u64>,
-    /// Whether the callee challenges the first INVITE (RFC 3261 section 22).
-    pub(crate) challenges: bool,
-    /// Session interval in seconds to put in the 200. Neither side refreshes the session.
-    pub(crate) expires_s: Option<u32>,
-    /// Whether the callee accepts a CANCEL but keeps ringing.
-    pub(crate) ignores_cancel: bool,
-    /// In-dialog requests to send after the ACK.
-    pub(crate) requests: &'static [PlannedRequest],
-    /// How the callee responds to in-dialog requests.
-    pub(crate) response_plan: ResponsePlan,
-}
-
-/// How a callee rings.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ring {
-    Not,
-    Plain,
-    WithSdp,
-    /// A reliable 183 with SDP. The callee answers only after the PRACK.
-    Reliable,
-    /// The callee never responds.
-    Dead,
+pub(crate) struct Injection {
+    pub(crate) after_ms: u64,
+    pub(crate) input: fn(&Consensus) -> Option<Input>,
 }
 
 /// Requests that the switch originates during a confirmed call.
@@ -81,461 +54,292 @@ pub(crate) enum Originates {
     Refresh,
 }
 
-/// The external description of one call.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Script {
-    pub(crate) name: &'static str,
-    pub(crate) caller: CallerPlan,
-    /// The targets of the dialed number, in order.
-    pub(crate) callees: &'static [CalleePlan],
-    /// If not empty, the dialed number is a registered user, the callees are its bindings and these
-    /// are their q-values. Bindings with equal q-values ring in parallel.
-    pub(crate) bindings: &'static [u16],
-    /// Requests that the switch originates during the call.
-    pub(crate) originates: Originates,
-    /// Delay from the INVITE to an administrative hang-up, which is retried every second until the
-    /// call ends.
-    pub(crate) admin_after_ms: Option<u64>,
-    /// Whether log order decides between two valid results, so that a crash may change the result.
-    pub(crate) race: bool,
-    /// The limit that applies to the call.
-    pub(crate) limit: Limit,
-    /// Whether each owner has a different configuration version with different rules.
-    pub(crate) reconfigured: bool,
-}
-
-/// Maximum ringing time.
-pub(crate) const ANSWER_TIMEOUT_MS: u64 = 30_000;
-/// Time to wait for a target's first response.
-pub(crate) const TARGET_TIMEOUT_MS: u64 = 6_000;
-/// Maximum duration of an answered call.
-pub(crate) const MAX_DURATION_MS: u64 = 40_000;
-/// Maximum duration in scripts where the switch sends keepalives or refreshes.
-pub(crate) const MAX_ALIVE_MS: u64 = 120_000;
-/// Interval between keepalives or refreshes.
-pub(crate) const ALIVE_MS: u64 = 20_000;
-
-const CALLER: CallerPlan = CallerPlan {
-    offers: true,
-    cancel_after_ms: None,
-    hang_up_after_ms: None,
-    acks: true,
-    requests: &[],
-    response_plan: ACCEPTS,
-};
-const ANSWERS: CalleePlan = CalleePlan {
-    ring: Ring::Plain,
-    answer: Some((200, 400)),
-    redirects_to: &[],
-    hang_up_after_ms: None,
-    challenges: false,
-    expires_s: None,
-    ignores_cancel: false,
-    requests: &[],
-    response_plan: ACCEPTS,
-};
-const INFO: PlannedRequest =
-    PlannedRequest { after_ms: 500, method: "INFO", body: Body::Offer, cancel_after_ms: None };
-const UPDATE: PlannedRequest = PlannedRequest { method: "UPDATE", ..INFO };
-const HOLD: PlannedRequest = PlannedRequest { method: "INVITE", ..INFO };
-const LATE_HOLD: PlannedRequest = PlannedRequest { body: Body::Bare, ..HOLD };
-const SLOW: ResponsePlan = ResponsePlan { status: 200, wait_ms: 1_500 };
-/// A caller that hangs up after its in-dialog requests have completed.
-const CALLER_WITH_REQUESTS: CallerPlan = CallerPlan { hang_up_after_ms: Some(4_000), ..CALLER };
-/// A callee that hangs up after its in-dialog requests have completed.
-const CALLEE_WITH_REQUESTS: CalleePlan = CalleePlan { hang_up_after_ms: Some(4_000), ..ANSWERS };
-const RINGS: CalleePlan = CalleePlan { answer: None, ..ANSWERS };
-const BUSY: CalleePlan = CalleePlan { answer: Some((486, 300)), ..ANSWERS };
-const MOVED: CalleePlan = CalleePlan { answer: Some((302, 200)), redirects_to: &[1], ..ANSWERS };
-const UNAVAILABLE: CalleePlan = CalleePlan { ring: Ring::Not, answer: Some((503, 60)), ..ANSWERS };
-const DEAD: CalleePlan = CalleePlan { ring: Ring::Dead, ..RINGS };
-
-const PLAIN: Script = Script {
-    name: "caller_hangs_up",
-    caller: CallerPlan { hang_up_after_ms: Some(3_000), ..CALLER },
-    callees: &[ANSWERS],
-    bindings: &[],
-    originates: Originates::Nothing,
-    admin_after_ms: None,
-    race: false,
-    limit: Limit::Free,
-    reconfigured: false,
-};
-
-/// A call to a user with two devices that ring in parallel.
-const FORK: Script = Script {
-    name: "fork_first_answers",
-    callees: &[ANSWERS, RINGS],
-    bindings: &[1_000, 1_000],
-    ..PLAIN
-};
-
-pub(crate) const SCRIPTS: [Script; 63] = [
-    PLAIN,
-    Script {
-        name: "callee_hangs_up",
-        caller: CALLER,
-        callees: &[CalleePlan { hang_up_after_ms: Some(3_000), ..ANSWERS }],
-        ..PLAIN
-    },
-    Script {
-        name: "answered_at_once",
-        callees: &[CalleePlan { ring: Ring::Not, answer: Some((200, 0)), ..ANSWERS }],
-        ..PLAIN
-    },
-    Script { name: "busy", caller: CALLER, callees: &[BUSY], ..PLAIN },
-    Script {
-        name: "declined",
-        caller: CALLER,
-        callees: &[CalleePlan { answer: Some((603, 300)), ..ANSWERS }, ANSWERS],
-        ..PLAIN
-    },
-    Script { name: "no_answer", caller: CALLER, callees: &[RINGS], ..PLAIN },
-    Script {
-        name: "cancel",
-        caller: CallerPlan { cancel_after_ms: Some(1_000), ..CALLER },
-        callees: &[RINGS],
-        ..PLAIN
-    },
-    Script { name: "failover_503", callees: &[UNAVAILABLE, ANSWERS], ..PLAIN },
-    Script {
-        name: "failover_exhausted",
-        caller: CALLER,
-        callees: &[UNAVAILABLE, UNAVAILABLE],
-        ..PLAIN
-    },
-    Script { name: "failover_silent", callees: &[DEAD, ANSWERS], ..PLAIN },
-    // The first target rings and fails, the second is silent and the third answers.
-    Script {
-        name: "failover_twice",
-        callees: &[CalleePlan { answer: Some((503, 900)), ..ANSWERS }, DEAD, ANSWERS],
-        ..PLAIN
-    },
-    Script {
-        name: "cancel_after_failover",
-        caller: CallerPlan { cancel_after_ms: Some(9_000), ..CALLER },
-        callees: &[UNAVAILABLE, RINGS],
-        ..PLAIN
-    },
-    Script {
-        name: "late_offer",
-        caller: CallerPlan { offers: false, hang_up_after_ms: Some(3_000), ..CALLER },
-        ..PLAIN
-    },
-    Script {
-        name: "early_media",
-        callees: &[CalleePlan { ring: Ring::WithSdp, answer: Some((200, 4_000)), ..ANSWERS }],
-        ..PLAIN
-    },
-    Script { name: "max_duration", caller: CALLER, ..PLAIN },
-    Script { name: "admin_hangs_up", caller: CALLER, admin_after_ms: Some(15_000), ..PLAIN },
-    Script {
-        name: "admin_while_ringing",
-        caller: CALLER,
-        callees: &[RINGS],
-        admin_after_ms: Some(15_000),
-        ..PLAIN
-    },
-    Script {
-        name: "callee_hangs_up_at_once",
-        caller: CALLER,
-        callees: &[CalleePlan { hang_up_after_ms: Some(0), ..ANSWERS }],
-        ..PLAIN
-    },
-    // The callee answers long after the caller got its 487. It gets a BYE, and an ACK only if it
-    // retransmits the 200.
-    Script {
-        name: "cancel_ignored",
-        caller: CallerPlan { cancel_after_ms: Some(1_000), ..CALLER },
-        callees: &[CalleePlan { answer: Some((200, 20_000)), ignores_cancel: true, ..ANSWERS }],
-        race: true,
-        ..PLAIN
-    },
-    Script { name: "no_route", caller: CALLER, callees: &[], ..PLAIN },
-    // No owner may bill this call. `Originates::Alive` raises the maximum duration above the ACK timeout.
-    Script {
-        name: "never_acknowledged",
-        caller: CallerPlan { acks: false, ..CALLER },
-        originates: Originates::Alive,
-        ..PLAIN
-    },
-    // The first target answers after failover to the second.
-    Script {
-        name: "race_first_target_late",
-        callees: &[
-            CalleePlan { ring: Ring::Not, answer: Some((200, 7_000)), ..ANSWERS },
-            CalleePlan { answer: Some((200, 4_000)), ..ANSWERS },
-        ],
-        race: true,
-        ..PLAIN
-    },
-    // The CANCEL arrives together with the callee's 200.
-    Script {
-        name: "race_cancel_200",
-        caller: CallerPlan { cancel_after_ms: Some(390), ..CALLER },
-        race: true,
-        ..PLAIN
-    },
-    // Both sides hang up at the same time.
-    Script {
-        name: "race_bye_bye",
-        caller: CallerPlan { hang_up_after_ms: Some(3_000), ..CALLER },
-        callees: &[CalleePlan { hang_up_after_ms: Some(2_990), ..ANSWERS }],
-        race: true,
-        ..PLAIN
-    },
-    Script {
-        name: "reinvite_by_caller",
-        caller: CallerPlan {
-            requests: &[HOLD, PlannedRequest { after_ms: 2_000, ..HOLD }],
-            ..CALLER_WITH_REQUESTS
-        },
-        ..PLAIN
-    },
-    Script {
-        name: "reinvite_by_callee",
-        caller: CALLER,
-        callees: &[CalleePlan { requests: &[HOLD], ..CALLEE_WITH_REQUESTS }],
-        ..PLAIN
-    },
-    Script {
-        name: "reinvite_late_offer",
-        caller: CallerPlan { requests: &[LATE_HOLD], ..CALLER_WITH_REQUESTS },
-        ..PLAIN
-    },
-    Script {
-        name: "reinvite_late_offer_by_callee",
-        caller: CALLER,
-        callees: &[CalleePlan { requests: &[LATE_HOLD], ..CALLEE_WITH_REQUESTS }],
-        ..PLAIN
-    },
-    Script {
-        name: "reinvite_slow",
-        caller: CallerPlan { requests: &[HOLD], ..CALLER_WITH_REQUESTS },
-        callees: &[CalleePlan { response_plan: SLOW, ..ANSWERS }],
-        ..PLAIN
-    },
-    Script {
-        name: "reinvite_rejected",
-        caller: CallerPlan {
-            requests: &[HOLD, PlannedRequest { after_ms: 1_500, ..INFO }],
-            ..CALLER_WITH_REQUESTS
-        },
-        callees: &[CalleePlan {
-            response_plan: ResponsePlan { status: 488, wait_ms: 0 },
-            ..ANSWERS
-        }],
-        ..PLAIN
-    },
-    Script {
-        name: "update_both_ways",
-        caller: CallerPlan { requests: &[UPDATE], hang_up_after_ms: Some(20_000), ..CALLER },
-        callees: &[CalleePlan {
-            requests: &[PlannedRequest { after_ms: 8_000, ..UPDATE }],
-            ..ANSWERS
-        }],
-        ..PLAIN
-    },
-    Script {
-        name: "info_refer_notify",
-        caller: CallerPlan {
-            requests: &[INFO, PlannedRequest { after_ms: 900, method: "REFER", ..INFO }],
-            hang_up_after_ms: Some(20_000),
-            ..CALLER
-        },
-        callees: &[CalleePlan {
-            requests: &[PlannedRequest { after_ms: 1_200, method: "NOTIFY", ..INFO }],
-            ..ANSWERS
-        }],
-        ..PLAIN
-    },
-    Script {
-        name: "reliable_early_media",
-        callees: &[CalleePlan { ring: Ring::Reliable, answer: Some((200, 4_000)), ..ANSWERS }],
-        ..PLAIN
-    },
-    // Both sides send a re-INVITE at the same time, then each retries.
-    Script {
-        name: "race_reinvite_glare",
-        caller: CallerPlan { requests: &[HOLD], hang_up_after_ms: Some(12_000), ..CALLER },
-        callees: &[CalleePlan {
-            requests: &[PlannedRequest { after_ms: 505, ..HOLD }],
-            response_plan: SLOW,
-            ..ANSWERS
-        }],
-        race: true,
-        ..PLAIN
-    },
-    // The re-INVITE may complete before its CANCEL arrives.
-    Script {
-        name: "race_reinvite_canceled",
-        caller: CallerPlan {
-            requests: &[PlannedRequest { cancel_after_ms: Some(700), ..HOLD }],
-            ..CALLER_WITH_REQUESTS
-        },
-        callees: &[CalleePlan { response_plan: SLOW, ..ANSWERS }],
-        race: true,
-        ..PLAIN
-    },
-    Script { name: "limit_rejects", limit: Limit::NoCalls, ..PLAIN },
-    // A token may be available again by the time the new owner proposes the admission.
-    Script { name: "race_limit_rejects", limit: Limit::NoToken, race: true, ..PLAIN },
-    Script { name: "limit_holds", limit: Limit::Holds, ..PLAIN },
-    Script {
-        name: "limit_holds_canceled",
-        caller: CallerPlan { cancel_after_ms: Some(200), ..CALLER },
-        limit: Limit::Holds,
-        // The call may have been released by the time the CANCEL commits.
-        race: true,
-        ..PLAIN
-    },
-    Script {
-        name: "limit_first_target_full",
-        callees: &[ANSWERS, ANSWERS],
-        limit: Limit::FullTarget(0),
-        ..PLAIN
-    },
-    Script {
-        name: "limit_second_target_full",
-        callees: &[UNAVAILABLE, ANSWERS, ANSWERS],
-        limit: Limit::FullTarget(1),
-        ..PLAIN
-    },
-    Script { callees: &[ANSWERS, RINGS, RINGS], bindings: &[1_000, 1_000, 1_000], ..FORK },
-    Script { name: "fork_second_answers", callees: &[RINGS, ANSWERS], ..FORK },
-    // The caller gets the best of three failure responses, regardless of their order.
-    Script {
-        name: "fork_all_fail",
-        caller: CALLER,
-        callees: &[
-            CalleePlan { answer: Some((480, 300)), ..ANSWERS },
-            BUSY,
-            CalleePlan { answer: Some((503, 700)), ..ANSWERS },
-        ],
-        bindings: &[1_000, 1_000, 1_000],
-        ..FORK
-    },
-    Script {
-        name: "fork_declined",
-        caller: CALLER,
-        callees: &[RINGS, CalleePlan { answer: Some((603, 300)), ..ANSWERS }, ANSWERS],
-        bindings: &[1_000, 1_000, 500],
-        ..FORK
-    },
-    Script {
-        name: "fork_cancel",
-        caller: CallerPlan { cancel_after_ms: Some(1_000), ..CALLER },
-        callees: &[RINGS, RINGS, BUSY],
-        bindings: &[1_000, 1_000, 1_000],
-        ..FORK
-    },
-    Script {
-        name: "fork_early_media",
-        callees: &[
-            CalleePlan { ring: Ring::WithSdp, ..RINGS },
-            CalleePlan { ring: Ring::WithSdp, answer: Some((200, 4_000)), ..ANSWERS },
-        ],
-        ..FORK
-    },
-    Script {
-        name: "fork_next_round",
-        callees: &[UNAVAILABLE, BUSY, ANSWERS],
-        bindings: &[1_000, 1_000, 500],
-        ..FORK
-    },
-    Script {
-        name: "fork_silent",
-        callees: &[DEAD, CalleePlan { answer: Some((200, 8_000)), ..ANSWERS }],
-        ..FORK
-    },
-    Script { name: "fork_dead_loser", callees: &[DEAD, ANSWERS], ..FORK },
-    Script { name: "fork_no_answer", caller: CALLER, callees: &[RINGS, RINGS], ..FORK },
-    Script {
-        name: "race_fork_both_answer",
-        callees: &[ANSWERS, CalleePlan { answer: Some((200, 402)), ..ANSWERS }],
-        race: true,
-        ..FORK
-    },
-    Script {
-        name: "race_fork_cancel_200",
-        caller: CallerPlan { cancel_after_ms: Some(390), ..CALLER },
-        race: true,
-        ..FORK
-    },
-    Script { name: "challenged", callees: &[CalleePlan { challenges: true, ..ANSWERS }], ..PLAIN },
-    Script {
-        name: "challenged_then_failover",
-        callees: &[CalleePlan { challenges: true, ..UNAVAILABLE }, ANSWERS],
-        ..PLAIN
-    },
-    // The first target redirects to another number at the second target.
-    Script { name: "redirected", callees: &[MOVED, ANSWERS], ..PLAIN },
-    Script {
-        name: "redirected_cancel",
-        caller: CallerPlan { cancel_after_ms: Some(9_000), ..CALLER },
-        callees: &[MOVED, RINGS],
-        ..PLAIN
-    },
-    // The first contact is busy, so the next one is tried.
-    Script {
-        name: "redirected_onwards",
-        callees: &[CalleePlan { redirects_to: &[1, 2], ..MOVED }, BUSY, ANSWERS],
-        ..PLAIN
-    },
-    Script {
-        name: "session_expires",
-        caller: CALLER,
-        callees: &[CalleePlan { expires_s: Some(10), ..ANSWERS }],
-        ..PLAIN
-    },
-    // The switch's keepalives are interleaved with the caller's requests.
-    Script {
-        name: "alive",
-        caller: CallerPlan {
-            requests: &[
-                INFO,
-                PlannedRequest { after_ms: 50_000, ..INFO },
-                PlannedRequest { after_ms: 70_000, ..UPDATE },
-            ],
-            hang_up_after_ms: Some(75_000),
-            ..CALLER
-        },
-        originates: Originates::Alive,
-        ..PLAIN
-    },
-    // Neither side supports session timers, and each sends its own requests between refreshes.
-    Script {
-        name: "refreshed",
-        caller: CallerPlan {
-            requests: &[INFO, PlannedRequest { after_ms: 50_000, ..HOLD }],
-            hang_up_after_ms: Some(75_000),
-            ..CALLER
-        },
-        callees: &[CalleePlan {
-            requests: &[PlannedRequest { after_ms: 61_000, ..UPDATE }],
-            ..ANSWERS
-        }],
-        originates: Originates::Refresh,
-        ..PLAIN
-    },
-    Script {
-        name: "reconfigured_failover",
-        // Hang up late enough for the callee to retransmit its 2xx after a lost ACK.
-        caller: CallerPlan { requests: &[HOLD], hang_up_after_ms: Some(20_000), ..CALLER },
-        callees: &[UNAVAILABLE, CalleePlan { challenges: true, ..ANSWERS }],
-        reconfigured: true,
-        ..PLAIN
-    },
-    Script {
-        name: "reconfigured_cancel",
-        caller: CallerPlan { cancel_after_ms: Some(1_000), ..CALLER },
-        callees: &[RINGS],
-        reconfigured: true,
-        ..PLAIN
-    },
-];
+/// The dialed number.
+pub(crate) const NUMBER: &str = "+4930123";
 
 /// Returns the script with this name.
 pub(crate) fn script(name: &str) -> &'static Script {
     SCRIPTS.iter().find(|script| script.name == name).expect("no such script")
+}
+
+/// Returns whether the callee is [`DEAD`]. No datagram reaches it.
+pub(crate) fn is_dead(callee: &CalleeScript) -> bool {
+    callee.ring == DEAD.ring
+}
+
+fn call(caller: CallerPlan, callees: &[CalleeScript]) -> Script {
+    Script {
+        name: "",
+        callers: vec![(0, caller)],
+        callees: callees.to_vec(),
+        bindings: Vec::new(),
+        originates: Originates::Nothing,
+        injections: Vec::new(),
+        race: false,
+        limit: Limit::Free,
+        reconfigured: false,
+    }
+}
+
+/// A call that the caller ends after three seconds.
+fn plain(callees: &[CalleeScript]) -> Script {
+    call(hangs_up(3_000), callees)
+}
+
+/// A call to a user whose devices ring in parallel.
+fn fork(script: Script) -> Script {
+    Script { bindings: vec![1_000; script.callees.len()], ..script }
+}
+
+/// A call to a user with two devices that ring in parallel and a third that rings after them.
+fn fork_twice(script: Script) -> Script {
+    Script { bindings: vec![1_000, 1_000, 500], ..script }
+}
+
+fn race(script: Script) -> Script {
+    Script { race: true, ..script }
+}
+
+/// Adds an administrator who ends the call after 15 seconds.
+fn admin(script: Script) -> Script {
+    let input = |state: &Consensus| {
+        let call = *state.calls.keys().next().filter(|_| state.cdrs.is_empty())?;
+        Some(Input::HangUp { call })
+    };
+    Script { injections: vec![Injection { after_ms: 15_000, input }], ..script }
+}
+
+/// A caller that never ends the call.
+fn waits() -> CallerPlan {
+    let plan = CallerPlan::hold(NUMBER, address(NodeId(1)));
+    CallerPlan { cancel_from: 100, in_dialog: Some(ACCEPTS), ..plan }
+}
+
+fn hangs_up(after_ms: u64) -> CallerPlan {
+    waits().hang_up_after_ms(after_ms)
+}
+
+fn cancels(after_ms: u64) -> CallerPlan {
+    CallerPlan { cancel: When::ms(after_ms), ..waits() }
+}
+
+/// A caller that hangs up once its requests have completed, but not before `hang_up_ms`.
+fn sends(requests: &'static [PlannedRequest], hang_up_ms: u64) -> CallerPlan {
+    CallerPlan { in_dialog: Some(InDialog { requests, ..ACCEPTS }), ..hangs_up(hang_up_ms) }
+}
+
+/// A callee that sends no provisional response, and the final one `after_ms` after the INVITE.
+const fn abrupt(status: u16, after_ms: u64) -> CalleeScript {
+    let when = When::ms(after_ms);
+    let last = if status == 200 { Last::Answer(when) } else { Last::Reject(status, when) };
+    CalleeScript { ring: None, last, in_dialog: Some(ACCEPTS), ..CalleeScript::silent() }
+}
+
+/// Like [`abrupt`], but the callee rings after 50 ms.
+const fn responds(status: u16, after_ms: u64) -> CalleeScript {
+    CalleeScript { ring: Some(When::ms(50)), ..abrupt(status, after_ms - 50) }
+}
+
+const fn answers_and_hangs_up(after_ms: u64) -> CalleeScript {
+    CalleeScript { hang_up: When::ms(after_ms), ..ANSWERS }
+}
+
+const fn answers_and_sends(requests: &'static [PlannedRequest]) -> CalleeScript {
+    CalleeScript { in_dialog: Some(InDialog { requests, ..ACCEPTS }), ..ANSWERS }
+}
+
+const ANSWERS: CalleeScript = responds(200, 400);
+const RINGS: CalleeScript = CalleeScript { last: Last::Answer(When::OnTrigger), ..ANSWERS };
+const EARLY_MEDIA: CalleeScript = CalleeScript { early_media: true, ..responds(200, 4_000) };
+const BUSY: CalleeScript = responds(486, 300);
+const UNAVAILABLE: CalleeScript = abrupt(503, 60);
+const DEAD: CalleeScript = CalleeScript::silent();
+const CHALLENGES: CalleeScript = CalleeScript { challenges: true, ..ANSWERS };
+/// Redirects to another number at the second callee.
+const MOVED: CalleeScript =
+    CalleeScript { headers: &[("Contact", "<sip:+49771@10.3.0.2:5060>")], ..responds(302, 200) };
+const ANSWERS_SLOWLY: CalleeScript = CalleeScript { in_dialog: Some(SLOW), ..ANSWERS };
+
+const ACCEPTS: InDialog = InDialog { requests: &[], status: 200, wait_ms: 0 };
+const SLOW: InDialog = InDialog { wait_ms: 1_500, ..ACCEPTS };
+const INFO: PlannedRequest = PlannedRequest {
+    after_ms: 500,
+    method: UaMethod::Info,
+    has_offer: true,
+    cancel: When::OnTrigger,
+};
+const UPDATE: PlannedRequest = PlannedRequest { method: UaMethod::Update, ..INFO };
+const HOLD: PlannedRequest = PlannedRequest { method: UaMethod::Invite, ..INFO };
+const LATE_HOLD: PlannedRequest = PlannedRequest { has_offer: false, ..HOLD };
+const CANCELED_HOLD: PlannedRequest = PlannedRequest { cancel: When::ms(700), ..HOLD };
+
+macro_rules! scripts {
+    ($($name:ident: $script:expr,)+) => {
+        pub(crate) static SCRIPTS: LazyLock<Vec<Script>> =
+            LazyLock::new(|| vec![$(Script { name: stringify!($name), ..$script }),+]);
+
+        scripts!(@tests every_point $($name)+);
+        scripts!(@tests lost_datagrams $($name)+);
+        scripts!(@tests reordered $($name)+);
+        scripts!(@tests slow_takeover $($name)+);
+        scripts!(@tests two_owners_die $($name)+);
+    };
+    (@tests $sweep:ident $($name:ident)+) => {
+        mod $sweep {
+            $(#[test]
+            fn $name() {
+                crate::sweep::$sweep(super::script(stringify!($name)));
+            })+
+        }
+    };
+}
+
+scripts! {
+    caller_hangs_up: plain(&[ANSWERS]),
+    callee_hangs_up: call(waits(), &[answers_and_hangs_up(3_000)]),
+    answered_at_once: plain(&[abrupt(200, 0)]),
+    busy: call(waits(), &[BUSY]),
+    declined: call(waits(), &[responds(603, 300), ANSWERS]),
+    no_answer: call(waits(), &[RINGS]),
+    cancel: call(cancels(1_000), &[RINGS]),
+    failover_503: plain(&[UNAVAILABLE, ANSWERS]),
+    failover_exhausted: call(waits(), &[UNAVAILABLE, UNAVAILABLE]),
+    failover_silent: plain(&[DEAD, ANSWERS]),
+    failover_twice: plain(&[responds(503, 900), DEAD, ANSWERS]),
+    cancel_after_failover: call(cancels(9_000), &[UNAVAILABLE, RINGS]),
+    late_offer: call(CallerPlan { late_offer: true, ..hangs_up(3_000) }, &[ANSWERS]),
+    early_media: plain(&[EARLY_MEDIA]),
+    max_duration: call(waits(), &[ANSWERS]),
+    admin_hangs_up: admin(call(waits(), &[ANSWERS])),
+    admin_while_ringing: admin(call(waits(), &[RINGS])),
+    callee_hangs_up_at_once: call(waits(), &[answers_and_hangs_up(0)]),
+    // The callee answers long after the caller got its 487. It gets a BYE, and an ACK only if it
+    // retransmits the 200.
+    cancel_ignored: race(call(
+        cancels(1_000),
+        &[CalleeScript { ignores_cancel: true, ..responds(200, 20_000) }],
+    )),
+    no_route: call(waits(), &[]),
+    // No owner may bill this call. `Alive` raises the maximum duration above the ACK timeout.
+    never_acknowledged: Script {
+        originates: Originates::Alive,
+        ..call(CallerPlan { ack: When::OnTrigger, ..waits() }, &[ANSWERS])
+    },
+    // The first target answers after failover to the second.
+    race_first_target_late: race(plain(&[abrupt(200, 7_000), responds(200, 4_000)])),
+    // The CANCEL arrives together with the callee's 200.
+    race_cancel_200: race(call(cancels(390), &[ANSWERS])),
+    race_bye_bye: race(plain(&[answers_and_hangs_up(2_990)])),
+    reinvite_by_caller: call(
+        sends(&[HOLD, PlannedRequest { after_ms: 2_000, ..HOLD }], 4_000),
+        &[ANSWERS],
+    ),
+    reinvite_by_callee: call(
+        waits(),
+        &[CalleeScript { hang_up: When::ms(4_000), ..answers_and_sends(&[HOLD]) }],
+    ),
+    reinvite_late_offer: call(sends(&[LATE_HOLD], 4_000), &[ANSWERS]),
+    reinvite_late_offer_by_callee: call(
+        waits(),
+        &[CalleeScript { hang_up: When::ms(4_000), ..answers_and_sends(&[LATE_HOLD]) }],
+    ),
+    reinvite_slow: call(sends(&[HOLD], 4_000), &[ANSWERS_SLOWLY]),
+    reinvite_rejected: call(
+        sends(&[HOLD, PlannedRequest { after_ms: 1_500, ..INFO }], 4_000),
+        &[CalleeScript { in_dialog: Some(InDialog { status: 488, ..ACCEPTS }), ..ANSWERS }],
+    ),
+    // Case 141 of the interoperability suite: the re-INVITE follows the ACK before that is committed.
+    reinvite_at_once: call(
+        hangs_up(20_000),
+        &[answers_and_sends(&[PlannedRequest { after_ms: 0, ..HOLD }])],
+    ),
+    update_both_ways: call(
+        sends(&[UPDATE], 20_000),
+        &[answers_and_sends(&[PlannedRequest { after_ms: 8_000, ..UPDATE }])],
+    ),
+    info_refer_notify: call(
+        sends(&[INFO, PlannedRequest { after_ms: 900, method: UaMethod::Refer, ..INFO }], 20_000),
+        &[answers_and_sends(&[PlannedRequest { after_ms: 1_200, method: UaMethod::Notify, ..INFO }])],
+    ),
+    reliable_early_media: plain(&[CalleeScript { is_reliable: true, ..EARLY_MEDIA }]),
+    // Both sides send a re-INVITE at the same time, then each retries.
+    race_reinvite_glare: race(call(
+        sends(&[HOLD], 12_000),
+        &[CalleeScript {
+            in_dialog: Some(InDialog { requests: &[PlannedRequest { after_ms: 505, ..HOLD }], ..SLOW }),
+            ..ANSWERS
+        }],
+    )),
+    // The re-INVITE may complete before its CANCEL arrives.
+    race_reinvite_canceled: race(call(sends(&[CANCELED_HOLD], 4_000), &[ANSWERS_SLOWLY])),
+    limit_rejects: Script { limit: Limit::NoCalls, ..plain(&[ANSWERS]) },
+    // A token may be available again by the time the new owner proposes the admission.
+    race_limit_rejects: race(Script { limit: Limit::NoToken, ..plain(&[ANSWERS]) }),
+    limit_holds: Script { limit: Limit::Holds, ..plain(&[ANSWERS]) },
+    // The call may have been released by the time the CANCEL commits.
+    limit_holds_canceled: race(Script { limit: Limit::Holds, ..call(cancels(200), &[ANSWERS]) }),
+    limit_first_target_full: Script { limit: Limit::FullTarget(0), ..plain(&[ANSWERS, ANSWERS]) },
+    limit_second_target_full: Script {
+        limit: Limit::FullTarget(1),
+        ..plain(&[UNAVAILABLE, ANSWERS, ANSWERS])
+    },
+    fork_first_answers: fork(plain(&[ANSWERS, RINGS, RINGS])),
+    fork_second_answers: fork(plain(&[RINGS, ANSWERS])),
+    // The caller gets the best of three failure responses, regardless of their order.
+    fork_all_fail: fork(call(waits(), &[responds(480, 300), BUSY, responds(503, 700)])),
+    fork_declined: fork_twice(call(waits(), &[RINGS, responds(603, 300), ANSWERS])),
+    fork_cancel: fork(call(cancels(1_000), &[RINGS, RINGS, BUSY])),
+    fork_early_media: fork(plain(&[CalleeScript { early_media: true, ..RINGS }, EARLY_MEDIA])),
+    fork_next_round: fork_twice(plain(&[UNAVAILABLE, BUSY, ANSWERS])),
+    fork_silent: fork(plain(&[DEAD, responds(200, 8_000)])),
+    fork_dead_loser: fork(plain(&[DEAD, ANSWERS])),
+    fork_no_answer: fork(call(waits(), &[RINGS, RINGS])),
+    race_fork_both_answer: race(fork(plain(&[ANSWERS, responds(200, 402)]))),
+    race_fork_cancel_200: race(fork(call(cancels(390), &[ANSWERS, RINGS]))),
+    challenged: plain(&[CHALLENGES]),
+    challenged_then_failover: plain(&[CalleeScript { challenges: true, ..UNAVAILABLE }, ANSWERS]),
+    redirected: plain(&[MOVED, ANSWERS]),
+    redirected_cancel: call(cancels(9_000), &[MOVED, RINGS]),
+    // The first contact is busy, so the next one is tried.
+    redirected_onwards: plain(&[
+        CalleeScript {
+            headers: &[("Contact", "<sip:+49771@10.3.0.2:5060>, <sip:+49772@10.3.0.3:5060>")],
+            ..MOVED
+        },
+        BUSY,
+        ANSWERS,
+    ]),
+    // Neither side refreshes the session.
+    session_expires: call(
+        waits(),
+        &[CalleeScript { headers: &[("Session-Expires", "10;refresher=uac")], ..ANSWERS }],
+    ),
+    // The switch's keepalives are interleaved with the caller's requests.
+    alive: Script {
+        originates: Originates::Alive,
+        ..call(
+            sends(
+                &[
+                    INFO,
+                    PlannedRequest { after_ms: 50_000, ..INFO },
+                    PlannedRequest { after_ms: 70_000, ..UPDATE },
+                ],
+                75_000,
+            ),
+            &[ANSWERS],
+        )
+    },
+    // Neither side supports session timers, and each sends its own requests between refreshes.
+    refreshed: Script {
+        originates: Originates::Refresh,
+        ..call(
+            sends(&[INFO, PlannedRequest { after_ms: 50_000, ..HOLD }], 75_000),
+            &[answers_and_sends(&[PlannedRequest { after_ms: 61_000, ..UPDATE }])],
+        )
+    },
+    reconfigured_failover: Script {
+        reconfigured: true,
+        ..call(sends(&[HOLD], 20_000), &[UNAVAILABLE, CHALLENGES])
+    },
+    reconfigured_cancel: Script { reconfigured: true, ..call(cancels(1_000), &[RINGS]) },
 }

@@ -1,119 +1,14 @@
 //! Enumerates and runs the crash points of each script.
 
-use super::point::{Fault, InFlight, Point, REPLAY};
-use super::script::{FLAVORS, Flavor, SCRIPTS, Script, script};
+use holdline_kit::peer::Flavor;
+
+use super::point::{FLAVORS, Fault, InFlight, Point, REPLAY};
+use super::script::{Script, script};
 use super::verdict::{Run, against, run};
 use super::world::START;
 
 /// Maximum number of failing points to print. One bug usually fails many.
 const MAX_PRINTED: usize = 3;
-
-macro_rules! sweeps {
-    ($($name:ident),+ $(,)?) => {
-        /// The scripts that have tests. There is one test per script so that they run in parallel.
-        const SWEPT: &[&str] = &[$(stringify!($name)),+];
-
-        mod every_point {
-            $(#[test]
-            fn $name() {
-                super::sweep(super::script(stringify!($name)));
-            })+
-        }
-
-        mod lost_datagrams {
-            $(#[test]
-            fn $name() {
-                super::lose(super::script(stringify!($name)));
-            })+
-        }
-
-        mod slow_takeover {
-            $(#[test]
-            fn $name() {
-                super::delay_takeover(super::script(stringify!($name)));
-            })+
-        }
-
-        mod two_owners_die {
-            $(#[test]
-            fn $name() {
-                super::crash_twice(super::script(stringify!($name)));
-            })+
-        }
-    };
-}
-
-sweeps!(
-    caller_hangs_up,
-    callee_hangs_up,
-    answered_at_once,
-    busy,
-    declined,
-    no_answer,
-    cancel,
-    failover_503,
-    failover_exhausted,
-    failover_silent,
-    failover_twice,
-    cancel_after_failover,
-    late_offer,
-    early_media,
-    max_duration,
-    admin_hangs_up,
-    admin_while_ringing,
-    callee_hangs_up_at_once,
-    cancel_ignored,
-    no_route,
-    never_acknowledged,
-    race_first_target_late,
-    race_cancel_200,
-    race_bye_bye,
-    reinvite_by_caller,
-    reinvite_by_callee,
-    reinvite_late_offer,
-    reinvite_late_offer_by_callee,
-    reinvite_slow,
-    reinvite_rejected,
-    update_both_ways,
-    info_refer_notify,
-    reliable_early_media,
-    race_reinvite_glare,
-    race_reinvite_canceled,
-    limit_rejects,
-    race_limit_rejects,
-    limit_holds,
-    limit_holds_canceled,
-    limit_first_target_full,
-    limit_second_target_full,
-    fork_first_answers,
-    fork_second_answers,
-    fork_all_fail,
-    fork_declined,
-    fork_cancel,
-    fork_early_media,
-    fork_next_round,
-    fork_silent,
-    fork_dead_loser,
-    fork_no_answer,
-    race_fork_both_answer,
-    race_fork_cancel_200,
-    challenged,
-    challenged_then_failover,
-    redirected,
-    redirected_cancel,
-    redirected_onwards,
-    session_expires,
-    alive,
-    refreshed,
-    reconfigured_failover,
-    reconfigured_cancel,
-);
-
-#[test]
-fn every_script_is_swept() {
-    let names: Vec<&str> = SCRIPTS.iter().map(|script| script.name).collect();
-    assert_eq!(SWEPT, names);
-}
 
 /// Replays the point in `HOLDLINE_CRASH_POINT` and prints its trace. If the variable is unset,
 /// checks that replay is deterministic.
@@ -132,14 +27,14 @@ fn replay() {
     }
     let mut point = Point::new(script("early_media"), Flavor::Proxied);
     point.faults = vec![Fault::AfterSend(3), Fault::BeforeInput(2)];
-    (point.loss, point.seed) = (100, 7);
+    (point.loss, point.seed, point.order) = (100, 7, Some(1));
     let again = Point::parse(&point.text()).expect("a point's text form parses");
     let lines = |run: &Run| run.trace.iter().map(|traced| traced.line(START)).collect::<Vec<_>>();
     assert_eq!(lines(&run(&point)), lines(&run(&again)));
 }
 
 /// Runs the script with every possible single fault.
-fn sweep(script: &'static Script) {
+pub(crate) fn every_point(script: &'static Script) {
     let mut found = SweepResults::default();
     for flavor in FLAVORS {
         for commit_ms in [3, 700] {
@@ -181,24 +76,47 @@ fn single_faults(baseline: &Run) -> Vec<(Fault, InFlight)> {
 
 /// Crashes the owner and delays the takeover by 5 s, so that only the peers' retransmissions keep
 /// the call alive. To a peer, a restart of the whole cluster looks the same.
-fn delay_takeover(script: &'static Script) {
+pub(crate) fn slow_takeover(script: &'static Script) {
     let mut found = SweepResults::default();
     for flavor in FLAVORS {
         let point = Point { takeover_ms: 5_000, ..Point::new(script, flavor) };
         let baseline = run(&point);
-        let counts = baseline.counts;
-        let sends = (1..=counts.sends).map(Fault::AfterSend);
-        let inputs = (1..=counts.inputs).map(Fault::BeforeInput);
-        let decisions = (1..=counts.decisions).map(Fault::BeforeDecision);
-        for fault in sends.chain(inputs).chain(decisions) {
+        for fault in crashes(&baseline) {
             found.compare(&run(&Point { faults: vec![fault], ..point.clone() }), &baseline);
         }
     }
     found.report(script.name);
 }
 
+/// Returns every point at which the first owner can crash.
+fn crashes(baseline: &Run) -> impl Iterator<Item = Fault> {
+    let sends = (1..=baseline.counts.sends).map(Fault::AfterSend);
+    let inputs = (1..=baseline.counts.inputs).map(Fault::BeforeInput);
+    sends.chain(inputs).chain((1..=baseline.counts.decisions).map(Fault::BeforeDecision))
+}
+
+/// Crashes the owner, and delivers the peers' pending retransmissions to the successor in every
+/// order. With fast commits each is committed before the next arrives, and with slow ones none is.
+pub(crate) fn reordered(script: &'static Script) {
+    let mut found = SweepResults::default();
+    for (flavor, commit_ms) in [(Flavor::Rfc, 3), (Flavor::Proxied, 150)] {
+        let point = Point { commit_ms, ..Point::new(script, flavor) };
+        let baseline = run(&point);
+        for fault in crashes(&baseline) {
+            let at =
+                |order| run(&Point { faults: vec![fault], order: Some(order), ..point.clone() });
+            let first = at(0);
+            found.compare(&first, &baseline);
+            for order in 1..(1..=first.retransmissions).product() {
+                found.compare(&at(order), &baseline);
+            }
+        }
+    }
+    found.report(script.name);
+}
+
 /// Crashes the first owner and then the second.
-fn crash_twice(script: &'static Script) {
+pub(crate) fn two_owners_die(script: &'static Script) {
     let mut found = SweepResults::default();
     for flavor in [Flavor::Rfc, Flavor::Sipp] {
         let point = Point::new(script, flavor);
@@ -226,7 +144,7 @@ fn crash_twice(script: &'static Script) {
 
 /// Runs the script with 10% loss, 5% duplication and reordering, with and without a crash. Also
 /// drops each of the owner's datagrams once and crashes the owner before it retransmits.
-fn lose(script: &'static Script) {
+pub(crate) fn lost_datagrams(script: &'static Script) {
     let mut found = SweepResults::default();
     for flavor in FLAVORS {
         let point = Point::new(script, flavor);

@@ -3,9 +3,8 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use holdline_kit::peer::UaMessage;
 use holdline_model::{CallCommand, NodeId, Reply};
-
-use super::text::Text;
 
 /// One entry of the trace.
 #[derive(Clone, Debug)]
@@ -13,7 +12,7 @@ pub(crate) enum TraceEntry {
     /// A node sent a datagram.
     Sent { at: u64, node: NodeId, from: SocketAddr, to: SocketAddr, bytes: Bytes },
     /// A peer sent a datagram, which may have been lost.
-    Peer { at: u64, from: SocketAddr, to: SocketAddr, brief: String, arrives: bool },
+    Peer { at: u64, from: SocketAddr, to: SocketAddr, bytes: Bytes, arrives: bool },
     /// A command was applied.
     Applied { at: u64, node: NodeId, command: Box<CallCommand>, reply: Reply },
     /// A cluster event, such as a crash or takeover.
@@ -23,14 +22,15 @@ pub(crate) enum TraceEntry {
 impl TraceEntry {
     /// Formats the entry, with its time relative to `start`.
     pub(crate) fn line(&self, start: u64) -> String {
+        let brief =
+            |bytes| UaMessage::parse(bytes).map_or_else(|it| it.to_string(), |it| it.brief());
         match self {
             Self::Sent { at, node, from, to, bytes } => {
-                let brief = Text::parse(bytes).map_or("garbage".to_owned(), |text| text.brief());
-                format!("{:>7} node {node} {from} -> {to}  {brief}", at - start)
+                format!("{:>7} node {node} {from} -> {to}  {}", at - start, brief(bytes))
             }
-            Self::Peer { at, from, to, brief, arrives } => {
+            Self::Peer { at, from, to, bytes, arrives } => {
                 let lost = if *arrives { "" } else { " (lost)" };
-                format!("{:>7} peer   {from} -> {to}{lost}  {brief}", at - start)
+                format!("{:>7} peer   {from} -> {to}{lost}  {}", at - start, brief(bytes))
             }
             Self::Applied { at, node, command, reply } => {
                 let change = format!("{:?}", command.change);

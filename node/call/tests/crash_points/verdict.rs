@@ -1,12 +1,11 @@
 //! Checks the outcome of a run, both on its own and against the fault-free baseline.
 
+use holdline_kit::peer::{Anomaly, Kind, UaMethod, UaRole};
 use holdline_model::{Disposition, HangupBy};
 
-use super::caller::Ended;
-use super::commit_before_send;
-use super::in_dialog::InDialogOutcome;
 use super::limit::Limit;
 use super::node::Counts;
+use super::party::PartyOutcome;
 use super::point::Point;
 use super::trace::TraceEntry;
 use super::world::{START, World};
@@ -14,29 +13,12 @@ use super::world::{START, World};
 /// The final state of the peers and the CDRs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Outcome {
-    pub(crate) caller: (Option<u16>, Option<Ended>),
-    pub(crate) early_sdp: bool,
-    pub(crate) pracked: bool,
-    pub(crate) in_dialog: InDialogOutcome,
-    pub(crate) callees: Vec<CalleeOutcome>,
-    pub(crate) cdrs: Vec<CdrOutcome>,
+    parties: Vec<PartyOutcome>,
+    cdrs: Vec<CdrOutcome>,
 }
 
 /// The disposition, status and hang-up party of a CDR.
 type CdrOutcome = (Disposition, u16, HangupBy);
-
-/// The final state of one callee.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CalleeOutcome {
-    pub(crate) invited: bool,
-    pub(crate) status: Option<u16>,
-    pub(crate) acked: bool,
-    pub(crate) ended: Option<Ended>,
-    pub(crate) in_dialog: InDialogOutcome,
-    /// The callee is ringing, but none of its responses reached the owner. It must not be canceled
-    /// (RFC 3261 section 9.1) and is left to time out.
-    pub(crate) never_reached_owner: bool,
-}
 
 impl Outcome {
     /// Compares two outcomes. If `lossy` is set, ignores messages that are not retransmitted and
@@ -45,11 +27,9 @@ impl Outcome {
     fn agrees_with(&self, expected: &Self, lossy: bool) -> bool {
         let core = |outcome: &Self| {
             let mut outcome = outcome.clone();
-            if lossy {
-                outcome.early_sdp = false;
-                for callee in &mut outcome.callees {
-                    callee.acked |= callee.ended.is_some();
-                }
+            for party in outcome.parties.iter_mut().filter(|_| lossy) {
+                party.early_sdp = false;
+                party.acked |= party.ended.is_some();
             }
             outcome
         };
@@ -66,6 +46,8 @@ pub(crate) struct Run {
     pub(crate) counts: Counts,
     pub(crate) second_counts: Counts,
     pub(crate) takeovers: u32,
+    /// The most retransmissions that were reordered at one takeover.
+    pub(crate) retransmissions: usize,
     pub(crate) violations: Vec<String>,
     pub(crate) trace: Vec<TraceEntry>,
 }
@@ -76,40 +58,30 @@ pub(crate) fn run(point: &Point) -> Run {
     world.run();
     let outcome = outcome(&world);
     let mut violations = std::mem::take(&mut world.violations);
-    violations.extend(commit_before_send::violations(&world.trace));
     violations.extend(contradictions(&outcome, point.script.limit));
     violations.extend(cdr_violations(&world));
     if point.script.reconfigured {
         violations.extend(super::versions::violations(&world));
     }
-    // If all of the caller's ACKs are lost before its BYE, the switch never gets the SDP.
-    if !world.is_lossy() && world.callees.iter().any(|callee| callee.bare_ack) {
-        violations.push("the ACK for a late offer had no SDP".to_owned());
-    }
-    let mut in_dialog = world.callees.iter().map(|callee| &callee.in_dialog);
-    if !world.is_lossy()
-        && (world.caller.in_dialog.bare_ack() || in_dialog.any(|in_dialog| in_dialog.bare_ack()))
-    {
-        violations.push("the ACK for a re-INVITE with a late offer had no SDP".to_owned());
-    }
-    let mut in_dialog = world.callees.iter().map(|callee| &callee.in_dialog);
+    let mut excused = Vec::new();
+    // If all of a peer's ACKs are lost before its BYE, the switch never gets its SDP answer.
+    excused.extend(world.is_lossy().then_some(Anomaly::NoSdp(Kind::Request(UaMethod::Ack))));
+    // Each callee has its own early dialog with the caller.
+    excused.extend((point.script.callees.len() > 1).then_some(Anomaly::TagChanged));
     // A nonzero seed adds jitter, which may reorder datagrams.
-    let in_order = !world.is_lossy() && point.seed == 0;
-    if in_order
-        && (world.caller.in_dialog.overtaken() || in_dialog.any(|in_dialog| in_dialog.overtaken()))
-    {
-        violations.push("a request originated by the switch had too low a CSeq".to_owned());
-    }
-    if !world.consensus.tables.expiry.is_empty() || !world.consensus.tables.calls.is_empty() {
+    let is_in_order = !world.is_lossy() && point.seed == 0;
+    violations.extend(world.parties.iter().flat_map(|it| it.violations(&excused, is_in_order)));
+    if !world.consensus.expiry.is_empty() || !world.consensus.calls.is_empty() {
         violations.push("calls remain in the replicated tables".to_owned());
     }
     Run {
         point: point.clone(),
         outcome,
-        duration_ms: world.consensus.tables.cdrs.last().map_or(0, |cdr| cdr.duration_ms),
+        duration_ms: world.consensus.cdrs.last().map_or(0, |cdr| cdr.duration_ms),
         counts: world.counts(),
         second_counts: world.second_counts(),
         takeovers: world.takeovers,
+        retransmissions: world.retransmissions,
         violations,
         trace: std::mem::take(&mut world.trace),
     }
@@ -153,24 +125,9 @@ fn allowed_duration_error_ms(run: &Run) -> u64 {
 }
 
 fn outcome(world: &World) -> Outcome {
-    let callees = world.callees.iter().map(|callee| CalleeOutcome {
-        invited: callee.invited(),
-        status: callee.status,
-        acked: callee.acked,
-        ended: callee.ended,
-        in_dialog: callee.in_dialog.outcome(),
-        never_reached_owner: world.is_lossy()
-            && callee.invited()
-            && callee.status.is_none()
-            && !callee.reached_owner,
-    });
-    let cdrs = world.consensus.tables.cdrs.iter();
+    let cdrs = world.consensus.cdrs.iter();
     Outcome {
-        caller: (world.caller.status, world.caller.ended),
-        early_sdp: world.caller.early_sdp,
-        pracked: world.caller.pracked,
-        in_dialog: world.caller.in_dialog.outcome(),
-        callees: callees.collect(),
+        parties: world.parties.iter().map(|party| party.outcome(world.is_lossy())).collect(),
         cdrs: cdrs.map(|cdr| (cdr.disposition, cdr.cause.status, cdr.hangup_by)).collect(),
     }
 }
@@ -178,12 +135,13 @@ fn outcome(world: &World) -> Outcome {
 /// Returns inconsistencies between the caller, the callees and the CDR that no script allows.
 fn contradictions(outcome: &Outcome, limit: Limit) -> Vec<String> {
     let mut violations = Vec::new();
+    let callees = outcome.parties.iter().filter(|party| party.role == UaRole::Callee);
+    // The first caller, if there is one, is the one that the CDR describes.
+    let caller = outcome.parties.iter().find(|party| party.role == UaRole::Caller);
+    let saw = |status| caller.is_none_or(|it| it.status == Some(status));
     if limit.may_reject() && outcome.cdrs.is_empty() {
-        if outcome.caller != (Some(503), None) {
-            violations.push(format!("rejected, but the caller saw {:?}", outcome.caller));
-        }
-        if outcome.callees.iter().any(|callee| callee.invited) {
-            violations.push("rejected, but a callee was invited".to_owned());
+        if !saw(503) || callees.clone().any(|callee| callee.has_call) {
+            violations.push(format!("rejected, but the peers saw {:?}", outcome.parties));
         }
         return violations;
     }
@@ -193,27 +151,22 @@ fn contradictions(outcome: &Outcome, limit: Limit) -> Vec<String> {
     let [(disposition, status, _)] = cdrs.as_slice() else {
         return vec![format!("{} CDRs instead of one", cdrs.len())];
     };
-    let (caller_status, ended) = outcome.caller;
-    let up = outcome.callees.iter().filter(|callee| callee.status == Some(200));
-    for callee in up.clone() {
-        if callee.ended.is_none() {
-            violations.push(format!("a callee is left connected: {callee:?}"));
-        }
+    let is_answered = *disposition == Disposition::Answered;
+    if !saw(if is_answered { 200 } else { *status })
+        || (!is_answered && caller.is_some_and(|it| it.ended.is_some()))
+    {
+        violations.push(format!(
+            "billed as {disposition:?} with {status}, but the caller saw {caller:?}"
+        ));
     }
-    if *disposition == Disposition::Answered {
-        if caller_status != Some(200) || ended.is_none() {
-            violations.push(format!("billed as answered, but the caller saw {:?}", outcome.caller));
-        }
-        if up.count() == 0 {
-            violations.push("billed as answered, but no callee answered".to_owned());
-        }
-    } else if caller_status != Some(*status) || ended.is_some() {
-        violations.push(format!("billed with {status}, but the caller saw {:?}", outcome.caller));
+    if is_answered && !callees.clone().any(|callee| callee.status == Some(200)) {
+        violations.push("billed as answered, but no callee answered".to_owned());
     }
-    for callee in &outcome.callees {
-        let silenced = callee.acked || callee.ended.is_some();
-        let is_settled = callee.never_reached_owner || (callee.status.is_some() && silenced);
-        if callee.invited && !is_settled {
+    for party in outcome.parties.iter().filter(|it| it.status == Some(200) && it.ended.is_none()) {
+        violations.push(format!("a peer is left connected: {party:?}"));
+    }
+    for callee in callees.filter(|callee| callee.has_call && !callee.never_reached_owner) {
+        if callee.status.is_none() || !(callee.acked || callee.ended.is_some()) {
             violations.push(format!("a callee is left ringing: {callee:?}"));
         }
     }
@@ -222,11 +175,13 @@ fn contradictions(outcome: &Outcome, limit: Limit) -> Vec<String> {
 
 fn cdr_violations(world: &World) -> Vec<String> {
     let mut violations = Vec::new();
-    for cdr in &world.consensus.tables.cdrs {
+    let callers = world.parties.iter().filter(|party| party.role == UaRole::Caller);
+    let call_id = callers.filter_map(|party| party.invite()).map(|it| it.request.call_id()).next();
+    for cdr in &world.consensus.cdrs {
         if cdr.owners.len() != cdr.takeovers as usize + 1 || cdr.takeovers > world.takeovers {
             violations.push(format!("{} takeovers, owners {:?}", cdr.takeovers, cdr.owners));
         }
-        if cdr.caller_call_id != "first-leg@10.2.0.1"
+        if call_id.is_some_and(|call_id| cdr.caller_call_id != call_id)
             || !cdr.callee_call_id.starts_with(&format!("hl{}", cdr.call))
             || !cdr.callee_call_id.ends_with('c')
             || cdr.tenant.as_str() != "acme"

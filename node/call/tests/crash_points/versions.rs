@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use holdline_kit::peer::UaRole;
 use holdline_routing::{HeaderAction, Hosts, NumberEdit, NumberRule, Route, Routing, Rules};
 
 use super::world::World;
@@ -10,7 +11,7 @@ use super::world::World;
 /// Returns the trunks of `plain` with the rules of `version`.
 pub(crate) fn routing(plain: &Routing, version: u64) -> Arc<Routing> {
     let mut trunks = plain.trunks().to_vec();
-    for (index, trunk) in trunks.iter_mut().skip(1).enumerate() {
+    for (index, trunk) in trunks.iter_mut().filter(|it| it.name.starts_with("out")).enumerate() {
         let mark = mark(version, index);
         let edit = NumberEdit::Splice { strip: 1, prepend: mark.clone() };
         trunk.policy.outbound = Rules {
@@ -21,7 +22,11 @@ pub(crate) fn routing(plain: &Routing, version: u64) -> Arc<Routing> {
         };
     }
     let route = Route {
-        trunks: trunks.iter().skip(1).map(|it| it.name.clone()).collect(),
+        trunks: trunks
+            .iter()
+            .filter(|it| it.name.starts_with("out"))
+            .map(|it| it.name.clone())
+            .collect(),
         ..Route::default()
     };
     Arc::new(
@@ -33,14 +38,13 @@ pub(crate) fn routing(plain: &Routing, version: u64) -> Arc<Routing> {
 
 /// Checks that every callee's INVITE was built from the version recorded in the CDR.
 pub(crate) fn violations(world: &World) -> Vec<String> {
-    let Some(decision) = world.consensus.tables.cdrs.last().and_then(|cdr| cdr.decision.as_ref())
-    else {
+    let Some(decision) = world.consensus.cdrs.last().and_then(|cdr| cdr.decision.as_ref()) else {
         return vec!["the CDR has no configuration version".to_owned()];
     };
     let mut violations = Vec::new();
-    for (index, callee) in world.callees.iter().enumerate() {
-        let Some(invite) = callee.its_invite() else { continue };
-        let values = ["From", "To", "X-Version"].map(|name| invite.get(name));
+    for (index, callee) in world.parties.iter().filter(|it| it.role == UaRole::Callee).enumerate() {
+        let Some(invite) = callee.invite() else { continue };
+        let values = ["From", "To", "X-Version"].map(|name| invite.request.get(name));
         if !values.iter().all(|value| value.contains(&mark(decision.version, index))) {
             violations.push(format!(
                 "the CDR has version {}, but a callee received {values:?}",

@@ -5,28 +5,30 @@ mod faults;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use holdline_call::{Event as EngineEvent, Input, Output, Undecided};
+use holdline_kit::check::{CommitFirst, Relay, Topology};
+use holdline_kit::consensus::Consensus;
+use holdline_kit::peer::{Order, UaMessage, UaRole};
+use holdline_model::limits::LIMIT_TICK_MS;
 use holdline_model::{
-    CallCommand, CallId, CallIdentifier, CallRecord, Epoch, Flow, Millis, NodeId, Reply, SlotId,
-    Step,
+    Aor, CallCommand, CallId, CallIdentifier, Command, Flow, LimitTick, Millis, NodeId, Reply,
+    SlotId, Step, Sweep,
 };
 use holdline_sip::message::Message;
 
-use super::callee::ScriptedCallee;
-use super::caller::ScriptedCaller;
-use super::consensus::{Consensus, SLOTS};
-use super::directory::Bindings;
 use super::limit::Limit;
 use super::network::LossyNetwork;
-use super::node::{self, Counts, ModelNode, address};
+use super::node::{self, Counts, DOMAIN, ModelNode, address};
+use super::party::{Party, source};
 use super::point::{Fault, Mutant, Point};
-use super::retransmit::{PeerOutput, SentDatagram};
-use super::text::Text;
-use super::topology::Topology;
+use super::script::{Injection, NUMBER};
 use super::trace::TraceEntry;
 
+/// Number of slots. The preferred owner of slot `n` is node `n % 3 + 1`.
+const SLOTS: u16 = 6;
 /// Start time of every run.
 pub(crate) const START: u64 = 1_000_000;
 /// Time after which a run is considered stuck.
@@ -41,15 +43,19 @@ const MAX_TICKS_AT_ONCE: u32 = 100;
 /// A scheduled event.
 #[derive(Debug)]
 enum Due {
-    Arrive(SocketAddr, SocketAddr, Bytes),
+    /// The caller with this index sends its INVITE.
+    Call(usize),
+    ToSwitch(SocketAddr, SocketAddr, Bytes),
+    ToPeer(SocketAddr, SocketAddr, Box<UaMessage>),
     Apply(NodeId, Box<CallCommand>, Option<Fault>),
     Decided(NodeId, CallId, Step, Result<Reply, Undecided>),
     Kill(NodeId),
     Takeover(NodeId),
-    Gained(NodeId, SlotId, Epoch, Vec<CallRecord>),
+    Gained(NodeId, Box<Input>),
+    Reorder(usize),
     Deposed(NodeId, SlotId),
     Lease(NodeId),
-    Admin,
+    Inject(Injection),
     Sweep,
     LimitTick,
 }
@@ -66,28 +72,31 @@ pub(crate) struct World {
     /// The node that holds the call's address, or `None` between a crash and the takeover.
     holder: Option<NodeId>,
     network: LossyNetwork,
-    pub(crate) caller: ScriptedCaller,
-    pub(crate) callees: Vec<ScriptedCallee>,
+    pub(crate) parties: Vec<Party>,
     pub(crate) trace: Vec<TraceEntry>,
     pub(crate) violations: Vec<String>,
     topology: Topology,
+    commit_first: CommitFirst,
+    relay: Relay,
     pub(crate) takeovers: u32,
+    /// The most retransmissions that were reordered at one takeover.
+    pub(crate) retransmissions: usize,
 }
 
 impl World {
     pub(crate) fn new(point: &Point) -> Self {
-        let switch = address(NodeId(1));
-        let caller = ScriptedCaller::new(point.script.caller, point.flavor, switch);
-        let plans = point.script.callees.iter().enumerate();
-        let callees: Vec<ScriptedCallee> =
-            plans.map(|(index, plan)| ScriptedCallee::new(*plan, point.flavor, index)).collect();
-        let targets: Vec<SocketAddr> = callees.iter().map(ScriptedCallee::address).collect();
-        let bindings = point.script.bindings;
-        let users = (!bindings.is_empty()).then(|| Bindings::new(&targets, bindings));
-        let trunks = if users.is_some() { &[][..] } else { &targets[..] };
-        let caller_at = super::dialog::Path::caller(point.flavor).source();
-        let routing = node::routing(point.script, caller_at, trunks);
-        let node = |id| ModelNode::new(NodeId(id), point.script, &routing, users.as_ref());
+        let (script, addresses) = (point.script, [1, 2, 3].map(NodeId).map(address));
+        let mut consensus = Consensus::new(Millis(START), &addresses, SLOTS);
+        script.limit.set(&mut consensus, Millis(START));
+        if !script.bindings.is_empty() {
+            let user = Aor::new(NUMBER, DOMAIN).expect("constant");
+            let callees = (0..).map(|index| source(UaRole::Callee, index));
+            let devices: Vec<_> = callees.zip(script.bindings.iter().copied()).collect();
+            consensus.put_user(user.clone(), "acme", "unused");
+            consensus.bind(user, addresses[0], &devices);
+        }
+        let routing = node::routing(script);
+        let node = |id| ModelNode::new(NodeId(id), script, &routing, &consensus);
         let mut nodes: Vec<ModelNode> = (1..=3).map(node).collect();
         for (node, fault) in nodes.iter_mut().zip(&point.faults) {
             node.fault = Some(*fault);
@@ -98,15 +107,17 @@ impl World {
             order: 0,
             due: BTreeMap::new(),
             nodes,
-            consensus: Consensus::new(Millis(START), point.mutant, point.script.limit),
+            consensus,
             holder: Some(NodeId(1)),
             network: LossyNetwork::new(point.seed, point.loss),
-            caller,
-            callees,
+            parties: Party::all(script, point.flavor),
             trace: Vec::new(),
             violations: Vec::new(),
             topology: Topology::default(),
+            commit_first: CommitFirst::strict(),
+            relay: Relay::default(),
             takeovers: 0,
+            retransmissions: 0,
         }
     }
 
@@ -114,20 +125,18 @@ impl World {
     pub(crate) fn run(&mut self) {
         for id in (1..=3).map(NodeId) {
             for slot in self.consensus.slots_of(id) {
-                let (slot, epoch, calls) = self.consensus.ownership(slot);
-                self.feed(id, Input::Gained { slot, epoch, calls });
+                self.feed(id, self.consensus.gained(slot));
             }
         }
         self.at(SWEEP_EVERY_MS, Due::Sweep);
         if self.point.script.limit != Limit::Free {
-            self.at(holdline_model::limits::LIMIT_TICK_MS, Due::LimitTick);
+            self.at(LIMIT_TICK_MS, Due::LimitTick);
         }
-        if let Some(wait_ms) = self.point.script.admin_after_ms {
-            self.at(wait_ms, Due::Admin);
+        let script = self.point.script;
+        script.injections.iter().for_each(|it| self.at(it.after_ms, Due::Inject(*it)));
+        for (index, (after_ms, _)) in script.callers.iter().enumerate() {
+            self.at(*after_ms, Due::Call(index));
         }
-        let mut out = PeerOutput::default();
-        self.caller.call(self.now, &mut out);
-        self.carry_out(out);
         while !self.is_over() {
             if !self.step() || self.now > START + HORIZON_MS {
                 self.flag("the run did not terminate");
@@ -152,28 +161,22 @@ impl World {
     }
 
     fn is_over(&self) -> bool {
-        let rejected = self.point.script.limit.may_reject() && self.caller.status.is_some();
-        (rejected || !self.consensus.tables.cdrs.is_empty())
-            && self.consensus.tables.calls.is_empty()
-            && self.caller.is_idle()
-            && self.callees.iter().all(ScriptedCallee::is_idle)
+        let is_periodic = |due: &Due| matches!(due, Due::Sweep | Due::LimitTick | Due::Inject(_));
+        (self.point.script.limit.may_reject() || !self.consensus.cdrs.is_empty())
+            && self.consensus.calls.is_empty()
+            && self.parties.iter().all(|party| party.endpoint.is_idle())
             && self.nodes.iter().all(ModelNode::is_empty)
-            && !self
-                .due
-                .values()
-                .any(|due| !matches!(due, Due::Sweep | Due::LimitTick | Due::Admin))
+            && self.due.values().all(is_periodic)
     }
 
     /// Processes the next event or timer. Returns false if there is none.
     fn step(&mut self) -> bool {
-        let ends = self
-            .caller
-            .next()
-            .into_iter()
-            .chain(self.callees.iter().filter_map(ScriptedCallee::next));
+        let deadlines = self.parties.iter().filter_map(|party| party.endpoint.next_deadline());
+        let peers =
+            deadlines.map(|at| START + at.as_secs() * 1_000 + u64::from(at.subsec_millis()));
         let engines = self.nodes.iter().filter_map(ModelNode::next_timer);
         let queued = self.due.keys().next().map(|(at, _)| *at);
-        let Some(next) = ends.chain(engines).chain(queued).min() else { return false };
+        let Some(next) = peers.chain(engines).chain(queued).min() else { return false };
         self.now = self.now.max(next);
         if queued == Some(next) {
             if let Some((_, due)) = self.due.pop_first() {
@@ -181,12 +184,9 @@ impl World {
             }
             return true;
         }
-        let mut out = PeerOutput::default();
-        self.caller.tick(self.now, &mut out);
-        for callee in &mut self.callees {
-            callee.tick(self.now, &mut out);
+        for index in 0..self.parties.len() {
+            self.with_party(index, |party, now| party.endpoint.tick(now, &mut party.ledger));
         }
-        self.carry_out(out);
         for index in 0..self.nodes.len() {
             self.tick_node(index);
         }
@@ -211,91 +211,79 @@ impl World {
 
     fn happen(&mut self, due: Due) {
         match due {
-            Due::Arrive(from, to, bytes) => self.arrive(from, to, bytes),
+            Due::Call(index) => {
+                let order = Order::Place(self.point.script.callers[index].1.clone());
+                self.with_party(index, |party, now| {
+                    party.endpoint.order(now, &mut party.ledger, order)
+                });
+            }
+            Due::ToSwitch(from, to, bytes) => self.arrive_at_switch(from, to, bytes),
+            Due::ToPeer(from, to, message) => self.arrive_at_peer(from, to, *message),
             Due::Apply(node, command, fault) => self.apply(node, &command, fault),
             Due::Decided(node, call, step, outcome) => {
                 self.feed(node, Input::Decided { call, step, outcome });
             }
             Due::Kill(node) => self.kill(node),
             Due::Takeover(dead) => self.take_over(dead),
-            Due::Gained(node, slot, epoch, calls) => {
+            Due::Gained(node, gained) => {
                 self.holder = Some(node);
-                for callee in &mut self.callees {
-                    callee.reached_owner = false;
-                }
-                self.feed(node, Input::Gained { slot, epoch, calls });
+                self.parties.iter_mut().for_each(|party| party.reached_owner = false);
+                self.feed(node, *gained);
             }
+            Due::Reorder(order) => self.reorder(order),
             Due::Deposed(node, slot) => self.feed(node, Input::Lost { slot }),
             Due::Lease(node) => self.feed(node, Input::Suspended(false)),
-            Due::Admin => self.admin(),
+            Due::Inject(injection) => {
+                let Some(input) = (injection.input)(&self.consensus) else { return };
+                self.at(1_000, Due::Inject(injection));
+                if let Some(node) = self.holder {
+                    self.stimulate(node, input);
+                }
+            }
             Due::LimitTick => {
-                self.consensus.tick(Millis(self.now));
-                self.at(holdline_model::limits::LIMIT_TICK_MS, Due::LimitTick);
+                // Node 3 leads because it is the last to fail.
+                let tick = LimitTick { node: NodeId(3), at: Millis(self.now) };
+                self.consensus.apply(&Command::LimitTick(tick));
+                self.at(LIMIT_TICK_MS, Due::LimitTick);
             }
             Due::Sweep => {
-                self.consensus.sweep(Millis(self.now));
+                self.consensus.apply(&Command::Sweep(Sweep { up_to: Millis(self.now) }));
                 self.at(SWEEP_EVERY_MS, Due::Sweep);
             }
         }
     }
 
-    /// Sends an administrative hang-up and retries until the call ends, because a crashed node may
-    /// lose the request.
-    fn admin(&mut self) {
-        if let (Some(call), Some(node)) = (self.consensus.live_call(), self.holder) {
-            self.stimulate(node, Input::HangUp { call });
-        }
-        if self.consensus.tables.cdrs.is_empty() {
-            self.at(1_000, Due::Admin);
-        }
-    }
-
-    fn arrive(&mut self, from: SocketAddr, to: SocketAddr, bytes: Bytes) {
-        if to == address(NodeId(1)) {
-            let ours = to.ip().to_string();
-            self.topology.record_received(&self.party(from), &ours, &bytes);
-            let Some(node) = self.holder else { return };
-            match Message::parse(bytes) {
-                Ok(message) => {
-                    let (slot, answers) = (slot_of(&message), !message.is_request());
-                    self.stimulate(node, Input::Sip { flow: Flow::udp(to, from), message, slot });
-                    if answers {
-                        self.record_response(node, from);
-                    }
-                }
-                Err(error) => {
-                    self.flag(format!("the switch cannot parse a peer's message: {error}"))
-                }
-            }
-            return;
-        }
-        let Some(text) = Text::parse(&bytes) else {
-            self.flag(format!("unparsable message: {}", String::from_utf8_lossy(&bytes)));
-            return;
+    fn arrive_at_switch(&mut self, from: SocketAddr, to: SocketAddr, bytes: Bytes) {
+        let (Some(party), true) = (self.party(from), to == address(NodeId(1))) else {
+            return self.flag(format!("a peer sent a message to the unknown address {to}"));
         };
-        let mut out = PeerOutput::default();
-        if text.status() == Some(481) {
-            out.flag("wire", format!("481 to {to}: {}", text.brief()));
-        }
-        if self.caller.owns(to) {
-            let whole = String::from_utf8_lossy(&bytes);
-            self.caller.receive(self.now, (from, to), &text, &whole, &mut out);
-        } else if let Some(callee) = self.callees.iter_mut().find(|callee| callee.owns(to)) {
-            let whole = String::from_utf8_lossy(&bytes);
-            callee.receive(self.now, from, to, &text, &whole, &mut out);
-        } else {
-            self.flag(format!("message sent to unknown address {to}: {}", text.brief()));
-        }
-        self.carry_out(out);
+        self.topology.record_received(&self.parties[party].name, &to.ip().to_string(), &bytes);
+        let Some(node) = self.holder else { return };
+        let message = Message::parse(bytes).expect("the switch can parse a peer's message");
+        let (slot, is_response) = (slot_of(&message), !message.is_request());
+        self.stimulate(node, Input::Sip { flow: Flow::udp(to, from), message, slot });
+        // The input may have triggered a crash or suspension.
+        let is_active = self.node(node).is_some_and(|node| node.alive && !node.suspended);
+        self.parties[party].reached_owner |= is_response && is_active;
     }
 
-    /// Records that the owner received a callee's response, unless that input triggered a crash or
-    /// suspension.
-    fn record_response(&mut self, node: NodeId, from: SocketAddr) {
-        let is_active = self.node(node).is_some_and(|node| node.alive && !node.suspended);
-        if is_active && let Some(callee) = self.callees.iter_mut().find(|callee| callee.owns(from))
-        {
-            callee.reached_owner = true;
+    fn arrive_at_peer(&mut self, from: SocketAddr, to: SocketAddr, message: UaMessage) {
+        if let Some(index) = self.party(to).filter(|index| !self.parties[*index].is_dead) {
+            self.with_party(index, |party, now| {
+                party.endpoint.receive_at(now, &mut party.ledger, (from, to), message);
+            });
+        }
+    }
+
+    /// Lets a peer act, and transmits what it sends.
+    fn with_party(&mut self, index: usize, act: impl FnOnce(&mut Party, Duration)) {
+        act(&mut self.parties[index], Duration::from_millis(self.now - START));
+        while let Some(datagram) = self.parties[index].endpoint.poll() {
+            let (from, to, bytes) =
+                (self.parties[index].endpoint.path.source, datagram.to, datagram.bytes);
+            self.relay.peer_sent(UaMessage::parse(&bytes).expect("a peer's message is valid"));
+            let arrives = self.transmit(|| Due::ToSwitch(from, to, bytes.clone()));
+            self.trace.push(TraceEntry::Peer { at: self.now, from, to, bytes, arrives });
         }
     }
 
@@ -323,28 +311,44 @@ impl World {
     }
 
     fn send(&mut self, id: NodeId, from: SocketAddr, to: SocketAddr, bytes: Bytes) {
-        let bytes = self.mutate(id, bytes);
-        let traced = TraceEntry::Sent { at: self.now, node: id, from, to, bytes: bytes.clone() };
-        self.trace.push(traced);
-        if let Some(leak) = self.topology.find_leak(&self.party(to), &bytes) {
-            self.flag(leak);
-        }
+        let Some(bytes) = self.mutate(id, bytes) else { return };
+        self.trace.push(TraceEntry::Sent {
+            at: self.now,
+            node: id,
+            from,
+            to,
+            bytes: bytes.clone(),
+        });
+        let is_complete =
+            |it: &UaMessage| it.header("content-length").is_some() && !it.branch().is_empty();
+        let (Some(message), Some(party)) =
+            (UaMessage::parse(&bytes).ok().filter(is_complete), self.party(to))
+        else {
+            return self
+                .flag(format!("node {id} sent to {to}: {}", String::from_utf8_lossy(&bytes)));
+        };
+        let found = [
+            self.topology.find_leak(&self.parties[party].name, &bytes),
+            self.commit_first.sent(&message),
+            self.relay.node_sent(id, to, &message),
+            (message.status() == Some(481)).then(|| message.brief()),
+        ];
+        self.violations.extend(found.into_iter().flatten().map(|it| format!("node {id}: {it}")));
         let Some(node) = self.node(id) else { return };
         node.counts.sends += 1;
         let (fault, k) = (node.fault, node.counts.sends);
         if fault == Some(Fault::LostSend(k)) {
             return self.at(BEFORE_RESEND_MS, Due::Kill(id));
         }
-        self.transmit(from, to, bytes);
+        self.transmit(|| Due::ToPeer(from, to, Box::new(message.clone())));
         if fault == Some(Fault::AfterSend(k)) {
             self.kill(id);
         }
     }
 
-    /// Returns the name of the party at `address`.
-    fn party(&self, address: SocketAddr) -> String {
-        let callee = self.callees.iter().position(|callee| callee.owns(address));
-        callee.map_or_else(|| "caller".to_owned(), |index| format!("callee {index}"))
+    /// Returns the index of the party at `address`.
+    fn party(&self, address: SocketAddr) -> Option<usize> {
+        self.parties.iter().position(|party| party.endpoint.path.owns(address))
     }
 
     fn propose(&mut self, id: NodeId, command: CallCommand) {
@@ -369,7 +373,8 @@ impl World {
             self.at(REPLY_MS, Due::Decided(id, call, step, Err(Undecided)));
             return;
         }
-        let reply = self.consensus.call(command);
+        let reply = self.commit(command.clone());
+        self.commit_first.commit(command, &reply);
         let command = Box::new(command.clone());
         self.trace.push(TraceEntry::Applied {
             at: self.now,
@@ -397,19 +402,11 @@ impl World {
         }
     }
 
-    fn carry_out(&mut self, out: PeerOutput) {
-        self.violations.extend(out.violations);
-        for SentDatagram { from, to, text } in out.sends {
-            let brief = Text::parse(text.as_bytes()).map_or_else(String::new, |text| text.brief());
-            let arrives = self.transmit(from, to, text.into());
-            self.trace.push(TraceEntry::Peer { at: self.now, from, to, brief, arrives });
-        }
-    }
-
-    fn transmit(&mut self, from: SocketAddr, to: SocketAddr, bytes: Bytes) -> bool {
+    /// Schedules the arrival of each copy of a datagram. Returns false if it is lost.
+    fn transmit(&mut self, arrival: impl Fn() -> Due) -> bool {
         let delays_ms = self.network.delays_ms();
         for delay_ms in &delays_ms {
-            self.at(*delay_ms, Due::Arrive(from, to, bytes.clone()));
+            self.at(*delay_ms, arrival());
         }
         !delays_ms.is_empty()
     }

@@ -46,20 +46,8 @@ fn waiting() -> Allowed {
 
 fn world(script: &Arc<Script>) -> World {
     let mut world = World::new();
-    for node in &mut world.nodes {
-        driver::extend(node, |it| it.with_allowance(Arc::clone(script) as _));
-    }
+    driver::extend(&mut world.engine, |it| it.with_allowance(Arc::clone(script) as _));
     world
-}
-
-/// Returns a challenged device and its next, authenticated REGISTER.
-fn challenged_device(world: &mut World) -> (Device, String) {
-    let mut device = Device::new();
-    let text = device.register();
-    let challenge = world.answer(&text);
-    device.challenged(&challenge);
-    let text = device.register();
-    (device, text)
 }
 
 fn request(method: &str, from: &str) -> String {
@@ -76,7 +64,7 @@ const REGISTER: Operation = Operation::Register;
 fn an_authenticated_register_costs_the_tenant_one_token() {
     let script = Script::returning([]);
     let mut world = world(&script);
-    let (_, text) = challenged_device(&mut world);
+    let text = Device::new().authenticated(&mut world);
     assert_eq!(script.requests(), [], "a challenge costs no token");
     assert_eq!(world.answer(&text).status(), Some(200));
     assert_eq!(script.requests(), [(REGISTER, "acme".into(), "users".into(), false)]);
@@ -88,7 +76,7 @@ fn an_authenticated_register_costs_the_tenant_one_token() {
 fn a_throttled_register_is_rejected_with_retry_after_and_leaves_no_state() {
     let script = Script::returning([Allowed::Rejected(throttled())]);
     let mut world = world(&script);
-    let (_, text) = challenged_device(&mut world);
+    let text = Device::new().authenticated(&mut world);
     let answer = world.answer(&text);
     assert_eq!(answer.status(), Some(429));
     assert_eq!(driver::values(&answer, "Retry-After"), ["3"]);
@@ -103,10 +91,10 @@ fn a_throttled_register_is_rejected_with_retry_after_and_leaves_no_state() {
 fn a_register_is_queued_while_tokens_are_being_leased() {
     let script = Script::returning([waiting(), waiting()]);
     let mut world = world(&script);
-    let (_, text) = challenged_device(&mut world);
+    let text = Device::new().authenticated(&mut world);
     assert!(world.receive(&text).is_empty(), "the request is queued");
     for (pass_ms, responses) in [(10, 0), (10, 1), (10, 0)] {
-        world.now += pass_ms;
+        world.skip(pass_ms);
         world.sent.clear();
         world.input(holdline_call::Input::Tick);
         assert_eq!(world.sent.len(), responses, "after {} ms", world.now);
@@ -120,37 +108,30 @@ fn a_register_is_queued_while_tokens_are_being_leased() {
 fn a_queued_request_is_rejected_before_its_first_retransmission_is_due() {
     let script = Script::returning(std::iter::repeat_n(waiting(), 100));
     let mut world = world(&script);
-    let (_, text) = challenged_device(&mut world);
+    let text = Device::new().authenticated(&mut world);
     world.receive(&text);
-    let engine = &mut world.nodes[0];
-    let mut ticks = 0;
-    while let Some(at) = engine.next_timer() {
-        engine.handle(at, holdline_call::Input::Tick);
-        world.now = at.0;
-        ticks += 1;
-        assert!(ticks < 100, "the request never times out");
-    }
-    assert_eq!(world.now, super::registrar_world::START + 300);
-    let mut sent = std::iter::from_fn(|| engine.poll());
-    assert!(sent.any(|output| matches!(output, holdline_call::Output::Send { bytes, .. } if bytes.starts_with(b"SIP/2.0 429"))));
-    assert_eq!(driver::waiting(&world.nodes[0], "tokens"), 0);
+    world.pass(299);
+    assert_eq!(world.summaries(), Vec::<String>::new());
+    world.pass(1);
+    assert_eq!(world.summaries(), ["429 REGISTER > 203.0.113.5:5062"]);
+    assert_eq!(driver::waiting(&world.engine, "tokens"), 0);
 }
 
 #[test]
 fn a_queued_register_and_its_retransmission_are_committed_once() {
     let script = Script::returning([waiting(), waiting()]);
     let mut world = world(&script);
-    let (_, text) = challenged_device(&mut world);
+    let text = Device::new().authenticated(&mut world);
     assert!(world.receive(&text).is_empty());
     assert!(world.receive(&text).is_empty());
     world.decide = Decide::Hold;
-    world.now += 10;
+    world.skip(10);
     world.input(holdline_call::Input::Tick);
     assert_eq!(world.held.len(), 1, "{:?}", world.held);
     let committed =
         |event: &&Event| matches!(event, Event::Registered { outcome: Registration::Committed });
     world.decide = Decide::Commit;
-    world.decide_held(0);
+    world.decide_held();
     assert_eq!(world.events.iter().filter(committed).count(), 1);
 }
 
@@ -158,10 +139,10 @@ fn a_queued_register_and_its_retransmission_are_committed_once() {
 fn queued_requests_are_dropped_when_their_slot_is_lost() {
     let script = Script::returning([waiting()]);
     let mut world = world(&script);
-    let (_, text) = challenged_device(&mut world);
+    let text = Device::new().authenticated(&mut world);
     world.receive(&text);
-    world.input(holdline_call::Input::Lost { slot: super::registrar_world::SLOT });
-    assert_eq!(driver::waiting(&world.nodes[0], "tokens"), 0);
+    world.input(holdline_call::Input::Lost { slot: driver::SLOT });
+    assert_eq!(driver::waiting(&world.engine, "tokens"), 0);
 }
 
 #[test]
@@ -170,9 +151,9 @@ fn the_queue_of_requests_awaiting_tokens_is_bounded() {
     let mut world = world(&script);
     let trunk = "198.51.100.1:5060";
     let text = request("MESSAGE", trunk);
-    let silent = (0..1_024).all(|_| world.receive_at(0, trunk, &text).is_empty());
+    let silent = (0..1_024).all(|_| world.receive_from(trunk, &text).is_empty());
     assert!(silent, "the requests are queued");
-    assert_eq!(world.receive_at(0, trunk, &text)[0].status(), Some(429));
+    assert_eq!(world.receive_from(trunk, &text)[0].status(), Some(429));
 }
 
 #[test]
@@ -189,7 +170,7 @@ fn only_options_message_subscribe_and_publish_cost_tokens_outside_a_dialog() {
         let script = Script::returning([]);
         let mut world = world(&script);
         let text = request(method, trunk);
-        let responses = world.receive_at(0, trunk, &text);
+        let responses = world.receive_from(trunk, &text);
         assert_eq!(responses[0].status(), Some(status), "{method}");
         let requests = script.requests();
         let expected =
@@ -197,10 +178,10 @@ fn only_options_message_subscribe_and_publish_cost_tokens_outside_a_dialog() {
         assert_eq!(requests, expected.into_iter().collect::<Vec<_>>(), "{method}");
         if operation.is_some() {
             script.verdicts.lock().push_back(Allowed::Rejected(throttled()));
-            assert_eq!(world.receive_at(0, trunk, &text)[0].status(), Some(429), "{method}");
+            assert_eq!(world.receive_from(trunk, &text)[0].status(), Some(429), "{method}");
             script.requests();
             let unknown = "203.0.113.5:5062";
-            let rejected = world.receive_at(0, unknown, &request(method, unknown))[0].status();
+            let rejected = world.receive_from(unknown, &request(method, unknown))[0].status();
             assert!(matches!(rejected, Some(403 | 405)), "{method}");
             assert_eq!(script.requests().len(), 0, "an unknown source spends no token");
         }

@@ -1,8 +1,6 @@
 //! Emergency numbers that are also the names of local users.
 
-use holdline_model::{Command, Millis, PutUser, UserRecord};
 use holdline_routing::{NumberEdit, NumberRule, Route, Routing};
-use holdline_sip::digest::ha1;
 
 use super::registrar_world::*;
 
@@ -10,14 +8,7 @@ use super::registrar_world::*;
 /// turns 0911 into 911. Returns where the call goes, and whether it is an emergency call.
 fn dial(user: &'static str, prefix: &str) -> (String, bool) {
     let mut world = World::new();
-    let record = UserRecord {
-        aor: aor(user),
-        tenant: "acme".into(),
-        ha1: ha1(user, DOMAIN, PASSWORD),
-        max_bindings: None,
-        changed_at: Millis(START),
-    };
-    world.apply(&Command::PutUser(Box::new(PutUser { record, replace: false })));
+    world.state.put_user(aor(user), "acme", PASSWORD);
     let mut device = Device::new();
     device.user = user;
     for status in [401, 200] {
@@ -34,14 +25,9 @@ fn dial(user: &'static str, prefix: &str) -> (String, bool) {
     let carrier = vec!["carrier".into()];
     let route =
         Route { prefix: prefix.into(), trunks: carrier, emergency: true, ..Route::default() };
-    world.nodes[0].set_routing(Routing::new(trunks, vec![route]).unwrap().into());
-    let invite = format!(
-        "INVITE sip:{user}@example.com SIP/2.0\r\nVia: SIP/2.0/UDP 198.51.100.1:5060;branch=z9hG4bKe\r\n\
-         From: <sip:1@c>;tag=1\r\nTo: <sip:{user}@example.com>\r\nCall-ID: e\r\nCSeq: 1 INVITE\r\n\
-         Contact: <sip:1@198.51.100.1>\r\nContent-Length: 0\r\n\r\n"
-    );
-    world.receive_at(0, "198.51.100.1:5060", &invite);
-    let record = world.state.0.lock().calls.values().next().cloned().unwrap();
+    world.engine.set_routing(Routing::new(trunks, vec![route]).unwrap().into());
+    world.receive_from(CARRIER, &from_carrier("INVITE", user, "e"));
+    let record = world.state.calls.values().next().cloned().unwrap();
     (record.targets[0].trunk.to_string(), record.admission.demand.is_emergency)
 }
 

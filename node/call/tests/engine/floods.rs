@@ -87,7 +87,7 @@ fn a_register_flood_causes_few_log_entries_and_does_not_block_other_users() {
     let before = world.commits;
     let mut rejected = 0;
     for n in 0..SECONDS * PER_SECOND {
-        world.now += 1_000 / PER_SECOND;
+        world.skip(1_000 / PER_SECOND);
         phone.fields = format!("Contact: <sip:alice{n}@203.0.113.5:5062>\r\nExpires: 600\r\n");
         let text = phone.register();
         rejected += usize::from(world.answer(&text).status() == Some(503));
@@ -104,7 +104,7 @@ fn a_register_flood_causes_few_log_entries_and_does_not_block_other_users() {
     other.challenged(&challenge);
     let text = other.register().replace("sip:alice@", "sip:bob@");
     assert_eq!(world.answer(&text).status(), Some(200));
-    world.now += 2_000;
+    world.skip(2_000);
     let text = phone.register();
     assert_eq!(world.answer(&text).status(), Some(200), "the phone is accepted again");
 }

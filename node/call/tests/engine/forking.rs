@@ -2,17 +2,13 @@
 
 use std::sync::Arc;
 
-use holdline_model::{
-    Binding, CallRecord, Disposition, Flow, Listener, LocationRecord, Millis, Transport,
-};
+use holdline_model::{CallRecord, Disposition, Flow, Listener, Transport};
 use holdline_routing::Listeners;
 use holdline_sip::message::{Builder, HeaderName, Message};
 
 use super::driver::{SDP, values};
-use super::registrar_world::{OURS, SLOT, START, World, addr, aor};
-use holdline_call::Input;
+use super::registrar_world::{CARRIER, OURS, World, addr, aor};
 
-const CARRIER: &str = "198.51.100.1:5060";
 const DESK: &str = "203.0.113.1:5060";
 const SOFT: &str = "203.0.113.2:5060";
 const CELL: &str = "203.0.113.3:5060";
@@ -29,36 +25,17 @@ impl ForkedCall {
     }
 
     fn with(devices: &[(&str, u16)], fields: &str, at_once: usize) -> Self {
-        let mut world = World::with(|options| {
-            options.max_branches = at_once.try_into().unwrap();
-        });
-        let listener = |transport| Listener { transport, addr: addr(OURS), advertised: None };
-        let home = vec![listener(Transport::Udp), listener(Transport::Tcp)];
-        for node in &mut world.nodes {
-            node.set_listeners(Arc::new(Listeners::new(vec![home.clone()])));
-        }
-        let bindings = (0..).zip(devices).map(|(index, (device, q))| Binding {
-            key: (*device).to_owned(),
-            contact: format!("sip:bob@{device}"),
-            q: *q,
-            path: Vec::new(),
-            instance: None,
-            reg_id: None,
-            call_id: format!("r{index}"),
-            cseq: 1,
-            flow: Flow::udp(addr(OURS), addr(device)),
-            at: Millis(START - index),
-            granted_s: 3_600,
-            until: Millis(u64::MAX),
-        });
-        let aor = aor("bob");
-        let location = LocationRecord {
-            aor: aor.clone(),
-            bindings: bindings.collect(),
-            requests: Vec::new(),
-            former: Vec::new(),
-        };
-        world.state.0.lock().locations.insert(aor, location);
+        let mut world = World::of(
+            |options| options.max_branches = at_once.try_into().unwrap(),
+            |engine| {
+                let listener =
+                    |transport| Listener { transport, addr: addr(OURS), advertised: None };
+                let home = vec![listener(Transport::Udp), listener(Transport::Tcp)];
+                engine.set_listeners(Arc::new(Listeners::new(vec![home])));
+            },
+        );
+        let devices: Vec<_> = devices.iter().map(|(device, q)| (addr(device), *q)).collect();
+        world.state.bind(aor("bob"), addr(OURS), &devices);
         let mut call = Self { world, invites: Vec::new() };
         call.receive(CARRIER, invite(fields));
         call.invites = call.take_invites();
@@ -73,10 +50,7 @@ impl ForkedCall {
     }
 
     fn receive(&mut self, peer: &str, bytes: impl Into<bytes::Bytes>) {
-        self.world.sent.clear();
-        let message = Message::parse(bytes.into()).unwrap();
-        let flow = Flow::udp(addr(OURS), addr(peer));
-        self.world.input(Input::Sip { flow, message, slot: SLOT });
+        self.world.deliver(peer, bytes);
     }
 
     /// Sends a device's response to its INVITE and returns summaries of the resulting messages.
@@ -104,21 +78,15 @@ impl ForkedCall {
 
     fn pass(&mut self, ms: u64) {
         self.world.sent.clear();
-        let end = self.world.now + ms;
-        loop {
-            let owner = self.world.owner;
-            let next = self.world.nodes[owner].next_timer().map(|at| at.0);
-            let Some(next) = next.filter(|at| *at <= end) else { break };
-            self.world.now = self.world.now.max(next);
-            self.world.input(Input::Tick);
-        }
-        self.world.now = end;
+        self.world.pass(ms);
+        self.world.collect();
     }
 
     /// Moves the call to another node and returns sorted summaries of the messages that it sends
     /// within 100 ms.
     fn take_over(&mut self) -> Vec<String> {
         self.world.take_over();
+        self.world.sent();
         self.pass(100);
         let mut sent = self.sent();
         sent.sort();
@@ -126,11 +94,11 @@ impl ForkedCall {
     }
 
     fn record(&self) -> CallRecord {
-        self.world.state.0.lock().calls.values().next().unwrap().clone()
+        self.world.state.calls.values().next().unwrap().clone()
     }
 
     fn outcome(&self) -> (Disposition, u16) {
-        let state = self.world.state.0.lock();
+        let state = &self.world.state;
         let cdr = state.cdrs.first().unwrap();
         (cdr.disposition, cdr.cause.status)
     }
@@ -228,7 +196,7 @@ fn a_2xx_that_crosses_the_cancel_gets_a_bye_and_an_ack() {
     assert_eq!(bye.to().tag, Some("t203011315060"));
     call.receive(DESK, response(&bye, DESK, 200, ""));
     assert_eq!(call.sent(), ["ACK > desk"]);
-    assert!(call.world.state.0.lock().cdrs.is_empty(), "the call is still active");
+    assert!(call.world.state.cdrs.is_empty(), "the call is still active");
 }
 
 #[test]

@@ -10,7 +10,6 @@ mod answer;
 mod bounds;
 mod cancel;
 mod commit_before_send;
-mod driver;
 mod early_dialogs;
 mod emergency;
 mod failover;
@@ -41,13 +40,13 @@ mod setup;
 mod shedding;
 mod spoofing;
 mod test_call;
-#[path = "../crash_points/topology.rs"]
-mod topology;
 mod transfer;
 mod transports;
 mod trunk_digest;
 mod trunks;
 mod trust;
+
+use holdline_kit::driver;
 
 /// Returns whether a request was rejected for the given reason.
 fn was_rejected(events: &[holdline_call::Event], wanted: holdline_call::RejectReason) -> bool {

@@ -41,29 +41,18 @@ fn location(addresses: &[SocketAddr]) -> Arc<Location> {
 
 /// Creates a world whose first outbound trunk has a DNS name and whose second has an IP address.
 fn world(names: FakeDns, proxy: Option<TrunkProxy>) -> World {
-    let trunk = |name: &str, address: TrunkAddress, proxy| Trunk {
-        name: name.into(),
-        tenant: "acme".into(),
-        address,
-        transport: Transport::Udp,
-        proxy,
-        sources: vec![],
-        policy: Default::default(),
-    };
+    let address = TrunkAddress::Name(locate_request("carrier.test"));
     let trunks = vec![
-        trunk("pbx", caller().into(), None),
-        trunk("named", TrunkAddress::Name(locate_request("carrier.test")), proxy),
-        trunk("other", "198.51.100.9:5060".parse().unwrap(), None),
+        trunk("pbx", caller()),
+        Trunk { address, proxy, ..trunk("named", target(0)) },
+        trunk("other", target(8)),
     ];
     let trunk_names = vec!["named".into(), "other".into()];
     let route = Route { prefix: "+49".to_owned(), trunks: trunk_names, ..Route::default() };
     let routing = Arc::new(Routing::new(trunks, vec![route]).unwrap());
     let mut world = World::new();
-    let options = holdline_call::CallOptions::default();
-    world.engine =
-        holdline_call::CallEngine::new(options, routing, [7; 32]).with_names(Arc::new(names));
-    let epoch = world.epoch;
-    world.input(Input::Gained { slot: SLOT, epoch, calls: vec![] });
+    world.engine.set_routing(routing);
+    extend(&mut world.engine, |it| it.with_names(Arc::new(names)));
     world
 }
 

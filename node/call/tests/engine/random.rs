@@ -135,7 +135,7 @@ fn execute(world: &mut World, received: &mut Received, script_step: ScriptStep) 
         }
         ScriptStep::Undecided => world.leave_held_undecided(),
         ScriptStep::Suspend(suspended) => world.input(Input::Suspended(suspended)),
-        ScriptStep::TakeOver => world.take_over(),
+        ScriptStep::TakeOver => drop(world.take_over()),
         ScriptStep::DieAfterCommit => {
             world.commit_held_unnotified();
             world.take_over();

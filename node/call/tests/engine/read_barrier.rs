@@ -1,27 +1,16 @@
 //! The read barrier: a node catches up with the log before it rejects a call to an unregistered
 //! user or a request with invalid credentials.
 
-use holdline_model::{Command, Epoch, Millis, PutUser, UserRecord};
-use holdline_sip::digest::ha1;
+use holdline_model::Epoch;
 use holdline_sip::message::{HeaderName, Message};
 
-use super::driver::waiting;
-use super::registrar_world::{DOMAIN, Decide, Device, SLOT, START, World, aor};
+use super::driver::{SLOT, waiting};
+use super::registrar_world::{CARRIER, Decide, Device, World, aor, from_carrier};
 use super::was_rejected;
 use holdline_call::{Authentication, DropReason, Event, Input, RejectReason};
 
 /// The number of requests that may wait for a read barrier.
 const MAX_WAITING: usize = 256;
-
-const TRUNK: &str = "198.51.100.1:5060";
-
-fn request(method: &str, to: &str, id: &str) -> String {
-    format!(
-        "{method} sip:{to}@example.com SIP/2.0\r\nVia: SIP/2.0/UDP {TRUNK};branch=z9hG4bK{id}\r\n\
-         From: <sip:1@c>;tag=1\r\nTo: <sip:{to}@example.com>\r\nCall-ID: {id}\r\nCSeq: 1 {method}\r\n\
-         Contact: <sip:1@198.51.100.1>\r\nContent-Length: 0\r\n\r\n"
-    )
-}
 
 /// Returns a world whose nodes have not applied the latest log entries.
 fn behind() -> World {
@@ -31,7 +20,7 @@ fn behind() -> World {
 }
 
 fn call(world: &mut World, to: &str, id: &str) -> Vec<Message> {
-    world.receive_at(0, TRUNK, &request("INVITE", to, id))
+    world.receive_from(CARRIER, &from_carrier("INVITE", to, id))
 }
 
 fn caught_up(world: &mut World, is_current: bool) -> Vec<Message> {
@@ -49,12 +38,12 @@ fn a_call_waits_for_a_registration_committed_on_another_node() {
     device.challenged(&challenge);
     let register = device.register();
     assert!(world.receive(&register).is_empty());
-    world.decide_held(0);
+    world.decide_held();
     let sent = caught_up(&mut world, true);
     let statuses: Vec<Option<u16>> = sent.iter().map(Message::status).collect();
     assert_eq!(statuses, [Some(100), None], "the call is admitted");
     assert_eq!(sent[1].request_uri(), Some("sip:alice@203.0.113.5:5062"));
-    assert_eq!(waiting(&world.nodes[0], "apply"), 0);
+    assert_eq!(waiting(&world.engine, "apply"), 0);
 }
 
 #[test]
@@ -72,11 +61,11 @@ fn retransmissions_and_cancel_are_dropped_during_the_read_barrier() {
     let mut world = behind();
     assert!(call(&mut world, "bob", "c1").is_empty());
     assert!(call(&mut world, "bob", "c1").is_empty());
-    assert!(world.receive_at(0, TRUNK, &request("CANCEL", "bob", "c1")).is_empty());
+    assert!(world.receive_from(CARRIER, &from_carrier("CANCEL", "bob", "c1")).is_empty());
     let waits = |event: &&Event| **event == Event::Dropped { reason: DropReason::Waiting };
     assert_eq!(world.events.iter().filter(waits).count(), 2);
     assert_eq!(world.behind.len(), 1, "only one read barrier is requested");
-    let unknown = world.receive_at(0, TRUNK, &request("CANCEL", "bob", "c2"));
+    let unknown = world.receive_from(CARRIER, &from_carrier("CANCEL", "bob", "c2"));
     assert_eq!(unknown[0].status(), Some(481));
 }
 
@@ -110,7 +99,7 @@ fn a_suspended_node_drops_waiting_calls_without_responding() {
     assert!(call(&mut world, "bob", "c1").is_empty());
     world.input(Input::Suspended(true));
     assert!(caught_up(&mut world, true).is_empty());
-    assert_eq!(waiting(&world.nodes[0], "apply"), 0);
+    assert_eq!(waiting(&world.engine, "apply"), 0);
     world.input(Input::Suspended(false));
     assert!(
         call(&mut world, "bob", "c1").is_empty(),
@@ -134,18 +123,6 @@ fn gained_anew() -> Input {
 }
 
 const NEW: &str = "a new password";
-
-/// Applies a user record that another node has committed.
-fn put(world: &mut World, user: &str, password: &str) {
-    let record = UserRecord {
-        aor: aor(user),
-        tenant: "acme".into(),
-        ha1: ha1(user, DOMAIN, password),
-        max_bindings: None,
-        changed_at: Millis(START),
-    };
-    world.apply(&Command::PutUser(Box::new(PutUser { record, replace: true })));
-}
 
 /// Returns a challenged device whose password this node has not applied yet.
 fn early(world: &mut World, user: &'static str) -> Device {
@@ -171,13 +148,13 @@ fn a_register_waits_for_a_password_changed_on_another_node() {
     let mut world = behind();
     let mut device = early(&mut world, "alice");
     assert!(world.receive(&device.register()).is_empty(), "the local state has the old password");
-    put(&mut world, "alice", NEW);
+    world.state.put_user(aor("alice"), "acme", NEW);
     assert!(caught_up(&mut world, true).is_empty());
     assert_eq!((world.held.len(), wrong(&world)), (1, 0));
     world.sent.clear();
-    world.decide_held(0);
+    world.decide_held();
     assert_eq!(world.sent[0].1.status(), Some(200));
-    assert_eq!(waiting(&world.nodes[0], "apply"), 0);
+    assert_eq!(waiting(&world.engine, "apply"), 0);
 }
 
 #[test]
@@ -190,7 +167,7 @@ fn a_call_waits_for_a_user_added_on_another_node() {
     let invite = device.invite("sip:+4930@example.com");
     assert!(world.receive(&invite).is_empty(), "the local state has no such user yet");
     assert!(world.receive(&invite).is_empty(), "the retransmission is dropped");
-    put(&mut world, "carol", NEW);
+    world.state.put_user(aor("carol"), "acme", NEW);
     let sent = caught_up(&mut world, true);
     assert_eq!(statuses(&sent), [Some(100), None], "the call is admitted");
     assert_eq!(world.behind.len(), 0);

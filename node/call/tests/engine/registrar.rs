@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use holdline_model::Millis;
 use holdline_sip::digest::Challenge;
 use holdline_sip::message::{HeaderName, Message};
 
+use super::driver::SLOT;
 use super::registrar_world::*;
 use super::was_rejected;
 use holdline_call::{
@@ -37,16 +37,13 @@ fn an_unauthenticated_register_is_challenged_without_creating_state() {
 fn the_right_password_registers_and_the_200_comes_after_the_commit() {
     let mut world = World::new();
     let mut device = Device::new();
-    let text = device.register();
-    let challenge = world.answer(&text);
-    device.challenged(&challenge);
+    let text = device.authenticated(&mut world);
     world.decide = Decide::Hold;
-    let text = device.register();
     assert!(world.receive(&text).is_empty(), "nothing is sent before the commit");
     assert!(world.receive(&text).is_empty(), "a retransmission is absorbed");
     assert_eq!(world.held.len(), 1);
     world.decide = Decide::Commit;
-    world.decide_held(0);
+    world.decide_held();
     let answer = world.sent.pop().unwrap().1;
     assert_eq!(answer.status(), Some(200));
     assert_eq!(contact_of(&answer), ["<sip:alice@203.0.113.5:5062>;expires=600"]);
@@ -101,7 +98,7 @@ fn a_refresh_within_the_committed_expiry_is_not_committed() {
     assert_eq!(world.commits, 1);
     let mut commits = Vec::new();
     for _ in 0..6 {
-        world.now += 90_000;
+        world.skip(90_000);
         let text = device.register();
         let mut answer = world.answer(&text);
         if answer.status() == Some(401) {
@@ -112,10 +109,10 @@ fn a_refresh_within_the_committed_expiry_is_not_committed() {
         assert_eq!(answer.status(), Some(200));
         assert_eq!(contact_of(&answer), ["<sip:alice@203.0.113.5:5062>;expires=600"]);
         commits.push(world.commits);
-        let state = world.state.0.lock();
+        let state = &world.state;
         let until = state.locations[&aor("alice")].bindings[0].until;
         assert!(
-            until >= Millis(world.now + 600_000),
+            until >= world.now.plus_ms(600_000),
             "the granted expiry must not exceed the committed one"
         );
     }
@@ -141,7 +138,7 @@ fn a_query_lists_all_bindings_without_changing_them() {
         Device::with("Contact: <sip:a@h1>, <sip:b@h2>;expires=120\r\nExpires: 600\r\n");
     device.sign_in(&mut world);
     device.fields = String::new();
-    world.now += 60_000;
+    world.skip(60_000);
     let text = device.register();
     let answer = world.answer(&text);
     assert_eq!(contact_of(&answer), ["<sip:a@h1>;expires=600", "<sip:b@h2>;expires=120"]);
@@ -249,12 +246,9 @@ fn a_nonce_count_is_accepted_once() {
     assert!(world.events.iter().any(replayed));
     // Identical bytes from another address are also a replay.
     let mut device = Device::new();
-    let text = device.register();
-    let challenge = world.answer(&text);
-    device.challenged(&challenge);
-    let text = device.register();
-    let first = world.receive_at(0, PHONE, &text);
-    let replay = world.receive_at(0, "203.0.113.66:5060", &text);
+    let text = device.authenticated(&mut world);
+    let first = world.receive_from(PHONE, &text);
+    let replay = world.receive_from("203.0.113.66:5060", &text);
     assert_eq!(
         (first[0].status(), replay[0].status()),
         (Some(500), Some(401)),
@@ -279,15 +273,16 @@ fn no_nonce_count_is_accepted_by_two_owners() {
             }
             world.decide = decide;
             let text = device.register();
-            let accepted = world.receive_at(0, PHONE, &text);
+            let accepted = world.receive_from(PHONE, &text);
             assert_eq!(accepted.is_empty(), !is_refresh && decide != Decide::Commit);
             world.decide = Decide::Commit;
-            world.take_over();
+            let mut other = world.take_over();
             let mut thief = Device { nc: device.nc - 1, branch: 66, cseq: 99, ..device.clone() };
             let stolen = thief.register();
-            for node in [0, 1] {
+            for node in ["deposed", "new"] {
+                std::mem::swap(&mut world.engine, &mut other);
                 let commits = world.commits;
-                let responses = world.receive_at(node, "203.0.113.66:5060", &stolen);
+                let responses = world.receive_from("203.0.113.66:5060", &stolen);
                 assert_eq!(responses.len(), 1, "node {node}");
                 assert_eq!(responses[0].status(), Some(401), "node {node}");
                 assert_eq!(world.commits, commits);
@@ -313,11 +308,8 @@ fn no_nonce_count_is_accepted_by_two_owners() {
 fn a_new_owner_resends_a_lost_response() {
     let mut world = World::new();
     let mut device = Device::new();
-    let text = device.register();
-    let challenge = world.answer(&text);
-    device.challenged(&challenge);
+    let text = device.authenticated(&mut world);
     world.decide = Decide::CommitUnnotified;
-    let text = device.register();
     assert!(world.receive(&text).is_empty());
     world.take_over();
     let answer = world.answer(&text);
@@ -331,11 +323,11 @@ fn a_deposed_owner_neither_registers_nor_responds() {
     device.sign_in(&mut world);
     device.fields = "Contact: <sip:other@h>\r\n".to_owned();
     let text = device.register();
-    world.take_over();
-    let responses = world.receive_at(0, PHONE, &text);
+    world.engine = world.take_over();
+    let responses = world.receive_from(PHONE, &text);
     assert!(responses.is_empty(), "its proposal was rejected");
     assert_eq!(world.contacts(), ["sip:alice@203.0.113.5:5062"]);
-    assert!(world.receive_at(0, PHONE, &text).is_empty(), "it has dropped the slot");
+    assert!(world.receive_from(PHONE, &text).is_empty(), "it has dropped the slot");
 }
 
 #[test]
@@ -356,7 +348,7 @@ fn failed_authentication_creates_no_replicated_state() {
         device.sign_in(&mut world);
     }
     assert_eq!(world.commits, 0);
-    assert!(world.state.0.lock().locations.is_empty());
+    assert!(world.state.locations.is_empty());
 }
 
 #[test]
@@ -376,7 +368,7 @@ fn a_users_call_is_challenged_with_407_and_belongs_to_the_users_tenant() {
         sent[1].header(HeaderName::ProxyAuthorization).is_none(),
         "credentials are not relayed"
     );
-    let state = world.state.0.lock();
+    let state = &world.state;
     let call = state.calls.values().next().unwrap();
     assert_eq!((call.admission.tenant.as_str(), call.admission.trunk.as_str()), ("acme", "users"));
 }
@@ -405,19 +397,13 @@ fn a_call_to_a_user_goes_to_the_registered_contact() {
     let path = "Path: <sip:192.0.2.77:5070;lr>\r\n";
     let mut device = Device::with(&format!("Contact: <sip:alice@10.0.0.5>\r\n{path}"));
     device.sign_in(&mut world);
-    let call = |to: &str, id: &str| {
-        format!(
-            "INVITE sip:{to}@example.com SIP/2.0\r\nVia: SIP/2.0/UDP 198.51.100.1:5060;branch=z9hG4bK{id}\r\n\
-             From: <sip:1@c>;tag=1\r\nTo: <sip:{to}@example.com>\r\nCall-ID: {id}\r\nCSeq: 1 INVITE\r\n\
-             Contact: <sip:1@198.51.100.1>\r\nContent-Length: 0\r\n\r\n"
-        )
-    };
-    let sent = world.receive_at(0, "198.51.100.1:5060", &call("alice", "c1"));
+    let call = |to: &str, id: &str| from_carrier("INVITE", to, id);
+    let sent = world.receive_from("198.51.100.1:5060", &call("alice", "c1"));
     assert_eq!(sent[1].request_uri(), Some("sip:alice@10.0.0.5"));
     assert_eq!(sent[1].routes(), ["<sip:192.0.2.77:5070;lr>"]);
-    let absent = world.receive_at(0, "198.51.100.1:5060", &call("bob", "c2"));
+    let absent = world.receive_from("198.51.100.1:5060", &call("bob", "c2"));
     assert_eq!(absent[0].status(), Some(480));
-    let unknown = world.receive_at(0, "198.51.100.1:5060", &call("unknown", "c3"));
+    let unknown = world.receive_from("198.51.100.1:5060", &call("unknown", "c3"));
     assert_eq!(unknown[0].status(), Some(404));
 }
 
@@ -443,18 +429,15 @@ fn registration_outcomes_are_reported_as_events() {
 fn the_200_waits_until_this_node_has_applied_the_commit() {
     let mut world = World::new();
     let mut device = Device::new();
-    let text = device.register();
-    let challenge = world.answer(&text);
-    device.challenged(&challenge);
-    world.state.1.store(0, std::sync::atomic::Ordering::Relaxed);
-    let text = device.register();
+    let text = device.authenticated(&mut world);
+    world.state.set_behind(true);
     assert!(world.receive(&text).is_empty());
     assert!(world.receive(&text).is_empty(), "a retransmission also waits");
-    world.now += 5;
+    world.skip(5);
     world.input(Input::Tick);
     assert!(world.sent.is_empty());
-    world.state.1.store(u64::MAX, std::sync::atomic::Ordering::Relaxed);
-    world.now += 5;
+    world.state.set_behind(false);
+    world.skip(5);
     world.input(Input::Tick);
     let statuses: Vec<_> = world.sent.iter().map(|(_, message)| message.status()).collect();
     assert_eq!((statuses, world.commits), (vec![Some(200)], 1));
@@ -467,7 +450,7 @@ fn a_refresh_is_committed_while_this_node_is_behind() {
     let mut world = World::new();
     let mut device = Device::new();
     device.sign_in(&mut world);
-    world.state.1.store(0, std::sync::atomic::Ordering::Relaxed);
+    world.state.set_behind(true);
     let text = device.register();
     world.receive(&text);
     assert_eq!(world.commits, 2);
@@ -479,15 +462,12 @@ fn a_register_decided_without_a_lease_gets_its_response_on_retransmission() {
     for (decide, commits) in [(Decide::Commit, 1), (Decide::Lose, 1)] {
         let mut world = World::new();
         let mut device = Device::new();
-        let text = device.register();
-        let challenge = world.answer(&text);
-        device.challenged(&challenge);
+        let text = device.authenticated(&mut world);
         world.decide = Decide::Hold;
-        let text = device.register();
         assert!(world.receive(&text).is_empty());
         world.input(Input::Suspended(true));
         world.decide = decide;
-        world.decide_held(0);
+        world.decide_held();
         assert!(world.sent.is_empty(), "{decide:?}");
         world.input(Input::Suspended(false));
         world.decide = Decide::Commit;
@@ -504,7 +484,7 @@ fn a_users_call_is_attributed_to_its_tenant_before_the_password_is_checked() {
         let message = Message::parse(device.invite("sip:+4969@example.com").into()).unwrap();
         let flow = holdline_model::Flow::udp(addr(OURS), addr(from));
         let input = Input::Sip { flow, message, slot: SLOT };
-        let call = world.nodes[0].new_call(Millis(world.now), &input);
+        let call = world.engine.new_call(world.now, &input);
         call.map(|call| call.tenant.to_string())
     };
     for (user, tenant) in [("alice", "acme"), ("unknown", "")] {
@@ -549,7 +529,7 @@ fn wrong_passwords_count_against_the_address_that_received_the_nonce() {
     // The attacker uses its own nonce in datagrams with the phone's source address.
     let mut attacker = Device { password: "guessed", ..Device::new() };
     let text = attacker.register();
-    let challenge = world.receive_at(0, ATTACKER, &text).remove(0);
+    let challenge = world.receive_from(ATTACKER, &text).remove(0);
     attacker.challenged(&challenge);
     let text = attacker.register();
     assert!(!attacker.clone().challenged(&world.answer(&text)).stale);
@@ -559,7 +539,7 @@ fn wrong_passwords_count_against_the_address_that_received_the_nonce() {
         for over in [false, true] {
             let mut guesser = Device { password, ..attacker.clone() };
             if over {
-                world.now += 200_000;
+                world.skip(200_000);
             } else {
                 let made_up = b"Digest realm=\"example.com\", nonce=\"00ff\", qop=\"auth\"";
                 guesser.challenge = Challenge::best([&made_up[..]].into_iter());
@@ -578,7 +558,7 @@ fn the_right_password_is_accepted_only_from_the_address_that_received_the_nonce(
     let text = device.register();
     device.challenged(&world.answer(&text));
     let text = device.register();
-    let elsewhere = world.receive_at(0, "203.0.113.66:5060", &text).remove(0);
+    let elsewhere = world.receive_from("203.0.113.66:5060", &text).remove(0);
     assert!(device.clone().challenged(&elsewhere).stale);
     assert_eq!(world.commits, 0);
     assert_eq!(world.answer(&text).status(), Some(200));
@@ -590,7 +570,7 @@ fn concurrent_calls_and_message_size_are_limited_per_user() {
     let user_calls = NonZeroUsize::new(2).unwrap();
     let options = || CapacityOptions { user_calls, ..CapacityOptions::default() };
     let capacity = Arc::new(CallCapacity::new(options()));
-    super::driver::extend(&mut world.nodes[0], |it| it.with_shared_capacity(Arc::clone(&capacity)));
+    super::driver::extend(&mut world.engine, |it| it.with_shared_capacity(Arc::clone(&capacity)));
     let place = |world: &mut World, call_id: &'static str, more: &str| {
         let fields = format!("Contact: <sip:alice@203.0.113.5:5062>\r\n{more}");
         let mut device = Device { call_id, fields, ..Device::new() };
@@ -610,7 +590,7 @@ fn concurrent_calls_and_message_size_are_limited_per_user() {
     let (status, text) = place(&mut world, "c4", "");
     assert_eq!(status, Some(503));
     assert_eq!(world.answer(&text).status(), Some(503), "a retransmission gets the same response");
-    assert_eq!(world.nodes[0].live_calls(), 2);
+    assert_eq!(world.engine.live_calls(), 2);
     world.input(Input::Lost { slot: SLOT });
     assert_eq!(
         format!("{capacity:?}"),

@@ -1,60 +1,27 @@
-//! Test driver with two nodes that share replicated state, and a device that registers with them.
+//! The driver with a registrar, and a device that registers with it.
 
 use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use holdline_apply::{LogPosition, apply};
-use holdline_model::{
-    Aor, CallId, CallRecord, ClusterId, Command, Epoch, Flow, FormCluster, Incarnation,
-    LocationRecord, Millis, NodeId, NodeUp, PutUser, Register, RegisterBounds, Reply, SlotId,
-    SlotMove, TransferReason, TransferSlots, UserRecord,
-};
+use bytes::Bytes;
+use holdline_call::{CallEngine, CallOptions, Input, Output, RegistrarOptions, Undecided};
+use holdline_kit::consensus::IDENTIFIER_KEY;
+use holdline_model::{Aor, Command, Flow, Register, RegisterBounds};
+use holdline_routing::{Route, Routing};
 use holdline_sip::digest::{Challenge, ClientCredentials, NonceKey, ha1};
 use holdline_sip::message::{HeaderName, Message};
-use parking_lot::Mutex;
 
-use holdline_apply::testing::MapState;
-use holdline_call::{
-    CallEngine, CallOptions, Directory, Event, Input, Output, RegistrarOptions, Undecided,
-    Unreadable,
-};
-use holdline_routing::{Route, Routing, Trunk};
+use super::driver::{self, NONCE_KEY, SLOT};
 
 pub(super) const DOMAIN: &str = "example.com";
 pub(super) const PASSWORD: &str = "correct horse battery";
-pub(super) const START: u64 = 1_000_000;
-pub(super) const SLOT: SlotId = SlotId(0);
 pub(super) const PHONE: &str = "203.0.113.5:5062";
 pub(super) const OURS: &str = "192.0.2.1:5060";
+pub(super) const CARRIER: &str = "198.51.100.1:5060";
 
-#[derive(Clone, Debug, Default)]
-pub(super) struct Shared(pub(super) Arc<Mutex<MapState>>, pub(super) Arc<AtomicU64>);
-
-impl Directory for Shared {
-    fn identifier_key(&self) -> Option<holdline_model::IdentifierKey> {
-        Some(holdline_model::IdentifierKey::new([7; 16]))
-    }
-
-    fn applied(&self) -> u64 {
-        self.1.load(std::sync::atomic::Ordering::Relaxed)
-    }
-
-    fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, Unreadable> {
-        Ok(self.0.lock().users.get(aor).cloned())
-    }
-
-    fn call(&self, call: CallId) -> Result<Option<CallRecord>, Unreadable> {
-        Ok(self.0.lock().calls.get(&call).cloned())
-    }
-
-    fn location(&self, aor: &Aor) -> Result<Option<LocationRecord>, Unreadable> {
-        Ok(self.0.lock().locations.get(aor).cloned())
-    }
-}
-
-/// How the driver handles proposals.
+/// How the driver handles REGISTER proposals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decide {
     Commit,
@@ -67,20 +34,27 @@ pub(super) enum Decide {
 }
 
 pub(super) struct World {
-    pub(super) now: u64,
-    pub(super) index: u64,
-    pub(super) state: Shared,
-    /// One engine per node. The first initially owns the slot.
-    pub(super) nodes: Vec<CallEngine>,
-    pub(super) owner: usize,
-    pub(super) epoch: u64,
+    driver: driver::World,
     pub(super) sent: Vec<(Flow, Message)>,
-    pub(super) events: Vec<Event>,
-    pub(super) held: Vec<(u64, Register)>,
-    /// Pending read barriers, as node index and ticket.
-    pub(super) behind: Vec<(usize, u64)>,
+    pub(super) held: Vec<(u64, Box<Register>)>,
+    /// The tickets of pending read barriers.
+    pub(super) behind: Vec<u64>,
     pub(super) decide: Decide,
     pub(super) commits: usize,
+}
+
+impl Deref for World {
+    type Target = driver::World;
+
+    fn deref(&self) -> &driver::World {
+        &self.driver
+    }
+}
+
+impl DerefMut for World {
+    fn deref_mut(&mut self) -> &mut driver::World {
+        &mut self.driver
+    }
 }
 
 pub(super) fn aor(user: &str) -> Aor {
@@ -92,17 +66,17 @@ pub(super) fn addr(text: &str) -> SocketAddr {
 }
 
 pub(super) fn routing() -> Arc<Routing> {
-    let trunk = Trunk {
-        name: "carrier".into(),
-        tenant: "acme".into(),
-        address: addr("198.51.100.1:5060").into(),
-        transport: holdline_model::Transport::Udp,
-        proxy: None,
-        sources: Vec::new(),
-        policy: Default::default(),
-    };
-    let route = Route { prefix: String::new(), trunks: vec!["carrier".into()], ..Route::default() };
-    Arc::new(Routing::new(vec![trunk], vec![route]).unwrap())
+    let route = Route { trunks: vec!["carrier".into()], ..Route::default() };
+    Arc::new(Routing::new(vec![driver::trunk("carrier", addr(CARRIER))], vec![route]).unwrap())
+}
+
+/// Returns a request from the carrier to a user.
+pub(super) fn from_carrier(method: &str, to: &str, id: &str) -> String {
+    format!(
+        "{method} sip:{to}@example.com SIP/2.0\r\nVia: SIP/2.0/UDP {CARRIER};branch=z9hG4bK{id}\r\n\
+         From: <sip:1@c>;tag=1\r\nTo: <sip:{to}@example.com>\r\nCall-ID: {id}\r\nCSeq: 1 {method}\r\n\
+         Contact: <sip:1@198.51.100.1>\r\nContent-Length: 0\r\n\r\n"
+    )
 }
 
 impl World {
@@ -111,161 +85,83 @@ impl World {
     }
 
     pub(super) fn with(change: impl Fn(&mut RegistrarOptions)) -> Self {
-        let state = Shared::default();
-        state.1.store(u64::MAX, std::sync::atomic::Ordering::Relaxed);
+        Self::of(change, |_| {})
+    }
+
+    /// Like `with`, and calls `prepare` on each owner's engine.
+    pub(super) fn of(change: impl Fn(&mut RegistrarOptions), prepare: fn(&mut CallEngine)) -> Self {
         let mut options = RegistrarOptions {
             domains: vec![DOMAIN.to_owned()],
             nonce_life: Duration::from_secs(100),
+            bounds: RegisterBounds { per_aor: 2, replace_oldest: true, total: 100 },
             ..RegistrarOptions::default()
         };
-        options.bounds = RegisterBounds { per_aor: 2, replace_oldest: true, total: 100 };
         change(&mut options);
-        let engine = |seed: u8| {
-            CallEngine::new(CallOptions::default(), routing(), [seed; 32]).with_registrar(
-                options.clone(),
-                NonceKey::new([7; 32]),
-                Arc::new(state.clone()),
-            )
-        };
-        let nodes = vec![engine(1), engine(2)];
-        let mut world = Self {
-            now: START,
-            index: 0,
-            state: state.clone(),
-            nodes,
-            owner: 0,
-            epoch: 1,
-            sent: Vec::new(),
-            events: Vec::new(),
-            held: Vec::new(),
-            behind: Vec::new(),
-            decide: Decide::Commit,
-            commits: 0,
-        };
-        world.form();
+        let mut driver = driver::World::of(move |state, epoch| {
+            let seed = [epoch.0.to_le_bytes()[0]; 32];
+            let (key, directory) = (NonceKey::new(NONCE_KEY), state.directory(IDENTIFIER_KEY));
+            let mut engine = CallEngine::new(CallOptions::default(), routing(), seed);
+            prepare(&mut engine);
+            engine.with_registrar(options.clone(), key, directory)
+        });
         for user in ["alice", "bob"] {
-            let record = UserRecord {
-                aor: aor(user),
-                tenant: "acme".into(),
-                ha1: ha1(user, DOMAIN, PASSWORD),
-                max_bindings: None,
-                changed_at: Millis(START),
-            };
-            world.apply(&Command::PutUser(Box::new(PutUser { record, replace: false })));
+            driver.state.put_user(aor(user), "acme", PASSWORD);
         }
-        world.gain();
-        world
-    }
-
-    pub(super) fn form(&mut self) {
-        let members = vec![NodeId(1), NodeId(2)];
-        for node in &members {
-            self.apply(&Command::NodeUp(Box::new(NodeUp {
-                node: *node,
-                incarnation: Incarnation(node.0),
-                pop: "pop".into(),
-                sip: vec![addr(OURS)],
-                rpc: addr("127.0.0.1:7060"),
-                admin: addr("127.0.0.1:8060"),
-                version: String::new(),
-                at: Millis(START),
-                listeners: Vec::new(),
-                gossip: addr("127.0.0.1:7060"),
-                role: holdline_model::NodeRole::Full,
-            })));
-        }
-        let at = Millis(START);
-        let form = FormCluster {
-            identifier_key: holdline_model::IdentifierKey::new([7; 16]),
-            cluster: ClusterId(1),
-            slots: 2,
-            members,
-            at,
-        };
-        self.apply(&Command::FormCluster(form));
-    }
-
-    pub(super) fn apply(&mut self, command: &Command) -> Reply {
-        self.index += 1;
-        let position = LogPosition { index: self.index, position: 0 };
-        let mut state = self.state.0.lock();
-        apply(&mut *state, position, command, &mut Vec::new()).unwrap()
-    }
-
-    pub(super) fn gain(&mut self) {
-        let calls = self.state.0.lock().calls.values().cloned().collect();
-        self.input(Input::Gained { slot: SLOT, epoch: Epoch(self.epoch), calls });
-    }
-
-    /// Moves the slot to the other node without notifying the current owner.
-    pub(super) fn take_over(&mut self) {
-        let to = NodeId(if self.owner == 0 { 2 } else { 1 });
-        let moves = vec![SlotMove { slot: SLOT, expected: Epoch(self.epoch), to }];
-        let (reason, at) = (TransferReason::Failure, Millis(self.now));
-        self.apply(&Command::TransferSlots(TransferSlots { moves, reason, at }));
-        self.owner = 1 - self.owner;
-        self.epoch += 1;
-        self.gain();
+        let (sent, held, behind) = Default::default();
+        Self { driver, sent, held, behind, decide: Decide::Commit, commits: 0 }
     }
 
     pub(super) fn input(&mut self, input: Input) {
-        self.input_at(self.owner, input);
+        self.driver.input(input);
+        self.collect();
     }
 
-    pub(super) fn input_at(&mut self, node: usize, input: Input) {
-        self.nodes[node].handle(Millis(self.now), input);
-        while let Some(output) = self.nodes[node].poll() {
-            match output {
-                Output::Send { flow, bytes } => {
-                    self.sent.push((flow, Message::parse(bytes).unwrap()));
-                }
-                Output::Event(event) => self.events.push(event),
-                Output::Register { ticket, command } => self.held.push((ticket, *command)),
-                Output::CatchUp { ticket } => self.behind.push((node, ticket)),
-                Output::Propose(command) => {
-                    let (call, step) = (command.call, command.step);
-                    let reply = self.apply(&Command::Call(command));
-                    self.input_at(node, Input::Decided { call, step, outcome: Ok(reply) });
-                }
+    /// Takes the engine's outputs from the driver, and completes its requests unless they are held.
+    pub(super) fn collect(&mut self) {
+        self.sent.extend(self.driver.sent().iter().map(|sent| (sent.flow, sent.message())));
+        for request in std::mem::take(&mut self.driver.requests) {
+            match request {
+                Output::Register { ticket, command } => self.held.push((ticket, command)),
+                Output::CatchUp { ticket } => self.behind.push(ticket),
+                other => panic!("not a request: {other:?}"),
             }
         }
         if self.decide != Decide::Hold {
-            self.decide_held(node);
+            self.decide_held();
             self.catch_up(true);
         }
     }
 
     /// Completes all pending read barriers. They fail unless `is_current` is true.
     pub(super) fn catch_up(&mut self, is_current: bool) {
-        for (node, ticket) in std::mem::take(&mut self.behind) {
-            self.input_at(node, Input::CaughtUp { ticket, is_current });
+        for ticket in std::mem::take(&mut self.behind) {
+            self.input(Input::CaughtUp { ticket, is_current });
         }
     }
 
-    pub(super) fn decide_held(&mut self, node: usize) {
+    pub(super) fn decide_held(&mut self) {
         for (ticket, command) in std::mem::take(&mut self.held) {
-            let outcome = match self.decide {
-                Decide::Lose => Err(Undecided),
-                Decide::Commit | Decide::CommitUnnotified | Decide::Hold => {
-                    self.commits += 1;
-                    Ok(self.apply(&Command::Register(Box::new(command))))
-                }
-            };
-            let outcome =
-                if self.decide == Decide::CommitUnnotified { Err(Undecided) } else { outcome };
-            self.input_at(node, Input::Registered { ticket, outcome });
+            let commits = self.decide != Decide::Lose;
+            self.commits += usize::from(commits);
+            let reply = commits.then(|| self.state.apply(&Command::Register(command)));
+            let outcome = reply.filter(|_| self.decide != Decide::CommitUnnotified);
+            self.input(Input::Registered { ticket, outcome: outcome.ok_or(Undecided) });
         }
+    }
+
+    /// Delivers a message and leaves the resulting ones in `sent`.
+    pub(super) fn deliver(&mut self, peer: &str, bytes: impl Into<Bytes>) {
+        self.sent.clear();
+        let message = Message::parse(bytes.into()).unwrap();
+        self.input(Input::Sip { flow: Flow::udp(addr(OURS), addr(peer)), message, slot: SLOT });
     }
 
     pub(super) fn receive(&mut self, text: &str) -> Vec<Message> {
-        self.receive_at(self.owner, PHONE, text)
+        self.receive_from(PHONE, text)
     }
 
-    pub(super) fn receive_at(&mut self, node: usize, peer: &str, text: &str) -> Vec<Message> {
-        self.sent.clear();
-        let message = Message::parse(text.to_owned().into()).unwrap();
-        let flow = Flow::udp(addr(OURS), addr(peer));
-        self.input_at(node, Input::Sip { flow, message, slot: SLOT });
+    pub(super) fn receive_from(&mut self, peer: &str, text: &str) -> Vec<Message> {
+        self.deliver(peer, text.to_owned());
         std::mem::take(&mut self.sent).into_iter().map(|(_, message)| message).collect()
     }
 
@@ -277,8 +173,7 @@ impl World {
     }
 
     pub(super) fn contacts(&self) -> Vec<String> {
-        let state = self.state.0.lock();
-        let bindings = state.locations.get(&aor("alice")).map(|known| known.bindings.clone());
+        let bindings = self.state.locations.get(&aor("alice")).map(|it| it.bindings.clone());
         bindings.unwrap_or_default().into_iter().map(|binding| binding.contact).collect()
     }
 }
@@ -360,13 +255,17 @@ impl Device {
         self.challenge.as_ref().unwrap()
     }
 
-    /// Registers as a real device does: first without credentials, then with them.
-    pub(super) fn sign_in(&mut self, world: &mut World) -> Message {
-        let text = self.register();
-        let answer = world.answer(&text);
+    /// Gets a challenge for a first REGISTER, and returns the next one, which has credentials.
+    pub(super) fn authenticated(&mut self, world: &mut World) -> String {
+        let answer = world.answer(&self.register());
         assert_eq!(answer.status(), Some(401));
         self.challenged(&answer);
-        let text = self.register();
+        self.register()
+    }
+
+    /// Registers as a real device does: first without credentials, then with them.
+    pub(super) fn sign_in(&mut self, world: &mut World) -> Message {
+        let text = self.authenticated(world);
         world.answer(&text)
     }
 }

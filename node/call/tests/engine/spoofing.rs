@@ -16,16 +16,14 @@ fn text(message: &[u8]) -> String {
     String::from_utf8(message.to_vec()).unwrap()
 }
 
-impl World {
-    /// Delivers a message and asserts that it is dropped for `reason` and has no effect.
-    fn ignores(&mut self, peer: SocketAddr, text: &str, reason: DropReason) {
-        let before = (self.record().clone(), self.state.cdrs.len());
-        self.events.clear();
-        self.receive(peer, text.to_owned());
-        assert_eq!(self.summaries(), Vec::<String>::new(), "{text}");
-        assert_eq!(self.events, [Event::Dropped { reason }], "{text}");
-        assert_eq!((self.record().clone(), self.state.cdrs.len()), before, "{text}");
-    }
+/// Delivers a message and asserts that it is dropped for `reason` and has no effect.
+fn ignores(world: &mut World, peer: SocketAddr, text: &str, reason: DropReason) {
+    let before = (world.record().clone(), world.state.cdrs.len());
+    world.events.clear();
+    world.receive(peer, text.to_owned());
+    assert_eq!(world.summaries(), Vec::<String>::new(), "{text}");
+    assert_eq!(world.events, [Event::Dropped { reason }], "{text}");
+    assert_eq!((world.record().clone(), world.state.cdrs.len()), before, "{text}");
 }
 
 #[test]
@@ -34,9 +32,9 @@ fn a_response_is_accepted_only_from_the_peer_that_got_the_request() {
     let invite = world.inviting();
     for status in [180, 183, 200, 302, 401, 486, 503, 603] {
         let answer = text(&response(&invite, status, SDP));
-        world.ignores(attacker(), &answer, DropReason::UnexpectedSource);
+        ignores(&mut world, attacker(), &answer, DropReason::UnexpectedSource);
         // The other carrier is a known peer, but is not part of this call.
-        world.ignores(target(1), &answer, DropReason::UnexpectedSource);
+        ignores(&mut world, target(1), &answer, DropReason::UnexpectedSource);
     }
     world.receive(target(0), response(&invite, 200, SDP));
     assert_eq!(world.summaries(), ["200 INVITE > caller", "ACK > target0"]);
@@ -55,7 +53,7 @@ fn a_response_must_match_the_call_id_tag_and_cseq_of_its_request() {
     ] {
         let forged = ok.replace(&right, &wrong);
         assert_ne!(forged, ok);
-        world.ignores(target(0), &forged, DropReason::StrayResponse);
+        ignores(&mut world, target(0), &forged, DropReason::StrayResponse);
     }
 }
 
@@ -71,7 +69,7 @@ fn one_call_identifier_cannot_be_derived_from_another() {
     };
     let forged = text(&response(&invite, 503, ""))
         .replace(invite.top_via().branch.unwrap(), &format!("z9hG4bK{}.i0", stem(callers)));
-    world.ignores(target(0), &forged, DropReason::Forged);
+    ignores(&mut world, target(0), &forged, DropReason::Forged);
     for tag in [format!("{}a", stem(callees)), callers.split_once('-').unwrap().0.to_owned() + "a"]
     {
         let bye = request_from_caller("BYE", 2, &ok, "").replace(callers, &tag);
@@ -122,7 +120,7 @@ fn a_udp_response_to_a_request_sent_over_a_connection_is_dropped() {
     let invite: Message = sent.last().unwrap().message();
     let answer = text(&response(&invite, 503, ""));
     if sent.last().unwrap().flow.transport == Transport::Tls {
-        world.ignores(target(0), &answer, DropReason::UnexpectedSource);
+        ignores(&mut world, target(0), &answer, DropReason::UnexpectedSource);
     }
 }
 

@@ -4,11 +4,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use holdline_model::{CallId, CallRecord, HangupBy, Side, Transport};
+use holdline_model::{HangupBy, Side, Transport};
 use holdline_sip::message::{HeaderName, Message, Uri};
 
 use super::driver::*;
-use holdline_call::{Directory, Input, RegistrarOptions, Unreadable};
+use holdline_call::{Input, RegistrarOptions};
+use holdline_kit::consensus::IDENTIFIER_KEY;
 use holdline_routing::{Route, Routing};
 use holdline_sip::digest::NonceKey;
 
@@ -134,42 +135,17 @@ fn a_blind_transfer_is_a_new_call_from_the_transferee() {
 
 #[test]
 fn the_replaced_call_may_be_owned_by_another_node() {
-    #[derive(Debug)]
-    struct Others(CallRecord);
-    impl Directory for Others {
-        fn identifier_key(&self) -> Option<holdline_model::IdentifierKey> {
-            Some(holdline_model::IdentifierKey::new([7; 16]))
-        }
-        fn applied(&self) -> u64 {
-            0
-        }
-        fn user(
-            &self,
-            _: &holdline_model::Aor,
-        ) -> Result<Option<holdline_model::UserRecord>, Unreadable> {
-            Ok(None)
-        }
-        fn location(
-            &self,
-            _: &holdline_model::Aor,
-        ) -> Result<Option<holdline_model::LocationRecord>, Unreadable> {
-            Ok(None)
-        }
-        fn call(&self, call: CallId) -> Result<Option<CallRecord>, Unreadable> {
-            Ok((call == self.0.call).then(|| self.0.clone()))
-        }
-    }
     let mut world = world();
     let (_, to_bob) = call(&mut world, "1", "+1", 0);
     let (_, to_carol) = call(&mut world, "2", "+44", 1);
     let mut calls = world.state.calls.values();
     let record = calls.find(|record| record.admission.call_id == to_carol.call_id()).unwrap();
-    let record = record.clone();
     let own = world.state.calls.values().filter(|it| it.call != record.call).cloned().collect();
     world.input(Input::Lost { slot: SLOT });
     world.input(Input::Gained { slot: SLOT, epoch: world.epoch, calls: own });
-    let (options, key) = (RegistrarOptions::default(), NonceKey::new([7; 32]));
-    extend(&mut world.engine, |it| it.with_registrar(options, key, Arc::new(Others(record))));
+    let directory = world.state.directory(IDENTIFIER_KEY);
+    let (options, key) = (RegistrarOptions::default(), NonceKey::new(NONCE_KEY));
+    extend(&mut world.engine, |it| it.with_registrar(options, key, directory));
     world.receive(caller(), refer(&to_bob, &replaces(&to_carol)));
     let refer = world.expect_sent("REFER > target0").message();
     world.receive(target(0), referred("198.51.100.1:5060", &refer));

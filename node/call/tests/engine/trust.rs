@@ -3,24 +3,18 @@
 
 use std::sync::Arc;
 
-use holdline_model::{Command, Flow, Millis, PutUser, UserRecord};
-use holdline_sip::digest::ha1;
+use holdline_model::Flow;
 use holdline_sip::message::Message;
 
 use super::driver::{SDP, values};
 use super::registrar_world::*;
-use holdline_call::Input;
 use holdline_routing::{Routing, Trust};
 
-const CARRIER: &str = "198.51.100.1:5060";
 /// The caller's number, which must stay private.
 const NUMBER: &str = "4930555";
 
 fn receive(world: &mut World, peer: &str, text: &str) -> Vec<(Flow, Message)> {
-    world.sent.clear();
-    let message = Message::parse(text.to_owned().into()).unwrap();
-    let flow = Flow::udp(addr(OURS), addr(peer));
-    world.input(Input::Sip { flow, message, slot: SLOT });
+    world.deliver(peer, text.to_owned());
     std::mem::take(&mut world.sent)
 }
 
@@ -44,7 +38,7 @@ fn rings(world: &mut World, id: &str) -> String {
     }
 }
 
-/// Modifies the only trunk on all nodes.
+/// Modifies the only trunk.
 fn set_policy(world: &mut World, change: impl Fn(&mut holdline_routing::Trunk)) {
     let routing = routing();
     let mut trunks = routing.trunks().to_vec();
@@ -53,10 +47,7 @@ fn set_policy(world: &mut World, change: impl Fn(&mut holdline_routing::Trunk)) 
         trunks: vec!["carrier".into()],
         ..holdline_routing::Route::default()
     };
-    let routing = Arc::new(Routing::new(trunks, vec![route]).unwrap());
-    for node in &mut world.nodes {
-        node.set_routing(Arc::clone(&routing));
-    }
+    world.engine.set_routing(Arc::new(Routing::new(trunks, vec![route]).unwrap()));
 }
 
 #[test]
@@ -303,14 +294,7 @@ fn a_trunk_cannot_call_another_tenants_users_without_transit() {
 /// reaches her phone.
 fn bob_can_redirect(tenant: &str) -> [bool; 2] {
     let mut world = World::new();
-    let user = UserRecord {
-        aor: aor("bob"),
-        tenant: tenant.into(),
-        ha1: ha1("bob", "example.com", PASSWORD),
-        max_bindings: None,
-        changed_at: Millis(0),
-    };
-    world.apply(&Command::PutUser(Box::new(PutUser { record: user, replace: true })));
+    world.state.put_user(aor("bob"), tenant, PASSWORD);
     let mut bob = Device { user: "bob", call_id: "reg-b", ..Device::new() };
     for _ in 0..2 {
         let text = bob.register().replace("sip:alice@", "sip:bob@");

@@ -6,26 +6,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_apply::{LogPosition, apply};
-use holdline_call::{CallEngine, CallOptions, Input, Output, Undecided};
-use holdline_model::{
-    CallCommand, CallRecord, ClusterId, Command, Epoch, Flow, FormCluster, Incarnation, Millis,
-    Name, NodeId, NodeUp, SlotId, SlotMove, State as _, TransferReason, TransferSlots, Transport,
-};
+use holdline_call::{CallEngine, CallOptions, Input, Undecided};
+use holdline_kit::driver::{self, Decide, SLOT, switch, trunk};
+use holdline_model::{CallCommand, Command, Flow};
 use holdline_routing::{
-    HeaderAction, Hosts, NumberEdit, NumberRule, Replacement, Route, Routing, Rules, Trunk,
-    TrunkPolicy,
+    HeaderAction, Hosts, NumberEdit, NumberRule, Replacement, Route, Routing, Rules,
 };
 use holdline_sip::message::{Builder, Message, Method};
 
 use super::rng::FuzzRng;
 use super::{grammar, mutation};
-use holdline_apply::testing::MapState;
 
 /// The engine's concurrent call limit.
 pub(crate) const MAX_CALLS: usize = 20;
 
-const SLOT: SlotId = SlotId(0);
 /// Maximum outputs for one input. This is far more than a correct engine produces.
 const MAX_OUTPUTS: usize = 500;
 /// Longer than any call can exist: 180 s of ringing, 60 s of talk time and 32 s as a tombstone.
@@ -33,21 +27,12 @@ const LONG_MS: u64 = 900_000;
 const REMEMBERED: usize = 40;
 
 pub(crate) struct World {
-    engine: CallEngine,
-    tables: MapState,
-    index: u64,
-    owner: NodeId,
-    epoch: Epoch,
-    now: Millis,
+    driver: driver::World,
     rng: FuzzRng,
     /// Proposals to decide later.
     held: Vec<CallCommand>,
     /// Messages that the engine sent recently, with their destinations.
     sent: Vec<(SocketAddr, Bytes)>,
-}
-
-fn local() -> SocketAddr {
-    "10.1.0.1:5060".parse().unwrap()
 }
 
 fn peer(index: usize) -> SocketAddr {
@@ -72,16 +57,7 @@ fn rules() -> Rules {
 }
 
 fn engine(seed: u64) -> CallEngine {
-    let trunk = |index: usize| Trunk {
-        name: Name::from(format!("trunk-{index}")),
-        tenant: "acme".into(),
-        address: peer(index).into(),
-        transport: Transport::Udp,
-        proxy: None,
-        sources: vec![],
-        policy: TrunkPolicy::default(),
-    };
-    let trunks: Vec<Trunk> = (0..3).map(trunk).collect();
+    let trunks = (0..3).map(|index| trunk(&format!("trunk-{index}"), peer(index))).collect();
     let names = vec!["trunk-1".into(), "trunk-2".into()];
     let rules = if seed.is_multiple_of(2) { rules() } else { Rules::default() };
     let route = Route { trunks: names, rules, ..Route::default() };
@@ -97,59 +73,13 @@ fn engine(seed: u64) -> CallEngine {
 
 impl World {
     pub(crate) fn new(seed: u64) -> Self {
-        let mut world = Self {
-            engine: engine(seed),
-            tables: MapState::default(),
-            index: 0,
-            owner: NodeId(1),
-            epoch: Epoch(0),
-            now: Millis(1_000_000),
-            rng: FuzzRng::new(seed),
-            held: Vec::new(),
-            sent: Vec::new(),
-        };
-        for node in [NodeId(1), NodeId(2)] {
-            world.run(&Command::NodeUp(Box::new(NodeUp {
-                node,
-                incarnation: Incarnation(node.0),
-                pop: "pop".into(),
-                sip: vec![local()],
-                rpc: local(),
-                admin: local(),
-                version: "test".to_owned(),
-                at: Millis(1),
-                listeners: Vec::new(),
-                gossip: local(),
-                role: holdline_model::NodeRole::Full,
-            })));
-        }
-        let members = vec![NodeId(1), NodeId(2)];
-        let form = FormCluster {
-            identifier_key: holdline_model::IdentifierKey::new([7; 16]),
-            cluster: ClusterId(1),
-            slots: 2,
-            members,
-            at: Millis(1),
-        };
-        world.run(&Command::FormCluster(form));
-        world.gain();
-        world
+        let driver =
+            driver::World::of(move |_, epoch| engine(FuzzRng::new(seed ^ (epoch.0 << 48)).draw()));
+        Self { driver, rng: FuzzRng::new(seed), held: Vec::new(), sent: Vec::new() }
     }
 
     pub(crate) fn live_calls(&self) -> usize {
-        self.engine.live_calls()
-    }
-
-    fn run(&mut self, command: &Command) -> holdline_model::Reply {
-        self.index += 1;
-        let position = LogPosition { index: self.index, position: 0 };
-        apply(&mut self.tables, position, command, &mut Vec::new()).unwrap()
-    }
-
-    fn gain(&mut self) {
-        self.epoch = self.tables.slot(SLOT).unwrap().unwrap().epoch;
-        let calls: Vec<CallRecord> = self.tables.calls.values().cloned().collect();
-        self.input(Input::Gained { slot: SLOT, epoch: self.epoch, calls });
+        self.driver.engine.live_calls()
     }
 
     /// Feeds an input to the engine and decides most of the resulting proposals immediately.
@@ -157,33 +87,32 @@ impl World {
         let is_malformed = matches!(input, Input::Malformed { .. });
         let mut inputs = vec![input];
         let mut outputs = 0;
+        self.driver.decide = Decide::Withhold;
         while let Some(input) = inputs.pop() {
-            self.engine.handle(self.now, input);
-            while let Some(output) = self.engine.poll() {
-                outputs += 1;
-                assert!(outputs < MAX_OUTPUTS, "too many outputs for one input: {output:?}");
-                match output {
-                    Output::Propose(command) if self.rng.once_in(8) => self.held.push(command),
-                    Output::Propose(command) => inputs.push(self.decide(command)),
-                    Output::Send { flow, bytes } => {
-                        // The rejection of a malformed request echoes parts of it and may itself be
-                        // malformed.
-                        let read = Message::parse(bytes.clone());
-                        assert!(is_malformed || read.is_ok(), "{read:?}: {}", bytes.escape_ascii());
-                        self.remember(flow.peer, bytes);
-                    }
-                    // This engine has no registrar, so it rejects REGISTER.
-                    Output::Register { .. } | Output::CatchUp { .. } | Output::Event(_) => {}
+            self.driver.input(input);
+            let (sent, proposals) = (self.driver.sent(), std::mem::take(&mut self.driver.held));
+            outputs += sent.len() + proposals.len() + self.driver.events.drain(..).count();
+            assert!(outputs < MAX_OUTPUTS, "too many outputs for one input");
+            for driver::Sent { to, bytes, .. } in sent {
+                // The rejection of a malformed request echoes parts of it and may itself be malformed.
+                let read = Message::parse(bytes.clone());
+                assert!(is_malformed || read.is_ok(), "{read:?}: {}", bytes.escape_ascii());
+                self.remember(to, bytes);
+            }
+            for command in proposals {
+                if self.rng.once_in(8) {
+                    self.held.push(command);
+                } else {
+                    inputs.push(self.decide(command));
                 }
             }
         }
-        assert!(self.engine.live_calls() <= MAX_CALLS);
+        assert!(self.live_calls() <= MAX_CALLS);
     }
 
     fn decide(&mut self, command: CallCommand) -> Input {
         let (call, step) = (command.call, command.step);
-        let outcome = Ok(self.run(&Command::Call(command)));
-        Input::Decided { call, step, outcome }
+        Input::Decided { call, step, outcome: Ok(self.driver.state.apply(&Command::Call(command))) }
     }
 
     fn remember(&mut self, to: SocketAddr, bytes: Bytes) {
@@ -195,7 +124,7 @@ impl World {
 
     /// Delivers a datagram.
     fn receive(&mut self, peer: SocketAddr, bytes: Vec<u8>) {
-        let flow = Flow { transport: Transport::Udp, local: local(), peer };
+        let flow = Flow::udp(switch(), peer);
         match Message::parse(Bytes::from(bytes)) {
             Ok(message) => self.input(Input::Sip { flow, message, slot: SLOT }),
             Err(error) => self.input(Input::Malformed { flow, error }),
@@ -206,8 +135,8 @@ impl World {
     pub(crate) fn invite(&mut self, rng: &mut FuzzRng) {
         let id = rng.draw();
         let text = format!(
-            "INVITE sip:+49{id}@10.1.0.1 SIP/2.0\r\nVia: SIP/2.0/UDP 10.2.0.1;branch=z9hG4bK{id};rport\r\n\
-             From: <sip:a@10.2.0.1>;tag={id}\r\nTo: <sip:+49@10.1.0.1>\r\nCall-ID: {id}\r\n\
+            "INVITE sip:+49{id}@192.0.2.1 SIP/2.0\r\nVia: SIP/2.0/UDP 10.2.0.1;branch=z9hG4bK{id};rport\r\n\
+             From: <sip:a@10.2.0.1>;tag={id}\r\nTo: <sip:+49@192.0.2.1>\r\nCall-ID: {id}\r\n\
              CSeq: 1 INVITE\r\nContact: <sip:a@10.2.0.1>\r\nMax-Forwards: 70\r\n\r\n"
         );
         self.receive(peer(0), text.into_bytes());
@@ -270,7 +199,7 @@ impl World {
         };
         let theirs = if theirs.contains("tag=") { theirs } else { format!("{theirs};tag=far") };
         let branch = rng.text("abc", 1, 4);
-        let request = Builder::request(&method, "sip:x@10.1.0.1")
+        let request = Builder::request(&method, "sip:x@192.0.2.1")
             .header_named("Via", format!("SIP/2.0/UDP {from};branch=z9hG4bK{branch}"))
             .header_named("From", theirs)
             .header_named("To", ours)
@@ -327,27 +256,22 @@ impl World {
     }
 
     fn take_over(&mut self) {
-        let to = NodeId(3 - self.owner.0);
-        self.owner = to;
-        let moves = vec![SlotMove { slot: SLOT, expected: self.epoch, to }];
-        let reason = TransferReason::Failure;
-        self.run(&Command::TransferSlots(TransferSlots { moves, reason, at: self.now }));
-        self.engine = engine(self.rng.draw());
         self.held.clear();
-        self.gain();
+        self.driver.take_over();
+        self.input(Input::Tick);
     }
 
     /// Advances the clock by `ms`, firing each timer that falls due.
     fn pass(&mut self, ms: usize) {
-        let end = self.now.plus_ms(u64::try_from(ms).unwrap());
+        let end = self.driver.now.plus_ms(u64::try_from(ms).unwrap());
         let mut spins = 0;
-        while let Some(due) = self.engine.next_timer().filter(|due| *due <= end) {
-            spins = if due <= self.now { spins + 1 } else { 0 };
+        while let Some(due) = self.driver.engine.next_timer().filter(|due| *due <= end) {
+            spins = if due <= self.driver.now { spins + 1 } else { 0 };
             assert!(spins < 100, "timer busy loop");
-            self.now = due.max(self.now);
+            self.driver.now = due.max(self.driver.now);
             self.input(Input::Tick);
         }
-        self.now = end;
+        self.driver.now = end;
         self.input(Input::Tick);
     }
 
@@ -360,8 +284,8 @@ impl World {
             }
             self.pass(usize::try_from(LONG_MS / 20).unwrap());
         }
-        assert_eq!(self.engine.live_calls(), 0, "a call never ended");
-        assert_eq!(self.engine.tombstones(), 0, "a tombstone never expired");
-        assert_eq!(self.engine.next_timer(), None);
+        assert_eq!(self.driver.engine.live_calls(), 0, "a call never ended");
+        assert_eq!(self.driver.engine.tombstones(), 0, "a tombstone never expired");
+        assert_eq!(self.driver.engine.next_timer(), None);
     }
 }

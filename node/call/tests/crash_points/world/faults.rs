@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use holdline_call::Input;
-use holdline_model::{CallRecord, Millis, NodeId, Phase, TransferReason};
+use holdline_model::{CallCommand, Command, Millis, NodeId, Phase, Reply, TransferReason};
 
 use super::{Due, World};
 use crate::point::{Fault, InFlight, Mutant};
+use crate::trace::TraceEntry;
 
 /// Delay before nodes are notified of a handover.
 const NOTIFY_DELAY_MS: u64 = 40;
@@ -13,6 +14,8 @@ const NOTIFY_DELAY_MS: u64 = 40;
 const SUSPENDED_MS: u64 = 400;
 /// Time that a partitioned owner stays partitioned after the takeover.
 const CUT_OFF_MS: u64 = 1_000;
+/// Time between reordered retransmissions.
+const REORDER_GAP_MS: u64 = 8;
 
 impl World {
     /// Feeds an external input to the owner, injecting its fault if that is due.
@@ -58,60 +61,77 @@ impl World {
     }
 
     pub(super) fn take_over(&mut self, dead: NodeId) {
-        let to = NodeId(dead.0 % 3 + 1);
-        self.takeovers += 1;
-        self.note(format!("node {to} takes over"));
-        let now = Millis(self.now);
-        for (slot, epoch, calls) in self.consensus.transfer(now, dead, to, TransferReason::Failure)
-        {
-            let calls = self.mutate_calls(calls);
-            self.at(CUT_OFF_MS - 1, Due::Deposed(dead, slot));
-            self.at(0, Due::Gained(to, slot, epoch, calls));
-        }
+        self.transfer(dead, TransferReason::Failure, CUT_OFF_MS - 1, 0);
     }
 
     /// Moves the slots of a live owner. Both nodes are notified after a short delay.
-    pub(super) fn hand_over(&mut self, from: NodeId) {
+    fn hand_over(&mut self, from: NodeId) {
+        self.transfer(from, TransferReason::Drain, NOTIFY_DELAY_MS, NOTIFY_DELAY_MS);
+    }
+
+    /// Moves a node's slots to the next node, and notifies the two after these delays.
+    fn transfer(&mut self, from: NodeId, reason: TransferReason, lost_ms: u64, gained_ms: u64) {
         let to = NodeId(from.0 % 3 + 1);
         self.takeovers += 1;
-        self.note(format!("node {from} is deposed"));
-        let now = Millis(self.now);
-        for (slot, _, _) in self.consensus.transfer(now, from, to, TransferReason::Drain) {
-            let (slot, epoch, calls) = self.consensus.ownership(slot);
-            let calls = self.mutate_calls(calls);
-            self.at(NOTIFY_DELAY_MS, Due::Deposed(from, slot));
-            self.at(NOTIFY_DELAY_MS, Due::Gained(to, slot, epoch, calls));
+        self.note(format!("node {to} takes over: {reason:?}"));
+        for slot in self.consensus.transfer(Millis(self.now), from, to, reason) {
+            let mut gained = self.consensus.gained(slot);
+            match (&mut gained, self.point.mutant) {
+                (Input::Gained { calls, .. }, Mutant::ForgetsCalls) => calls.clear(),
+                (Input::Gained { calls, .. }, Mutant::DropsTombstones) => {
+                    calls.retain(|call| call.phase != Phase::Finished);
+                }
+                _ => {}
+            }
+            self.at(lost_ms, Due::Deposed(from, slot));
+            self.at(gained_ms, Due::Gained(to, Box::new(gained)));
+        }
+        if let Some(order) = self.point.order {
+            self.at(gained_ms, Due::Reorder(order));
         }
     }
 
-    pub(super) fn mutate_calls(&self, mut calls: Vec<CallRecord>) -> Vec<CallRecord> {
-        match self.point.mutant {
-            Mutant::DropsTombstones => calls.retain(|call| call.phase != Phase::Finished),
-            Mutant::ForgetsCalls => calls.clear(),
-            Mutant::None
-            | Mutant::SendsEarly
-            | Mutant::NewBranches
-            | Mutant::NewBytes
-            | Mutant::NoFence
-            | Mutant::DuplicateCdr => {}
+    /// Delivers a delayed copy of everything that the peers are retransmitting. The digits of `order`
+    /// in the factorial number system select the next one.
+    pub(super) fn reorder(&mut self, mut order: usize) {
+        let mut pending = Vec::new();
+        for party in &self.parties {
+            let from = party.endpoint.path.source;
+            pending.extend(party.endpoint.retransmissions().into_iter().map(|it| (from, it)));
         }
-        calls
+        self.retransmissions = self.retransmissions.max(pending.len());
+        for (left, turn) in (1..=pending.len()).rev().zip(0..) {
+            let (from, datagram) = pending.remove(order % left);
+            order /= left;
+            let (at, to, bytes) = (self.now, datagram.to, datagram.bytes);
+            self.at(turn * REORDER_GAP_MS, Due::ToSwitch(from, to, bytes.clone()));
+            self.trace.push(TraceEntry::Peer { at, from, to, bytes, arrives: true });
+        }
     }
 
-    pub(super) fn mutate(&self, id: NodeId, bytes: Bytes) -> Bytes {
+    /// Applies a call command, with the mutant's bug.
+    pub(super) fn commit(&mut self, mut command: CallCommand) -> Reply {
+        if self.point.mutant == Mutant::NoFence {
+            command.epoch = self.consensus.slots[&command.call.slot].epoch;
+        }
+        let reply = self.consensus.apply(&Command::Call(command));
+        if let (Mutant::DuplicateCdr, Reply::Ended(_)) = (self.point.mutant, &reply) {
+            let again = self.consensus.cdrs.last().cloned();
+            self.consensus.cdrs.extend(again);
+        }
+        reply
+    }
+
+    /// Returns the datagram that a node sends, with the mutant's bug.
+    pub(super) fn mutate(&self, id: NodeId, bytes: Bytes) -> Option<Bytes> {
         let (from, to) = match self.point.mutant {
+            _ if id == NodeId(1) => return Some(bytes),
+            Mutant::NoAcks if bytes.starts_with(b"ACK ") => return None,
             Mutant::NewBranches => (".i0", ".i7"),
             Mutant::NewBytes => ("Max-Forwards: 69", "Max-Forwards: 68"),
-            Mutant::None
-            | Mutant::SendsEarly
-            | Mutant::DropsTombstones
-            | Mutant::ForgetsCalls
-            | Mutant::NoFence
-            | Mutant::DuplicateCdr => return bytes,
+            Mutant::Rejects => ("SIP/2.0 200", "SIP/2.0 500"),
+            _ => return Some(bytes),
         };
-        if id == NodeId(1) {
-            return bytes;
-        }
-        String::from_utf8_lossy(&bytes).replace(from, to).into()
+        Some(String::from_utf8_lossy(&bytes).replace(from, to).into())
     }
 }

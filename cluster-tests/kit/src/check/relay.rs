@@ -1,0 +1,102 @@
+//! Checks that the owners of a call together act as one relay: they pass requests and SDP on
+//! unchanged, invite each target once, and never reject a request that a predecessor forwarded.
+//!
+//! A request is recognized on the other leg by its [`MARKER`] header.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use holdline_model::NodeId;
+
+use crate::peer::{MARKER, UaMessage, UaMethod};
+
+/// The messages seen so far.
+#[derive(Debug, Default)]
+pub struct Relay {
+    requests: Vec<Original>,
+    bodies: BTreeSet<Bytes>,
+    /// The branch of the initial INVITE, by target and credentials.
+    branches: BTreeMap<(SocketAddr, String), String>,
+}
+
+/// A request from a peer.
+#[derive(Debug)]
+struct Original {
+    request: UaMessage,
+    /// The first node that forwarded it, and its branch on the other leg.
+    forwarded: Option<(NodeId, String)>,
+    /// Whether the other peer rejected it.
+    is_rejected: bool,
+}
+
+impl Relay {
+    /// Records a message that a peer sent, whether or not it arrives.
+    pub fn peer_sent(&mut self, message: UaMessage) {
+        self.bodies.insert(message.body.clone());
+        if message.status().is_some_and(|status| status >= 300) {
+            for it in &mut self.requests {
+                it.is_rejected |= it.forwarded.as_ref().is_some_and(|it| it.1 == message.branch());
+            }
+        } else if message.header(MARKER).is_some() && self.original(&message).is_none() {
+            self.requests.push(Original { request: message, forwarded: None, is_rejected: false });
+        }
+    }
+
+    /// Checks a message that a node sent.
+    pub fn node_sent(
+        &mut self,
+        node: NodeId,
+        to: SocketAddr,
+        message: &UaMessage,
+    ) -> Option<String> {
+        let violation = match message.status() {
+            _ if message.has_sdp() && !self.bodies.contains(&message.body) => {
+                Some("changed the SDP")
+            }
+            None => self.check_request(node, to, message),
+            // These report a timeout or the end of the call, whatever became of the request.
+            Some(..300 | 408 | 481 | 487) => None,
+            Some(_) => self.check_rejection(node, message),
+        };
+        violation.map(|what| format!("{what}: {}", message.brief()))
+    }
+
+    fn check_request(
+        &mut self,
+        node: NodeId,
+        to: SocketAddr,
+        request: &UaMessage,
+    ) -> Option<&'static str> {
+        let method = request.cseq().1;
+        if method == UaMethod::Invite && request.tag("to").is_none() {
+            // A retry with credentials is a new transaction.
+            let first = self.branches.entry((to, request.get("authorization").to_owned()));
+            if first.or_insert_with(|| request.branch().to_owned()) != request.branch() {
+                return Some("sent INVITEs with two different branches to one target");
+            }
+            let was_called = self.requests.iter().any(|it| it.request.tag("to").is_none());
+            if was_called && self.original(request).is_none() {
+                return Some("did not relay an unknown header");
+            }
+        }
+        let original = self.original(request).filter(|it| it.request.cseq().1 == method)?;
+        original.forwarded.get_or_insert_with(|| (node, request.branch().to_owned()));
+        (original.request.body != request.body).then_some("changed the body of a request")
+    }
+
+    fn check_rejection(&self, node: NodeId, response: &UaMessage) -> Option<&'static str> {
+        let Original { request, forwarded, is_rejected } = self.requests.iter().find(|it| {
+            it.request.branch() == response.branch() && it.request.cseq() == response.cseq()
+        })?;
+        let by_predecessor = forwarded.as_ref().is_some_and(|(by, _)| *by != node);
+        // An initial INVITE may fail for reasons of the switch's own, such as a full trunk.
+        (by_predecessor && !is_rejected && request.tag("to").is_some())
+            .then_some("rejected a request that its predecessor forwarded")
+    }
+
+    fn original(&mut self, request: &UaMessage) -> Option<&mut Original> {
+        let marker = request.header(MARKER)?;
+        self.requests.iter_mut().find(|it| it.request.get(MARKER) == marker)
+    }
+}
