@@ -6,9 +6,9 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use holdline_api::CdrView;
 use tokio::time::Instant;
 
-use crate::cluster::CdrView;
 use crate::ua::{Anomaly, Entry, Kind, Ledger, UaMethod, UaRole, Way};
 
 /// The expected outcome of a call.

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use holdline_api as api;
+use holdline_api::PagingQuery;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -93,11 +95,12 @@ impl WebhookSink {
 }
 
 async fn all_alarms(admin: &Admin) -> Option<Vec<String>> {
-    let ended = admin.document("/v1/alarms/history?limit=1000").await.ok()?;
-    let active = admin.document("/v1/alarms").await.ok()?;
-    let all = ended["items"].as_array()?.iter().chain(active["items"].as_array()?);
-    let is_settled = active["warning"].is_null() && active["receivers"][0]["pending"] == 0;
-    is_settled.then(|| all.map(Value::to_string).collect())
+    let query = PagingQuery { limit: Some(1_000), cursor: None };
+    let ended = admin.fetch(api::list_ended_alarms(&query)).await.ok()?;
+    let active = admin.fetch(api::list_alarms()).await.ok()?;
+    let all = ended.items.iter().chain(&active.items);
+    let is_settled = active.warning.is_none() && active.receivers.first()?.pending == 0;
+    is_settled.then(|| all.map(|alarm| serde_json::json!(alarm).to_string()).collect())
 }
 
 impl SinkState {

@@ -5,6 +5,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
+use holdline_api as api;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::stage::Stage;
 use serde_json::{Value, json};
@@ -80,7 +81,7 @@ async fn tokens_and_certificates_work_on_every_node_until_expired_or_revoked() {
     as_user(&login).unwrap();
     fs::write(dir.join("c.toml"), cluster.initial_config() + "# edited\n").unwrap();
     as_user("config apply c.toml").unwrap();
-    assert_eq!(cluster.admin(1).document("/v1/config").await.unwrap()["author"], "bob");
+    assert_eq!(cluster.admin(1).fetch(api::get_config()).await.unwrap().author, "bob");
     let trunk = json!({"address": "127.0.0.250:5060", "credentials": {"username": "u", "password": "hunter2"}});
     cluster.admin(3).put("/v1/trunks/new", &trunk).await.unwrap();
     let printed = as_user("audit list").unwrap();
@@ -119,8 +120,7 @@ async fn audit_log_survives_node_loss_quorum_loss_and_a_flood() {
             n += 1;
         }
     };
-    let users =
-        async || one.document("/v1/users?limit=1000").await.ok()?["items"].as_array().cloned();
+    let users = async || one.users().await.ok();
     tokio::join!(futures::future::join_all((0..8).map(write)), async {
         until("users are written", async || users().await.is_some_and(|all| all.len() > 20)).await;
         cluster.kill(3).unwrap();
@@ -129,7 +129,7 @@ async fn audit_log_survives_node_loss_quorum_loss_and_a_flood() {
     // Node 1 serves personal data without a quorum, and is then killed too.
     cluster.kill(2).unwrap();
     one.health().await.unwrap();
-    one.document("/v1/cdrs?consistency=stale").await.unwrap();
+    assert_eq!(one.request("GET", "/v1/cdrs?consistency=stale").await.unwrap().status, 200);
     cluster.kill(1).unwrap();
     cluster.restart(1).unwrap();
     cluster.restart(2).unwrap();
@@ -142,7 +142,7 @@ async fn audit_log_survives_node_loss_quorum_loss_and_a_flood() {
 
     let log = audit_log(&cluster);
     for user in users().await.unwrap() {
-        let action = format!("PUT /v1/users/{}", user["aor"].as_str().unwrap());
+        let action = format!("PUT /v1/users/{}", user.aor);
         assert!(
             log.iter().any(|it| it["action"] == action && it["source"].is_string()),
             "{action}"
@@ -172,9 +172,9 @@ async fn schemathesis_finds_no_5xx_and_no_data_leak_between_roles() {
         cluster.admin(1).put("/v1/users/canary-person@users.test", &user).await.unwrap().status,
         200
     );
-    let (calls, cdrs) =
-        (cluster.admin(1).document("/v1/calls").await, cluster.admin(1).document("/v1/cdrs").await);
-    let known = json!({"calls": calls.unwrap()["items"], "cdrs": cdrs.unwrap()["items"], "root": cluster.admin(1).token()});
+    let (calls, cdrs) = (cluster.admin(1).calls().await, cluster.admin(1).cdrs().await);
+    let known =
+        json!({"calls": calls.unwrap(), "cdrs": cdrs.unwrap(), "root": cluster.admin(1).token()});
 
     let set = |name, or: &str| std::env::var(name).unwrap_or_else(|_| or.to_owned());
     let mut failed = Vec::new();

@@ -4,6 +4,8 @@ use std::net::UdpSocket;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
+use holdline_api as api;
+use holdline_api::{AlarmView, PageView, Request};
 use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions, FakeClocks};
 use holdline_cluster_tests::peers::Program;
 use holdline_cluster_tests::sipp::{Scenario, SippPlan};
@@ -29,19 +31,25 @@ async fn until<T>(what: &str, found: impl AsyncFn() -> Option<T>) -> T {
     }
 }
 
-/// Finds a committed alarm in `/v1/alarms` or one of its subpaths.
-async fn find(cluster: &Cluster, beneath: &str, kind: &str, subject: &str) -> Option<Value> {
-    let page = cluster.any_admin().ok()?.document(&format!("/v1/alarms{beneath}")).await.ok()?;
-    let mut all = page["items"].as_array()?.iter();
-    all.find(|it| it["kind"] == kind && it["subject"] == subject && it["id"].is_u64()).cloned()
+/// Finds a committed alarm in a list.
+async fn find(
+    cluster: &Cluster,
+    list: Request<PageView<AlarmView>>,
+    kind: &str,
+    subject: &str,
+) -> Option<AlarmView> {
+    let mut all = cluster.any_admin().ok()?.fetch(list).await.ok()?.items.into_iter();
+    all.find(|it| it.kind == kind && it.subject == subject && it.id.is_some())
 }
 
-async fn raised(cluster: &Cluster, kind: &str, subject: &str) -> Value {
-    until(&format!("{kind} is raised"), async || find(cluster, "", kind, subject).await).await
+async fn raised(cluster: &Cluster, kind: &str, subject: &str) -> AlarmView {
+    let found = async || find(cluster, api::list_alarms().reading(), kind, subject).await;
+    until(&format!("{kind} is raised"), found).await
 }
 
-async fn cleared(cluster: &Cluster, kind: &str, subject: &str) -> Value {
-    until(&format!("{kind} is cleared"), async || find(cluster, "/history", kind, subject).await)
+async fn cleared(cluster: &Cluster, kind: &str, subject: &str) -> AlarmView {
+    let ended = api::list_ended_alarms(&Default::default());
+    until(&format!("{kind} is cleared"), async || find(cluster, ended.clone(), kind, subject).await)
         .await
 }
 
@@ -70,9 +78,9 @@ async fn new_leader_delivers_pending_alarms_and_the_last_node_reports_no_quorum(
         &format!("url = \"https://{at}/\"\ntls_ca = {ca:?}\nsecret = \"{SECRET}\""),
     )
     .await;
-    let id = raised(&cluster, "trunk_down", "silent").await["id"].clone();
+    let id = raised(&cluster, "trunk_down", "silent").await.id.unwrap();
     let failing = raised(&cluster, "receiver_failing", "pager").await;
-    assert!(failing.to_string().contains("HTTP status 503"), "{failing}");
+    assert!(failing.cause.contains("HTTP status 503"), "{failing:?}");
     cli(&cluster, &format!("alarm ack {id} --comment ticket-7"));
     assert!(!cli(&cluster, "config show").contains(SECRET));
 
@@ -82,17 +90,17 @@ async fn new_leader_delivers_pending_alarms_and_the_last_node_reports_no_quorum(
     raised(&cluster, "node_down", &format!("node-{leader}")).await;
     raised(&cluster, "quorum_at_risk", "cluster").await;
     cleared(&cluster, "receiver_failing", "pager").await;
-    assert_eq!(raised(&cluster, "trunk_down", "silent").await["id"], id);
+    assert_eq!(raised(&cluster, "trunk_down", "silent").await.id, Some(id));
     assert!(cli(&cluster, "alarm list").contains("by root: ticket-7"));
     cli(&cluster, "trunk disable silent");
-    assert_eq!(cleared(&cluster, "trunk_down", "silent").await["id"], id);
+    assert_eq!(cleared(&cluster, "trunk_down", "silent").await.id, Some(id));
     assert!(cli(&cluster, "alarm history").contains("OPTIONS pings timed out"));
     let admin = cluster.any_admin().unwrap();
     let ledger = until("no delivery is pending", async || sink.ledger(&admin).await).await;
     assert_eq!(ledger.faults(), [""; 0]);
     assert!(ledger.posts.iter().all(|post| post.signature.starts_with("v1,")));
 
-    let id = &raised(&cluster, "quorum_at_risk", "cluster").await["id"];
+    let id = raised(&cluster, "quorum_at_risk", "cluster").await.id.unwrap();
     cli(&cluster, &format!("alarm ack {id} --comment poison"));
     let ledger =
         until("the rejected event leaves the queue", async || sink.ledger(&admin).await).await;
@@ -102,7 +110,7 @@ async fn new_leader_delivers_pending_alarms_and_the_last_node_reports_no_quorum(
     assert!(cli(&cluster, "alarm list").contains("silenced until"));
     cli(&cluster, "alarm unsilence 1");
     assert_rejected(&cluster, "alarm silence 999", "alarm 999 is not active");
-    let audit = admin.document("/v1/audit").await.unwrap().to_string();
+    let audit = admin.send(api::list_audit(&Default::default())).await.unwrap().body;
     assert!(audit.contains("acknowledged alarm") && audit.contains("DELETE /v1/silences/1"));
 
     let leader = cluster.leader().await.unwrap();
@@ -153,11 +161,11 @@ async fn follower_conditions_raise_alarms_that_outlast_the_follower() {
         for _ in 0..200 {
             outsider.send_to(b"OPTIONS sip:a SIP/2.0\r\n\r\n", cluster.sip(2)).unwrap();
         }
-        find(&cluster, "", "flood", "node-2").await
+        find(&cluster, api::list_alarms().reading(), "flood", "node-2").await
     };
     until("flood is raised", flood).await;
     clocks.set_ahead(-5_000).unwrap();
-    assert!(raised(&cluster, "clock_skew", "node-2").await.to_string().contains("ms behind"));
+    assert!(raised(&cluster, "clock_skew", "node-2").await.cause.contains("ms behind"));
     clocks.set_ahead(0).unwrap();
     for kind in ["flood", "clock_skew", "certificate_expiring"] {
         cleared(&cluster, kind, "node-2").await;
@@ -186,14 +194,17 @@ async fn alertmanager_alert_fires_is_resent_after_a_restart_and_resolves() {
         )
         .unwrap()
     };
-    let alerts =
-        async || Admin::new(at).document("/api/v2/alerts?filter=kind%3Dtrunk_down").await.ok();
+    let alerts = async || {
+        let response =
+            Admin::new(at).request("GET", "/api/v2/alerts?filter=kind%3Dtrunk_down").await;
+        serde_json::from_str::<Value>(&response.ok()?.body).ok()
+    };
     let first = run();
     start(&mut cluster, &format!("url = \"http://{at}\"\nformat = \"alertmanager\"")).await;
     let alarm = raised(&cluster, "trunk_down", "silent").await;
     let alert = until("the alert fires", async || alerts().await?.get(0).cloned()).await;
-    assert_eq!(alert["startsAt"], alarm["started_at"]);
-    assert_eq!(alert["annotations"]["summary"], alarm["cause"]);
+    assert_eq!(alert["startsAt"], json!(alarm.started_at));
+    assert_eq!(alert["annotations"]["summary"], alarm.cause);
     assert_eq!(alert["labels"]["severity"], "critical");
     drop(first);
     let _second = run();
@@ -226,7 +237,7 @@ async fn a_carrier_that_turns_busy_is_an_anomaly() {
     until("the next minute", async || (minute() > good).then_some(())).await;
     call("uac_busy.xml", "uas_busy.xml").await;
     let alarm = raised(&cluster, "anomaly", "+33 via b").await;
-    let text = alarm.to_string();
+    let text = alarm.cause;
     assert!(text.contains("to 0% since") && text.contains("more 486 responses"), "{text}");
     cluster.pass().unwrap();
 }

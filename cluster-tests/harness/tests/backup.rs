@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
+use holdline_api as api;
+use holdline_api::ClientError;
+use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions};
 use holdline_cluster_tests::phone::Phone;
 use holdline_cluster_tests::stage::Stage;
 use serde_json::Value;
@@ -50,45 +52,40 @@ pub(crate) fn secret(dir: &Path, name: &str, text: &str) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-/// Waits until the document at `path` satisfies `known` on every running node.
-async fn wait_known(cluster: &Cluster, path: &str, known: impl Fn(&Value) -> bool) {
+/// Waits until a list has `count` items on every running node.
+async fn wait_listed<T: std::fmt::Debug>(
+    cluster: &Cluster,
+    count: usize,
+    list: impl AsyncFn(&Admin) -> Result<Vec<T>, ClientError>,
+) {
     let end = Instant::now() + Duration::from_secs(10);
     for node in cluster.running() {
         loop {
             // After a restore, a node rejects requests for CDRs until it has copied them.
-            let seen = cluster.admin(node).document(path).await;
-            if seen.as_ref().is_ok_and(&known) {
+            let seen = list(&cluster.admin(node)).await;
+            if seen.as_ref().is_ok_and(|items| items.len() == count) {
                 break;
             }
-            assert!(Instant::now() < end, "node {node}: {path}: {seen:?}");
+            assert!(Instant::now() < end, "node {node} does not list {count}: {seen:?}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 }
 
 /// Returns the state that a restore must preserve.
-async fn documents(cluster: &Cluster) -> Vec<(&'static str, Value)> {
+async fn documents(cluster: &Cluster) -> Value {
     let admin = cluster.any_admin().unwrap();
-    let mut all = Vec::new();
-    for path in [
-        "/v1/users?limit=1000",
-        "/v1/registrations?limit=1000",
-        "/v1/cdrs/retention",
-        "/v1/trunks/backup",
-    ] {
-        all.push((path, admin.document(path).await.unwrap()));
-    }
-    all.push(("/v1/limits", admin.document("/v1/limits").await.unwrap()["config"].clone()));
-    for (path, document) in &mut all {
-        if *path == "/v1/trunks/backup" {
-            *document = document["disabled_since"].clone();
-        } else if *path == "/v1/cdrs/retention" {
-            // A restore pauses purging, and a grace period does not run while the cluster is down.
-            document["paused"].take();
-            document["pending"] = document["pending"]["retention_s"].take();
-        }
-    }
-    all
+    let mut retention = admin.fetch(api::get_cdr_retention()).await.unwrap();
+    // A restore pauses purging, and a grace period does not run while the cluster is down.
+    retention.paused = false;
+    let pending = retention.pending.take().map(|it| it.retention_s);
+    serde_json::json!({
+        "users": admin.users().await.unwrap(),
+        "registrations": admin.registrations().await.unwrap(),
+        "retention": (retention, pending),
+        "disabled": admin.fetch(api::get_trunk("backup")).await.unwrap().trunk.disabled_since,
+        "limits": admin.fetch(api::get_limits()).await.unwrap().config,
+    })
 }
 
 /// Returns the IDs of the CDRs exported after `after`.
@@ -114,13 +111,11 @@ async fn prepare(stage: &mut Stage, dir: &Path) {
     stdout(&holdline(cluster, &["limit", "set", limits.to_str().unwrap()]));
     stdout(&holdline(cluster, &["cdr", "retention", "set", "30d", "--yes"]));
     stdout(&holdline(cluster, &["trunk", "disable", "backup"]));
-    let two = |page: &Value| page["items"].as_array().is_some_and(|items| items.len() == 2);
-    wait_known(cluster, "/v1/users", two).await;
+    wait_listed(cluster, 2, Admin::users).await;
     let local = cluster.site().backup();
     let mut phone = Phone::new(local, "8001", "users.test", PASSWORD, local).await.unwrap();
     assert_eq!(phone.register(cluster.sip(1), 3_600).await.unwrap().status, 200);
-    let one = |page: &Value| page["items"].as_array().is_some_and(|items| items.len() == 1);
-    wait_known(cluster, "/v1/registrations", one).await;
+    wait_listed(cluster, 1, Admin::registrations).await;
 }
 
 /// Checks that a truncated, damaged, foreign or missing backup, or a wrong key, is rejected with a
@@ -222,8 +217,7 @@ async fn cluster_is_restored_from_a_backup_after_losing_all_disks() {
     assert!(stdout(&output).contains("10 calls ended"), "{output:?}");
     stage.cluster.start_all().await.unwrap();
 
-    let wanted = |page: &Value| page["items"].as_array().is_some_and(|items| items.len() == 30);
-    wait_known(&stage.cluster, "/v1/cdrs?limit=1000", wanted).await;
+    wait_listed(&stage.cluster, 30, Admin::cdrs).await;
     assert_eq!(documents(&stage.cluster).await, before);
     let after = stage.cluster.any_admin().unwrap().cdrs().await.unwrap();
     let kept = after.iter().filter(|cdr| finished.iter().any(|n| n == cdr.number()));
@@ -283,7 +277,7 @@ async fn node_removed_before_the_backup_can_be_a_member_of_the_restored_cluster(
     const LIMIT: Duration = Duration::from_secs(30);
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let dir = stage.cluster.dir().to_owned();
-    stage.cluster.admin(1).change_members("DELETE", "members/3").await.unwrap();
+    stage.cluster.admin(1).remove_member(3).await.unwrap();
     stage.cluster.node(3).unwrap().wait_exit(LIMIT).await.unwrap();
     let key = secret(&dir, "backup.key", &"07".repeat(32));
     let file = dir.join("cluster.hlb");

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use holdline_api::CdrView;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::stage::Stage;
 use tokio::time::Instant;
@@ -56,7 +57,7 @@ async fn wait_recovered(stage: &mut Stage, id: u64, numbers: &[String]) {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     stage.cluster.wait_cdrs(numbers.len(), LIMIT).await.unwrap();
-    let of = |cdrs: Vec<holdline_cluster_tests::cluster::CdrView>| {
+    let of = |cdrs: Vec<CdrView>| {
         cdrs.into_iter().map(|cdr| (cdr.id, cdr.call, cdr.ended_at)).collect::<Vec<_>>()
     };
     let other = id % 3 + 1;

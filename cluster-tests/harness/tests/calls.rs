@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::{CdrView, ClusterOptions, Site};
+use holdline_api as api;
+use holdline_api::CdrView;
+use holdline_cluster_tests::cluster::{ClusterOptions, Site};
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{
     Agent, CalleeScript, CallerPlan, Entry, Kind, Last, Order, UaMethod, When,
@@ -204,14 +206,15 @@ async fn an_administrator_hangs_up_both_sides() {
     assert_eq!(calls.len(), 4);
     for call in &calls {
         assert_eq!(call.owner, Some(1));
-        admin.hang_up(&call.id).await.unwrap();
+        admin.send(api::hang_up_call(&call.id)).await.unwrap();
     }
     stage.wait_over(&numbers).await.unwrap();
     for number in &numbers {
         assert_eq!(record(&stage, number).await.hangup_by, "admin");
     }
     let unknown = admin.request("DELETE", "/v1/calls/00000000000000000000").await.unwrap();
-    assert_eq!((unknown.status, unknown.content_type.as_str()), (404, "application/problem+json"));
+    assert_eq!(unknown.status, 404);
+    assert_eq!(unknown.headers["content-type"], "application/problem+json");
     assert_no_anomalies(&stage);
     stage.cluster.pass().unwrap();
 }

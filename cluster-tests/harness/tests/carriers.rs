@@ -7,6 +7,7 @@
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use holdline_api::ClusterHealthView;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::peers::{
     Baresip, Linphone, LinphonePlan, PeerError, PhonePlan, Program, Proxy, ProxyPlan,
@@ -33,9 +34,7 @@ async fn through_two_proxies(kill_the_owner: bool) {
     plan.hold_ms = 1500;
     let caller = plan.start(&dir, "caller").unwrap();
     if kill_the_owner {
-        let up = |all: &[holdline_cluster_tests::cluster::Health]| {
-            all.iter().any(|health| health.calls >= 20)
-        };
+        let up = |all: &[ClusterHealthView]| all.iter().any(|health| health.calls >= 20);
         cluster.wait(LIMIT, "calls are active", up).await.unwrap();
         cluster.kill(1).unwrap();
     }

@@ -5,8 +5,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::Output;
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::{Admin, AdminError, Cluster};
-use serde_json::Value;
+use holdline_api as api;
+use holdline_api::{AuditQuery, ClientError, Reason};
+use holdline_cluster_tests::cluster::{Admin, Cluster};
 
 use crate::records::{cluster, commits, total};
 use crate::until;
@@ -25,15 +26,10 @@ fn run(cluster: &Cluster, args: &[&str]) -> (Option<i32>, String, String) {
     (status.code(), String::from_utf8(stdout).unwrap(), String::from_utf8(stderr).unwrap())
 }
 
-async fn health(admin: &Admin) -> Value {
-    admin.document("/v1/cluster/health").await.unwrap_or_default()
-}
-
 async fn has_reason(admin: &Admin, code: &str) -> bool {
-    let health = health(admin).await;
     // A resolved problem stays listed until its alarm has cleared.
-    let is_it = |reason: &Value| reason["code"] == code && reason["resolved"] == false;
-    health["reasons"].as_array().is_some_and(|all| all.iter().any(is_it))
+    let is_it = |reason: &Reason| reason.code == code && !reason.resolved;
+    admin.health().await.is_ok_and(|health| health.reasons.iter().any(is_it))
 }
 
 /// Empties a node, and waits only until it votes again.
@@ -70,8 +66,8 @@ async fn the_only_copy_is_removed_only_by_force_and_its_loss_blocks_nothing() {
         rebuild(&mut cluster, id).await;
     }
     let admin = cluster.admin(1);
-    let rejection = async || match admin.change_members("DELETE", "members/3").await {
-        Err(AdminError::Rejected { status: 409, body, .. }) => body,
+    let rejection = async || match admin.remove_member(3).await {
+        Err(ClientError::Rejected(problem)) if problem.status == 409 => problem.detail,
         other => panic!("the removal was not rejected: {other:?}"),
     };
     assert!(rejection().await.contains("node 3 has the only copy of CDRs from "));
@@ -87,8 +83,8 @@ async fn the_only_copy_is_removed_only_by_force_and_its_loss_blocks_nothing() {
     cluster.restart(3).unwrap();
     until("one copy is left", async || has_reason(&admin, "cdr_copies_low").await).await;
     until("node 3 is ready", async || cluster.admin(3).ready().await).await;
-    let seen = health(&admin).await;
-    assert_eq!((&seen["cdr_copies"], &seen["failure_tolerance"]), (&1.into(), &0.into()), "{seen}");
+    let seen = admin.health().await.unwrap();
+    assert_eq!((seen.cdr_copies, seen.failure_tolerance), (Some(1), 0), "{seen:?}");
     assert!(!admin.ready().await);
 
     let (code, _, errors) = run(&cluster, &["member", "remove", "3", "--force", "--yes"]);
@@ -107,7 +103,7 @@ async fn loss_blocks_nothing(cluster: &mut Cluster) {
         // Each node fetches what only the other one had received.
         let admin = cluster.admin(id);
         until("the node is ready", async || admin.ready().await).await;
-        crate::stats::once(&admin, "/v1/stats", |it| it["incomplete"].is_null()).await;
+        crate::stats::complete(&admin, None).await;
     }
     let (code, lines, errors) = run(cluster, &["cdr", "export"]);
     assert!(code == Some(6) && errors.contains("are lost"), "{code:?}: {errors}");
@@ -126,12 +122,8 @@ async fn loss_blocks_nothing(cluster: &mut Cluster) {
     assert!(code == Some(0) && accepted.contains("accepted the loss of CDRs from "), "{errors}");
     until("the loss is no reason any more", async || !has_reason(&admin, "cdrs_lost").await).await;
     until("the acceptance is audited", async || {
-        admin
-            .document("/v1/audit?reverse=true")
-            .await
-            .unwrap()
-            .to_string()
-            .contains("accepted the loss of CDRs")
+        let newest = api::list_audit(&AuditQuery { reverse: true, ..Default::default() });
+        admin.send(newest).await.unwrap().body.contains("accepted the loss of CDRs")
     })
     .await;
     let purged = admin.request("POST", "/v1/cdrs/purge?before=2100-01-01&yes=true").await.unwrap();
@@ -154,7 +146,7 @@ async fn a_restarted_survivor_that_is_still_backfilling_is_saved_and_restored() 
     cluster.kill(1).unwrap();
     cluster.restart(1).unwrap();
     let admin = cluster.admin(1);
-    until("node 1 responds", async || !health(&admin).await.is_null()).await;
+    until("node 1 responds", async || admin.health().await.is_ok()).await;
     let (code, _, errors) =
         run(&cluster, &["snapshot", "save", file, "--key-file", key, "--stale"]);
     assert!(code == Some(0) && errors.contains("the backup lacks CDRs from "), "{errors}");

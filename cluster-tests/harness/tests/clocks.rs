@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
+use holdline_api as api;
+use holdline_api::CdrsQuery;
 use holdline_cluster_tests::cluster::{ClusterOptions, FakeClocks, Site};
 use holdline_cluster_tests::phone::Phone;
 use holdline_cluster_tests::stage::Stage;
-use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::configuration::{cli, write};
@@ -99,8 +100,8 @@ async fn node_restarted_with_a_wrong_clock_bills_correctly_and_deletes_nothing_a
     end(&stage, during).await;
     end(&stage, held).await;
     assert_eq!(stage.cdrs_of(&old).await.unwrap().len(), 20, "no CDR may be deleted");
-    let page = stage.cluster.admin(1).document("/v1/registrations").await.unwrap();
-    assert_eq!(page["items"].as_array().map(Vec::len), Some(1), "{page}");
+    let page = stage.cluster.admin(1).registrations().await.unwrap();
+    assert_eq!(page.len(), 1, "{page:?}");
     stage.cluster.pass().unwrap();
 }
 
@@ -121,10 +122,8 @@ async fn one_wrong_clock_does_not_set_cluster_time_after_a_full_restart() {
         let numbers = stage.bring_up(3, node).await.unwrap();
         end(&stage, numbers).await;
     }
-    let cdrs = stage.cluster.admin(1).document("/v1/cdrs").await.unwrap();
-    let year = |cdr: &Value| cdr["started_at"].as_str().unwrap()[..10].to_owned();
-    let days: std::collections::BTreeSet<_> =
-        cdrs["items"].as_array().unwrap().iter().map(year).collect();
+    let cdrs = stage.cluster.admin(1).cdrs().await.unwrap();
+    let days: std::collections::BTreeSet<_> = cdrs.iter().map(|it| &it.started_at[..10]).collect();
     assert!(days.len() <= 2, "the calls must have similar start dates: {days:?}");
     stage.cluster.pass().unwrap();
 }
@@ -181,16 +180,12 @@ async fn correct_clocks(ahead_ms: i64, restart: Restart) {
         end(&stage, numbers).await;
     }
     let admin = stage.cluster.admin(1);
-    let new =
-        admin.document(&format!("/v1/cdrs?from={from}&to={}", unix_ms() + 2_000)).await.unwrap();
-    assert_eq!(
-        new["items"].as_array().map(Vec::len),
-        Some(3),
-        "new CDRs have the right time: {new}"
-    );
+    let (from, to) = (Some(from.to_string()), Some((unix_ms() + 2_000).to_string()));
+    let new = admin.fetch(api::list_cdrs(&CdrsQuery { from, to, ..Default::default() })).await;
+    assert_eq!(new.as_ref().unwrap().items.len(), 3, "new CDRs have the right time: {new:?}");
     assert_eq!(stage.cdrs_of(&old).await.unwrap().len(), 9, "no CDR may be deleted");
-    let page = admin.document("/v1/registrations").await.unwrap();
-    assert_eq!(page["items"].as_array().map(Vec::len), Some(1), "{page}");
+    let page = admin.registrations().await.unwrap();
+    assert_eq!(page.len(), 1, "{page:?}");
     stage.cluster.pass().unwrap();
 }
 

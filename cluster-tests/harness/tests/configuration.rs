@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use holdline_api as api;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::phone::Phone;
 use holdline_cluster_tests::sipp::{Scenario, SippPlan};
@@ -165,11 +166,11 @@ async fn unconfirmed_change_is_rolled_back_even_if_the_leader_dies() {
     cluster.kill(leader).unwrap();
     assert_eq!(wait_active(&cluster, 4).await, 4);
     let other = cluster.running().next().unwrap();
-    let now: Value = cluster.admin(other).document("/v1/config").await.unwrap();
-    assert!(now["text"].as_str().unwrap().ends_with("# 2\n"), "{now}");
-    assert_eq!(now["comment"], "version 3 was not confirmed");
-    let kept = cluster.admin(other).document("/v1/cdrs/retention").await.unwrap();
-    assert_eq!(kept["pending"]["retention_s"], 200 * 86_400, "{kept}");
+    let now = cluster.admin(other).fetch(api::get_config()).await.unwrap();
+    assert!(now.text.ends_with("# 2\n"), "{now:?}");
+    assert_eq!(now.comment, "version 3 was not confirmed");
+    let kept = cluster.admin(other).fetch(api::get_cdr_retention()).await.unwrap();
+    assert_eq!(kept.pending.map(|it| it.retention_s), Some(200 * 86_400));
     cluster.restart(leader).unwrap();
     wait_active(&cluster, 4).await;
     cluster.pass().unwrap();
@@ -231,12 +232,11 @@ async fn changes_beside_calls(rate: u32, seconds: u32) {
     }
     let newest = wait_active(&cluster, accepted.last().unwrap().0).await;
     for id in 1..=3 {
-        let kept: Value = cluster.admin(id).document("/v1/config/versions").await.unwrap();
-        let kept = kept["items"].as_array().unwrap();
-        assert!(kept.iter().map(|it| it["version"].as_u64().unwrap()).eq((1..=newest).rev()));
+        let kept = cluster.admin(id).fetch(api::list_config_versions()).await.unwrap().items;
+        assert!(kept.iter().map(|it| it.version).eq((1..=newest).rev()));
         for (version, mark) in &accepted {
-            let found = kept.iter().find(|it| it["version"] == *version).unwrap();
-            assert_eq!(found["text"], marked(*mark), "version {version} at node {id}");
+            let found = kept.iter().find(|it| it.version == *version).unwrap();
+            assert_eq!(found.text, marked(*mark), "version {version} at node {id}");
         }
     }
     let deciders = deciders(&cluster, 3 * seconds * rate, &accepted);
@@ -256,17 +256,11 @@ async fn changes_beside_calls(rate: u32, seconds: u32) {
 async fn apply(cluster: &Cluster, turn: u32, text: &str) -> Option<u64> {
     let running: Vec<u64> = cluster.running().collect();
     let admin = cluster.admin(running[turn as usize % running.len()]);
-    let set = admin
-        .put_confirmed("/v1/config", &json!({"text": text}))
-        .await
-        .ok()
-        .filter(|it| it.status == 200)?;
-    let set: Value = serde_json::from_str(&set.body).unwrap();
-    let (version, behind) =
-        (set["version"].as_u64().unwrap(), set["nodes_behind"].as_array().unwrap());
-    assert!(turn > 0 || behind.is_empty(), "{set}");
-    for id in (1..=3).filter(|id| !behind.contains(&json!(id))) {
-        assert!(running.contains(&id), "{set}");
+    let set = admin.set_config(text, None).await.ok()?;
+    let (version, behind) = (set.version, &set.nodes_behind);
+    assert!(turn > 0 || behind.is_empty(), "{set:?}");
+    for id in (1..=3).filter(|id| !behind.contains(id)) {
+        assert!(running.contains(&id), "{set:?}");
         // A starting node may have no metrics yet.
         if let Ok(metrics) = cluster.admin(id).metrics().await {
             assert_eq!(metrics.sum("holdline_config_version", &[]) as u64, version, "node {id}");
@@ -325,10 +319,10 @@ async fn domains_timers_protection_and_limits_change_without_a_restart() {
     let text = text.replace("[protection]", "[protection]\nsource_limit = false")
         + "[sip]\nmax_call_duration_ms = 1000\n[registrar]\nmin_expires_s = 900\n";
     write(cluster, "c.toml", &text);
-    assert_ne!(admin.document("/v1/protection").await.unwrap()["max_sources"], 0);
+    assert_ne!(admin.fetch(api::show_protection()).await.unwrap().max_sources, 0);
     cli(cluster, "config apply c.toml");
-    assert_eq!(admin.document("/v1/protection").await.unwrap()["max_sources"], 0);
-    assert_eq!(admin.document("/v1/limits").await.unwrap()["config"]["concurrent"][0]["calls"], 8);
+    assert_eq!(admin.fetch(api::show_protection()).await.unwrap().max_sources, 0);
+    assert_eq!(admin.fetch(api::get_limits()).await.unwrap().config.concurrent[0].calls, 8);
     assert_eq!(phone.register(cluster.sip(1), 600).await.unwrap().status, 423);
     let starved = "[[limits.class]]\nname = \"x\"\nassured = \"1/h\"\nburst = 1\nmatch.operation = [\"api\"]\n";
     write(cluster, "c.toml", &(text + starved));
@@ -398,13 +392,10 @@ async fn the_initial_configuration_is_committed_once_and_then_ignored() {
     std::fs::remove_file(cluster.dir().join("cluster.toml")).unwrap();
     cluster.kill(1).unwrap();
     cluster.start_all().await.unwrap();
-    let versions = cluster.admin(1).document("/v1/config/versions").await.unwrap();
-    let [second, first] = &versions["items"].as_array().unwrap()[..] else { panic!("{versions}") };
-    assert_eq!(
-        (&first["author"], &first["text"]),
-        (&json!("holdline"), &json!(cluster.initial_config()))
-    );
-    assert!(second["text"].as_str().unwrap().contains("added-later"), "{second}");
+    let versions = cluster.admin(1).fetch(api::list_config_versions()).await.unwrap();
+    let [second, first] = &versions.items[..] else { panic!("{versions:?}") };
+    assert_eq!((&*first.author, &first.text), ("holdline", &cluster.initial_config()));
+    assert!(second.text.contains("added-later"), "{second:?}");
     cluster.pass().unwrap();
 }
 
@@ -473,9 +464,9 @@ async fn limit_and_retention_commands_create_versions_that_can_be_rolled_back() 
     let cluster = Cluster::start(&ClusterOptions { nodes: 1, ..Default::default() }).await.unwrap();
     let admin = cluster.admin(1);
     let enforced = async || {
-        let limits = admin.document("/v1/limits").await.unwrap();
-        let retention = admin.document("/v1/cdrs/retention").await.unwrap();
-        (limits["config"].clone(), retention)
+        let limits = admin.fetch(api::get_limits()).await.unwrap();
+        let retention = admin.fetch(api::get_cdr_retention()).await.unwrap();
+        (limits.config, retention)
     };
     let initial = enforced().await;
     assert_needs_confirmation(&cluster, "cdr retention set 30d", "from 90d to 30d");
@@ -487,9 +478,9 @@ async fn limit_and_retention_commands_create_versions_that_can_be_rolled_back() 
     ] {
         cli(&cluster, &format!("{command} --comment why --if-version {}", version - 1));
         assert_ne!(enforced().await, initial, "{command}");
-        let newest = &admin.document("/v1/config/versions").await.unwrap()["items"][0];
-        assert_eq!((&newest["version"], &newest["comment"]), (&json!(version), &json!("why")));
-        assert!(newest["changes"][0].as_str().unwrap().contains(change), "{newest}");
+        let newest = &admin.fetch(api::list_config_versions()).await.unwrap().items[0];
+        assert_eq!((newest.version, &*newest.comment), (version, "why"));
+        assert!(newest.changes[0].contains(change), "{newest:?}");
         cli(&cluster, "config rollback");
         assert_eq!(enforced().await, initial, "{command}");
     }

@@ -7,12 +7,14 @@ mod provider;
 
 use std::time::Duration;
 
+use holdline_api as api;
 use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions};
-use provider::Provider;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
+
+use provider::Provider;
 
 /// Sends a request as a console page of that node would, and returns the raw response.
 pub(crate) async fn exchange(
@@ -94,17 +96,19 @@ async fn only_a_valid_id_token_creates_a_session_which_works_on_every_node() {
     }
     let stolen = authorized(&first, &provider, json!({})).await + "x";
     assert!(finish(&stolen).await.to_string().contains("invalid_grant"));
-    assert_eq!(first.document("/v1/tokens").await.unwrap()["items"], json!([]));
+    assert!(first.fetch(api::list_tokens()).await.unwrap().items.is_empty());
 
     let at = |node, response: &Value| {
         cluster.admin(node).with_token(response["token"].as_str().unwrap())
     };
     let bill = at(3, &sign_in(json!({"groups": [], "org": {"name": "Acme"}})).await);
-    let bill = bill.document("/v1/whoami").await.unwrap();
+    let bill = bill.fetch(api::whoami()).await.unwrap();
     assert!(
-        bill["role"] == "billing" && bill["tenant"] == "acme" && bill["expires_at"].is_string()
+        bill.role.as_str() == "billing"
+            && bill.tenant.unwrap() == "acme"
+            && bill.expires_at.is_some()
     );
-    let renew = format!("/v1/tokens/{}/renew", bill["name"].as_str().unwrap());
+    let renew = format!("/v1/tokens/{}/renew", bill.name);
     assert_eq!(first.request("POST", &renew).await.unwrap().status, 409);
     let ann = sign_in(json!({})).await;
     post(&at(2, &ann), "act", r#"{"disable_trunk": "backup"}"#).await;

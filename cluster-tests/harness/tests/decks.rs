@@ -8,11 +8,11 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use holdline_api::CdrView;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Joiner, RPC_PORT};
 use holdline_cluster_tests::sipp::{Scenario, SippPlan};
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
-use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -88,13 +88,13 @@ async fn restore_and_join(cluster: &mut Cluster, prefixes: usize) {
 }
 
 /// Calls a number through a node. Returns the CDR if the call was answered.
-async fn call(cluster: &Cluster, through: u64, number: &str) -> Option<Value> {
+async fn call(cluster: &Cluster, through: u64, number: &str) -> Option<CdrView> {
     let (scenario, from) = (Scenario::Ours("uac.xml"), cluster.site().sipp_caller());
     let mut plan = SippPlan::caller(scenario, from, cluster.sip(through), 1, 1);
     plan.number = number.to_owned();
     let report = plan.start(cluster.dir(), number).unwrap().wait(LIMIT).await.unwrap();
-    let cdrs = cluster.admin(through).document("/v1/cdrs").await.unwrap();
-    (report.successful == 1).then(|| cdrs["items"].as_array().unwrap().last().unwrap().clone())
+    let cdrs = cluster.admin(through).cdrs().await.unwrap();
+    (report.successful == 1).then(|| cdrs.last().unwrap().clone())
 }
 
 #[tokio::test]
@@ -112,8 +112,8 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     apply(&cluster, "a", "Code;EUR\n771;0,02\n772;0,01\n7729;blocked\n");
     apply(&cluster, "b", "prefix,rate\n771,0.015\n7721,0.03\n");
     let first = call(&cluster, 1, "7711").await.unwrap();
-    assert_eq!((&first["trunk_out"], &first["config_version"]), (&"b".into(), &7.into()));
-    assert_eq!(call(&cluster, 2, "7721").await.unwrap()["trunk_out"], "a");
+    assert_eq!((first.trunk_out.as_deref(), first.config_version), (Some("b"), Some(7)));
+    assert_eq!(call(&cluster, 2, "7721").await.unwrap().trunk_out.unwrap(), "a");
     assert_eq!(call(&cluster, 3, "7729").await, None, "blocked by deck a and missing from deck b");
     let tested = run(&cluster, "route test 7711 --trunk caller");
     assert!(tested.contains("deck \"a\" has +771 at 0.0200 EUR per minute"), "{tested}");
@@ -123,9 +123,9 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     let planned = run(&cluster, "deck plan b new.csv");
     assert!(planned.contains("1 increased") && planned.contains("b → a: 1"), "{planned}");
     run(&cluster, "deck apply b new.csv");
-    assert_eq!(call(&cluster, 3, "7712").await.unwrap()["trunk_out"], "a");
+    assert_eq!(call(&cluster, 3, "7712").await.unwrap().trunk_out.unwrap(), "a");
     run(&cluster, "config rollback");
-    assert_eq!(call(&cluster, 2, "7713").await.unwrap()["trunk_out"], "b");
+    assert_eq!(call(&cluster, 2, "7713").await.unwrap().trunk_out.unwrap(), "b");
     run(&cluster, "config rollback");
 
     // Deck a's first upload is now its fourth newest, so it is garbage-collected and can no longer
@@ -134,7 +134,7 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
         apply(&cluster, "a", &format!("Code;EUR\n771;0,0{cents}\n"));
     }
     restore_and_join(&mut cluster, 10_001).await;
-    assert_eq!(call(&cluster, 1, "7714").await.unwrap()["trunk_out"], "a");
+    assert_eq!(call(&cluster, 1, "7714").await.unwrap().trunk_out.unwrap(), "a");
     let until = Instant::now() + LIMIT;
     let rejection =
         |args: &[&str]| String::from_utf8(cluster.operator(args).output().unwrap().stderr).unwrap();

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use holdline_api as api;
+use holdline_api::CdrsQuery;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::sipp::{Scenario, SippPlan};
 use serde_json::{Value, json};
@@ -61,8 +63,8 @@ async fn diagnostics_find_a_broken_group_a_dns_failure_and_a_dead_node_and_the_b
     let why =
         printed.lines().find_map(|line| line.trim().strip_prefix("details: holdline ")).unwrap();
     println!("{}", wait_output(&cluster, why, &["INVITE", "404"]).await);
-    let cdrs = cluster.admin(1).document("/v1/cdrs?tenant=selftest").await.unwrap();
-    assert_eq!(cdrs["items"].as_array().unwrap().len(), 9);
+    let cdrs = CdrsQuery { tenant: Some("selftest".into()), ..Default::default() };
+    assert_eq!(cluster.admin(1).fetch(api::list_cdrs(&cdrs)).await.unwrap().items.len(), 9);
     assert!(run(&cluster, "selftest --callee 9999").1.contains("may be an emergency number"));
     let place = async |via| {
         cluster.admin(via).put("/v1/nodes/3/test-calls/twice", &json!({})).await.unwrap()

@@ -7,6 +7,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
 
+use holdline_api::HealthStatus;
 use holdline_cluster_tests::cluster::{Admin, ClusterOptions, Site, Volume, faulty_sync};
 use holdline_cluster_tests::report_skip;
 use holdline_cluster_tests::stage::Stage;
@@ -342,7 +343,7 @@ async fn hang(leads: bool) {
         let health = stage.cluster.admin(well).health().await.unwrap();
         if health.leader.is_some_and(|leader| leader != sick) {
             let health = stage.cluster.admin(health.leader.unwrap()).health().await.unwrap();
-            assert_ne!(health.status, "green");
+            assert_ne!(health.status, HealthStatus::Green);
             break;
         }
         assert!(begun.elapsed() < LIMIT, "the node is still the leader");

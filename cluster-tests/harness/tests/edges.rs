@@ -8,6 +8,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::process::Stdio;
 use std::time::Duration;
 
+use holdline_api as api;
 use holdline_cluster_tests::cluster::{
     ADMIN_PORT, Cluster, ClusterOptions, RPC_PORT, SIP_PORT, SipTransport, Site,
 };
@@ -81,9 +82,8 @@ async fn spoofed_datagrams_do_not_get_the_victim_banned() {
     for number in 4_000.. {
         let guess = register("8001", &domain, number, Some(nonce));
         forged.send_to(guess.as_bytes(), node).unwrap();
-        let bans = cluster.admin(1).document("/v1/bans").await.unwrap();
-        let bans = bans["items"].as_array().unwrap().clone();
-        assert!(bans.iter().all(|ban| ban["cidr"] == expected.as_str()), "{bans:?}");
+        let bans = cluster.admin(1).fetch(api::list_bans()).await.unwrap().items;
+        assert!(bans.iter().all(|ban| ban.cidr == expected.as_str()), "{bans:?}");
         if !bans.is_empty() {
             break;
         }

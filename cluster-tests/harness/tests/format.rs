@@ -27,9 +27,8 @@ async fn switch_binary(cluster: &mut Cluster, id: u64, is_next: bool) {
     cluster.wait_healthy(LIMIT).await.unwrap();
 }
 
-async fn format_of(cluster: &Cluster, id: u64) -> u64 {
-    let health = cluster.admin(id).document("/v1/cluster/health").await.unwrap();
-    health["format"].as_u64().unwrap()
+async fn format_of(cluster: &Cluster, id: u64) -> u8 {
+    cluster.admin(id).health().await.unwrap().format
 }
 
 /// Waits until every running node reports format 2 and has recorded it in its data directory.
@@ -114,8 +113,8 @@ async fn a_cluster_is_upgraded_node_by_node_and_can_roll_back_until_the_last() {
     // New records have version 2, and those of version 1 are still read.
     add_user(&stage.cluster, "8002");
     register(&stage.cluster, "8002", 2).await;
-    let users = stage.cluster.admin(2).document("/v1/users").await.unwrap();
-    assert_eq!(users["items"].as_array().unwrap().len(), 2, "{users}");
+    let users = stage.cluster.admin(2).users().await.unwrap();
+    assert_eq!(users.len(), 2, "{users:?}");
     assert_eq!(stop_and_read_user_versions(&mut stage.cluster, 2).await, [1, 2]);
 
     // There is no rollback after the format upgrade.

@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use holdline_api::HealthStatus;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::stage::Stage;
 
@@ -139,7 +140,7 @@ async fn a_cluster_is_rebuilt_from_its_last_node_and_rejects_that_nodes_old_data
     let mismatch = format!("node 3 holds the data of another cluster: its cluster ID is {old_id}");
     status_shows(cluster, 1, &mismatch).await;
     status_shows(cluster, 3, "node 1 holds the data of another cluster").await;
-    assert_eq!(cluster.admin(3).health().await.unwrap().status, "red");
+    assert_eq!(cluster.admin(3).health().await.unwrap().status, HealthStatus::Red);
     let metrics = cluster.admin(1).metrics().await.unwrap();
     assert!(metrics.sum("holdline_rpc_rejected_total", &["reason=\"cluster\""]) > 0.0);
     assert!(cluster.node(1).unwrap().log_tail(500).contains("peer.cluster_mismatch"));

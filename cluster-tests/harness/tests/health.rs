@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use holdline_api::HealthStatus;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use tokio::time::Instant;
 
@@ -17,7 +18,10 @@ fn run(cluster: &Cluster, command: &str) -> (i32, String) {
 /// Waits until all running nodes report `status`, then checks that every other view agrees.
 async fn all_show(cluster: &mut Cluster, status: &str, level: f64) {
     let limit = Duration::from_secs(30);
-    cluster.wait(limit, status, |all| all.iter().all(|it| it.status == status)).await.unwrap();
+    cluster
+        .wait(limit, status, |all| all.iter().all(|it| it.status.as_str() == status))
+        .await
+        .unwrap();
     for id in cluster.running().collect::<Vec<_>>() {
         until("the metric agrees", async || {
             let metrics = cluster.admin(id).metrics().await.unwrap();
@@ -62,10 +66,10 @@ async fn every_view_shows_the_same_verdict_and_an_alarm_is_never_green() {
     cluster.kill(leader).unwrap();
     let taken_over = cluster.wait(Duration::from_secs(30), "the takeover", |all| {
         for health in all {
-            assert_ne!(health.status, "green");
+            assert_ne!(health.status, HealthStatus::Green);
             assert!(!health.members.iter().any(|it| it.id == leader && it.alive), "{health:?}");
         }
-        all.iter().all(|it| it.status == "yellow")
+        all.iter().all(|it| it.status == HealthStatus::Yellow)
     });
     taken_over.await.unwrap();
     all_show(&mut cluster, "yellow", 1.0).await;

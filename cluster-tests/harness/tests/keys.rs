@@ -11,10 +11,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdline_api as api;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Joiner, RPC_PORT, Site};
 use holdline_cluster_tests::stage::Stage;
 use parking_lot::Mutex;
-use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
@@ -106,9 +106,8 @@ async fn traffic_between_nodes_cannot_be_read_or_replayed() {
 }
 
 /// Returns the names of the keys that a node accepts.
-async fn accepted_keys(cluster: &Cluster, id: u64) -> Vec<Value> {
-    let key = cluster.admin(id).document("/v1/key").await.unwrap();
-    key["accepted"].as_array().unwrap().clone()
+async fn accepted_keys(cluster: &Cluster, id: u64) -> Vec<String> {
+    cluster.admin(id).fetch(api::show_key()).await.unwrap().accepted
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -121,7 +120,7 @@ async fn key_rotation_survives_kills_and_locks_out_a_removed_node() {
         assert!(Instant::now() < deadline);
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    stage.cluster.admin(1).change_members("DELETE", "members/4").await.unwrap();
+    stage.cluster.admin(1).remove_member(4).await.unwrap();
     stage.cluster.node(4).unwrap().wait_exit(LIMIT).await.unwrap();
     stage.cluster.forget(4);
     stage.cluster.wait_healthy(LIMIT).await.unwrap();

@@ -7,6 +7,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use holdline_api as api;
 use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions};
 use holdline_cluster_tests::limited::{Span, excess, ms_since, one_class, set_limits};
 use holdline_cluster_tests::phone::Phone;
@@ -136,8 +137,8 @@ async fn options_stay_within_the_limit_when_a_node_dies() {
     Storm::end(begun, probers).await.verify(RATE, RATE, 93);
     let leader = cluster.leader().await.unwrap();
     let admin = cluster.admin(leader);
-    let state = admin.document("/v1/protection").await.unwrap();
-    assert_eq!(state["leases"][0]["class"], "all", "{state}");
+    let state = admin.fetch(api::show_protection()).await.unwrap();
+    assert_eq!(state.leases[0].class, "all", "{state:?}");
     let metrics = admin.metrics().await.unwrap();
     assert!(metrics.sum("holdline_limit_tokens_spent_total", &[]) > 0.0);
     assert!(

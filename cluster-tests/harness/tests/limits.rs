@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::{CdrView, Cluster, ClusterOptions};
+use holdline_api::CdrView;
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::limited::{Span, excess, ms_since, one_class, set_limits};
 use holdline_cluster_tests::sipp::{Scenario, Sipp, SippPlan};
 use holdline_cluster_tests::stage::Stage;

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::{
-    AdminError, Cluster, ClusterError, ClusterOptions, Joiner, Members, RPC_PORT,
-};
+use holdline_api as api;
+use holdline_api::{ClientError, ExpectQuery, MembersView, ReplaceQuery, TransferQuery};
+use holdline_cluster_tests::cluster::{Cluster, ClusterError, ClusterOptions, Joiner, RPC_PORT};
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{CalleeScript, CallerPlan};
 use tokio::time::Instant;
@@ -33,8 +33,8 @@ async fn wait_members(
     cluster: &mut Cluster,
     id: u64,
     what: &str,
-    met: impl Fn(&Members) -> bool,
-) -> Members {
+    met: impl Fn(&MembersView) -> bool,
+) -> MembersView {
     let deadline = Instant::now() + LIMIT;
     loop {
         let seen = cluster.admin(id).members().await;
@@ -49,8 +49,8 @@ async fn wait_members(
     }
 }
 
-fn is_full_member(members: &Members, id: u64) -> bool {
-    members.one(id).is_some_and(|it| {
+fn is_full_member(members: &MembersView, id: u64) -> bool {
+    members.get(id).is_some_and(|it| {
         it.state == "voter"
             && it.failover_ready
             && it.slots_owned > 0
@@ -68,10 +68,10 @@ fn by(cluster: &Cluster, seed: u64) -> Joiner {
     Joiner::by(cluster.site().node(seed, RPC_PORT))
 }
 
-/// Returns the status and body of a rejected request.
-fn rejection(error: AdminError) -> (u16, String) {
+/// Returns the status and text of a rejected request.
+fn rejection(error: ClientError) -> (u16, String) {
     match error {
-        AdminError::Rejected { status, body, .. } => (status, body),
+        ClientError::Rejected(problem) => (problem.status, problem.to_string()),
         other => panic!("{other}"),
     }
 }
@@ -132,7 +132,7 @@ async fn node_joins_takes_its_share_and_leaves_during_calls() {
     all.extend(traffic(&mut stage, 4, 40, apart).await);
     all.extend(traffic(&mut stage, 3, 40, apart).await);
     // Remove the node permanently.
-    let done = stage.cluster.admin(2).change_members("DELETE", "members/4").await.unwrap();
+    let done = stage.cluster.admin(2).remove_member(4).await.unwrap();
     assert_eq!((done.before.voters, done.after.voters, done.after.failure_tolerance), (4, 3, 1));
     all.extend(traffic(&mut stage, 1, 40, apart).await);
     let node = stage.cluster.node(4).unwrap();
@@ -176,8 +176,8 @@ async fn new_node_replaces_the_leader() {
     let joiner = by(&stage.cluster, old);
     stage.cluster.join(4, &joiner).unwrap();
     wait_members(&mut stage.cluster, 1, "node 4 votes", |members| is_full_member(members, 4)).await;
-    let path = format!("members/{old}/replace?with=4");
-    let done = stage.cluster.admin(old).change_members("POST", &path).await.unwrap();
+    let request = api::replace_member(old, &ReplaceQuery { with: "4".into(), force: false });
+    let done = stage.cluster.admin(old).change_members(request).await.unwrap();
     assert_eq!((done.node, done.before.voters, done.after.voters), (4, 4, 3));
     let status = stage.cluster.node(old).unwrap().wait_exit(LIMIT).await.unwrap();
     assert!(!status.success());
@@ -202,15 +202,15 @@ async fn demotion_promotion_and_removal_never_lose_the_quorum() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let leader = cluster.leader().await.unwrap();
     // The leader demotes itself, and stays a learner until it is promoted manually.
-    let demote = format!("members/{leader}/demote");
-    let done = cluster.admin(leader).change_members("POST", &demote).await.unwrap();
+
+    let done = cluster.admin(leader).change_members(api::demote_member(leader)).await.unwrap();
     assert_eq!(
         (done.before.failure_tolerance, done.after.failure_tolerance, done.after.voters),
         (1, 0, 2)
     );
     let other = (1..=3).find(|id| *id != leader).unwrap();
     let seen = wait_members(&mut cluster, other, "the leader is a learner", |members| {
-        members.one(leader).is_some_and(|it| it.manual_promotion && it.slots_owned == 0)
+        members.get(leader).is_some_and(|it| it.manual_promotion && it.slots_owned == 0)
     })
     .await;
     assert_eq!(seen.state(leader), "learner");
@@ -223,15 +223,15 @@ async fn demotion_promotion_and_removal_never_lose_the_quorum() {
     // With two voters, the quorum needs both.
     let third = (1..=3).find(|id| *id != leader && *id != other).unwrap();
     cluster.kill(third).unwrap();
-    let rejected = cluster.admin(other).change_members("DELETE", &format!("members/{third}")).await;
+    let rejected = cluster.admin(other).remove_member(third).await;
     let (status, body) = rejection(rejected.unwrap_err());
     assert!([409, 503, 504].contains(&status), "{status} {body}");
     cluster.restart(third).unwrap();
     cluster.leader().await.unwrap();
-    let promote = format!("members/{leader}/promote");
+
     let done = loop {
         // This may fail at first: the killed node was the leader, or its lease is not renewed yet.
-        match cluster.admin(other).change_members("POST", &promote).await {
+        match cluster.admin(other).change_members(api::promote_member(leader)).await {
             Ok(done) => break done,
             Err(error) => assert!(rejection(error).0 != 404),
         }
@@ -249,8 +249,7 @@ async fn demotion_promotion_and_removal_never_lose_the_quorum() {
     })
     .await;
     cluster.leader().await.unwrap();
-    let rejected =
-        cluster.admin(other).change_members("DELETE", &format!("members/{leader}")).await;
+    let rejected = cluster.admin(other).remove_member(leader).await;
     let (status, body) = rejection(rejected.unwrap_err());
     assert_eq!(status, 409, "{body}");
     assert!(
@@ -262,15 +261,15 @@ async fn demotion_promotion_and_removal_never_lose_the_quorum() {
     // Leadership can be transferred, and an unknown node ID gives 404.
     let now = cluster.leader().await.unwrap();
     let next = (1..=3).find(|id| *id != now).unwrap();
-    let to = format!("leader/transfer?to={next}");
-    assert_eq!(cluster.admin(now).change_members("POST", &to).await.unwrap().node, next);
+    let to = api::transfer_leader(&TransferQuery { to: Some(next.to_string()) });
+    assert_eq!(cluster.admin(now).change_members(to).await.unwrap().node, next);
     cluster
         .wait(LIMIT, "the new leader is elected", |all| {
             all.iter().all(|it| it.leader == Some(next))
         })
         .await
         .unwrap();
-    let unknown = cluster.admin(1).change_members("POST", "members/9/promote").await;
+    let unknown = cluster.admin(1).change_members(api::promote_member(9)).await;
     assert_eq!(rejection(unknown.unwrap_err()).0, 404);
     cluster.pass().unwrap();
 }
@@ -364,8 +363,9 @@ fn faketime() -> Option<&'static str> {
 async fn expected_node_gets_its_reserved_id() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
     let rpc = cluster.site().node(4, RPC_PORT);
-    let path = format!("members?rpc={rpc}&pop=fra");
-    let done = cluster.admin(2).change_members("POST", &path).await.unwrap();
+    let (rpc, pop) = (rpc.to_string(), Some("fra".into()));
+    let request = api::add_member(&ExpectQuery { rpc, pop, ..Default::default() });
+    let done = cluster.admin(2).change_members(request).await.unwrap();
     assert_eq!(done.node, 4);
     wait_members(&mut cluster, 1, "node 4 is expected", |it| it.state(4) == "expected").await;
     // A node that joins in the meantime does not get the reserved ID.

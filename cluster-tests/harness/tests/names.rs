@@ -3,10 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use holdline_api as api;
+use holdline_api::TrunkView;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
 use holdline_cluster_tests::peers::NameServer;
 use holdline_cluster_tests::ua::{Agent, CalleeScript, CallerPlan, Entry, Ledger, Order};
-use serde_json::Value;
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout};
 
@@ -32,13 +33,13 @@ async fn open(server: &NameServer, site: Site, more: &str) -> Cluster {
 }
 
 /// Waits until the trunk's status on every node satisfies `met`.
-async fn wait(cluster: &Cluster, what: &str, met: impl Fn(&Value) -> bool) {
+async fn wait(cluster: &Cluster, what: &str, met: impl Fn(&TrunkView) -> bool) {
     let until = Instant::now() + LIMIT;
     let nodes: Vec<u64> = cluster.running().collect();
     loop {
         let mut all = Vec::new();
         for node in &nodes {
-            all.push(cluster.admin(*node).document("/v1/trunks/named").await.unwrap());
+            all.push(cluster.admin(*node).fetch(api::get_trunk("named")).await.unwrap().trunk);
         }
         if all.iter().all(&met) {
             return;
@@ -48,9 +49,8 @@ async fn wait(cluster: &Cluster, what: &str, met: impl Fn(&Value) -> bool) {
     }
 }
 
-fn resolves_to(trunk: &Value, address: SocketAddr) -> bool {
-    let servers = trunk["resolves_to"].as_array().unwrap();
-    servers.iter().any(|server| server["addresses"][0] == address.to_string())
+fn resolves_to(trunk: &TrunkView, address: SocketAddr) -> bool {
+    trunk.resolves_to.iter().any(|server| server.addresses.first() == Some(&address))
 }
 
 /// Publishes two SRV targets. The first is silent while the returned socket is open; a closed port
@@ -100,7 +100,7 @@ async fn call_fails_over_to_the_next_srv_target_and_later_calls_skip_the_dead_on
         "the dead server was tried again: {setups:?}"
     );
     // The trunk stays up while one of its two servers works.
-    wait(&cluster, "up", |trunk| trunk["state"] == "up").await;
+    wait(&cluster, "up", |trunk| trunk.state == "up").await;
     let metrics = cluster.admin(1).metrics().await.unwrap();
     let labels = ["trunk=\"named\"", "reason=\"address\""];
     assert!(metrics.sum("holdline_trunk_failures_total", &labels) > 0.0);
@@ -140,8 +140,8 @@ async fn stale_records_are_used_during_a_dns_outage_and_changes_are_followed() {
     wait(&cluster, "elsewhere", |trunk| resolves_to(trunk, elsewhere)).await;
     server.srv("_sip._udp.carrier.test", &[]);
     let why = "carrier.test: no DNS records found (queried SRV _sip._udp.carrier.test, A/AAAA carrier.test)";
-    wait(&cluster, "nowhere", |trunk| trunk["lookup_error"] == why).await;
-    wait(&cluster, "down", |trunk| trunk["state"] == "down").await;
+    wait(&cluster, "nowhere", |trunk| trunk.lookup_error.as_deref() == Some(&*why)).await;
+    wait(&cluster, "down", |trunk| trunk.state == "down").await;
     cluster.pass().unwrap();
 }
 

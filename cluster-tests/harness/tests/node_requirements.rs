@@ -3,16 +3,13 @@
 use std::fs;
 use std::time::Duration;
 
+use holdline_api as api;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, SipTransport};
 use holdline_cluster_tests::stage::Stage;
-use serde_json::Value;
 
 use crate::configuration::{assert_rejected, cli};
+use crate::trunks::trunk;
 use crate::until;
-
-async fn trunk(cluster: &Cluster, id: u64, name: &str) -> Value {
-    crate::stats::once(&cluster.admin(id), &format!("/v1/trunks/{name}"), |_| true).await
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_trunk_whose_certificate_vanished_is_skipped_after_a_full_restart_until_it_returns() {
@@ -44,13 +41,13 @@ async fn a_trunk_whose_certificate_vanished_is_skipped_after_a_full_restart_unti
     }
     for id in 1..=3 {
         until("the node is ready", async || cluster.admin(id).ready().await).await;
-        until("unusable", async || trunk(cluster, id, "callee").await["state"] == "unusable").await;
+        until("unusable", async || trunk(cluster, id, "callee").await.state == "unusable").await;
     }
     assert!(cli(cluster, "trunk list").contains("trunk.pem"));
     let route = cli(cluster, "route test 2000 --trunk caller");
     assert!(route.contains("is unusable on this node"), "{route}");
     let alarms = async |cluster: &Cluster| {
-        crate::stats::once(&cluster.admin(1), "/v1/alarms", |_| true).await.to_string()
+        format!("{:?}", crate::stats::once(&cluster.admin(1), api::list_alarms(), |_| true).await)
     };
     until("the alarm", async || alarms(cluster).await.contains("node 2 cannot use trunk")).await;
 
@@ -64,7 +61,7 @@ async fn a_trunk_whose_certificate_vanished_is_skipped_after_a_full_restart_unti
 
     fs::write(&certificate, issued.cert.pem()).unwrap();
     for id in 1..=3 {
-        until("up", async || trunk(cluster, id, "callee").await["state"] == "up").await;
+        until("up", async || trunk(cluster, id, "callee").await.state == "up").await;
     }
     until("no alarm", async || !alarms(cluster).await.contains("cannot use trunk")).await;
     cluster.wait_healthy(Duration::from_secs(30)).await.unwrap();
@@ -96,11 +93,11 @@ async fn a_renamed_trunk_keeps_its_calls_and_stays_disabled() {
     let renamed = cluster.initial_config().replace("\"callee\"", "\"carrier\"");
     crate::configuration::write(cluster, "renamed.toml", &renamed);
     cli(cluster, "config apply renamed.toml");
-    assert_eq!(trunk(cluster, 2, "carrier").await["state"], "disabled");
-    let limits = crate::stats::once(&cluster.admin(1), "/v1/limits", |_| true).await["concurrent"]
-        .to_string();
+    assert_eq!(trunk(cluster, 2, "carrier").await.state, "disabled");
+    let limits = crate::stats::once(&cluster.admin(1), api::get_limits(), |_| true).await;
+    let limits = format!("{:?}", limits.concurrent);
     assert!(limits.contains("carrier") && !limits.contains("callee"), "{limits}");
-    until("the count", async || trunk(cluster, 1, "carrier").await["calls"] == 3).await;
+    until("the count", async || trunk(cluster, 1, "carrier").await.calls == 3).await;
     stage.hang_up(&numbers).await.unwrap();
     stage.cluster.pass().unwrap();
 }

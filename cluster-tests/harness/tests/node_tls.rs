@@ -4,6 +4,8 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use holdline_api as api;
+use holdline_api::ExpectQuery;
 use holdline_cluster_tests::cluster::{ClusterOptions, Joiner, RPC_PORT};
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{CalleeScript, CallerPlan};
@@ -63,8 +65,8 @@ async fn calls_fail_over_with_node_certificates_and_unauthenticated_peers_are_re
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     // A node joins with a certificate for its reserved ID.
     let rpc = stage.cluster.site().node(4, RPC_PORT);
-    let path = format!("members?rpc={rpc}");
-    let promised = stage.cluster.admin(1).change_members("POST", &path).await.unwrap();
+    let request = api::add_member(&ExpectQuery { rpc: rpc.to_string(), ..Default::default() });
+    let promised = stage.cluster.admin(1).change_members(request).await.unwrap();
     assert_eq!(promised.node, 4);
     stage.cluster.issue(4).unwrap();
     let seed = stage.cluster.site().node(1, RPC_PORT);
@@ -76,7 +78,7 @@ async fn calls_fail_over_with_node_certificates_and_unauthenticated_peers_are_re
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     // Removing the node revokes its certificate.
-    stage.cluster.admin(1).change_members("DELETE", "members/4").await.unwrap();
+    stage.cluster.admin(1).remove_member(4).await.unwrap();
     let status = stage.cluster.node(4).unwrap().wait_exit(LIMIT).await.unwrap();
     assert!(!status.success());
     // After the grace period, the certificate is no longer accepted.

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Health, SipTransport};
+use holdline_api as api;
+use holdline_api::ClusterHealthView;
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, SipTransport};
 use holdline_cluster_tests::stage::{Stage, Victim};
 use holdline_cluster_tests::ua::{Agent, CallerPlan, Entry, Trigger, Way};
 
@@ -23,12 +25,12 @@ async fn traffic(stage: &mut Stage, node: u64, count: usize, apart: Duration) ->
     numbers
 }
 
-fn owned(all: &[Health], node: u64) -> Option<u64> {
+fn owned(all: &[ClusterHealthView], node: u64) -> Option<usize> {
     let members = &all.first()?.members;
     members.iter().find(|member| member.id == node).map(|member| member.slots_owned)
 }
 
-async fn wait_slots(cluster: &mut Cluster, node: u64, what: &str, met: fn(u64) -> bool) {
+async fn wait_slots(cluster: &mut Cluster, node: u64, what: &str, met: fn(usize) -> bool) {
     cluster.wait(LIMIT, what, |all| owned(all, node).is_some_and(met)).await.unwrap();
 }
 
@@ -38,11 +40,11 @@ async fn drain_and_undrain_under_load_fail_no_call() {
     let apart = Duration::from_millis(10);
     let held = stage.bring_up(50, 2).await.unwrap();
     let mut all = traffic(&mut stage, 2, 40, apart).await;
-    stage.cluster.admin(1).drain(2).await.unwrap();
+    stage.cluster.admin(1).send(api::drain_node(2)).await.unwrap();
     all.extend(traffic(&mut stage, 2, 80, apart).await);
     wait_slots(&mut stage.cluster, 2, "a drained node owns nothing", |slots| slots == 0).await;
     all.extend(traffic(&mut stage, 2, 40, apart).await);
-    stage.cluster.admin(3).undrain(2).await.unwrap();
+    stage.cluster.admin(3).send(api::undrain_node(2)).await.unwrap();
     all.extend(traffic(&mut stage, 2, 80, apart).await);
     stage.cluster.wait_healthy(LIMIT).await.unwrap();
     all.extend(traffic(&mut stage, 2, 40, apart).await);
@@ -77,7 +79,7 @@ async fn byes_over_connections_are_processed_while_their_calls_move() {
     let admin = stage.cluster.admin(1);
     let drain = async {
         tokio::time::sleep(Duration::from_millis(300)).await;
-        admin.drain(2).await.unwrap();
+        admin.send(api::drain_node(2)).await.unwrap();
     };
     let (result, ()) = tokio::join!(stage.hang_up_callers(&numbers), drain);
     result.unwrap();
@@ -101,7 +103,7 @@ async fn a_drain_waits_until_calls_that_ring_over_connections_are_answered() {
     })
     .await
     .unwrap();
-    stage.cluster.admin(1).drain(2).await.unwrap();
+    stage.cluster.admin(1).send(api::drain_node(2)).await.unwrap();
     tokio::time::sleep(Duration::from_secs(1)).await;
     let health = stage.cluster.admin(1).health().await.unwrap();
     assert!(

@@ -5,6 +5,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use holdline_api as api;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, RPC_PORT, Site};
 use holdline_cluster_tests::relay::Relay;
 use holdline_cluster_tests::stage::Stage;
@@ -61,23 +62,15 @@ async fn wait_matrix(cluster: &Cluster) {
     let deadline = Instant::now() + LIMIT;
     for id in 1..=3 {
         loop {
-            let view = cluster.admin(id).document("/v1/pops").await.unwrap();
-            let trips = view["round_trips"].as_array().unwrap();
-            let known: Vec<(u64, u64)> = trips
-                .iter()
-                .map(|it| (it["from"].as_u64().unwrap(), it["to"].as_u64().unwrap()))
-                .collect();
+            let view = cluster.admin(id).fetch(api::list_pops()).await.unwrap();
+            let known: Vec<_> = view.round_trips.iter().map(|it| (it.from, it.to)).collect();
             if known == [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
-                let lon = &view["pops"][2];
-                assert_eq!(
-                    (lon["pop"].as_str(), lon["witnesses"].as_u64()),
-                    (Some("lon"), Some(1))
-                );
-                let far = lon["round_trips_us"]["ams"].as_u64().unwrap();
-                assert!(far < 1_000_000, "{view}");
+                let lon = &view.pops[2];
+                assert_eq!((&*lon.pop, lon.witnesses), ("lon", 1));
+                assert!(lon.round_trips_us["ams"] < 1_000_000, "{view:?}");
                 break;
             }
-            assert!(Instant::now() < deadline, "node {id}: {view}");
+            assert!(Instant::now() < deadline, "node {id}: {view:?}");
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     }
@@ -86,10 +79,8 @@ async fn wait_matrix(cluster: &Cluster) {
 /// Returns the round-trip time that a node's timers are tuned for, and whether it warns that they
 /// are too short.
 async fn times(cluster: &Cluster, id: u64) -> (u64, bool) {
-    let view = cluster.admin(id).document("/v1/pops").await.unwrap();
-    let warnings = view["warnings"].as_array().unwrap();
-    let advised = warnings.iter().any(|it| it.as_str().unwrap().contains("tuned for round trips"));
-    (view["max_round_trip_ms"].as_u64().unwrap(), advised)
+    let view = cluster.admin(id).fetch(api::list_pops()).await.unwrap();
+    (view.max_round_trip_ms, view.warnings.iter().any(|it| it.contains("tuned for round trips")))
 }
 
 fn kept(cluster: &mut Cluster, id: u64, name: &str) -> Option<u64> {

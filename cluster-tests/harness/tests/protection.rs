@@ -5,6 +5,8 @@ use std::net::UdpSocket;
 use std::path::Path;
 use std::time::Duration;
 
+use holdline_api as api;
+use holdline_api::{BanView, PageView};
 use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions, Site, faulty_sync};
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, Entry};
@@ -13,9 +15,8 @@ use tokio::time::Instant;
 const LIMIT: Duration = Duration::from_secs(20);
 
 async fn banned(admin: &Admin) -> Vec<String> {
-    let Ok(list) = admin.document("/v1/bans").await else { return Vec::new() };
-    let items = list["items"].as_array().unwrap();
-    items.iter().map(|ban| ban["cidr"].as_str().unwrap().to_owned()).collect()
+    let Ok(list) = admin.fetch(api::list_bans()).await else { return Vec::new() };
+    list.items.into_iter().map(|ban| ban.cidr).collect()
 }
 
 async fn wait_banned(admin: &Admin, blocks: &[&str]) {
@@ -31,11 +32,14 @@ async fn wait_banned(admin: &Admin, blocks: &[&str]) {
 async fn wait_top(admin: &Admin, source: &str) {
     let started = Instant::now();
     loop {
-        let top = admin.document("/v1/top/sources").await.unwrap();
-        if top["items"][0]["key"] == source && top["nodes"].as_u64() > Some(1) {
+        let top = admin.fetch(api::top("sources", &Default::default())).await.unwrap();
+        if top.items.first().is_some_and(|it| it.key == source) && top.nodes > 1 {
             return;
         }
-        assert!(started.elapsed() < LIMIT, "{source} is not the top talker on another node: {top}");
+        assert!(
+            started.elapsed() < LIMIT,
+            "{source} is not the top talker on another node: {top:?}"
+        );
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -56,12 +60,12 @@ async fn ban_reaches_all_nodes_and_survives_a_restart_of_its_origin() {
     for id in 1..=3 {
         wait_banned(&cluster.admin(id), &["198.51.100.7/32", "203.0.113.0/24"]).await;
     }
-    let until = |list: serde_json::Value| list["items"][0]["until"].clone();
-    let before = until(cluster.admin(1).document("/v1/bans").await.unwrap());
+    let until = |list: PageView<BanView>| list.items[0].until.clone();
+    let before = until(cluster.admin(1).fetch(api::list_bans()).await.unwrap());
     cluster.kill(1).unwrap();
     cluster.restart(1).unwrap();
     wait_banned(&cluster.admin(1), &["198.51.100.7/32", "203.0.113.0/24"]).await;
-    let after = until(cluster.admin(1).document("/v1/bans").await.unwrap());
+    let after = until(cluster.admin(1).fetch(api::list_bans()).await.unwrap());
     assert_eq!(before, after, "the expiry time must not change");
     let lifted = cluster.admin(3).request("DELETE", "/v1/bans/203.0.113.0%2F24").await.unwrap();
     assert_eq!(lifted.status, 204);
@@ -129,8 +133,7 @@ async fn an_overloaded_node_rejects_new_calls_first() {
     // load. Only a burst is sure to exceed it.
     let mut burst = Some(numbers[..50].iter().map(plan).collect());
     let admin = stage.cluster.admin(1);
-    let is_limited =
-        async || admin.document("/v1/protection").await.unwrap()["overload"]["limited"] == true;
+    let is_limited = async || admin.fetch(api::show_protection()).await.unwrap().overload.limited;
     for (place, number) in numbers[50..].iter().enumerate() {
         stage.place(vec![plan(number)]).await.unwrap();
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -155,11 +158,8 @@ async fn an_overloaded_node_rejects_new_calls_first() {
         rejected.len(),
         admitted.len()
     );
-    let protection = stage.cluster.admin(1).document("/v1/protection").await.unwrap();
-    assert!(
-        protection["calls_rejected"].as_u64().unwrap() >= rejected.len() as u64,
-        "{protection}"
-    );
+    let protection = stage.cluster.admin(1).fetch(api::show_protection()).await.unwrap();
+    assert!(protection.calls_rejected >= rejected.len() as u64, "{protection:?}");
     stage.wait_over(&admitted).await.unwrap();
     stage.hang_up(&held).await.unwrap();
     for numbers in [held, admitted] {

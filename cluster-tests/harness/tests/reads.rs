@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use holdline_api as api;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::stage::Stage;
 use tokio::time::Instant;
@@ -11,13 +12,11 @@ const READS: [&str; 6] =
     ["/v1/calls", "/v1/cdrs", "/v1/users", "/v1/registrations", "/v1/limits", "/v1/trunks"];
 
 /// Returns the age of a stale read.
-fn age_ms(cluster: &Cluster, node: u64, path: &str) -> u64 {
-    let admin = cluster.admin(node);
-    let url = format!("{}{path}?consistency=stale", admin.url());
-    let token = format!("Bearer {}", admin.token().unwrap());
-    let response = ureq::get(&url).header("authorization", token).call().unwrap();
-    assert_eq!(response.status(), 200);
-    response.headers()["holdline-state-age-ms"].to_str().unwrap().parse().unwrap()
+async fn age_ms(cluster: &Cluster, node: u64, path: &str) -> u64 {
+    let response = cluster.admin(node).request("GET", &format!("{path}?consistency=stale")).await;
+    let response = response.unwrap();
+    assert_eq!(response.status, 200);
+    response.headers["holdline-state-age-ms"].to_str().unwrap().parse().unwrap()
 }
 
 /// A write acknowledged by one node is immediately visible on every node.
@@ -29,8 +28,12 @@ async fn acknowledged_write_is_visible_on_every_node() {
         let changed = cluster.admin(writer).request(method, "/v1/trunks/callee/disable").await;
         assert_eq!(changed.unwrap().status, 202);
         for reader in [1, 2, 3] {
-            let trunk = cluster.admin(reader).document("/v1/trunks/callee").await.unwrap();
-            assert_eq!(trunk["disabled_since"].is_null(), round % 2 == 1, "node {reader}: {trunk}");
+            let trunk = cluster.admin(reader).fetch(api::get_trunk("callee")).await.unwrap();
+            assert_eq!(
+                trunk.trunk.disabled_since.is_none(),
+                round % 2 == 1,
+                "node {reader}: {trunk:?}"
+            );
         }
     }
     cluster.pass().unwrap();
@@ -44,7 +47,7 @@ async fn isolated_node_rejects_reads_or_reports_their_age() {
         // The age is unknown until the node has contacted the leader once.
         stage.cluster.admin(node).calls().await.unwrap();
         assert!(
-            age_ms(&stage.cluster, node, "/v1/calls") < 2_000,
+            age_ms(&stage.cluster, node, "/v1/calls").await < 2_000,
             "state must be fresh in a healthy cluster"
         );
     }
@@ -56,12 +59,12 @@ async fn isolated_node_rejects_reads_or_reports_their_age() {
         assert_eq!(rejected.status, 503, "{path}: {}", rejected.body);
         assert!(rejected.body.contains("consistency=stale"), "{}", rejected.body);
     }
-    let first = age_ms(&stage.cluster, 1, "/v1/calls");
+    let first = age_ms(&stage.cluster, 1, "/v1/calls").await;
     let waited = Instant::now();
     let mut ages = vec![first];
     while waited.elapsed() < Duration::from_secs(2) {
         tokio::time::sleep(Duration::from_millis(250)).await;
-        ages.push(age_ms(&stage.cluster, 1, "/v1/cdrs"));
+        ages.push(age_ms(&stage.cluster, 1, "/v1/cdrs").await);
     }
     assert!(
         ages.is_sorted() && ages.last() >= Some(&(first + 1_900)),
@@ -98,7 +101,7 @@ async fn request_retried_on_another_node_after_a_failure_is_applied_once() {
         }
     };
     assert_eq!((again.status, again.body), (first.status, first.body));
-    let trunk = cluster.admin(3).document("/v1/trunks/backup").await.unwrap();
-    assert!(trunk["disabled_since"].is_null(), "{trunk}");
+    let trunk = cluster.admin(3).fetch(api::get_trunk("backup")).await.unwrap();
+    assert!(trunk.trunk.disabled_since.is_none(), "{trunk:?}");
     cluster.pass().unwrap();
 }

@@ -97,7 +97,7 @@ pub(crate) async fn cluster(bytes_per_s: u64) -> Cluster {
     cluster.start_all().await.unwrap();
     for id in 1..=3 {
         // Wait for the initial statistics scan, which must not be part of the measurement.
-        crate::stats::once(&cluster.admin(id), "/v1/stats", |it| it["incomplete"].is_null()).await;
+        crate::stats::complete(&cluster.admin(id), None).await;
     }
     cluster
 }
@@ -142,8 +142,8 @@ async fn wait_records(admin: &Admin) {
 async fn counts_them_once(cluster: &mut Cluster, id: u64) {
     let (admin, all) = (cluster.admin(id), ENTRIES * u64::from(records_per_entry()));
     let counted = async || {
-        let stats = crate::stats::once(&admin, "/v1/stats", |it| it["incomplete"].is_null()).await;
-        assert_eq!(stats["total"]["stats"]["attempts"], all);
+        let stats = crate::stats::complete(&admin, None).await;
+        assert_eq!(stats.total.stats.attempts, all);
     };
     counted().await;
     cluster.kill(id).unwrap();

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::process::Output;
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
+use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions};
 use holdline_cluster_tests::phone::Phone;
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{Agent, CalleeScript, CallerPlan, Order};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::Instant;
 
 const USERS: usize = 24;
@@ -44,30 +44,31 @@ async fn import(cluster: &Cluster, users: &[String], domain: &str) {
     wait_users(cluster, users.len()).await;
 }
 
-/// Waits until the document at `path` satisfies `known` on every running node.
-async fn wait_known(cluster: &Cluster, path: &str, what: &str, known: impl Fn(&Value) -> bool) {
+/// Waits until `count` returns `expected` on every running node.
+async fn wait_count(
+    cluster: &Cluster,
+    expected: usize,
+    what: &str,
+    count: impl AsyncFn(Admin) -> usize,
+) {
     let end = Instant::now() + Duration::from_secs(5);
     for node in cluster.running() {
-        while !known(&cluster.admin(node).document(path).await.unwrap()) {
-            assert!(Instant::now() < end, "node {node} does not have: {what}");
+        while count(cluster.admin(node)).await != expected {
+            assert!(Instant::now() < end, "node {node} does not have {expected} {what}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 }
 
 async fn wait_users(cluster: &Cluster, users: usize) {
-    let is = |page: &Value| page["items"].as_array().is_some_and(|items| items.len() == users);
-    wait_known(cluster, "/v1/users?limit=1000", &format!("{users} users"), is).await;
+    wait_count(cluster, users, "users", async |admin| admin.users().await.unwrap().len()).await;
 }
 
 async fn wait_bindings(cluster: &Cluster, bindings: usize) {
-    let count = |page: &Value| -> usize {
-        let items = page["items"].as_array().into_iter().flatten();
-        items.map(|item| item["bindings"].as_array().map_or(0, Vec::len)).sum()
+    let count = async |admin: Admin| {
+        admin.registrations().await.unwrap().iter().map(|it| it.bindings.len()).sum::<usize>()
     };
-    let is = |page: &Value| count(page) == bindings;
-    let path = "/v1/registrations?limit=1000";
-    wait_known(cluster, path, &format!("{bindings} bindings"), is).await;
+    wait_count(cluster, bindings, "bindings", count).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -226,8 +227,8 @@ async fn credentials_accepted_by_one_node_cannot_be_replayed_on_any_node() {
             assert_eq!(status, 401, "at the address of node {node} after a takeover");
         }
     }
-    let page = cluster.any_admin().unwrap().document("/v1/registrations").await.unwrap();
-    assert!(!page.to_string().contains("thief"), "{page}");
+    let page = cluster.any_admin().unwrap().registrations().await.unwrap();
+    assert!(!format!("{page:?}").contains("thief"), "{page:?}");
     cluster.pass().unwrap();
 }
 

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use holdline_api as api;
+use holdline_api::CdrRetentionView;
 use holdline_cluster_tests::cluster::{ClusterOptions, FakeClocks};
 use holdline_cluster_tests::stage::Stage;
-use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::configuration::cli;
@@ -20,8 +21,8 @@ async fn open() -> (Stage, Vec<FakeClocks>) {
     crate::clocks::open_with(&ClusterOptions::default(), "[retention]\ncdrs = \"1min\"\n", 0).await
 }
 
-async fn retention(stage: &Stage) -> Value {
-    stage.cluster.any_admin().unwrap().document("/v1/cdrs/retention").await.unwrap()
+async fn retention(stage: &Stage) -> CdrRetentionView {
+    stage.cluster.any_admin().unwrap().fetch(api::get_cdr_retention()).await.unwrap()
 }
 
 async fn finish_calls(stage: &mut Stage, count: usize) {
@@ -32,15 +33,15 @@ async fn finish_calls(stage: &mut Stage, count: usize) {
 
 async fn wait_purged(stage: &Stage, count: u64, within: Duration) {
     let deadline = Instant::now() + within;
-    while retention(stage).await["purged"] != count {
-        assert!(Instant::now() < deadline, "{}", retention(stage).await);
+    while retention(stage).await.purged != count {
+        assert!(Instant::now() < deadline, "{:?}", retention(stage).await);
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
 
 async fn wait_alarm(stage: &Stage, kind: &str) {
     let (admin, deadline) = (stage.cluster.any_admin().unwrap(), Instant::now() + 2 * KEEP);
-    while !admin.document("/v1/alarms").await.unwrap().to_string().contains(kind) {
+    while !admin.fetch(api::list_alarms()).await.unwrap().items.iter().any(|it| it.kind == kind) {
         assert!(Instant::now() < deadline, "{kind} was not raised");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
@@ -67,7 +68,7 @@ async fn shorter_retention_waits_for_a_day_that_wrong_clocks_cannot_shorten() {
     clocks.iter().for_each(|clocks| clocks.set_ahead(2 * 86_400_000).unwrap());
     tokio::time::sleep_until(ended + KEEP + LOOKS_WITHIN).await;
     let shown = retention(&stage).await;
-    assert_eq!((&shown["purged"], &shown["pending"]["retention_s"]), (&0.into(), &60.into()));
+    assert_eq!((shown.purged, shown.pending.map(|it| it.retention_s)), (0, Some(60)));
     wait_alarm(&stage, "retention_pending").await;
     assert!(cli(&stage.cluster, "cdr retention show").contains("will purge the CDRs"));
 
@@ -99,7 +100,7 @@ async fn restored_cluster_purges_nothing_until_it_is_told_to() {
     stage.cluster.start_all().await.unwrap();
     wait_alarm(&stage, "retention_paused").await;
     tokio::time::sleep_until(ended + KEEP + LOOKS_WITHIN).await;
-    assert_eq!(retention(&stage).await["purged"], 0);
+    assert_eq!(retention(&stage).await.purged, 0);
     assert!(cli(&stage.cluster, "cdr retention show").contains("\npaused "));
     cli(&stage.cluster, "cdr retention resume");
     wait_purged(&stage, 3, LOOKS_WITHIN).await;
@@ -121,12 +122,12 @@ async fn expired_cdrs_are_purged_identically_on_every_node() {
     assert_eq!(stage.cdrs_of(&young).await.unwrap().len(), 17, "no CDR has expired yet");
     let purged = |id| {
         let admin = stage.cluster.admin(id);
-        async move { admin.document("/v1/cdrs/retention").await.unwrap() }
+        async move { admin.fetch(api::get_cdr_retention()).await.unwrap() }
     };
     let deadline = ended + KEEP + LOOKS_WITHIN;
     for id in 1..=3 {
-        while purged(id).await["purged"] != 12 {
-            assert!(Instant::now() < deadline, "node {id}: {}", purged(id).await);
+        while purged(id).await.purged != 12 {
+            assert!(Instant::now() < deadline, "node {id}: {:?}", purged(id).await);
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         let left = stage.cluster.admin(id).cdrs().await.unwrap();
@@ -134,10 +135,7 @@ async fn expired_cdrs_are_purged_identically_on_every_node() {
         assert!(young.iter().all(|number| left.iter().any(|cdr| cdr.number() == number)));
     }
     let floors = [purged(1).await, purged(2).await, purged(3).await];
-    assert!(
-        floors.iter().all(|it| it["purged_before"] == floors[0]["purged_before"]),
-        "{floors:?}"
-    );
+    assert!(floors.iter().all(|it| it.purged_before == floors[0].purged_before), "{floors:?}");
     assert!(Instant::now() > ended + KEEP, "CDRs were purged before the retention had passed");
     stage.cluster.pass().unwrap();
 }

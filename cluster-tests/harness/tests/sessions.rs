@@ -7,7 +7,8 @@
 
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Health};
+use holdline_api::ClusterHealthView;
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::sipp::{Scenario, SippPlan};
 
 const LIMIT: Duration = Duration::from_secs(45);
@@ -29,7 +30,7 @@ async fn change_calls(leads: bool) {
     plan.lenient = true;
     let caller = plan.start(&dir, "caller").unwrap();
     // By then the first calls are at their last step and the newest at their first.
-    let up = |all: &[Health]| all.iter().map(|node| node.calls).max() >= Some(65);
+    let up = |all: &[ClusterHealthView]| all.iter().map(|node| node.calls).max() >= Some(65);
     cluster.wait(LIMIT, "calls are active", up).await.unwrap();
     tokio::time::sleep(Duration::from_millis(600)).await;
     cluster.kill(owner).unwrap();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use holdline_api::ClusterHealthView;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
 use holdline_cluster_tests::sipp::{Scenario, SippPlan, SippReport};
 
@@ -153,6 +154,6 @@ async fn the_owner_is_killed_mid_call() {
     }
 }
 
-fn active_calls(all: &[holdline_cluster_tests::cluster::Health]) -> u64 {
-    all.iter().map(|health| health.calls).max().unwrap_or_default()
+fn active_calls(all: &[ClusterHealthView]) -> u64 {
+    all.iter().map(|health| health.calls).max().unwrap_or_default() as u64
 }

@@ -3,9 +3,11 @@
 
 use std::time::Duration;
 
+use holdline_api as api;
+use holdline_api::{CallStatsView, Request, StatsParams, StatsView};
 use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions, Site};
 use holdline_cluster_tests::sipp::{Scenario, Sipp, SippPlan};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::Instant;
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -17,13 +19,17 @@ const CALLS: [(&str, &str, u32); 3] =
 /// Each trunk, and the status code that it responds with.
 const TRUNKS: [(&str, u16); 3] = [("good", 200), ("busy", 486), ("down", 503)];
 
-/// Polls a path until its response meets a condition, and returns that response.
-pub(super) async fn once(admin: &Admin, path: &str, is_met: impl Fn(&Value) -> bool) -> Value {
+/// Repeats a request until its response meets a condition, and returns that response.
+pub(super) async fn once<T: Clone + std::fmt::Debug + serde::de::DeserializeOwned + 'static>(
+    admin: &Admin,
+    request: Request<T>,
+    is_met: impl Fn(&T) -> bool,
+) -> T {
     let deadline = Instant::now() + LIMIT;
     loop {
-        match admin.document(path).await {
+        match admin.fetch(request.clone()).await {
             Ok(response) if is_met(&response) => return response,
-            other => assert!(Instant::now() < deadline, "{path}: {other:?}"),
+            other => assert!(Instant::now() < deadline, "{request:?}: {other:?}"),
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -66,7 +72,7 @@ fn start_sipp(cluster: &Cluster, to: u64) -> [Vec<Sipp>; 2] {
 
 /// Checks statistics against the expected numbers of calls with status 200, 486 and 503.
 #[track_caller]
-fn assert_stats(row: &Value, counted: [u64; 3]) {
+fn assert_stats((name, stats): &(String, CallStatsView), counted: [u64; 3]) {
     let [answered, busy, unavailable] = counted;
     let all = answered + busy + unavailable;
     let percent =
@@ -80,15 +86,20 @@ fn assert_stats(row: &Value, counted: [u64; 3]) {
         "statuses": statuses.collect::<Vec<_>>(),
     });
     for (key, value) in expected.as_object().unwrap() {
-        assert_eq!(&row["stats"][key], value, "{key} of {row}");
+        assert_eq!(&json!(stats)[key], value, "{key} of {name}: {stats:?}");
     }
 }
 
+/// Waits until the node has counted all calls, and returns its statistics.
+pub(super) async fn complete(admin: &Admin, by: Option<&str>) -> StatsView {
+    let query = StatsParams { by: by.map(str::to_owned), ..Default::default() };
+    once(admin, api::show_stats(&query), |it| it.incomplete.is_none()).await
+}
+
 /// Returns the total followed by the rows, without the values that depend on the current time.
-async fn rows(admin: &Admin, by: &str) -> Vec<Value> {
-    let stats = once(admin, &format!("/v1/stats?by={by}"), |it| it["incomplete"].is_null()).await;
-    let rows = [&stats["total"]].into_iter().chain(stats["rows"].as_array().unwrap());
-    rows.map(|row| json!({"name": row["subject"]["name"], "stats": row["stats"]})).collect()
+async fn rows(admin: &Admin, by: &str) -> Vec<(String, CallStatsView)> {
+    let StatsView { total, rows, .. } = complete(admin, Some(by)).await;
+    [total].into_iter().chain(rows).map(|row| (row.subject.name, row.stats)).collect()
 }
 
 #[tokio::test]
@@ -98,8 +109,8 @@ async fn statistics_match_sipp_on_every_node_across_a_kill_and_outlive_the_cdrs(
     let admin = cluster.admin(victim % 3 + 1);
     let [callees, callers] = start_sipp(&cluster, victim);
     // Active calls count before they have a CDR.
-    let count = |stats: &Value, key: &str| stats["total"]["stats"][key].as_u64().unwrap();
-    once(&admin, "/v1/stats", |it| count(it, "answered") >= count(it, "sdc") + 15).await;
+    let has_active = |it: &StatsView| it.total.stats.answered >= it.total.stats.sdc + 15;
+    once(&admin, api::show_stats(&Default::default()), has_active).await;
     cluster.kill(victim).unwrap();
     let (mut placed, mut taken, mut slowest) = ([0; 3], [0; 3], Duration::ZERO);
     for (count, caller) in placed.iter_mut().zip(callers) {
@@ -118,23 +129,14 @@ async fn statistics_match_sipp_on_every_node_across_a_kill_and_outlive_the_cdrs(
     let by_destination = rows(&admin, "destination").await;
     for kind in 0..3 {
         let only = |all: [u64; 3]| std::array::from_fn(|it| if it == kind { all[it] } else { 0 });
-        assert_stats(by_trunk.iter().find(|it| it["name"] == TRUNKS[kind].0).unwrap(), only(taken));
-        assert_stats(
-            by_destination.iter().find(|it| it["name"] == CALLS[kind].0).unwrap(),
-            only(placed),
-        );
+        assert_stats(by_trunk.iter().find(|it| it.0 == TRUNKS[kind].0).unwrap(), only(taken));
+        assert_stats(by_destination.iter().find(|it| it.0 == CALLS[kind].0).unwrap(), only(placed));
     }
-    let (cdrs, total) = (admin.cdrs().await.unwrap(), &by_trunk[0]["stats"]);
+    let (cdrs, total) = (admin.cdrs().await.unwrap(), &by_trunk[0].1);
     assert!(cdrs.iter().any(|cdr| cdr.takeovers > 0), "the kill hit no call");
     let billed: u64 = cdrs.iter().map(|cdr| cdr.duration_ms).sum();
-    assert_eq!(
-        [&total["duration_ms"], &total["acd_ms"]],
-        [&json!(billed), &json!(billed / placed[0])]
-    );
-    assert!(
-        (1..=slowest.as_millis() as u64).contains(&total["pdd_p50_ms"].as_u64().unwrap()),
-        "{total}"
-    );
+    assert_eq!((total.duration_ms, total.acd_ms), (billed, Some(billed / placed[0])));
+    assert!((1..=slowest.as_millis() as u64).contains(&total.pdd_p50_ms.unwrap()), "{total:?}");
     let labels = ["dimension=\"trunk\"", "name=\"down\"", "status=\"503\""];
     assert_eq!(
         admin.metrics().await.unwrap().sum("holdline_stats_attempts_total", &labels),

@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use holdline_api as api;
+use holdline_api::TracesQuery;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
 use holdline_cluster_tests::peers::Program;
 use holdline_cluster_tests::stage::{Scene, Stage, StagePhase, Victim};
@@ -244,7 +246,7 @@ async fn log_spans_follow_a_call_and_an_api_request_in_both_formats() {
         let numbers = stage.bring_up(1, 1).await.unwrap();
         let call = ladder(&stage.cluster, &numbers[0])["call"]["id"].as_str().unwrap().to_owned();
         let admin = stage.cluster.admin(1);
-        admin.hang_up(&call).await.unwrap();
+        admin.send(api::hang_up_call(&call)).await.unwrap();
         let key = crate::backup::secret(stage.cluster.dir(), "backup.key", &"07".repeat(32));
         let copy = stage.cluster.dir().join("copy");
         run_ok(stage.cluster.operator(&["snapshot", "save", "--key-file", &key]).arg(copy));
@@ -425,7 +427,10 @@ async fn hep_collectors_get_the_same_packets_on_each_transport_while_others_hang
         for _ in 0..10 {
             number += 1;
             call(&stage.caller, stage.cluster.sip(1), &number.to_string()).await;
-            admin.document("/v1/traces?limit=1").await.unwrap();
+            admin
+                .send(api::list_traces(&TracesQuery { limit: Some(1), ..Default::default() }))
+                .await
+                .unwrap();
         }
         dropped("hangs").await > 0.0 && dropped("away").await > 0.0
     })

@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use holdline_api as api;
+use holdline_api::TrunkView;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::sipp::{Scenario, SippPlan};
-use serde_json::Value;
 use tokio::time::Instant;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// Returns a trunk's status on node `id`.
-async fn trunk(cluster: &Cluster, id: u64, name: &str) -> Value {
-    crate::stats::once(&cluster.admin(id), &format!("/v1/trunks/{name}"), |_| true).await
+pub(super) async fn trunk(cluster: &Cluster, id: u64, name: &str) -> TrunkView {
+    crate::stats::once(&cluster.admin(id), api::get_trunk(name), |_| true).await.trunk
 }
 
 /// Waits until a trunk's status on each of the nodes satisfies `met`.
@@ -20,7 +21,7 @@ async fn wait(
     ids: &[u64],
     name: &str,
     what: &str,
-    met: impl Fn(&Value) -> bool,
+    met: impl Fn(&TrunkView) -> bool,
 ) {
     let until = Instant::now() + LIMIT;
     loop {
@@ -51,11 +52,11 @@ async fn one_node_pings_for_the_cluster_and_a_disabled_trunk_stays_disabled() {
     let mut cluster = Cluster::prepare_at(site, &options).unwrap();
     cluster.start_all().await.unwrap();
     let all = [1, 2, 3];
-    wait(&cluster, &all, "silent", "down", |is| is["state"] == "down").await;
-    wait(&cluster, &all, "mirror", "measured", |is| is["latency_ms"].is_u64()).await;
-    wait(&cluster, &all, "mirror", "up", |is| is["state"] == "up").await;
-    let prober = trunk(&cluster, 1, "silent").await["prober"].as_u64().unwrap();
-    wait(&cluster, &all, "silent", "pinged by one node", |is| is["prober"] == prober).await;
+    wait(&cluster, &all, "silent", "down", |is| is.state == "down").await;
+    wait(&cluster, &all, "mirror", "measured", |is| is.latency_ms.is_some()).await;
+    wait(&cluster, &all, "mirror", "up", |is| is.state == "up").await;
+    let prober = trunk(&cluster, 1, "silent").await.prober.unwrap();
+    wait(&cluster, &all, "silent", "pinged by one node", |is| is.prober == Some(prober)).await;
     for id in all {
         let metrics = cluster.admin(id).metrics().await.unwrap();
         let count = metrics.sum("holdline_trunk_probes_total", &["trunk=\"silent\""]);
@@ -69,7 +70,7 @@ async fn one_node_pings_for_the_cluster_and_a_disabled_trunk_stays_disabled() {
     cluster.kill(prober).unwrap();
     let others: Vec<u64> = all.into_iter().filter(|id| *id != prober).collect();
     wait(&cluster, &others, "silent", "pinged by another node", |is| {
-        is["prober"].is_u64() && is["prober"] != prober && is["state"] == "down"
+        is.prober.is_some_and(|it| it != prober) && is.state == "down"
     })
     .await;
     cluster.restart(prober).unwrap();
@@ -77,14 +78,14 @@ async fn one_node_pings_for_the_cluster_and_a_disabled_trunk_stays_disabled() {
     // Disabling a trunk applies to all nodes and survives a restart.
     let disabled = cluster.admin(1).request("POST", "/v1/trunks/mirror/disable").await.unwrap();
     assert_eq!(disabled.status, 202);
-    wait(&cluster, &all, "mirror", "disabled", |is| is["state"] == "disabled").await;
+    wait(&cluster, &all, "mirror", "disabled", |is| is.state == "disabled").await;
     cluster.kill(3).unwrap();
     cluster.restart(3).unwrap();
     cluster.wait_healthy(LIMIT).await.unwrap();
-    wait(&cluster, &[3], "mirror", "disabled", |is| is["disabled_since"].is_string()).await;
+    wait(&cluster, &[3], "mirror", "disabled", |is| is.disabled_since.is_some()).await;
     let enabled = cluster.admin(2).request("DELETE", "/v1/trunks/mirror/disable").await.unwrap();
     assert_eq!(enabled.status, 202);
-    wait(&cluster, &all, "mirror", "up", |is| is["state"] == "up").await;
+    wait(&cluster, &all, "mirror", "up", |is| is.state == "up").await;
     cluster.pass().unwrap();
 }
 
@@ -118,8 +119,8 @@ async fn circuit_breaker_opens_and_later_calls_skip_the_dead_trunk() {
     assert_eq!((report.failed, report.successful), (0, u64::from(CALLS)), "{}", report.errors);
     let report = callee.end().await.unwrap();
     assert_eq!((report.failed, report.unfinished), (0, 0), "{}", report.errors);
-    wait(&cluster, &[1], "silent", "down", |is| is["state"] == "down").await;
-    wait(&cluster, &[2, 3], "silent", "down on the other nodes", |is| is["state"] == "down").await;
+    wait(&cluster, &[1], "silent", "down", |is| is.state == "down").await;
+    wait(&cluster, &[2, 3], "silent", "down on the other nodes", |is| is.state == "down").await;
     let metrics = cluster.admin(1).metrics().await.unwrap();
     let failures = metrics.sum("holdline_trunk_failures_total", &["trunk=\"silent\""]);
     // Calls that were already in progress at the second failure fail over too.

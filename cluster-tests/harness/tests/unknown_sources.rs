@@ -5,10 +5,12 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::manual::{LIMIT, ManualDialog, Phone, SDP, call, field, fields};
+use holdline_api as api;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
 use holdline_cluster_tests::limited::set_limits;
 use tokio::time::{Instant, timeout};
+
+use crate::manual::{LIMIT, ManualDialog, Phone, SDP, call, field, fields};
 
 /// Builds a forged response from the callee.
 fn forged_response(invite: &str, status: &str, whose: SocketAddr) -> String {
@@ -131,8 +133,8 @@ async fn unknown_source_cannot_affect_another_call() {
         bob.respond(&bye, peer, "200 OK", "").await;
         alice.receive("SIP/2.0 200").await;
     }
-    let trunk = cluster.admin(1).document("/v1/trunks/callee").await.unwrap();
-    assert_eq!(trunk["state"], "up", "{trunk}");
+    let trunk = cluster.admin(1).fetch(api::get_trunk("callee")).await.unwrap();
+    assert_eq!(trunk.trunk.state, "up", "{trunk:?}");
     cluster.pass().unwrap();
 }
 
@@ -186,11 +188,11 @@ async fn forged_ping_responses_are_ignored() {
     loop {
         let (options, node) = probed.receive("OPTIONS ").await;
         thief.respond(&options, node, "200 OK", "").await;
-        let trunk = cluster.admin(1).document("/v1/trunks/probed").await.unwrap();
-        if trunk["state"] == "down" {
+        let trunk = cluster.admin(1).fetch(api::get_trunk("probed")).await.unwrap();
+        if trunk.trunk.state == "down" {
             break;
         }
-        assert!(Instant::now() < until, "the trunk is still considered up: {trunk}");
+        assert!(Instant::now() < until, "the trunk is still considered up: {trunk:?}");
     }
     cluster.pass().unwrap();
 }
@@ -232,17 +234,14 @@ async fn redirected_call_is_subject_to_the_callers_limits() {
     let (bye, peer) = bob.receive("BYE ").await;
     bob.respond(&bye, peer, "200 OK", "").await;
     alice.receive("SIP/2.0 200").await;
-    let records = cluster.admin(1).document("/v1/cdrs").await.unwrap();
-    let mut bills: Vec<_> = records["items"].as_array().unwrap().iter().collect();
-    bills.sort_by_key(|cdr| cdr["ended_at"].as_str());
-    let cdr_fields =
-        |at: usize| ["to", "cause", "disposition"].map(|field| bills[at][field].to_string());
+    let mut bills = cluster.admin(1).cdrs().await.unwrap();
+    bills.sort_by_key(|cdr| cdr.ended_at.clone());
     assert!(
-        cdr_fields(0)[0].contains("661@") && cdr_fields(0)[1].contains("redirected to 1900"),
+        bills[0].to.contains("661@") && bills[0].cause.contains("redirected to 1900"),
         "{bills:#?}"
     );
     assert!(
-        cdr_fields(1)[0].contains("1900") && cdr_fields(1)[2].contains("ANSWERED"),
+        bills[1].to.contains("1900") && bills[1].disposition.contains("ANSWERED"),
         "{bills:#?}"
     );
     // Block the number with a concurrent call limit of zero.

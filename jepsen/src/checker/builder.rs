@@ -129,7 +129,9 @@ impl HistoryBuilder {
                 "caller_call_id": "a", "callee_call_id": "b", "disposition": "ANSWERED",
                 "hangup_by": "caller", "status": 200, "started_at": "", "answered_at": "",
                 "admitted_at": admitted_at, "ended_at": "", "duration_ms": duration_ms, "takeovers": 0,
-                "owners": [{"node": 1, "epoch": 1, "reason": "formed"}],
+                "owners": [{"node": 1, "epoch": 1, "since": "", "reason": "formed"}],
+                "tenant": "t", "trunk_in": "in", "from": "sip:1@h", "cause": "", "emergency": false,
+                "attempts": [],
             }),
         )
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use holdline_cluster_tests::cluster::CdrView;
+use holdline_api::CdrView;
 
 use super::{CheckResult, Checker, Finding};
 use crate::fact::CdrPageFact;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdline_cluster_tests::cluster::CdrView;
+use holdline_api::CdrView;
 use holdline_cluster_tests::ua::UaRole;
 
 use super::{CheckResult, Checker, Finding};

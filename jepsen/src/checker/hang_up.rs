@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use holdline_cluster_tests::cluster::CdrView;
+use holdline_api::CdrView;
 use holdline_cluster_tests::ua::UaRole;
 
 use super::duration::lines;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use holdline_cluster_tests::cluster::CdrView;
+use holdline_api::CdrView;
 use holdline_cluster_tests::reconcile::{Batch, Expect, Loss, Verdict as Reconciled, reconcile};
 use holdline_cluster_tests::ua::UaRole;
 use tokio::time::Instant;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdline_cluster_tests::cluster::CdrView;
+use holdline_api::CdrView;
 
 use super::{CheckResult, Checker, Finding};
 use crate::fact::{Final, Slots};

@@ -4,7 +4,7 @@
 //! Admission times come from the CDRs, which use the clock of the proposing node. The checker is
 //! therefore idle in runs with clock faults.
 
-use holdline_cluster_tests::cluster::CdrView;
+use holdline_api::CdrView;
 use holdline_cluster_tests::ua::UaRole;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;

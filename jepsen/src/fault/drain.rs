@@ -1,6 +1,7 @@
 //! Drains a node through the admin API, then undrains it.
 
 use async_trait::async_trait;
+use holdline_api as api;
 
 use super::{Evidence, Fault, FaultSpec, FaultTarget, TargetRole};
 use crate::world::World;
@@ -19,7 +20,8 @@ struct Drain;
 #[async_trait]
 impl Fault for Drain {
     async fn inject(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
-        Ok(world.cluster.admin(target.leader).drain(target.node).await?)
+        world.cluster.admin(target.leader).send(api::drain_node(target.node)).await?;
+        Ok(())
     }
 
     async fn evidence(
@@ -36,7 +38,7 @@ impl Fault for Drain {
         // Any reachable node can accept the request.
         let mut last = Ok(());
         for (_, admin) in world.admins() {
-            last = admin.undrain(target.node).await;
+            last = admin.send(api::undrain_node(target.node)).await.map(drop);
             if last.is_ok() {
                 break;
             }

@@ -51,8 +51,9 @@ impl Fault for EmptyMajority {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        let health = world.cluster.admin(target.node).document("/v1/cluster/health").await;
-        let reported = health.is_ok_and(|health| health.to_string().contains("\"members_empty\""));
+        let health = world.cluster.admin(target.node).health().await;
+        let reported =
+            health.is_ok_and(|health| health.reasons.iter().any(|it| it.code == "members_empty"));
         let detail = format!("node {} reports the others as empty: {reported}", target.node);
         Ok(Evidence::new(reported, detail))
     }

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::{Admin, AdminError};
+use holdline_api as api;
+use holdline_api::ClientError;
+use holdline_cluster_tests::cluster::Admin;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_xoshiro::SplitMix64;
@@ -116,15 +118,17 @@ impl Registers {
         value: bool,
         admin: &Admin,
     ) -> Result<Option<u64>, (OpType, String)> {
-        match admin.set_drained(key, value).await {
-            Ok(index) => {
+        match admin.send(if value { api::drain_node(key) } else { api::undrain_node(key) }).await {
+            Ok(response) => {
+                let index = response.headers.get("holdline-log-index");
+                let index = index.and_then(|value| value.to_str().ok()?.parse().ok());
                 self.known.fetch_max(index.unwrap_or(0), Ordering::AcqRel);
                 Ok(index)
             }
             // A 4xx response means that the change was never proposed. After any other error it may
             // have been.
-            Err(AdminError::Rejected { status: status @ (400..=499), body, .. }) => {
-                Err((OpType::Fail, format!("{status}: {body}")))
+            Err(ClientError::Rejected(problem)) if problem.status < 500 => {
+                Err((OpType::Fail, format!("{}: {problem}", problem.status)))
             }
             Err(error) => Err((OpType::Info, error.to_string())),
         }

@@ -7,13 +7,14 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
+use holdline_api as api;
+use holdline_api::{Raw, Request};
 use holdline_cluster_tests::cluster::Admin;
 use holdline_cluster_tests::webhook::WebhookSink;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_xoshiro::SplitMix64;
-use serde_json::json;
 use tokio::sync::watch;
 
 use crate::history::Recorder;
@@ -47,32 +48,29 @@ pub async fn run_alarms(
 }
 
 async fn configure(admin: &Admin, at: SocketAddr) -> anyhow::Result<()> {
-    let config = admin.document("/v1/config").await?;
+    let config = admin.fetch(api::get_config()).await?;
     let text = format!(
         "{}\n[[trunk]]\nname = \"unreachable\"\naddress = \"127.0.0.1:9\"\nsources = []\nprobe = true\n\
          [probe]\ninterval_ms = 1000\nsuspect_interval_ms = 200\ntimeout_ms = 500\n\
          [alarms]\nraise_after_ms = 400\nclear_after_ms = 400\n\
          [[alarms.receiver]]\nname = \"pager\"\nurl = \"http://{at}/\"\n",
-        config["text"].as_str().unwrap_or_default()
+        config.text
     );
-    let response = admin.put("/v1/config", &json!({ "text": text })).await?;
-    ensure!(response.status == 200, "{}", response.body);
+    admin.set_config(&text, None).await?;
     Ok(())
 }
 
 /// Advances the trunk's alarm by one step: raise, acknowledge or clear.
 async fn operate(admin: &Admin) -> anyhow::Result<()> {
-    let all = admin.document("/v1/alarms").await?;
-    let alarm =
-        all["items"].as_array().into_iter().flatten().find(|it| it["subject"] == "unreachable");
-    let disable = "/v1/trunks/unreachable/disable".to_owned();
-    let (method, path) = match alarm {
-        None => ("DELETE", disable),
-        Some(it) if it["acknowledged"].is_null() => {
-            ("POST", format!("/v1/alarms/{}/ack", it["id"]))
+    let all = admin.fetch(api::list_alarms()).await?;
+    let request: Request<Raw> = match all.items.iter().find(|it| it.subject == "unreachable") {
+        None => api::enable_trunk("unreachable").reading(),
+        Some(it) if it.acknowledged.is_none() => {
+            let id = it.id.context("the alarm is not committed")?;
+            api::acknowledge_alarm(id, &Default::default()).reading()
         }
-        Some(_) => ("POST", disable),
+        Some(_) => api::disable_trunk("unreachable").reading(),
     };
-    admin.request(method, &path).await?;
+    admin.send(request).await?;
     Ok(())
 }

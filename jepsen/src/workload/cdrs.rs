@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use holdline_api as api;
+use holdline_api::CdrsQuery;
 use holdline_cluster_tests::cluster::Admin;
-use serde_json::Value;
 
 use crate::fact::CdrPageFact;
 use crate::history::Recorder;
@@ -23,11 +24,9 @@ pub async fn consume(
     let mut empty_since_last = 0;
     for (node, admin) in admins.iter().cycle() {
         let no_more = *last.borrow();
-        let after = cursor.as_ref().map(|cursor| format!("&cursor={cursor}")).unwrap_or_default();
-        if let Ok(page) = admin.document(&format!("/v1/cdrs?limit={PAGE}{after}")).await {
-            let items = page.get("items").and_then(Value::as_array).cloned().unwrap_or_default();
-            let id = |item: &Value| Some(item.get("id")?.as_str()?.to_owned());
-            let ids: Vec<String> = items.iter().filter_map(id).collect();
+        let query = CdrsQuery { limit: Some(PAGE), cursor: cursor.clone(), ..Default::default() };
+        if let Ok(page) = admin.fetch(api::list_cdrs(&query)).await {
+            let ids: Vec<String> = page.items.into_iter().map(|cdr| cdr.id).collect();
             empty_since_last = if no_more && ids.is_empty() { empty_since_last + 1 } else { 0 };
             if let Some(newest) = ids.last() {
                 let page = CdrPageFact { node: *node, after: cursor.take(), ids: ids.clone() };

@@ -7,11 +7,12 @@
 
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::{Admin, AdminError};
+use holdline_api as api;
+use holdline_api::ClientError;
+use holdline_cluster_tests::cluster::Admin;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_xoshiro::SplitMix64;
-use serde_json::{Value, json};
 
 use crate::fact::ConfigFact;
 use crate::history::{OpType, Recorder};
@@ -68,20 +69,14 @@ async fn write(
         "{base}{MARKED}{mark}\n[[trunk]]\nname = \"marked\"\naddress = \"127.0.0.1:9\"\nsources = []\n\
          tenant = \"{mark}\"\n[[limits.concurrent]]\nname = \"{mark}\"\ncalls = 100000\n[retention]\ncdrs = \"{mark}s\"\n"
     );
-    let only = fact.expected.map(|version| format!("?version={version}")).unwrap_or_default();
-    let response =
-        admin.put_confirmed(&format!("/v1/config{only}"), &json!({ "text": text })).await;
-    let response = response.map_err(|error| (OpType::Info, error.to_string()))?;
-    let set: Value = match response.status {
-        200 => serde_json::from_str(&response.body).map_err(|it| (OpType::Info, it.to_string()))?,
+    let set = admin.set_config(&text, fact.expected).await.map_err(|error| {
         // A node rejects a write only before it proposes it, or after it has seen another write
         // take that version. It reports every other outcome as 5xx.
-        400..=499 => return Err((OpType::Fail, response.body)),
-        _ => return Err((OpType::Info, response.body)),
-    };
-    fact.version = number(&set["version"]);
-    let behind = set["nodes_behind"].as_array().cloned().unwrap_or_default();
-    for (_, admin) in all.iter().filter(|(node, _)| !behind.contains(&json!(node))) {
+        let is_rejected = matches!(error.status(), Some(400..=499));
+        (if is_rejected { OpType::Fail } else { OpType::Info }, error.to_string())
+    })?;
+    fact.version = set.version;
+    for (_, admin) in all.iter().filter(|(node, _)| !set.nodes_behind.contains(node)) {
         // Skip a node without a lease: it may be replaying its log after a restart, and it accepts
         // no calls.
         if let Ok(metrics) = admin.metrics().await
@@ -93,30 +88,29 @@ async fn write(
     Ok(())
 }
 
-async fn read(admin: &Admin, base: &mut String, fact: &mut ConfigFact) -> Result<(), AdminError> {
-    let config = admin.document("/v1/config").await?;
-    let text = config["text"].as_str().unwrap_or_default();
-    let (unmarked, marked) = text.split_once(MARKED).unwrap_or((text, ""));
+async fn read(admin: &Admin, base: &mut String, fact: &mut ConfigFact) -> Result<(), ClientError> {
+    let config = admin.fetch(api::get_config()).await?;
+    let (unmarked, marked) = config.text.split_once(MARKED).unwrap_or((&config.text, ""));
     unmarked.clone_into(base);
-    (fact.version, fact.mark) = (number(&config["version"]), number(&marked.lines().next().into()));
+    (fact.version, fact.mark) = (config.version, number(marked.lines().next()));
     if fact.mark > 0 {
-        let retention = admin.document("/v1/cdrs/retention").await?;
-        let configured =
-            Some(&retention["pending"]).filter(|it| !it.is_null()).unwrap_or(&retention);
+        let retention = admin.fetch(api::get_cdr_retention()).await?;
+        let trunk = admin.fetch(api::get_trunk("marked")).await?.trunk;
+        let limits = admin.fetch(api::get_limits()).await?.config.concurrent;
         let parts = vec![
-            number(&admin.document("/v1/trunks/marked").await?["tenant"]),
-            number(&admin.document("/v1/limits").await?["config"]["concurrent"][0]["name"]),
-            number(&configured["retention_s"]),
+            number(Some(&trunk.tenant)),
+            number(limits.first().map(|limit| limit.name.as_str())),
+            retention.pending.map_or(retention.retention_s, |pending| pending.retention_s),
         ];
         // The parts belong to this version only if the version has not changed in the meantime.
-        if admin.document("/v1/config").await?["version"] == fact.version {
+        if admin.fetch(api::get_config()).await?.version == fact.version {
             fact.parts = parts;
         }
     }
     Ok(())
 }
 
-/// Parses a number or a numeric string. Returns 0 otherwise, which no write uses as its mark.
-fn number(value: &Value) -> u64 {
-    value.as_u64().or_else(|| value.as_str()?.parse().ok()).unwrap_or(0)
+/// Parses a number. Returns 0 if there is none, which no write uses as its mark.
+fn number(text: Option<&str>) -> u64 {
+    text.and_then(|text| text.parse().ok()).unwrap_or(0)
 }

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::{Admin, ProcessWatch};
+use holdline_api as api;
+use holdline_api::CdrsQuery;
+use holdline_cluster_tests::cluster::{Admin, ProcessWatch, unsettled};
 use parking_lot::Mutex;
-use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::checker::DETECTION;
@@ -63,7 +64,8 @@ impl HealthProbe {
             let index = index.unwrap_or_else(|| self.replicated.0.lock().applied);
             let requested_at = self.now();
             if let Ok(health) = self.admin.health().await {
-                let (green, failure_tolerance) = (health.is_settled(), health.failure_tolerance);
+                let (green, failure_tolerance) =
+                    (unsettled(&health).is_none(), health.failure_tolerance as u64);
                 let claim = HealthClaim { node: self.node, green, failure_tolerance, requested_at };
                 self.recorder.fact("probe", "health", &claim);
                 lacks = (health.applied_index < index).then(|| {
@@ -102,12 +104,11 @@ impl HealthProbe {
     /// Returns the ids that the node lists from its own copy: none if it rejects the request, as it
     /// does at a gap, and `None` if it does not respond.
     async fn ids_after(&self, cursor: Option<&String>, limit: usize) -> Option<Vec<String>> {
-        let cursor = cursor.map(|id| format!("&cursor={id}")).unwrap_or_default();
-        let path = format!("/v1/cdrs?consistency=stale&limit={limit}{cursor}");
-        let response = self.admin.request("GET", &path).await.ok()?;
-        let page: Value = serde_json::from_str(&response.body).ok()?;
-        let items = page["items"].as_array().into_iter().flatten();
-        Some(items.filter_map(|cdr| Some(cdr["id"].as_str()?.to_owned())).collect())
+        let query = CdrsQuery { limit: Some(limit), cursor: cursor.cloned(), ..Default::default() };
+        match self.admin.fetch(api::list_cdrs(&query).stale()).await {
+            Ok(page) => Some(page.items.into_iter().map(|cdr| cdr.id).collect()),
+            Err(error) => error.status().map(|_| Vec::new()),
+        }
     }
 
     /// Records that the node was still out at `until`, and returns when the outage began.

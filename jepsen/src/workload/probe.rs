@@ -4,8 +4,8 @@ use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
+use holdline_api::{CallState, CdrView};
 use holdline_cluster_tests::cluster::Admin;
-use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::fact::{Acting, Final, Resources, Slots};
@@ -54,7 +54,8 @@ impl ProbeWorkload {
             if round % SLOTS_EVERY == 0
                 && let Ok(slots) = self.admin.slots().await
             {
-                let slots: Vec<_> = slots.iter().map(|s| (s.slot, s.owner, s.epoch)).collect();
+                let slots: Vec<_> =
+                    slots.iter().map(|s| (s.slot.into(), s.owner, s.epoch)).collect();
                 if seen.as_ref() != Some(&slots) {
                     let fact = Slots { node: self.node, slots: slots.clone() };
                     self.recorder.fact("probe", "slots", &fact);
@@ -124,7 +125,7 @@ pub async fn final_states(world: &World, limit: Duration) -> anyhow::Result<()> 
 }
 
 /// Reads a node's state at a single log index, retrying if the index advances during the read.
-async fn state(id: u64, admin: &Admin) -> anyhow::Result<(Final, Vec<Value>)> {
+async fn state(id: u64, admin: &Admin) -> anyhow::Result<(Final, Vec<CdrView>)> {
     let mut before = admin.health().await?.applied_index;
     loop {
         let (fact, cdrs) = read_state(id, admin).await?;
@@ -135,43 +136,25 @@ async fn state(id: u64, admin: &Admin) -> anyhow::Result<(Final, Vec<Value>)> {
     }
 }
 
-async fn read_state(id: u64, admin: &Admin) -> anyhow::Result<(Final, Vec<Value>)> {
+async fn read_state(id: u64, admin: &Admin) -> anyhow::Result<(Final, Vec<CdrView>)> {
     let slots = admin.slots().await?;
-    let cdrs = pages(admin, "/v1/cdrs?").await?;
-    let kept = pages(admin, "/v1/calls?state=any").await?;
+    let cdrs = admin.cdrs().await?;
+    let kept = admin.calls_in(CallState::Any).await?;
     let health = admin.health().await?;
     let mut digest = DefaultHasher::new();
     for cdr in &cdrs {
-        cdr.to_string().hash(&mut digest);
+        serde_json::to_string(cdr)?.hash(&mut digest);
     }
-    let text = |cdr: &Value| cdr.get("id").and_then(Value::as_str).map(str::to_owned);
+
     let fact = Final {
         node: id,
         applied: health.applied_index,
-        active_calls: health.calls,
+        active_calls: health.calls as u64,
         call_records: kept.len() as u64,
-        slots: slots.iter().map(|slot| (slot.slot, slot.owner, slot.epoch)).collect(),
-        cdrs: cdrs.iter().filter_map(text).collect(),
+        slots: slots.iter().map(|slot| (slot.slot.into(), slot.owner, slot.epoch)).collect(),
+        cdrs: cdrs.iter().map(|cdr| cdr.id.clone()).collect(),
         digest: format!("{:016x}", digest.finish()),
         drained: health.members.iter().filter(|m| m.draining).map(|m| m.id).collect(),
     };
     Ok((fact, cdrs))
-}
-
-/// Fetches all pages of a list. `path` must already contain a `?`.
-async fn pages(admin: &Admin, path: &str) -> anyhow::Result<Vec<Value>> {
-    let mut all = Vec::new();
-    let mut cursor: Option<String> = None;
-    loop {
-        let after = cursor.as_ref().map(|cursor| format!("&cursor={cursor}")).unwrap_or_default();
-        let mut page = admin.document(&format!("{path}&limit=1000{after}")).await?;
-        let Some(Value::Array(items)) = page.get_mut("items").map(Value::take) else {
-            anyhow::bail!("the response to GET {path} has no `items` array");
-        };
-        all.extend(items);
-        cursor = page.get("next").and_then(Value::as_str).map(str::to_owned);
-        if cursor.is_none() {
-            return Ok(all);
-        }
-    }
 }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use holdline_api::ClusterHealthView;
 use holdline_cluster_tests::cluster::{
-    Admin, Cluster, ClusterOptions, FakeClocks, Health, SipTransport, Site,
+    Admin, Cluster, ClusterOptions, FakeClocks, SipTransport, Site, unsettled,
 };
 use holdline_cluster_tests::ua::Agent;
 use tokio::time::Instant;
@@ -234,7 +235,7 @@ impl World {
     pub async fn leader(&self) -> anyhow::Result<u64> {
         let deadline = Instant::now() + Duration::from_secs(20);
         loop {
-            let mut newest: Option<Health> = None;
+            let mut newest: Option<ClusterHealthView> = None;
             for (_, admin) in self.admins() {
                 let Ok(health) = admin.health().await else { continue };
                 if newest.as_ref().is_none_or(|known| known.term < health.term) {
@@ -314,7 +315,7 @@ impl World {
             if let Some(drained) = health.members.iter().find(|member| member.draining) {
                 return Ok(format!("node {} {DRAINED}", drained.id));
             }
-            if let Some(reason) = health.unsettled() {
+            if let Some(reason) = unsettled(&health) {
                 return Ok(format!("node {id} reports \"{}\"", reason.detail));
             }
             if let Some(away) = health.members.iter().find(|m| m.slots_owned != m.slots_preferred) {

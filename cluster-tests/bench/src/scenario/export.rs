@@ -41,8 +41,9 @@ async fn download(admin: &Admin, mib_per_s: u32, mib: &mut f64) -> Result<Infall
     let url = admin.url();
     let host = url.trim_start_matches("http://");
     let token = admin.token().context("the node has no API token")?;
+    let path = holdline_api::export_cdrs::PATH;
     let request = format!(
-        "GET /v1/cdrs/export HTTP/1.1\r\nhost: {host}\r\nauthorization: Bearer {token}\r\n\
+        "GET {path} HTTP/1.1\r\nhost: {host}\r\nauthorization: Bearer {token}\r\n\
          connection: close\r\n\r\n"
     );
     let (start, mut buffer) = (Instant::now(), vec![0; 64 << 10]);

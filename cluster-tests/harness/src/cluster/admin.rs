@@ -1,31 +1,36 @@
-//! A client for one node's admin API.
+//! The API's client for one node, adapted to asynchronous tests.
 
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use axum::http;
+use holdline_api as api;
+use holdline_api::{
+    CallState, CallView, CallsQuery, CdrView, CdrsQuery, Client, ClientError, ClusterHealthView,
+    ConfigBody, ConfigChangedView, ConfigQuery, InitQuery, MembersView, MembershipChangeView,
+    PageView, PagingQuery, Reason, RegistrationView, Request, Response, SlotView, UserView,
+};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use ureq::tls::{Certificate, TlsConfig};
 
 use super::metrics::Metrics;
-use super::view::{CallView, CdrView, Changed, Health, Members, SlotView};
 
 /// Request timeout. A paused process accepts connections but never responds.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a membership change.
 const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(15);
-/// Maximum response size in bytes.
-const BODY_LIMIT: u64 = 64 << 20;
 /// Page size for list requests.
-const PAGE: usize = 1000;
+const PAGE: Option<usize> = Some(1000);
 
 /// A client for one node's admin API. Unless stated otherwise, a status other than 2xx is an error.
 #[derive(Clone, Debug)]
 pub struct Admin {
     base: String,
     token: Option<Token>,
-    http: ureq::Agent,
+    timeout: Duration,
     /// Read on every request, because the node creates the file at startup.
     ca_file: Option<PathBuf>,
 }
@@ -37,54 +42,19 @@ enum Token {
     File(PathBuf),
 }
 
-/// An HTTP response.
+/// A response of any status, for tests of what is on the wire.
 #[derive(Clone, Debug)]
 pub struct ApiResponse {
     pub status: u16,
-    pub content_type: String,
+    pub headers: http::HeaderMap,
     pub body: String,
-    /// The Raft log index of the change, from the `holdline-log-index` header.
-    pub log_index: Option<u64>,
-}
-
-/// A failed admin API request.
-#[derive(thiserror::Error)]
-pub enum AdminError {
-    /// The connection failed or timed out.
-    #[error("{method} {url}: {cause}")]
-    Unreachable { method: &'static str, url: String, cause: Box<ureq::Error> },
-    /// The status was not 2xx.
-    #[error("{url}: status {status}: {body}")]
-    Rejected { url: String, status: u16, body: String },
-    /// The body could not be deserialized.
-    #[error("{url}: {cause}, in {body}")]
-    Unreadable { url: String, cause: serde_json::Error, body: String },
-    /// The Tokio runtime shut down.
-    #[error("the request was abandoned")]
-    Abandoned,
-}
-
-debug_as_display!(AdminError);
-
-fn client(timeout: Duration) -> ureq::Agent {
-    let config = ureq::Agent::config_builder()
-        .timeout_global(Some(timeout))
-        .http_status_as_error(false)
-        .max_idle_connections(0)
-        .build();
-    config.new_agent()
 }
 
 impl Admin {
     /// Creates an HTTP client.
     #[must_use]
     pub fn new(address: SocketAddr) -> Self {
-        Self {
-            base: format!("http://{address}"),
-            token: None,
-            http: client(TIMEOUT),
-            ca_file: None,
-        }
+        Self { base: format!("http://{address}"), token: None, timeout: TIMEOUT, ca_file: None }
     }
 
     /// Creates an HTTPS client that trusts the CA in `ca_file`.
@@ -122,216 +92,194 @@ impl Admin {
         &self.base
     }
 
-    /// Sends a request without a body. Returns the response whatever its status.
-    pub async fn request(
+    /// Sends a request, and parses the response.
+    pub async fn fetch<T: DeserializeOwned + 'static>(
         &self,
-        method: &'static str,
-        path: &str,
-    ) -> Result<ApiResponse, AdminError> {
-        let (this, url) = (self.clone(), format!("{}{path}", self.base));
-        let run = move || this.blocking(method, url, None, ());
-        tokio::task::spawn_blocking(run).await.map_err(|_| AdminError::Abandoned)?
+        request: Request<T>,
+    ) -> Result<T, ClientError> {
+        self.send(request).await?.read()
     }
 
-    /// Sends a PUT request. Returns the response whatever its status.
-    pub async fn put(&self, path: &str, body: &Value) -> Result<ApiResponse, AdminError> {
-        let (this, url, body) = (self.clone(), format!("{}{path}", self.base), body.to_string());
-        let run = move || this.blocking("PUT", url, None, body);
-        tokio::task::spawn_blocking(run).await.map_err(|_| AdminError::Abandoned)?
+    /// Sends a request.
+    pub async fn send<T: 'static>(&self, request: Request<T>) -> Result<Response<T>, ClientError> {
+        self.run(move |client| client.send(request)).await
     }
 
-    /// Sends a PUT request that changes the configuration, and confirms its destructive effects for
-    /// the version that the node planned against. Returns the response whatever its status.
-    pub async fn put_confirmed(&self, path: &str, body: &Value) -> Result<ApiResponse, AdminError> {
-        let path = format!("{path}{}yes=true", if path.contains('?') { '&' } else { '?' });
-        let response = self.put(&path, body).await?;
-        let problem: Value = serde_json::from_str(&response.body).unwrap_or_default();
-        match problem["version"].as_u64().filter(|_| response.status == 409) {
-            Some(version) => self.put(&format!("{path}&version={version}"), body).await,
-            None => Ok(response),
+    /// Sends any request without a body. Returns the response whatever its status.
+    pub async fn request(&self, method: &str, path: &str) -> Result<ApiResponse, ClientError> {
+        self.exchange(http::Request::builder().method(method).uri(path), String::new()).await
+    }
+
+    /// Sends any PUT request. Returns the response whatever its status.
+    pub async fn put(&self, path: &str, body: &Value) -> Result<ApiResponse, ClientError> {
+        let head = http::Request::put(path).header("content-type", "application/json");
+        self.exchange(head, body.to_string()).await
+    }
+
+    /// Sends any POST request with an idempotency key. Returns the response whatever its status.
+    pub async fn post_once(&self, path: &str, key: &str) -> Result<ApiResponse, ClientError> {
+        self.exchange(http::Request::post(path).header("idempotency-key", key), String::new()).await
+    }
+
+    /// Replaces the configuration, if `version` is active or `None`. Confirms the destructive effects
+    /// for the version that the node planned against.
+    pub async fn set_config(
+        &self,
+        text: &str,
+        version: Option<u64>,
+    ) -> Result<ConfigChangedView, ClientError> {
+        let body = ConfigBody { text: Some(text.to_owned()), ..ConfigBody::default() };
+        let request = |version| {
+            api::set_config(&ConfigQuery { version, yes: true, ..Default::default() }, &body)
+        };
+        match self.fetch(request(version)).await {
+            Err(ClientError::Rejected(problem)) if problem.needs_confirmation() => {
+                self.fetch(request(problem.version)).await
+            }
+            outcome => outcome,
         }
-    }
-
-    /// Sends a POST request with an idempotency key. Returns the response whatever its status.
-    pub async fn post_once(
-        &self,
-        path: &str,
-        key: &'static str,
-    ) -> Result<ApiResponse, AdminError> {
-        let (this, url) = (self.clone(), format!("{}{path}", self.base));
-        let run = move || this.blocking("POST", url, Some(key), ());
-        tokio::task::spawn_blocking(run).await.map_err(|_| AdminError::Abandoned)?
-    }
-
-    /// Sends a GET request and parses the response as JSON.
-    pub async fn document(&self, path: &str) -> Result<Value, AdminError> {
-        self.json(path).await
-    }
-
-    /// Drains or undrains a node. Returns the log index of the change, if the response has one.
-    pub async fn set_drained(&self, node: u64, drained: bool) -> Result<Option<u64>, AdminError> {
-        let method = if drained { "POST" } else { "DELETE" };
-        let response = self.expect(method, &format!("/v1/nodes/{node}/drain")).await?;
-        Ok(response.log_index)
     }
 
     /// Returns whether `/readyz` responds with 200.
     pub async fn ready(&self) -> bool {
-        self.request("GET", "/readyz").await.is_ok_and(|response| response.status == 200)
+        self.send(api::readyz(&Default::default())).await.is_ok()
     }
 
-    pub async fn members(&self) -> Result<Members, AdminError> {
-        self.json("/v1/members").await
+    pub async fn members(&self) -> Result<MembersView, ClientError> {
+        self.fetch(api::list_members()).await
     }
 
-    /// Requests a membership change, with a longer timeout. `path` is relative to `/v1/`.
+    /// Requests a membership change, with a longer timeout.
     pub async fn change_members(
         &self,
-        method: &'static str,
-        path: &str,
-    ) -> Result<Changed, AdminError> {
-        let slow = Self { http: client(MEMBERSHIP_TIMEOUT), ..self.clone() };
-        let path = format!("/v1/{path}");
-        let response = slow.expect(method, &path).await?;
-        slow.read(&path, &response.body, serde_json::from_str(&response.body))
+        request: Request<MembershipChangeView>,
+    ) -> Result<MembershipChangeView, ClientError> {
+        Self { timeout: MEMBERSHIP_TIMEOUT, ..self.clone() }.fetch(request).await
+    }
+
+    /// Removes a member.
+    pub async fn remove_member(&self, id: u64) -> Result<MembershipChangeView, ClientError> {
+        self.change_members(api::remove_member(id, &Default::default())).await
     }
 
     /// Returns the cluster's health as seen by this node.
-    pub async fn health(&self) -> Result<Health, AdminError> {
-        self.json("/v1/cluster/health").await
+    pub async fn health(&self) -> Result<ClusterHealthView, ClientError> {
+        self.fetch(api::cluster_health()).await
     }
 
-    pub async fn slots(&self) -> Result<Vec<SlotView>, AdminError> {
-        self.pages("/v1/slots", None).await
+    pub async fn slots(&self) -> Result<Vec<SlotView>, ClientError> {
+        Ok(self.fetch(api::list_slots()).await?.items)
     }
 
     /// Returns all active calls.
-    pub async fn calls(&self) -> Result<Vec<CallView>, AdminError> {
-        self.pages("/v1/calls", None).await
+    pub async fn calls(&self) -> Result<Vec<CallView>, ClientError> {
+        self.calls_in(CallState::Active).await
     }
 
-    pub async fn cdrs(&self) -> Result<Vec<CdrView>, AdminError> {
+    pub async fn calls_in(&self, state: CallState) -> Result<Vec<CallView>, ClientError> {
+        let query = |cursor| CallsQuery { state, limit: PAGE, cursor, ..Default::default() };
+        self.pages(None, |cursor| api::list_calls(&query(cursor))).await
+    }
+
+    pub async fn cdrs(&self) -> Result<Vec<CdrView>, ClientError> {
         self.cdrs_after(None).await
     }
 
     /// Returns the CDRs that follow the CDR `id`, or all CDRs.
-    pub async fn cdrs_after(&self, id: Option<&str>) -> Result<Vec<CdrView>, AdminError> {
-        self.pages("/v1/cdrs", id.map(str::to_owned)).await
+    pub async fn cdrs_after(&self, id: Option<&str>) -> Result<Vec<CdrView>, ClientError> {
+        let query = |cursor| CdrsQuery { limit: PAGE, cursor, ..Default::default() };
+        self.pages(id.map(str::to_owned), |cursor| api::list_cdrs(&query(cursor)).reading()).await
     }
 
-    pub async fn hang_up(&self, call: &str) -> Result<(), AdminError> {
-        self.change("DELETE", &format!("/v1/calls/{call}")).await
+    pub async fn users(&self) -> Result<Vec<UserView>, ClientError> {
+        self.pages(None, |cursor| api::list_users(&PagingQuery { limit: PAGE, cursor })).await
     }
 
-    /// Moves all slots away from a node.
-    ///
-    /// # Errors
-    /// As [`Admin::health`].
-    pub async fn drain(&self, node: u64) -> Result<(), AdminError> {
-        self.change("POST", &format!("/v1/nodes/{node}/drain")).await
+    pub async fn registrations(&self) -> Result<Vec<RegistrationView>, ClientError> {
+        self.pages(None, |cursor| api::list_registrations(&PagingQuery { limit: PAGE, cursor }))
+            .await
     }
 
-    /// Allows a drained node to own slots again.
-    pub async fn undrain(&self, node: u64) -> Result<(), AdminError> {
-        self.change("DELETE", &format!("/v1/nodes/{node}/drain")).await
-    }
-
-    pub async fn metrics(&self) -> Result<Metrics, AdminError> {
-        let response = self.expect("GET", "/metrics").await?;
-        Ok(Metrics::parse(&response.body))
+    pub async fn metrics(&self) -> Result<Metrics, ClientError> {
+        Ok(Metrics::parse(&self.send(api::metrics()).await?.body))
     }
 
     /// Initializes the cluster. With `force`, a minority of the members may be down.
-    pub async fn init(&self, force: bool) -> Result<(), AdminError> {
-        self.change("POST", &format!("/v1/cluster/init?force={force}")).await
-    }
-
-    async fn change(&self, method: &'static str, path: &str) -> Result<(), AdminError> {
-        self.expect(method, path).await.map(drop)
-    }
-
-    async fn json<T: DeserializeOwned>(&self, path: &str) -> Result<T, AdminError> {
-        let response = self.expect("GET", path).await?;
-        self.read(path, &response.body, serde_json::from_str(&response.body))
+    pub async fn init(&self, force: bool) -> Result<(), ClientError> {
+        self.send(api::init_cluster(&InitQuery { force })).await.map(drop)
     }
 
     /// Fetches all pages of a list.
-    async fn pages<T: DeserializeOwned>(
+    async fn pages<T: DeserializeOwned + 'static>(
         &self,
-        path: &str,
         mut cursor: Option<String>,
-    ) -> Result<Vec<T>, AdminError> {
+        request: impl Fn(Option<String>) -> Request<PageView<T>>,
+    ) -> Result<Vec<T>, ClientError> {
         let mut all = Vec::new();
         loop {
-            let after = cursor.map(|cursor| format!("&cursor={cursor}")).unwrap_or_default();
-            let page = format!("{path}?limit={PAGE}{after}");
-            let response = self.expect("GET", &page).await?;
-            let mut value: Value =
-                self.read(&page, &response.body, serde_json::from_str(&response.body))?;
-            let items = value.get_mut("items").map(Value::take).unwrap_or_default();
-            let items: Vec<T> = self.read(&page, &response.body, serde_json::from_value(items))?;
-            all.extend(items);
-            cursor = value.get("next").and_then(Value::as_str).map(str::to_owned);
+            let page = self.fetch(request(cursor)).await?;
+            all.extend(page.items);
+            cursor = page.next;
             if cursor.is_none() {
                 return Ok(all);
             }
         }
     }
 
-    async fn expect(&self, method: &'static str, path: &str) -> Result<ApiResponse, AdminError> {
-        let response = self.request(method, path).await?;
-        if (200..300).contains(&response.status) {
-            return Ok(response);
-        }
-        let url = format!("{}{path}", self.base);
-        Err(AdminError::Rejected { url, status: response.status, body: response.body })
+    async fn exchange(
+        &self,
+        head: http::request::Builder,
+        body: String,
+    ) -> Result<ApiResponse, ClientError> {
+        let request = head.body(body.into()).map_err(|error| self.unsent(&error))?;
+        let Response { status, headers, body, .. } =
+            self.run(move |client| client.exchange(&request)).await?;
+        Ok(ApiResponse { status: status.as_u16(), headers, body })
     }
 
-    fn read<T>(
+    /// Runs a blocking request off the runtime's threads.
+    async fn run<T: Send + 'static>(
         &self,
-        path: &str,
-        body: &str,
-        read: Result<T, serde_json::Error>,
-    ) -> Result<T, AdminError> {
-        read.map_err(|cause| AdminError::Unreadable {
-            url: format!("{}{path}", self.base),
-            cause,
-            body: body.chars().take(400).collect(),
-        })
-    }
-
-    fn blocking(
-        &self,
-        method: &'static str,
-        url: String,
-        key: Option<&str>,
-        body: impl ureq::AsSendBody,
-    ) -> Result<ApiResponse, AdminError> {
-        let mut request = ureq::http::Request::builder().method(method).uri(&url);
-        if let Some(token) = self.token() {
-            request = request.header("Authorization", format!("Bearer {token}"));
-        }
-        if method != "GET" {
-            request = request.header("Content-Type", "application/json");
-        }
-        if let Some(key) = key {
-            request = request.header("Idempotency-Key", key);
-        }
-        let unreachable =
-            |cause| AdminError::Unreachable { method, url: url.clone(), cause: Box::new(cause) };
-        let mut request = request.body(body).map_err(|error| unreachable(error.into()))?;
+        send: impl FnOnce(Client) -> Result<T, ClientError> + Send + 'static,
+    ) -> Result<T, ClientError> {
+        let mut tls = TlsConfig::builder();
         if let Some(path) = &self.ca_file {
-            let pem = fs::read(path).map_err(|error| unreachable(error.into()))?;
-            let roots = [ureq::tls::Certificate::from_pem(&pem).map_err(unreachable)?];
-            let tls = ureq::tls::TlsConfig::builder().root_certs(roots.into()).build();
-            request = self.http.configure_request(request).tls_config(tls).build();
+            let pem = fs::read(path).map_err(|error| self.unsent(&error))?;
+            let root = Certificate::from_pem(&pem).map_err(|error| self.unsent(&error))?;
+            tls = tls.root_certs([root].into());
         }
-        let mut response = self.http.run(request).map_err(unreachable)?;
-        let status = response.status().as_u16();
-        let content_type = response.body().mime_type().unwrap_or_default().to_owned();
-        let log_index = response.headers().get("holdline-log-index");
-        let log_index = log_index.and_then(|value| value.to_str().ok()?.parse().ok());
-        let body = response.body_mut().with_config().limit(BODY_LIMIT).read_to_string();
-        Ok(ApiResponse { status, content_type, body: body.map_err(unreachable)?, log_index })
+        let token = self.token();
+        let client = Client::new(vec![self.base.clone()], tls.build(), move |_| token.clone());
+        let client = client.with_timeout(self.timeout);
+        tokio::task::spawn_blocking(move || send(client))
+            .await
+            .map_err(|error| self.unsent(&error))?
     }
+
+    fn unsent(&self, error: &dyn std::error::Error) -> ClientError {
+        ClientError::Unreachable { tried: vec![format!("{}: {error}", self.base)] }
+    }
+}
+
+/// Returns the first problem with the nodes themselves. Alarms that are about to clear do not
+/// count, nor do trunks, traffic and the condition of the test machine.
+#[must_use]
+pub fn unsettled(health: &ClusterHealthView) -> Option<&Reason> {
+    const UNRELATED: [&str; 9] = [
+        "trunk_",
+        "anomaly",
+        "flood",
+        "overload",
+        "receiver_",
+        "retention_",
+        "certificate_",
+        "clock_",
+        "disk_space_low",
+    ];
+    health.reasons.iter().find(|reason| {
+        // A single node never has any failure tolerance.
+        let is_inherent = health.members.len() == 1 && reason.code == "quorum_at_risk";
+        let is_unrelated = UNRELATED.iter().any(|prefix| reason.code.starts_with(prefix));
+        !(reason.resolved || is_inherent || is_unrelated)
+    })
 }

@@ -13,10 +13,10 @@ mod node;
 mod preload;
 mod running;
 mod site;
-mod view;
+
 mod volume;
 
-pub use admin::{Admin, AdminError, ApiResponse};
+pub use admin::{Admin, ApiResponse, unsettled};
 pub use binary::{BinaryMissing, holdline_binary};
 pub use config::{
     ADMIN_PORT, ClusterOptions, GOSSIP_PORT, Joiner, RPC_PORT, SIP_PORT, SipTransport, V6_PORT,
@@ -27,8 +27,5 @@ pub use node::{NodeProcess, NodeProcessError, ProcessWatch, Usage};
 pub use preload::{FakeClocks, faulty_sync};
 pub use running::{Cluster, ClusterError};
 pub use site::{Site, SiteTaken};
-pub use view::{
-    CallView, CdrView, Changed, Health, HealthReason, MemberStatus, MemberView, MemberVotes,
-    Members, OwnerView, SlotView,
-};
+
 pub use volume::Volume;

@@ -9,17 +9,18 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use holdline_api as api;
+use holdline_api::{CdrView, ClientError, ClusterHealthView};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-use super::admin::{Admin, AdminError};
+use super::admin::{Admin, unsettled};
 use super::binary::{BinaryMissing, holdline_binary};
 use super::config::{
     ADMIN_PORT, CERTS, ClusterOptions, Joiner, SIP_PORT, SipTransport, TOKEN_FILE,
 };
 use super::node::{NodeProcess, NodeProcessError};
 use super::site::{Site, SiteTaken};
-use super::view::{CdrView, Health};
 use crate::ua::{Over, UaCertificates};
 
 /// Polling interval for conditions.
@@ -52,7 +53,7 @@ pub enum ClusterError {
     #[error(transparent)]
     Node(#[from] NodeProcessError),
     #[error(transparent)]
-    Admin(#[from] AdminError),
+    Admin(#[from] ClientError),
     /// A node exited unexpectedly.
     #[error("node {id} exited unexpectedly ({status}); end of its log:\n{tail}")]
     Died { id: u64, status: std::process::ExitStatus, tail: String },
@@ -310,8 +311,8 @@ impl Cluster {
             limit,
             "the cluster is healthy and every slot is on its preferred owner",
             |all| {
-                let has_failed_back = |health: &Health| {
-                    health.is_settled()
+                let has_failed_back = |health: &ClusterHealthView| {
+                    unsettled(health).is_none()
                         && health.members.iter().all(|m| m.slots_owned == m.slots_preferred)
                         && health.members.iter().any(|m| m.slots_owned > 0)
                 };
@@ -345,7 +346,7 @@ impl Cluster {
         &mut self,
         limit: Duration,
         what: &str,
-        mut met: impl FnMut(&[Health]) -> bool,
+        mut met: impl FnMut(&[ClusterHealthView]) -> bool,
     ) -> Result<(), ClusterError> {
         let deadline = Instant::now() + limit;
         loop {
@@ -386,7 +387,7 @@ impl Cluster {
 
     /// Sends the request to the restored node if there is one, and otherwise to the last node.
     /// `all` holds the health of the running nodes.
-    async fn try_init(&self, all: &[Health]) -> Result<(), ClusterError> {
+    async fn try_init(&self, all: &[ClusterHealthView]) -> Result<(), ClusterError> {
         let founder = self.running().zip(all).max_by_key(|(_, health)| health.applied_index);
         let (founder, _) = founder.ok_or(ClusterError::NoNode)?;
         Ok(self.admin(founder).init(all.len() < self.nodes.len()).await?)
@@ -440,7 +441,7 @@ impl Cluster {
     /// read on each. After a write, only the node that served it is known to have applied it.
     pub async fn settle(&self) -> Result<(), ClusterError> {
         for id in self.running() {
-            self.admin(id).document("/v1/limits").await?;
+            self.admin(id).fetch(api::get_limits()).await?;
         }
         Ok(())
     }

@@ -3,11 +3,11 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use holdline_api::CdrView;
 use tokio::time::Instant;
 
 use super::error::StageError;
 use super::setting::Stage;
-use crate::cluster::CdrView;
 use crate::reconcile::{Batch, Expect, Verdict, reconcile};
 use crate::ua::{CalleeScript, CallerPlan, Entry, Ledger, Stray, Trigger};
 

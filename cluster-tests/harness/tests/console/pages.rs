@@ -1,5 +1,6 @@
 //! Tests of the console in Chromium, following an operator's workflow.
 
+use holdline_api as api;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{CalleeScript, CallerPlan};
@@ -140,12 +141,9 @@ async fn configure(tab: &mut Browser, cluster: &Cluster) {
     tab.inspect("config").await;
     tab.click("#unconfirmed button", "Confirm").await;
     confirm(tab, "holdline config confirm").await;
-    let config = cluster.admin(3).document("/v1/config").await.unwrap();
-    assert!(config["author"] == "ann" && config["confirm_by"].is_null(), "{config}");
-    assert!(
-        config["text"].as_str().unwrap().ends_with("\"+33\"\ntrunks = [\"backup\"]\n"),
-        "{config}"
-    );
+    let config = cluster.admin(3).fetch(api::get_config()).await.unwrap();
+    assert!(config.author == "ann" && config.confirm_by.is_none(), "{config:?}");
+    assert!(config.text.ends_with("\"+33\"\ntrunks = [\"backup\"]\n"), "{config:?}");
 }
 
 async fn drain(tab: &mut Browser) {

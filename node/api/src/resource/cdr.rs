@@ -91,6 +91,14 @@ pub struct AttemptView {
     pub status: Option<u16>,
 }
 
+impl CdrView {
+    /// Returns the called number.
+    #[must_use]
+    pub fn number(&self) -> &str {
+        super::number_of(&self.to)
+    }
+}
+
 impl From<&TrunkAttempt> for AttemptView {
     fn from(attempt: &TrunkAttempt) -> Self {
         let TrunkAttempt { sent_ms, rang_ms, over_ms, status, .. } = *attempt;

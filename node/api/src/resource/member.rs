@@ -222,3 +222,17 @@ pub struct RoundTripView {
     /// The minimum of the recent samples, in microseconds.
     pub round_trip_us: u64,
 }
+
+impl MembersView {
+    /// Returns the member with this node id.
+    #[must_use]
+    pub fn get(&self, id: u64) -> Option<&MemberView> {
+        self.members.iter().find(|member| member.id == id)
+    }
+
+    /// Returns the state of a member, or `-` if there is none with this node id.
+    #[must_use]
+    pub fn state(&self, id: u64) -> &str {
+        self.get(id).map_or("-", |member| &member.state)
+    }
+}
