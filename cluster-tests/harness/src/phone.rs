@@ -102,11 +102,6 @@ impl Phone {
         self.send(to, &lines).await
     }
 
-    /// Changes the contact and adds an instance ID (RFC 5626 section 4.1).
-    pub fn move_to(&mut self, contact: &str, instance: &str) {
-        self.contact = format!("<{contact}>;reg-id=1;+sip.instance=\"<{instance}>\"");
-    }
-
     /// Sets an arbitrary contact and additional headers, for example to imitate a phone behind NAT.
     pub fn set_contact(&mut self, contact: &str, more: &str) {
         self.contact = format!("<{contact}>");

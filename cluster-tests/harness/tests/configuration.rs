@@ -17,7 +17,7 @@ use tokio::time::Instant;
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// Runs a command that must succeed, and returns its output.
-fn run_ok(command: &mut Command) -> String {
+pub(crate) fn run_ok(command: &mut Command) -> String {
     let Output { status, stdout, stderr } = command.output().unwrap();
     let (printed, errors) = (String::from_utf8(stdout).unwrap(), String::from_utf8_lossy(&stderr));
     assert!(status.success(), "{command:?}: {printed}{errors}");

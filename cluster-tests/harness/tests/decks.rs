@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::{Command, Output};
 use std::time::Duration;
 
 use holdline_api::CdrView;
@@ -15,23 +14,13 @@ use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
 use tokio::time::{Instant, sleep};
 
+use crate::configuration::{cli, run_ok};
+
 const LIMIT: Duration = Duration::from_secs(60);
-
-/// Runs a command that must succeed, and returns its output.
-fn run_ok(command: &mut Command) -> String {
-    let Output { status, stdout, stderr } = command.output().unwrap();
-    let (printed, errors) = (String::from_utf8(stdout).unwrap(), String::from_utf8_lossy(&stderr));
-    assert!(status.success(), "{command:?}: {printed}{errors}");
-    printed
-}
-
-fn run(cluster: &Cluster, line: &str) -> String {
-    run_ok(cluster.operator(&line.split(' ').collect::<Vec<_>>()).current_dir(cluster.dir()))
-}
 
 fn apply(cluster: &Cluster, deck: &str, csv: &str) -> String {
     fs::write(cluster.dir().join("deck.csv"), csv).unwrap();
-    run(cluster, &format!("deck apply {deck} deck.csv"))
+    cli(cluster, &format!("deck apply {deck} deck.csv"))
 }
 
 /// Generates a deck with realistic prefix lengths and a default rate.
@@ -71,7 +60,7 @@ async fn restore_and_join(cluster: &mut Cluster, prefixes: usize) {
     let (dir, nodes) = (cluster.dir().to_owned(), cluster.running().collect::<Vec<_>>());
     fs::write(dir.join("key"), "07".repeat(32)).unwrap();
     fs::set_permissions(dir.join("key"), fs::Permissions::from_mode(0o600)).unwrap();
-    run(cluster, "snapshot save backup --key-file key");
+    cli(cluster, "snapshot save backup --key-file key");
     for id in &nodes {
         cluster.kill(*id).unwrap();
         fs::remove_dir_all(&cluster.node(*id).unwrap().data_dir).unwrap();
@@ -104,29 +93,29 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     let mut cluster = Cluster::start(&options).await.unwrap();
     let carriers = [("a", 61), ("b", 62)].map(|(name, host)| {
         let address = cluster.site().address(host, 5060);
-        run(&cluster, &format!("trunk add {name} address={address}"));
+        cli(&cluster, &format!("trunk add {name} address={address}"));
         SippPlan::callee(Scenario::Ours("uas.xml"), address).start(cluster.dir(), name).unwrap()
     });
-    run(&cluster, "group add lcr members=a,b policy=least_cost");
-    run(&cluster, "route add 77 group=lcr");
+    cli(&cluster, "group add lcr members=a,b policy=least_cost");
+    cli(&cluster, "route add 77 group=lcr");
     apply(&cluster, "a", "Code;EUR\n771;0,02\n772;0,01\n7729;blocked\n");
     apply(&cluster, "b", "prefix,rate\n771,0.015\n7721,0.03\n");
     let first = call(&cluster, 1, "7711").await.unwrap();
     assert_eq!((first.trunk_out.as_deref(), first.config_version), (Some("b"), Some(7)));
     assert_eq!(call(&cluster, 2, "7721").await.unwrap().trunk_out.unwrap(), "a");
     assert_eq!(call(&cluster, 3, "7729").await, None, "blocked by deck a and missing from deck b");
-    let tested = run(&cluster, "route test 7711 --trunk caller");
+    let tested = cli(&cluster, "route test 7711 --trunk caller");
     assert!(tested.contains("deck \"a\" has +771 at 0.0200 EUR per minute"), "{tested}");
 
     // A deck that spans several chunks and raises the rate.
     fs::write(cluster.dir().join("new.csv"), deck_of(9_999) + "771,,0.5,1,1,\n").unwrap();
-    let planned = run(&cluster, "deck plan b new.csv");
+    let planned = cli(&cluster, "deck plan b new.csv");
     assert!(planned.contains("1 increased") && planned.contains("b → a: 1"), "{planned}");
-    run(&cluster, "deck apply b new.csv");
+    cli(&cluster, "deck apply b new.csv");
     assert_eq!(call(&cluster, 3, "7712").await.unwrap().trunk_out.unwrap(), "a");
-    run(&cluster, "config rollback");
+    cli(&cluster, "config rollback");
     assert_eq!(call(&cluster, 2, "7713").await.unwrap().trunk_out.unwrap(), "b");
-    run(&cluster, "config rollback");
+    cli(&cluster, "config rollback");
 
     // Deck a's first upload is now its fourth newest, so it is garbage-collected and can no longer
     // be rolled back to.
@@ -201,7 +190,7 @@ async fn a_million_prefixes_are_applied_at_200_cps() {
     let (before, small, began) = (commits(&cluster).await, resident(&cluster), Instant::now());
     // Upload to a node that owns no calls, because the owner's memory is still growing.
     let url = cluster.admin(3).url().to_owned();
-    run(&cluster, &format!("deck apply sipp-callee million.csv --trunk sipp-callee --url {url}"));
+    cli(&cluster, &format!("deck apply sipp-callee million.csv --trunk sipp-callee --url {url}"));
     let (applied, after) = (began.elapsed(), commits(&cluster).await);
     let (usual, beside) = (p99(&warm, &before), p99(&before, &after));
     sleep(Duration::from_secs(3)).await;

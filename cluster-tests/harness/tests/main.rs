@@ -61,12 +61,32 @@ mod unknown_sources;
 mod unwanted;
 mod web_sockets;
 
+use holdline_cluster_tests::stage::Stage;
+use holdline_cluster_tests::ua::{CalleeScript, CallerPlan};
+use tokio::time::{Duration, Instant, sleep};
+
 /// Waits up to 30 s for a condition.
 async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    use tokio::time::{Duration, Instant, sleep};
     let deadline = Instant::now() + Duration::from_secs(30);
     while !holds().await {
         assert!(Instant::now() < deadline, "timed out waiting for: {what}");
         sleep(Duration::from_millis(50)).await;
     }
+}
+
+/// Places `count` calls at `nodes` in turn, each of which lasts `hold_ms`, and returns their numbers.
+async fn short_calls(
+    stage: &mut Stage,
+    nodes: &[u64],
+    count: usize,
+    hold_ms: u64,
+    apart: Duration,
+) -> Vec<String> {
+    let numbers = stage.numbers(count, CalleeScript::answer_after_ms(50)).await.unwrap();
+    for (number, node) in numbers.iter().zip(nodes.iter().cycle()) {
+        let plan = CallerPlan::hold(number.clone(), stage.cluster.sip(*node));
+        stage.place(vec![plan.hang_up_after_ms(hold_ms)]).await.unwrap();
+        sleep(apart).await;
+    }
+    numbers
 }

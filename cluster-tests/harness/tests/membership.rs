@@ -7,7 +7,6 @@ use holdline_api as api;
 use holdline_api::{ClientError, ExpectQuery, MembersView, ReplaceQuery, TransferQuery};
 use holdline_cluster_tests::cluster::{Cluster, ClusterError, ClusterOptions, Joiner, RPC_PORT};
 use holdline_cluster_tests::stage::Stage;
-use holdline_cluster_tests::ua::{CalleeScript, CallerPlan};
 use tokio::time::Instant;
 
 use crate::until;
@@ -16,16 +15,9 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 /// Places `count` two-second calls at intervals of `apart`.
 async fn traffic(stage: &mut Stage, node: u64, count: usize, apart: Duration) -> Vec<String> {
-    let numbers = stage.numbers(count, CalleeScript::answer_after_ms(50)).await.unwrap();
-    let to = stage.cluster.sip(node);
-    for number in &numbers {
-        // An ACK may be lost while its address moves. The callee retransmits the 200 after T1 and 3
-        // × T1.
-        let plan = CallerPlan::hold(number.clone(), to).hang_up_after_ms(2000);
-        stage.place(vec![plan]).await.unwrap();
-        tokio::time::sleep(apart).await;
-    }
-    numbers
+    // An ACK may be lost while its address moves. The callee retransmits the 200 after T1
+    // and 3 × T1.
+    crate::short_calls(stage, &[node], count, 2000, apart).await
 }
 
 /// Waits until the member list on node `id` satisfies `met`.

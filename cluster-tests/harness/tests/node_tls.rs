@@ -8,20 +8,12 @@ use holdline_api as api;
 use holdline_api::ExpectQuery;
 use holdline_cluster_tests::cluster::{ClusterOptions, Joiner, RPC_PORT};
 use holdline_cluster_tests::stage::Stage;
-use holdline_cluster_tests::ua::{CalleeScript, CallerPlan};
 use tokio::time::Instant;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
 async fn traffic(stage: &mut Stage, node: u64, count: usize) -> Vec<String> {
-    let numbers = stage.numbers(count, CalleeScript::answer_after_ms(50)).await.unwrap();
-    let to = stage.cluster.sip(node);
-    for number in &numbers {
-        let plan = CallerPlan::hold(number.clone(), to).hang_up_after_ms(700);
-        stage.place(vec![plan]).await.unwrap();
-        tokio::time::sleep(Duration::from_millis(15)).await;
-    }
-    numbers
+    crate::short_calls(stage, &[node], count, 700, Duration::from_millis(15)).await
 }
 
 /// Waits until a node's metric with the given label is at least `least`.

@@ -14,15 +14,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 
 /// Places `count` one-second calls at intervals of `apart`.
 async fn traffic(stage: &mut Stage, node: u64, count: usize, apart: Duration) -> Vec<String> {
-    let script = holdline_cluster_tests::ua::CalleeScript::answer_after_ms(50);
-    let numbers = stage.numbers(count, script).await.unwrap();
-    let to = stage.cluster.sip(node);
-    for number in &numbers {
-        let plan = CallerPlan::hold(number.clone(), to).hang_up_after_ms(1000);
-        stage.place(vec![plan]).await.unwrap();
-        tokio::time::sleep(apart).await;
-    }
-    numbers
+    crate::short_calls(stage, &[node], count, 1000, apart).await
 }
 
 fn owned(all: &[ClusterHealthView], node: u64) -> Option<usize> {

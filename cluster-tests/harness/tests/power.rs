@@ -5,21 +5,13 @@ use std::time::Duration;
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Volume};
 use holdline_cluster_tests::report_skip;
 use holdline_cluster_tests::stage::Stage;
-use holdline_cluster_tests::ua::{CalleeScript, CallerPlan};
 
 const LIMIT: Duration = Duration::from_secs(40);
 const VOLUME_BYTES: u64 = 256 << 20;
 
 /// Places `count` half-second calls, one every 15 ms.
 async fn traffic(stage: &mut Stage, count: usize) -> Vec<String> {
-    let numbers = stage.numbers(count, CalleeScript::answer_after_ms(30)).await.unwrap();
-    for (number, node) in numbers.iter().zip((1..=3).cycle()) {
-        let to = stage.cluster.sip(node);
-        let plan = CallerPlan::hold(number.clone(), to).hang_up_after_ms(500);
-        stage.place(vec![plan]).await.unwrap();
-        tokio::time::sleep(Duration::from_millis(15)).await;
-    }
-    numbers
+    crate::short_calls(stage, &[1, 2, 3], count, 500, Duration::from_millis(15)).await
 }
 
 /// Stops all nodes at once with `strike` while calls are starting, active and ending, and then

@@ -11,6 +11,8 @@ use holdline_cluster_tests::ua::{Agent, CalleeScript, CallerPlan, Order};
 use serde_json::json;
 use tokio::time::Instant;
 
+use crate::backup::stdout;
+
 const USERS: usize = 24;
 const PASSWORD: &str = "correct horse battery";
 
@@ -28,11 +30,6 @@ async fn open(options: &ClusterOptions) -> Stage {
 /// Runs a CLI command.
 fn holdline(cluster: &Cluster, args: &[&str]) -> Output {
     cluster.operator(args).output().unwrap()
-}
-
-fn stdout(output: &Output) -> String {
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 async fn import(cluster: &Cluster, users: &[String], domain: &str) {

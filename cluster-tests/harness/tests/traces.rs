@@ -19,15 +19,10 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::time::{Instant, timeout};
 
+use crate::configuration::run_ok;
 use crate::until;
 
 const LIMIT: Duration = Duration::from_secs(60);
-
-fn run_ok(command: &mut Command) -> String {
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
-}
 
 fn trace(cluster: &Cluster, args: &[&str]) -> String {
     run_ok(cluster.operator(&["call", "trace"]).args(args))
