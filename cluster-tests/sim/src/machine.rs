@@ -26,7 +26,7 @@ use crate::disk::Disk;
 use crate::net::{Acceptor, HostId, Interface, SimStream};
 
 /// The environment of one incarnation of a node.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct SimMachine {
     pub interface: Interface,
     pub disk: Disk,
@@ -36,6 +36,12 @@ pub struct SimMachine {
     pub hosts: Arc<BTreeMap<SocketAddr, HostId>>,
     /// The node, once it has started.
     pub started: Arc<Mutex<Option<Started>>>,
+}
+
+impl std::fmt::Debug for SimMachine {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SimMachine").field("interface", &self.interface).finish_non_exhaustive()
+    }
 }
 
 /// The simulation's handles to a running node.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use holdline_admin::health::HealthStatus;
+use holdline_api::HealthStatus;
 use parking_lot::Mutex;
 
 use crate::host::Host;
