@@ -1,5 +1,4 @@
-//! Runs whole commands against an admin API served by a fake cluster, and checks their output and
-//! exit codes.
+//! Runs whole commands against real nodes in this process, and checks their output and exit codes.
 
 mod audit;
 mod console;
@@ -13,32 +12,16 @@ mod stats;
 mod status;
 
 use std::io::Write;
-use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
 use clap::Parser as _;
-use holdline_admin::fake::Fake;
-use holdline_admin::{AdminLimits, AdminOptions, AdminServer};
-use holdline_config::AdminToken;
-use holdline_model::NodeId;
+use holdline_api_tests::{CONFIG, Setup, TOKEN, TestCluster, records, wait_until};
 use holdline_server::NodeContext;
-use metrics_exporter_prometheus::PrometheusBuilder;
 use parking_lot::Mutex;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use super::*;
 use crate::command::{CliCommand, NodeCommand};
 use crate::error::*;
-
-/// A running admin API. It stops when this is dropped.
-struct Served {
-    url: String,
-    _runtime: tokio::runtime::Runtime,
-}
-
-const TOKEN: &str = "0123456789abcdef";
 
 /// Returns the path of a file that contains [`TOKEN`].
 fn token_file() -> &'static str {
@@ -48,30 +31,6 @@ fn token_file() -> &'static str {
         file
     });
     MADE.path().to_str().unwrap()
-}
-
-fn serve(fake: Fake) -> Served {
-    serve_shared(&fake.shared())
-}
-
-fn serve_shared(fake: &Arc<Fake>) -> Served {
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    let options = AdminOptions {
-        api: Arc::clone(fake) as _,
-        metrics: PrometheusBuilder::new().build_recorder().handle(),
-        token: AdminToken::try_from(TOKEN).unwrap(),
-        metrics_are_open: false,
-        tls: Default::default(),
-        limits: AdminLimits::default(),
-    };
-    let listen: SocketAddr = "127.0.0.1:0".parse().unwrap();
-    let tasks = TaskTracker::new();
-    let console = |api| console::around(api, fake);
-    let started =
-        AdminServer::start_with(listen, options, console, &tasks, CancellationToken::new());
-    let address = runtime.block_on(started).unwrap().address();
-    Served { url: format!("http://{address}"), _runtime: runtime }
 }
 
 #[derive(Clone, Default)]
@@ -135,121 +94,119 @@ fn run_with(arguments: &[&str], at: impl FnOnce(Console) -> Console) -> Ran {
     Ran { out, result }
 }
 
-fn shown(served: &Served, arguments: &[&str]) -> String {
-    let ran = holdline(&[arguments, &["--url", &served.url]].concat());
+fn shown(cluster: &TestCluster, arguments: &[&str]) -> String {
+    let ran = holdline(&[arguments, &["--url", &cluster.url]].concat());
     ran.result.unwrap();
     ran.out
 }
 
+/// Asserts that `text` contains each part, whatever the widths of its columns.
+#[track_caller]
+fn has(text: &str, parts: &[&str]) {
+    let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    parts.iter().for_each(|part| assert!(words.contains(part), "{part} is not in\n{text}"));
+}
+
 #[test]
 fn listeners_and_certificates_are_listed() {
-    let served = serve(Fake::populated());
-    assert_eq!(
-        shown(&served, &["listener", "list"]),
-        "\
-ADDRESS         TRANSPORT  PREFERRED  OWNER  BOUND HERE  CONNECTIONS
-127.0.0.1:5060  udp                1      1  yes                   -
-127.0.0.1:5060  tcp                1      1  yes                  12
-127.0.0.1:5060  udp                2      3  no                    -
-"
-    );
-    let text = shown(&served, &["certificate", "list"]);
-    for part in
-        ["(all)  CN=sip.example.com  CN=Example CA  sip:example.com ", "2027-03-03 ", " 100\n"]
-    {
-        assert!(text.contains(part), "{text}");
-    }
+    let cluster = TestCluster::of(2);
+    let rows = ["NET.11:PORT udp 1 1 yes -", "NET.12:PORT udp 2 2 no -"].map(|it| cluster.fill_in(it));
+    let header = "ADDRESS TRANSPORT PREFERRED OWNER BOUND HERE CONNECTIONS";
+    has(&shown(&cluster, &["listener", "list"]), &[header, &rows[0], "tls 1 1 yes 0", &rows[1]]);
+    let text = shown(&cluster, &["certificate", "list"]);
+    has(&text, &["(all) CN=rcgen self signed cert CN=", "sip.example.com 4096-01-01 "]);
 }
 
 #[test]
 fn call_list_prints_the_cursor_of_the_next_page() {
-    let served = serve(Fake::populated());
-    let text = shown(&served, &["call", "list", "--limit", "2"]);
-    assert_eq!(
-        text,
-        "\
-ID                    STATE      NODE  FROM   TO     TRUNKS            STARTED
-000000c0ffee00000000  inviting      1  alice  49690  office>carrier-a  2026-11-23 00:00:00
-000100c0ffee00000001  confirmed     2  alice  49691  office>carrier-b  2026-11-23 00:00:01
-next page: --cursor 000100c0ffee00000001
-"
-    );
-    let rest = ["call", "list", "--state", "any", "--cursor", "000100c0ffee00000001"];
-    assert_eq!(shown(&served, &rest).lines().count(), 1 + 4);
+    let cluster = TestCluster::of(1);
+    let mut calls = [("49690", 180, "inviting"), ("49691", 200, "confirmed"), ("49692", 180, "inviting")]
+        .map(|(number, status, state)| (cluster.call(number, status), state, number));
+    calls.sort_unstable();
+    let [first, second, third] =
+        calls.map(|(id, state, number)| format!("{id} {state} 1 alice {number} carrier-a>a 20"));
+    let (text, cursor) = (shown(&cluster, &["call", "list", "--limit", "2"]), calls[1].0.to_string());
+    has(&text, &[&format!("ID STATE NODE FROM TO TRUNKS STARTED {first}"), &second]);
+    assert!(text.ends_with(&format!("\nnext page: --cursor {cursor}\n")), "{text}");
+    let rest = shown(&cluster, &["call", "list", "--cursor", &cursor]);
+    has(&rest, &[&third]);
+    assert_eq!(rest.lines().count(), 2, "{rest}");
 }
 
 #[test]
 fn call_show_prints_legs_owners_and_deadline() {
-    let text = shown(&serve(Fake::populated()), &["call", "show", "000100c0ffee00000001"]);
-    assert_eq!(
-        text,
+    let config = Some(format!("{CONFIG}[sip]\nmax_call_duration_ms = 3600000\n"));
+    let cluster = Setup { config, ..Setup::default() }.start();
+    let call = cluster.call("49691", 200).to_string();
+    // Each `*` stands for a value that differs from run to run.
+    let expected = cluster.fill_in(&format!(
         "\
-call       000100c0ffee00000001
-state      confirmed, step 3
+call       {call}
+state      confirmed, step *
 tenant     default
 from       sip:alice@office.example
-to         sip:49691@127.0.0.11
-started    2026-11-23 00:00:01
-answered   2026-11-23 00:00:03
-caller     office at 127.0.0.1:6060, Call-ID call-1@office
-callee     carrier-b at 127.0.0.1:5071, Call-ID hl000100c0ffee00000001-13bbcfff670ab914c
-owner      node 2 since 2026-11-23 00:00:00 (formed)
-owner      node 3 since 2026-11-23 00:01:00 (failure)
-owner      node 2 since 2026-11-23 00:01:30 (failback)
-deadline   2026-11-23 01:00:03
+to         sip:49691@NET.11
+started    20*
+answered   20*
+caller     carrier-a at NET.32:*, Call-ID 49691@office
+callee     a at NET.31:PORT, Call-ID hl{call}-*
+config     version 1
+route      any
+owner      node 1 since 20*
+deadline   20*
 "
-    );
+    ));
+    let text = shown(&cluster, &["call", "show", &call]);
+    assert_eq!(text.lines().count(), expected.lines().count(), "{text}");
+    for (line, pattern) in text.lines().zip(expected.lines()) {
+        let (start, end) = pattern.split_once('*').unwrap_or((pattern, pattern));
+        assert!(line.starts_with(start) && line.ends_with(end), "{pattern} is not in\n{text}");
+    }
 }
 
 #[test]
 fn an_ended_call_is_still_found_by_its_id() {
-    let served = serve(Fake::populated());
-    let text = shown(&served, &["call", "show", "0001000000000000abc1"]);
-    for part in [
-        "state      finished\n",
-        "caller     office at -, Call-ID call-1@office\n",
-        "ended      2026-11-23 00:02:00 by callee: 486 Busy Here\n",
-        "cdr        4701.0\n",
-    ] {
-        assert!(text.contains(part), "{text}");
-    }
-    let text = shown(&served, &["call", "hangup", "0001000000000000abc1"]);
+    let cluster = TestCluster::of(1);
+    let call = cluster.call("49691", 486);
+    cluster.advance_clock(records::MINUTE_MS);
+    wait_until("only the CDR is left", || cluster.raft.state().call(call).unwrap().is_none());
+    let text = shown(&cluster, &["call", "show", &call.to_string()]);
+    has(&text, &["state finished tenant", "carrier-a at -, Call-ID 49691@office", "by callee: 486 Test cdr "]);
+    let text = shown(&cluster, &["call", "hangup", &call.to_string()]);
     assert!(text.contains("had already ended"), "{text}");
 }
 
 #[test]
 fn call_hangup_reports_whether_the_call_was_active() {
-    let served = serve(Fake::populated());
-    let text = shown(&served, &["call", "hangup", "000100c0ffee00000001"]);
-    assert_eq!(text, "hanging up both legs of call 000100c0ffee00000001\n");
-    let text = shown(&served, &["call", "hangup", "000500c0ffee00000005"]);
-    assert_eq!(text, "call 000500c0ffee00000005 had already ended\n");
+    let cluster = TestCluster::of(1);
+    let (active, ended) = (cluster.call("49691", 200), cluster.call("49692", 486));
+    let text = shown(&cluster, &["call", "hangup", &active.to_string()]);
+    assert_eq!(text, format!("hanging up both legs of call {active}\n"));
+    let text = shown(&cluster, &["call", "hangup", &ended.to_string()]);
+    assert_eq!(text, format!("call {ended} had already ended\n"));
 }
 
 #[test]
 fn cdrs_are_listed() {
-    let text = shown(&serve(Fake::populated()), &["cdr", "list"]);
+    let text = shown(&TestCluster::of(1), &["cdr", "list"]);
     assert_eq!(
         text,
         "\
-ID      ENDED                TENANT   FROM   TO     DISPOSITION  DURATION  OWNERS
-4700.0  2026-11-23 00:01:00  default  alice  49690  ANSWERED        57.5s  2>3>2
-4701.0  2026-11-23 00:02:00  default  alice  49691  BUSY               0s  2>3>2
-4702.0  2026-11-23 00:03:00  acme     alice  49692  ANSWERED        57.5s  2>3>2
+ID   ENDED                TENANT   FROM   TO     DISPOSITION  DURATION  OWNERS
+1.0  2026-11-23 00:01:00  default  alice  49690  ANSWERED        57.5s  2>3>2
+1.1  2026-11-23 00:02:00  default  alice  49691  BUSY               0s  2>3>2
+1.2  2026-11-23 00:03:00  acme     alice  49692  ANSWERED        57.5s  2>3>2
 "
     );
 }
 
 #[test]
 fn a_node_is_drained_and_undrained() {
-    let served = serve(Fake::populated());
-    let text = shown(&served, &["node", "drain", "2"]);
-    assert_eq!(
-        text,
-        "draining node 2: moving 2 slots with 2 calls; follow with: holdline status --watch\n"
-    );
-    assert!(shown(&served, &["status"]).contains("   2  fra  draining "));
-    let text = shown(&served, &["node", "undrain", "2"]);
+    let cluster = TestCluster::of(3);
+    let text = shown(&cluster, &["node", "drain", "2"]);
+    has(&text, &["draining node 2: moving ", " slots with 0 calls; follow with: holdline status --watch"]);
+    assert!(shown(&cluster, &["status"]).contains("   2  fra  draining "));
+    let text = shown(&cluster, &["node", "undrain", "2"]);
     assert_eq!(
         text,
         "node 2 is returning to service; its 2 preferred slots will fail back to it\n"
@@ -258,24 +215,28 @@ fn a_node_is_drained_and_undrained() {
 
 #[test]
 fn json_output_is_the_unchanged_api_response() {
-    let served = serve(Fake::populated());
+    let cluster = TestCluster::of(1);
+    let call = cluster.call("49691", 200).to_string();
     for (arguments, path) in [
         (vec!["status"], "/v1/cluster/health"),
-        (vec!["call", "list", "--tenant", "acme"], "/v1/calls?tenant=acme"),
-        (vec!["call", "show", "000100c0ffee00000001"], "/v1/calls/000100c0ffee00000001"),
+        (vec!["call", "list", "--tenant", "default"], "/v1/calls?tenant=default"),
+        (vec!["call", "show", &call], &format!("/v1/calls/{call}")),
         (vec!["cdr", "list", "--limit", "1"], "/v1/cdrs?limit=1"),
     ] {
-        let text = shown(&served, &[arguments, vec!["-o", "json"]].concat());
-        let api = ureq::get(format!("{}{path}", served.url));
-        let api = api.header("Authorization", format!("Bearer {TOKEN}")).call().unwrap();
-        assert_eq!(text.trim_end(), api.into_body().read_to_string().unwrap(), "{path}");
+        // The status includes the log index, which may advance between the two requests.
+        wait_until(&format!("{arguments:?} prints {path}"), || {
+            let text = shown(&cluster, &[&arguments[..], &["-o", "json"]].concat());
+            let api = ureq::get(format!("{}{path}", cluster.url));
+            let api = api.header("Authorization", format!("Bearer {TOKEN}")).call().unwrap();
+            text.trim_end() == api.into_body().read_to_string().unwrap()
+        });
     }
 }
 
 #[test]
 fn errors_state_the_cause_and_the_fix_and_set_the_exit_code() {
-    let served = serve(Fake::populated());
-    let url = ["--url", &served.url];
+    let cluster = TestCluster::of(1);
+    let url = ["--url", &cluster.url];
     let (code, text) =
         holdline(&[&["call", "show", "0001000000000000dead"][..], &url].concat()).error();
     assert_eq!(code, NOT_FOUND);
@@ -300,15 +261,15 @@ fn errors_state_the_cause_and_the_fix_and_set_the_exit_code() {
 
 #[test]
 fn an_unreachable_node_is_skipped() {
-    let served = serve(Fake::healthy());
-    let urls = format!("http://127.0.0.1:9,{}", served.url);
-    assert!(holdline(&["status", "--url", &urls]).out.starts_with("cluster test is green"));
+    let cluster = TestCluster::of(1);
+    let urls = format!("http://127.0.0.1:9,{}", cluster.url);
+    assert!(holdline(&["status", "--url", &urls]).out.starts_with("cluster test is "));
 }
 
 #[test]
 fn cdr_export_fails_over_and_applies_its_filters() {
-    let served = serve(Fake::populated());
-    let urls = format!("http://127.0.0.1:1,{}", served.url);
+    let cluster = TestCluster::of(1);
+    let urls = format!("http://127.0.0.1:1,{}", cluster.url);
     let export = |arguments: &[&str]| {
         let ran = holdline(&[&["cdr", "export", "--url", &urls], arguments].concat());
         ran.result.unwrap();
@@ -319,12 +280,12 @@ fn cdr_export_fails_over_and_applies_its_filters() {
     };
     let lines = export(&["-o", "json"]);
     assert_eq!(lines.lines().count(), 3);
-    assert!(lines.starts_with("{\"id\":\"4700.0\","), "{lines}");
+    assert!(lines.starts_with("{\"id\":\"1.0\","), "{lines}");
     let csv = ["--format", "csv", "-o", "json"];
-    assert_eq!(ids(&export(&csv)), ["id", "4700.0", "4701.0", "4702.0"]);
-    assert_eq!(ids(&export(&[&csv[..], &["--after", "4700.0"]].concat())), ["4701.0", "4702.0"]);
-    assert_eq!(ids(&export(&[&csv[..], &["--tenant", "acme"]].concat())), ["id", "4702.0"]);
-    let wrong = ["cdr", "export", "--after", "x", "--url", &served.url];
+    assert_eq!(ids(&export(&csv)), ["id", "1.0", "1.1", "1.2"]);
+    assert_eq!(ids(&export(&[&csv[..], &["--after", "1.0"]].concat())), ["1.1", "1.2"]);
+    assert_eq!(ids(&export(&[&csv[..], &["--tenant", "acme"]].concat())), ["id", "1.2"]);
+    let wrong = ["cdr", "export", "--after", "x", "--url", &cluster.url];
     let (code, text) = holdline(&wrong).error();
     assert_eq!(code, FAILED);
     assert!(text.contains("after \"x\""), "{text}");
@@ -332,25 +293,26 @@ fn cdr_export_fails_over_and_applies_its_filters() {
 
 #[test]
 fn stale_reads_work_without_a_quorum() {
-    let served = serve(Fake { no_quorum: true, ..Fake::populated() });
+    let mut cluster = TestCluster::of(2);
+    let call = cluster.call("49691", 200).to_string();
+    cluster.lose_quorum();
     for [noun, verb] in [["call", "list"], ["cdr", "export"]] {
-        let (code, text) = holdline(&[noun, verb, "--url", &served.url]).error();
+        let (code, text) = holdline(&[noun, verb, "--url", &cluster.url]).error();
         assert_eq!(code, FAILED);
         assert!(text.contains("use --stale") && !text.contains("addresses"), "{text}");
     }
-    assert!(shown(&served, &["call", "list", "--stale"]).contains("000100c0ffee00000001"));
-    assert!(shown(&served, &["status", "--stale"]).contains("red"));
+    assert!(shown(&cluster, &["call", "list", "--stale"]).contains(&call));
+    assert!(shown(&cluster, &["status", "--stale"]).contains("red"));
 }
 
 #[test]
 fn destructive_actions_need_confirmation_with_and_without_a_terminal() {
-    let fake = Fake::populated().shared();
-    let served = serve_shared(&fake);
+    let cluster = TestCluster::of(3);
     let purge = ["cdr", "purge", "--before", "2126-01-01T00:00:00Z", "--force"];
-    let would = shown(&served, &[&purge[..], &["--dry-run"]].concat());
+    let would = shown(&cluster, &[&purge[..], &["--dry-run"]].concat());
     assert_eq!(would, "3 CDRs would be purged\n");
     let with_input = |arguments: &[&str], reply: &'static str| {
-        let arguments = [arguments, &["--url", &served.url]].concat();
+        let arguments = [arguments, &["--url", &cluster.url]].concat();
         run_with(&arguments, |output| output.with_input(Box::new(reply.as_bytes())))
     };
     for command in [
@@ -365,7 +327,7 @@ fn destructive_actions_need_confirmation_with_and_without_a_terminal() {
         &["cdr", "retention", "set", "1h"],
         &["audit", "retention", "set", "--max-mib", "1"],
     ] {
-        let (code, text) = holdline(&[command, &["--url", &served.url]].concat()).error();
+        let (code, text) = holdline(&[command, &["--url", &cluster.url]].concat()).error();
         assert!(code == FAILED && text.ends_with("add --yes"), "{command:?}: {text}");
         for no in ["n\n", "\n", ""] {
             let (code, text) = with_input(command, no).error();
@@ -376,10 +338,10 @@ fn destructive_actions_need_confirmation_with_and_without_a_terminal() {
             );
         }
     }
-    assert_eq!(fake.purges.load(Ordering::Relaxed), 0);
-    with_input(&purge, "y\n").result.unwrap();
-    with_input(&[&purge[..], &["--yes"]].concat(), "").result.unwrap();
-    assert_eq!((fake.purges.load(Ordering::Relaxed), fake.configs.lock().len()), (2, 1));
+    assert_eq!((cluster.config().0, cluster.raft.status().members.len()), (1, 3));
+    let first = ["cdr", "purge", "--before", "2026-11-23T00:01:30Z", "--yes"];
+    assert_eq!(with_input(&first, "").out, "1 CDRs purged\n");
+    assert!(with_input(&purge, "y\n").out.ends_with("2 CDRs purged\n"));
     let removed = with_input(&["route", "remove", "any"], "y\n").out;
     assert!(removed.contains("confirmed: removes 1 of 1 routes: \"any\"\nversion 2 "), "{removed}");
 }
@@ -387,18 +349,16 @@ fn destructive_actions_need_confirmation_with_and_without_a_terminal() {
 #[test]
 fn a_confirmation_does_not_apply_to_a_later_version() {
     /// Replies yes after another administrator has made a change.
-    struct SlowReply(Arc<Fake>);
+    struct SlowReply(Arc<TestCluster>);
     impl std::io::Read for SlowReply {
         fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-            let mut configs = self.0.configs.lock();
-            let next = configs[0].clone();
-            configs.push(holdline_model::ConfigVersion { version: 2, confirm_by: None, ..next });
+            self.0.configure(&(self.0.config().1 + "# edited\n"), "ann");
             (&b"y\n"[..]).read(buffer)
         }
     }
-    let fake = Fake::populated().shared();
-    let (served, reply) = (serve_shared(&fake), std::io::BufReader::new(SlowReply(fake)));
-    let remove = ["route", "remove", "any", "--url", &served.url];
+    let cluster = Arc::new(TestCluster::of(1));
+    let reply = std::io::BufReader::new(SlowReply(Arc::clone(&cluster)));
+    let remove = ["route", "remove", "any", "--url", &cluster.url];
     let (_, text) = run_with(&remove, |output| output.with_input(Box::new(reply))).error();
     assert!(text.contains("this change was made for version 1"), "{text}");
 }
@@ -428,29 +388,29 @@ fn validation_rejects_an_empty_file_and_unknown_names() {
 
 #[test]
 fn retention_purge_and_sink_commands_print_their_results() {
-    let served = serve(Fake::populated());
-    let text = shown(&served, &["cdr", "retention", "show"]);
+    let cluster = TestCluster::of(1);
+    let text = shown(&cluster, &["cdr", "retention", "show"]);
     assert!(text.starts_with("retention  90d after the end of the call\n"), "{text}");
     assert!(text.contains("last sink  billing\n"), "{text}");
-    let text = shown(&served, &["cdr", "retention", "set", "36h", "--if-version", "1", "--yes"]);
+    let text = shown(&cluster, &["cdr", "retention", "set", "36h", "--if-version", "1", "--yes"]);
     assert!(
         text.contains("cdrs (not set) → 36h\nconfirmed: shortens the CDR retention from 90d"),
         "{text}"
     );
-    let text = shown(&served, &["cdr", "retention", "show"]);
+    let text = shown(&cluster, &["cdr", "retention", "show"]);
     assert!(text.contains("\npending    1d12h from"), "{text}");
-    let purge = ["cdr", "purge", "--before", "2026-11-24T00:00:00Z", "--force", "--yes"];
-    assert_eq!(shown(&served, &purge), "3 CDRs purged\n");
-    let text = shown(&served, &["cdr", "sink", "commit", "audit", "4701.0"]);
-    assert!(text.starts_with("sink audit is at CDR 4701.0, committed 2026-"), "{text}");
+    let text = shown(&cluster, &["cdr", "sink", "commit", "audit", "1.1"]);
+    assert!(text.starts_with("sink audit is at CDR 1.1, committed 20"), "{text}");
     let export = ["cdr", "export", "--sink", "billing", "--format", "csv", "-o", "json"];
-    assert_eq!(shown(&served, &export).lines().count(), 2, "after 4700.0");
-    assert!(shown(&served, &["cdr", "sink", "show", "billing"]).contains("is at CDR 4702.0"));
-    shown(&served, &["cdr", "sink", "remove", "billing", "--yes"]);
-    let (code, _) = holdline(&["cdr", "sink", "show", "billing", "--url", &served.url]).error();
+    assert_eq!(shown(&cluster, &export).lines().count(), 2, "after 1.0");
+    assert!(shown(&cluster, &["cdr", "sink", "show", "billing"]).contains("is at CDR 1.2"));
+    shown(&cluster, &["cdr", "sink", "remove", "billing", "--yes"]);
+    let (code, _) = holdline(&["cdr", "sink", "show", "billing", "--url", &cluster.url]).error();
     assert_eq!(code, NOT_FOUND);
+    let purge = ["cdr", "purge", "--before", "2026-11-24T00:00:00Z", "--force", "--yes"];
+    assert_eq!(shown(&cluster, &purge), "3 CDRs purged\n");
     for wrong in ["90", "30s", "0m", "d", "soon"] {
-        let arguments = ["cdr", "retention", "set", wrong, "--yes", "--url", &served.url];
+        let arguments = ["cdr", "retention", "set", wrong, "--yes", "--url", &cluster.url];
         let (_, error) = holdline(&arguments).error();
         assert!(error.contains("retention.cdrs"), "{wrong}: {error}");
     }
@@ -458,14 +418,14 @@ fn retention_purge_and_sink_commands_print_their_results() {
 
 #[test]
 fn the_token_is_sent_but_never_accepted_as_an_argument() {
-    let served = serve(Fake::healthy());
+    let cluster = TestCluster::of(1);
     let mut wrong = tempfile::NamedTempFile::new().unwrap();
     wrong.write_all(b"another-token-0123").unwrap();
     let wrong = ["--token-file", wrong.path().to_str().unwrap()];
-    let (code, text) = holdline(&[&["status", "--url", &served.url], &wrong[..]].concat()).error();
+    let (code, text) = holdline(&[&["status", "--url", &cluster.url], &wrong[..]].concat()).error();
     assert_eq!(code, FAILED);
     assert!(text.starts_with("Unauthorized: "), "{text}");
-    assert!(shown(&served, &["status"]).starts_with("cluster test is green"));
+    assert!(shown(&cluster, &["status"]).starts_with("cluster test is "));
     let error = Args::try_parse_from(["holdline", "status", "--token", TOKEN]).unwrap_err();
     assert!(error.to_string().contains("process list: use --token-file"), "{error}");
 }
@@ -517,69 +477,74 @@ fn a_joining_node_validates_without_an_id_or_members() {
 
 #[test]
 fn trunks_are_listed_shown_disabled_and_enabled() {
-    let served = serve(Fake::populated());
-    assert_eq!(
-        shown(&served, &["trunk", "list"]),
-        "\
-NAME       ADDRESS         STATE  PROBE        PROBED BY  LATENCY  CALLS
-carrier-a  127.0.0.1:5070  up     reachable            2    23 ms      4
-carrier-b  127.0.0.1:5071  down   unreachable          2        -      0
-"
-    );
-    assert_eq!(
-        shown(&served, &["trunk", "show", "carrier-b"]),
-        "\
-trunk      carrier-b
-address    127.0.0.1:5071
-tenant     default
-state      down until 2026-11-23 00:00:10, then recovering
-probe      unreachable, probed by node 2
-latency    -
-calls      0
-"
-    );
-    let disabled = shown(&served, &["trunk", "disable", "carrier-a"]);
+    let timers = "[probe]\ninterval_ms = 200\nsuspect_interval_ms = 100\ntimeout_ms = 50\n\
+        [circuit_breaker]\nfailures = 1\nopen_ms = 60000\n";
+    let cluster = Setup { config: Some(CONFIG.to_owned() + timers), ..Setup::default() }.start();
+    shown(&cluster, &["trunk", "set", "carrier-a", "probe=true"]);
+    cluster.call("49691", 200);
+    let list = || shown(&cluster, &["trunk", "list"]);
+    wait_until("the probe fails and the call is counted", || {
+        let text = list();
+        text.contains("unreachable") && text.lines().nth(1).is_some_and(|it| it.ends_with(" 1"))
+    });
+    let table = "NAME ADDRESS STATE PROBE PROBED BY LATENCY CALLS \
+        a NET.31:PORT up - - - 1 carrier-a NET.32:PORT down unreachable 1 - ";
+    has(&list(), &[&cluster.fill_in(table)]);
+    let details = "trunk carrier-a address NET.32:PORT tenant default state down \
+        probe unreachable, probed by node 1 latency - calls ";
+    has(&shown(&cluster, &["trunk", "show", "carrier-a"]), &[&cluster.fill_in(details)]);
+    let disabled = shown(&cluster, &["trunk", "disable", "a"]);
     assert_eq!(
         disabled,
-        "trunk carrier-a disabled: no new calls are routed to it; active calls (4) are not affected\n"
+        "trunk a disabled: no new calls are routed to it; active calls (1) are not affected\n"
     );
-    let enabled = shown(&served, &["trunk", "enable", "carrier-a"]);
-    assert_eq!(enabled, "trunk carrier-a enabled\n");
-    let (code, error) = holdline(&["trunk", "show", "missing", "--url", &served.url]).error();
+    let enabled = shown(&cluster, &["trunk", "enable", "a"]);
+    assert_eq!(enabled, "trunk a enabled\n");
+    cluster.call("49692", 503);
+    wait_until("the circuit breaker is open", || {
+        let text = shown(&cluster, &["trunk", "show", "a"]);
+        text.contains("down until 20") && text.contains(", then recovering\n")
+    });
+    let (code, error) = holdline(&["trunk", "show", "missing", "--url", &cluster.url]).error();
     assert_eq!(code, NOT_FOUND, "{error}");
 }
 
 #[test]
 fn concurrent_call_limits_are_added_listed_and_removed() {
-    let served = serve(Fake::populated());
+    let cluster = TestCluster::of(1);
     let add =
         ["limit", "concurrent", "add", "lines", "calls=480", "by=trunk_out", "match.tenant=acme"];
-    let text = shown(&served, &add);
+    let text = shown(&cluster, &add);
     assert!(
         text.contains("\"lines\": by trunk_out; calls 480; match.tenant acme\nversion 2 "),
         "{text}"
     );
-    let text = shown(&served, &["limit", "list"]);
+    let text = shown(&cluster, &["limit", "list"]);
     assert!(text.lines().any(|it| it.starts_with("lines") && it.contains("480")), "{text}");
-    let url = ["--url", served.url.as_str()];
+    let url = ["--url", cluster.url.as_str()];
     let wrong = ["limit", "concurrent", "set", "lines", "by=weather"];
     let (_, error) = holdline(&[&wrong[..], &url].concat()).error();
     assert!(error.contains("weather"), "{error}");
     let remove = ["limit", "concurrent", "remove", "lines", "--yes"];
-    assert!(shown(&served, &remove).contains("\nversion 3 "));
+    assert!(shown(&cluster, &remove).contains("\nversion 3 "));
     let (code, error) = holdline(&[&remove[..], &url].concat()).error();
     assert_eq!(code, NOT_FOUND, "{error}");
 }
 
 #[test]
 fn leased_tokens_are_shown() {
-    let text = shown(&serve(Fake::populated()), &["protection"]);
-    let end = "\
-  rate limit tokens leased since startup, for requests other than new calls:
-CLASS   LEASED  SPENT  RETURNED  MISSED  HELD
-phones      20     11         3       1     6
-";
-    assert!(text.ends_with(end), "{text}");
+    let class = "[[limits.class]]\nname = 'api'\nassured = '1000/s'\nburst = 1000\n";
+    let cluster = Setup { config: Some(CONFIG.to_owned() + class), ..Setup::default() }.start();
+    let header = "rate limit tokens leased since startup, for requests other than new calls: \
+        CLASS LEASED SPENT RETURNED MISSED HELD api ";
+    wait_until("a request has spent a token", || {
+        shown(&cluster, &["trunk", "list"]);
+        shown(&cluster, &["protection"]).contains("LEASED")
+    });
+    let text = shown(&cluster, &["protection"]);
+    has(&text, &[header]);
+    let row: Vec<_> = text.lines().last().unwrap().split_whitespace().collect();
+    assert_eq!(row[2], "1", "{text}");
 }
 
 #[test]
@@ -623,7 +588,7 @@ fn limits_are_simulated_against_a_pattern() {
 
 #[test]
 fn limits_are_simulated_against_exported_cdrs() {
-    let served = serve(Fake::populated());
+    let cluster = TestCluster::of(1);
     let dir = tempfile::tempdir().unwrap();
     let limits = dir.path().join("limits.json");
     let text =
@@ -632,7 +597,7 @@ fn limits_are_simulated_against_exported_cdrs() {
     let limits = limits.to_str().unwrap();
     for format in ["csv", "jsonl"] {
         let file = dir.path().join(format);
-        let records = shown(&served, &["cdr", "export", "--format", format, "-o", "json"]);
+        let records = shown(&cluster, &["cdr", "export", "--format", format, "-o", "json"]);
         std::fs::write(&file, records).unwrap();
         let file = file.to_str().unwrap();
         let text = holdline(&["limit", "simulate", limits, "--cdrs", file]).out;
@@ -695,13 +660,25 @@ fn invalid_simulation_input_is_a_usage_error() {
 
 #[test]
 fn an_export_overtaken_by_a_purge_reports_the_missing_records() {
-    use holdline_admin::fake::cdr;
-    let cdrs = (0..500).map(cdr).map(|it| (it.id, it)).collect();
-    let served = serve(Fake { cdrs, overtaken_to: Some(cdr(300).id), ..Fake::populated() });
-    let ran = holdline(&["cdr", "export", "-o", "json", "--url", &served.url]);
-    assert!((1..300).contains(&ran.out.lines().count()));
+    let cluster = Setup { cdrs: (0..500).map(records::cdr).collect(), ..Setup::default() }.start();
+    // This server pauses for about two seconds after each page.
+    let mut options = cluster.options();
+    options.limits.export_bytes_per_s = 50_000;
+    let (listen, tasks) = (([127, 0, 0, 1], 0).into(), Default::default());
+    let slow = holdline_admin::AdminServer::start(listen, options, &tasks, Default::default());
+    let url = format!("http://{}", cluster.block_on(slow).unwrap().address());
+    let out = Buffer::default();
+    let console = |_| Console::plain(Box::new(out.clone()), Box::new(Buffer::default()));
+    let ran = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            wait_until("the export has started", || !out.text().is_empty());
+            shown(&cluster, &["cdr", "purge", "--before=2026-11-23T05:01:30Z", "--force", "--yes"]);
+        });
+        run_with(&["cdr", "export", "-o", "json", "--url", &url], console)
+    });
+    assert!((1..300).contains(&out.text().lines().count()));
     let (code, text) = ran.error();
-    assert!(code == CDRS_MISSING && text.contains("up to 5000.0"), "{code}: {text}");
+    assert!(code == CDRS_MISSING && text.contains("up to 1.300"), "{code}: {text}");
 }
 
 #[test]

@@ -21,8 +21,6 @@ mod page;
 mod problem;
 mod shell;
 mod state;
-#[cfg(test)]
-mod tests;
 mod text;
 mod widget;
 

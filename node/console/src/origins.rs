@@ -131,3 +131,20 @@ const ALWAYS: [(&str, &str); 6] = [
     // Otherwise nginx buffers the events.
     ("x-accel-buffering", "no"),
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_token_is_sent_in_plaintext_or_to_the_browsers_own_host() {
+        let of = |admin: &str| of_member(admin.parse().unwrap(), "10.0.0.2:7060".parse().unwrap());
+        assert_eq!(of("0.0.0.0:8060"), ["https://10.0.0.2:8060"]);
+        assert!(of("127.0.0.1:8060").is_empty());
+        for url in
+            ["http://idp.example", "http://localhost:1@idp.example", "javascript://a", "https://a; b"]
+        {
+            assert!(SecureUrl::try_from(url.to_owned()).is_err(), "{url}");
+        }
+    }
+}

@@ -77,3 +77,11 @@ pub(crate) fn dash(value: Option<impl ToString>) -> String {
 pub(crate) fn given(filter: &str) -> Option<String> {
     (!filter.is_empty()).then(|| filter.to_owned())
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_argument_is_quoted_for_the_shell() {
+        assert_eq!(super::quoted("a';$(b)"), r"'a'\'';$(b)'");
+    }
+}

@@ -1,36 +1,33 @@
 //! Authentication, request limits and unknown paths.
 
-use std::net::SocketAddr;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::sync::Arc;
-use std::time::Duration;
 
+use holdline_admin::{AdminServer, ChannelSecurity};
+use holdline_model::Millis;
+use holdline_model::access::{AccessCommand, AccessRole, ApiToken};
 use holdline_transport::{ConnectionQuota, QuotaOptions};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::*;
-use crate::AdminServer;
-use crate::routes::PROBES;
 
-fn request(path: &str, headers: &[(&str, &str)]) -> Request<Body> {
-    let mut request = Request::builder().uri(path);
-    for (name, value) in headers {
-        request = request.header(*name, *value);
-    }
-    request.body(Body::empty()).unwrap()
+fn request(path: &str, headers: &[(&'static str, &str)]) -> Request<Body> {
+    with_headers(super::request(&format!("GET {path}")), headers)
 }
 
+const PROBES: [&str; 2] = ["/livez", "/readyz"];
 const LIMIT: Duration = Duration::from_secs(10);
 
 #[tokio::test]
 async fn without_the_token_only_probes_are_open() {
-    let fake = Fake::populated().shared();
-    for path in ["/livez", "/readyz"] {
-        let response = send_without_token(options(&fake), request(path, &[])).await;
-        assert_eq!(response.status, 200, "{path}");
+    let cluster = TestCluster::of(1);
+    for path in PROBES {
+        let probe = async || send_without_token(cluster.options(), request(path, &[])).await;
+        eventually(probe, |it| it.status == 200).await;
     }
     for path in document::paths().iter().filter(|path| !PROBES.contains(&path.as_str())) {
-        let rejected = send_without_token(options(&fake), request(path, &[])).await;
+        let rejected = send_without_token(cluster.options(), request(path, &[])).await;
         assert_eq!(rejected.status, 401, "{path}");
         assert_eq!(rejected.headers["www-authenticate"], "Bearer");
         assert!(rejected.problem().next_step.contains("HOLDLINE_TOKEN"));
@@ -45,14 +42,14 @@ async fn without_the_token_only_probes_are_open() {
         ("0123456789abcdef", 401),
     ] {
         let headers = [("authorization", authorization)];
-        let response = send_without_token(options(&fake), request("/v1/nodes", &headers)).await;
+        let response = send_without_token(cluster.options(), request("/v1/nodes", &headers)).await;
         assert_eq!(response.status.as_u16(), status, "{authorization}");
     }
 }
 
 #[tokio::test]
 async fn open_metrics_are_served_to_scrapers_but_not_to_web_pages() {
-    let fake = Fake::populated().shared();
+    let cluster = TestCluster::of(1);
     for (headers, status) in [
         (vec![("host", "127.0.0.11:8060")], 200),
         (vec![("host", "[::1]:8060")], 200),
@@ -61,7 +58,7 @@ async fn open_metrics_are_served_to_scrapers_but_not_to_web_pages() {
         (vec![("host", "127.0.0.11:8060"), ("origin", "https://web.example")], 403),
         (vec![("host", "127.0.0.11:8060"), ("authorization", "Bearer 0123456789abcdeX")], 401),
     ] {
-        let options = AdminOptions { metrics_are_open: true, ..options(&fake) };
+        let options = AdminOptions { metrics_are_open: true, ..cluster.options() };
         let response = send_without_token(options.clone(), request("/metrics", &headers)).await;
         assert_eq!(response.status.as_u16(), status, "{headers:?}");
         if status != 200 {
@@ -74,13 +71,7 @@ async fn open_metrics_are_served_to_scrapers_but_not_to_web_pages() {
 
 #[tokio::test]
 async fn a_web_page_cannot_use_the_browsers_client_certificate() {
-    use holdline_model::Millis;
-    use holdline_model::access::{AccessCommand, AccessRole, ApiToken};
-
-    use crate::auth::ChannelSecurity;
-    use crate::cluster_api::AccessApi as _;
-
-    let fake = Fake::populated().shared();
+    let cluster = TestCluster::of(2);
     let token = ApiToken {
         name: "browser".into(),
         role: AccessRole::Admin,
@@ -91,17 +82,17 @@ async fn a_web_page_cannot_use_the_browsers_client_certificate() {
         created_by: "root".into(),
         expires_at: None,
     };
-    fake.change_access(AccessCommand::PutToken { token, replaces: None }).await.unwrap();
+    cluster.api.change_access(AccessCommand::PutToken { token, replaces: None }).await.unwrap();
     let (json, text) = (("content-type", "application/json"), ("content-type", "text/plain"));
     let create = ("POST", "/v1/tokens", r#"{"name": "new", "role": "admin"}"#);
     let (drain, read) = (("POST", "/v1/nodes/2/drain", ""), ("GET", "/v1/nodes", ""));
-    let status = async |(method, path, body): (&str, &str, &str), headers: &[(&str, &str)]| {
+    let status = async |(method, path, body): (&str, &str, &str), headers: &[(&'static str, &str)]| {
         let (mut head, _) = request(path, headers).into_parts();
         head.method = method.parse().unwrap();
         let (fingerprint, not_after) = ([7; 32], Millis(u64::MAX));
         head.extensions.insert(ChannelSecurity::CertifiedNode { fingerprint, not_after });
         let request = Request::from_parts(head, Body::from(body.to_owned()));
-        send_without_token(options(&fake), request).await.status.as_u16()
+        send_without_token(cluster.options(), request).await.status.as_u16()
     };
     for call in [create, drain, read] {
         for mark in [
@@ -119,8 +110,8 @@ async fn a_web_page_cannot_use_the_browsers_client_certificate() {
     assert_eq!(status(create, &[("content-type", "text/plain; application/json")]).await, 415);
     assert_eq!(status(create, &[]).await, 415);
     assert_eq!(status(drain, &[("content-type", "application/x-www-form-urlencoded")]).await, 415);
-    assert!(fake.tokens().await.unwrap().iter().all(|it| &*it.name != "new"));
-    assert!(fake.draining.lock().is_empty());
+    assert!(cluster.api.tokens().await.unwrap().iter().all(|it| &*it.name != "new"));
+    assert!(!is_draining(&cluster, 2));
 
     assert_eq!(status(read, &[("sec-fetch-site", "none")]).await, 200);
     assert_eq!(status(create, &[json]).await, 201);
@@ -129,7 +120,7 @@ async fn a_web_page_cannot_use_the_browsers_client_certificate() {
 
 #[tokio::test]
 async fn only_an_authenticated_connection_is_protected_from_eviction() {
-    let fake = Fake::populated().shared();
+    let cluster = TestCluster::of(1);
     let quota =
         QuotaOptions { name: "admin", total: 8, per_source: 8, unauthenticated_timeout: LIMIT };
     let quota = ConnectionQuota::new(quota, Vec::new());
@@ -145,7 +136,7 @@ async fn only_an_authenticated_connection_is_protected_from_eviction() {
         let permit = quota.acquire([127, 0, 0, 1].into()).unwrap();
         let mut request = request(path, &headers);
         request.extensions_mut().insert(Arc::clone(&permit));
-        let options = AdminOptions { metrics_are_open: true, ..options(&fake) };
+        let options = AdminOptions { metrics_are_open: true, ..cluster.options() };
         send_without_token(options, request).await;
         assert_eq!(permit.is_trusted(), is_trusted, "{path} {headers:?}");
     }
@@ -153,13 +144,13 @@ async fn only_an_authenticated_connection_is_protected_from_eviction() {
 
 #[tokio::test]
 async fn unknown_paths_and_methods_return_problems() {
-    let fake = Fake::populated().shared();
-    let nowhere = get(&fake, "/v2/calls").await;
+    let cluster = TestCluster::of(1);
+    let nowhere = get(&cluster, "/v2/calls").await;
     assert_eq!(
         (nowhere.status.as_u16(), nowhere.problem().kind.as_str()),
         (404, "urn:holdline:problem:not-found")
     );
-    let method = send_empty(&fake, Method::PUT, "/v1/calls").await;
+    let method = run(&cluster, "PUT /v1/calls").await;
     assert_eq!(method.status, 405);
     assert_eq!(method.headers["allow"], "GET,HEAD");
     assert!(method.problem().detail.contains("PUT"));
@@ -167,25 +158,27 @@ async fn unknown_paths_and_methods_return_problems() {
 
 #[tokio::test]
 async fn body_size_concurrency_and_duration_are_limited() {
-    let fake = Fake { delay: Duration::from_secs(3600), ..Fake::populated() }.shared();
+    let cluster = TestCluster::of(1);
     let large = request("/v1/nodes", &[("content-length", "1000000")]);
-    assert_eq!(send(options(&fake), large).await.problem().status, 413);
+    assert_eq!(send(cluster.options(), large).await.problem().status, 413);
 
     let limits = AdminLimits {
         requests: 1,
         request_timeout: Duration::from_millis(50),
         ..AdminLimits::default()
     };
-    let service = router(AdminOptions { limits, ..options(&fake) });
+    let service = router(AdminOptions { limits, ..cluster.options() });
     let authorization = [("authorization", "Bearer 0123456789abcdef")];
-    let slow = service.clone().oneshot(request("/v1/nodes", &authorization));
+    let endless = Body::from_stream(futures::stream::pending::<std::io::Result<String>>());
+    let slow = Request::post("/v1/route-tests").body(endless).unwrap();
+    let slow = service.clone().oneshot(with_token(slow));
     let busy = async {
         tokio::task::yield_now().await;
         service.clone().oneshot(request("/v1/nodes", &authorization)).await.unwrap()
     };
     let probe = async {
         tokio::task::yield_now().await;
-        service.clone().oneshot(request("/readyz", &[])).await.unwrap()
+        service.clone().oneshot(request("/livez", &[])).await.unwrap()
     };
     let (slow, busy, probe) = tokio::join!(slow, busy, probe);
     assert_eq!(slow.unwrap().status(), 504);
@@ -198,12 +191,12 @@ async fn body_size_concurrency_and_duration_are_limited() {
 
 #[tokio::test]
 async fn an_address_in_use_is_reported() {
-    let fake = Fake::populated().shared();
+    let cluster = TestCluster::of(1);
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
-    let loopback: SocketAddr = "127.0.0.1:0".parse().unwrap();
+    let loopback = "127.0.0.1:0".parse().unwrap();
     let first =
-        AdminServer::start(loopback, options(&fake), &tasks, stop.clone()).await.unwrap().address();
-    let error = AdminServer::start(first, options(&fake), &tasks, stop.clone()).await.unwrap_err();
+        AdminServer::start(loopback, cluster.options(), &tasks, stop.clone()).await.unwrap().address();
+    let error = AdminServer::start(first, cluster.options(), &tasks, stop.clone()).await.unwrap_err();
     assert!(error.to_string().contains(&format!("{first}: Address already in use")), "{error}");
     assert!(error.to_string().contains("ss -ltnp"), "{error}");
     stop.cancel();
@@ -214,5 +207,29 @@ async fn an_address_in_use_is_reported() {
 #[tokio::test]
 async fn padding_cannot_hide_a_filter_from_the_audit_log() {
     let path = format!("/v1/cdrs?{}tenant=acme", "&".repeat(1_024));
-    assert!(get(&Fake::populated().shared(), &path).await.problem().detail.contains("audited"));
+    assert!(get(&TestCluster::of(1), &path).await.problem().detail.contains("audited"));
+}
+
+/// A server that closed the connection instead would reset it while the client is still sending.
+#[test]
+fn the_body_of_a_rejected_request_is_read_so_that_the_connection_stays_usable() {
+    let cluster = TestCluster::of(1);
+    let stream = std::net::TcpStream::connect(cluster.admin).unwrap();
+    stream.set_read_timeout(Some(LIMIT)).unwrap();
+    let (token, body) = (format!("Authorization: Bearer {TOKEN}\r\n"), " ".repeat(1 << 20));
+    let mut lines = BufReader::new(&stream).lines().map(Result::unwrap);
+    for (line, headers, status) in [
+        ("PUT /v1/config", "Origin: https://web.example\r\n", 403),
+        ("PUT /v1/config", &format!("{token}Content-Type: text/plain\r\n"), 415),
+        ("PATCH /v1/trunks/a", "", 401),
+        ("PATCH /v1/trunks/a", &token, 413),
+        ("PATCH /v1/calls", &token, 405),
+        ("GET /livez", "", 200),
+    ] {
+        let head = format!("{line} HTTP/1.1\r\nHost: a\r\n{headers}Content-Length: {}", body.len());
+        (&stream).write_all(format!("{head}\r\n\r\n{body}").as_bytes()).unwrap();
+        // The status line follows the previous response's body on the same line.
+        let response = lines.find(|it| it.contains("HTTP/1.1 ")).expect(line);
+        assert!(response.contains(&format!("HTTP/1.1 {status} ")), "{line}: {response}");
+    }
 }

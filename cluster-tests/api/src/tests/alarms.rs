@@ -6,16 +6,17 @@ use super::*;
 
 #[tokio::test]
 async fn invalid_acknowledgements_and_silences_are_explained() {
-    let fake = Fake::populated().shared();
+    let cluster = TestCluster::of(1);
+    cluster.raise_alarms();
     let note = OperatorNote { by: "ann".into(), ..OperatorNote::default() };
-    fake.alarms.apply(AlarmCommand::Acknowledge { id: 1, note });
+    cluster.api.change_alarms(AlarmCommand::Acknowledge { id: 1, note }).await.unwrap();
     for (path, status, why) in [
         ("/v1/alarms/1/ack", 409, "ann has already acknowledged"),
         ("/v1/alarms/2/ack", 404, "is not active"),
         ("/v1/alarms/1/ack?comment=%1B[2J", 400, "control characters"),
         ("/v1/silences?kind=trunk", 400, "trunk_down"),
     ] {
-        let response = send_empty(&fake, Method::POST, path).await;
+        let response = run(&cluster, &format!("POST {path}")).await;
         assert!(
             response.problem().status == status && response.body.contains(why),
             "{}",
@@ -26,12 +27,13 @@ async fn invalid_acknowledgements_and_silences_are_explained() {
 
 #[tokio::test]
 async fn the_history_is_paged() {
-    let fake = Fake::populated().shared();
-    let end = vec![fake.alarms.table().active[0].finding.key.clone()];
-    fake.alarms.apply(AlarmCommand::Review(AlarmReview { revision: 2, end, ..Default::default() }));
-    let first = get(&fake, "/v1/alarms/history?limit=1").await.json();
+    let cluster = TestCluster::of(1);
+    cluster.raise_alarms();
+    let end = vec![cluster.api.alarms().await.unwrap().active[0].finding.key.clone()];
+    cluster.api.change_alarms(AlarmCommand::Review(AlarmReview { revision: 2, end, ..Default::default() })).await.unwrap();
+    let first = get(&cluster, "/v1/alarms/history?limit=1").await.json();
     let path = format!("/v1/alarms/history?limit=1&cursor={}", first["next"].as_str().unwrap());
-    let second = get(&fake, &path).await.json();
+    let second = get(&cluster, &path).await.json();
     assert!(
         first["items"][0]["id"] == 1 && second["items"][0]["id"] == 2 && second["next"].is_null()
     );

@@ -1,13 +1,12 @@
 //! CDR search, retention and purging.
 
-use serde_json::json;
 
 use super::*;
 
 #[tokio::test]
 async fn cdrs_are_found_by_numbers_and_call_id() {
-    let fake = Fake::populated().shared();
-    let all = get(&fake, "/v1/cdrs").await.json();
+    let cluster = TestCluster::of(1);
+    let all = get(&cluster, "/v1/cdrs").await.json();
     let first = &all["items"][0];
     let number = |uri: &Value| {
         let uri = uri.as_str().unwrap().split_once(':').unwrap().1;
@@ -21,26 +20,26 @@ async fn cdrs_are_found_by_numbers_and_call_id() {
         format!("call_id={call_id}"),
         format!("tenant=default&callee={callee}*&from=2026-11-23T00:00:00Z"),
     ] {
-        let page = get(&fake, &format!("/v1/cdrs?{query}")).await.json();
+        let page = get(&cluster, &format!("/v1/cdrs?{query}")).await.json();
         assert!(page["items"].as_array().unwrap().contains(first), "{query}: {page}");
     }
     for query in ["caller=999*", "callee=missing", "call_id=other"] {
-        let page = get(&fake, &format!("/v1/cdrs?{query}")).await.json();
+        let page = get(&cluster, &format!("/v1/cdrs?{query}")).await.json();
         assert_eq!(page["items"], json!([]), "{query}");
     }
-    let malformed = get(&fake, "/v1/cdrs?caller=a*b").await;
+    let malformed = get(&cluster, "/v1/cdrs?caller=a*b").await;
     assert_eq!(malformed.status, 400);
     assert!(malformed.problem().detail.contains("caller \"a*b\""), "{}", malformed.body);
 }
 
 #[tokio::test]
 async fn setting_the_retention_creates_a_version_that_can_be_rolled_back() {
-    let fake = Fake::populated().shared();
-    let retention_s = async || get(&fake, "/v1/cdrs/retention").await.json()["retention_s"].clone();
-    let shown = get(&fake, "/v1/cdrs/retention").await.json();
+    let cluster = TestCluster::of(1);
+    let retention_s = async || get(&cluster, "/v1/cdrs/retention").await.json()["retention_s"].clone();
+    let shown = get(&cluster, "/v1/cdrs/retention").await.json();
     assert_eq!((&shown["held_by"], &shown["purged"]), (&json!("billing"), &json!(0)));
     assert_eq!(retention_s().await, 7_776_000);
-    let set = put(&fake, "/v1/cdrs/retention?version=1", r#"{"cdrs": "forever"}"#).await.json();
+    let set = put(&cluster, "/v1/cdrs/retention?version=1", r#"{"cdrs": "forever"}"#).await.json();
     assert_eq!(set["changes"], json!(["changed: [retention]: cdrs (not set) → forever"]));
     assert_eq!((&set["version"], retention_s().await), (&json!(2), json!(0)));
     for (query, body, status) in [
@@ -48,40 +47,37 @@ async fn setting_the_retention_creates_a_version_that_can_be_rolled_back() {
         ("yes=true", r#"{"cdrs": "59s"}"#, 422),
         ("yes=true", "[]", 400),
     ] {
-        let response = put(&fake, &format!("/v1/cdrs/retention?{query}"), body).await;
+        let response = put(&cluster, &format!("/v1/cdrs/retention?{query}"), body).await;
         assert_eq!(response.status, status, "{}", response.body);
     }
-    let back = put(&fake, "/v1/config?yes=true&version=2", r#"{"rollback_to": 1}"#).await.json();
-    let pending = get(&fake, "/v1/cdrs/retention").await.json()["pending"].clone();
+    let back = put(&cluster, "/v1/config?yes=true&version=2", r#"{"rollback_to": 1}"#).await.json();
+    let pending = get(&cluster, "/v1/cdrs/retention").await.json()["pending"].clone();
     assert_eq!((&back["version"], &pending["retention_s"]), (&json!(3), &json!(7_776_000)));
 }
 
 #[tokio::test]
 async fn sinks_are_created_advanced_and_removed() {
-    let fake = Fake::populated().shared();
+    let cluster = TestCluster::of(1);
     let sink = "/v1/cdrs/sinks/billing";
-    assert_eq!(get(&fake, sink).await.json()["cursor"], "4700.0");
-    let moved = send_empty(&fake, Method::PUT, "/v1/cdrs/sinks/billing?cursor=4701.0").await;
-    assert_eq!(moved.json()["cursor"], "4701.0");
-    let back = send_empty(&fake, Method::PUT, "/v1/cdrs/sinks/billing?cursor=4700.0").await;
+    assert_eq!(get(&cluster, sink).await.json()["cursor"], "1.0");
+    let moved = run(&cluster, "PUT /v1/cdrs/sinks/billing?cursor=1.1").await;
+    assert_eq!(moved.json()["cursor"], "1.1");
+    let back = run(&cluster, "PUT /v1/cdrs/sinks/billing?cursor=1.0").await;
     assert_eq!(back.status, 409);
     assert!(back.problem().detail.contains("cannot move back"), "{}", back.body);
-    assert_eq!(send_empty(&fake, Method::PUT, "/v1/cdrs/sinks/new?cursor=x").await.status, 400);
-    assert_eq!(send_empty(&fake, Method::PUT, "/v1/cdrs/sinks/new?cursor=1.0").await.status, 200);
+    assert_eq!(run(&cluster, "PUT /v1/cdrs/sinks/new?cursor=x").await.status, 400);
+    assert_eq!(run(&cluster, "PUT /v1/cdrs/sinks/new?cursor=1.0").await.status, 200);
     let long = format!("/v1/cdrs/sinks/{}?cursor=1.0", "x".repeat(65));
-    assert_eq!(send_empty(&fake, Method::PUT, &long).await.status, 400);
+    assert_eq!(run(&cluster, &format!("PUT {long}")).await.status, 400);
     let confirmed = format!("{sink}?yes=true");
-    assert_eq!(send_empty(&fake, Method::DELETE, &confirmed).await.status, 204);
-    assert_eq!(send_empty(&fake, Method::DELETE, sink).await.problem().status, 404);
+    assert_eq!(run(&cluster, &format!("DELETE {confirmed}")).await.status, 204);
+    assert_eq!(run(&cluster, &format!("DELETE {sink}")).await.problem().status, 404);
 }
 
 #[tokio::test]
 async fn a_purge_stops_at_the_slowest_sink_unless_forced() {
-    let fake = Fake::populated().shared();
-    let purge = |query: &'static str| {
-        let fake = &fake;
-        async move { send_empty(fake, Method::POST, &format!("/v1/cdrs/purge?yes=true&{query}")).await }
-    };
+    let cluster = TestCluster::of(1);
+    let purge = async |query| run(&cluster, &format!("POST /v1/cdrs/purge?yes=true&{query}")).await;
     assert_eq!(purge("before=2026-11-24T00:00:00Z").await.json()["purged"], 1);
     assert_eq!(purge("before=2026-11-24T00:00:00Z&force=true").await.json()["purged"], 2);
     assert_eq!(purge("before=soon").await.status, 400);
@@ -90,17 +86,15 @@ async fn a_purge_stops_at_the_slowest_sink_unless_forced() {
 
 #[tokio::test]
 async fn reads_name_the_lost_ranges_that_they_skip_even_after_the_loss_is_accepted() {
-    use holdline_model::{CdrRange, LostCdrs};
-    let id = |number| crate::fake::cdr(number).id;
-    let cdrs = [0, 1, 5, 6].map(crate::fake::cdr).map(|it| (it.id, it)).into();
-    let fake = Fake { cdrs, ..Fake::populated() }.shared();
-    let range = CdrRange { from: id(2), to: id(5) };
-    fake.retention.lock().lost.push(LostCdrs { range, at: crate::fake::START, accepted: false });
+    use holdline_model::{CdrRange, CdrRetention, LostCdrs};
+    let id = |number| records::cdr(number).id;
+    let lost = LostCdrs { range: CdrRange { from: id(2), to: id(5) }, at: START, accepted: false };
+    let retention = CdrRetention { lost: vec![lost], ..CdrRetention::default() };
+    let cdrs = [0, 1, 5, 6].map(records::cdr).into();
+    let cluster = Setup { cdrs, retention, ..Setup::default() }.start();
     let accept = async |to| {
         let line = format!("POST /v1/cdrs/accept-loss?from={}&to={}", id(2), id(to));
-        let (method, uri) = line.split_once(' ').unwrap();
-        let request = Request::builder().method(method).uri(uri).body(Body::empty()).unwrap();
-        send(options(&fake), request).await.json()["accepted"].as_array().unwrap().len()
+        run(&cluster, &line).await.json()["accepted"].as_array().unwrap().len()
     };
     assert_eq!([accept(4).await, accept(5).await, accept(5).await], [0, 1, 0]);
     for (path, is_named) in [
@@ -114,11 +108,11 @@ async fn reads_name_the_lost_ranges_that_they_skip_even_after_the_loss_is_accept
         ("cdrs/export".to_owned(), true),
         (format!("cdrs/export?after={}", id(5)), false),
     ] {
-        let response = get(&fake, &format!("/v1/{path}")).await;
+        let response = get(&cluster, &format!("/v1/{path}")).await;
         let named = response.headers.get("holdline-lost").map(|it| it.to_str().unwrap().to_owned());
         assert_eq!(named, is_named.then(|| format!("{}-{}", id(2), id(5))), "{path}");
     }
-    let page = get(&fake, "/v1/cdrs").await.json();
+    let page = get(&cluster, "/v1/cdrs").await.json();
     assert_eq!(
         (page["items"].as_array().unwrap().len(), &page["lost"][0]["accepted"]),
         (4, &json!(true))

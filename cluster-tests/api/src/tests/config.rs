@@ -1,61 +1,61 @@
 //! Changes to the configuration and its resources.
 
-use serde_json::json;
 
 use super::*;
 
 const PATH: &str = "/v1/trunks/carrier-a";
 
 async fn only_if(
-    fake: &Arc<Fake>,
+    cluster: &TestCluster,
     method: Method,
     header: (&str, &str),
     body: &Value,
 ) -> TestResponse {
     let request = Request::builder().method(method).uri(PATH).header(header.0, header.1);
-    send(options(fake), request.body(Body::from(body.to_string())).unwrap()).await
+    send(cluster.options(), request.body(Body::from(body.to_string())).unwrap()).await
 }
 
 #[tokio::test]
 async fn a_conflicting_change_reports_both_versions_and_their_difference() {
-    let fake = Fake::populated().shared();
-    let seen = get(&fake, PATH).await;
+    let cluster = TestCluster::of(1);
+    let seen = get(&cluster, PATH).await;
     let tag = ("if-match", seen.headers["etag"].to_str().unwrap());
-    let first = only_if(&fake, Method::PATCH, tag, &json!({"probe": true})).await;
+    let first = only_if(&cluster, Method::PATCH, tag, &json!({"probe": true})).await;
     assert_eq!(first.headers["etag"], "\"2\"");
     for method in [Method::PUT, Method::PATCH, Method::DELETE] {
-        let late = only_if(&fake, method, tag, &seen.json()["config"]).await.problem();
+        let late = only_if(&cluster, method, tag, &seen.json()["config"]).await.problem();
         let expected = "the configuration is at version 2, but this change was made for version 1; since \
          then:\n  changed: trunk \"carrier-a\": probe (not set) → true";
         assert_eq!((late.status, late.detail.as_str()), (412, expected));
     }
-    assert_eq!(only_if(&fake, Method::PUT, ("if-none-match", "*"), &json!({})).await.status, 412);
-    let trial = send_empty(&fake, Method::DELETE, &format!("{PATH}?dry_run=true")).await.json();
+    assert_eq!(only_if(&cluster, Method::PUT, ("if-none-match", "*"), &json!({})).await.status, 412);
+    let trial = run(&cluster, &format!("DELETE {PATH}?dry_run=true")).await.json();
     assert!(trial["changes"][0].as_str().unwrap().starts_with("removed: trunk"), "{trial}");
-    assert_eq!(get(&fake, "/v1/config").await.json()["version"], 2);
+    assert_eq!(get(&cluster, "/v1/config").await.json()["version"], 2);
 }
 
 #[tokio::test]
 async fn a_secret_is_written_and_replaced_and_never_read_back() {
-    let fake = Fake::populated().shared();
+    let cluster = TestCluster::of(1);
     let mut output = String::new();
     for keys in [json!({"username": "u", "password": "hunter2"}), json!({"password": "hunter3"})] {
-        output += &only_if(&fake, Method::PATCH, ("if-match", "*"), &json!({"credentials": keys}))
+        output += &only_if(&cluster, Method::PATCH, ("if-match", "*"), &json!({"credentials": keys}))
             .await
             .body;
     }
     for path in [PATH, "/v1/config", "/v1/config/versions", "/v1/config/diff?from=0"] {
-        output += &get(&fake, path).await.body;
+        output += &get(&cluster, path).await.body;
     }
     assert!(output.contains("credentials.password is replaced"), "{output}");
     assert!(!output.contains("hunter") && !output.contains("encrypted:"), "{output}");
-    let shown = get(&fake, PATH).await.json()["config"].to_string();
-    assert_eq!(put(&fake, PATH, &shown).await.json()["changes"], json!([]));
+    let shown = get(&cluster, PATH).await.json()["config"].to_string();
+    assert_eq!(put(&cluster, PATH, &shown).await.json()["changes"], json!([]));
 }
 
 #[tokio::test]
 async fn version_1_cannot_await_confirmation() {
+    let cluster = Setup { config: None, ..Setup::default() }.start();
     let body = json!({"text": "[retention]\ncdrs = \"1d\"\n", "confirm_within_s": 60});
-    let rejected = put(&Fake::default().shared(), "/v1/config", &body.to_string()).await.problem();
+    let rejected = put(&cluster, "/v1/config", &body.to_string()).await.problem();
     assert!(rejected.detail.contains("has no configuration yet"), "{rejected:?}");
 }

@@ -3,8 +3,11 @@
 
 use std::sync::LazyLock;
 
+use holdline_admin::DOCUMENT;
+use holdline_api::{AuditRule, Right};
+use holdline_model::CallId;
+
 use super::*;
-use crate::document::DOCUMENT;
 
 /// An operation's method, path template and OpenAPI description.
 pub(super) type Documented = (Method, String, Value);
@@ -27,9 +30,11 @@ pub(super) fn paths() -> Vec<String> {
     PARSED["paths"].as_object().unwrap().keys().cloned().collect()
 }
 
-/// Builds a request from the document's examples. `and` adds a query parameter.
+/// Builds a request from the document's examples. `call` replaces the example of a call's id, and
+/// `and` adds a query parameter.
 pub(super) fn example(
     (method, path, operation): &Documented,
+    call: CallId,
     and: Option<(&str, &str)>,
 ) -> Request<Body> {
     let mut uri = path.clone();
@@ -38,6 +43,10 @@ pub(super) fn example(
     for parameter in operation["parameters"].as_array().unwrap_or(&none) {
         let name = parameter["name"].as_str().unwrap();
         let example = match &parameter["example"] {
+            id if id == "000100c0ffee00000001" => call.to_string(),
+            // A test cluster has a short log, and no fourth node.
+            cursor if cursor == "4701.0" => "1.1".to_owned(),
+            _ if name == "with" => "3".to_owned(),
             Value::String(text) => text.clone(),
             other => other.to_string(),
         };
@@ -59,51 +68,88 @@ pub(super) fn example(
     request.body(Body::from(body)).unwrap()
 }
 
-/// Returns a cluster with one resource of every kind.
-pub(super) async fn populated(dead: bool) -> Arc<Fake> {
-    let dead = dead.then_some(holdline_model::NodeId(3)).into_iter().collect();
-    let fake = Fake { dead, ..Fake::populated() }.shared();
-    // The examples assume that the active configuration is version 1, so the limits are added to that version.
+/// Returns a cluster with one resource of every kind, and its active call.
+pub(super) async fn populated(nodes: u8) -> (TestCluster, CallId) {
+    // The examples assume that the active configuration is version 1, so it includes the limits.
     let limits: toml::Table =
-        serde_json::from_value(serde_json::json!({ "limits": *super::limits::LIMITS })).unwrap();
-    fake.configs.lock()[0].text += &toml::to_string(&limits).unwrap();
-    let limits = serde_json::from_value(super::limits::LIMITS.clone()).unwrap();
-    fake.limits.lock().set(&limits, crate::fake::START).unwrap();
+        serde_json::from_value(json!({ "limits": *super::limits::LIMITS })).unwrap();
+    let config = Some(CONFIG.to_owned() + &toml::to_string(&limits).unwrap());
+    let cluster = Setup { nodes, config, ..Setup::default() }.start();
+    cluster.raise_alarms();
     // A failed change creates an audit entry, but no version.
-    assert!(put(&fake, "/v1/limits", "{").await.status.is_client_error());
-    super::limits::use_them(&fake);
-    fake
+    assert!(put(&cluster, "/v1/limits", "{").await.status.is_client_error());
+    let call = cluster.call("49691", 200);
+    (cluster, call)
 }
 
-#[tokio::test]
-async fn every_example_gets_the_documented_response() {
-    assert_eq!(PARSED["openapi"], "3.1.0");
-    for operation in operations() {
-        let (method, path, documented) = &operation;
-        let at = format!("{method} {path}");
-        for text in ["summary", "operationId"] {
-            assert!(documented[text].is_string(), "{at} has no {text}");
-        }
-        // A dead node ensures that lists of problems are not empty.
-        let fake = populated(method == Method::GET && path != "/readyz").await;
-        let response = send(options(&fake), example(&operation, None)).await;
-        assert!(response.status.is_success(), "{at}: {} {}", response.status, response.body);
-        let content = &documented["responses"][response.status.as_str()]["content"];
-        let Some(kind) = response.headers.get("content-type") else {
-            assert!(content.is_null(), "{at}: there is no body");
-            continue;
-        };
-        let kind = kind.to_str().unwrap().split(';').next().unwrap();
-        assert!(content[kind].is_object(), "{at}: {kind} is not documented");
-        if kind == "application/json" && path != "/v1/openapi.json" {
-            conforms(&content[kind]["schema"], &response.json(), &at);
-        }
+/// Asserts that a response is a success with the documented content.
+fn assert_succeeded((method, path, documented): &Documented, response: &TestResponse) {
+    let at = format!("{method} {path}");
+    for text in ["summary", "operationId"] {
+        assert!(documented[text].is_string(), "{at} has no {text}");
+    }
+    assert!(response.status.is_success(), "{at}: {} {}", response.status, response.body);
+    let content = &documented["responses"][response.status.as_str()]["content"];
+    let Some(kind) = response.headers.get("content-type") else {
+        return assert!(content.is_null(), "{at}: there is no body");
+    };
+    let kind = kind.to_str().unwrap().split(';').next().unwrap();
+    assert!(content[kind].is_object(), "{at}: {kind} is not documented");
+    if kind == "application/json" && path != "/v1/openapi.json" {
+        conforms(&content[kind]["schema"], &response.json(), &at);
     }
 }
 
 #[tokio::test]
+async fn every_example_of_a_read_gets_the_documented_response() {
+    assert_eq!(PARSED["openapi"], "3.1.0");
+    let (mut cluster, call) = populated(3).await;
+    put(&cluster, "/v1/nodes/2/test-calls/monday", "{}").await;
+    // A dead node ensures that lists of problems are not empty.
+    cluster.kill_last_node();
+    cluster.call("49692", 486);
+    for operation in operations().iter().filter(|it| it.0 == Method::GET) {
+        // Traces, top talkers and readiness follow a call or a takeover with a delay.
+        let read = async || send(cluster.options(), example(operation, call, None)).await;
+        let has_items = |it: &TestResponse| !it.body.contains(r#""items":[]"#);
+        let response = eventually(read, |it| it.status.is_success() && has_items(it)).await;
+        assert_succeeded(operation, &response);
+    }
+}
+
+#[tokio::test]
+async fn every_example_of_a_change_succeeds_and_logs_its_intent_and_then_its_effects() {
+    let mut silent = Vec::new();
+    for operation in operations().iter().filter(|it| it.0 != Method::GET) {
+        let (method, path, documented) = operation;
+        let needs_peers = ["/v1/nodes", "/v1/members", "/v1/leader"].map(|it| path.starts_with(it));
+        let (cluster, call) = populated(if needs_peers.contains(&true) { 3 } else { 1 }).await;
+        if path.ends_with("/promote") {
+            assert_eq!(run(&cluster, "POST /v1/members/2/demote").await.status, 200);
+        }
+        let response = send(cluster.options(), example(operation, call, None)).await;
+        assert_succeeded(operation, &response);
+        if Right::of(method, path).audit == AuditRule::Read {
+            continue;
+        }
+        let entries = audit_entries(&cluster, "reverse=true&limit=2").await;
+        let [result, intent] = &entries[..] else { panic!("{entries:?}") };
+        assert_eq!((&intent["status"], &intent["request"]), (&Value::Null, &result["request"]));
+        assert_eq!(result["status"], response.status.as_u16());
+        if result["details"] == json!([]) {
+            silent.push(documented["operationId"].clone());
+        }
+    }
+    assert_eq!(
+        silent,
+        ["setAuditRetention", "acceptCdrLoss", "initCluster", "rotateKey", "undrainNode", "enableTrunk"],
+        "only requests that change nothing have no details"
+    );
+}
+
+#[tokio::test]
 async fn values_outside_a_parameters_bounds_are_rejected() {
-    let mut bounds = 0;
+    let ((cluster, call), mut bounds) = (populated(1).await, 0);
     for operation in operations() {
         let none = Vec::new();
         for parameter in operation.2["parameters"].as_array().unwrap_or(&none) {
@@ -114,9 +160,8 @@ async fn values_outside_a_parameters_bounds_are_rejected() {
                 (None, _) => continue,
             };
             if parameter["in"] == "query" {
-                let fake = populated(false).await;
-                let request = example(&operation, Some((name, &beyond)));
-                let rejected = send(options(&fake), request).await;
+                let request = example(&operation, call, Some((name, &beyond)));
+                let rejected = send(cluster.options(), request).await;
                 assert_eq!(rejected.problem().status, 400, "{} {name}={beyond}", operation.1);
                 bounds += 1;
             }

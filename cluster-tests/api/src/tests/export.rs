@@ -1,36 +1,43 @@
 //! CDR export.
 
 use super::*;
-use crate::fake;
 
 #[tokio::test]
 async fn an_export_has_one_line_per_cdr() {
-    let fake = Fake::populated().shared();
-    let list = get(&fake, "/v1/cdrs").await.json();
-    let export = get(&fake, "/v1/cdrs/export").await;
+    let cluster = TestCluster::of(1);
+    let list = get(&cluster, "/v1/cdrs").await.json();
+    let export = get(&cluster, "/v1/cdrs/export").await;
     assert_eq!(export.headers["content-type"], "application/x-ndjson");
     let lines: Vec<Value> =
         export.body.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(Value::from(lines), list["items"]);
-    let csv = get(&fake, "/v1/cdrs/export?format=csv").await;
+    let csv = get(&cluster, "/v1/cdrs/export?format=csv").await;
     assert!(csv.headers["content-type"].to_str().unwrap().starts_with("text/csv"));
     let ids: Vec<_> = csv.body.lines().map(|line| line.split(',').next().unwrap()).collect();
-    assert_eq!(ids, ["id", "4700.0", "4701.0", "4702.0"]);
+    assert_eq!(ids, ["id", "1.0", "1.1", "1.2"]);
+    let lines: Vec<_> = csv.body.lines().collect();
+    assert_eq!(
+        lines[2],
+        "1.1,0001000000000000abc1,default,office,carrier-a,sip:alice@office.example,\
+         sip:49691@127.0.0.11,call-1@office,hl…c,2026-11-23T00:01:00.000Z,\
+         2026-11-23T00:01:00.002Z,,2026-11-23T00:02:00.000Z,0,BUSY,486,Busy Here,callee,2>3>2,2"
+    );
+    assert_eq!(lines[2].split(',').count(), lines[0].split(',').count());
 }
 
 #[tokio::test]
 async fn an_export_can_be_resumed_and_filtered() {
-    let fake = Fake::populated().shared();
+    let cluster = TestCluster::of(1);
     for (query, expected) in [
-        ("after=4700.0", &["4701.0", "4702.0"][..]),
-        ("after=4702.0", &[]),
-        ("after=4700.0&limit=1", &["4701.0"]),
+        ("after=1.0", &["1.1", "1.2"][..]),
+        ("after=1.2", &[]),
+        ("after=1.0&limit=1", &["1.1"]),
         ("limit=0", &[]),
-        ("tenant=acme", &["4702.0"]),
-        ("from=2026-11-23T00:02:00Z", &["4701.0", "4702.0"]),
-        ("to=2026-11-23T00:02:00Z", &["4700.0"]),
+        ("tenant=acme", &["1.2"]),
+        ("from=2026-11-23T00:02:00Z", &["1.1", "1.2"]),
+        ("to=2026-11-23T00:02:00Z", &["1.0"]),
     ] {
-        let csv = get(&fake, &format!("/v1/cdrs/export?format=csv&{query}")).await;
+        let csv = get(&cluster, &format!("/v1/cdrs/export?format=csv&{query}")).await;
         let ids: Vec<_> = csv.body.lines().map(|line| line.split(',').next().unwrap()).collect();
         let header: &[&str] = if query.starts_with("after") { &[] } else { &["id"] };
         assert_eq!(ids, [header, expected].concat(), "{query}");
@@ -40,16 +47,16 @@ async fn an_export_can_be_resumed_and_filtered() {
         ("after=x", "after \"x\""),
         ("from=2000&to=1000", "from (2000) is not before to (1000)"),
     ] {
-        let response = get(&fake, &format!("/v1/cdrs/export?{query}")).await;
+        let response = get(&cluster, &format!("/v1/cdrs/export?{query}")).await;
         assert!(response.problem().detail.contains(detail), "{query}: {}", response.body);
     }
 }
 
 #[tokio::test]
 async fn concurrent_exports_are_limited() {
-    let fake = Fake::populated().shared();
+    let cluster = TestCluster::of(1);
     let limits = AdminLimits { exports: 1, ..AdminLimits::default() };
-    let router = router(AdminOptions { limits, ..options(&fake) });
+    let router = router(AdminOptions { limits, ..cluster.options() });
     let running = router.clone().oneshot(export_request()).await.unwrap();
     assert_eq!(running.status(), StatusCode::OK);
     let rejected = router.clone().oneshot(export_request()).await.unwrap();
@@ -59,17 +66,22 @@ async fn concurrent_exports_are_limited() {
     assert_eq!(next.status(), StatusCode::OK);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_stalled_export_is_evicted_and_aborted() {
-    let cdrs = (0..500).map(fake::cdr).map(|cdr| (cdr.id, cdr)).collect();
-    let fake = Fake { cdrs, ..Fake::populated() }.shared();
+    let cluster = Setup { cdrs: (0..500).map(records::cdr).collect(), ..Setup::default() }.start();
     let limits = AdminLimits { exports: 1, ..AdminLimits::default() };
-    let router = router(AdminOptions { limits, ..options(&fake) });
+    let router = router(AdminOptions { limits, ..cluster.options() });
     let asleep = router.clone().oneshot(export_request()).await.unwrap();
-    tokio::time::advance(std::time::Duration::from_secs(59)).await;
+    // The clock runs between the steps, because it would otherwise skip ahead while the node works.
+    let advance = async |seconds| {
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(seconds)).await;
+        tokio::time::resume();
+    };
+    advance(50).await;
     let rejected = router.clone().oneshot(export_request()).await.unwrap();
     assert_eq!(rejected.status(), StatusCode::SERVICE_UNAVAILABLE);
-    tokio::time::advance(std::time::Duration::from_secs(1)).await;
+    advance(10).await;
     let next = router.clone().oneshot(export_request()).await.unwrap();
     assert_eq!(next.status(), StatusCode::OK);
     let broken = axum::body::to_bytes(asleep.into_body(), usize::MAX).await;
@@ -81,10 +93,9 @@ async fn a_stalled_export_is_evicted_and_aborted() {
 #[tokio::test]
 async fn an_export_is_rate_limited_and_sent_page_by_page() {
     use futures::StreamExt;
-    let cdrs = (0..1000).map(fake::cdr).map(|cdr| (cdr.id, cdr)).collect();
-    let fake = Fake { cdrs, ..Fake::populated() }.shared();
+    let cluster = Setup { cdrs: (0..1000).map(records::cdr).collect(), ..Setup::default() }.start();
     let limits = AdminLimits { export_bytes_per_s: 2_000_000, ..AdminLimits::default() };
-    let router = router(AdminOptions { limits, ..options(&fake) });
+    let router = router(AdminOptions { limits, ..cluster.options() });
     let began = tokio::time::Instant::now();
     let mut body = router.oneshot(export_request()).await.unwrap().into_body().into_data_stream();
     let (mut bytes, mut lines) = (0, 0);
@@ -101,9 +112,6 @@ async fn an_export_is_rate_limited_and_sent_page_by_page() {
 }
 
 fn export_request() -> Request<Body> {
-    let authorization = ("authorization", format!("Bearer {TOKEN}"));
-    Request::get("/v1/cdrs/export")
-        .header(authorization.0, authorization.1)
-        .body(Body::empty())
-        .unwrap()
+    with_token(request("GET /v1/cdrs/export"))
 }
+

@@ -1,11 +1,12 @@
-//! Tests of the API against the in-memory cluster: status codes, problems, authentication, paging
-//! and the OpenAPI document.
+//! Tests of the API and the console on real nodes: status codes, problems, authentication, paging
+//! and the OpenAPI document. Requests go to a router of the test's own, without a socket.
 
 mod access;
 mod alarms;
 mod cdr_retention;
 mod config;
 mod consistency;
+mod console;
 mod document;
 mod export;
 mod idempotency;
@@ -18,18 +19,18 @@ mod roles;
 mod slips;
 mod writes;
 
-use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Method, Request, StatusCode};
+use futures::future::join_all;
+use holdline_admin::{AdminLimits, AdminOptions, router};
 use holdline_api::Problem;
-use holdline_config::AdminToken;
-use metrics_exporter_prometheus::PrometheusBuilder;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use super::fake::Fake;
-use super::{AdminLimits, AdminOptions, router};
+use crate::records::{self, DAY_MS, MINUTE_MS, START};
+use crate::{CONFIG, Setup, TOKEN, TestCluster, wait_until};
 
 /// A fully buffered response.
 struct TestResponse {
@@ -56,24 +57,13 @@ impl TestResponse {
     }
 }
 
-fn options(fake: &Arc<Fake>) -> AdminOptions {
-    AdminOptions {
-        api: Arc::clone(fake) as _,
-        metrics: PrometheusBuilder::new().build_recorder().handle(),
-        token: AdminToken::try_from(TOKEN).unwrap(),
-        metrics_are_open: false,
-        tls: Default::default(),
-        limits: AdminLimits::default(),
-    }
+/// Sends a request with the token.
+async fn send(options: AdminOptions, request: Request<Body>) -> TestResponse {
+    send_without_token(options, with_token(request)).await
 }
 
-const TOKEN: &str = "0123456789abcdef";
-
-/// Sends a request with the token.
-async fn send(options: AdminOptions, mut request: Request<Body>) -> TestResponse {
-    let authorization = format!("Bearer {TOKEN}").parse().unwrap();
-    request.headers_mut().insert("authorization", authorization);
-    send_without_token(options, request).await
+fn with_token(request: Request<Body>) -> Request<Body> {
+    with_headers(request, &[("authorization", &format!("Bearer {TOKEN}"))])
 }
 
 async fn send_without_token(options: AdminOptions, request: Request<Body>) -> TestResponse {
@@ -87,16 +77,60 @@ async fn send_without_token(options: AdminOptions, request: Request<Body>) -> Te
     response
 }
 
-async fn send_empty(fake: &Arc<Fake>, method: Method, path: &str) -> TestResponse {
-    let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
-    send(options(fake), request).await
+/// Builds a request from `METHOD PATH [BODY]`.
+fn request(line: &str) -> Request<Body> {
+    let mut words = line.splitn(3, ' ');
+    let request = Request::builder().method(words.next().unwrap()).uri(words.next().unwrap());
+    request.body(Body::from(words.next().unwrap_or_default().to_owned())).unwrap()
 }
 
-async fn put(fake: &Arc<Fake>, path: &str, body: &str) -> TestResponse {
-    let request = Request::builder().method(Method::PUT).uri(path);
-    send(options(fake), request.body(Body::from(body.to_owned())).unwrap()).await
+fn with_headers(mut request: Request<Body>, headers: &[(&'static str, &str)]) -> Request<Body> {
+    for (name, value) in headers {
+        request.headers_mut().insert(*name, value.parse().unwrap());
+    }
+    request
 }
 
-async fn get(fake: &Arc<Fake>, path: &str) -> TestResponse {
-    send_empty(fake, Method::GET, path).await
+async fn send_as(cluster: &TestCluster, secret: &str, request: Request<Body>) -> TestResponse {
+    let request = with_headers(request, &[("authorization", &format!("Bearer {secret}"))]);
+    send_without_token(cluster.options(), request).await
+}
+
+/// Sends `METHOD PATH [BODY]` as an admin.
+async fn run(cluster: &TestCluster, line: &str) -> TestResponse {
+    send_as(cluster, TOKEN, request(line)).await
+}
+
+async fn put(cluster: &TestCluster, path: &str, body: &str) -> TestResponse {
+    run(cluster, &format!("PUT {path} {body}")).await
+}
+
+async fn get(cluster: &TestCluster, path: &str) -> TestResponse {
+    run(cluster, &format!("GET {path}")).await
+}
+
+/// Repeats a request until its response meets a condition.
+async fn eventually(
+    mut request: impl AsyncFnMut() -> TestResponse,
+    holds: impl Fn(&TestResponse) -> bool,
+) -> TestResponse {
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
+    loop {
+        let response = request().await;
+        if holds(&response) {
+            return response;
+        }
+        assert!(tokio::time::Instant::now() < deadline, "{}: {}", response.status, response.body);
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Returns the audit entries that match a query, including those of the latest request.
+async fn audit_entries(cluster: &TestCluster, query: &str) -> Vec<Value> {
+    cluster.api.commit_audit().await.unwrap();
+    get(cluster, &format!("/v1/audit?{query}")).await.json()["items"].as_array().unwrap().clone()
+}
+
+fn is_draining(cluster: &TestCluster, node: u64) -> bool {
+    cluster.raft.state().node(holdline_model::NodeId(node)).unwrap().draining
 }

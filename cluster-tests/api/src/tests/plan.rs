@@ -1,29 +1,20 @@
 //! The checks of a plan: confirmation, names, rights and unconfirmed versions.
 
-use std::sync::atomic::Ordering;
-
-use holdline_model::Command;
+use holdline_config::NewConfig;
+use holdline_control::ConfigChange;
 use holdline_model::access::AccessRole::{Operator, Viewer};
-use serde_json::json;
+use holdline_model::limits::LIMIT_TICK_MS;
 
-use super::roles::{request, send_as};
 use super::*;
-use crate::ClusterApi as _;
-use crate::cluster_api::ConfigChange;
 
-/// Sends `METHOD PATH [BODY]` as an admin.
-async fn run(fake: &Arc<Fake>, line: &str) -> TestResponse {
-    send_as(fake, TOKEN, request(line)).await
-}
-
-async fn accepted(fake: &Arc<Fake>, line: &str) -> Value {
-    let response = run(fake, line).await;
+async fn accepted(cluster: &TestCluster, line: &str) -> Value {
+    let response = run(cluster, line).await;
     assert_eq!(response.status, 200, "{line}: {}", response.body);
     response.json()
 }
 
-fn text(fake: &Fake) -> String {
-    fake.configs.lock().last().unwrap().text.clone()
+fn text(cluster: &TestCluster) -> String {
+    cluster.config().1
 }
 
 fn document(text: &str) -> String {
@@ -38,12 +29,17 @@ pub(super) fn with_query(line: &str, query: &str) -> String {
     words.join(" ")
 }
 
-/// Advances the clock, and reverts an overdue version as the leader does.
-pub(super) fn advance(fake: &Fake, ms: u64) {
-    fake.elapsed_ms.fetch_add(ms, Ordering::Relaxed);
-    if let Some(set) = ConfigChange::overdue_revert(&fake.history(), fake, fake.now()).unwrap() {
-        fake.commit(&Command::SetConfig(Box::new(set))).unwrap();
-    }
+/// Advances the cluster clock, and waits for the leader to revert an overdue version.
+pub(super) fn advance(cluster: &TestCluster, ms: u64) {
+    cluster.advance_clock(ms);
+    wait_until("no version is overdue", || {
+        deadline(cluster).is_none_or(|deadline| cluster.api.clock().now < deadline)
+    });
+}
+
+/// Returns the time by which the active version must be confirmed.
+fn deadline(cluster: &TestCluster) -> Option<holdline_model::Millis> {
+    cluster.raft.state().config().unwrap().confirm_by
 }
 
 fn deck(prefixes: u32) -> String {
@@ -59,19 +55,18 @@ fn expired_deck() -> String {
 }
 
 /// Returns a cluster at version 4, with limits, emergency numbers, a long retention and a deck.
-async fn configured() -> Arc<Fake> {
-    let fake = Fake::populated().shared();
+async fn configured() -> TestCluster {
+    let cluster = TestCluster::of(1);
     let limits = r#"{"emergency": ["110", "112"], "concurrent": [{"name": "all", "calls": 9}]}"#;
-    accepted(&fake, &format!("PUT /v1/limits {limits}")).await;
-    accepted(&fake, r#"PUT /v1/cdrs/retention {"cdrs": "400d"}"#).await;
-    accepted(&fake, &deck(100)).await;
-    fake.elapsed_ms.store(40 * 86_400_000, Ordering::Relaxed);
-    fake
+    accepted(&cluster, &format!("PUT /v1/limits {limits}")).await;
+    accepted(&cluster, r#"PUT /v1/cdrs/retention {"cdrs": "400d"}"#).await;
+    accepted(&cluster, &deck(100)).await;
+    cluster
 }
 
 #[tokio::test]
 async fn a_destructive_effect_needs_confirmation_whichever_request_causes_it() {
-    let original = text(&Fake::populated());
+    let original = text(&TestCluster::of(1));
     let shorter = "shortens the CDR retention from 400d to 30d: about 3 CDRs";
     for (line, effect) in [
         (document("[[tenant]]\nname = 'new'"), "removes 2 of 2 trunks: \"a\", \"carrier-a\""),
@@ -97,25 +92,25 @@ async fn a_destructive_effect_needs_confirmation_whichever_request_causes_it() {
         ("DELETE /v1/domains/example.com".into(), "its 1 users can no longer register"),
         ("DELETE /v1/tenants/acme".into(), "still has 1 users and 1 tokens"),
     ] {
-        let fake = configured().await;
-        fake.access.grant("look", Viewer, Some("acme"));
+        let cluster = configured().await;
+        cluster.grant("look", Viewer, Some("acme"));
         // A confirmation that names no version could apply to effects that its sender never saw.
         for line in [line.clone(), with_query(&line, "yes=true"), with_query(&line, "version=4")] {
-            let problem = run(&fake, &line).await.problem();
+            let problem = run(&cluster, &line).await.problem();
             assert!(problem.needs_confirmation() && problem.detail.contains(effect), "{problem:?}");
             assert_eq!(problem.version, Some(4));
         }
-        assert_eq!(run(&fake, &with_query(&line, "yes=true&version=3")).await.status, 409);
-        let planned = accepted(&fake, &with_query(&line, "dry_run=true")).await;
-        assert_eq!(fake.configs.lock().len(), 4, "{line}");
-        let applied = accepted(&fake, &with_query(&line, "yes=true&version=4")).await;
+        assert_eq!(run(&cluster, &with_query(&line, "yes=true&version=3")).await.status, 409);
+        let planned = accepted(&cluster, &with_query(&line, "dry_run=true")).await;
+        assert_eq!(cluster.config().0, 4, "{line}");
+        let applied = accepted(&cluster, &with_query(&line, "yes=true&version=4")).await;
         assert_eq!((&applied["version"], &applied["effects"]), (&json!(5), &planned["effects"]));
     }
 }
 
 #[tokio::test]
 async fn an_ordinary_change_needs_no_confirmation() {
-    let fake = configured().await;
+    let cluster = configured().await;
     for line in [
         &deck(97),
         r#"PATCH /v1/trunks/a {"probe": true}"#,
@@ -124,28 +119,28 @@ async fn an_ordinary_change_needs_no_confirmation() {
         r#"PATCH /v1/limits/concurrent/all {"calls": 5}"#,
         r#"PUT /v1/cdrs/retention {"cdrs": "forever"}"#,
     ] {
-        assert_eq!(accepted(&fake, line).await["effects"], json!([]), "{line}");
+        assert_eq!(accepted(&cluster, line).await["effects"], json!([]), "{line}");
     }
-    accepted(&fake, "PUT /v1/audit/retention?retention_s=3153600000").await;
-    accepted(&fake, "POST /v1/cdrs/purge?before=2020-01-01").await;
+    accepted(&cluster, "PUT /v1/audit/retention?retention_s=3153600000").await;
+    accepted(&cluster, "POST /v1/cdrs/purge?before=2020-01-01").await;
 }
 
 #[tokio::test]
 async fn switching_a_trunk_to_a_smaller_deck_needs_confirmation() {
-    let fake = configured().await;
-    accepted(&fake, &deck(2).replace("carrier-a", "small")).await;
+    let cluster = configured().await;
+    accepted(&cluster, &deck(2).replace("carrier-a", "small")).await;
     let decks = "[[deck]]\nname = 'carrier-a'\ntrunks = []\n\
         [[deck]]\nname = 'small'\ntrunks = ['carrier-a']";
-    let mut switched: toml::Table = text(&fake).parse().unwrap();
+    let mut switched: toml::Table = text(&cluster).parse().unwrap();
     switched.extend(decks.parse::<toml::Table>().unwrap());
-    let problem = run(&fake, &document(&switched.to_string())).await.problem();
+    let problem = run(&cluster, &document(&switched.to_string())).await.problem();
     let effect = "switches trunk \"carrier-a\" to deck \"small\", which lacks 98 of 100 prefixes";
     assert!(problem.needs_confirmation() && problem.detail.contains(effect), "{problem:?}");
 }
 
 #[tokio::test]
 async fn a_misspelled_tenant_of_a_user_or_token_is_rejected() {
-    let fake = Fake::populated().shared();
+    let cluster = TestCluster::of(1);
     let lines = |tenant: &str| {
         let user = json!({"password": "correct horse", "tenant": tenant});
         let token = json!({"name": tenant, "role": "viewer", "tenant": tenant});
@@ -153,41 +148,42 @@ async fn a_misspelled_tenant_of_a_user_or_token_is_rejected() {
     };
     for (tenant, meant) in [("defualt", "default"), ("acne", "acme")] {
         for line in lines(tenant) {
-            let problem = run(&fake, &line).await.problem();
+            let problem = run(&cluster, &line).await.problem();
             assert!(problem.detail.contains(&format!("did you mean \"{meant}\"?")), "{problem:?}");
         }
     }
-    accepted(&fake, "PUT /v1/tenants/acne {}").await;
+    accepted(&cluster, "PUT /v1/tenants/acne {}").await;
     for line in ["acne", "default", "globex"].into_iter().flat_map(lines) {
-        assert!(run(&fake, &line).await.status.is_success(), "{line}");
+        assert!(run(&cluster, &line).await.status.is_success(), "{line}");
     }
 }
 
 #[tokio::test]
 async fn deleting_records_needs_confirmation() {
-    let fake = Fake::populated().shared();
-    fake.retention.lock().is_paused = true;
+    let mut setup = Setup::default();
+    setup.retention.is_paused = true;
+    let cluster = setup.start();
     for (line, effect) in [
         ("POST /v1/cdrs/retention/resume", "older than 90d"),
         ("POST /v1/cdrs/purge?before=2126-01-01&force=true", "deletes 3 CDRs"),
-        ("DELETE /v1/cdrs/sinks/billing", "CDRs after 4700.0"),
+        ("DELETE /v1/cdrs/sinks/billing", "CDRs after 1.0"),
         ("PUT /v1/audit/retention?retention_s=86400", "to 1d and"),
         ("PUT /v1/audit/retention?max_mib=1", "and 1 MiB"),
     ] {
-        let before = fake.retention.lock().clone();
-        let problem = run(&fake, line).await.problem();
+        let before = cluster.raft.state().cdr_retention();
+        let problem = run(&cluster, line).await.problem();
         assert!(problem.needs_confirmation() && problem.detail.contains(effect), "{problem:?}");
-        assert_eq!(*fake.retention.lock(), before);
-        assert!(run(&fake, &with_query(line, "yes=true")).await.status.is_success(), "{line}");
+        assert_eq!(cluster.raft.state().cdr_retention(), before);
+        assert!(run(&cluster, &with_query(line, "yes=true")).await.status.is_success(), "{line}");
     }
 }
 
 #[tokio::test]
 async fn a_name_that_does_not_exist_is_rejected_with_a_suggestion() {
-    let fake = Fake::populated().shared();
+    let cluster = TestCluster::of(1);
     let limit =
         |matches| format!(r#"PUT /v1/limits/concurrent/x {{"calls": 1, "match": {matches}}}"#);
-    let traced = text(&fake) + "[trace]\ntrunks = ['carier-a']";
+    let traced = text(&cluster) + "[trace]\ntrunks = ['carier-a']";
     for (line, expected) in [
         (limit(r#"{"trunk": ["carier-a"]}"#), "did you mean \"carrier-a\"?"),
         (limit(r#"{"trunk_out": ["carier-a"]}"#), "did you mean \"carrier-a\"?"),
@@ -199,56 +195,58 @@ async fn a_name_that_does_not_exist_is_rejected_with_a_suggestion() {
         (document(&traced), "did you mean \"carrier-a\"?"),
         (document("# nothing\n"), "the document is empty"),
     ] {
-        let problem = run(&fake, &with_query(&line, "yes=true&version=1")).await.problem();
+        let problem = run(&cluster, &with_query(&line, "yes=true&version=1")).await.problem();
         assert!(problem.status == 422 && problem.detail.contains(expected), "{problem:?}");
     }
     // A user or a token is enough to define a tenant.
-    fake.access.grant("look", Viewer, Some("globex"));
-    accepted(&fake, &limit(r#"{"tenant": ["globex"], "trunk": ["carrier-a"]}"#)).await;
+    cluster.grant("look", Viewer, Some("globex"));
+    accepted(&cluster, &limit(r#"{"tenant": ["globex"], "trunk": ["carrier-a"]}"#)).await;
     // A document cannot remove a trunk that a limit still refers to.
-    let renamed = document(&text(&fake).replace("name = \"carrier-a\"", "name = \"b\""));
-    assert_eq!(run(&fake, &with_query(&renamed, "yes=true&version=2")).await.status, 422);
+    let renamed = document(&text(&cluster).replace("name = \"carrier-a\"", "name = \"b\""));
+    assert_eq!(run(&cluster, &with_query(&renamed, "yes=true&version=2")).await.status, 422);
     // A name that has disappeared since does not block other changes.
-    assert!(run(&fake, "DELETE /v1/tokens/look").await.status.is_success());
-    let changed = accepted(&fake, r#"PATCH /v1/trunks/a {"probe": true}"#).await;
+    assert!(run(&cluster, "DELETE /v1/tokens/look").await.status.is_success());
+    let changed = accepted(&cluster, r#"PATCH /v1/trunks/a {"probe": true}"#).await;
     assert!(changed["warnings"].to_string().contains("globex"), "{changed}");
 }
 
 #[tokio::test]
 async fn a_timed_rollback_reverts_only_its_own_change() {
-    let fake = Fake::populated().shared();
-    let (operator, before) = (fake.access.grant("ops", Operator, None), text(&fake));
-    let timed = r#"PUT /v1/routes/+33?confirm_within_s=60 {"trunks": ["a"]}"#;
-    let deadline = send_as(&fake, &operator, request(timed)).await.json()["confirm_by"].clone();
+    let cluster = TestCluster::of(1);
+    let (operator, before) = (cluster.grant("ops", Operator, None), text(&cluster));
+    let timed = r#"PUT /v1/routes/+33?confirm_within_s=600 {"trunks": ["a"]}"#;
+    let deadline = send_as(&cluster, &operator, request(timed)).await.json()["confirm_by"].clone();
     for line in [
         r#"PUT /v1/cdrs/retention {"cdrs": "400d"}"#,
         r#"PUT /v1/routes/+44?confirm_within_s=1 {"trunks": ["a"]}"#,
         r#"PUT /v1/config?confirm_within_s=600 {"rollback_to": 1}"#,
-        &document(&(text(&fake) + "# edited\n")),
+        &document(&(text(&cluster) + "# edited\n")),
     ] {
-        let problem = run(&fake, &with_query(line, "yes=true&version=2")).await.problem();
+        let problem = run(&cluster, &with_query(line, "yes=true&version=2")).await.problem();
         assert!(problem.detail.contains("version 2 by \"ops\" awaits"), "{line}: {problem:?}");
     }
     // Requests that change nothing neither confirm the version nor move its deadline.
-    for line in [&timed.replace("=60", "=1"), r#"PUT /v1/config {"rollback_to": 2}"#] {
-        assert_eq!(accepted(&fake, line).await["confirm_by"], deadline, "{line}");
+    for line in [&timed.replace("=600", "=1"), r#"PUT /v1/config {"rollback_to": 2}"#] {
+        assert_eq!(accepted(&cluster, line).await["confirm_by"], deadline, "{line}");
     }
-    advance(&fake, 59_000);
-    assert_ne!(text(&fake), before);
-    advance(&fake, 1_000);
-    assert_eq!(text(&fake), before);
-    let again = run(&fake, r#"PUT /v1/config {"rollback_to": 2}"#).await.problem();
+    advance(&cluster, 540_000);
+    // Give the leader a round in which to revert too early.
+    tokio::time::sleep(Duration::from_millis(LIMIT_TICK_MS * 3 / 2)).await;
+    assert_ne!(text(&cluster), before);
+    advance(&cluster, 60_000);
+    assert_eq!(text(&cluster), before);
+    let again = run(&cluster, r#"PUT /v1/config {"rollback_to": 2}"#).await.problem();
     assert_eq!(again.detail, "makes version 2 permanent, which was never confirmed");
     // Reverting early needs no confirmation, although it removes the route.
-    accepted(&fake, timed).await;
-    let reverted = accepted(&fake, r#"PUT /v1/config {"rollback_to": 3}"#).await;
-    assert_eq!((&reverted["confirm_by"], text(&fake)), (&Value::Null, before));
+    accepted(&cluster, timed).await;
+    let reverted = accepted(&cluster, r#"PUT /v1/config {"rollback_to": 3}"#).await;
+    assert_eq!((&reverted["confirm_by"], text(&cluster)), (&Value::Null, before));
 }
 
 #[tokio::test]
 async fn an_operator_confirms_only_changes_that_an_operator_may_make() {
-    let fake = Fake::populated().shared();
-    let operator = fake.access.grant("ops", Operator, None);
+    let cluster = TestCluster::of(1);
+    let operator = cluster.grant("ops", Operator, None);
     for (version, line, status) in [
         (2, r#"PUT /v1/routes/+33 {"trunks": ["a"]}"#, 200),
         (3, r#"PUT /v1/cdrs/retention {"cdrs": "30d"}"#, 403),
@@ -256,20 +254,20 @@ async fn an_operator_confirms_only_changes_that_an_operator_may_make() {
         (5, r#"PATCH /v1/routes/+33 {"emergency": true}"#, 403),
     ] {
         let query = format!("confirm_within_s=60&yes=true&version={}", version - 1);
-        accepted(&fake, &with_query(line, &query)).await;
+        accepted(&cluster, &with_query(line, &query)).await;
         let confirm = format!("POST /v1/config/confirm?version={version}");
-        assert_eq!(send_as(&fake, &operator, request(&confirm)).await.status, status, "{line}");
-        assert_eq!(fake.history().unconfirmed().is_some(), status == 403);
-        accepted(&fake, &confirm).await;
+        assert_eq!(send_as(&cluster, &operator, request(&confirm)).await.status, status, "{line}");
+        assert_eq!(deadline(&cluster).is_some(), status == 403);
+        accepted(&cluster, &confirm).await;
     }
 }
 
 #[tokio::test]
 async fn only_an_admin_changes_what_counts_as_an_emergency_call() {
-    let fake = Fake::populated().shared();
-    let operator = fake.access.grant("ops", Operator, None);
+    let cluster = TestCluster::of(1);
+    let operator = cluster.grant("ops", Operator, None);
     let police = r#"PUT /v1/routes/110 {"trunks": ["a"], "emergency": true, "pops": ["fra"]}"#;
-    accepted(&fake, police).await;
+    accepted(&cluster, police).await;
     for (line, status) in [
         (r#"PUT /v1/limits?yes=true&version=2 {"emergency": ["+*"]}"#, 403),
         (r#"PUT /v1/limits {"emergency": ["+33123"]}"#, 403),
@@ -279,19 +277,20 @@ async fn only_an_admin_changes_what_counts_as_an_emergency_call() {
         (r#"PATCH /v1/routes/110 {"trunks": ["carrier-a"]}"#, 200),
         (r#"PUT /v1/limits {"emergency": [], "concurrent": [{"name": "a", "calls": 9}]}"#, 200),
     ] {
-        let response = send_as(&fake, &operator, request(line)).await;
+        let response = send_as(&cluster, &operator, request(line)).await;
         assert_eq!(response.status, status, "{line}: {}", response.body);
     }
 }
 
-#[test]
-fn rights_follow_the_effect_and_not_the_form_of_the_change() {
-    let fake = Fake::populated();
-    let plan = |more: &str| {
-        let to = crate::cluster_api::NewConfig::Text(text(&fake) + more);
+#[tokio::test]
+async fn rights_follow_the_effect_and_not_the_form_of_the_change() {
+    let cluster = TestCluster::of(1);
+    let apply = async |more: &str| {
+        let to = NewConfig::Text(text(&cluster) + more);
         let change = ConfigChange { role: Operator, ..ConfigChange::new(to) };
-        change.plan(&fake.history(), &fake, fake.now()).map(drop).map_err(|it| it.to_string())
+        cluster.api.change_config(change).await.map(drop).map_err(|it| it.to_string())
     };
-    assert_eq!(plan("[[route]]\nprefix = '+33'\ntrunks = ['a']"), Ok(()));
-    assert!(plan("[retention]\ncdrs = '400d'").unwrap_err().contains("section `retention`"));
+    assert_eq!(apply("[[route]]\nprefix = '+33'\ntrunks = ['a']\n").await, Ok(()));
+    assert!(apply("[retention]\ncdrs = '400d'").await.unwrap_err().contains("section `retention`"));
 }
+

@@ -1,6 +1,5 @@
 //! Read-only endpoints.
 
-use serde_json::json;
 
 use super::*;
 
@@ -11,17 +10,18 @@ fn ids(page: &Value) -> Vec<String> {
 
 #[tokio::test]
 async fn probes_report_failed_checks() {
-    let well = Fake::populated().shared();
+    let well = TestCluster::of(1);
+    eventually(async || get(&well, "/readyz").await, |it| it.status == 200).await;
     assert_eq!(get(&well, "/livez").await.body, "alive\n");
     assert_eq!(get(&well, "/readyz").await.body, "ready\n");
     let verbose = get(&well, "/readyz?verbose").await.body;
     assert!(
         verbose.starts_with("[+] formed: ok\n[+] leader: ok\n") && verbose.ends_with("\nready\n")
     );
-    let ill = Fake { no_quorum: true, ..Fake::populated() }.shared();
+    let ill = TestCluster::without_quorum();
     let response = get(&ill, "/readyz").await;
     assert_eq!(response.status, 503);
-    assert!(response.problem().detail.contains("no leader is known"), "{}", response.body);
+    assert!(response.problem().detail.contains("no lease is held"), "{}", response.body);
     let verbose = get(&ill, "/readyz?verbose").await;
     assert_eq!(verbose.status, 503);
     assert!(verbose.body.contains("[-] lease: no lease is held"), "{}", verbose.body);
@@ -31,7 +31,7 @@ async fn probes_report_failed_checks() {
 
 #[tokio::test]
 async fn metrics_are_prometheus_text() {
-    let response = get(&Fake::populated().shared(), "/metrics").await;
+    let response = get(&TestCluster::of(1), "/metrics").await;
     assert_eq!(response.headers["content-type"], "text/plain; version=0.0.4; charset=utf-8");
     assert!(
         response.body.contains("# TYPE process_resident_memory_bytes gauge\n"),
@@ -42,83 +42,97 @@ async fn metrics_are_prometheus_text() {
 
 #[tokio::test]
 async fn health_has_a_status_members_and_counts() {
-    let health = get(&Fake::healthy().shared(), "/v1/cluster/health").await.json();
+    let mut cluster = TestCluster::of(3);
+    cluster.call("49691", 200);
+    cluster.wait_until_green();
+    let health = get(&cluster, "/v1/cluster/health").await.json();
     for (key, value) in [
         ("status", json!("green")),
         ("reasons", json!([])),
-        ("leader", json!(1)),
+        ("leader", json!(cluster.api.local().leader.unwrap().0)),
         ("failure_tolerance", json!(1)),
-        ("calls", json!(5)),
+        ("calls", json!(1)),
         ("slots", json!(6)),
     ] {
         assert_eq!(health[key], value, "{key}");
     }
     assert_eq!(health["members"][2]["id"], 3);
     assert_eq!(health["members"][2]["slots_owned"], 2);
-    let dead = Fake { dead: [holdline_model::NodeId(3)].into(), ..Fake::populated() }.shared();
-    let health = get(&dead, "/v1/cluster/health").await.json();
-    assert_eq!((&health["status"], &health["failure_tolerance"]), (&json!("red"), &json!(0)));
-    assert_eq!(health["reasons"][0]["code"], "takeover_stalled");
-    assert_eq!(get(&dead, "/v1/nodes").await.json()["items"][2]["alive"], false);
+    cluster.kill_last_node();
+    let health = get(&cluster, "/v1/cluster/health").await.json();
+    assert!(health["status"] != "green" && health["failure_tolerance"] == 0, "{health}");
+    assert!(health["reasons"].as_array().unwrap().iter().any(|it| it["code"] == "node_down"));
+    assert_eq!(get(&cluster, "/v1/nodes").await.json()["items"][2]["alive"], false);
 }
 
 #[tokio::test]
 async fn calls_are_filtered_and_paged() {
-    let fake = Fake::populated().shared();
+    let cluster = TestCluster::of(1);
+    let office = r#"{"address": "NET.33:PORT", "tenant": "acme", "transit": ["*"]}"#;
+    assert_eq!(put(&cluster, "/v1/trunks/office", &cluster.fill_in(office)).await.status, 200);
+    for (host, number, status) in
+        [(33, "49690", 180), (33, "49691", 200), (32, "49692", 200), (32, "49693", 486)]
+    {
+        cluster.call_from(host, number, status);
+    }
     for (query, count) in [
-        ("", 5),
-        ("?state=any", 6),
+        ("", 3),
+        ("?state=any", 4),
         ("?state=inviting", 1),
-        ("?state=confirmed", 4),
+        ("?state=confirmed", 2),
         ("?state=finished", 1),
-        ("?tenant=acme", 3),
-        ("?trunk=office", 5),
-        ("?trunk=carrier-b", 2),
-        ("?trunk=carrier-b&state=any&tenant=default", 3),
+        ("?tenant=acme", 2),
+        ("?trunk=office", 2),
+        ("?trunk=a", 3),
+        ("?trunk=a&state=any&tenant=default", 2),
         ("?tenant=missing", 0),
     ] {
-        let page = get(&fake, &format!("/v1/calls{query}")).await.json();
+        let page = get(&cluster, &format!("/v1/calls{query}")).await.json();
         assert_eq!(ids(&page).len(), count, "{query}");
         assert_eq!(page["next"], Value::Null, "{query}");
     }
     let mut all = Vec::new();
     let mut query = "?limit=2".to_owned();
     loop {
-        let page = get(&fake, &format!("/v1/calls{query}")).await.json();
+        let page = get(&cluster, &format!("/v1/calls{query}")).await.json();
         assert!(ids(&page).len() <= 2);
         all.extend(ids(&page));
         let Some(next) = page["next"].as_str() else { break };
         query = format!("?limit=2&cursor={next}");
     }
-    assert_eq!(all, ids(&get(&fake, "/v1/calls").await.json()));
+    assert_eq!(all, ids(&get(&cluster, "/v1/calls").await.json()));
 }
 
 #[tokio::test]
 async fn a_call_has_both_legs_owners_and_deadlines() {
-    let fake = Fake::populated().shared();
-    let call = get(&fake, "/v1/calls/000100c0ffee00000001").await.json();
+    let config = Some(format!("{CONFIG}[sip]\nmax_call_duration_ms = 3600000\n"));
+    let cluster = Setup { nodes: 2, config, ..Setup::default() }.start();
+    let path = format!("/v1/calls/{}", cluster.call("49691", 200));
+    let ms = |at: &Value| holdline_api::time::parse(at.as_str().unwrap()).unwrap().0;
+    let call = get(&cluster, &path).await.json();
     assert_eq!(call["state"], "confirmed");
-    assert_eq!(call["owner"], 2);
-    assert_eq!(call["caller"]["call_id"], "call-1@office");
-    assert_eq!(call["callee"]["call_id"], "hl000100c0ffee00000001-13bbcfff670ab914c");
-    assert_eq!(call["callee"]["dialog"]["local"], "<sip:h@127.0.0.11>;tag=b");
-    assert_eq!(call["targets"][1]["current"], true);
-    assert_eq!(call["end_deadline"], "2026-11-23T01:00:03.000Z");
-    let owners: Vec<_> = call["owners"].as_array().unwrap().iter().map(|o| &o["node"]).collect();
-    assert_eq!(owners, [2, 3, 2]);
-    let over = get(&fake, "/v1/calls/000500c0ffee00000005").await.json();
-    assert_eq!(over["end"]["hangup_by"], "caller");
-    assert_eq!(over["end"]["expires_at"], "2026-11-23T00:01:39.000Z");
-    assert_eq!(
-        over["owners"].as_array().unwrap().len(),
-        2,
-        "later owners of the slot are excluded"
-    );
+    assert_eq!(call["caller"]["call_id"], "49691@office");
+    assert!(call["callee"]["call_id"].as_str().unwrap().contains(call["id"].as_str().unwrap()));
+    assert!(call["callee"]["dialog"]["remote"].as_str().unwrap().ends_with(";tag=b"), "{call}");
+    assert_eq!(call["targets"][0]["current"], true);
+    assert_eq!(ms(&call["end_deadline"]) - ms(&call["answered_at"]), 3_600_000);
+
+    let show = async || get(&cluster, &path).await;
+    let first = call["owner"].as_u64().unwrap();
+    run(&cluster, &format!("POST /v1/nodes/{first}/drain")).await;
+    eventually(show, |it| it.json()["owner"] != first).await;
+    eventually(async || run(&cluster, &format!("DELETE {path}")).await, |it| it.status == 204).await;
+    run(&cluster, &format!("DELETE /v1/nodes/{first}/drain")).await;
+    let over = eventually(show, |it| it.json()["owner"] == first).await.json();
+    assert_eq!(over["end"]["hangup_by"], "admin");
+    assert_eq!(ms(&over["end"]["expires_at"]) - ms(&over["end"]["at"]), 32_000);
+    let owners: Vec<_> = over["owners"].as_array().unwrap().iter().map(|it| &it["node"]).collect();
+    assert_eq!(owners, [first, 3 - first], "later owners of the slot are excluded");
 }
 
 #[tokio::test]
 async fn malformed_requests_are_explained() {
-    let fake = Fake::populated().shared();
+    let cluster = TestCluster::of(1);
     for (path, detail) in [
         ("/v1/calls?state=loud", "state: unknown variant `loud`"),
         ("/v1/calls?limit=0", "limit 0"),
@@ -134,18 +148,18 @@ async fn malformed_requests_are_explained() {
         ("/v1/cdrs?since=1h&from=2026-11-23", "cannot be combined"),
         ("/v1/cdrs?cursor=x", "cursor \"x\""),
     ] {
-        let response = get(&fake, path).await;
+        let response = get(&cluster, path).await;
         assert_eq!(response.status, 400, "{path}");
         assert!(response.problem().detail.contains(detail), "{path}: {}", response.body);
     }
-    let gone = get(&fake, "/v1/calls/0001000000000000dead").await;
+    let gone = get(&cluster, "/v1/calls/0001000000000000dead").await;
     assert_eq!(gone.status, 404);
     assert!(gone.problem().next_step.contains("/v1/cdrs"));
 }
 
 #[tokio::test]
 async fn cdrs_are_filtered_paged_and_served_as_ndjson() {
-    let fake = Fake::populated().shared();
+    let cluster = TestCluster::of(1);
     for (query, count) in [
         ("", 3),
         ("?tenant=acme", 1),
@@ -153,23 +167,23 @@ async fn cdrs_are_filtered_paged_and_served_as_ndjson() {
         ("?to=2026-11-23T00:02:00Z", 1),
         ("?from=1795392120000&to=1795392180000", 1),
     ] {
-        let page = get(&fake, &format!("/v1/cdrs{query}")).await.json();
+        let page = get(&cluster, &format!("/v1/cdrs{query}")).await.json();
         assert_eq!(ids(&page).len(), count, "{query}");
     }
-    let first = get(&fake, "/v1/cdrs?limit=2").await.json();
+    let first = get(&cluster, "/v1/cdrs?limit=2").await.json();
     assert_eq!(
         (ids(&first), &first["next"]),
-        (vec!["4700.0".to_owned(), "4701.0".into()], &json!("4701.0"))
+        (vec!["1.0".to_owned(), "1.1".into()], &json!("1.1"))
     );
     assert_eq!(first["items"][1]["disposition"], "BUSY");
     assert_eq!(first["items"][1]["answered_at"], Value::Null);
-    let rest = get(&fake, "/v1/cdrs?limit=2&cursor=4701.0").await.json();
-    assert_eq!((ids(&rest), &rest["next"]), (vec!["4702.0".to_owned()], &Value::Null));
+    let rest = get(&cluster, "/v1/cdrs?limit=2&cursor=1.1").await.json();
+    assert_eq!((ids(&rest), &rest["next"]), (vec!["1.2".to_owned()], &Value::Null));
 
     let lines = Request::builder().uri("/v1/cdrs?limit=2").header("accept", "application/x-ndjson");
-    let lines = send(options(&fake), lines.body(Body::empty()).unwrap()).await;
+    let lines = send(cluster.options(), lines.body(Body::empty()).unwrap()).await;
     assert_eq!(lines.headers["content-type"], "application/x-ndjson");
-    assert_eq!(lines.headers["holdline-next-cursor"], "4701.0");
+    assert_eq!(lines.headers["holdline-next-cursor"], "1.1");
     let records: Vec<Value> =
         lines.body.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(json!(records), first["items"]);
@@ -177,10 +191,28 @@ async fn cdrs_are_filtered_paged_and_served_as_ndjson() {
 
 #[tokio::test]
 async fn since_selects_cdrs_back_from_now() {
-    let mut fake = Fake::populated();
-    let old = fake.cdrs.values_mut().next().unwrap();
-    old.ended_at = holdline_model::Millis(crate::fake::START.0 - 2 * 3_600_000);
-    let fake = fake.shared();
-    assert_eq!(ids(&get(&fake, "/v1/cdrs?since=1h").await.json()), ["4701.0", "4702.0"]);
-    assert_eq!(ids(&get(&fake, "/v1/cdrs?since=3h").await.json()).len(), 3);
+    let cdr = |(n, minutes)| records::cdr_at(n, records::ago(minutes * MINUTE_MS));
+    let cdrs = [(0, 120), (1, 20), (2, 10)].map(cdr).into();
+    let cluster = Setup { cdrs, ..Setup::default() }.start();
+    assert_eq!(ids(&get(&cluster, "/v1/cdrs?since=1h").await.json()), ["1.1", "1.2"]);
+    assert_eq!(ids(&get(&cluster, "/v1/cdrs?since=3h").await.json()).len(), 3);
+}
+#[tokio::test]
+async fn cdrs_are_paged_backwards_through_bursts_and_gaps() {
+    use holdline_model::{Cdr, CdrCommand, CdrId, Command};
+    let burst = (0..300).map(|position| (900, position));
+    let log = (0..400).map(|index| (index, 0)).chain(burst).chain([(1_200, 0)]);
+    let cdr = |(index, position)| Cdr { id: CdrId { index, position }, ..records::cdr(0) };
+    let setup = Setup { cdrs: log.map(cdr).collect(), ..Setup::default() };
+    let cluster = setup.start();
+    while cluster.raft.applied_index() < Some(1_200) {
+        cluster.raft.propose(&Command::Cdr(CdrCommand::Resume)).await.unwrap();
+    }
+    let (mut found, mut query) = (Vec::new(), Some(String::new()));
+    while let Some(cursor) = query {
+        let page = get(&cluster, &format!("/v1/cdrs?reverse=true&limit=70{cursor}")).await.json();
+        found.extend(ids(&page));
+        query = page["next"].as_str().map(|next| format!("&cursor={next}"));
+    }
+    assert!(found.into_iter().eq(setup.cdrs.iter().rev().map(|cdr| cdr.id.to_string())));
 }

@@ -1,25 +1,19 @@
 //! A property test over random sequences of admin requests: without explicit confirmation, no CDR
 //! younger than the original retention disappears.
 //!
-//! The handlers, the plan, the timed rollback and the state machine are the real ones. The test
-//! plays the leader's loop. Set `PROPTEST_CASES` for a longer run.
+//! Each case starts a node. The test runs the leader's purge after every step, instead of waiting
+//! for it. Set `PROPTEST_CASES` for a longer run.
 
-use holdline_api::time;
+use holdline_control::ClusterApiError;
 use holdline_model::access::AccessRole::{Billing, Operator};
-use holdline_model::{CdrCommand, CdrId, Command, Millis};
+use holdline_model::{Cdr, CdrCommand, CdrRetention, Command};
 use proptest::prelude::*;
 use proptest::sample::select;
-use serde_json::json;
 
 use super::plan::{advance, with_query};
-use super::roles::{request, send_as};
 use super::*;
-use crate::ClusterApi as _;
-use crate::cluster_api::CdrApi as _;
-use crate::fake::{self, START};
 
-const DAY_MS: u64 = 86_400_000;
-const TRUNK: &str = "[[trunk]]\nname = 'a'\naddress = '192.0.2.7'\n";
+const TRUNK: &str = "[[trunk]]\nname = 'a'\naddress = '127.0.0.7'\n";
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -67,10 +61,10 @@ fn step() -> impl Strategy<Value = Step> {
         8 => (change, query()).prop_map(|(line, query)| with_query(&line, query)),
         2 => Just("POST /v1/config/confirm?version=ACTIVE".to_owned()),
         2 => (0..500_u64, any::<bool>()).prop_map(|(days, force)| {
-            let before = time::format(Millis(START.0 - days * DAY_MS));
+            let before = records::ago(days * DAY_MS).0;
             format!("POST /v1/cdrs/purge?before={before}&force={force}")
         }),
-        1 => (4_650..4_711).prop_map(|it| format!("PUT /v1/cdrs/sinks/billing?cursor={it}.0")),
+        1 => (0..60).prop_map(|it| format!("PUT /v1/cdrs/sinks/billing?cursor=1.{it}")),
         1 => Just("DELETE /v1/cdrs/sinks/billing".to_owned()),
         1 => Just("POST /v1/cdrs/retention/resume".to_owned()),
     ];
@@ -82,67 +76,76 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Returns a cluster with this retention, and a CDR for every tenth day of the last 500.
-async fn cluster(keep_days: u64) -> Arc<Fake> {
-    let cdrs = (0..50).map(|n| {
-        let (mut cdr, id) = (fake::cdr(0), CdrId { index: 4_650 + n, position: 0 });
-        (cdr.id, cdr.ended_at) = (id, Millis(START.0 - (49 - n) * 10 * DAY_MS));
-        (id, cdr)
-    });
-    let fake = Fake { cdrs: cdrs.collect(), ..Fake::default() }.shared();
-    fake.access.grant("operator", Operator, None);
-    fake.access.grant("billing", Billing, None);
-    let text = format!("{TRUNK}[retention]\ncdrs = '{keep_days}d'\n");
-    assert_eq!(put(&fake, "/v1/config", &json!({ "text": text }).to_string()).await.status, 200);
-    fake
+/// A cluster with a CDR for every tenth day of the last 500.
+struct Scene {
+    cluster: TestCluster,
+    cdrs: Vec<Cdr>,
+    keep_days: u64,
 }
 
-/// Runs a step, and then the leader's periodic tasks.
-async fn run(fake: &Arc<Fake>, step: &Step) {
-    let active = fake.configs.lock().last().cloned().unwrap();
-    let send = async |line: &str, token: &str| {
-        let line = line.replace("ACTIVE", &active.version.to_string());
-        let response = send_as(fake, token, request(&line)).await;
-        assert!(response.status != 400 && !response.status.is_server_error(), "{}", response.body);
-    };
-    match step {
-        Step::Send { line, token } => send(line, token).await,
-        Step::Edit { retention, query } => {
-            let mut keys: toml::Table = active.text.parse().unwrap();
-            keys.remove("retention");
-            let text = toml::to_string(&keys).unwrap() + retention;
-            send(&format!("PUT /v1/config?{query} {}", json!({ "text": text })), TOKEN).await;
+impl Scene {
+    fn new(keep_days: u64) -> Self {
+        let age_ms = |n| u64::from(49 - n) * 10 * DAY_MS + 2 * MINUTE_MS;
+        let cdrs = (0..50).map(|n| records::cdr_at(n, records::ago(age_ms(n)))).collect();
+        let config = Some(format!("{TRUNK}[retention]\ncdrs = '{keep_days}d'\n"));
+        let setup = Setup { nodes: 1, config, cdrs, retention: CdrRetention::default() };
+        let cluster = setup.start();
+        cluster.grant("operator", Operator, None);
+        cluster.grant("billing", Billing, None);
+        Self { cluster, cdrs: setup.cdrs, keep_days }
+    }
+
+    /// Runs a step, and then the leader's purge.
+    async fn run(&self, step: &Step) {
+        let (cluster, (version, text)) = (&self.cluster, self.cluster.config());
+        let send = async |line: &str, token: &str| {
+            let line = line.replace("ACTIVE", &version.to_string());
+            let TestResponse { status, body, .. } = send_as(cluster, token, request(&line)).await;
+            assert!(status != 400 && !status.is_server_error(), "{body}");
+        };
+        match step {
+            Step::Send { line, token } => send(line, token).await,
+            Step::Edit { retention, query } => {
+                let mut keys: toml::Table = text.parse().unwrap();
+                keys.remove("retention");
+                let text = toml::to_string(&keys).unwrap() + retention;
+                send(&format!("PUT /v1/config?{query} {}", json!({ "text": text })), TOKEN).await;
+            }
+            Step::Wait { ms } => advance(cluster, *ms),
         }
-        Step::Wait { ms } => advance(fake, *ms),
+        // Stricter than the leader, which does not purge while a version is unconfirmed.
+        let at = cluster.api.clock().now;
+        cluster.raft.propose(&Command::Cdr(CdrCommand::Shorten { at })).await.unwrap();
+        if let Some(cutoff) = cluster.raft.state().cdr_retention().cutoff(at) {
+            // A timed rollback may change the retention meanwhile, which voids the purge.
+            let purged = cluster.api.purge_cdrs(cutoff, false).await;
+            assert!(matches!(purged, Ok(_) | Err(ClusterApiError::Rejected(_))), "{purged:?}");
+        }
     }
-    // Stricter than the leader, which does not purge while a version is unconfirmed.
-    fake.commit(&Command::Cdr(CdrCommand::Shorten { at: fake.now() })).unwrap();
-    let cutoff = fake.retention.lock().cutoff(fake.now());
-    if let Some(cutoff) = cutoff {
-        fake.purge_cdrs(cutoff, false).await.unwrap();
-    }
-}
 
-/// Returns the number of purged CDRs that are younger than `days`.
-fn lost(fake: &Fake, days: u64) -> usize {
-    let purged = fake.cdrs.range(..fake.retention.lock().floor);
-    purged.filter(|(_, cdr)| fake.now().since(cdr.ended_at) <= days * DAY_MS).count()
+    /// Returns the number of purged CDRs that are within the original retention.
+    fn lost(&self) -> usize {
+        let floor = self.cluster.raft.state().cdr_retention().floor;
+        let now = self.cluster.api.clock().now;
+        let purged = self.cdrs.iter().filter(|cdr| cdr.id < floor);
+        purged.filter(|cdr| now.since(cdr.ended_at) <= self.keep_days * DAY_MS).count()
+    }
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
     #[test]
     fn without_confirmation_no_cdr_within_the_original_retention_disappears(
         keep_days in select(vec![30_u64, 90, 400]),
-        steps in prop::collection::vec(step(), 1..16),
+        steps in prop::collection::vec(step(), 1..32),
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(async {
-            let fake = cluster(keep_days).await;
-            for step in steps.iter().chain([&Step::Wait { ms: 2 * DAY_MS }]) {
-                run(&fake, step).await;
-                assert_eq!(lost(&fake, keep_days), 0, "after {step:?}");
-            }
-        });
+        let scene = Scene::new(keep_days);
+        for step in steps.iter().chain([&Step::Wait { ms: 2 * DAY_MS }]) {
+            runtime.block_on(scene.run(step));
+            assert_eq!(scene.lost(), 0, "after {step:?}");
+        }
     }
 }
 
@@ -150,12 +153,12 @@ proptest! {
 #[tokio::test]
 async fn with_confirmation_the_same_requests_delete_cdrs() {
     for line in [
-        r#"PUT /v1/cdrs/retention?yes=true&version=ACTIVE {"cdrs": "30d"}"#,
-        "POST /v1/cdrs/purge?before=2026-11-01&yes=true",
+        r#"PUT /v1/cdrs/retention?yes=true&version=ACTIVE {"cdrs": "30d"}"#.to_owned(),
+        format!("POST /v1/cdrs/purge?before={}&yes=true", records::ago(22 * DAY_MS).0),
     ] {
-        let fake = cluster(400).await;
-        run(&fake, &Step::Send { line: line.to_owned(), token: TOKEN }).await;
-        run(&fake, &Step::Wait { ms: 2 * DAY_MS }).await;
-        assert!(lost(&fake, 400) > 30, "{line}");
+        let scene = Scene::new(400);
+        scene.run(&Step::Send { line: line.clone(), token: TOKEN }).await;
+        scene.run(&Step::Wait { ms: 2 * DAY_MS }).await;
+        assert!(scene.lost() > 30, "{line}");
     }
 }

@@ -1,88 +1,95 @@
 //! Endpoints that make changes.
 
-use holdline_model::NodeId;
-
 use super::*;
-use crate::fake::LOG_INDEX;
 
-#[tokio::test]
-async fn hangup_notifies_the_owner_only_for_an_active_call() {
-    let fake = Fake::populated().shared();
-    let delete = |id: &'static str| hang_up(&fake, id);
-    assert_eq!(delete("000100c0ffee00000001").await.status, 202);
-    assert_eq!(delete("000500c0ffee00000005").await.status, 204, "the call had already ended");
-    assert_eq!(delete("0001000000000000dead").await.problem().status, 404);
-    let hung_up: Vec<_> = fake.hung_up.lock().iter().map(ToString::to_string).collect();
-    assert_eq!(hung_up, ["000100c0ffee00000001"]);
+/// Asserts that a response names the log index of a change that was made after `before`.
+fn assert_logged(cluster: &TestCluster, response: &TestResponse, before: u64) {
+    let index: u64 = response.headers["holdline-log-index"].to_str().unwrap().parse().unwrap();
+    assert!(before < index && index <= cluster.raft.status().last_log.unwrap(), "{index}");
 }
 
-async fn hang_up(fake: &Arc<Fake>, id: &str) -> TestResponse {
-    send_empty(fake, Method::DELETE, &format!("/v1/calls/{id}")).await
+#[tokio::test]
+async fn hangup_ends_only_an_active_call() {
+    let cluster = TestCluster::of(1);
+    let (active, ended) = (cluster.call("49691", 200), cluster.call("49692", 486));
+    let hang_up = async |id: String| run(&cluster, &format!("DELETE /v1/calls/{id}")).await;
+    assert_eq!(hang_up(ended.to_string()).await.status, 204, "the call had already ended");
+    assert_eq!(hang_up("0001000000000000dead".into()).await.problem().status, 404);
+    assert_eq!(hang_up(active.to_string()).await.status, 202);
+    let show = async || get(&cluster, &format!("/v1/calls/{active}")).await;
+    eventually(show, |it| it.json()["end"]["hangup_by"] == "admin").await;
 }
 
 #[tokio::test]
 async fn a_node_is_drained_and_undrained() {
-    let fake = Fake::populated().shared();
-    let drained = send_empty(&fake, Method::POST, "/v1/nodes/2/drain").await;
+    let cluster = TestCluster::of(2);
+    let before = cluster.api.local().applied_index;
+    let drained = run(&cluster, "POST /v1/nodes/2/drain").await;
     assert_eq!((drained.status.as_u16(), &drained.json()["draining"]), (202, &true.into()));
-    assert_eq!(drained.headers["holdline-log-index"], LOG_INDEX.to_string());
-    assert_eq!(*fake.draining.lock(), [NodeId(2)].into());
-    let undrained = send_empty(&fake, Method::DELETE, "/v1/nodes/2/drain").await;
+    assert_logged(&cluster, &drained, before);
+    assert!(is_draining(&cluster, 2) && !is_draining(&cluster, 1));
+    let undrained = run(&cluster, "DELETE /v1/nodes/2/drain").await;
     assert_eq!((undrained.status.as_u16(), &undrained.json()["draining"]), (202, &false.into()));
-    assert!(fake.draining.lock().is_empty());
-    assert_eq!(send_empty(&fake, Method::POST, "/v1/nodes/9/drain").await.problem().status, 404);
-    assert_eq!(send_empty(&fake, Method::POST, "/v1/nodes/two/drain").await.problem().status, 400);
+    assert!(!is_draining(&cluster, 2));
+    assert_eq!(run(&cluster, "POST /v1/nodes/9/drain").await.problem().status, 404);
+    assert_eq!(run(&cluster, "POST /v1/nodes/two/drain").await.problem().status, 400);
 }
 
 #[tokio::test]
 async fn the_last_node_that_could_take_over_is_not_drained() {
-    let fake = Fake { dead: [NodeId(3)].into(), ..Fake::populated() }.shared();
-    assert_eq!(send_empty(&fake, Method::POST, "/v1/nodes/2/drain").await.status, 202);
-    let last = send_empty(&fake, Method::POST, "/v1/nodes/1/drain").await;
+    let mut cluster = TestCluster::of(3);
+    cluster.kill_last_node();
+    assert_eq!(run(&cluster, "POST /v1/nodes/2/drain").await.status, 202);
+    let last = run(&cluster, "POST /v1/nodes/1/drain").await;
     assert_eq!(
         (last.status.as_u16(), last.problem().kind.as_str()),
         (409, "urn:holdline:problem:no-successor")
     );
-    assert_eq!(*fake.draining.lock(), [NodeId(2)].into());
+    assert!(is_draining(&cluster, 2) && !is_draining(&cluster, 1));
 }
 
 #[tokio::test]
 async fn without_a_quorum_changes_fail_and_stale_reads_work() {
-    let fake = Fake { no_quorum: true, ..Fake::populated() }.shared();
-    let rejected = send_empty(&fake, Method::POST, "/v1/nodes/2/drain").await;
-    assert_eq!(rejected.status, 503);
-    assert_eq!(rejected.headers["retry-after"], "1");
-    assert!(rejected.problem().detail.contains("no leader"), "{}", rejected.body);
-    assert_eq!(hang_up(&fake, "000100c0ffee00000001").await.problem().status, 503);
-    assert!(fake.hung_up.lock().is_empty());
-    assert_eq!(get(&fake, "/v1/cluster/health").await.json()["status"], "red");
-    assert_eq!(get(&fake, "/v1/calls?consistency=stale").await.status, 200);
+    let mut cluster = TestCluster::of(2);
+    let hang_up = format!("DELETE /v1/calls/{}", cluster.call("49691", 200));
+    cluster.lose_quorum();
+    // A route test reads only local state, but like every POST it catches up first.
+    let route_test = r#"POST /v1/route-tests {"to": "+4969123", "trunk": "carrier-a"}"#;
+    let lines = ["POST /v1/nodes/2/drain", "DELETE /v1/members/2", &hang_up, route_test];
+    for rejected in join_all(lines.map(|line| run(&cluster, line))).await {
+        assert_eq!(rejected.status, 503, "{}", rejected.body);
+        assert_eq!(rejected.headers["retry-after"], "1");
+        assert!(rejected.problem().detail.contains("no leader"), "{}", rejected.body);
+    }
+    assert_eq!(get(&cluster, "/v1/cluster/health").await.json()["status"], "red");
+    let calls = get(&cluster, "/v1/calls?consistency=stale").await.json();
+    assert_eq!(calls["items"][0]["state"], "confirmed");
 }
 
 #[tokio::test]
 async fn a_user_is_created_replaced_and_removed_without_exposing_its_password() {
-    let fake = Fake::default().shared();
-    let path = "/v1/users/bob@example.com";
+    let cluster = TestCluster::of(1);
+    let (path, before) = ("/v1/users/bob@example.com", cluster.api.local().applied_index);
     let body = r#"{"password": "correct horse", "tenant": "acme", "max_bindings": 2}"#;
-    let response = super::put(&fake, path, body).await;
+    let response = put(&cluster, path, body).await;
     assert_eq!(response.status, StatusCode::OK, "{}", response.body);
-    assert_eq!(response.headers["holdline-log-index"], "4711");
+    assert_logged(&cluster, &response, before);
     for secret in ["horse", "ha1"] {
         assert!(!response.body.contains(secret), "{}", response.body);
     }
-    let stored = fake.users.lock().values().next().unwrap().clone();
+    let stored = cluster.raft.state().user(&"bob@example.com".parse().unwrap()).unwrap().unwrap();
     assert_eq!(stored.ha1, holdline_sip::digest::ha1("bob", "example.com", "correct horse"));
-    let again = super::put(&fake, path, body).await;
+    let again = put(&cluster, path, &body.replace("horse", "zebra")).await;
     assert_eq!(again.problem().status, 409);
     let replace = body.replace('}', r#", "replace": true}"#);
-    assert_eq!(super::put(&fake, path, &replace).await.status, StatusCode::OK);
-    assert_eq!(send_empty(&fake, Method::DELETE, path).await.status, StatusCode::NO_CONTENT);
-    assert_eq!(send_empty(&fake, Method::DELETE, path).await.problem().status, 404);
+    assert_eq!(put(&cluster, path, &replace).await.status, StatusCode::OK);
+    assert_eq!(run(&cluster, &format!("DELETE {path}")).await.status, StatusCode::NO_CONTENT);
+    assert_eq!(run(&cluster, &format!("DELETE {path}")).await.problem().status, 404);
 }
 
 #[tokio::test]
 async fn an_invalid_user_is_rejected_without_echoing_the_password() {
-    let fake = Fake::default().shared();
+    let cluster = TestCluster::of(1);
     for body in [
         r#"{"password": "too short"}"#,
         r#"{"tenant": "acme"}"#,
@@ -91,59 +98,63 @@ async fn an_invalid_user_is_rejected_without_echoing_the_password() {
         r#"{"password": "correct horse", "secret": 1}"#,
         r#"{"password": "correct horse""#,
     ] {
-        let response = super::put(&fake, "/v1/users/bob@example.com", body).await;
+        let response = put(&cluster, "/v1/users/bob@example.com", body).await;
         assert_eq!(response.problem().status, 400, "{body}");
         assert!(!response.body.contains("horse"), "{}", response.body);
     }
-    let response = super::put(&fake, "/v1/users/bob", r#"{"password": "correct horse"}"#).await;
+    let response = put(&cluster, "/v1/users/bob", r#"{"password": "correct horse"}"#).await;
     assert_eq!(response.problem().status, 400);
-    assert!(fake.users.lock().is_empty());
+    assert_eq!(get(&cluster, "/v1/users/bob@example.com").await.problem().status, 404);
 }
 
 #[tokio::test]
 async fn bindings_are_removed_by_key_or_all_at_once() {
-    let fake = Fake::populated().shared();
-    let path = "/v1/registrations/alice@example.com";
-    assert_eq!(send_empty(&fake, Method::DELETE, path).await.status, StatusCode::NO_CONTENT);
-    let key = format!("{path}?key=sip:alice@192.0.2.9");
-    assert_eq!(send_empty(&fake, Method::DELETE, &key).await.status, StatusCode::NO_CONTENT);
-    let other = format!("{path}?key=sip:other");
-    assert_eq!(send_empty(&fake, Method::DELETE, &other).await.problem().status, 404);
+    let cluster = TestCluster::of(1);
+    let aor: holdline_model::Aor = "alice@example.com".parse().unwrap();
+    for (query, status, left) in
+        [("?key=sip:other", 404, 2), ("?key=sip:alice@127.0.0.9", 204, 1), ("", 204, 0)]
+    {
+        let line = format!("DELETE /v1/registrations/{aor}{query}");
+        assert_eq!(run(&cluster, &line).await.status, status, "{line}");
+        let location = cluster.raft.state().location(&aor).unwrap();
+        assert_eq!(location.map_or(0, |it| it.bindings.len()), left, "{line}");
+    }
 }
 
 #[tokio::test]
 async fn a_trunk_is_disabled_and_enabled() {
-    let fake = Fake::populated().shared();
-    let listed = get(&fake, "/v1/trunks").await.json();
-    assert_eq!(listed["items"][0]["state"], "up");
-    assert_eq!(listed["items"][1]["state"], "down");
-    let disabled = send_empty(&fake, Method::POST, "/v1/trunks/carrier-a/disable").await;
+    let cluster = TestCluster::of(1);
+    let (list, before) = (async || get(&cluster, "/v1/trunks").await, cluster.api.local().applied_index);
+    eventually(list, |it| it.json()["items"][1]["state"] == "up").await;
+    let is_disabled = || cluster.raft.state().disabled_trunks().since(&holdline_model::Name::from("carrier-a")).is_some();
+    let disabled = run(&cluster, "POST /v1/trunks/carrier-a/disable").await;
     assert_eq!((disabled.status.as_u16(), &disabled.json()["state"]), (202, &"disabled".into()));
-    assert_eq!(disabled.headers["holdline-log-index"], LOG_INDEX.to_string());
-    assert_eq!(fake.disabled.lock().len(), 1);
-    let enabled = send_empty(&fake, Method::DELETE, "/v1/trunks/carrier-a/disable").await;
+    assert_logged(&cluster, &disabled, before);
+    assert!(is_disabled());
+    let enabled = run(&cluster, "DELETE /v1/trunks/carrier-a/disable").await;
     assert_eq!((enabled.status.as_u16(), &enabled.json()["state"]), (202, &"up".into()));
-    assert!(fake.disabled.lock().is_empty());
-    assert_eq!(get(&fake, "/v1/trunks/missing").await.problem().status, 404);
+    assert!(!is_disabled());
+    assert_eq!(get(&cluster, "/v1/trunks/missing").await.problem().status, 404);
     assert_eq!(
-        send_empty(&fake, Method::POST, "/v1/trunks/missing/disable").await.problem().status,
+        run(&cluster, "POST /v1/trunks/missing/disable").await.problem().status,
         404
     );
 }
 
 #[tokio::test]
 async fn membership_changes_report_failure_tolerance_and_explain_rejections() {
-    let well = Fake::populated().shared();
+    let mut cluster = TestCluster::of(3);
+    cluster.wait_until_green();
     let added =
-        send_empty(&well, Method::POST, "/v1/members?rpc=127.0.0.14:7060&role=witness").await;
+        run(&cluster, "POST /v1/members?rpc=127.0.0.14:7060&role=witness").await;
     assert_eq!((added.status.as_u16(), added.json()["node"].as_u64()), (201, Some(4)));
     assert_eq!(added.json()["after"]["failure_tolerance"], 1);
-    let odd = send_empty(&well, Method::POST, "/v1/members?rpc=127.0.0.14:7060&role=unknown").await;
+    let odd = run(&cluster, "POST /v1/members?rpc=127.0.0.14:7060&role=unknown").await;
     assert_eq!(odd.status.as_u16(), 400);
-    let unknown = send_empty(&well, Method::POST, "/v1/members/9/promote").await;
+    let unknown = run(&cluster, "POST /v1/members/9/promote").await;
     assert_eq!(unknown.status.as_u16(), 404);
-    let one_down = Fake { dead: [holdline_model::NodeId(3)].into(), ..Fake::populated() }.shared();
-    let rejected = send_empty(&one_down, Method::POST, "/v1/members/2/demote").await;
+    cluster.kill_last_node();
+    let rejected = run(&cluster, "POST /v1/members/2/demote").await;
     assert_eq!(rejected.status.as_u16(), 409);
     let problem = rejected.problem();
     assert!(
@@ -154,7 +165,4 @@ async fn membership_changes_report_failure_tolerance_and_explain_rejections() {
         problem.detail
     );
     assert!(problem.next_step.contains("start the members that are down"), "{problem:?}");
-    let no_quorum = Fake { no_quorum: true, ..Fake::populated() }.shared();
-    let rejected = send_empty(&no_quorum, Method::DELETE, "/v1/members/2").await;
-    assert_eq!(rejected.status.as_u16(), 503);
 }

@@ -1,7 +1,7 @@
 //! Tests of the limit simulation, on virtual time.
 
-use holdline_admin::fake;
 use holdline_api::{CSV_HEADER, CdrView};
+use holdline_api_tests::records::{START, cdr};
 use holdline_model::limit::LimitConfig;
 
 use super::cdrs::CdrsError;
@@ -147,7 +147,7 @@ fn invalid_patterns_are_reported() {
 fn records() -> Vec<CdrView> {
     (0..3)
         .map(|n| {
-            let mut view = CdrView::from(&fake::cdr(n));
+            let mut view = CdrView::from(&cdr(n));
             view.cause = "Smith, \"Bob\"".to_owned();
             view.tenant = "=acme".to_owned();
             view
@@ -165,7 +165,7 @@ fn csv_and_json_lines_yield_the_same_calls() {
     let calls = read(&json);
     assert_eq!(read(&lines), calls, "without a header");
     assert_eq!(read(&format!("{CSV_HEADER}{lines}")), calls);
-    assert_eq!((calls.began_ms, calls.span_ms), (fake::START.0, 120_001));
+    assert_eq!((calls.began_ms, calls.span_ms), (START.0, 120_001));
     let first = &calls.offers[0];
     assert_eq!((first.at_ms, first.hold_ms), (0, 60_000));
     assert_eq!((first.tenant.as_str(), first.trunk.as_str()), ("=acme", "office"));
@@ -185,7 +185,7 @@ fn invalid_cdrs_are_reported_with_their_line_number() {
         let error = cdrs::read(text.as_bytes()).unwrap_err().to_string();
         assert!(error.contains(part), "{text:?}: {error}");
     }
-    let mut view = CdrView::from(&fake::cdr(0));
+    let mut view = CdrView::from(&cdr(0));
     view.started_at = serde_json::from_str("\"yesterday\"").unwrap();
     let error = cdrs::read(view.csv().as_bytes()).unwrap_err();
     assert!(

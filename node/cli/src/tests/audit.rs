@@ -8,12 +8,12 @@ use holdline_model::access::{AuditEntry, AuditKind};
 use super::*;
 
 /// Returns a cluster whose audit entries 1 to 4 are of kind `change`.
-fn audited() -> (Arc<Fake>, Served) {
-    let fake = Fake::populated().shared();
-    let served = serve_shared(&fake);
-    shown(&served, &["node", "drain", "2"]);
-    shown(&served, &["token", "revoke", "grafana", "--yes"]);
-    (fake, served)
+fn audited() -> TestCluster {
+    let cluster = TestCluster::of(1);
+    shown(&cluster, &["trunk", "disable", "a"]);
+    shown(&cluster, &["token", "revoke", "grafana", "--yes"]);
+    cluster.block_on(cluster.api.commit_audit()).unwrap();
+    cluster
 }
 
 #[test]
@@ -21,21 +21,21 @@ fn a_missing_entry_is_detected_at_the_start_middle_and_end() {
     for (seq, expected) in
         [(1, "entries 0 and 2"), (3, "entries 2 and 4"), (4, "the newest entries")]
     {
-        let (fake, served) = audited();
+        let cluster = audited();
         assert!(
-            shown(&served, &["audit", "verify"])
+            shown(&cluster, &["audit", "verify"])
                 .contains("4 entries verified, none altered or missing")
         );
         let key = AuditEntry::key(AuditKind::Change, seq);
-        fake.access.0.lock().delete_keyed::<AuditEntry>(&key).unwrap();
-        let (code, error) = holdline(&["audit", "verify", "--url", &served.url]).error();
+        cluster.tamper(|tables| tables.delete_keyed::<AuditEntry>(&key).unwrap());
+        let (code, error) = holdline(&["audit", "verify", "--url", &cluster.url]).error();
         assert!(code == 1 && error.contains(expected), "{error}");
     }
 }
 
 #[test]
 fn altering_any_field_or_truncating_an_export_is_detected() {
-    let export = shown(&audited().1, &["audit", "export"]);
+    let export = shown(&audited(), &["audit", "export"]);
     let entries: Vec<serde_json::Value> =
         export.lines().map(|line| line.parse().unwrap()).collect();
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -67,16 +67,16 @@ fn altering_any_field_or_truncating_an_export_is_detected() {
 
 #[test]
 fn a_syslog_server_receives_rfc_5424_messages() {
-    let (_, served) = audited();
+    let cluster = audited();
     let export = |options: &[&str]| {
         shown(
-            &served,
+            &cluster,
             &[&["audit", "export", "--kind", "change", "--after", "3"], options].concat(),
         )
     };
     let (line, json) = (export(&["--format", "syslog"]), export(&[]));
     let rest = format!("Z node-1 holdline - change [meta sequenceId=\"4\"] {json}");
-    assert!(line.starts_with("<109>1 2026-11-23T") && line.ends_with(&rest), "{line}");
+    assert!(line.starts_with("<109>1 20") && line.ends_with(&rest), "{line}");
     let (tcp, mut got) = (std::net::TcpListener::bind("127.0.0.1:0").unwrap(), String::new());
     export(&["--syslog", &format!("tcp://{}", tcp.local_addr().unwrap())]);
     tcp.accept().unwrap().0.read_to_string(&mut got).unwrap();

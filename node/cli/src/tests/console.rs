@@ -5,27 +5,20 @@ use std::io::{BufRead as _, BufReader};
 
 use super::*;
 
-pub(super) fn around(api: axum::Router, fake: &Arc<Fake>) -> axum::Router {
-    let (cluster, stop) = (Arc::clone(fake) as _, CancellationToken::new());
-    holdline_console::router(
-        api,
-        holdline_console::ConsoleOptions { cluster, urls: Vec::new(), oidc: None, stop },
-    )
-}
-
 #[test]
 fn every_command_shown_in_the_console_parses() {
-    let served = serve(Fake::populated());
+    let cluster = TestCluster::of(2);
+    cluster.raise_alarms();
     let (agent, bearer) =
         (ureq::Agent::config_builder().proxy(None).build().new_agent(), format!("Bearer {TOKEN}"));
-    let limits = r#"{"class": [{"name": "all", "assured": "1/s", "burst": 1}]}"#;
+    let limits = r#"{"class": [{"name": "all", "assured": "1/s", "burst": 1, "match": {"operation": ["invite"]}}]}"#;
     agent
-        .put(format!("{}/v1/limits", served.url))
+        .put(format!("{}/v1/limits", cluster.url))
         .header("authorization", &bearer)
         .send(limits)
         .unwrap();
     let plan = |form: &str| {
-        let plan = agent.post(format!("{}/console/plan", served.url));
+        let plan = agent.post(format!("{}/console/plan", cluster.url));
         let plan = plan.header("authorization", &bearer).send(form);
         plan.unwrap().into_body().read_to_string().unwrap()
     };
@@ -35,7 +28,7 @@ fn every_command_shown_in_the_console_parses() {
     let mut html = rollback + &plan("version=2&text=%5Bsip%5D&comment=-why&confirm_within_s=300");
     let mut read = |page: &str| {
         let request = agent
-            .get(format!("{}/console/live/{page}", served.url))
+            .get(format!("{}/console/live/{page}", cluster.url))
             .header("authorization", &bearer);
         let lines = BufReader::new(request.call().unwrap().into_body().into_reader()).lines();
         html.extend(lines.map(Result::unwrap).find(|line| line.starts_with("data: ")));
@@ -43,9 +36,9 @@ fn every_command_shown_in_the_console_parses() {
     let pages =
         "calls?number=49 trunks stats?trunk=a limits config config/edit alarms audit?actor=a";
     pages.split(' ').for_each(&mut read);
-    read(&format!("calls/{}", holdline_admin::fake::call(1).call));
-    for line in ["node drain 2", "config confirm", "barring remove premium -y"] {
-        shown(&served, &line.split(' ').collect::<Vec<_>>());
+    read(&format!("calls/{}", cluster.call("49691", 200)));
+    for line in ["node drain 2", "barring remove premium -y"] {
+        shown(&cluster, &line.split(' ').collect::<Vec<_>>());
     }
     ["overview", "nodes", "config"].into_iter().for_each(read);
 

@@ -36,11 +36,11 @@ fn validate_and_lookup_work_without_a_cluster() {
 
 #[test]
 fn the_column_mapping_is_remembered_and_config_apply_keeps_the_rates() {
-    let served = serve(Fake::populated());
+    let cluster = TestCluster::of(1);
     let with = |words: &[&str], text| {
-        shown(&served, &[words, &[written(text).path().to_str().unwrap()]].concat())
+        shown(&cluster, &[words, &[written(text).path().to_str().unwrap()]].concat())
     };
-    let price = || shown(&served, &["deck", "lookup", "+4930", "--deck", "a"]);
+    let price = || shown(&cluster, &["deck", "lookup", "+4930", "--deck", "a"]);
     with(&["deck", "apply", "a", "--yes", "--column=prefix=X", "--column=rate=Y"], "X,Y\n49,0.1 €");
     let planned = with(&["deck", "plan", "a"], "Y;X\n0,2;49");
     assert!(planned.contains("explicit: rate") && planned.contains("1 increased"), "{planned}");
@@ -49,21 +49,21 @@ fn the_column_mapping_is_remembered_and_config_apply_keeps_the_rates() {
     with(&["config", "apply", "--yes"], "[[deck]]\nname = \"a\"\n");
     assert!(price().ends_with("0.2000 EUR\n"));
     let damaged = sample("damaged-by-a-spreadsheet");
-    let (_, error) = holdline(&["deck", "apply", "a", &damaged, "--url", &served.url]).error();
+    let (_, error) = holdline(&["deck", "apply", "a", &damaged, "--url", &cluster.url]).error();
     assert_eq!(error.matches("\nline ").count(), 4, "{error}");
     assert!(price().ends_with("0.2000 EUR\n"), "a damaged file changes nothing");
-    shown(&served, &["deck", "remove", "a", "--yes"]);
-    assert_eq!(shown(&served, &["deck", "list"]).lines().count(), 1);
+    shown(&cluster, &["deck", "remove", "a", "--yes"]);
+    assert_eq!(shown(&cluster, &["deck", "list"]).lines().count(), 1);
 }
 
 #[test]
 fn a_trunk_has_one_deck_and_mixed_currencies_need_an_exchange_rate() {
-    let served = serve(Fake::populated());
-    shown(&served, &["group", "add", "lcr", "members=a,carrier-a", "policy=least_cost"]);
-    shown(&served, &["deck", "apply", "carrier-a", &sample("az-spreadsheet")]);
+    let cluster = TestCluster::of(1);
+    shown(&cluster, &["group", "add", "lcr", "members=a,carrier-a", "policy=least_cost"]);
+    shown(&cluster, &["deck", "apply", "carrier-a", &sample("az-spreadsheet")]);
     let dollars = sample("us-jurisdiction");
     let apply =
-        |option| holdline(&["deck", "apply", "a", &dollars, option, "--yes", "--url", &served.url]);
+        |option| holdline(&["deck", "apply", "a", &dollars, option, "--yes", "--url", &cluster.url]);
     for (option, expected) in [
         ("--trunk=a", "would compare prices in USD with prices in EUR"),
         ("--trunk=carrier-a", "already has the deck \"carrier-a\""),
@@ -74,5 +74,5 @@ fn a_trunk_has_one_deck_and_mixed_currencies_need_an_exchange_rate() {
         assert!(error.contains(expected), "{error}");
     }
     apply("--exchange-rate=0.92").result.unwrap();
-    assert!(shown(&served, &["deck", "show", "a"]).contains("exchange rate  0.9200\n"));
+    assert!(shown(&cluster, &["deck", "show", "a"]).contains("exchange rate  0.9200\n"));
 }

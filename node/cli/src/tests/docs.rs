@@ -104,7 +104,7 @@ fn unknown_commands_and_options_are_detected() {
 
 #[test]
 fn documented_read_only_commands_run() {
-    let served = serve(Fake::healthy());
+    let cluster = TestCluster::of(3);
     let mut count = 0;
     for path in documents() {
         for line in command_lines(&fs::read_to_string(&path).unwrap()) {
@@ -117,7 +117,7 @@ fn documented_read_only_commands_run() {
             };
             if is_read_only && !words.iter().any(|word| needs_setup(word) || is_placeholder(word)) {
                 count += 1;
-                shown(&served, words);
+                shown(&cluster, words);
             }
         }
     }

@@ -20,13 +20,10 @@ fn assert_harmless(text: &str) {
 
 #[test]
 fn commands_escape_what_callers_sent() {
-    let mut fake = Fake::populated();
-    for cdr in fake.cdrs.values_mut() {
-        cdr.from = HOSTILE.into();
-    }
-    let served = serve(fake);
+    let cdrs = vec![holdline_model::Cdr { from: HOSTILE.into(), ..records::cdr(0) }];
+    let cluster = Setup { cdrs, ..Setup::default() }.start();
     for command in ["cdr list", "cdr list -o json", "cdr export -o json"] {
-        assert_harmless(&shown(&served, &command.split(' ').collect::<Vec<_>>()));
+        assert_harmless(&shown(&cluster, &command.split(' ').collect::<Vec<_>>()));
     }
 }
 

@@ -181,9 +181,9 @@ fn every_example_parses_and_appears_in_the_help_of_its_command() {
 
 #[test]
 fn cdrs_are_selected_by_date_or_by_age() {
-    let served = serve(Fake::populated());
+    let cluster = TestCluster::of(1);
     let count =
-        |period: &[&str]| shown(&served, &[&["cdr", "export"], period].concat()).lines().count();
+        |period: &[&str]| shown(&cluster, &[&["cdr", "export"], period].concat()).lines().count();
     assert_eq!(count(&["--from", "2026-11-23", "--to", "2026-11-23T00:02:30Z"]), 2);
     assert_eq!(count(&["--from", "2026-11-24"]), 0);
     assert_eq!(count(&["--since", "36500d"]), 3);

@@ -6,13 +6,14 @@ use super::*;
 
 #[test]
 fn a_wait_that_times_out_reports_the_unmet_condition() {
-    let healthy = serve(Fake::healthy());
-    assert!(shown(&healthy, &["status", "--wait"]).starts_with("cluster test is green"));
-    assert!(shown(&healthy, &["node", "undrain", "2", "--wait"]).contains("is back in service"));
-    // The fake cluster never moves slots.
+    let mut cluster = TestCluster::of(3);
+    has(&shown(&cluster, &["status", "--wait"]), &["cluster test is green"]);
+    has(&shown(&cluster, &["node", "drain", "2", "--wait"]), &["is drained and can be stopped"]);
+    has(&shown(&cluster, &["node", "undrain", "2", "--wait"]), &["is back in service"]);
+    cluster.kill_last_node();
     let (code, text) =
-        holdline(&["node", "drain", "2", "--wait=1s", "--url", &healthy.url]).error();
-    assert!(code == WAIT_TIMEOUT && text.contains("node 2 owns 2 slots"), "{text}");
+        holdline(&["node", "undrain", "3", "--wait=1s", "--url", &cluster.url]).error();
+    assert!(code == WAIT_TIMEOUT && text.contains("node 3 owns 0 slots"), "{text}");
     let (code, text) = holdline(&["status", "--wait=1s", "--url", "http://127.0.0.1:9"]).error();
     assert!(code == WAIT_TIMEOUT && text.contains("no node is reachable"), "{text}");
 }

@@ -1,39 +1,18 @@
 //! Tests of `stats`, `stats compare` and the monitor.
 
-use holdline_admin::fake::cdr;
-use holdline_model::TrunkAttempt;
+use holdline_api_tests::records::MINUTE_MS;
+use holdline_model::{Cdr, Millis, TrunkAttempt};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 
 use super::*;
 use crate::monitor::feed::{MonitorFeed, MonitorState};
 
-/// Returns a cluster with one call per minute, whose carrier responds with 503 from 00:40 on.
-fn broken() -> Fake {
-    let records = (0..60).map(|n| {
-        let mut cdr = cdr(n);
-        if n == 1 {
-            cdr.cause.status = 404;
-        }
-        if n >= 40 {
-            (cdr.answered_at, cdr.cause.status) = (None, 503);
-        }
-        if n == 1 || n >= 40 {
-            let status = Some(cdr.cause.status);
-            cdr.attempts = [TrunkAttempt { status, ..cdr.attempts[0].clone() }].into();
-        }
-        (cdr.id, cdr)
-    });
-    Fake { cdrs: records.collect(), ..Fake::default() }
-}
-
-const BROKEN: &str =
-    "49 via carrier-a: ASR fell from 98% to 0% since 00:40 UTC, with more 503 responses";
-
-#[track_caller]
-fn has(text: &str, parts: &[&str]) {
-    let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    parts.iter().for_each(|part| assert!(words.contains(part), "{part} is not in\n{text}"));
+/// Returns a CDR for a call to which `trunk` responded with an error.
+fn failed(cdr: Cdr, trunk: &str, status: u16) -> Cdr {
+    let attempt = TrunkAttempt { trunk: trunk.into(), status: Some(status), ..cdr.attempts[0].clone() };
+    let cause = holdline_model::Cause { status, ..cdr.cause.clone() };
+    Cdr { answered_at: None, cause, attempts: [attempt].into(), ..cdr }
 }
 
 fn screen(state: &MonitorState, width: u16, height: u16) -> String {
@@ -44,29 +23,42 @@ fn screen(state: &MonitorState, width: u16, height: u16) -> String {
 
 #[test]
 fn stats_prints_a_table_and_compare_reports_anomalies() {
-    let served = serve(broken());
-    has(&shown(&served, &["stats"]), &["carrier-a 60 65.0% 66.7% 57.5s - - 37.4 0 1 20×503 1×404"]);
-    has(&shown(&served, &["stats", "--trunk", "carrier-a"]), &["total 60 65.0%"]);
-    has(&shown(&served, &["stats", "--wide"]), &["37.4 0 1 65.0% 33.3% 39 - 0 1"]);
+    // One call per minute for the last hour. The carrier responds with 503 from minute 40 on.
+    let start = Millis(records::ago(60 * MINUTE_MS).0 / MINUTE_MS * MINUTE_MS);
+    let at = |minute: u32| start.plus_ms(u64::from(minute) * MINUTE_MS);
+    let cdrs = (0..60).map(|n| match (n, records::cdr_at(n, at(n))) {
+        (1, cdr) => failed(cdr, "carrier-a", 404),
+        (40.., cdr) => failed(cdr, "carrier-a", 503),
+        (_, cdr) => cdr,
+    });
+    let cluster = Setup { cdrs: cdrs.collect(), ..Setup::default() }.start();
+    let stats = |more: &[&str]| shown(&cluster, &[&["stats", "--since", "2h"], more].concat());
+    let time = |minute| holdline_api::time::format(at(minute))[11..16].to_owned();
+    has(&stats(&[]), &["carrier-a 60 65.0% 66.7% 57.5s - - 37.4 0 1 20×503 1×404"]);
+    has(&stats(&["--trunk", "carrier-a"]), &["total 60 65.0%"]);
+    has(&stats(&["--wide"]), &["37.4 0 1 65.0% 33.3% 39 - 0 1"]);
     has(
-        &shown(&served, &["stats", "--step", "minute", "--destination", "4"]),
-        &["00:39:00 1 100.0%", "00:40:00 1 0.0%"],
+        &stats(&["--step", "minute", "--destination", "4"]),
+        &[&format!("{}:00 1 100.0%", time(39)), &format!("{}:00 1 0.0%", time(40))],
     );
-    let ran = holdline(&["stats", "compare", "--since", "1h", "--url", &served.url]);
-    has(&ran.out, &[BROKEN, "40 attempts before the change, 20 after"]);
+    let ran = holdline(&["stats", "compare", "--since", "2h", "--url", &cluster.url]);
+    let anomaly = format!("49 via carrier-a: ASR fell from 98% to 0% since {} UTC", time(40));
+    has(&ran.out, &[&anomaly, "with more 503 responses", "40 attempts before the change, 20 after"]);
     assert_eq!(ran.result.unwrap(), ExitCode::from(UNHEALTHY));
-    has(&shown(&served, &["stats", "compare", "--since", "5m"]), &["too few calls"]);
-    has(&holdline(&["stats", "--by", "moon", "--url", &served.url]).error().1, &["group by trunk"]);
+    has(&shown(&cluster, &["stats", "compare", "--since", "5m"]), &["too few calls"]);
+    has(&holdline(&["stats", "--by", "moon", "--url", &cluster.url]).error().1, &["group by trunk"]);
 }
 
 #[test]
 fn the_monitor_fails_over_and_reports_when_no_node_responds() {
-    let mut other = Fake { dead: [NodeId(3)].into(), ..broken() };
-    for cdr in other.cdrs.values_mut() {
-        let trunk = "x\u{1b}[2J".into();
-        cdr.attempts = [TrunkAttempt { trunk, ..cdr.attempts[0].clone() }].into();
-    }
-    let (first, second) = (serve(broken()), serve(other));
+    let start = |nodes, trunk| {
+        let cdr = |n| records::cdr_at(n, records::ago(2 * MINUTE_MS - u64::from(n) * 2_000));
+        let cdrs = (0..5).map(|n| failed(cdr(n), trunk, 503)).collect();
+        Setup { nodes, cdrs, ..Setup::default() }.start()
+    };
+    let (first, mut second) = (start(3, "carrier-a"), start(2, "x\u{1b}[2J"));
+    second.lose_quorum();
+    first.wait_until_green();
     let urls = format!("{},{}", first.url, second.url);
     let args =
         Args::parse_from(["holdline", "monitor", "--url", &urls, "--token-file", token_file()]);

@@ -1,0 +1,304 @@
+//! Starts a cluster, and brings it into the states that tests need.
+
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::ops::Deref;
+use std::time::Duration;
+
+use holdline_admin::{AdminLimits, AdminOptions};
+use holdline_config::{Config, NewConfig, files};
+use holdline_control::{AlarmKind, CallFilter, CallQuery, ConfigChange};
+use holdline_guard::BanScope;
+use holdline_model::access::{AccessCommand, AccessRole, ApiToken};
+use holdline_model::alarm::{AlarmCommand, AlarmReview, Silence};
+use holdline_model::{CallId, Cdr, CdrRetention, CdrSink, Phase, State as _};
+use holdline_storage::MemoryEngine;
+use metrics_exporter_prometheus::PrometheusBuilder;
+use parking_lot::Mutex;
+use sha2::{Digest as _, Sha256};
+use tempfile::TempDir;
+
+use crate::node::{TOKEN, TestNode, write_tables};
+use crate::peers::Peers;
+use crate::records::{self, DAY_MS, START};
+
+/// A configuration with one resource of each kind. `NET` and `PORT` stand for the cluster's own.
+/// Alarms and overload control do not react to a busy test machine.
+pub const CONFIG: &str = "[[trunk]]\nname = \"a\"\naddress = \"NET.31:PORT\"\n\
+    [[trunk]]\nname = \"carrier-a\"\naddress = \"NET.32:PORT\"\n\
+    [[deck]]\nname = \"carrier-a\"\n\
+    [[trunk_group]]\nname = \"carriers\"\nmembers = [{ trunk = \"a\" }]\n\
+    [[route]]\nprefix = \"\"\ntrunks = [\"a\"]\n\
+    [[barring]]\nname = \"premium\"\nprefixes = [\"+49137\"]\n\
+    [[tenant]]\nname = \"acme\"\n[[domain]]\nname = \"example.com\"\n\
+    [alarms]\nraise_after_ms = 3600000\nclear_after_ms = 3600000\n\
+    [protection]\noverload = false\n";
+
+/// How a cluster starts.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    pub nodes: u8,
+    /// Version 1 of the configuration, or `None` for a cluster that has none yet.
+    pub config: Option<String>,
+    pub cdrs: Vec<Cdr>,
+    pub retention: CdrRetention,
+}
+
+impl Default for Setup {
+    /// One node with three CDRs, of which the sink `billing` has consumed the first.
+    fn default() -> Self {
+        let sink = CdrSink { name: "billing".into(), cursor: records::cdr(0).id, at: START };
+        Self {
+            nodes: 1,
+            config: Some(CONFIG.to_owned()),
+            cdrs: (0..3).map(records::cdr).collect(),
+            retention: CdrRetention { sinks: vec![sink], ..CdrRetention::default() },
+        }
+    }
+}
+
+impl Setup {
+    /// Starts the cluster, and waits until its nodes accept calls.
+    pub fn start(&self) -> TestCluster {
+        let (network, directory) = (Network::random(), tempfile::tempdir().unwrap());
+        let identity = rcgen::generate_simple_self_signed(["sip.example.com".to_owned()]).unwrap();
+        let pem = identity.cert.pem() + &identity.signing_key.serialize_pem();
+        files::replace(&directory.path().join("sip.pem"), &pem, 0o600).unwrap();
+        let start_node = |id| {
+            let (text, path) = (network.node_file(id, self.nodes), directory.path().join("node"));
+            TestNode::start(Config::from_toml(&text, &path).unwrap(), self.populated_engine())
+        };
+        let nodes: Vec<_> = (1..=self.nodes).map(start_node).collect();
+        for node in &nodes {
+            wait_until("the admin port is open", || TcpStream::connect(node.admin).is_ok());
+        }
+        let peers = Mutex::new(Peers::new(network.address(31)));
+        let url = format!("http://{}", nodes[0].admin);
+        let cluster = TestCluster { url, nodes, peers, network, _directory: directory };
+        cluster.block_on(cluster.api.init_cluster(false)).unwrap();
+        wait_until("every node serves its slots", || {
+            let mut all = cluster.nodes.iter().map(|node| node.api.local());
+            all.all(|it| it.formed && it.sip_open && it.safe && it.slots_away == 0)
+        });
+        if let Some(text) = &self.config {
+            cluster.configure(&network.fill_in(text), "ops");
+        }
+        cluster.grant("grafana", AccessRole::Viewer, None);
+        let ban = cluster.api.ban("198.51.100.7".parse().unwrap(), DAY_MS, BanScope::New);
+        cluster.block_on(ban).unwrap();
+        cluster
+    }
+
+    fn populated_engine(&self) -> MemoryEngine {
+        let (engine, (user, location)) = (MemoryEngine::new(), records::alice());
+        write_tables(&engine, |tables| {
+            self.cdrs.iter().for_each(|cdr| tables.put_cdr(cdr).unwrap());
+            tables.put_cdr_retention(&self.retention).unwrap();
+            tables.put_user(user).unwrap();
+            tables.put_location(location).unwrap();
+        });
+        engine
+    }
+}
+
+/// A running cluster. It dereferences to node 1.
+#[derive(Debug)]
+pub struct TestCluster {
+    /// The URL of node 1's admin port.
+    pub url: String,
+    nodes: Vec<TestNode>,
+    peers: Mutex<Peers>,
+    network: Network,
+    _directory: TempDir,
+}
+
+impl Deref for TestCluster {
+    type Target = TestNode;
+
+    fn deref(&self) -> &TestNode {
+        &self.nodes[0]
+    }
+}
+
+impl TestCluster {
+    /// Starts a cluster of `nodes` nodes with the default setup.
+    pub fn of(nodes: u8) -> Self {
+        Setup { nodes, ..Setup::default() }.start()
+    }
+
+    /// Starts two nodes and kills the second.
+    pub fn without_quorum() -> Self {
+        let mut cluster = Self::of(2);
+        cluster.lose_quorum();
+        cluster
+    }
+
+    /// Kills all nodes but the first, and waits until that one has lost its lease.
+    pub fn lose_quorum(&mut self) {
+        self.nodes.truncate(1);
+        wait_until("the lease has expired", || !self.api.local().lease_held);
+    }
+
+    /// Kills the last node, and waits until the others have taken over its slots.
+    pub fn kill_last_node(&mut self) {
+        self.nodes.pop();
+        wait_until("the node is down and owns no slots", || {
+            let members = self.api.quick_status().members;
+            members.last().is_some_and(|it| !it.alive && it.slots_owned == 0)
+        });
+    }
+
+    /// Waits until the health verdict has no reasons.
+    pub fn wait_until_green(&self) {
+        wait_until("the cluster is green", || {
+            self.block_on(self.api.health()).is_ok_and(|verdict| verdict.reasons.is_empty())
+        });
+    }
+
+    /// Replaces `NET` and `PORT` with the cluster's /24 network and its SIP port. Node n is at
+    /// `NET.1n`.
+    pub fn fill_in(&self, text: &str) -> String {
+        self.network.fill_in(text)
+    }
+
+    /// Returns the options of node 1's admin API, for a router or a server of the test's own.
+    pub fn options(&self) -> AdminOptions {
+        AdminOptions {
+            api: self.api.clone(),
+            metrics: PrometheusBuilder::new().build_recorder().handle(),
+            token: TOKEN.try_into().unwrap(),
+            metrics_are_open: false,
+            tls: Default::default(),
+            limits: AdminLimits::default(),
+        }
+    }
+
+    /// Commits a configuration version.
+    pub fn configure(&self, text: &str, author: &str) {
+        let change = ConfigChange::new(NewConfig::Text(text.to_owned()));
+        let change = ConfigChange { author: author.to_owned(), ..change };
+        self.block_on(self.api.change_config(change)).unwrap();
+    }
+
+    /// Returns the number and the text of the active configuration version.
+    pub fn config(&self) -> (u64, String) {
+        let active = self.raft.state().config().unwrap();
+        (active.version, active.text.clone())
+    }
+
+    /// Creates a token and returns its secret, which is `hlt_` followed by the name.
+    pub fn grant(&self, name: &str, role: AccessRole, tenant: Option<&str>) -> String {
+        let secret = format!("hlt_{name}");
+        let token = ApiToken {
+            name: name.into(),
+            role,
+            tenant: tenant.map(Into::into),
+            digest: Sha256::digest(&secret).into(),
+            is_certificate: false,
+            created_at: START,
+            created_by: ApiToken::ROOT.into(),
+            expires_at: None,
+        };
+        let put = AccessCommand::PutToken { token, replaces: None };
+        self.block_on(self.api.change_access(put)).unwrap();
+        secret
+    }
+
+    /// Commits active alarm 1, ended alarm 2 and silence 1.
+    pub fn raise_alarms(&self) {
+        let begin = vec![
+            AlarmKind::TrunkDown.finding("backup", "trunk backup is down", "contact the carrier"),
+            AlarmKind::NodeDown.finding("node-3", "node 3 is down", "start it"),
+        ];
+        let (end, at) = (vec![begin[1].key.clone()], self.api.now());
+        let (matcher, until) = (AlarmKind::Flood.matcher(None), at.plus_ms(DAY_MS));
+        for command in [
+            AlarmCommand::Review(AlarmReview { at, begin, ..AlarmReview::default() }),
+            AlarmCommand::Review(AlarmReview { at, revision: 1, end, ..AlarmReview::default() }),
+            AlarmCommand::Silence(Silence { matcher, until, ..Silence::default() }),
+        ] {
+            self.block_on(self.api.change_alarms(command)).unwrap();
+        }
+    }
+
+    /// Places a call from trunk `carrier-a` to trunk `a`, which responds with `status`: 180 leaves
+    /// the call ringing, 200 confirms it, and an error ends it. Each call needs its own `number`.
+    pub fn call(&self, number: &str, status: u16) -> CallId {
+        self.call_from(32, number, status)
+    }
+
+    /// Like [`TestCluster::call`], but from the trunk at `NET.host`.
+    pub fn call_from(&self, host: u8, number: &str, status: u16) -> CallId {
+        let (source, switch) = (self.network.address(host).ip(), self.network.address(11));
+        self.peers.lock().call(source, switch, number, status);
+        let phase = match status {
+            180 => Phase::Inviting,
+            200 => Phase::Confirmed,
+            _ => Phase::Finished,
+        };
+        let (state, number) = (CallFilter::In(phase), Some(number.parse().unwrap()));
+        let (query, mut found) = (CallQuery { state, number, limit: 1, ..Default::default() }, None);
+        wait_until("the call is committed", || {
+            found = self.block_on(self.api.calls(&query)).unwrap().items.pop();
+            found.is_some()
+        });
+        found.unwrap().call
+    }
+}
+
+/// Waits for a condition, and fails the test if it does not hold within about 20 seconds.
+#[track_caller]
+#[expect(clippy::disallowed_methods, reason = "polls a condition with a deadline")]
+pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = std::time::Instant::now() + Duration::from_secs(20);
+    while !holds() {
+        assert!(std::time::Instant::now() < deadline, "timed out waiting until {what}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+/// A /24 and four ports, one of two million such choices. The networks are above those of
+/// `cluster-tests/harness`, and the ports are below the ephemeral ones.
+#[derive(Clone, Copy, Debug)]
+struct Network {
+    prefix: [u8; 3],
+    port: u16,
+}
+
+impl Network {
+    fn random() -> Self {
+        let [second, third, high, low] = getrandom::u32().unwrap().to_be_bytes();
+        let port = 20_000 + u16::from_be_bytes([high, low]) % 2_048 * 4;
+        Self { prefix: [127, 251 + second % 4, third], port }
+    }
+
+    fn address(self, host: u8) -> SocketAddr {
+        let [a, b, c] = self.prefix;
+        (Ipv4Addr::new(a, b, c, host), self.port).into()
+    }
+
+    fn fill_in(self, text: &str) -> String {
+        let [a, b, c] = self.prefix;
+        text.replace("NET", &format!("{a}.{b}.{c}")).replace("PORT", &self.port.to_string())
+    }
+
+    /// Returns the node file of node `id`. The timeouts outlast the pauses of a busy test machine,
+    /// except that a single node has no election to lose.
+    fn node_file(self, id: u8, nodes: u8) -> String {
+        let [tls, rpc, admin] = [1, 2, 3].map(|offset| self.port + offset);
+        let member = |id| format!("{{ id = {id}, rpc = 'NET.1{id}:{rpc}', pop = 'fra' }}, ");
+        let (members, key) = ((1..=nodes).map(member).collect::<String>(), "5e".repeat(32));
+        let (election_min, election_max) = if nodes == 1 { (100, 200) } else { (600, 900) };
+        self.fill_in(&format!(
+            "[node]\nid = {id}\ndata_dir = 'data-{id}'\nthreads = 1\n\
+             [cluster]\nname = 'test'\nkey = '{key}'\nmembers = [{members}]\nslots = 6\n\
+             failback_delay_ms = 50\nround_trip_ms = 0\n\
+             [cluster.raft]\nelection_min_ms = {election_min}\nelection_max_ms = {election_max}\n\
+             quorum_loss_probe_ms = 1900\nlease_ms = 1500\nlease_request_timeout_ms = 3000\n\
+             [sip]\naddresses = ['NET.1{id}:PORT']\n\
+             listener = [{{ transport = 'tls', address = 'NET.1{id}:{tls}' }}]\n\
+             tls = {{ certificate = 'sip.pem', key = 'sip.pem' }}\n\
+             [admin]\nlisten = 'NET.1{id}:{admin}'\ntoken = '{TOKEN}'\n\
+             [storage]\nmin_free_bytes = 0\ntrace_bytes = 1048576\n"
+        ))
+    }
+}

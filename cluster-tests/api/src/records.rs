@@ -1,0 +1,100 @@
+//! The records with which a test cluster starts.
+
+use holdline_model::{
+    Aor, Binding, CallId, Cause, Cdr, CdrId, Disposition, Epoch, Flow, Ha1, HangupBy,
+    LocationRecord, Millis, Name, NodeId, OwnerSpan, SlotId, TransferReason, TrunkAttempt,
+    UserRecord, UtcOffset,
+};
+use holdline_server::Clock;
+
+/// 2026-11-23T00:00:00Z.
+pub const START: Millis = Millis(1_795_392_000_000);
+pub const MINUTE_MS: u64 = 60_000;
+pub const DAY_MS: u64 = 86_400_000;
+
+/// Returns the date `ms` ago.
+pub fn ago(ms: u64) -> Millis {
+    Millis(Clock::start().utc().0 - ms)
+}
+
+/// Returns CDR `1.n`, for a call that started n minutes after [`START`]. Retention measures ages on
+/// the cluster clock, by which [`START`] is always 40 days ago.
+pub fn cdr(n: u32) -> Cdr {
+    let utc_offset = UtcOffset::between(ago(40 * DAY_MS), START);
+    Cdr { utc_offset, ..cdr_at(n, START.plus_ms(MINUTE_MS * u64::from(n))) }
+}
+
+/// Returns CDR `1.n`, for a call that lasted a minute. Call 1 was not answered, and call 2 belongs
+/// to acme.
+pub fn cdr_at(n: u32, started_at: Millis) -> Cdr {
+    let answered = n != 1;
+    let (status, text) = if answered { (200, "BYE") } else { (486, "Busy Here") };
+    let owner = |node, epoch, reason| OwnerSpan {
+        node: NodeId(node),
+        epoch: Epoch(epoch),
+        since: started_at,
+        reason,
+    };
+    Cdr {
+        id: CdrId { index: 1, position: n },
+        call: CallId { slot: SlotId(1), nonce: 0xabc0 + u64::from(n) },
+        tenant: Name::from(if n == 2 { "acme" } else { "default" }),
+        trunk_in: Name::from("office"),
+        trunk_out: Some(Name::from("carrier-a")),
+        from: "sip:alice@office.example".to_owned(),
+        to: format!("sip:4969{n}@127.0.0.11"),
+        caller_call_id: format!("call-{n}@office"),
+        callee_call_id: "hl…c".to_owned(),
+        started_at,
+        admitted_at: started_at.plus_ms(2),
+        answered_at: answered.then(|| started_at.plus_ms(2500)),
+        ended_at: started_at.plus_ms(MINUTE_MS),
+        duration_ms: if answered { 57_500 } else { 0 },
+        disposition: if answered { Disposition::Answered } else { Disposition::Busy },
+        cause: Cause { status, text: text.into() },
+        hangup_by: HangupBy::Callee,
+        owners: vec![
+            owner(2, 1, TransferReason::Formed),
+            owner(3, 2, TransferReason::Failure),
+            owner(2, 3, TransferReason::Failback),
+        ],
+        takeovers: 2,
+        pop: Name::from("fra"),
+        decision: None,
+        attempts: [TrunkAttempt {
+            target: 0,
+            trunk: Name::from("carrier-a"),
+            sent_ms: 0,
+            rang_ms: None,
+            over_ms: None,
+            status: Some(status),
+        }]
+        .into(),
+        utc_offset: UtcOffset(0),
+    }
+}
+
+/// Returns the user alice@example.com of acme, who is registered from 127.0.0.8 and 127.0.0.9.
+pub(crate) fn alice() -> (UserRecord, LocationRecord) {
+    let (aor, at) = (Aor::new("alice", "example.com").unwrap(), ago(0));
+    let binding = |host: u8| Binding {
+        key: format!("sip:alice@127.0.0.{host}"),
+        contact: format!("sip:alice@127.0.0.{host}"),
+        q: 1000,
+        path: vec!["<sip:p;lr>".to_owned()],
+        instance: None,
+        reg_id: None,
+        call_id: "r".to_owned(),
+        cseq: 1,
+        flow: Flow::udp(([127, 0, 0, 11], 5060).into(), ([127, 0, 0, host], 5060).into()),
+        at,
+        granted_s: 3_600,
+        until: at.plus_ms(60 * MINUTE_MS),
+    };
+    let ha1 = Ha1 { md5: [1; 16], sha256: [2; 32] };
+    let (tenant, bindings) = (Name::from("acme"), [8, 9].map(binding).into());
+    (
+        UserRecord { aor: aor.clone(), tenant, ha1, max_bindings: Some(3), changed_at: at },
+        LocationRecord { aor, bindings, requests: Vec::new(), former: Vec::new() },
+    )
+}
