@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use holdline_admin::{AdminLimits, AdminOptions};
 use holdline_config::{Config, NewConfig, files};
-use holdline_control::{AlarmKind, CallFilter, CallQuery, ConfigChange};
+use holdline_control::health::AlarmKind;
+use holdline_control::{CallFilter, CallQuery, ConfigChange};
 use holdline_guard::BanScope;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken};
 use holdline_model::alarm::{AlarmCommand, AlarmReview, Silence};
@@ -142,7 +143,7 @@ impl TestCluster {
     pub fn kill_last_node(&mut self) {
         self.nodes.pop();
         wait_until("the node is down and owns no slots", || {
-            let members = self.api.quick_status().members;
+            let members = self.api.status_without_calls().members;
             members.last().is_some_and(|it| !it.alive && it.slots_owned == 0)
         });
     }
@@ -236,7 +237,8 @@ impl TestCluster {
             _ => Phase::Finished,
         };
         let (state, number) = (CallFilter::In(phase), Some(number.parse().unwrap()));
-        let (query, mut found) = (CallQuery { state, number, limit: 1, ..Default::default() }, None);
+        let (query, mut found) =
+            (CallQuery { state, number, limit: 1, ..Default::default() }, None);
         wait_until("the call is committed", || {
             found = self.block_on(self.api.calls(&query)).unwrap().items.pop();
             found.is_some()

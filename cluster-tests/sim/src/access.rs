@@ -1,8 +1,7 @@
 //! Writes API tokens and audit events during faults, so that the state hash comparison covers those
 //! tables.
 
-use holdline_admin::ClusterApi;
-use holdline_admin::cluster_api::ClusterApiError;
+use holdline_control::{ClusterApiError, NodeApi};
 use holdline_model::NodeId;
 use holdline_model::access::{
     AccessCommand, AccessRole, ApiToken, AttemptState, AuditEvent, AuditRetention,
@@ -11,7 +10,7 @@ use holdline_model::access::{
 
 /// Audits a drain and creates a token for it. An undrain revokes the token.
 pub(crate) async fn audit_drain(
-    api: &dyn ClusterApi,
+    api: &NodeApi,
     node: NodeId,
     draining: bool,
 ) -> Result<u64, ClusterApiError> {

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_admin::cluster_api::{ClusterApiError, ConfigChange, NewConfig};
-use holdline_config::PlanError;
+use holdline_config::{NewConfig, PlanError};
+use holdline_control::{ClusterApiError, ConfigChange};
 use holdline_storage::StateReader;
 use parking_lot::Mutex;
 

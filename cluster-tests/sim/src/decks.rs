@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use holdline_admin::cluster_api::{ClusterApi, ConfigChange, DeckUpload, NewConfig};
-use holdline_config::{ConfigEdit, ConfigSection, ResourceChange};
+use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
+use holdline_control::{ConfigChange, DeckUpload, NodeApi};
 use holdline_model::Millis;
 use holdline_model::deck::{RatesId, StoredRates};
 
@@ -25,7 +25,7 @@ pub(crate) fn apply(hosts: &[Host], now_ms: u64) {
     }
 }
 
-async fn put(api: Arc<dyn ClusterApi>, cents: usize) -> anyhow::Result<()> {
+async fn put(api: Arc<NodeApi>, cents: usize) -> anyhow::Result<()> {
     // Large enough for two chunks.
     let file = format!("prefix,rate\n1,0.0{cents}\n2,0.0{cents}\n1000000-1006999,0.1");
     let (file, (layout, before)) = (file.into_bytes(), Default::default());

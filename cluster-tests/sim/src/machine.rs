@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use holdline_admin::ClusterApi;
 use holdline_cluster::gossip::GossipNetwork;
 use holdline_config::Config;
+use holdline_control::NodeApi;
 use holdline_model::GroupId;
 use holdline_raft::{RaftHandle, Storage};
 use holdline_rpc::Connect;
@@ -49,7 +49,7 @@ impl std::fmt::Debug for SimMachine {
 pub struct Started {
     pub raft: RaftHandle,
     /// The interface behind the admin API.
-    pub api: Arc<dyn ClusterApi>,
+    pub api: Arc<NodeApi>,
 }
 
 impl std::fmt::Debug for Started {
@@ -122,7 +122,7 @@ impl Machine for SimMachine {
         Ok(Some(Arc::new(EmptyDns)))
     }
 
-    fn started(&self, raft: &RaftHandle, api: &Arc<dyn ClusterApi>) -> bool {
+    fn started(&self, raft: &RaftHandle, api: &Arc<NodeApi>) -> bool {
         let started = Started { raft: raft.clone(), api: Arc::clone(api) };
         *self.started.lock() = Some(started);
         // The simulation calls the admin API directly, without HTTP.

@@ -16,26 +16,16 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use holdline_api::kind::{HttpsRequired, Unauthorized, Unavailable};
 use holdline_api::{AuditRule, Problem, Right, time};
-use holdline_model::Millis;
+use holdline_control::NodeApi;
 use holdline_model::access::Sha256Hash;
 use holdline_transport::ConnectionPermit;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-use super::{AdminOptions, ClusterApi, request_span, routes, token};
+use super::connection::ChannelSecurity;
+use super::{AdminOptions, request_span, token};
 
 pub use caller::Caller;
-
-/// The security of a client's connection. The server adds it to each request's extensions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ChannelSecurity {
-    /// Plain HTTP from another host.
-    Exposed,
-    /// TLS, or plain HTTP from the local host.
-    Private,
-    /// TLS with a client certificate.
-    CertifiedNode { fingerprint: Sha256Hash, not_after: Millis },
-}
 
 /// The credential that a request presents.
 enum Credential {
@@ -55,11 +45,11 @@ pub(super) async fn check(
     if let Err(problem) = browser::check_origin(headers) {
         return problem.into_response();
     }
-    if routes::PROBES.contains(&path) {
+    if PROBES.contains(&path) {
         return next.run(request).await;
     }
     let is_anonymous = !headers.contains_key(header::AUTHORIZATION);
-    if options.metrics_are_open && path == routes::METRICS && is_anonymous {
+    if options.metrics_are_open && path == holdline_api::metrics::PATH && is_anonymous {
         return match browser::check_host(headers) {
             Ok(()) => next.run(request).await,
             Err(problem) => problem.into_response(),
@@ -138,7 +128,7 @@ fn credential(options: &AdminOptions, request: &Request) -> Result<Credential, P
 /// A token may just have been created or revoked on another node, so this node catches up first.
 /// Without a quorum it falls back to its local state, except for requests that make changes.
 async fn identify(
-    api: &dyn ClusterApi,
+    api: &NodeApi,
     credential: Credential,
     is_change: bool,
 ) -> Result<Caller, Problem> {
@@ -182,3 +172,6 @@ fn unauthorized(detail: &str) -> Problem {
 /// How long a read waits for this node to catch up. It exceeds two intercontinental round trips,
 /// and delays `holdline status` by this much when there is no quorum.
 pub(crate) const CATCH_UP: Duration = Duration::from_millis(750);
+
+/// The paths of the probes, which need no token.
+const PROBES: [&str; 2] = [holdline_api::livez::PATH, holdline_api::readyz::PATH];

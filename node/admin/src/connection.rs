@@ -1,14 +1,41 @@
 //! A client's connection to the admin port, for code that calls the API on that client's behalf.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
+use holdline_model::Millis;
+use holdline_model::access::Sha256Hash;
 use holdline_transport::ConnectionPermit;
 
-use crate::auth::ChannelSecurity;
-use crate::metered::RequestSource;
+/// The client's address. The server adds it to each request's extensions.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RequestSource(pub(crate) IpAddr);
+
+/// The security of a client's connection. The server adds it to each request's extensions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChannelSecurity {
+    /// Plain HTTP from another host.
+    Exposed,
+    /// TLS, or plain HTTP from the local host.
+    Private,
+    /// TLS with a client certificate.
+    CertifiedNode { fingerprint: Sha256Hash, not_after: Millis },
+}
+
+impl ChannelSecurity {
+    /// Classifies a plain HTTP connection. Traffic from a host to one of its own addresses never leaves
+    /// it, so it counts as private.
+    #[must_use]
+    pub fn of_plaintext(peer: IpAddr, local: IpAddr) -> Self {
+        match peer.to_canonical().is_loopback() || peer.to_canonical() == local.to_canonical() {
+            true => Self::Private,
+            false => Self::Exposed,
+        }
+    }
+}
 
 /// The source address and security of a client's connection.
 #[derive(Clone, Debug)]
@@ -27,7 +54,7 @@ impl ClientConnection {
 
     /// Returns the client's address.
     #[must_use]
-    pub fn source(&self) -> Option<std::net::IpAddr> {
+    pub fn source(&self) -> Option<IpAddr> {
         self.source.map(|source| source.0)
     }
 
@@ -47,13 +74,6 @@ impl ClientConnection {
             request.extensions_mut().insert(channel);
         }
         request
-    }
-
-    /// Marks a request as plain HTTP from another host.
-    #[cfg(feature = "testing")]
-    #[must_use]
-    pub fn exposed(request: Request) -> Request {
-        Self { source: None, channel: Some(ChannelSecurity::Exposed), permit: None }.carry(request)
     }
 }
 

@@ -24,8 +24,8 @@ use utoipa::{IntoResponses, PartialSchema, ToSchema};
 
 use super::{consistency, handler, idempotency, metered, version};
 
-/// The document as JSON.
-pub(super) static DOCUMENT: LazyLock<String> =
+/// The OpenAPI document as JSON.
+pub static DOCUMENT: LazyLock<String> =
     LazyLock::new(|| document().to_json().expect("all map keys are strings"));
 
 fn document() -> OpenApi {

@@ -1,19 +1,17 @@
 //! Limits on the concurrency, duration and body size of requests.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::header;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use futures::StreamExt as _;
 use holdline_api::Problem;
 use holdline_api::kind::{BodyTooLarge, Timeout, Unavailable};
 use tokio::sync::Semaphore;
 
 use super::AdminLimits;
-use super::handler::deck_import::IMPORT_TIMEOUT;
 
 /// The limits, and a semaphore for the requests in progress.
 #[derive(Clone, Debug)]
@@ -44,9 +42,6 @@ pub(super) async fn check(
         false => (limit, guard.limits.request_timeout),
     };
     if announced_too_large(&request, limit) {
-        let drained = drain_body(request.into_body());
-        // The response is 413 whether or not the body was drained in time.
-        let _outcome = tokio::time::timeout(guard.limits.head_timeout, drained).await;
         return too_large(limit).into_response();
     }
     let Ok(_permit) = guard.requests.try_acquire() else {
@@ -67,7 +62,7 @@ pub(super) async fn check(
 }
 
 /// Returns whether Content-Length exceeds the limit. A body of unknown length is bounded by the
-/// handler that reads it; if no handler does, the connection is closed after the response.
+/// handler that reads it.
 fn announced_too_large(request: &Request, limit: usize) -> bool {
     let Some(length) = request.headers().get(header::CONTENT_LENGTH) else { return false };
     let length = length.to_str().ok().and_then(|length| length.parse::<usize>().ok());
@@ -81,17 +76,5 @@ pub(super) fn too_large(limit: usize) -> Problem {
     )
 }
 
-/// Reads and discards the body, because a client that is still sending would not see the response.
-async fn drain_body(body: Body) {
-    let mut data = body.into_data_stream();
-    let mut left = MAX_DRAINED_BYTES;
-    while let Some(Ok(chunk)) = data.next().await {
-        left = left.saturating_sub(chunk.len());
-        if left == 0 {
-            return;
-        }
-    }
-}
-
-/// How much of an oversized body is drained.
-const MAX_DRAINED_BYTES: usize = 16 << 20;
+/// The timeout for a whole deck import, from the first byte to activation.
+const IMPORT_TIMEOUT: Duration = Duration::from_secs(30 * 60);

@@ -13,12 +13,12 @@ use holdline_api::kind::{
     BadRequest, KeyReused, RequestInProgress, ResponseNotStored, Unavailable,
 };
 use holdline_api::{Problem, time};
+use holdline_control::ClusterApiError;
 use holdline_model::access::{AccessCommand, AttemptState, IdempotencyRecord, Sha256Hash};
 use sha2::{Digest as _, Sha256};
 use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 
-use super::cluster_api::ClusterApiError;
 use super::consistency::catch_up;
 use super::{AdminOptions, Caller, guard};
 

@@ -1,44 +1,33 @@
 //! The admin HTTP API: probes, metrics, and endpoints to read and change the cluster.
 //!
-//! The crate contains the router (`routes`), the handlers (`handler`), health evaluation
-//! ([`health`]) and an HTTP/1.1 server ([`AdminServer`]). The endpoints and their types are declared
-//! in [`holdline_api`]. It holds no cluster state; all of that comes through [`ClusterApi`].
+//! The crate contains the router (`routes`), authentication (`auth`), the handlers (`handler`) and
+//! an HTTP/1.1 server ([`AdminServer`]). The endpoints and their types are declared in `node/api`.
+//! It holds no cluster state; all of that comes from the [`NodeApi`] of `node/control`.
 //!
 //! Invariants: every error is `application/problem+json` (RFC 9457) with a cause and a next step.
 //! Only the probes, and optionally `/metrics`, are served without a token. Connections, requests
 //! and bodies are bounded by [`AdminLimits`].
 
-pub mod alarm;
 mod auth;
-pub mod cdr_copies;
-pub mod cluster_api;
 mod connection;
 mod consistency;
 mod document;
-#[cfg(any(test, feature = "testing"))]
-pub mod fake;
 mod guard;
 mod handler;
-pub mod health;
 mod idempotency;
 mod metered;
 mod params;
-mod placement;
-mod problem;
-mod readiness;
 mod request_span;
 mod routes;
 mod server;
-#[cfg(test)]
-mod tests;
 pub mod token;
 mod version;
 
 pub use auth::Caller;
 pub use auth::browser::is_address_or_localhost;
 pub use auth::session::{Person, Sessions};
-pub use cluster_api::ClusterApi;
-pub use connection::ClientConnection;
+pub use connection::{ChannelSecurity, ClientConnection};
+pub use document::DOCUMENT;
 pub use routes::router;
 pub use server::{AdminServer, AdminServerError};
 
@@ -46,6 +35,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_config::AdminToken;
+use holdline_control::NodeApi;
 use holdline_transport::Tls;
 use metrics_exporter_prometheus::PrometheusHandle;
 
@@ -53,7 +43,7 @@ use metrics_exporter_prometheus::PrometheusHandle;
 #[derive(Clone)]
 pub struct AdminOptions {
     /// Access to the cluster.
-    pub api: Arc<dyn ClusterApi>,
+    pub api: Arc<NodeApi>,
     /// Renders `/metrics`.
     pub metrics: PrometheusHandle,
     /// The `root` token, which has all permissions.

@@ -16,10 +16,7 @@ use holdline_call::{Allowed, Throttled};
 use holdline_model::limit::Operation;
 
 use super::AdminOptions;
-
-/// The client's address. The server adds it to each request's extensions.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct RequestSource(pub(super) IpAddr);
+use super::connection::RequestSource;
 
 /// Middleware that admits a request if a rate-limit token is available, or can be leased within
 /// half a second.

@@ -8,6 +8,7 @@ use axum::{Extension, Router};
 use holdline_api::Problem;
 use holdline_api::kind::{MethodNotAllowed, NotFound};
 
+use super::document::DOCUMENT;
 use super::guard::{self, AdminGuard};
 use super::params::shortened;
 use super::{
@@ -38,6 +39,7 @@ pub fn router(options: AdminOptions) -> Router {
         .fallback(no_such_path)
         .layer(largest)
         .layer(Extension(exports))
+        .layer(Extension(&DOCUMENT))
         .layer(Extension(handler::deck_import::DeckImports::default()))
         .layer(Extension(handler::snapshot::Backups::default()))
         .layer(from_fn_with_state(version::DEPRECATED, version::add_headers))
@@ -59,8 +61,3 @@ async fn no_such_method(request: Request) -> Problem {
         "see the Allow header, or GET /v1/openapi.json",
     )
 }
-
-/// The paths of the probes, which need no token.
-pub(super) const PROBES: [&str; 2] = [holdline_api::livez::PATH, holdline_api::readyz::PATH];
-
-pub(super) const METRICS: &str = holdline_api::metrics::PATH;

@@ -8,7 +8,9 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use axum::Router;
+use axum::body::{Body, BodyDataStream, Bytes, HttpBody as _};
+use axum::{Error, Router};
+use futures::stream::{self, Fuse, Stream, StreamExt as _};
 use holdline_model::Millis;
 use holdline_transport::{CertificateInfo, ConnectionQuota, QuotaOptions, QuotaStream, Tls};
 use hyper::Request;
@@ -17,6 +19,7 @@ use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -25,8 +28,7 @@ use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::auth::ChannelSecurity;
-use super::metered::RequestSource;
+use super::connection::{ChannelSecurity, RequestSource};
 use super::{AdminLimits, AdminOptions, router};
 
 /// A running admin server.
@@ -139,7 +141,14 @@ async fn serve(
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(channel);
         request.extensions_mut().insert(Arc::clone(&permit));
-        router.call(request)
+        let (request, unread) = UnreadBody::share(request);
+        let response = router.call(request);
+        async move {
+            let response = response.await;
+            // The response is sent whether or not the body ends in time.
+            let _outcome = tokio::time::timeout(limits.head_timeout, unread.drain()).await;
+            response
+        }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -162,6 +171,39 @@ async fn serve(
     }
 }
 
+/// The part of a request's body that its handler has not read.
+///
+/// Closing a socket with unread data resets the connection, and a client that is still sending then
+/// never sees the response (RFC 9112, section 9.6).
+struct UnreadBody(Option<Arc<Mutex<Fuse<BodyDataStream>>>>);
+
+impl UnreadBody {
+    fn share(request: Request<Incoming>) -> (Request<Body>, Self) {
+        if request.body().is_end_stream() {
+            return (request.map(Body::new), Self(None));
+        }
+        let (head, body) = request.into_parts();
+        let body = Arc::new(Mutex::new(Body::new(body).into_data_stream().fuse()));
+        let shared = Body::from_stream(Self::chunks(Arc::clone(&body)));
+        (Request::from_parts(head, shared), Self(Some(body)))
+    }
+
+    fn chunks(body: Arc<Mutex<Fuse<BodyDataStream>>>) -> impl Stream<Item = Result<Bytes, Error>> {
+        stream::poll_fn(move |context| body.lock().poll_next_unpin(context))
+    }
+
+    /// Reads and discards up to [`MAX_DRAINED_BYTES`].
+    async fn drain(self) {
+        let Some(mut chunks) = self.0.map(Self::chunks) else { return };
+        let mut drained = 0;
+        while drained < MAX_DRAINED_BYTES
+            && let Some(Ok(chunk)) = chunks.next().await
+        {
+            drained += chunk.len();
+        }
+    }
+}
+
 /// Performs the TLS handshake if the client starts one.
 async fn secure(
     stream: QuotaStream<TcpStream>,
@@ -172,7 +214,7 @@ async fn secure(
     stream.socket().set_nodelay(true)?;
     let mut stream = BufReader::new(stream);
     if stream.fill_buf().await?.first() != Some(&TLS_HANDSHAKE) {
-        return Ok((Either::Left(stream), plaintext_security(peer, local)));
+        return Ok((Either::Left(stream), ChannelSecurity::of_plaintext(peer, local)));
     }
     let config = tls.server().ok_or(io::ErrorKind::Unsupported)?;
     let stream = TlsAcceptor::from(config).accept(stream).await.inspect_err(|_| {
@@ -184,15 +226,6 @@ async fn secure(
         Some(ChannelSecurity::CertifiedNode { fingerprint: Sha256::digest(own).into(), not_after })
     });
     Ok((Either::Right(Box::new(stream)), certified.unwrap_or(ChannelSecurity::Private)))
-}
-
-/// Classifies a plain HTTP connection. Traffic from a host to one of its own addresses never leaves
-/// it, so it counts as private.
-pub(crate) fn plaintext_security(peer: IpAddr, local: IpAddr) -> ChannelSecurity {
-    match peer.to_canonical().is_loopback() || peer.to_canonical() == local.to_canonical() {
-        true => ChannelSecurity::Private,
-        false => ChannelSecurity::Exposed,
-    }
 }
 
 fn next_step(error: &std::io::Error) -> &'static str {
@@ -208,6 +241,9 @@ fn next_step(error: &std::io::Error) -> &'static str {
 
 /// The maximum size of the request line and headers.
 const HEAD_BYTES: usize = 32 << 10;
+
+/// How much of an unread body is discarded. With a larger one, the connection is closed.
+const MAX_DRAINED_BYTES: usize = 16 << 20;
 
 /// The first byte of a TLS handshake (RFC 8446, section 5.1). No HTTP request starts with it.
 const TLS_HANDSHAKE: u8 = 22;

@@ -110,7 +110,8 @@ fn has(text: &str, parts: &[&str]) {
 #[test]
 fn listeners_and_certificates_are_listed() {
     let cluster = TestCluster::of(2);
-    let rows = ["NET.11:PORT udp 1 1 yes -", "NET.12:PORT udp 2 2 no -"].map(|it| cluster.fill_in(it));
+    let rows =
+        ["NET.11:PORT udp 1 1 yes -", "NET.12:PORT udp 2 2 no -"].map(|it| cluster.fill_in(it));
     let header = "ADDRESS TRANSPORT PREFERRED OWNER BOUND HERE CONNECTIONS";
     has(&shown(&cluster, &["listener", "list"]), &[header, &rows[0], "tls 1 1 yes 0", &rows[1]]);
     let text = shown(&cluster, &["certificate", "list"]);
@@ -120,12 +121,14 @@ fn listeners_and_certificates_are_listed() {
 #[test]
 fn call_list_prints_the_cursor_of_the_next_page() {
     let cluster = TestCluster::of(1);
-    let mut calls = [("49690", 180, "inviting"), ("49691", 200, "confirmed"), ("49692", 180, "inviting")]
-        .map(|(number, status, state)| (cluster.call(number, status), state, number));
+    let mut calls =
+        [("49690", 180, "inviting"), ("49691", 200, "confirmed"), ("49692", 180, "inviting")]
+            .map(|(number, status, state)| (cluster.call(number, status), state, number));
     calls.sort_unstable();
     let [first, second, third] =
         calls.map(|(id, state, number)| format!("{id} {state} 1 alice {number} carrier-a>a 20"));
-    let (text, cursor) = (shown(&cluster, &["call", "list", "--limit", "2"]), calls[1].0.to_string());
+    let (text, cursor) =
+        (shown(&cluster, &["call", "list", "--limit", "2"]), calls[1].0.to_string());
     has(&text, &[&format!("ID STATE NODE FROM TO TRUNKS STARTED {first}"), &second]);
     assert!(text.ends_with(&format!("\nnext page: --cursor {cursor}\n")), "{text}");
     let rest = shown(&cluster, &["call", "list", "--cursor", &cursor]);
@@ -171,7 +174,14 @@ fn an_ended_call_is_still_found_by_its_id() {
     cluster.advance_clock(records::MINUTE_MS);
     wait_until("only the CDR is left", || cluster.raft.state().call(call).unwrap().is_none());
     let text = shown(&cluster, &["call", "show", &call.to_string()]);
-    has(&text, &["state finished tenant", "carrier-a at -, Call-ID 49691@office", "by callee: 486 Test cdr "]);
+    has(
+        &text,
+        &[
+            "state finished tenant",
+            "carrier-a at -, Call-ID 49691@office",
+            "by callee: 486 Test cdr ",
+        ],
+    );
     let text = shown(&cluster, &["call", "hangup", &call.to_string()]);
     assert!(text.contains("had already ended"), "{text}");
 }
@@ -204,7 +214,10 @@ ID   ENDED                TENANT   FROM   TO     DISPOSITION  DURATION  OWNERS
 fn a_node_is_drained_and_undrained() {
     let cluster = TestCluster::of(3);
     let text = shown(&cluster, &["node", "drain", "2"]);
-    has(&text, &["draining node 2: moving ", " slots with 0 calls; follow with: holdline status --watch"]);
+    has(
+        &text,
+        &["draining node 2: moving ", " slots with 0 calls; follow with: holdline status --watch"],
+    );
     assert!(shown(&cluster, &["status"]).contains("   2  fra  draining "));
     let text = shown(&cluster, &["node", "undrain", "2"]);
     assert_eq!(

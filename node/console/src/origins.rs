@@ -31,7 +31,7 @@ impl WebConsole {
         if !self.options.urls.is_empty() {
             return self.options.urls.iter().map(|url| url.origin().to_owned()).collect();
         }
-        let members = self.options.cluster.quick_status().members;
+        let members = self.options.cluster.status_without_calls().members;
         let records = members.iter().filter_map(|member| member.record.as_ref());
         records.flat_map(|record| of_member(record.admin, record.rpc)).collect()
     }
@@ -141,9 +141,12 @@ mod tests {
         let of = |admin: &str| of_member(admin.parse().unwrap(), "10.0.0.2:7060".parse().unwrap());
         assert_eq!(of("0.0.0.0:8060"), ["https://10.0.0.2:8060"]);
         assert!(of("127.0.0.1:8060").is_empty());
-        for url in
-            ["http://idp.example", "http://localhost:1@idp.example", "javascript://a", "https://a; b"]
-        {
+        for url in [
+            "http://idp.example",
+            "http://localhost:1@idp.example",
+            "javascript://a",
+            "https://a; b",
+        ] {
             assert!(SecureUrl::try_from(url.to_owned()).is_err(), "{url}");
         }
     }

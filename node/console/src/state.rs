@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Bytes;
-use holdline_admin::ClusterApi;
 use holdline_config::{OidcConfig, SecureUrl};
+use holdline_control::NodeApi;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -16,7 +16,7 @@ use crate::budget::ConsoleBudget;
 /// The dependencies and settings of the console.
 pub struct ConsoleOptions {
     /// Direct access to the cluster, for the clock, the members' addresses and sessions.
-    pub cluster: Arc<dyn ClusterApi>,
+    pub cluster: Arc<NodeApi>,
     /// The URLs at which browsers reach the nodes. If empty, the members' admin addresses are used.
     pub urls: Vec<SecureUrl>,
     /// The identity provider for single sign-on, if any.

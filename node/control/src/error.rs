@@ -1,12 +1,11 @@
-//! Errors of [`super::ClusterApi`].
+//! The errors of the admin backend. `problem` converts them to API problems.
 
 use holdline_config::PlanError;
 use holdline_model::access::AccessRole;
 use holdline_model::{CallId, CdrId, Name, NodeId, Rejection};
-use holdline_raft::ChangeError;
+use holdline_raft::{ChangeError, InitError};
 use holdline_storage::{CdrReadError, StateError};
-
-use super::KeyError;
+use holdline_switch::rate_cache::RatesError;
 
 /// Why a cluster operation failed.
 #[derive(Debug, thiserror::Error)]
@@ -109,6 +108,9 @@ pub enum ClusterApiError {
     /// The membership change failed.
     #[error("{0}")]
     Members(#[from] ChangeError),
+    /// No cluster was founded.
+    #[error("{0}")]
+    Init(#[from] InitError),
     /// A stalled export was evicted in favour of a new one.
     #[error("the export was aborted because the client read nothing for a minute")]
     ExportEvicted,
@@ -120,9 +122,21 @@ pub enum ClusterApiError {
     Stopping,
 }
 
+/// Why a key rotation could not start.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyError {
+    /// A rotation is already in progress.
+    #[error("a key rotation is already in progress")]
+    Changing,
+    /// The new key could not be generated or stored.
+    #[error("cannot store the new key: {0}")]
+    Io(std::io::Error),
+}
+
 impl ClusterApiError {
     /// Returns the rejection of a destructive request that is not a configuration change.
-    pub(crate) fn unconfirmed(effect: String) -> Self {
+    #[must_use]
+    pub fn unconfirmed(effect: String) -> Self {
         Self::ConfirmationRequired { effects: vec![effect], version: None }
     }
 }
@@ -146,6 +160,18 @@ impl From<CdrReadError> for ClusterApiError {
         match error {
             CdrReadError::State(error) => error.into(),
             CdrReadError::Missing(_) | CdrReadError::Purged { .. } => Self::Records(error),
+        }
+    }
+}
+
+impl From<RatesError> for ClusterApiError {
+    /// A corrupt rate table counts as not stored.
+    fn from(error: RatesError) -> Self {
+        match error {
+            RatesError::Missing(id) | RatesError::Corrupt(id, _) => {
+                Self::Rejected(Rejection::UnknownRates(id))
+            }
+            RatesError::State(error) => error.into(),
         }
     }
 }

@@ -10,15 +10,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_admin::cluster_api::{
-    ClusterApiError, ConfigApi as _, ConfigChange, ConsistencyApi as _, NewConfig,
-};
-use holdline_config::{PlanError, read_cluster_file};
+use holdline_config::{NewConfig, PlanError, read_cluster_file};
 use holdline_model::access::ApiToken;
 use holdline_switch::runtime::NodeRuntime;
 use tracing::warn;
 
 use crate::admin_backend::api::NodeApi;
+use crate::error::ClusterApiError;
+use crate::plan::ConfigChange;
 
 /// Runs until the cluster has a configuration. An unreadable or invalid file stops the node.
 pub(crate) async fn run(runtime: NodeRuntime, api: Arc<NodeApi>) {

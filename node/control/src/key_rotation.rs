@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use futures::future::join_all;
-use holdline_admin::cluster_api::{ClusterApiError, KeyError, KeyStatus};
+use holdline_api::KeyView;
 use holdline_cluster::forward::Forwarder;
 use holdline_config::ClusterKey;
 use holdline_model::{CertifiedNode, NodeId};
@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
 
+use crate::error::{ClusterApiError, KeyError};
 use crate::queries::SyncKeys;
 
 /// This node's part in key rotation. Clones share their state.
@@ -59,9 +60,10 @@ impl KeyRotation {
     }
 
     /// Returns this node's keys, and the members that have not completed the rotation.
-    pub fn status(&self) -> KeyStatus {
+    pub fn status(&self) -> KeyView {
         let KeyringStatus { active, accepted } = self.keyring.ring().status();
-        KeyStatus { active, accepted, pending_nodes: self.pending_nodes.borrow().clone() }
+        let pending_nodes = self.pending_nodes.borrow().iter().map(|node| node.0).collect();
+        KeyView { active, accepted: accepted.into_iter().collect(), pending_nodes }
     }
 
     /// Generates a new key, which starts a rotation.

@@ -3,29 +3,36 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`active_config`] | loads and activates each version of the cluster configuration |
-//! | [`admin_backend`] | the backend of the admin API |
+//! | `admin_backend` | [`NodeApi`], the backend of the admin API |
 //! | [`alarms`] | raises alarms and sends notifications |
 //! | `audit_trail` | spools and commits audit events |
 //! | `drain` | moves the slots away before a shutdown |
+//! | `error`, `problem` | the backend's errors, and the API problems that they become |
 //! | `followers` | keeps the peer list, the load report and the revocation list current |
+//! | [`health`] | evaluates status: readiness, alarm conditions and the health verdict |
 //! | `initial_config` | commits the first cluster configuration |
 //! | `key_rotation` | rotates the cluster key |
+//! | `plan` | checks a configuration change: rights, names and destructive effects |
 //! | `queries`, `query_handlers` | the queries between nodes |
 //! | `leader` | the leader's tasks |
 //! | [`raft_timing`], `round_trips` | measure round-trip times and tune Raft's timeouts to them |
 //! | [`reencrypt`], [`scrub`] | background passes over the store |
+//! | `status` | the status of a node and of the cluster |
 //! | `start` | starts all of the above |
 
 pub mod active_config;
-pub mod admin_backend;
+mod admin_backend;
 pub mod alarms;
 mod audit_trail;
 mod drain;
+mod error;
 mod followers;
+pub mod health;
 mod initial_config;
 mod key_rotation;
 mod leader;
-mod plan_context;
+mod plan;
+mod problem;
 mod queries;
 mod query_handlers;
 pub mod raft_timing;
@@ -33,6 +40,17 @@ pub mod reencrypt;
 mod round_trips;
 pub mod scrub;
 mod start;
+mod status;
 
+pub use admin_backend::{
+    ActiveDeck, CallFilter, CallQuery, ConfigRevision, DeckUpload, ImportedRates, NodeApi, Page,
+};
 pub use drain::drain;
+pub use error::ClusterApiError;
+// These appear in the methods of `NodeApi`, whose callers need no other part of their crates.
+pub use holdline_raft::{ChangedMembership, MemberChange, Tolerance};
+pub use holdline_storage::{CdrQuery, ScanOrder};
+pub use plan::{ConfigChange, ConfigOutcome};
+pub use queries::{Checkup, TestCallOrder};
 pub use start::{ControlParts, start};
+pub use status::{ClusterStatus, LocalStatus, MemberStatus, NodeCertificate, TrunkStatus};

@@ -12,51 +12,68 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_api::Right;
+use holdline_api::{ReroutedView, Right};
 use holdline_config::{
-    ConfigError, ConfigHistory, ConfigPlan, NameKind, NewConfig, PlanError, SharedConfig,
+    Config, ConfigError, ConfigHistory, ConfigPlan, NameKind, NewConfig, PlanError, SharedConfig,
 };
 use holdline_deck::RateTable;
 use holdline_model::access::{AccessRole, ApiToken};
 use holdline_model::deck::RatesId;
 use holdline_model::limits::RETENTION_GRACE_MS;
-use holdline_model::{Millis, Name, SetConfig, UserRecord};
+use holdline_model::{CdrCutoff, Millis, Name, NodeId, SetConfig, UserRecord};
+use holdline_storage::StateReader;
+use holdline_switch::rate_cache::RateCache;
 
-use super::{ClusterApiError, ConfigOutcome};
+use crate::error::ClusterApiError;
 
 /// The state outside the document that a plan is checked against. The methods may block.
-pub trait PlanContext {
-    /// Returns the PoP of the node that plans the change.
-    fn pop(&self) -> Name;
+pub(crate) struct PlanContext {
+    pub(crate) config: Arc<Config>,
+    pub(crate) state: StateReader,
+    pub(crate) rates: Arc<RateCache>,
+    /// The cluster clock, from which the age of a CDR is measured.
+    pub(crate) now: Millis,
+    pub(crate) utc: Millis,
+}
 
+impl PlanContext {
     /// Returns the PoPs of all nodes.
-    fn pops(&self) -> BTreeSet<Name>;
+    fn pops(&self) -> BTreeSet<Name> {
+        let configured = self.config.cluster.members.iter().map(|member| member.pop.clone());
+        self.state.nodes().into_iter().map(|node| node.pop).chain(configured).collect()
+    }
 
     /// Counts the users and tokens. Called only if a domain or tenant is removed or unknown.
-    ///
-    /// # Errors
-    /// The state cannot be read.
-    fn dependents(&self) -> Result<Dependents, ClusterApiError>;
-
-    /// Returns the UTC time, which decides which rates are in effect.
-    fn utc_now(&self) -> Millis;
+    fn dependents(&self) -> Result<Dependents, ClusterApiError> {
+        let (mut dependents, mut after) = (Dependents::default(), None);
+        for (_, token) in self.state.scan_keyed::<ApiToken>(&[], ApiToken::MAX_COUNT)? {
+            dependents.add_token(&token);
+        }
+        loop {
+            let page = self.state.users(after.as_ref(), USERS_PER_READ)?;
+            page.users.iter().for_each(|user| dependents.add_user(user));
+            after = page.next;
+            if after.is_none() {
+                return Ok(dependents);
+            }
+        }
+    }
 
     /// Returns a rate table.
-    ///
-    /// # Errors
-    /// The table is not stored.
-    fn rates(&self, id: RatesId) -> Result<Arc<RateTable>, ClusterApiError>;
+    fn rates(&self, id: RatesId) -> Result<Arc<RateTable>, ClusterApiError> {
+        Ok(self.rates.table(id)?)
+    }
 
     /// Counts the CDRs that are older than `age_ms`, up to `limit`.
-    ///
-    /// # Errors
-    /// The state cannot be read.
-    fn cdrs_older_than(&self, age_ms: u64, limit: usize) -> Result<usize, ClusterApiError>;
+    fn cdrs_older_than(&self, age_ms: u64, limit: usize) -> Result<usize, ClusterApiError> {
+        let cutoff = CdrCutoff::Expired(Millis(self.now.0.saturating_sub(age_ms)));
+        Ok(self.state.oldest_cdrs(cutoff, None, limit, true)?.records as usize)
+    }
 }
 
 /// The numbers of users and tokens that depend on each domain and tenant.
 #[derive(Debug, Default)]
-pub struct Dependents {
+struct Dependents {
     users_by_domain: BTreeMap<Name, usize>,
     /// Users and tokens.
     by_tenant: BTreeMap<Name, (usize, usize)>,
@@ -64,13 +81,13 @@ pub struct Dependents {
 
 impl Dependents {
     /// Counts a user.
-    pub fn add_user(&mut self, user: &UserRecord) {
+    fn add_user(&mut self, user: &UserRecord) {
         *self.users_by_domain.entry(user.aor.domain().into()).or_default() += 1;
         self.by_tenant.entry(user.tenant.clone()).or_default().0 += 1;
     }
 
     /// Counts a token.
-    pub fn add_token(&mut self, token: &ApiToken) {
+    fn add_token(&mut self, token: &ApiToken) {
         if let Some(tenant) = &token.tenant {
             self.by_tenant.entry(tenant.clone()).or_default().1 += 1;
         }
@@ -101,6 +118,27 @@ pub struct ConfigChange {
     pub source: Option<IpAddr>,
 }
 
+/// The result of a configuration change.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ConfigOutcome {
+    /// The version that is now active.
+    pub version: u64,
+    /// What the change does, one item per line.
+    pub changes: Vec<String>,
+    /// The destructive effects, which need confirmation.
+    pub effects: Vec<String>,
+    /// Settings that are valid but probably unintended.
+    pub warnings: Vec<String>,
+    /// The deadline for confirming the version, if it needs confirmation.
+    pub confirm_by: Option<Millis>,
+    /// The log index of the change; `None` if nothing was committed.
+    pub index: Option<u64>,
+    /// Members that have not yet reported the new version as active.
+    pub nodes_behind: Vec<NodeId>,
+    /// For a dry run, how the last hour's calls would have been routed differently.
+    pub rerouted: Option<ReroutedView>,
+}
+
 impl ConfigChange {
     /// Returns an unconditional change by an admin, who has confirmed nothing.
     #[must_use]
@@ -122,9 +160,9 @@ impl ConfigChange {
     ///
     /// # Errors
     /// The previous version cannot be decrypted or parsed.
-    pub fn overdue_revert(
+    pub(crate) fn overdue_revert(
         history: &ConfigHistory,
-        context: &dyn PlanContext,
+        context: &PlanContext,
         now: Millis,
     ) -> Result<Option<SetConfig>, ClusterApiError> {
         let overdue = history.unconfirmed().filter(|it| it.confirm_by.is_some_and(|by| now >= by));
@@ -143,10 +181,10 @@ impl ConfigChange {
     /// # Errors
     /// Fails if the change was made for another version, is invalid, exceeds the author's rights,
     /// follows an unconfirmed version, or is destructive and not confirmed.
-    pub fn plan(
+    pub(crate) fn plan(
         self,
         history: &ConfigHistory,
-        context: &dyn PlanContext,
+        context: &PlanContext,
         at: Millis,
     ) -> Result<(ConfigOutcome, ConfigPlan), ClusterApiError> {
         let current = history.current();
@@ -199,7 +237,7 @@ impl ConfigChange {
         &self,
         history: &ConfigHistory,
         plan: &mut ConfigPlan,
-        context: &dyn PlanContext,
+        context: &PlanContext,
     ) -> Result<Vec<String>, ClusterApiError> {
         let mut effects = plan.removals.clone();
         effects.extend(check_names(plan, context)?);
@@ -211,7 +249,7 @@ impl ConfigChange {
             effects.extend(shorter_retention(plan, context)?);
         }
         effects.extend(new_emergency_wildcards(plan));
-        let lockouts = self.source.map(|source| plan.lockouts(source, &context.pop()));
+        let lockouts = self.source.map(|source| plan.lockouts(source, &context.config.node.pop));
         let lockouts = lockouts.into_iter().flatten().map(|how| format!("locks you out: {how}"));
         if self.confirm_within.is_some() {
             plan.warnings.extend(lockouts.map(|effect| format!("this change {effect}")));
@@ -233,7 +271,7 @@ impl ConfigChange {
 ///
 /// # Errors
 /// Another version is active, or the role lacks a right.
-pub fn check_confirmation(
+pub(crate) fn check_confirmation(
     history: &ConfigHistory,
     version: u64,
     role: AccessRole,
@@ -281,7 +319,7 @@ fn new_emergency_wildcards(plan: &ConfigPlan) -> Vec<String> {
 /// whose domain or tenant is removed.
 fn check_names(
     plan: &mut ConfigPlan,
-    context: &dyn PlanContext,
+    context: &PlanContext,
 ) -> Result<Vec<String>, ClusterApiError> {
     let (new, old) = (&plan.shared, plan.active.as_ref());
     let (mut defined, mut was_defined) = (new.defined_names(), old.unwrap_or(new).defined_names());
@@ -327,7 +365,7 @@ fn check_names(
 fn removed_prefixes(
     old: &SharedConfig,
     new: &SharedConfig,
-    context: &dyn PlanContext,
+    context: &PlanContext,
 ) -> Result<Vec<String>, ClusterApiError> {
     let mut effects = Vec::new();
     for was in &old.decks {
@@ -343,9 +381,9 @@ fn removed_prefixes(
 fn restricted_trunks(
     old: &SharedConfig,
     new: &SharedConfig,
-    context: &dyn PlanContext,
+    context: &PlanContext,
 ) -> Result<Vec<String>, ClusterApiError> {
-    let (mut effects, now) = (Vec::new(), context.utc_now());
+    let (mut effects, now) = (Vec::new(), context.utc);
     for deck in &new.decks {
         let (name, Some(rates)) = (&deck.name, deck.rates) else { continue };
         for trunk in &deck.trunks {
@@ -383,13 +421,13 @@ fn is_routed(config: &SharedConfig, trunk: &Name) -> bool {
 fn lost_prefixes(
     old: Option<RatesId>,
     new: Option<RatesId>,
-    context: &dyn PlanContext,
+    context: &PlanContext,
 ) -> Result<Option<String>, ClusterApiError> {
     // An unreadable table must not prevent its replacement.
     let before = old.filter(|_| old != new).and_then(|id| context.rates(id).ok());
     let Some(before) = before else { return Ok(None) };
     let after = new.map(|id| context.rates(id)).transpose()?.unwrap_or_default();
-    let now = context.utc_now();
+    let now = context.utc;
     let (removed, all) = (before.changes(&after, now).removed, before.priced_prefixes(now));
     let is_routine = removed * 100 <= all * ROUTINE_REMOVAL_PERCENT;
     Ok((!is_routine).then(|| format!("{removed} of {all} prefixes")))
@@ -397,7 +435,7 @@ fn lost_prefixes(
 
 fn shorter_retention(
     plan: &ConfigPlan,
-    context: &dyn PlanContext,
+    context: &PlanContext,
 ) -> Result<Option<String>, ClusterApiError> {
     // 0 means "forever". The same is assumed of an active version that cannot be parsed.
     let old_ms = plan.active.as_ref().map_or(0, |active| active.quotas.cdr_keep_ms);
@@ -425,3 +463,5 @@ const ROUTINE_REMOVAL_PERCENT: usize = 5;
 
 /// Counting reads each CDR, so it stops here to keep a plan fast.
 const MAX_COUNTED_CDRS: usize = 250_000;
+
+const USERS_PER_READ: usize = 1_000;

@@ -3,17 +3,18 @@
 use holdline_api::Problem;
 use holdline_api::kind::{
     AlreadyExists, AwaitingConfirmation, BadRequest, ChangeRejected, ConfigChanged,
-    ConfirmationRequired, Forbidden, InUse, InvalidConfig, KeyRotationFailed,
+    ConfirmationRequired, Forbidden, InUse, InitRejected, InvalidConfig, KeyRotationFailed,
     MembershipChangeRejected, NotFound, OutcomeUnknown, RecordsGone, StateUnreadable, TooManyBans,
     TrustedPeer, Unavailable,
 };
 use holdline_config::{EditError, PlanError};
 use holdline_guard::BanError;
 use holdline_model::Rejection;
-use holdline_raft::ChangeError;
+use holdline_raft::{ChangeError, InitError};
 use holdline_storage::CdrReadError;
 
-use super::cluster_api::{ClusterApiError, KeyError};
+use crate::error::{ClusterApiError, KeyError};
+use crate::queries::DiagnosticsError;
 
 fn of_ban(error: &BanError, detail: String) -> Problem {
     match error {
@@ -103,6 +104,7 @@ impl From<ClusterApiError> for Problem {
             ClusterApiError::Ban(error) => of_ban(&error, detail),
             ClusterApiError::Key(error) => of_key(&error, detail),
             ClusterApiError::Members(error) => of_members(&error),
+            ClusterApiError::Init(error) => of_init(&error),
             ClusterApiError::LostDuringExport => Unavailable::problem(detail, "repeat the request"),
             ClusterApiError::ExportEvicted | ClusterApiError::Stopping => {
                 Unavailable::problem(detail, "try another node")
@@ -223,4 +225,50 @@ fn of_members(error: &ChangeError) -> Problem {
         ChangeError::NotTakenOver { .. } => "retry, or choose another node",
     };
     MembershipChangeRejected::problem(detail, next_step)
+}
+
+fn of_init(error: &InitError) -> Problem {
+    let next_step = match error {
+        InitError::Exists { .. } => {
+            "nothing was changed; run holdline status, and if members have lost their data, see \
+             docs/how-to/recover-from-data-loss.md"
+        }
+        InitError::Restored { .. } => {
+            "send this request to the restored node (--url); all other nodes must be empty"
+        }
+        InitError::Quarantined { .. } => {
+            "start the other members; to start over or restore a backup, empty its data directory"
+        }
+        InitError::OtherMembers { .. } => {
+            "use the same cluster.name and cluster.members in all node files, and restart the nodes"
+        }
+        InitError::Unreachable { has_quorum: true, .. } => {
+            "start them and retry; use --force (force=true) only if you are sure that they hold no data"
+        }
+        InitError::Unreachable { has_quorum: false, .. } => {
+            "start them, check the network between the members, and retry"
+        }
+        InitError::InProgress { .. } => "retry in a few seconds",
+        InitError::Storage(_) => "check this node's disk and log, then retry",
+    };
+    InitRejected::problem(error.to_string(), next_step)
+}
+
+impl From<DiagnosticsError> for Problem {
+    fn from(error: DiagnosticsError) -> Self {
+        use DiagnosticsError as E;
+        let detail = error.to_string();
+        match error {
+            E::UnknownNode(_) => NotFound::problem(detail, "see holdline member list"),
+            E::UnknownGroup(_) => NotFound::problem(detail, "see holdline route list"),
+            E::UnknownTest(_) => NotFound::problem(detail, "see holdline cdr list"),
+            E::Emergency => {
+                ChangeRejected::problem(detail, "use a number with at least seven digits")
+            }
+            E::NameTaken => ChangeRejected::problem(detail, "choose another name"),
+            E::NoAddress(_) => Unavailable::problem(detail, "see holdline listener list"),
+            E::Silent(..) => Unavailable::problem(detail, "see holdline status"),
+            E::Busy(_) => Unavailable::problem(detail, "retry in a minute"),
+        }
+    }
 }

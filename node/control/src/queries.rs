@@ -1,11 +1,9 @@
 //! The queries that nodes send to each other. `query_handlers` serves them.
 
+use std::collections::BTreeMap;
 use std::io;
 
-use holdline_admin::alarm::NodeReport;
-use holdline_admin::cluster_api::{Checkup, DiagnosticsError, TestCallOrder};
-use holdline_admin::health::HealthVerdict;
-use holdline_api::{NodeReportView, TestCallView};
+use holdline_api::{FindingView, NodeReportView, TestCallBody, TestCallView};
 use holdline_cluster::forward::Query;
 use holdline_model::{CallId, Name, NodeId};
 use holdline_trace::{NodeTraces, TraceRequest};
@@ -13,6 +11,7 @@ use holdline_trust::KeyringStatus;
 use serde::{Deserialize, Serialize};
 
 use crate::active_config::requirements::Validation;
+use crate::health::{HealthVerdict, NodeReport};
 
 /// Declares each query as a tuple struct. Its name identifies it on the wire.
 macro_rules! queries {
@@ -79,4 +78,53 @@ pub(crate) enum HangUpOutcome {
     Moved(NodeId),
     /// The node has no lease, or its queue is full. Retry later.
     Unavailable,
+}
+
+/// The result of one node's checks.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Checkup {
+    /// Problems that the node can detect on its own.
+    pub findings: Vec<FindingView>,
+    /// The path MTU to each other member, in bytes.
+    pub mtu: BTreeMap<u64, u32>,
+    /// The names in the certificate of the node's SIP listeners; `None` if it accepts no calls.
+    pub certified: Option<Vec<String>>,
+}
+
+/// A test call to place.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TestCallOrder {
+    /// The call's numbers and trunk group.
+    pub call: TestCallBody,
+    /// The W3C trace id of the HTTP request.
+    pub trace_id: Option<String>,
+}
+
+/// Why a diagnostics request failed.
+#[derive(Clone, Debug, Serialize, Deserialize, thiserror::Error)]
+pub enum DiagnosticsError {
+    /// The node is not a member.
+    #[error("node {0} does not exist")]
+    UnknownNode(NodeId),
+    /// The node is down or unreachable.
+    #[error("{0}")]
+    Silent(String),
+    /// The node is drained, is a witness, or has lost its lease.
+    #[error("node {0} has no SIP address")]
+    NoAddress(NodeId),
+    /// The trunk group does not exist, or no route uses it.
+    #[error("no route uses a trunk group named \"{0}\"")]
+    UnknownGroup(String),
+    /// The test call could reach the emergency services.
+    #[error("the number may be an emergency number")]
+    Emergency,
+    /// The name was already used for a different test call.
+    #[error("another test call already has that name")]
+    NameTaken,
+    /// The node has placed too many test calls in the last minute.
+    #[error("node {0} has reached its rate limit for test calls")]
+    Busy(NodeId),
+    /// The test call never existed on the node, or is no longer retained.
+    #[error("node {0} has no such test call")]
+    UnknownTest(NodeId),
 }

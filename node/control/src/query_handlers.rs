@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use holdline_admin::cluster_api::{AlarmApi as _, ClusterApi as _};
 use holdline_call::Input;
 use holdline_model::{CallId, Phase};
 use holdline_switch::shard::ToShard;

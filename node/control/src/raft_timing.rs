@@ -11,7 +11,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdline_admin::cluster_api::TimerTuning;
 use holdline_config::Config;
 use holdline_model::Millis;
 use holdline_raft::RaftTuning;
@@ -19,6 +18,8 @@ use holdline_storage::NumberFile;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
+
+use crate::status::TimerTuning;
 
 /// The round-trip time that this node's timeouts allow for, and the stored measurement.
 #[derive(Clone, Debug)]

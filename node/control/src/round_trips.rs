@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdline_admin::cluster_api::{RoundTrip, farthest};
 use holdline_cluster::gossip::{GossipBroadcast, NodeTexts};
 use holdline_model::NodeId;
 use holdline_raft::{RaftHandle, offload};
@@ -15,6 +14,7 @@ use holdline_switch::runtime::NodeRuntime;
 use tracing::warn;
 
 use crate::raft_timing::RaftTiming;
+use crate::status::{RoundTrip, farthest};
 
 /// Publishes round-trip times. Also stores the longest time between voters for the next start, and
 /// warns once if it exceeds what this node's timeouts allow for.

@@ -177,7 +177,7 @@ impl TimerTuning {
 /// Returns the longest round trip between two voters. If the two directions differ, the shorter one
 /// is used, because the longer one includes scheduling delay.
 #[must_use]
-pub fn farthest(trips: &[RoundTrip], votes: impl Fn(NodeId) -> bool) -> Option<RoundTrip> {
+pub(crate) fn farthest(trips: &[RoundTrip], votes: impl Fn(NodeId) -> bool) -> Option<RoundTrip> {
     let mut pairs: BTreeMap<(NodeId, NodeId), u64> = BTreeMap::new();
     for trip in trips.iter().filter(|trip| votes(trip.from) && votes(trip.to)) {
         let pair = (trip.from.min(trip.to), trip.from.max(trip.to));
@@ -273,7 +273,7 @@ pub struct NodeCertificate {
 }
 
 /// The error in [`TrunkStatus::resolves_to`] until the first lookup has finished.
-pub const NOT_RESOLVED_YET: &str = "not resolved yet";
+pub(crate) const NOT_RESOLVED_YET: &str = "not resolved yet";
 
 /// A trunk's status as seen by one node.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,9 +4,10 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use holdline_admin::{AdminLimits, AdminOptions, AdminServer, ClusterApi, token};
+use holdline_admin::{AdminLimits, AdminOptions, AdminServer, token};
 use holdline_config::{Config, files};
 use holdline_console::ConsoleOptions;
+use holdline_control::NodeApi;
 use holdline_control::active_config::CERTIFICATE_POLL_INTERVAL;
 use holdline_switch::runtime::NodeRuntime;
 use holdline_transport::Tls;
@@ -19,7 +20,7 @@ use crate::NodeError;
 /// configured.
 pub(crate) async fn start(
     runtime: &NodeRuntime,
-    api: Arc<dyn ClusterApi>,
+    api: Arc<NodeApi>,
     keyring: &ClusterKeyring,
     metrics: &PrometheusHandle,
 ) -> Result<Option<(PathBuf, Tls)>, NodeError> {

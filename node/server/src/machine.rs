@@ -14,11 +14,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::Stream;
 use futures::stream::BoxStream;
-use holdline_admin::ClusterApi;
 use holdline_cluster::gossip::GossipNetwork;
 use holdline_config::{Config, VirtualIpConfig};
 use holdline_control::alarms::{AlarmSender, HttpSender};
-use holdline_control::raft_timing;
+use holdline_control::{NodeApi, raft_timing};
 use holdline_model::{GroupId, Transport};
 use holdline_raft::{RaftHandle, Storage};
 use holdline_rpc::Connect;
@@ -125,7 +124,7 @@ pub trait Machine: Debug + Send + Sync + 'static {
     }
 
     /// Called once the node has started. Returns whether to start the admin server.
-    fn started(&self, raft: &RaftHandle, api: &Arc<dyn ClusterApi>) -> bool;
+    fn started(&self, raft: &RaftHandle, api: &Arc<NodeApi>) -> bool;
 }
 
 /// The real machine: RocksDB, TCP, UDP.
@@ -208,7 +207,7 @@ impl Machine for RealMachine {
         Ok(Some(Arc::new(NameServers::new(options)?)))
     }
 
-    fn started(&self, _raft: &RaftHandle, _api: &Arc<dyn ClusterApi>) -> bool {
+    fn started(&self, _raft: &RaftHandle, _api: &Arc<NodeApi>) -> bool {
         true
     }
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use holdline_admin::ClusterApi;
 use holdline_cluster::forward::{self, Forwarder};
 use holdline_control::active_config::ConfigLoader;
 use holdline_control::raft_timing::RaftTiming;
@@ -85,17 +84,17 @@ pub(crate) async fn start<M: Machine>(
         metrics: metrics.clone(),
         stopping: stopping.subscribe(),
     };
-    let backend = holdline_control::start(runtime, &parts, loader, active)?;
+    let api = holdline_control::start(runtime, &parts, loader, active)?;
 
-    let (service, nodes) = forward::service(&backend.forwarder);
+    let (service, nodes) = forward::service(&parts.forwarder);
     switch.receive(runtime, Sources { sockets: datagrams, undelivered, streams, nodes });
     links.serve::<M>(runtime, incoming, routes.add_service(service));
 
     let mut certificates = Vec::from_iter(links.certificate());
-    let api: Arc<dyn ClusterApi> = backend.clone();
     if machine.started(&raft, &api) {
-        certificates.extend(admin::start(runtime, api, &links.keyring, metrics).await?);
+        certificates
+            .extend(admin::start(runtime, Arc::clone(&api), &links.keyring, metrics).await?);
     }
-    alarms::start(runtime, &backend, machine.alarm_sender(), certificates);
+    alarms::start(runtime, &api, machine.alarm_sender(), certificates);
     Ok(RunningNode { raft, switch, revocations, stopping })
 }

@@ -86,7 +86,8 @@ async fn a_web_page_cannot_use_the_browsers_client_certificate() {
     let (json, text) = (("content-type", "application/json"), ("content-type", "text/plain"));
     let create = ("POST", "/v1/tokens", r#"{"name": "new", "role": "admin"}"#);
     let (drain, read) = (("POST", "/v1/nodes/2/drain", ""), ("GET", "/v1/nodes", ""));
-    let status = async |(method, path, body): (&str, &str, &str), headers: &[(&'static str, &str)]| {
+    let status = async |(method, path, body): (&str, &str, &str),
+                        headers: &[(&'static str, &str)]| {
         let (mut head, _) = request(path, headers).into_parts();
         head.method = method.parse().unwrap();
         let (fingerprint, not_after) = ([7; 32], Millis(u64::MAX));
@@ -194,9 +195,12 @@ async fn an_address_in_use_is_reported() {
     let cluster = TestCluster::of(1);
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
     let loopback = "127.0.0.1:0".parse().unwrap();
-    let first =
-        AdminServer::start(loopback, cluster.options(), &tasks, stop.clone()).await.unwrap().address();
-    let error = AdminServer::start(first, cluster.options(), &tasks, stop.clone()).await.unwrap_err();
+    let first = AdminServer::start(loopback, cluster.options(), &tasks, stop.clone())
+        .await
+        .unwrap()
+        .address();
+    let error =
+        AdminServer::start(first, cluster.options(), &tasks, stop.clone()).await.unwrap_err();
     assert!(error.to_string().contains(&format!("{first}: Address already in use")), "{error}");
     assert!(error.to_string().contains("ss -ltnp"), "{error}");
     stop.cancel();

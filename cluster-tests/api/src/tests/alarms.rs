@@ -30,7 +30,11 @@ async fn the_history_is_paged() {
     let cluster = TestCluster::of(1);
     cluster.raise_alarms();
     let end = vec![cluster.api.alarms().await.unwrap().active[0].finding.key.clone()];
-    cluster.api.change_alarms(AlarmCommand::Review(AlarmReview { revision: 2, end, ..Default::default() })).await.unwrap();
+    cluster
+        .api
+        .change_alarms(AlarmCommand::Review(AlarmReview { revision: 2, end, ..Default::default() }))
+        .await
+        .unwrap();
     let first = get(&cluster, "/v1/alarms/history?limit=1").await.json();
     let path = format!("/v1/alarms/history?limit=1&cursor={}", first["next"].as_str().unwrap());
     let second = get(&cluster, &path).await.json();

@@ -1,6 +1,5 @@
 //! CDR search, retention and purging.
 
-
 use super::*;
 
 #[tokio::test]
@@ -35,7 +34,8 @@ async fn cdrs_are_found_by_numbers_and_call_id() {
 #[tokio::test]
 async fn setting_the_retention_creates_a_version_that_can_be_rolled_back() {
     let cluster = TestCluster::of(1);
-    let retention_s = async || get(&cluster, "/v1/cdrs/retention").await.json()["retention_s"].clone();
+    let retention_s =
+        async || get(&cluster, "/v1/cdrs/retention").await.json()["retention_s"].clone();
     let shown = get(&cluster, "/v1/cdrs/retention").await.json();
     assert_eq!((&shown["held_by"], &shown["purged"]), (&json!("billing"), &json!(0)));
     assert_eq!(retention_s().await, 7_776_000);

@@ -1,6 +1,5 @@
 //! Changes to the configuration and its resources.
 
-
 use super::*;
 
 const PATH: &str = "/v1/trunks/carrier-a";
@@ -28,7 +27,10 @@ async fn a_conflicting_change_reports_both_versions_and_their_difference() {
          then:\n  changed: trunk \"carrier-a\": probe (not set) → true";
         assert_eq!((late.status, late.detail.as_str()), (412, expected));
     }
-    assert_eq!(only_if(&cluster, Method::PUT, ("if-none-match", "*"), &json!({})).await.status, 412);
+    assert_eq!(
+        only_if(&cluster, Method::PUT, ("if-none-match", "*"), &json!({})).await.status,
+        412
+    );
     let trial = run(&cluster, &format!("DELETE {PATH}?dry_run=true")).await.json();
     assert!(trial["changes"][0].as_str().unwrap().starts_with("removed: trunk"), "{trial}");
     assert_eq!(get(&cluster, "/v1/config").await.json()["version"], 2);
@@ -39,9 +41,10 @@ async fn a_secret_is_written_and_replaced_and_never_read_back() {
     let cluster = TestCluster::of(1);
     let mut output = String::new();
     for keys in [json!({"username": "u", "password": "hunter2"}), json!({"password": "hunter3"})] {
-        output += &only_if(&cluster, Method::PATCH, ("if-match", "*"), &json!({"credentials": keys}))
-            .await
-            .body;
+        output +=
+            &only_if(&cluster, Method::PATCH, ("if-match", "*"), &json!({"credentials": keys}))
+                .await
+                .body;
     }
     for path in [PATH, "/v1/config", "/v1/config/versions", "/v1/config/diff?from=0"] {
         output += &get(&cluster, path).await.body;

@@ -20,7 +20,11 @@ fn stale(path: &str) -> String {
 #[tokio::test]
 async fn reads_are_linearizable_by_default() {
     let cluster = TestCluster::of(1);
-    eventually(async || get(&cluster, "/v1/trunks").await, |it| it.json()["items"][0]["state"] == "up").await;
+    eventually(
+        async || get(&cluster, "/v1/trunks").await,
+        |it| it.json()["items"][0]["state"] == "up",
+    )
+    .await;
     for path in READS {
         let plain = get(&cluster, path).await;
         assert_eq!(plain.status, 200, "{path}");
@@ -54,4 +58,3 @@ async fn without_a_quorum_only_stale_reads_succeed() {
         assert_eq!(get(&cluster, path).await.status, 200, "{path} needs no quorum");
     }
 }
-

@@ -7,8 +7,8 @@ use axum::response::Response;
 use futures::StreamExt as _;
 use holdline_admin::{ChannelSecurity, ClientConnection, Person, Sessions};
 use holdline_console::ConsoleOptions;
+use holdline_model::Cdr;
 use holdline_model::access::AccessRole::{Admin, Billing, Operator, Viewer};
-use holdline_model::{Cdr, CdrId};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
@@ -200,8 +200,7 @@ async fn a_stream_sends_changes_and_ends_when_its_token_is_revoked() {
 async fn streams_and_render_rate_are_limited_under_a_thousand_consoles() {
     let (cluster, began) = (TestCluster::of(1), tokio::time::Instant::now());
     let (console, tenant) = (console(&cluster), cluster.grant("acme", Viewer, Some("acme")));
-    let others: Vec<_> =
-        (0..9).map(|n| cluster.grant(&format!("t{n}"), Billing, None)).collect();
+    let others: Vec<_> = (0..9).map(|n| cluster.grant(&format!("t{n}"), Billing, None)).collect();
     let tokens = std::iter::repeat_n(&tenant, 100).chain(others.iter().cycle().take(900));
     let mut responses = Vec::new();
     for token in tokens {
@@ -214,10 +213,7 @@ async fn streams_and_render_rate_are_limited_under_a_thousand_consoles() {
         is_live.then_some(stream)
     }));
     let all = all.await;
-    assert_eq!(
-        [&all[..100], &all[..]].map(|it| it.iter().flatten().count()),
-        [16, 64]
-    );
+    assert_eq!([&all[..100], &all[..]].map(|it| it.iter().flatten().count()), [16, 64]);
     drop(all);
     let least = Duration::from_millis(3_400);
     assert!(began.elapsed() > least, "48 pages at 20 per second, plus one update interval");

@@ -114,4 +114,3 @@ async fn an_export_is_rate_limited_and_sent_page_by_page() {
 fn export_request() -> Request<Body> {
     with_token(request("GET /v1/cdrs/export"))
 }
-

@@ -163,6 +163,7 @@ async fn a_request_waits_a_bounded_time_for_a_token_lease() {
     };
     eventually(leases, |it| it.json()["leases"][0]["class"] == "operators").await;
     cluster.lose_quorum();
-    let response = eventually(async || get(&cluster, "/v1/nodes").await, |it| it.status != 200).await;
+    let response =
+        eventually(async || get(&cluster, "/v1/nodes").await, |it| it.status != 200).await;
     assert_eq!(response.problem().status, 429);
 }

@@ -293,4 +293,3 @@ async fn rights_follow_the_effect_and_not_the_form_of_the_change() {
     assert_eq!(apply("[[route]]\nprefix = '+33'\ntrunks = ['a']\n").await, Ok(()));
     assert!(apply("[retention]\ncdrs = '400d'").await.unwrap_err().contains("section `retention`"));
 }
-

@@ -5,8 +5,7 @@ use super::*;
 #[tokio::test]
 async fn a_prefix_is_banned_listed_and_unbanned() {
     let cluster = TestCluster::of(1);
-    let added =
-        run(&cluster, "POST /v1/bans/10.0.0.0%2F8?duration_s=60&scope=all").await;
+    let added = run(&cluster, "POST /v1/bans/10.0.0.0%2F8?duration_s=60&scope=all").await;
     assert_eq!(added.status, 201);
     let ban = added.json();
     assert_eq!(

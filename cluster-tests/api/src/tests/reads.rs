@@ -1,6 +1,5 @@
 //! Read-only endpoints.
 
-
 use super::*;
 
 fn ids(page: &Value) -> Vec<String> {
@@ -121,7 +120,8 @@ async fn a_call_has_both_legs_owners_and_deadlines() {
     let first = call["owner"].as_u64().unwrap();
     run(&cluster, &format!("POST /v1/nodes/{first}/drain")).await;
     eventually(show, |it| it.json()["owner"] != first).await;
-    eventually(async || run(&cluster, &format!("DELETE {path}")).await, |it| it.status == 204).await;
+    eventually(async || run(&cluster, &format!("DELETE {path}")).await, |it| it.status == 204)
+        .await;
     run(&cluster, &format!("DELETE /v1/nodes/{first}/drain")).await;
     let over = eventually(show, |it| it.json()["owner"] == first).await.json();
     assert_eq!(over["end"]["hangup_by"], "admin");

@@ -48,7 +48,8 @@ async fn every_operation_enforces_its_documented_roles_and_isolates_tenants() {
                 assert_eq!(body.contains("holdline token create NAME"), !may, "{at}");
                 assert!(may || status == 403, "{at}");
                 if tenant.is_some() && status.is_success() && path != "/v1/openapi.json" {
-                    let others = ["acme", "default", "alice", "carrier", "grafana", "root\",\"tenant"];
+                    let others =
+                        ["acme", "default", "alice", "carrier", "grafana", "root\",\"tenant"];
                     assert!(!others.iter().any(|word| body.contains(word)), "{at}");
                     assert!(
                         method == Method::GET || path == "/v1/tokens",
@@ -98,9 +99,10 @@ async fn a_tenant_admin_cannot_escalate_and_no_secret_is_audited() {
         status(&cluster, &boss, r#"POST /v1/tokens {"name": "Root", "role": "admin"}"#).await,
         400
     );
-    let made = send_as(&cluster, &boss, request(r#"POST /v1/tokens {"name": "x", "role": "admin"}"#))
-        .await
-        .json();
+    let made =
+        send_as(&cluster, &boss, request(r#"POST /v1/tokens {"name": "x", "role": "admin"}"#))
+            .await
+            .json();
     assert_eq!(made["tenant"], "acme");
     let old = made["secret"].as_str().unwrap();
     let user = r#"PUT /v1/users/alice@example.com?Password=horse {"password": "correct horse!", "replace": true}"#;
@@ -141,7 +143,9 @@ async fn a_tenant_has_a_quota_of_tokens() {
     let secrets: Vec<_> =
         (0..64).map(|n| cluster.grant(&format!("t{n}"), Admin, Some("acme"))).collect();
     let line = r#"POST /v1/tokens {"name": "x", "role": "viewer", "tenant": "acme"}"#;
-    assert!(send_as(&cluster, &secrets[0], request(line)).await.body.contains("limit of 64 tokens"));
+    assert!(
+        send_as(&cluster, &secrets[0], request(line)).await.body.contains("limit of 64 tokens")
+    );
     assert_eq!(status(&cluster, TOKEN, line).await, 201);
 }
 
@@ -178,10 +182,12 @@ async fn audit_pages_contain_each_entry_once_in_either_order() {
     for (reverse, mut cursor) in [(false, json!("0")), (true, json!("9999"))] {
         let mut seen = Vec::new();
         while let Some(at) = cursor.as_str() {
-            let page =
-                get(&cluster, &format!("/v1/audit?actor=ann&limit=300&reverse={reverse}&cursor={at}"))
-                    .await
-                    .json();
+            let page = get(
+                &cluster,
+                &format!("/v1/audit?actor=ann&limit=300&reverse={reverse}&cursor={at}"),
+            )
+            .await
+            .json();
             seen.extend(
                 page["items"].as_array().unwrap().iter().map(|it| it["seq"].as_u64().unwrap()),
             );
@@ -220,6 +226,10 @@ async fn a_tenant_sees_its_own_statistics_but_none_by_carrier() {
     );
     for query in ["?by=pop,trunk", "?trunk=carrier-a", "?tenant=default", "/compare?tenant=default"]
     {
-        assert_eq!(status(&cluster, &secret, &format!("GET /v1/stats{query}")).await, 403, "{query}");
+        assert_eq!(
+            status(&cluster, &secret, &format!("GET /v1/stats{query}")).await,
+            403,
+            "{query}"
+        );
     }
 }

@@ -124,9 +124,17 @@ async fn bindings_are_removed_by_key_or_all_at_once() {
 #[tokio::test]
 async fn a_trunk_is_disabled_and_enabled() {
     let cluster = TestCluster::of(1);
-    let (list, before) = (async || get(&cluster, "/v1/trunks").await, cluster.api.local().applied_index);
+    let (list, before) =
+        (async || get(&cluster, "/v1/trunks").await, cluster.api.local().applied_index);
     eventually(list, |it| it.json()["items"][1]["state"] == "up").await;
-    let is_disabled = || cluster.raft.state().disabled_trunks().since(&holdline_model::Name::from("carrier-a")).is_some();
+    let is_disabled = || {
+        cluster
+            .raft
+            .state()
+            .disabled_trunks()
+            .since(&holdline_model::Name::from("carrier-a"))
+            .is_some()
+    };
     let disabled = run(&cluster, "POST /v1/trunks/carrier-a/disable").await;
     assert_eq!((disabled.status.as_u16(), &disabled.json()["state"]), (202, &"disabled".into()));
     assert_logged(&cluster, &disabled, before);
@@ -135,18 +143,14 @@ async fn a_trunk_is_disabled_and_enabled() {
     assert_eq!((enabled.status.as_u16(), &enabled.json()["state"]), (202, &"up".into()));
     assert!(!is_disabled());
     assert_eq!(get(&cluster, "/v1/trunks/missing").await.problem().status, 404);
-    assert_eq!(
-        run(&cluster, "POST /v1/trunks/missing/disable").await.problem().status,
-        404
-    );
+    assert_eq!(run(&cluster, "POST /v1/trunks/missing/disable").await.problem().status, 404);
 }
 
 #[tokio::test]
 async fn membership_changes_report_failure_tolerance_and_explain_rejections() {
     let mut cluster = TestCluster::of(3);
     cluster.wait_until_green();
-    let added =
-        run(&cluster, "POST /v1/members?rpc=127.0.0.14:7060&role=witness").await;
+    let added = run(&cluster, "POST /v1/members?rpc=127.0.0.14:7060&role=witness").await;
     assert_eq!((added.status.as_u16(), added.json()["node"].as_u64()), (201, Some(4)));
     assert_eq!(added.json()["after"]["failure_tolerance"], 1);
     let odd = run(&cluster, "POST /v1/members?rpc=127.0.0.14:7060&role=unknown").await;

@@ -7,8 +7,8 @@ use std::io;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use holdline_admin::alarm::Notification;
 use holdline_config::AlarmReceiver;
+use holdline_control::alarms::Notification;
 use holdline_model::Millis;
 use holdline_model::alarm::{AlarmEvent, AlarmTable};
 use holdline_server::AlarmSender;

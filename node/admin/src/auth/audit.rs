@@ -9,20 +9,16 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use holdline_api::kind::{BadRequest, Unavailable};
 use holdline_api::{AuditRule, Problem};
+use holdline_control::NodeApi;
 use holdline_model::access::{AuditEvent, AuditKind};
 
 use super::Caller;
-use crate::ClusterApi;
-use crate::metered::RequestSource;
+use crate::connection::RequestSource;
 use crate::request_span::RequestId;
 use crate::token::PREFIX;
 
 /// Builds the audit event for a request, without its result.
-pub(super) fn event(
-    api: &dyn ClusterApi,
-    request: &Request,
-    caller: Option<&Caller>,
-) -> AuditEvent {
+pub(super) fn event(api: &NodeApi, request: &Request, caller: Option<&Caller>) -> AuditEvent {
     let source = request.extensions().get::<RequestSource>();
     let id = request.extensions().get::<RequestId>().map(|id| id.0);
     let uri = request.uri();
@@ -40,7 +36,7 @@ pub(super) fn event(
 }
 
 /// Audits a rejected request and returns the problem as the response.
-pub(super) async fn reject(api: &dyn ClusterApi, event: AuditEvent, problem: Problem) -> Response {
+pub(super) async fn reject(api: &NodeApi, event: AuditEvent, problem: Problem) -> Response {
     let (status, details) = (Some(problem.status), vec![line(&problem.detail)]);
     let _counted =
         api.audit(AuditEvent { kind: AuditKind::Rejection, status, details, ..event }).await;
@@ -49,7 +45,7 @@ pub(super) async fn reject(api: &dyn ClusterApi, event: AuditEvent, problem: Pro
 
 /// Runs an authorized request and audits it according to its rule.
 pub(super) async fn run(
-    api: &dyn ClusterApi,
+    api: &NodeApi,
     (caller, rule): (Caller, AuditRule),
     mut request: Request,
     next: Next,

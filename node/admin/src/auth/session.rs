@@ -10,12 +10,13 @@ use axum::body::Body;
 use axum::extract::Request;
 use holdline_api::Problem;
 use holdline_api::kind::{ChangeRejected, Unavailable};
+use holdline_control::NodeApi;
 use holdline_model::Name;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken, AuditEvent, AuditKind};
 use sha2::{Digest as _, Sha256};
 
 use super::{Caller, audit};
-use crate::{ClientConnection, ClusterApi, token};
+use crate::{ClientConnection, token};
 
 /// A user authenticated by the identity provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +34,7 @@ pub struct Person {
 /// Opens and closes sessions on behalf of one client.
 pub struct Sessions<'a> {
     /// The cluster that stores the sessions.
-    pub api: &'a dyn ClusterApi,
+    pub api: &'a NodeApi,
     /// The client's connection, which the audit log records as the source.
     pub connection: &'a ClientConnection,
 }

@@ -12,16 +12,16 @@ use holdline_api::{
     AcknowledgeQuery, AlarmReceiverView, AlarmView, AlarmsView, PageView, PagingQuery, Problem,
     SilenceQuery, SilenceView,
 };
+use holdline_control::ClusterApiError;
+use holdline_control::health::{self, AlarmKind, Observation};
 use holdline_model::alarm::{
     Alarm, AlarmCommand, AlarmMatcher, AlarmStep, AlarmTable, OperatorNote, Severity, Silence,
 };
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::alarm::{AlarmKind, Observation};
-use crate::cluster_api::ClusterApiError;
 use crate::params::{self, PathParams, QueryParams};
-use crate::{AdminOptions, Caller, health};
+use crate::{AdminOptions, Caller};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -39,7 +39,7 @@ pub(crate) struct AlarmPath {
 pub(crate) async fn list(State(options): State<AdminOptions>) -> Result<Json<AlarmsView>, Problem> {
     let api = &options.api;
     let is_current = api.linearize().await.is_ok();
-    let (table, cluster) = (api.alarms().await?, api.quick_status());
+    let (table, cluster) = (api.alarms().await?, api.status_without_calls());
     let (node, mut items, mut found) = (cluster.served_by, Vec::new(), Vec::new());
     let why = if is_current {
         None

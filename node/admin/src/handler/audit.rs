@@ -7,12 +7,11 @@ use holdline_api::kind::{BadRequest, ConfirmationRequired};
 use holdline_api::{
     AuditEntryView, AuditLogView, AuditQuery, AuditRetentionQuery, PageView, Problem,
 };
+use holdline_control::{ClusterApiError, NodeApi, ScanOrder};
 use holdline_model::access::{AccessCommand, AuditEntry, AuditEvent, AuditKind, AuditRetention};
-use holdline_storage::ScanOrder;
 
-use crate::cluster_api::ClusterApiError;
 use crate::params::{self, QueryParams};
-use crate::{AdminOptions, Caller, ClusterApi, auth};
+use crate::{AdminOptions, Caller, auth};
 
 /// List audit log entries; a tenant's admin sees only the entries of that tenant's tokens
 #[utoipa::path(
@@ -67,7 +66,7 @@ pub(crate) async fn list(
 
 /// Returns the next entries after the cursor, merged from all requested chains.
 async fn chunk(
-    api: &dyn ClusterApi,
+    api: &NodeApi,
     query: &AuditQuery,
     cursor: Option<u64>,
 ) -> Result<Vec<AuditEntry>, Problem> {

@@ -11,7 +11,6 @@ use holdline_model::Cidr;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::cluster_api::BanRequest;
 use crate::params::{self, PathParams, QueryParams};
 use crate::{AdminOptions, Caller};
 
@@ -65,7 +64,7 @@ pub(crate) async fn add(
         BanExtent::New => BanScope::New,
         BanExtent::All => BanScope::All,
     };
-    let ban = options.api.ban(BanRequest { block, for_ms: duration_s * 1000, scope }).await?;
+    let ban = options.api.ban(block, duration_s * 1000, scope).await?;
     caller.changed("ban", &(), &BanView::from(&ban));
     Ok((StatusCode::CREATED, Json(BanView::from(&ban))))
 }

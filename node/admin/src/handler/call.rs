@@ -7,9 +7,9 @@ use axum::http::StatusCode;
 use holdline_api as api;
 use holdline_api::kind::{BadRequest, NotFound};
 use holdline_api::{CallDetailView, Problem};
+use holdline_control::ClusterApiError;
 use holdline_model::Phase;
 
-use crate::cluster_api::ClusterApiError;
 use crate::params::{CallPath, PathParams};
 use crate::{AdminOptions, Caller};
 

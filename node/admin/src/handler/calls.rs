@@ -7,9 +7,9 @@ use axum::extract::State;
 use holdline_api as api;
 use holdline_api::kind::BadRequest;
 use holdline_api::{CallView, CallsQuery, PageView, Problem};
+use holdline_control::CallQuery;
 use holdline_model::CallId;
 
-use crate::cluster_api::CallQuery;
 use crate::params::{self, QueryParams};
 use crate::{AdminOptions, Caller};
 
@@ -31,7 +31,7 @@ pub(crate) async fn list(
     query.tenant = caller.resolve_tenant(query.tenant)?;
     let page = options.api.calls(&query).await?;
     let slots: BTreeMap<_, _> =
-        options.api.slots().await?.into_iter().map(|slot| (slot.slot, slot)).collect();
+        options.api.slots().into_iter().map(|slot| (slot.slot, slot)).collect();
     let view = |call| CallView::new(call, slots.get(&call.call.slot));
     let items = page.items.iter().map(view).collect();
     Ok(Json(PageView { items, next: page.next.map(|call| call.to_string()) }))

@@ -20,13 +20,12 @@ use futures::stream;
 use holdline_api as api;
 use holdline_api::kind::{BadRequest, RecordsGone, Unavailable};
 use holdline_api::{CSV_HEADER, CdrView, ExportFormat, ExportQuery, Problem, RESTORED_HEADER};
+use holdline_control::{CdrQuery, ClusterApiError, NodeApi, Page};
 use holdline_model::{Cdr, CdrId, CdrRange};
-use holdline_storage::CdrQuery;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::cdr_loss;
-use crate::cluster_api::{ClusterApi, ClusterApiError, Page};
 use crate::params::{self, QueryParams};
 use crate::{AdminLimits, AdminOptions, Caller};
 
@@ -140,7 +139,7 @@ pub(crate) async fn export(
     let generation = options.api.local().first_index;
     let restored = after.filter(|after| after.index < generation);
     let restored = restored.map(|_| [(RESTORED_HEADER, generation.to_string())]);
-    let retention = options.api.cdr_retention().await?;
+    let retention = options.api.cdr_retention();
     let lost = cdr_loss::header(&cdr_loss::between(&retention, (after, None), from));
     let mut export = CdrExport {
         api: options.api,
@@ -172,7 +171,7 @@ pub(crate) async fn export(
 
 /// The state of a running export.
 struct CdrExport {
-    api: Arc<dyn ClusterApi>,
+    api: Arc<NodeApi>,
     /// The ranges that were lost when the response header was written.
     lost: Vec<CdrRange>,
     /// The query for the next page.
@@ -222,7 +221,7 @@ impl CdrExport {
         let Page { items, next } = self.api.cdrs(&CdrQuery { limit, ..self.pages.clone() }).await?;
         // The page may have skipped a range that the header does not name. The client resumes, and
         // gets a new header.
-        if self.api.cdr_retention().await?.lost_ranges().any(|it| !self.lost.contains(&it)) {
+        if self.api.cdr_retention().lost_ranges().any(|it| !self.lost.contains(&it)) {
             return Err(ClusterApiError::LostDuringExport);
         }
         self.left -= items.len() as u64;
@@ -259,22 +258,3 @@ const PAGE: usize = 128;
 
 /// The approximate length of a line, in bytes.
 const LINE: usize = 768;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fake;
-
-    #[test]
-    fn a_cdr_is_one_line_with_the_columns_of_the_header() {
-        let view = CdrView::from(&fake::cdr(1));
-        assert_eq!(
-            view.csv(),
-            "4701.0,0001000000000000abc1,default,office,carrier-a,sip:alice@office.example,\
-             sip:49691@127.0.0.11,call-1@office,hl…c,2026-11-23T00:01:00.000Z,\
-             2026-11-23T00:01:00.002Z,,\
-             2026-11-23T00:02:00.000Z,0,BUSY,486,Busy Here,callee,2>3>2,2"
-        );
-        assert_eq!(view.csv().split(',').count(), CSV_HEADER.split(',').count());
-    }
-}

@@ -29,7 +29,7 @@ pub(crate) async fn accept(
     let from = params::parse::<CdrId>("from", &query.from, "17.0")?;
     let bounds = CdrRange { from, to: params::parse("to", &query.to, "4701.1")? };
     options.api.linearize().await?;
-    let mut lost = options.api.cdr_retention().await?.lost;
+    let mut lost = options.api.cdr_retention().lost;
     lost.retain(|it| !it.accepted && bounds.intersection(it.range) == Some(it.range));
     for it in &mut lost {
         options.api.accept_cdr_loss(it.range).await?;

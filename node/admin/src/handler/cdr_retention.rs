@@ -13,12 +13,13 @@ use holdline_api::{
     CdrRetentionView, CdrSinkView, ConfigChangedView, ConfigQuery, CursorQuery, Problem,
     PurgeQuery, PurgedView, YesQuery, time,
 };
+use holdline_config::NewConfig;
+use holdline_control::ClusterApiError;
 use holdline_model::{CdrCutoff, CdrId, Name, Rejection, limits};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::config_change::{ChangeRequest, ConfigHeaders, Tagged, section};
-use crate::cluster_api::{ClusterApiError, NewConfig};
 use crate::params::{self, PathParams, QueryParams, RequestBody};
 use crate::{AdminOptions, Caller};
 
@@ -30,7 +31,7 @@ use crate::{AdminOptions, Caller};
 pub(crate) async fn show(
     State(options): State<AdminOptions>,
 ) -> Result<Json<CdrRetentionView>, Problem> {
-    Ok(Json(CdrRetentionView::new(&options.api.cdr_retention().await?, options.api.clock())))
+    Ok(Json(CdrRetentionView::new(&options.api.cdr_retention(), options.api.clock())))
 }
 
 /// Replace the `[retention]` section of the configuration
@@ -99,7 +100,7 @@ pub(crate) async fn resume(
     caller: Caller,
     QueryParams(query): QueryParams<YesQuery>,
 ) -> Result<Json<CdrRetentionView>, Problem> {
-    let retention = options.api.cdr_retention().await?;
+    let retention = options.api.cdr_retention();
     if retention.is_paused && retention.configured_ms() > 0 && !query.yes {
         let kept = holdline_config::format_retention(retention.configured_ms());
         let effect = format!("resumes purging: CDRs older than {kept} are deleted permanently");
@@ -127,7 +128,7 @@ pub(crate) async fn sink(
     State(options): State<AdminOptions>,
     PathParams(SinkPath { name }): PathParams<SinkPath>,
 ) -> Result<Json<CdrSinkView>, Problem> {
-    let retention = options.api.cdr_retention().await?;
+    let retention = options.api.cdr_retention();
     retention.sink(&name).map(|sink| Json(CdrSinkView::from(sink))).ok_or_else(|| unknown(&name))
 }
 
@@ -160,7 +161,7 @@ pub(crate) async fn remove(
     PathParams(SinkPath { name }): PathParams<SinkPath>,
     QueryParams(query): QueryParams<YesQuery>,
 ) -> Result<StatusCode, Problem> {
-    let retention = options.api.cdr_retention().await?;
+    let retention = options.api.cdr_retention();
     let before = retention.sink(&name).ok_or_else(|| unknown(&name))?;
     if !query.yes {
         let cursor = before.cursor;

@@ -7,12 +7,10 @@ use axum::response::{IntoResponse, Response};
 use holdline_api as api;
 use holdline_api::kind::{BadRequest, RecordsGone};
 use holdline_api::{CdrPageView, CdrView, CdrsQuery, Problem};
+use holdline_control::{CdrQuery, ClusterApiError};
 use holdline_model::CdrId;
-use holdline_storage::CdrQuery;
 
 use super::cdr_loss;
-use super::cdrs_reverse::newest;
-use crate::cluster_api::ClusterApiError;
 use crate::params::{self, QueryParams};
 use crate::{AdminOptions, Caller};
 
@@ -39,11 +37,11 @@ pub(crate) async fn list(
     let (api, cursor, limit) = (&*options.api, query.after, query.limit);
     let ended_from = query.ended_from;
     let page = match number {
-        None if reverse => newest(api, &[query], cursor, limit).await?,
+        None if reverse => api.newest_cdrs(&[query], cursor, limit).await?,
         None => api.cdrs(&query).await?,
         Some(_) if reverse && query.caller.is_none() && query.callee.is_none() => {
             let from = CdrQuery { caller: number.clone(), ..query.clone() };
-            newest(api, &[from, CdrQuery { callee: number, ..query }], cursor, limit).await?
+            api.newest_cdrs(&[from, CdrQuery { callee: number, ..query }], cursor, limit).await?
         }
         Some(_) => {
             let detail =
@@ -57,7 +55,7 @@ pub(crate) async fn list(
     let items: Vec<_> = page.items.iter().map(CdrView::from).collect();
     let next = page.next.map(|id| id.to_string());
     let read = if reverse { (page.next, cursor) } else { (cursor, page.next) };
-    let lost = cdr_loss::between(&api.cdr_retention().await?, read, ended_from);
+    let lost = cdr_loss::between(&api.cdr_retention(), read, ended_from);
     let header = cdr_loss::header(&lost);
     if accepts_lines(&headers) {
         return Ok((header, lines(&items, next.as_deref())).into_response());

@@ -4,10 +4,10 @@ use axum::Json;
 use axum::extract::State;
 use holdline_api as api;
 use holdline_api::{CertificateView, PageView, Problem, time};
+use holdline_control::NodeCertificate;
 use holdline_model::Millis;
 
 use crate::AdminOptions;
-use crate::cluster_api::NodeCertificate;
 
 /// List this node's certificates, including their chains
 #[utoipa::path(

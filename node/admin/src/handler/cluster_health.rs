@@ -5,10 +5,10 @@ use axum::Json;
 use axum::extract::State;
 use holdline_api as api;
 use holdline_api::{ClusterHealthView, Problem};
+use holdline_control::health::{HealthVerdict, cdr_copies, readiness};
+use holdline_control::{ClusterStatus, LocalStatus};
 
 use crate::AdminOptions;
-use crate::cluster_api::{ClusterStatus, LocalStatus};
-use crate::health::HealthVerdict;
 
 /// Show the cluster's health: green, yellow or red, with reasons
 #[utoipa::path(
@@ -27,7 +27,7 @@ pub(crate) async fn cluster_health(
 
 /// Combines the verdict with the responding node's details.
 fn view(verdict: HealthVerdict, cluster: &ClusterStatus, local: &LocalStatus) -> ClusterHealthView {
-    let checks = crate::readiness::checks(local).into_iter();
+    let checks = readiness::checks(local).into_iter();
     let mut members = super::nodes::views(cluster);
     for member in &mut members {
         member.alive = !verdict.down.contains(&holdline_model::NodeId(member.id));
@@ -45,7 +45,7 @@ fn view(verdict: HealthVerdict, cluster: &ClusterStatus, local: &LocalStatus) ->
         quorum: verdict.quorum,
         voters_alive: verdict.voters_alive,
         failure_tolerance: verdict.failure_tolerance,
-        cdr_copies: crate::cdr_copies::fewest(cluster),
+        cdr_copies: cdr_copies::fewest(cluster),
         committed_index: cluster.committed_index,
         applied_index: cluster.applied_index,
         slots: cluster.slots,

@@ -12,10 +12,11 @@ use holdline_api::{
     ConfigBody, ConfigChangedView, ConfigDiffView, ConfigQuery, ConfigView, ConfirmQuery,
     DiffQuery, PageView, Problem, time,
 };
+use holdline_config::NewConfig;
+use holdline_control::ConfigRevision;
 use holdline_model::ConfigVersion;
 
 use super::config_change::{ChangeRequest, ConfigHeaders, Tagged, tagged};
-use crate::cluster_api::{ConfigRevision, NewConfig};
 use crate::params::{QueryParams, RequestBody};
 use crate::{AdminOptions, Caller};
 

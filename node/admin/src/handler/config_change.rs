@@ -12,13 +12,13 @@ use axum::http::request::Parts;
 use axum::http::{HeaderName, header};
 use holdline_api::kind::{BadRequest, PreconditionFailed};
 use holdline_api::{ConfigChangedView, ConfigQuery, Problem, time};
-use holdline_config::{EditError, PlanError, ResourceChange};
+use holdline_config::{EditError, NewConfig, PlanError, ResourceChange};
+use holdline_control::{ClusterApiError, ConfigChange, ConfigOutcome};
 use holdline_model::limits::MAX_CONFIG_NOTE_BYTES;
 use serde_json::Value;
 use utoipa::IntoParams;
 
-use crate::cluster_api::{ClusterApiError, ConfigChange, ConfigOutcome, NewConfig};
-use crate::metered::RequestSource;
+use crate::connection::RequestSource;
 use crate::params::QueryParams;
 use crate::{AdminOptions, Caller};
 

@@ -11,14 +11,14 @@ use holdline_api::kind::{
     InvalidConfig, NotFound, PreconditionFailed,
 };
 use holdline_api::{ConfigChangedView, ConfigQuery, PageView, Problem, ResourceView};
-use holdline_config::{ConfigEdit, ConfigSection, PlanError, ResourceChange};
+use holdline_config::{ConfigEdit, ConfigSection, NewConfig, PlanError, ResourceChange};
+use holdline_control::ClusterApiError;
 use serde_json::{Map, Value};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::config_change::{ChangeRequest, ConfigHeaders, Tagged, tagged};
 use crate::AdminOptions;
-use crate::cluster_api::{ClusterApiError, NewConfig};
 use crate::params::{PathParams, RequestBody};
 
 /// Defines the endpoints of one kind of resource. Arguments: section, API declaration and

@@ -16,13 +16,13 @@ use holdline_api::kind::{
     InvalidConfig, InvalidDeck, NotFound, PreconditionFailed,
 };
 use holdline_api::{ConfigChangedView, ConfigQuery, DeckChangedView, DeckQuery, Problem};
-use holdline_config::{ConfigEdit, ConfigSection, ResourceChange};
+use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
+use holdline_control::{ClusterApiError, DeckUpload, ImportedRates};
 use holdline_deck::{DeckLayout, MAX_FILE_BYTES, RateChanges};
 use tokio::sync::Mutex;
 
 use super::config_change::{ChangeRequest, ConfigHeaders, Tagged};
 use super::decks::DeckPath;
-use crate::cluster_api::{ClusterApiError, DeckUpload, ImportedRates, NewConfig};
 use crate::params::{PathParams, QueryParams, parse};
 use crate::{AdminOptions, guard};
 
@@ -155,6 +155,3 @@ async fn receive(body: Body, idle_timeout: Duration) -> Result<Vec<u8>, Problem>
         }
     }
 }
-
-/// The timeout for a whole import, from the first byte to activation.
-pub(crate) const IMPORT_TIMEOUT: Duration = Duration::from_secs(30 * 60);

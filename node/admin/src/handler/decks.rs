@@ -10,14 +10,14 @@ use holdline_api::kind::{
 use holdline_api::{
     ConfigChangedView, ConfigQuery, DeckRateView, DeckView, PageView, Problem, RateQuery, RatedCall,
 };
-use holdline_config::{ConfigEdit, ConfigSection, ResourceChange};
+use holdline_config::{ConfigEdit, ConfigSection, NewConfig, ResourceChange};
+use holdline_control::ActiveDeck;
 use holdline_deck::{DialPrefix, Jurisdiction};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::config_change::{ChangeRequest, ConfigHeaders, Tagged, tagged};
 use crate::AdminOptions;
-use crate::cluster_api::{ActiveDeck, NewConfig};
 use crate::params::{self, PathParams, QueryParams};
 
 #[derive(Debug, Deserialize, IntoParams)]

@@ -9,9 +9,9 @@ use futures::future::{join, join_all};
 use holdline_api as api;
 use holdline_api::kind::{BadRequest, NotFound};
 use holdline_api::{DoctorView, FindingView, NodeReportView, Problem};
+use holdline_control::Checkup;
 
 use crate::AdminOptions;
-use crate::cluster_api::Checkup;
 use crate::params::{NodePath, PathParams};
 
 /// Check every node's host and the cluster for problems, and suggest fixes
@@ -22,7 +22,7 @@ use crate::params::{NodePath, PathParams};
 pub(crate) async fn doctor(
     State(options): State<AdminOptions>,
 ) -> Result<Json<DoctorView>, Problem> {
-    let cluster = options.api.quick_status();
+    let cluster = options.api.status_without_calls();
     let checks = join_all(cluster.members.iter().map(|it| options.api.checkup(it.node)));
     let (health, responses) = join(options.api.health(), checks).await;
     let health = health?;

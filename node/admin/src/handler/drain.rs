@@ -6,10 +6,10 @@ use axum::http::StatusCode;
 use holdline_api as api;
 use holdline_api::kind::{BadRequest, NoSuccessor, NotFound};
 use holdline_api::{NodeView, Problem};
+use holdline_control::{ClusterApiError, ClusterStatus};
 use holdline_model::NodeId;
 
 use super::{LOG_INDEX, LoggedChange};
-use crate::cluster_api::{ClusterApiError, ClusterStatus};
 use crate::params::{NodePath, PathParams};
 use crate::{AdminOptions, Caller};
 

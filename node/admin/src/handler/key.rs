@@ -15,7 +15,7 @@ use crate::{AdminOptions, Caller};
     responses((status = 200, description = "The keys", body = KeyView)),
 )]
 pub(crate) async fn show(State(options): State<AdminOptions>) -> Json<KeyView> {
-    Json(options.api.cluster_key().into())
+    Json(options.api.keys.status())
 }
 
 /// Rotate the cluster key without interrupting calls
@@ -31,8 +31,8 @@ pub(crate) async fn rotate(
     caller: Caller,
 ) -> Result<(StatusCode, Json<KeyView>), Problem> {
     tracing::info!(event = "key.rotation_requested", "key rotation requested by an administrator");
-    let before = options.api.cluster_key().accepted;
-    options.api.rotate_key().await?;
-    caller.changed("keys", &before, &options.api.cluster_key().accepted);
-    Ok((StatusCode::ACCEPTED, Json(options.api.cluster_key().into())))
+    let before = options.api.keys.status().accepted;
+    options.api.keys.begin().await?;
+    caller.changed("keys", &before, &options.api.keys.status().accepted);
+    Ok((StatusCode::ACCEPTED, Json(options.api.keys.status())))
 }

@@ -8,10 +8,11 @@ use holdline_api::kind::{
     InvalidLimits, PreconditionFailed,
 };
 use holdline_api::{ConfigChangedView, ConfigQuery, LimitsView, Problem, ResetQuery};
+use holdline_config::NewConfig;
+use holdline_control::ClusterApiError;
 use holdline_model::{Name, Rejection};
 
 use super::config_change::{ChangeRequest, ConfigHeaders, Tagged, section};
-use crate::cluster_api::{ClusterApiError, NewConfig};
 use crate::params::{QueryParams, RequestBody};
 use crate::{AdminOptions, Caller};
 
@@ -21,7 +22,7 @@ use crate::{AdminOptions, Caller};
     responses((status = 200, description = "The limits", body = LimitsView)),
 )]
 pub(crate) async fn show(State(options): State<AdminOptions>) -> Result<Json<LimitsView>, Problem> {
-    Ok(Json(LimitsView::from(&options.api.limits().await?)))
+    Ok(Json(options.api.limits().await?))
 }
 
 /// Replace the `[limits]` section of the configuration

@@ -11,11 +11,10 @@ use holdline_api::{
     ExpectQuery, ExpectedRole, MemberChangeView, MemberView, MembersView, MembershipChangeView,
     Problem, ReplaceQuery, SuccessorQuery, ToleranceView, TransferQuery, time,
 };
+use holdline_control::health::{cdr_copies, evaluate, placement, quorum_of};
+use holdline_control::{ChangedMembership, ClusterStatus, MemberChange, MemberStatus, Tolerance};
 use holdline_model::{MemberState, Name, NodeId, NodeRole, RosterEntry, limits};
-use holdline_raft::{ChangedMembership, MemberChange, Tolerance};
 
-use crate::cluster_api::{ClusterStatus, MemberStatus};
-use crate::health::{evaluate, quorum_of};
 use crate::params::{self, NodePath, PathParams, QueryParams};
 use crate::{AdminOptions, Caller};
 
@@ -218,7 +217,7 @@ fn members_view(cluster: &ClusterStatus) -> MembersView {
         change: known.change.clone(),
         outcome: known.outcome.clone(),
     });
-    let warnings = crate::placement::warnings(cluster);
+    let warnings = placement::warnings(cluster);
     MembersView { votes, warnings, highest_id, members, changes: changes.collect() }
 }
 
@@ -235,7 +234,7 @@ fn member_view(member: &MemberStatus, cluster: &ClusterStatus) -> MemberView {
         failover_ready: member.safe,
         manual_promotion: held,
         lag: member.log_lag,
-        has_all_cdrs: crate::cdr_copies::has_all(cluster, member.node),
+        has_all_cdrs: cdr_copies::has_all(cluster, member.node),
         slots_owned: member.slots_owned,
         slots_preferred: member.slots_preferred,
         calls: member.calls,

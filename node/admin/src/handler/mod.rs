@@ -1,7 +1,7 @@
 //! The endpoint handlers, one file per resource, each with its OpenAPI annotations.
 //!
 //! Listing an endpoint in one of the three routers here serves, guards and documents it; a probe
-//! must also be in `routes::PROBES`. Its path, role and types are declared in
+//! must also be in `auth::PROBES`. Its path, role and types are declared in
 //! [`holdline_api`].
 
 mod alarms;
@@ -13,7 +13,6 @@ pub(super) mod cdr_export;
 mod cdr_loss;
 mod cdr_retention;
 mod cdrs;
-mod cdrs_reverse;
 mod certificates;
 mod cluster_health;
 mod cluster_init;
@@ -151,4 +150,26 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(trunks::list))
         .routes(routes!(trunk::show))
         .routes(routes!(trunk::disable, trunk::enable))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_change_catches_up_before_it_reads() {
+        // These are forwarded to the leader or the named node, or spread by gossip, or precede the
+        // cluster. All others are among the linearizable endpoints.
+        let passed_on = [
+            "/v1/members",
+            "/v1/leader",
+            "/v1/key",
+            "/v1/bans",
+            "/v1/nodes/{id}/test",
+            "/v1/cluster/init",
+        ];
+        for (path, item) in super::local_endpoints().into_openapi().paths.paths {
+            let is_change =
+                [item.put, item.post, item.patch, item.delete].iter().any(Option::is_some);
+            assert!(!is_change || passed_on.iter().any(|it| path.starts_with(it)), "{path}");
+        }
+    }
 }

@@ -4,9 +4,10 @@ use axum::Json;
 use axum::extract::State;
 use holdline_api as api;
 use holdline_api::{NodeView, PageView, Problem, time};
+use holdline_control::health::cdr_copies;
+use holdline_control::{ClusterStatus, MemberStatus};
 
 use crate::AdminOptions;
-use crate::cluster_api::{ClusterStatus, MemberStatus};
 
 /// List nodes, ordered by id
 #[utoipa::path(
@@ -41,7 +42,7 @@ fn view(member: &MemberStatus, cluster: &ClusterStatus) -> NodeView {
         max_format: member.reads.map(|format| format.0),
         started_at: record.map(|record| time::format(record.up_at)),
         lag: member.log_lag,
-        has_all_cdrs: crate::cdr_copies::has_all(cluster, member.node),
+        has_all_cdrs: cdr_copies::has_all(cluster, member.node),
         slots_owned: member.slots_owned,
         slots_preferred: member.slots_preferred,
         calls: member.calls,

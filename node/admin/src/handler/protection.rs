@@ -13,5 +13,5 @@ use crate::AdminOptions;
     responses((status = 200, description = "The status", body = ProtectionView)),
 )]
 pub(crate) async fn protection(State(options): State<AdminOptions>) -> Json<ProtectionView> {
-    Json(ProtectionView::from(&options.api.protection()))
+    Json(options.api.protection())
 }

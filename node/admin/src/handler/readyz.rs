@@ -6,10 +6,10 @@ use axum::response::{IntoResponse, Response};
 use holdline_api as api;
 use holdline_api::ReadyQuery;
 use holdline_api::kind::{BadRequest, Unavailable};
+use holdline_control::health::readiness::{ReadinessCheck, checks};
 
 use crate::AdminOptions;
 use crate::params::QueryParams;
-use crate::readiness::{ReadinessCheck, checks};
 
 /// Readiness probe
 #[utoipa::path(

@@ -6,9 +6,9 @@ use axum::http::StatusCode;
 use holdline_api as api;
 use holdline_api::kind::{BadRequest, NotFound};
 use holdline_api::{BindingQuery, PageView, PagingQuery, Problem, RegistrationView};
+use holdline_control::{ClusterApiError, Page};
 
 use super::users;
-use crate::cluster_api::{ClusterApiError, Page};
 use crate::params::{PathParams, QueryParams, UserPath};
 use crate::{AdminOptions, Caller};
 

@@ -6,12 +6,11 @@ use holdline_api as api;
 use holdline_api::kind::{BadRequest, NotFound, RecordsGone};
 use holdline_api::{Problem, RouteTargetView, RouteTestBody, RouteTestView, time};
 use holdline_call::{TestedCall, USERS};
+use holdline_control::{CdrQuery, ClusterApiError};
 use holdline_model::{CallId, Cdr, CdrId, Name};
 use holdline_sip::message::Uri;
-use holdline_storage::CdrQuery;
 
 use crate::AdminOptions;
-use crate::cluster_api::ClusterApiError;
 use crate::params::{self, RequestBody};
 
 /// Explain how a call would be routed, without placing it

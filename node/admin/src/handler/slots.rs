@@ -18,6 +18,6 @@ use crate::AdminOptions;
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
 ) -> Result<Json<PageView<SlotView>>, Problem> {
-    let slots = options.api.slots().await?;
+    let slots = options.api.slots();
     Ok(Json(PageView { items: slots.iter().map(SlotView::from).collect(), next: None }))
 }

@@ -8,11 +8,11 @@ use axum::http::{HeaderMap, StatusCode};
 use holdline_api as api;
 use holdline_api::kind::{BadRequest, ChangeRejected, NotFound};
 use holdline_api::{Problem, TestCallBody, TestCallView};
+use holdline_control::TestCallOrder;
 use holdline_model::NodeId;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::cluster_api::TestCallOrder;
 use crate::params::{PathParams, RequestBody};
 use crate::{AdminOptions, Caller};
 

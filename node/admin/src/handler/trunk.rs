@@ -7,13 +7,13 @@ use holdline_api as api;
 use holdline_api::kind::NotFound;
 use holdline_api::{Problem, TrunkChangedView, TrunkDetailView, TrunkView};
 use holdline_config::ConfigSection;
+use holdline_control::ClusterApiError;
 use holdline_model::Name;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::config_change::{Tagged, tagged};
 use super::{LOG_INDEX, LoggedChange};
-use crate::cluster_api::ClusterApiError;
 use crate::params::PathParams;
 use crate::{AdminOptions, Caller};
 
@@ -98,7 +98,7 @@ async fn set(
 }
 
 async fn find(options: &AdminOptions, caller: &Caller, name: &str) -> Result<TrunkView, Problem> {
-    let trunks = options.api.trunks().await?;
+    let trunks = options.api.trunks();
     let found = trunks
         .iter()
         .find(|trunk| trunk.name.as_str() == name && caller.can_see(&trunk.tenant))

@@ -18,7 +18,7 @@ pub(crate) async fn list(
     State(options): State<AdminOptions>,
     caller: Caller,
 ) -> Result<Json<PageView<TrunkView>>, Problem> {
-    let mut trunks = options.api.trunks().await?;
+    let mut trunks = options.api.trunks();
     trunks.retain(|trunk| caller.can_see(&trunk.tenant));
     Ok(Json(PageView { items: trunks.iter().map(TrunkView::from).collect(), next: None }))
 }

@@ -7,11 +7,11 @@ use hex::FromHex;
 use holdline_api as api;
 use holdline_api::kind::{AlreadyExists, BadRequest, ChangeRejected, Forbidden, NotFound};
 use holdline_api::{MIN_PASSWORD, PageView, PagingQuery, Problem, UserBody, UserView};
+use holdline_control::{ClusterApiError, Page};
 use holdline_model::{Aor, Ha1, Millis, Name, UserRecord};
 use holdline_sip::digest::ha1;
 
 use super::{LOG_INDEX, LoggedChange};
-use crate::cluster_api::{ClusterApiError, Page};
 use crate::params::{self, PathParams, QueryParams, RequestBody, UserPath};
 use crate::{AdminOptions, Caller};
 

@@ -6,9 +6,9 @@
 
 use std::path::Path;
 
-use holdline_admin::alarm::AlarmKind;
 use holdline_api as api;
 use holdline_api::Request;
+use holdline_control::health::AlarmKind;
 use serde_json::{Value, json};
 
 use crate::error::CliError;

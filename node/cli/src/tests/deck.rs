@@ -62,8 +62,9 @@ fn a_trunk_has_one_deck_and_mixed_currencies_need_an_exchange_rate() {
     shown(&cluster, &["group", "add", "lcr", "members=a,carrier-a", "policy=least_cost"]);
     shown(&cluster, &["deck", "apply", "carrier-a", &sample("az-spreadsheet")]);
     let dollars = sample("us-jurisdiction");
-    let apply =
-        |option| holdline(&["deck", "apply", "a", &dollars, option, "--yes", "--url", &cluster.url]);
+    let apply = |option| {
+        holdline(&["deck", "apply", "a", &dollars, option, "--yes", "--url", &cluster.url])
+    };
     for (option, expected) in [
         ("--trunk=a", "would compare prices in USD with prices in EUR"),
         ("--trunk=carrier-a", "already has the deck \"carrier-a\""),

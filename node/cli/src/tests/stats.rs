@@ -10,7 +10,8 @@ use crate::monitor::feed::{MonitorFeed, MonitorState};
 
 /// Returns a CDR for a call to which `trunk` responded with an error.
 fn failed(cdr: Cdr, trunk: &str, status: u16) -> Cdr {
-    let attempt = TrunkAttempt { trunk: trunk.into(), status: Some(status), ..cdr.attempts[0].clone() };
+    let attempt =
+        TrunkAttempt { trunk: trunk.into(), status: Some(status), ..cdr.attempts[0].clone() };
     let cause = holdline_model::Cause { status, ..cdr.cause.clone() };
     Cdr { answered_at: None, cause, attempts: [attempt].into(), ..cdr }
 }
@@ -43,10 +44,16 @@ fn stats_prints_a_table_and_compare_reports_anomalies() {
     );
     let ran = holdline(&["stats", "compare", "--since", "2h", "--url", &cluster.url]);
     let anomaly = format!("49 via carrier-a: ASR fell from 98% to 0% since {} UTC", time(40));
-    has(&ran.out, &[&anomaly, "with more 503 responses", "40 attempts before the change, 20 after"]);
+    has(
+        &ran.out,
+        &[&anomaly, "with more 503 responses", "40 attempts before the change, 20 after"],
+    );
     assert_eq!(ran.result.unwrap(), ExitCode::from(UNHEALTHY));
     has(&shown(&cluster, &["stats", "compare", "--since", "5m"]), &["too few calls"]);
-    has(&holdline(&["stats", "--by", "moon", "--url", &cluster.url]).error().1, &["group by trunk"]);
+    has(
+        &holdline(&["stats", "--by", "moon", "--url", &cluster.url]).error().1,
+        &["group by trunk"],
+    );
 }
 
 #[test]

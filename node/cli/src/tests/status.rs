@@ -6,7 +6,7 @@ use super::*;
 fn status_shows_health_and_nodes() {
     let cluster = TestCluster::of(3);
     cluster.wait_until_green();
-    let (text, status) = (shown(&cluster, &["status"]), cluster.api.quick_status());
+    let (text, status) = (shown(&cluster, &["status"]), cluster.api.status_without_calls());
     let (leader, term, id) = (status.leader.unwrap().0, status.term, status.cluster_id.unwrap());
     let head = format!(
         "cluster test is green\nleader {leader}, term {term}, 0 active calls, failure tolerance 1\n\

@@ -1,7 +1,5 @@
 //! Admin API backend: API tokens and the audit log.
 
-use async_trait::async_trait;
-use holdline_admin::cluster_api::{AccessApi, ClusterApiError};
 use holdline_model::Command;
 use holdline_model::access::{
     AccessCommand, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog, IdempotencyRecord,
@@ -10,39 +8,52 @@ use holdline_model::access::{
 use holdline_storage::ScanOrder;
 
 use super::api::NodeApi;
+use crate::error::ClusterApiError;
 
-#[async_trait]
-impl AccessApi for NodeApi {
-    async fn token(&self, digest: Sha256Hash) -> Result<Option<ApiToken>, ClusterApiError> {
+impl NodeApi {
+    /// Returns the token with this digest from the local state.
+    pub async fn token(&self, digest: Sha256Hash) -> Result<Option<ApiToken>, ClusterApiError> {
         self.read(move |state| state.keyed(&digest)).await
     }
 
-    async fn tokens(&self) -> Result<Vec<ApiToken>, ClusterApiError> {
+    /// Returns all tokens, unordered.
+    pub async fn tokens(&self) -> Result<Vec<ApiToken>, ClusterApiError> {
         let all = self.read(|state| state.scan_keyed(&[], ApiToken::MAX_COUNT)).await?;
         Ok(all.into_iter().map(|(_, token)| token).collect())
     }
 
-    async fn attempt(&self, key: Sha256Hash) -> Result<Option<IdempotencyRecord>, ClusterApiError> {
+    /// Returns the last attempt with this idempotency key from the local state.
+    pub async fn attempt(
+        &self,
+        key: Sha256Hash,
+    ) -> Result<Option<IdempotencyRecord>, ClusterApiError> {
         self.read(move |state| state.keyed(&key)).await
     }
 
-    async fn change_access(&self, command: AccessCommand) -> Result<u64, ClusterApiError> {
+    /// Commits a command and returns the log index.
+    pub async fn change_access(&self, command: AccessCommand) -> Result<u64, ClusterApiError> {
         self.committed(&Command::Access(Box::new(command))).await
     }
 
-    async fn audit(&self, event: AuditEvent) -> Result<(), ClusterApiError> {
+    /// Spools an audit event to disk, which needs no quorum. Repeated reads and floods of
+    /// rejections are only counted.
+    pub async fn audit(&self, event: AuditEvent) -> Result<(), ClusterApiError> {
         self.audit.record(event).await
     }
 
-    async fn commit_audit(&self) -> Result<(), ClusterApiError> {
+    /// Waits until the events spooled by this node are committed.
+    pub async fn commit_audit(&self) -> Result<(), ClusterApiError> {
         self.audit.committed().await
     }
 
-    async fn audit_log(&self) -> Result<AuditLog, ClusterApiError> {
+    /// Returns the audit log's retention settings and both ends of each hash chain.
+    pub async fn audit_log(&self) -> Result<AuditLog, ClusterApiError> {
         Ok(self.read(|state| state.keyed(&[])).await?.unwrap_or_default())
     }
 
-    async fn audit_entries(
+    /// Returns up to `limit` entries in key order: forwards from `bound` inclusive, or backwards
+    /// from `bound` exclusive.
+    pub async fn audit_entries(
         &self,
         (kind, seq): (AuditKind, u64),
         order: ScanOrder,

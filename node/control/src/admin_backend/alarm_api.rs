@@ -1,21 +1,20 @@
 //! Admin API backend: alarms and silences.
 
-use async_trait::async_trait;
-use holdline_admin::alarm::NodeReport;
-use holdline_admin::cluster_api::{AlarmApi, ClusterApiError, ClusterStatus};
-use holdline_admin::health::HealthVerdict;
 use holdline_model::Command;
 use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
 
 use super::api::NodeApi;
+use crate::error::ClusterApiError;
+use crate::health::NodeReport;
 
-#[async_trait]
-impl AlarmApi for NodeApi {
-    async fn alarms(&self) -> Result<AlarmTable, ClusterApiError> {
+impl NodeApi {
+    /// Returns this node's copy of the alarm table.
+    pub async fn alarms(&self) -> Result<AlarmTable, ClusterApiError> {
         Ok(self.read(|state| state.keyed(&[])).await?.unwrap_or_default())
     }
 
-    async fn alarm_events(
+    /// Returns up to `limit` events with a sequence number below `before`, newest first.
+    pub async fn alarm_events(
         &self,
         before: u64,
         limit: usize,
@@ -24,19 +23,13 @@ impl AlarmApi for NodeApi {
         Ok(found.await?.into_iter().map(|(_, event)| event).collect())
     }
 
-    fn quick_status(&self) -> ClusterStatus {
-        self.status_without_calls()
-    }
-
-    fn alarm_report(&self) -> Option<NodeReport> {
+    /// Returns this node's latest findings, or `None` just after startup.
+    pub fn alarm_report(&self) -> Option<NodeReport> {
         self.alarm_report.borrow().clone()
     }
 
-    async fn health(&self) -> Result<HealthVerdict, ClusterApiError> {
-        crate::admin_backend::health::verdict(self).await
-    }
-
-    async fn change_alarms(&self, command: AlarmCommand) -> Result<u64, ClusterApiError> {
+    /// Commits a command and returns the log index.
+    pub async fn change_alarms(&self, command: AlarmCommand) -> Result<u64, ClusterApiError> {
         self.committed(&Command::Alarm(Box::new(command))).await
     }
 }

@@ -6,20 +6,14 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use async_trait::async_trait;
-use holdline_admin::alarm::NodeReport;
-use holdline_admin::cdr_copies;
-use holdline_admin::cluster_api::{
-    CallQuery, ClusterApi, ClusterApiError, ClusterStatus, LimitStatus, ListenerStatus,
-    LocalStatus, MemberStatus, NOT_RESOLVED_YET, NodeCertificate, Page, TrunkStatus,
-};
 use holdline_cluster::forward::Forwarder;
 use holdline_cluster::gossip::{ClusterView, NodeTexts};
 use holdline_config::{Config, TrunkConfig};
 use holdline_model::{
-    Aor, CallId, CallRecord, Cdr, CdrId, CdrRange, ClockReading, ClusterId, Command, Listener,
-    LocationRecord, Name, NodeId, Rejection, SetTrunk, SlotRecord, Transport, UserRecord,
+    CallId, CallRecord, Cdr, CdrId, CdrRange, ClockReading, ClusterId, Command, Listener, Millis,
+    Name, NodeId, Rejection, SetTrunk, SlotRecord, Transport,
 };
 use holdline_raft::{ChangedMembership, Founded, InitError, MemberChange, RaftHandle};
 use holdline_routing::{TrunkAddress, TrunkState, TrunksView};
@@ -42,62 +36,74 @@ use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 
 use super::member_changes::MemberChanges;
+use super::pages::{CallQuery, Page};
 use super::presence::Presence;
 use crate::admin_backend::diagnostics::Diagnostics;
 use crate::audit_trail::AuditTrail;
+use crate::error::ClusterApiError;
+use crate::health::{NodeReport, cdr_copies};
 use crate::key_rotation::KeyRotation;
 use crate::leader::{self, formats};
 use crate::queries::{HangUp, HangUpOutcome};
 use crate::raft_timing::RaftTiming;
 use crate::round_trips;
+use crate::status::{
+    ClusterStatus, ListenerStatus, LocalStatus, MemberStatus, NOT_RESOLVED_YET, NodeCertificate,
+    TrunkStatus,
+};
 
-/// The running node's implementation of the admin API traits.
+/// Reads and changes the cluster through this node.
+///
+/// All state is replicated, so every node can serve every request; reads may lag behind the leader
+/// unless [`NodeApi::linearize`] precedes them. All methods are cancel-safe: a cancelled write is
+/// either proposed in full or not at all. Blocking reads run off the async threads.
 #[derive(Debug)]
 pub struct NodeApi {
-    pub me: NodeId,
-    pub pop: Name,
-    pub cluster: Name,
-    pub min_free_bytes: u64,
-    pub raft: RaftHandle,
-    pub state: StateReader,
-    pub clock: Clock,
-    pub forwarder: Forwarder,
-    pub tasks: TaskTracker,
-    pub audit: Arc<AuditTrail>,
-    pub shards: Vec<mpsc::Sender<ToShard>>,
-    pub traces: Arc<Traces>,
+    pub(crate) me: NodeId,
+    pub(crate) pop: Name,
+    pub(crate) cluster: Name,
+    pub(crate) min_free_bytes: u64,
+    pub(crate) raft: RaftHandle,
+    pub(crate) state: StateReader,
+    pub(crate) clock: Clock,
+    pub(crate) forwarder: Forwarder,
+    pub(crate) tasks: TaskTracker,
+    pub(crate) audit: Arc<AuditTrail>,
+    pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
+    pub(crate) traces: Arc<Traces>,
+    /// The cluster key and its rotation.
     pub keys: KeyRotation,
-    pub diagnostics: Diagnostics,
+    pub(crate) diagnostics: Diagnostics,
     /// This node's latest alarm report, which the leader collects.
-    pub alarm_report: watch::Sender<Option<NodeReport>>,
-    pub data_dir: Arc<DataDir>,
-    pub fill: Option<watch::Receiver<DiskFill>>,
-    pub progress: watch::Receiver<OwnershipProgress>,
-    pub stopping: watch::Receiver<bool>,
+    pub(crate) alarm_report: watch::Sender<Option<NodeReport>>,
+    pub(crate) data_dir: Arc<DataDir>,
+    pub(crate) fill: Option<watch::Receiver<DiskFill>>,
+    pub(crate) progress: watch::Receiver<OwnershipProgress>,
+    pub(crate) stopping: watch::Receiver<bool>,
     /// On the leader, the reason why slot moves keep being rejected.
-    pub rejected_moves: watch::Receiver<Option<String>>,
-    pub view: watch::Receiver<ClusterView>,
-    pub protection: Arc<Protection>,
-    pub gossiped: watch::Receiver<Arc<NodeTexts>>,
-    pub changes: MemberChanges,
-    pub config: watch::Receiver<Arc<ActiveConfig>>,
+    pub(crate) rejected_moves: watch::Receiver<Option<String>>,
+    pub(crate) view: watch::Receiver<ClusterView>,
+    pub(crate) protection: Arc<Protection>,
+    pub(crate) gossiped: watch::Receiver<Arc<NodeTexts>>,
+    pub(crate) changes: MemberChanges,
+    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
     /// The node file.
-    pub node_config: Arc<Config>,
-    pub stats: Arc<StatsService>,
-    pub timing: RaftTiming,
-    pub trunk_view: watch::Receiver<Arc<TrunksView>>,
-    pub locator: Locator,
+    pub(crate) node_config: Arc<Config>,
+    pub(crate) stats: Arc<StatsService>,
+    pub(crate) timing: RaftTiming,
+    pub(crate) trunk_view: watch::Receiver<Arc<TrunksView>>,
+    pub(crate) locator: Locator,
     /// Set once the host names of the trunks have been looked up.
-    pub names_looked_up: Arc<AtomicBool>,
-    pub table: SharedTable,
-    pub ports: Ports,
+    pub(crate) names_looked_up: Arc<AtomicBool>,
+    pub(crate) table: SharedTable,
+    pub(crate) ports: Ports,
     /// This node's SIP certificate and the file that it was loaded from.
-    pub certificate: Option<(PathBuf, Tls)>,
+    pub(crate) certificate: Option<(PathBuf, Tls)>,
 }
 
-#[async_trait]
-impl ClusterApi for NodeApi {
-    fn local(&self) -> LocalStatus {
+impl NodeApi {
+    /// Returns this node's status from memory, without disk or network I/O. Used by probes.
+    pub fn local(&self) -> LocalStatus {
         let status = self.raft.status();
         let progress = *self.progress.borrow();
         let committed = status.committed.unwrap_or(0);
@@ -140,7 +146,8 @@ impl ClusterApi for NodeApi {
         }
     }
 
-    async fn cluster(&self) -> Result<ClusterStatus, ClusterApiError> {
+    /// Returns the status of the whole cluster.
+    pub async fn cluster(&self) -> Result<ClusterStatus, ClusterApiError> {
         let counts = self.read(|state| state.count_calls()).await?;
         let (mut status, slots) = (self.status_without_calls(), self.state.slots());
         for member in &mut status.members {
@@ -151,7 +158,12 @@ impl ClusterApi for NodeApi {
         Ok(status)
     }
 
-    async fn calls(&self, query: &CallQuery) -> Result<Page<CallRecord, CallId>, ClusterApiError> {
+    /// Returns up to `query.limit` calls, ordered by id. A page may be short although `next` is
+    /// set, because the number of records scanned is bounded too.
+    pub async fn calls(
+        &self,
+        query: &CallQuery,
+    ) -> Result<Page<CallRecord, CallId>, ClusterApiError> {
         let query = query.clone();
         self.read(move |state| {
             let mut items = Vec::new();
@@ -177,7 +189,8 @@ impl ClusterApi for NodeApi {
         .await
     }
 
-    async fn call(
+    /// Returns a call and its slot, or `None` if it never existed or its tombstone has expired.
+    pub async fn call(
         &self,
         call: CallId,
     ) -> Result<Option<(CallRecord, Option<SlotRecord>)>, ClusterApiError> {
@@ -186,7 +199,8 @@ impl ClusterApi for NodeApi {
             .map(|record| (record, self.state.slot(call.slot).map(|slot| self.slot_in_utc(slot)))))
     }
 
-    async fn cdrs(&self, query: &CdrQuery) -> Result<Page<Cdr, CdrId>, ClusterApiError> {
+    /// Returns a page of CDRs in log order. Pages may be short, as with [`NodeApi::calls`].
+    pub async fn cdrs(&self, query: &CdrQuery) -> Result<Page<Cdr, CdrId>, ClusterApiError> {
         let query = query.clone();
         let applied = self.raft.applied_index().unwrap_or(0);
         if let Some(after) = query.after.filter(|after| after.index > applied) {
@@ -196,11 +210,14 @@ impl ClusterApi for NodeApi {
         Ok(Page { items: page.cdrs, next: page.next })
     }
 
-    async fn slots(&self) -> Result<Vec<SlotRecord>, ClusterApiError> {
-        Ok(self.state.slots().into_iter().map(|slot| self.slot_in_utc(slot)).collect())
+    /// Returns all slots, ordered by id.
+    pub fn slots(&self) -> Vec<SlotRecord> {
+        self.state.slots().into_iter().map(|slot| self.slot_in_utc(slot)).collect()
     }
 
-    async fn hang_up(&self, call: CallId) -> Result<(), ClusterApiError> {
+    /// Requests that the call's owner hang up both legs. Returns once the owner has the request,
+    /// which is before the call has ended.
+    pub async fn hang_up(&self, call: CallId) -> Result<(), ClusterApiError> {
         let mut owner = self.me;
         // The slot may move while the query is in flight, so follow two redirects.
         for _ in 0..3 {
@@ -215,64 +232,44 @@ impl ClusterApi for NodeApi {
         Err(ClusterApiError::OwnerUnreachable { call, owner })
     }
 
-    fn clock(&self) -> ClockReading {
+    /// Reads this node's clock.
+    pub fn clock(&self) -> ClockReading {
         self.clock.read()
     }
 
-    async fn users(
-        &self,
-        after: Option<Aor>,
-        limit: usize,
-    ) -> Result<Page<UserRecord, Aor>, ClusterApiError> {
-        self.list_users(after, limit).await
+    /// Returns the time in UTC.
+    pub fn now(&self) -> Millis {
+        self.clock.utc()
     }
 
-    async fn user(&self, aor: Aor) -> Result<Option<UserRecord>, ClusterApiError> {
-        self.read(move |state| state.user(&aor)).await
+    /// Waits, with a timeout, until this node has applied everything committed before the call.
+    pub async fn linearize(&self) -> Result<(), ClusterApiError> {
+        let current = self.raft.linearize(LINEARIZE_TIMEOUT).await;
+        current.map_err(|error| ClusterApiError::NotCurrent(Box::new(error)))
     }
 
-    async fn put_user(&self, record: UserRecord, replace: bool) -> Result<u64, ClusterApiError> {
-        self.write_user(record, replace).await
+    /// Returns the maximum age of this node's state in milliseconds, or `None` if it has never
+    /// caught up.
+    pub fn state_age_ms(&self) -> Option<u64> {
+        self.raft.state_age().map(|age| Millis::from(age).0)
     }
 
-    async fn remove_user(&self, aor: Aor) -> Result<u64, ClusterApiError> {
-        self.delete_user(aor).await
-    }
-
-    async fn registrations(
-        &self,
-        after: Option<Aor>,
-        limit: usize,
-    ) -> Result<Page<LocationRecord, Aor>, ClusterApiError> {
-        self.list_registrations(after, limit).await
-    }
-
-    async fn registration(&self, aor: Aor) -> Result<Option<LocationRecord>, ClusterApiError> {
-        self.read(move |state| state.location(&aor)).await
-    }
-
-    async fn remove_bindings(&self, aor: Aor, key: Option<String>) -> Result<u32, ClusterApiError> {
-        self.end_bindings(aor, key).await
-    }
-
-    async fn limits(&self) -> Result<LimitStatus, ClusterApiError> {
-        self.limit_status().await
-    }
-
-    async fn reset_limits(&self, class: Option<Name>) -> Result<u64, ClusterApiError> {
-        self.fill_buckets(class).await
-    }
-
-    async fn set_draining(&self, node: NodeId, draining: bool) -> Result<u64, ClusterApiError> {
+    /// Starts or stops draining a node, and returns the log index. The leader moves the slots
+    /// afterwards.
+    pub async fn set_draining(&self, node: NodeId, draining: bool) -> Result<u64, ClusterApiError> {
         self.change(&leader::drain(node, draining, self.clock.utc())).await
     }
 
-    async fn init_cluster(&self, force: bool) -> Result<Founded, InitError> {
+    /// Founds a cluster of this node and the other configured members. With `force`, a minority of
+    /// them may be unreachable.
+    pub async fn init_cluster(&self, force: bool) -> Result<Founded, ClusterApiError> {
         let fresh = getrandom::u64().map_err(|error| InitError::Storage(error.to_string()))?;
-        self.raft.init(ClusterId(fresh), force).await
+        Ok(self.raft.init(ClusterId(fresh), force).await?)
     }
 
-    async fn change_members(
+    /// Changes the membership through the leader. Returns once the change and its slot moves are
+    /// committed.
+    pub async fn change_members(
         &self,
         change: MemberChange,
     ) -> Result<ChangedMembership, ClusterApiError> {
@@ -292,7 +289,8 @@ impl ClusterApi for NodeApi {
         }
     }
 
-    async fn trunks(&self) -> Result<Vec<TrunkStatus>, ClusterApiError> {
+    /// Returns the status of each configured trunk as seen by this node, in configuration order.
+    pub fn trunks(&self) -> Vec<TrunkStatus> {
         let view = Arc::clone(&self.trunk_view.borrow());
         let disabled = self.state.disabled_trunks();
         let config = Arc::clone(&self.config.borrow());
@@ -310,10 +308,11 @@ impl ClusterApi for NodeApi {
             }),
             disabled_since: disabled.since(&trunk.name),
         });
-        Ok(status.collect())
+        status.collect()
     }
 
-    fn listeners(&self) -> Vec<ListenerStatus> {
+    /// Returns the SIP listeners of all nodes.
+    pub fn listeners(&self) -> Vec<ListenerStatus> {
         let table = self.table.load();
         let open = self.ports.streams().map(Streams::connections);
         let statuses = |(preferred_owner, listeners): (NodeId, &[Listener])| {
@@ -335,7 +334,8 @@ impl ClusterApi for NodeApi {
         table.listeners().flat_map(statuses).collect()
     }
 
-    fn certificates(&self) -> Vec<NodeCertificate> {
+    /// Returns this node's certificates, chain by chain, each leaf certificate first.
+    pub fn certificates(&self) -> Vec<NodeCertificate> {
         let of_file = |(path, tls): (PathBuf, Tls)| {
             let (path, trunk) = (path, tls.trunk().map(str::to_owned));
             let certificates = tls.certificates().into_iter();
@@ -354,7 +354,9 @@ impl ClusterApi for NodeApi {
             .collect()
     }
 
-    async fn set_trunk(
+    /// Enables or disables a trunk, and waits for the members to follow. Returns the log index, and
+    /// the members that did not confirm in time.
+    pub async fn set_trunk(
         &self,
         trunk: &Name,
         enabled: bool,
@@ -363,11 +365,9 @@ impl ClusterApi for NodeApi {
         let index = self.change(&Command::SetTrunk(set)).await?;
         Ok((index, self.nodes_behind_trunk(trunk, enabled).await))
     }
-}
 
-impl NodeApi {
     /// Returns the cluster status from memory, with all call counts set to zero.
-    pub(crate) fn status_without_calls(&self) -> ClusterStatus {
+    pub fn status_without_calls(&self) -> ClusterStatus {
         let (status, slots) = (self.raft.status(), self.state.slots());
         let (presence, now) = (self.presence(), self.clock.now());
         let ours = self.state.node(self.me);
@@ -515,3 +515,6 @@ const CHUNK: usize = 512;
 
 /// The maximum number of call records scanned for one page.
 const SCAN_LIMIT: usize = 20_000;
+
+/// Longer than an election, and shorter than a client's timeout.
+const LINEARIZE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -2,37 +2,48 @@
 
 use std::net::IpAddr;
 
-use async_trait::async_trait;
-use holdline_admin::cluster_api::{BanRequest, ClusterApiError, ProtectionApi, ProtectionStatus};
+use holdline_api::{OverloadView, ProtectionView};
 use holdline_call::Allowed;
-use holdline_guard::{Ban, TopDimension, TopList};
+use holdline_guard::{Ban, BanScope, OverloadState, TopDimension, TopList};
 use holdline_model::Cidr;
 use holdline_model::limit::{LimitRequest, Operation};
 use holdline_switch::protect::ban_sync::BanEvent;
 use tokio::sync::oneshot;
 
 use super::api::NodeApi;
+use crate::error::ClusterApiError;
 
-#[async_trait]
-impl ProtectionApi for NodeApi {
-    fn protection(&self) -> ProtectionStatus {
+impl NodeApi {
+    /// Returns this node's protection status.
+    pub fn protection(&self) -> ProtectionView {
         let (sources, max_sources) = self.protection.sources();
-        let now = self.clock.now();
-        let (overload, load) = self.protection.overload();
-        ProtectionStatus {
-            node: self.me,
-            now,
-            overload,
-            load,
-            calls: self.protection.gate.counts(),
+        let (calls, (overload, load)) = (self.protection.gate.counts(), self.protection.overload());
+        let cps_limit = match overload {
+            OverloadState::Open => None,
+            OverloadState::Limited { per_second } => Some(per_second),
+        };
+        ProtectionView {
+            node: self.me.0,
+            overload: OverloadView {
+                limited: cps_limit.is_some(),
+                cps_limit,
+                queue_us: load.queue_ns / 1000,
+                lag_us: load.lag_ns / 1000,
+                commit_us: load.commit_ns / 1000,
+            },
+            calls_admitted: calls.admitted,
+            calls_rejected: calls.rejected,
+            emergency_calls: calls.emergencies,
             sources,
             max_sources,
-            bans: self.protection.bans.load().active(now).count(),
-            leases: self.protection.allowances.status(),
+            bans: self.protection.bans.load().active(self.clock.now()).count(),
+            leases: self.protection.allowances.status().iter().map(Into::into).collect(),
         }
     }
 
-    fn allow(&self, source: IpAddr, again: bool) -> Allowed {
+    /// Charges an API request from `source` against the cluster's rate limits. `again` marks a
+    /// retry after [`Allowed::Wait`].
+    pub fn allow(&self, source: IpAddr, again: bool) -> Allowed {
         let request = LimitRequest {
             operation: Operation::Api,
             pop: &self.pop,
@@ -45,7 +56,9 @@ impl ProtectionApi for NodeApi {
         self.protection.allowances.take(&request, again)
     }
 
-    fn top(&self, dimension: TopDimension, limit: usize, here: bool) -> TopList {
+    /// Returns the heavy hitters of one dimension, across all reachable nodes or, with `here`, on
+    /// this node only.
+    pub fn top(&self, dimension: TopDimension, limit: usize, here: bool) -> TopList {
         let now_ns = self.clock.elapsed_ns();
         if here {
             return self.protection.tops.local(dimension, now_ns, limit);
@@ -53,26 +66,31 @@ impl ProtectionApi for NodeApi {
         self.protection.tops.merged(dimension, now_ns, limit, &self.gossiped.borrow())
     }
 
-    fn bans(&self) -> Vec<Ban> {
+    /// Returns all active bans, ordered by prefix.
+    pub fn bans(&self) -> Vec<Ban> {
         self.protection.bans.load().active(self.clock.now()).map(|ban| self.in_utc(*ban)).collect()
     }
 
-    async fn ban(&self, request: BanRequest) -> Result<Ban, ClusterApiError> {
-        let BanRequest { block, for_ms, scope } = request;
+    /// Bans a CIDR prefix. Other nodes learn of the ban within about a second.
+    pub async fn ban(
+        &self,
+        block: Cidr,
+        for_ms: u64,
+        scope: BanScope,
+    ) -> Result<Ban, ClusterApiError> {
         let until = self.clock.now().plus_ms(for_ms);
         let (reply, outcome) = oneshot::channel();
         self.protection.submit(BanEvent::Add { block, until, scope, reply });
         Ok(self.in_utc(outcome.await.map_err(|_| ClusterApiError::Overloaded)??))
     }
 
-    async fn lift_ban(&self, block: Cidr) -> Result<(), ClusterApiError> {
+    /// Removes a ban from all nodes.
+    pub async fn lift_ban(&self, block: Cidr) -> Result<(), ClusterApiError> {
         let (reply, outcome) = oneshot::channel();
         self.protection.submit(BanEvent::Remove { block, reply });
         Ok(outcome.await.map_err(|_| ClusterApiError::Overloaded)??)
     }
-}
 
-impl NodeApi {
     fn in_utc(&self, ban: Ban) -> Ban {
         let offset = self.clock.read().offset;
         Ban { at: offset.to_utc(ban.at), until: offset.to_utc(ban.until), ..ban }

@@ -3,9 +3,7 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use async_trait::async_trait;
-use axum::body::Bytes;
-use holdline_admin::cluster_api::{BackupApi, BackupStream, ClusterApiError};
+use bytes::Bytes;
 use holdline_storage::backup::{BackupError, BackupMetadata, OnGap};
 use holdline_storage::{CdrReadError, ClockFile};
 use tokio::sync::mpsc;
@@ -13,10 +11,18 @@ use tokio::sync::mpsc::error::TrySendError;
 use tracing::Instrument as _;
 
 use super::api::NodeApi;
+use crate::error::ClusterApiError;
 
-#[async_trait]
-impl BackupApi for NodeApi {
-    async fn back_up(&self, is_stale: bool) -> Result<BackupStream, ClusterApiError> {
+/// The chunks of a backup, in order. An error ends the stream. A backup is complete only if it ends
+/// with its footer.
+pub(crate) type BackupStream = mpsc::Receiver<Result<Bytes, ClusterApiError>>;
+
+impl NodeApi {
+    /// Streams a snapshot of this node's state. Dropping the stream cancels the backup.
+    ///
+    /// A stale backup saves whatever the node has: it needs no cluster time, and records the CDRs
+    /// that the node is still fetching as lost.
+    pub async fn back_up(&self, is_stale: bool) -> Result<BackupStream, ClusterApiError> {
         // A restored cluster continues from the backup's time.
         let at = if self.clock.is_set() {
             self.clock.read()

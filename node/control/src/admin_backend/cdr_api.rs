@@ -1,7 +1,5 @@
 //! Admin API backend: CDR lookup, retention, export cursors and purging.
 
-use async_trait::async_trait;
-use holdline_admin::cluster_api::{CdrApi, ClusterApi as _, ClusterApiError};
 use holdline_model::{
     CallId, CallIdentifiers, Cdr, CdrCommand, CdrCursor, CdrCutoff, CdrId, CdrRange, CdrRetention,
     Command, Name,
@@ -10,11 +8,12 @@ use holdline_raft::{ProposeError, SubmitError, low_priority};
 use holdline_storage::CdrQuery;
 
 use super::api::NodeApi;
+use crate::error::ClusterApiError;
 use crate::leader::cdrs::{self, PurgeError};
 
-#[async_trait]
-impl CdrApi for NodeApi {
-    async fn cdr_of(&self, call: CallId) -> Result<Option<Cdr>, ClusterApiError> {
+impl NodeApi {
+    /// Returns the CDR of an ended call, or `None` if there is none or it has been purged.
+    pub async fn cdr_of(&self, call: CallId) -> Result<Option<Cdr>, ClusterApiError> {
         // CDRs are indexed by Call-ID, and the Call-ID of the callee's leg follows from the call's ID.
         let Some(key) = self.state.identifier_key() else { return Ok(None) };
         let call_id =
@@ -30,11 +29,13 @@ impl CdrApi for NodeApi {
         }
     }
 
-    async fn cdr_retention(&self) -> Result<CdrRetention, ClusterApiError> {
-        Ok(self.state.cdr_retention())
+    /// Returns the retention period and each sink's cursor.
+    pub fn cdr_retention(&self) -> CdrRetention {
+        self.state.cdr_retention()
     }
 
-    async fn set_cdr_cursor(
+    /// Moves a sink's cursor, or removes the sink if `cursor` is `None`. Returns the log index.
+    pub async fn set_cdr_cursor(
         &self,
         sink: Name,
         cursor: Option<CdrId>,
@@ -43,15 +44,19 @@ impl CdrApi for NodeApi {
         self.committed(&Command::Cdr(CdrCommand::Cursor(CdrCursor { sink, cursor, at }))).await
     }
 
-    async fn accept_cdr_loss(&self, range: CdrRange) -> Result<u64, ClusterApiError> {
+    /// Commits that the loss of the lost ranges within `range` is accepted, and returns the log
+    /// index.
+    pub async fn accept_cdr_loss(&self, range: CdrRange) -> Result<u64, ClusterApiError> {
         self.committed(&Command::Cdr(CdrCommand::AcceptLoss(range))).await
     }
 
-    async fn resume_cdr_retention(&self) -> Result<u64, ClusterApiError> {
+    /// Ends the pause in purging that a restore started. Returns the index of the entry.
+    pub async fn resume_cdr_retention(&self) -> Result<u64, ClusterApiError> {
         self.committed(&Command::Cdr(CdrCommand::Resume)).await
     }
 
-    async fn purgeable_cdrs(
+    /// Returns how many CDRs [`NodeApi::purge_cdrs`] would remove.
+    pub async fn purgeable_cdrs(
         &self,
         cutoff: CdrCutoff,
         forced: bool,
@@ -66,7 +71,13 @@ impl CdrApi for NodeApi {
         Ok(found.map_err(|error| to_api_error(error.into()))?.records.into())
     }
 
-    async fn purge_cdrs(&self, cutoff: CdrCutoff, forced: bool) -> Result<u64, ClusterApiError> {
+    /// Purges the CDRs that `cutoff` includes, in bounded batches, and returns their
+    /// number. With `forced`, it also purges CDRs that a sink has not consumed.
+    pub async fn purge_cdrs(
+        &self,
+        cutoff: CdrCutoff,
+        forced: bool,
+    ) -> Result<u64, ClusterApiError> {
         let at = self.clock.utc();
         let mut purged = 0;
         loop {

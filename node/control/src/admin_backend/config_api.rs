@@ -3,12 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use holdline_admin::cluster_api::{
-    ClusterApiError, ConfigApi, ConfigChange, ConfigOutcome, ConfigRevision, ConsistencyApi as _,
-    check_confirmation,
-};
-use holdline_config::ConfigHistory;
+use holdline_config::{ConfigHistory, PlanError, hide_secrets};
 use holdline_model::access::AccessRole;
 use holdline_model::deck::RatesId;
 use holdline_model::{
@@ -18,19 +13,47 @@ use holdline_switch::active_config::wait_for_version;
 use tokio::time::sleep;
 
 use super::api::NodeApi;
-use crate::plan_context::ReplicaContext;
+use crate::error::ClusterApiError;
+use crate::plan::{ConfigChange, ConfigOutcome, PlanContext, check_confirmation};
 use crate::queries::AwaitConfig;
 
-#[async_trait]
-impl ConfigApi for NodeApi {
-    async fn configs(&self) -> Result<Vec<ConfigRevision>, ClusterApiError> {
+/// A configuration version and what it changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConfigRevision {
+    /// The stored version, with secrets hidden.
+    pub config: ConfigVersion,
+    /// The changes from the previous version.
+    pub changes: Vec<String>,
+}
+
+impl ConfigRevision {
+    /// Returns one version of the history.
+    fn of(history: &ConfigHistory, version: u64) -> Result<Self, PlanError> {
+        let text = hide_secrets(history.text(version)?);
+        let kept = history.versions.iter().find(|config| config.version == version);
+        let config = kept.map(|config| (**config).clone()).unwrap_or_default();
+        // The oldest retained version has no predecessor to compare with.
+        let changes = history.diff(version.saturating_sub(1), version).unwrap_or_default();
+        Ok(Self { config: ConfigVersion { text, ..config }, changes })
+    }
+
+    /// Returns all retained versions.
+    fn all(history: &ConfigHistory) -> Result<Vec<Self>, PlanError> {
+        history.versions.iter().map(|config| Self::of(history, config.version)).collect()
+    }
+}
+
+impl NodeApi {
+    /// Returns the retained versions, oldest first, with secrets hidden.
+    pub async fn configs(&self) -> Result<Vec<ConfigRevision>, ClusterApiError> {
         let history = self.config_history();
         let mut all = self.read(move |_| ConfigRevision::all(&history)).await?;
         all.iter_mut().for_each(|revision| self.deadline_in_utc(&mut revision.config.confirm_by));
         Ok(all)
     }
 
-    async fn config(&self) -> Result<ConfigRevision, ClusterApiError> {
+    /// Returns the active version, with secrets hidden.
+    pub async fn config(&self) -> Result<ConfigRevision, ClusterApiError> {
         let history = self.config_history();
         // Wait, so that data displayed next to it, such as trunk state, is at least as new.
         wait_for_version(&self.config, history.current(), ACTIVATION_TIMEOUT).await;
@@ -40,7 +63,9 @@ impl ConfigApi for NodeApi {
         Ok(active)
     }
 
-    async fn config_diff(
+    /// Describes the differences between two versions, one per line. `to` defaults to the active
+    /// version.
+    pub async fn config_diff(
         &self,
         from: u64,
         to: Option<u64>,
@@ -49,16 +74,20 @@ impl ConfigApi for NodeApi {
         self.read(move |_| history.diff(from, to.unwrap_or_else(|| history.current()))).await
     }
 
-    fn tenant_of_domain(&self, domain: &str) -> Option<Name> {
+    /// Returns the tenant of a domain's users, if one is configured.
+    pub fn tenant_of_domain(&self, domain: &str) -> Option<Name> {
         let active = self.config.borrow();
         active.shared.domains.iter().find(|it| it.name == domain)?.tenant.clone()
     }
 
-    fn misspelled_tenant(&self, tenant: &Name) -> Option<Name> {
+    /// Returns the configured tenant that `tenant` is probably a misspelling of.
+    pub fn misspelled_tenant(&self, tenant: &Name) -> Option<Name> {
         self.config.borrow().shared.misspelled_tenant(tenant)
     }
 
-    async fn change_config(
+    /// Validates and plans a change, and commits it unless it is a dry run. On return it is active
+    /// on all nodes except those in `nodes_behind`.
+    pub async fn change_config(
         &self,
         mut change: ConfigChange,
     ) -> Result<ConfigOutcome, ClusterApiError> {
@@ -81,15 +110,18 @@ impl ConfigApi for NodeApi {
         Err(ClusterApiError::Overloaded)
     }
 
-    async fn confirm_config(&self, version: u64, role: AccessRole) -> Result<u64, ClusterApiError> {
+    /// Confirms a version, so that it is not rolled back. `role` must permit its changes.
+    pub async fn confirm_config(
+        &self,
+        version: u64,
+        role: AccessRole,
+    ) -> Result<u64, ClusterApiError> {
         let history = self.config_history();
         self.read(move |_| check_confirmation(&history, version, role)).await?;
         let at = self.clock.now();
         self.committed(&Command::ConfirmConfig(ConfirmConfig { version, at })).await
     }
-}
 
-impl NodeApi {
     fn deadline_in_utc(&self, confirm_by: &mut Option<Millis>) {
         *confirm_by = confirm_by.map(|at| self.clock.read().offset.to_utc(at));
     }
@@ -106,7 +138,7 @@ impl NodeApi {
         history: ConfigHistory,
     ) -> Result<Option<ConfigOutcome>, ClusterApiError> {
         let (at, dry_run) = (self.clock.now(), change.dry_run);
-        let context = ReplicaContext {
+        let context = PlanContext {
             config: Arc::clone(&self.node_config),
             state: self.state.clone(),
             rates: Arc::clone(&self.config.borrow().rates),

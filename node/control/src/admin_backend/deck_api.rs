@@ -4,23 +4,97 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use holdline_admin::cluster_api::{
-    ActiveDeck, ActiveDecks, ClusterApiError, DeckApi, DeckUpload, ImportedRates,
-};
+use bytes::Bytes;
+use holdline_api::DeckView;
 use holdline_config::{DeckConfig, SharedConfig};
-use holdline_deck::ImportError;
+use holdline_deck::{DeckImport, DeckLayout, ImportError, ImportReport, RateChanges, RateTable};
 use holdline_model::deck::{CHUNK_BYTES, DeckCommand, RatesChunk, RatesId, StoredRates};
-use holdline_model::{Command, Name};
+use holdline_model::{Command, Millis, Name};
 use holdline_routing::Routing;
 use holdline_switch::rate_cache::by_trunk;
 
 use super::api::NodeApi;
-use crate::plan_context::rates_error;
+use crate::error::ClusterApiError;
 
-#[async_trait]
-impl DeckApi for NodeApi {
-    async fn decks(&self) -> Result<ActiveDecks, ClusterApiError> {
+/// The active rate decks.
+#[derive(Clone, Debug)]
+pub struct ActiveDecks {
+    /// The configuration version.
+    pub version: u64,
+    /// The time on this node's clock.
+    pub now: Millis,
+    /// The decks, in configuration order.
+    pub decks: Vec<ActiveDeck>,
+}
+
+/// An active rate deck.
+#[derive(Clone, Debug)]
+pub struct ActiveDeck {
+    /// The deck's configuration section.
+    pub config: DeckConfig,
+    /// The rates; empty until a file has been imported.
+    pub table: Arc<RateTable>,
+}
+
+/// A carrier's rate file, to be imported.
+#[derive(Debug)]
+pub struct DeckUpload {
+    /// The file as received.
+    pub file: Vec<u8>,
+    /// The known parts of the file's layout; the rest is detected.
+    pub layout: DeckLayout,
+    /// The rates that the file replaces.
+    pub before: Arc<RateTable>,
+    /// The time of the import.
+    pub now: Millis,
+}
+
+/// The result of importing a rate file.
+#[derive(Debug)]
+pub struct ImportedRates {
+    /// The identifier of `bytes`.
+    pub id: RatesId,
+    /// The encoded `table`.
+    pub bytes: Bytes,
+    /// The parsed rates.
+    pub table: Arc<RateTable>,
+    /// How the file was interpreted.
+    pub report: ImportReport,
+    /// The differences from the previous rates.
+    pub changes: RateChanges,
+}
+
+impl DeckUpload {
+    /// Parses the file. This takes seconds for a million rows.
+    fn import(self) -> Result<ImportedRates, ImportError> {
+        let Self { file, layout, before, now } = self;
+        let DeckImport { table, report } =
+            holdline_deck::import(&file, layout, Some(&before), now)?;
+        drop(file);
+        let (bytes, changes) = (Bytes::from(table.encode()), before.changes(&table, now));
+        let id = holdline_deck::rates_id(&bytes);
+        Ok(ImportedRates { id, bytes, table: Arc::new(table), report, changes })
+    }
+}
+
+impl From<ActiveDeck> for DeckView {
+    fn from(ActiveDeck { config, table }: ActiveDeck) -> Self {
+        Self {
+            name: config.name.to_string(),
+            trunks: config.trunks.iter().map(ToString::to_string).collect(),
+            rates: config.rates.map(|id| id.to_string()),
+            prefixes: table.prefixes(),
+            memory_bytes: table.memory_bytes(),
+            currency: table.currency().map(ToString::to_string),
+            exchange_rate: config.exchange_rate.map(|rate| rate.to_string()),
+            layout: config.layout,
+        }
+    }
+}
+
+impl NodeApi {
+    /// Returns the active decks.
+    pub async fn decks(&self) -> Result<ActiveDecks, ClusterApiError> {
         let (mut active, newest) = (self.config.clone(), self.newest_version());
         let active = active.wait_for(|active| active.newest >= newest).await;
         let active = active.map_err(|_| ClusterApiError::Stopping)?;
@@ -32,7 +106,9 @@ impl DeckApi for NodeApi {
         Ok(ActiveDecks { version: active.version, now: self.clock.utc(), decks })
     }
 
-    async fn import_rates(
+    /// Parses a rate file off the async threads. A dry run of the configuration may refer
+    /// to the rates for as long as the result is held.
+    pub async fn import_rates(
         &self,
         upload: DeckUpload,
     ) -> Result<Result<ImportedRates, ImportError>, ClusterApiError> {
@@ -43,7 +119,13 @@ impl DeckApi for NodeApi {
         imported.await.map_err(|_| ClusterApiError::Stopping)
     }
 
-    async fn stage_rates(&self, deck: Name, rates: &ImportedRates) -> Result<(), ClusterApiError> {
+    /// Commits rates in chunks, slowly enough not to delay calls. A retry resumes after the last
+    /// committed chunk.
+    pub async fn stage_rates(
+        &self,
+        deck: Name,
+        rates: &ImportedRates,
+    ) -> Result<(), ClusterApiError> {
         if self.config.borrow().shared.decks.iter().any(|deck| deck.rates == Some(rates.id)) {
             return Ok(());
         }
@@ -69,9 +151,7 @@ impl DeckApi for NodeApi {
         tokio::time::sleep(LOAD_PER_CHUNK * u32::from(chunks)).await;
         Ok(())
     }
-}
 
-impl NodeApi {
     /// Builds the routing of a planned version. Fails if one of its rate tables is not stored.
     pub(super) async fn planned_routing(
         &self,
@@ -79,7 +159,7 @@ impl NodeApi {
     ) -> Result<Routing, ClusterApiError> {
         let cache = Arc::clone(&self.config.borrow().rates);
         self.read(move |_| {
-            let tables = cache.of_decks(&shared.decks).map_err(rates_error)?;
+            let tables = cache.of_decks(&shared.decks)?;
             let decks = by_trunk(&shared.decks, &tables);
             Ok::<_, ClusterApiError>(shared.routing().unwrap_or_default().with_decks(decks))
         })

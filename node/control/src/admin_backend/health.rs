@@ -6,24 +6,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use holdline_admin::alarm::{AlarmKind, NodeReport, Observation};
-use holdline_admin::cluster_api::{AlarmApi as _, ClusterApiError, ClusterStatus};
-use holdline_admin::health::{self, HealthVerdict};
 use holdline_api::HealthStatus;
 use holdline_model::NodeId;
 use holdline_model::alarm::{AlarmTable, Finding};
 use tokio::time::{sleep, timeout};
 
 use crate::admin_backend::api::NodeApi;
+use crate::error::ClusterApiError;
+use crate::health::{self, AlarmKind, HealthVerdict, NodeReport, Observation};
 use crate::queries::{GetAlarmReport, GetHealth};
+use crate::status::ClusterStatus;
 
-/// Returns the leader's verdict, or a red one if no leader provides it in time.
-pub(crate) async fn verdict(api: &NodeApi) -> Result<HealthVerdict, ClusterApiError> {
-    if let Ok(Some(verdict)) = timeout(LEADER_WITHIN, request(api)).await {
-        return Ok(verdict);
+impl NodeApi {
+    /// Returns the leader's verdict, or a red one if no leader provides it in time.
+    pub async fn health(&self) -> Result<HealthVerdict, ClusterApiError> {
+        if let Ok(Some(verdict)) = timeout(LEADER_WITHIN, request(self)).await {
+            return Ok(verdict);
+        }
+        let (table, reports) = (self.alarms().await?, reports(self, QUICKLY).await);
+        Ok(health::unconfirmed(&self.status_without_calls(), &reports, &table))
     }
-    let (table, reports) = (api.alarms().await?, reports(api, QUICKLY).await);
-    Ok(health::unconfirmed(&api.status_without_calls(), &reports, &table))
 }
 
 /// Requests the verdict from the leader, and from its successor if one is elected meanwhile.
@@ -67,7 +69,7 @@ pub(crate) async fn observe(
 /// Returns a finding if a pause or a grace period keeps CDRs that the configured retention purges.
 async fn of_retention(api: &NodeApi) -> Option<Finding> {
     let (retention, clock) = (api.state.cdr_retention(), api.clock.read());
-    let finding = holdline_admin::alarm::of_retention(&retention, clock)?;
+    let finding = health::of_retention(&retention, clock)?;
     let cutoff = retention.configured_cutoff(clock.now)?;
     let oldest = api.read(move |state| state.oldest_cdrs(cutoff, None, 1, true)).await.ok()?;
     (oldest.records > 0).then_some(finding)
@@ -102,7 +104,7 @@ pub(crate) async fn export_metrics(api: Arc<NodeApi>) {
         holdline_metrics::health_status().set(f64::from(current.0 as u8));
         holdline_metrics::failure_tolerance().set(current.1 as f64);
         sleep(EXPORT_EVERY).await;
-        let mut pending = std::pin::pin!(verdict(&api));
+        let mut pending = std::pin::pin!(api.health());
         current = match timeout(LEADER_WITHIN * 2, &mut pending).await {
             Ok(Ok(verdict)) => (verdict.status, verdict.failure_tolerance),
             Ok(Err(_)) => (HealthStatus::Red, 0),

@@ -4,14 +4,15 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use holdline_admin::cluster_api::MemberChangeStatus;
 use holdline_model::Millis;
 use holdline_raft::{ChangeError, ChangedMembership, MemberChange};
 use parking_lot::Mutex;
 
+use crate::status::MemberChangeStatus;
+
 /// The most recent membership changes, shared between clones.
 #[derive(Clone, Debug, Default)]
-pub struct MemberChanges(Arc<Mutex<VecDeque<(u64, MemberChangeStatus)>>>);
+pub(crate) struct MemberChanges(Arc<Mutex<VecDeque<(u64, MemberChangeStatus)>>>);
 
 impl MemberChanges {
     /// Records that a change was requested, and returns its number.
@@ -42,7 +43,7 @@ impl MemberChanges {
         }
     }
 
-    pub fn all(&self) -> Vec<MemberChangeStatus> {
+    pub(crate) fn all(&self) -> Vec<MemberChangeStatus> {
         self.0.lock().iter().map(|(_, status)| status.clone()).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! Implements the backend traits of `node/admin` for a running node.
+//! The backend of the admin API: the methods of [`NodeApi`], which the handlers of `node/admin` call.
 //!
 //! | module | contents |
 //! |---|---|
@@ -8,14 +8,14 @@
 //! | `api_protection` | bans, top talkers and overload status |
 //! | `backup_api` | backup streaming |
 //! | `cdr_api` | CDR retention, export cursors and purging |
+//! | `cdrs_reverse` | lists CDRs newest first |
 //! | `config_api` | the cluster configuration |
-//! | `consistency_api` | linearizable reads |
 //! | `deck_api` | rate decks |
 //! | `diagnostics` | host checks, support reports and test calls |
 //! | `health` | the health verdict |
-//! | `key_api` | the cluster key |
 //! | `limits_api` | limits and their current usage |
 //! | `member_changes` | outcomes of recent membership changes |
+//! | `pages` | queries for calls, and pages of results |
 //! | `presence` | node liveness and blocked ports |
 //! | `registrar_api` | users and registrations |
 //! | `route_api` | route tests and replay of recent calls |
@@ -25,21 +25,26 @@
 
 mod access_api;
 mod alarm_api;
-pub mod api;
+pub(crate) mod api;
 mod api_protection;
 mod backup_api;
 mod cdr_api;
+mod cdrs_reverse;
 mod config_api;
-mod consistency_api;
 mod deck_api;
 pub(crate) mod diagnostics;
 pub(crate) mod health;
-mod key_api;
 mod limits_api;
-pub mod member_changes;
+pub(crate) mod member_changes;
+mod pages;
 mod presence;
 mod registrar_api;
 mod route_api;
 mod stats_api;
 mod trace_api;
 mod validation;
+
+pub use api::NodeApi;
+pub use config_api::ConfigRevision;
+pub use deck_api::{ActiveDeck, DeckUpload, ImportedRates};
+pub use pages::{CallFilter, CallQuery, Page};

@@ -7,10 +7,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use holdline_admin::cluster_api::LostMessages;
 use holdline_cluster::gossip::ClusterView;
 use holdline_model::{Millis, NodeId, NodeRecord};
 use holdline_raft::{Contacts, Impairment, Liveness};
+
+use crate::status::LostMessages;
 
 /// This node's evidence that the other nodes are alive.
 #[derive(Clone, Debug)]

@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
-use holdline_admin::cluster_api::{ClusterApiError, Page};
 use holdline_model::{
     Aor, Command, LocationRecord, PutUser, Rejection, RemoveBindings, RemoveUser, Reply, UserRecord,
 };
 use holdline_raft::{ProposeError, SubmitError};
 
 use super::api::NodeApi;
+use super::pages::Page;
+use crate::error::ClusterApiError;
 
 impl NodeApi {
-    pub(crate) async fn list_users(
+    /// Returns a page of users, ordered by address of record.
+    pub async fn users(
         &self,
         after: Option<Aor>,
         limit: usize,
@@ -20,7 +22,9 @@ impl NodeApi {
         Ok(Page { items: page.users, next: page.next })
     }
 
-    pub(crate) async fn list_registrations(
+    /// Returns a page of registrations, ordered by address of record. It may include expired
+    /// bindings.
+    pub async fn registrations(
         &self,
         after: Option<Aor>,
         limit: usize,
@@ -29,7 +33,18 @@ impl NodeApi {
         Ok(Page { items: page.locations, next: page.next })
     }
 
-    pub(crate) async fn write_user(
+    /// Returns one user.
+    pub async fn user(&self, aor: Aor) -> Result<Option<UserRecord>, ClusterApiError> {
+        self.read(move |state| state.user(&aor)).await
+    }
+
+    /// Returns one user's registration. It may include expired bindings.
+    pub async fn registration(&self, aor: Aor) -> Result<Option<LocationRecord>, ClusterApiError> {
+        self.read(move |state| state.location(&aor)).await
+    }
+
+    /// Commits a user with the current time, and returns the log index.
+    pub async fn put_user(
         &self,
         record: UserRecord,
         replace: bool,
@@ -39,11 +54,14 @@ impl NodeApi {
         self.index_of(&command).await
     }
 
-    pub(crate) async fn delete_user(&self, aor: Aor) -> Result<u64, ClusterApiError> {
+    /// Removes a user and its bindings, and returns the log index.
+    pub async fn remove_user(&self, aor: Aor) -> Result<u64, ClusterApiError> {
         self.index_of(&Command::RemoveUser(RemoveUser { aor })).await
     }
 
-    pub(crate) async fn end_bindings(
+    /// Removes the user's binding with this key, or all its bindings, and returns how many were
+    /// removed.
+    pub async fn remove_bindings(
         &self,
         aor: Aor,
         key: Option<String>,

@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use holdline_admin::cluster_api::{ClusterApiError, ConfigOutcome, RouteApi};
 use holdline_api::{CallMoveView, ReroutedView};
 use holdline_call::{CallEngine, CallOptions, RouteExplanation, TestedCall, USERS};
 use holdline_model::{Cdr, Cidr, ClockReading, Flow, Millis};
@@ -17,10 +15,12 @@ use holdline_switch::directory::StateDirectory;
 use holdline_switch::names::KnownNames;
 
 use super::api::NodeApi;
+use crate::error::ClusterApiError;
+use crate::plan::ConfigOutcome;
 
-#[async_trait]
-impl RouteApi for NodeApi {
-    async fn test_route(&self, call: TestedCall) -> Result<RouteExplanation, ClusterApiError> {
+impl NodeApi {
+    /// Returns where a call would be routed, and why.
+    pub async fn test_route(&self, call: TestedCall) -> Result<RouteExplanation, ClusterApiError> {
         let config = Arc::clone(&self.config.borrow());
         let view = Arc::clone(&self.trunk_view.borrow());
         let trunk = call.trunk.as_ref().and_then(|from| config.routing.trunk(from));
@@ -52,9 +52,7 @@ impl RouteApi for NodeApi {
         })
         .await
     }
-}
 
-impl NodeApi {
     /// Adds to a dry run's outcome how many recent calls would be routed differently. A failure
     /// only adds a warning.
     pub(super) async fn count_rerouted(&self, planned: Routing, outcome: &mut ConfigOutcome) {

@@ -1,23 +1,24 @@
 //! Admin API backend: call statistics.
 
-use async_trait::async_trait;
-use holdline_admin::cluster_api::{ClusterApiError, StatsApi};
 use holdline_model::Name;
 use holdline_stats::{Anomaly, Comparison, StatsQuery, StatsQueryError, StatsReport};
 use holdline_switch::stats::StatsError;
 
 use super::api::NodeApi;
+use crate::error::ClusterApiError;
 
-#[async_trait]
-impl StatsApi for NodeApi {
-    async fn stats(
+impl NodeApi {
+    /// Runs a statistics query. The inner error means that the query is invalid.
+    pub async fn stats(
         &self,
         query: StatsQuery,
     ) -> Result<Result<StatsReport, StatsQueryError>, ClusterApiError> {
         self.stats.read(move |reader| reader.report(&query)).await.map_err(to_api_error)
     }
 
-    async fn compare_stats(
+    /// Returns the anomalies of the last `before_ms`. For a tenant, only its destinations are
+    /// considered.
+    pub async fn compare_stats(
         &self,
         before_ms: u64,
         tenant: Option<Name>,
@@ -29,7 +30,9 @@ impl StatsApi for NodeApi {
             .map_err(to_api_error)
     }
 
-    fn anomalies(&self) -> Option<Vec<Anomaly>> {
+    /// Returns the anomalies found by this node's last periodic check (at most 30 s ago), or `None`
+    /// if unknown.
+    pub fn anomalies(&self) -> Option<Vec<Anomaly>> {
         self.stats.anomalies()
     }
 }

@@ -2,17 +2,16 @@
 
 use std::future::pending;
 
-use async_trait::async_trait;
-use holdline_admin::cluster_api::TraceApi;
 use holdline_model::{NodeId, NodeRole};
 use holdline_trace::{GatheredTraces, TraceRequest};
 
 use super::api::NodeApi;
 use crate::queries::ReadTraces;
 
-#[async_trait]
-impl TraceApi for NodeApi {
-    async fn traces(&self, request: &TraceRequest, silent: &[NodeId]) -> GatheredTraces {
+impl NodeApi {
+    /// Queries all nodes in parallel for up to 3 s, except the `silent` ones that have just failed
+    /// to respond.
+    pub async fn traces(&self, request: &TraceRequest, silent: &[NodeId]) -> GatheredTraces {
         let mut members = self.raft.status().members;
         members.retain(|_, member| member.role != NodeRole::Witness);
         // Each node limits the time of its own search.

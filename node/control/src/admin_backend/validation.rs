@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_admin::cluster_api::{ClusterApiError, ConfigOutcome};
 use holdline_cluster::forward::{Query, Responses};
 use holdline_config::{ConfigPlan, PlanError};
 use holdline_model::{Name, NodeId};
@@ -13,6 +12,8 @@ use tokio::time::{sleep, timeout};
 
 use super::api::NodeApi;
 use crate::active_config::requirements::{NodeSetup, Validation};
+use crate::error::ClusterApiError;
+use crate::plan::ConfigOutcome;
 use crate::queries::{AwaitTrunk, ValidateConfig};
 
 impl NodeApi {

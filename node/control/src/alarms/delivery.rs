@@ -15,9 +15,9 @@ use sha2::Sha256;
 
 /// The next notifications for one receiver, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Delivery {
+pub(crate) struct Delivery {
     /// The sequence number of each event, and its notification if the receiver should get one.
-    pub events: Vec<(u64, Option<Notification>)>,
+    pub(crate) events: Vec<(u64, Option<Notification>)>,
 }
 
 /// The content of one HTTP POST.
@@ -33,7 +33,7 @@ impl Delivery {
     /// Builds the delivery of `events`, which must be committed and start right after the
     /// receiver's cursor.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         cluster: &str,
         receiver: &AlarmReceiver,
         table: &AlarmTable,

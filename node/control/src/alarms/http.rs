@@ -5,12 +5,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use holdline_admin::alarm::Notification;
 use holdline_config::AlarmReceiver;
 use holdline_model::Millis;
 use tokio::sync::oneshot;
 use ureq::Agent;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+use super::delivery::Notification;
 
 /// Delivers notifications to receivers.
 #[async_trait]

@@ -10,11 +10,11 @@ use holdline_config::AlarmsConfig;
 use holdline_model::Millis;
 use holdline_model::alarm::{AlarmKey, AlarmReview, AlarmTable};
 
-use super::{AlarmKind, Observation};
+use crate::health::{AlarmKind, Observation};
 
 /// Tracks how long the observations have differed from the committed alarms.
 #[derive(Clone, Debug, Default)]
-pub struct Hysteresis {
+pub(crate) struct Hysteresis {
     observed_at: Millis,
     /// How long each condition that has no alarm yet has held.
     present_ms: BTreeMap<AlarmKey, u64>,
@@ -26,7 +26,7 @@ pub struct Hysteresis {
 impl Hysteresis {
     /// Records an observation and returns the changes to propose, if any. It keeps returning them
     /// until they appear in `table`.
-    pub fn review(
+    pub(crate) fn review(
         &mut self,
         now: Millis,
         observation: &Observation,
@@ -78,7 +78,7 @@ impl Hysteresis {
     /// Returns how many findings of the last observation cannot be raised because the alarm table
     /// is full.
     #[must_use]
-    pub const fn suppressed(&self) -> usize {
+    pub(crate) const fn suppressed(&self) -> usize {
         self.suppressed
     }
 }

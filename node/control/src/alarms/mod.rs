@@ -1,23 +1,28 @@
-//! The tasks that run the alarm logic of [`holdline_admin::alarm`].
+//! Raises alarms and sends notifications. `hysteresis` turns each [`crate::health::Observation`]
+//! into commands, and `delivery` turns committed events into notifications. Both are free of I/O,
+//! and three tasks run them:
 //!
 //! - `reporter` runs on every node. It checks local conditions and exports the alarm metrics.
 //! - `reviewer` runs on the leader. It collects the reports, and raises and clears alarms.
 //! - `notifier` runs on the leader. It delivers notifications through `http` and commits each
 //!   receiver's cursor.
 
+mod delivery;
 mod http;
+mod hysteresis;
 mod notifier;
 mod reporter;
 mod reviewer;
+#[cfg(test)]
+mod tests;
 
-pub use http::AlarmSender;
-pub use http::HttpSender;
+pub use delivery::Notification;
+pub use http::{AlarmSender, HttpSender};
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_admin::cluster_api::ConsistencyApi as _;
 use holdline_switch::runtime::NodeRuntime;
 use holdline_transport::Tls;
 

@@ -9,17 +9,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
-use holdline_admin::alarm::AlarmKind::ReceiverFailing;
-use holdline_admin::alarm::{Delivery, Notification, Observation};
-use holdline_admin::cluster_api::AlarmApi as _;
 use holdline_config::AlarmReceiver;
 use holdline_model::Name;
 use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
+use super::delivery::{Delivery, Notification};
 use super::{AlarmSender, period, still_leads};
 use crate::admin_backend::api::NodeApi;
+use crate::health::AlarmKind::ReceiverFailing;
+use crate::health::Observation;
 
 /// The delivery state for one leadership term. Dropping it aborts all attempts.
 pub(super) struct Notifier {

@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use holdline_admin::alarm::{AlarmKind, NodeReport, NodeVitals};
-use holdline_admin::cluster_api::{AlarmApi as _, ClusterApi as _, StatsApi as _};
 use holdline_guard::OverloadState;
 use holdline_model::alarm::AlarmTable;
 use holdline_switch::active_config::{NodeProblem, Resource};
@@ -14,6 +12,7 @@ use holdline_switch::protect::disk::DiskFill;
 use holdline_transport::Tls;
 
 use crate::admin_backend::api::NodeApi;
+use crate::health::{AlarmKind, NodeReport, NodeVitals};
 
 pub(super) async fn run(api: Arc<NodeApi>, certificates: Vec<(PathBuf, Tls)>) {
     api.clock.wait_until_set().await;
@@ -41,7 +40,7 @@ pub(super) async fn run(api: Arc<NodeApi>, certificates: Vec<(PathBuf, Tls)>) {
 async fn report(api: &NodeApi, vitals: &NodeVitals) -> Option<NodeReport> {
     let table = api.alarms().await.ok()?;
     export_metrics(&table);
-    let trunks = api.trunks().await.ok()?;
+    let trunks = api.trunks();
     Some(NodeReport::new((&api.status_without_calls(), &api.local()), vitals, &trunks, &table))
 }
 

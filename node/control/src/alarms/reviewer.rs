@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use holdline_admin::alarm::{AlarmKind, Hysteresis, Observation};
-use holdline_admin::cluster_api::AlarmApi as _;
 use holdline_model::alarm::{AlarmCommand, AlarmKey, AlarmReview, Finding};
 use tracing::{info, warn};
 
+use super::hysteresis::Hysteresis;
 use super::notifier::Notifier;
 use super::{AlarmSender, period, still_leads};
 use crate::admin_backend::api::NodeApi;
 use crate::admin_backend::health::{REPORT_WITHIN, leading_term, observe, reports};
+use crate::health::{AlarmKind, Observation};
 
 pub(super) async fn run(api: Arc<NodeApi>, sender: Arc<dyn AlarmSender>) {
     api.clock.wait_until_set().await;

@@ -9,7 +9,6 @@ mod repeats;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_admin::cluster_api::ClusterApiError;
 use holdline_model::access::{AccessCommand, AuditEntry, AuditEvent, AuditKind, AuditLog};
 use holdline_model::{Command, NodeId, Reply};
 use holdline_raft::{RaftHandle, offload};
@@ -23,9 +22,11 @@ use tokio_util::task::TaskTracker;
 
 use repeats::AuditRepeats;
 
+use crate::error::ClusterApiError;
+
 /// The spool of audit events and the task that commits them.
 #[derive(Debug)]
-pub struct AuditTrail {
+pub(crate) struct AuditTrail {
     me: NodeId,
     raft: RaftHandle,
     clock: Clock,
@@ -45,7 +46,7 @@ struct SpoolProgress {
 
 impl AuditTrail {
     /// Starts the commit task, beginning with the events that the previous run left in the spool.
-    pub fn start(runtime: &NodeRuntime, raft: &RaftHandle) -> Result<Arc<Self>, StateError> {
+    pub(crate) fn start(runtime: &NodeRuntime, raft: &RaftHandle) -> Result<Arc<Self>, StateError> {
         let spool = raft.state().audit_spool()?;
         let progress = SpoolProgress { spooled: spool.waiting().len(), committed: 0 };
         let trail = Arc::new(Self {
@@ -66,7 +67,7 @@ impl AuditTrail {
     }
 
     /// Spools an event, or counts it as a duplicate.
-    pub async fn record(self: &Arc<Self>, event: AuditEvent) -> Result<(), ClusterApiError> {
+    pub(crate) async fn record(self: &Arc<Self>, event: AuditEvent) -> Result<(), ClusterApiError> {
         let event = AuditEvent { node: Some(self.me), ..event };
         self.on_disk(move |this| {
             let (spool, repeats) = &mut *this.spool.lock();

@@ -9,8 +9,8 @@ use holdline_api::{HealthStatus, Reason};
 use holdline_model::{CdrRange, NodeId};
 use holdline_raft::{CdrCopies, RangeCopies};
 
-use crate::cluster_api::ClusterStatus;
 use crate::health::{quorum_of, reason};
+use crate::status::ClusterStatus;
 
 /// Returns the first range in a node's `gaps` that it has to fetch before it is ready.
 ///
@@ -29,12 +29,12 @@ pub fn to_fetch(
 }
 
 /// Returns the fewest live copies of any range.
-pub(crate) fn fewest(cluster: &ClusterStatus) -> Option<usize> {
+pub fn fewest(cluster: &ClusterStatus) -> Option<usize> {
     cluster.cdr_copies.ranges.iter().map(|it| alive(cluster, &it.holders).len()).min()
 }
 
 /// Returns whether a member has all CDRs, or `None` if that is unknown.
-pub(crate) fn has_all(cluster: &ClusterStatus, node: NodeId) -> Option<bool> {
+pub fn has_all(cluster: &ClusterStatus, node: NodeId) -> Option<bool> {
     let ranges = &cluster.cdr_copies.ranges;
     if ranges.iter().any(|it| it.missing.contains(&node)) {
         return Some(false);
@@ -127,7 +127,7 @@ mod tests {
     use holdline_model::{CdrId, LostCdrs, Millis};
 
     use super::*;
-    use crate::fake;
+    use crate::health::samples;
 
     const OLD: CdrRange =
         CdrRange { from: CdrId { index: 5, position: 0 }, to: CdrId { index: 9, position: 0 } };
@@ -135,7 +135,7 @@ mod tests {
     /// Returns a cluster in which each node has (`h`) or lacks (`m`) the old CDRs, has not reported
     /// (`?`), or is down (`d`).
     fn cluster(nodes: &str) -> ClusterStatus {
-        let mut cluster = fake::cluster_status();
+        let mut cluster = samples::cluster_status();
         let those = |kinds: &str| {
             let all = (1..).map(NodeId).zip(nodes.chars());
             all.filter(|(_, kind)| kinds.contains(*kind)).map(|(node, _)| node).collect()
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn a_loss_is_reported_until_it_is_accepted() {
-        let mut cluster = fake::cluster_status();
+        let mut cluster = samples::cluster_status();
         cluster.lost_cdrs = vec![LostCdrs { range: OLD, at: Millis(1), accepted: false }];
         assert_eq!(codes(&cluster), "cdrs_lost");
         cluster.lost_cdrs[0].accepted = true;

@@ -1,13 +1,24 @@
 //! The cluster's health: green, yellow or red, with reasons and next steps. No I/O.
 //!
 //! [`evaluate`] finds the problems that show in the cluster's status. They feed both the alarms and
-//! [`verdict`], which adds the nodes' reports and the active alarms and is what operators see.
+//! `verdict`, which adds the nodes' reports and the active alarms and is what operators see.
 //!
 //! Invariant: no alarm depends on the verdict, so an alarm cannot keep itself active.
 
+mod alarm_kind;
+pub mod cdr_copies;
+mod observation;
+pub mod placement;
+pub mod readiness;
+mod retention;
+#[cfg(test)]
+pub(crate) mod samples;
 mod verdict;
 
-pub use verdict::{unconfirmed, verdict};
+pub use alarm_kind::AlarmKind;
+pub use observation::{NodeReport, NodeVitals, Observation};
+pub(crate) use retention::of_retention;
+pub(crate) use verdict::{unconfirmed, verdict};
 
 use std::collections::BTreeMap;
 
@@ -16,7 +27,7 @@ use holdline_model::NodeId;
 use holdline_raft::FoundingProblem;
 use serde::{Deserialize, Serialize};
 
-use super::cluster_api::{ClusterStatus, LostMessages, MemberStatus};
+use crate::status::{ClusterStatus, LostMessages, MemberStatus};
 
 /// The result of evaluating the cluster's health.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +47,7 @@ pub struct HealthVerdict {
 }
 
 /// Finds the problems that show in one node's view of the cluster. For the complete picture, see
-/// [`verdict`].
+/// `verdict`.
 #[must_use]
 pub fn evaluate(cluster: &ClusterStatus) -> HealthVerdict {
     let voters = cluster.members.iter().filter(|member| member.voter);
@@ -52,11 +63,11 @@ pub fn evaluate(cluster: &ClusterStatus) -> HealthVerdict {
         slots(cluster, &mut reasons);
         members(cluster, &mut reasons);
     }
-    for detail in super::placement::pops(cluster) {
+    for detail in placement::pops(cluster) {
         let next_step = "see holdline member list and docs/how-to/deploy-a-cluster.md";
         reasons.push(reason(HealthStatus::Yellow, "quorum_in_one_pop", detail, next_step));
     }
-    reasons.extend(super::cdr_copies::reasons(cluster));
+    reasons.extend(cdr_copies::reasons(cluster));
     if serving && failure_tolerance == 0 && voters_alive >= quorum {
         let is_joining = cluster.members.iter().any(|it| it.alive && !it.voter);
         let next_step = if is_joining {
@@ -67,7 +78,7 @@ pub fn evaluate(cluster: &ClusterStatus) -> HealthVerdict {
         let detail = "quorum at risk: failure tolerance is 0".to_owned();
         reasons.push(reason(HealthStatus::Yellow, "quorum_at_risk", detail, next_step));
     }
-    let copies = super::cdr_copies::fewest(cluster).unwrap_or(usize::MAX);
+    let copies = cdr_copies::fewest(cluster).unwrap_or(usize::MAX);
     let failure_tolerance = failure_tolerance.min(copies.saturating_sub(1));
     reasons.sort_by_key(|reason| std::cmp::Reverse(reason.status));
     let status = reasons.iter().map(|reason| reason.status).max().unwrap_or(HealthStatus::Green);
@@ -76,7 +87,7 @@ pub fn evaluate(cluster: &ClusterStatus) -> HealthVerdict {
 }
 
 /// Returns the size of a quorum among `voters`.
-pub(super) const fn quorum_of(voters: usize) -> usize {
+pub const fn quorum_of(voters: usize) -> usize {
     voters / 2 + 1
 }
 
@@ -248,27 +259,27 @@ fn is_draining(member: &MemberStatus) -> bool {
     member.record.as_ref().is_some_and(|record| record.draining)
 }
 
-pub(super) fn reason(status: HealthStatus, code: &str, detail: String, next_step: &str) -> Reason {
+fn reason(status: HealthStatus, code: &str, detail: String, next_step: &str) -> Reason {
     let (code, subject, next_step) = (code.to_owned(), alarm_subject(None), next_step.to_owned());
     Reason { status, code, node: None, subject, alarm: None, resolved: false, detail, next_step }
 }
 
 /// Next steps that are shared with alarms.
-pub(super) const RENEW: &str =
-    "replace the file; it is reloaded within seconds, without closing connections";
-pub(super) const RESTORE_QUORUM: &str =
+const RENEW: &str = "replace the file; it is reloaded within seconds, without closing connections";
+/// The next step when the quorum is lost.
+pub const RESTORE_QUORUM: &str =
     "start the members that are down, and check the network between the members";
 
 /// Replication lag beyond this is more than a busy follower has in flight.
-pub(super) const MAX_LOG_LAG: u64 = 10_000;
+const MAX_LOG_LAG: u64 = 10_000;
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fake;
+    use crate::health::samples;
 
     fn evaluated(change: fn(&mut ClusterStatus)) -> (HealthStatus, Vec<String>, usize) {
-        let mut cluster = fake::cluster_status();
+        let mut cluster = samples::cluster_status();
         change(&mut cluster);
         let verdict = evaluate(&cluster);
         let codes = verdict.reasons.into_iter().map(|reason| reason.code).collect();

@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use super::AlarmKind::{
     self, Anomaly, ConfigMismatch, GossipUnreachable, RpcUnreachable, TrunkDown,
 };
-use crate::cluster_api::{ClusterStatus, LocalStatus, NOT_RESOLVED_YET, TrunkStatus};
-use crate::{health, readiness};
+use crate::health::{self, readiness};
+use crate::status::{ClusterStatus, LocalStatus, NOT_RESOLVED_YET, TrunkStatus};
 
 /// How long a takeover or failback may take to acquire a virtual IP before that counts as a failure.
 const ACQUIRE_GRACE: Duration = Duration::from_secs(3);

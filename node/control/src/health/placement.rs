@@ -1,14 +1,15 @@
 //! Checks whether the number and placement of voters survive the loss of any one PoP. No I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use holdline_model::Name;
+use holdline_api::{PopView, PopsView, RoundTripView};
+use holdline_model::{Millis, Name, NodeRole};
 
-use super::cluster_api::{ClusterStatus, RoundTrip};
-use super::health::quorum_of;
+use super::quorum_of;
+use crate::status::{ClusterStatus, MemberStatus, RoundTrip};
 
 /// Returns a warning, with its fix, for each weakness in the voters' number, placement or timers.
-pub(super) fn warnings(cluster: &ClusterStatus) -> Vec<String> {
+pub fn warnings(cluster: &ClusterStatus) -> Vec<String> {
     let voters = cluster.members.iter().filter(|member| member.voter).count();
     let even = voters > 1 && voters.is_multiple_of(2);
     let even = even.then(|| {
@@ -63,18 +64,62 @@ pub(super) fn pops(cluster: &ClusterStatus) -> Vec<String> {
     warnings
 }
 
+impl From<&ClusterStatus> for PopsView {
+    fn from(cluster: &ClusterStatus) -> Self {
+        let pops: BTreeSet<_> = cluster.members.iter().map(|member| &member.pop).collect();
+        let view = |pop: &&Name| pop_view(pop, cluster);
+        let mut round_trips: Vec<_> = cluster
+            .round_trips
+            .iter()
+            .map(|it| RoundTripView { from: it.from.0, to: it.to.0, round_trip_us: it.micros })
+            .collect();
+        round_trips.sort_unstable();
+        Self {
+            warnings: warnings(cluster),
+            pops: pops.iter().map(view).collect(),
+            round_trips,
+            max_round_trip_ms: Millis::from(cluster.times.fit).0,
+        }
+    }
+}
+
+fn pop_view(pop: &str, cluster: &ClusterStatus) -> PopView {
+    let here: Vec<&MemberStatus> = cluster.members.iter().filter(|it| &*it.pop == pop).collect();
+    let count = |is: fn(&MemberStatus) -> bool| here.iter().filter(|it| is(it)).count();
+    let pop_of = |node| cluster.members.iter().find(|it| it.node == node).map(|it| &it.pop);
+    let mut round_trips_us = BTreeMap::new();
+    for trip in &cluster.round_trips {
+        let (Some(from), Some(to)) = (pop_of(trip.from), pop_of(trip.to)) else { continue };
+        if &**from == pop && from != to {
+            let known = round_trips_us.entry(to.to_string()).or_insert(trip.micros);
+            *known = trip.micros.min(*known);
+        }
+    }
+    PopView {
+        pop: pop.to_owned(),
+        nodes: here.iter().map(|it| it.node.0).collect(),
+        alive: count(|it| it.alive),
+        voters: count(|it| it.voter),
+        witnesses: count(|it| it.role == NodeRole::Witness),
+        has_leader: here.iter().any(|it| cluster.leader == Some(it.node)),
+        round_trips_us,
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use holdline_model::NodeId;
+
     use super::*;
-    use crate::fake;
+    use crate::health::samples;
 
     /// Returns the warnings for a cluster with one voter per letter, in the PoP of that name.
     fn advised(pops: &str) -> Vec<String> {
-        let mut cluster = fake::cluster_status();
+        let mut cluster = samples::cluster_status();
         let member = cluster.members[0].clone();
         let members = pops.chars().zip(1_u64..).map(|(pop, id)| {
-            let (node, pop) = (holdline_model::NodeId(id), Name::from(pop.to_string()));
-            crate::cluster_api::MemberStatus { node, pop, ..member.clone() }
+            let (node, pop) = (NodeId(id), Name::from(pop.to_string()));
+            crate::status::MemberStatus { node, pop, ..member.clone() }
         });
         cluster.members = members.collect();
         warnings(&cluster)
@@ -104,12 +149,8 @@ mod tests {
 
     #[test]
     fn timers_too_short_for_the_farthest_voters_are_reported() {
-        let mut cluster = fake::cluster_status();
-        let trip = |from, to, micros| RoundTrip {
-            from: holdline_model::NodeId(from),
-            to: holdline_model::NodeId(to),
-            micros,
-        };
+        let mut cluster = samples::cluster_status();
+        let trip = |from, to, micros| RoundTrip { from: NodeId(from), to: NodeId(to), micros };
         cluster.round_trips = vec![trip(1, 3, 90_000), trip(3, 1, 60_100), trip(2, 1, 25_000)];
         let found = warnings(&cluster);
         assert_eq!(
@@ -126,8 +167,34 @@ mod tests {
 
     #[test]
     fn learners_do_not_count() {
-        let mut cluster = fake::cluster_status();
+        let mut cluster = samples::cluster_status();
         cluster.members[2].voter = false;
         assert_eq!(warnings(&cluster).len(), 1, "two voters");
+    }
+
+    #[test]
+    fn a_pop_lists_its_members_and_the_shortest_round_trip_to_each_other_pop() {
+        let mut cluster = samples::cluster_status();
+        for (member, pop) in cluster.members.iter_mut().zip(["ams", "fra", "fra"]) {
+            member.pop = Name::from(pop);
+        }
+        cluster.members[2].role = NodeRole::Witness;
+        cluster.members[1].alive = false;
+        let trip = |from, to, micros| RoundTrip { from: NodeId(from), to: NodeId(to), micros };
+        cluster.round_trips =
+            vec![trip(2, 3, 100), trip(1, 3, 7_000), trip(1, 2, 6_000), trip(2, 9, 1)];
+        let view = PopsView::from(&cluster);
+        let names: Vec<_> = view.pops.iter().map(|it| it.pop.as_str()).collect();
+        assert_eq!(names, ["ams", "fra"]);
+        let (ams, fra) = (&view.pops[0], &view.pops[1]);
+        assert_eq!(ams.round_trips_us, BTreeMap::from([("fra".to_owned(), 6_000)]));
+        assert_eq!(fra.round_trips_us, BTreeMap::new(), "no node in fra has measured it");
+        assert_eq!((ams.has_leader, fra.has_leader), (true, false));
+        assert_eq!(
+            (fra.nodes[0], fra.nodes.len(), fra.alive, fra.voters, fra.witnesses),
+            (2, 2, 1, 2, 1)
+        );
+        assert_eq!(view.round_trips[0], RoundTripView { from: 1, to: 2, round_trip_us: 6_000 });
+        assert!(view.warnings[0].contains("add a witness in a third"));
     }
 }

@@ -2,19 +2,19 @@
 //!
 //! Invariant: if all checks pass, a call sent to the node's own SIP address is accepted.
 
-use super::cluster_api::LocalStatus;
+use crate::status::LocalStatus;
 
 /// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ReadinessCheck {
-    pub(super) name: &'static str,
+pub struct ReadinessCheck {
+    pub name: &'static str,
     /// Why the check failed; `None` if it passed.
-    pub(super) failure: Option<String>,
+    pub failure: Option<String>,
 }
 
 /// Runs all checks, in the order in which an operator should look at them.
 #[expect(clippy::too_many_lines, reason = "one message per check")]
-pub(super) fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
+pub fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
     let check = |name, bad: bool, failure: &dyn Fn() -> String| ReadinessCheck {
         name,
         failure: bad.then(failure),
@@ -98,10 +98,10 @@ const MAX_APPLY_LAG: u64 = 10_000;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fake;
+    use crate::health::samples;
 
     fn failures(change: fn(&mut LocalStatus)) -> Vec<&'static str> {
-        let mut status = fake::local_status();
+        let mut status = samples::local_status();
         change(&mut status);
         let checks = checks(&status);
         checks.into_iter().filter(|check| check.failure.is_some()).map(|check| check.name).collect()

@@ -8,7 +8,7 @@ use super::AlarmKind::{RetentionPaused, RetentionPending};
 
 /// Returns a finding if the configured retention is not in effect.
 #[must_use]
-pub fn of_retention(retention: &CdrRetention, clock: ClockReading) -> Option<Finding> {
+pub(crate) fn of_retention(retention: &CdrRetention, clock: ClockReading) -> Option<Finding> {
     let (cause, next_step) = CdrRetentionView::new(retention, clock).warning()?;
     // An alarm keeps its text, so each pending retention gets its own.
     Some(match retention.pending.filter(|_| !retention.is_paused) {

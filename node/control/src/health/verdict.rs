@@ -11,13 +11,13 @@ use holdline_api::Reason;
 use holdline_model::alarm::{Alarm, AlarmKey, AlarmTable, Finding, Severity};
 use holdline_model::{NodeId, mutant};
 
+use super::{AlarmKind, NodeReport, Observation};
 use super::{HealthVerdict, evaluate, reason};
-use crate::alarm::{AlarmKind, NodeReport, Observation};
-use crate::cluster_api::{ClusterStatus, MemberStatus};
+use crate::status::{ClusterStatus, MemberStatus};
 
 /// Returns the leader's verdict. `seen` is its observation of `cluster` and `reports`.
 #[must_use]
-pub fn verdict(
+pub(crate) fn verdict(
     cluster: &ClusterStatus,
     reports: &BTreeMap<NodeId, NodeReport>,
     seen: &Observation,
@@ -80,7 +80,7 @@ pub fn verdict(
 
 /// Returns the verdict of a node that could not get the leader's. It is always red.
 #[must_use]
-pub fn unconfirmed(
+pub(crate) fn unconfirmed(
     cluster: &ClusterStatus,
     reports: &BTreeMap<NodeId, NodeReport>,
     table: &AlarmTable,
@@ -157,22 +157,22 @@ mod tests {
     use holdline_model::alarm::{AlarmCommand, AlarmReview, OperatorNote, Silence};
 
     use super::*;
-    use crate::alarm::NodeVitals;
-    use crate::cluster_api::LocalStatus;
-    use crate::fake::{self, Fake};
+    use crate::health::NodeVitals;
+    use crate::health::samples::{self, AlarmState};
+    use crate::status::LocalStatus;
 
     struct Scene {
         cluster: ClusterStatus,
         /// The status of each node that reports.
         nodes: BTreeMap<NodeId, LocalStatus>,
-        fake: Fake,
+        alarms: AlarmState,
     }
 
     impl Scene {
         fn new() -> Self {
-            let local = |node| (node, LocalStatus { node, ..fake::local_status() });
+            let local = |node| (node, LocalStatus { node, ..samples::local_status() });
             let nodes = (1..=3).map(NodeId).map(local).collect();
-            Self { cluster: fake::cluster_status(), nodes, fake: Fake::default() }
+            Self { cluster: samples::cluster_status(), nodes, alarms: AlarmState::default() }
         }
 
         fn node(&mut self, id: u64) -> &mut LocalStatus {
@@ -181,19 +181,19 @@ mod tests {
 
         fn raise(&self, kind: AlarmKind, subject: &str) {
             let (begin, revision) =
-                (vec![kind.finding(subject, "cause", "step")], self.fake.alarms.table().revision);
+                (vec![kind.finding(subject, "cause", "step")], self.alarms.table().revision);
             let review = AlarmReview { begin, revision, ..AlarmReview::default() };
-            self.fake.alarms.apply(AlarmCommand::Review(review));
+            self.alarms.apply(AlarmCommand::Review(review));
         }
 
         fn reports(&self) -> BTreeMap<NodeId, NodeReport> {
-            let (vitals, table) = (NodeVitals::default(), self.fake.alarms.table());
+            let (vitals, table) = (NodeVitals::default(), self.alarms.table());
             let report = |local| NodeReport::new((&self.cluster, local), &vitals, &[], &table);
             self.nodes.iter().map(|(node, local)| (*node, report(local))).collect()
         }
 
         fn verdict(&self) -> HealthVerdict {
-            let (reports, table) = (self.reports(), self.fake.alarms.table());
+            let (reports, table) = (self.reports(), self.alarms.table());
             let seen = Observation::of_cluster(&self.cluster, &reports, &table);
             verdict(&self.cluster, &reports, &seen, &table)
         }
@@ -212,11 +212,11 @@ mod tests {
         for kind in AlarmKind::ALL {
             let scene = Scene::new();
             scene.raise(*kind, "node-2");
-            let (matcher, until) = (kind.matcher(None), fake::START);
+            let (matcher, until) = (kind.matcher(None), samples::START);
             let silence = Silence { matcher, until, ..Silence::default() };
-            scene.fake.alarms.apply(AlarmCommand::Silence(silence));
+            scene.alarms.apply(AlarmCommand::Silence(silence));
             let note = OperatorNote::default();
-            scene.fake.alarms.apply(AlarmCommand::Acknowledge { id: 1, note });
+            scene.alarms.apply(AlarmCommand::Acknowledge { id: 1, note });
             let verdict = scene.verdict();
             assert_ne!(verdict.status, Green, "{kind:?}");
             assert_eq!(verdict.reasons[0].alarm, Some(1), "{kind:?}");
@@ -273,7 +273,7 @@ mod tests {
         };
         assert_eq!(down(&scene), "node 3 is running, but is not renewing its lease");
         scene.nodes.remove(&NodeId(3));
-        scene.cluster.members[2].lost = Some(crate::cluster_api::LostMessages::Gossip);
+        scene.cluster.members[2].lost = Some(crate::status::LostMessages::Gossip);
         assert_eq!(down(&scene), "node 3 is down, or unreachable from node 1");
         assert_eq!(scene.summary(), "red 0 takeover_stalled node_down quorum_at_risk");
     }
@@ -282,7 +282,7 @@ mod tests {
     fn a_node_without_the_leaders_verdict_is_red_and_resolves_nothing() {
         let scene = Scene::new();
         scene.raise(AlarmKind::ClockSkew, "node-2");
-        let verdict = unconfirmed(&scene.cluster, &scene.reports(), &scene.fake.alarms.table());
+        let verdict = unconfirmed(&scene.cluster, &scene.reports(), &scene.alarms.table());
         assert_eq!((verdict.status, verdict.failure_tolerance), (Red, 0));
         let details: Vec<_> = verdict.reasons.iter().map(|it| &it.detail).collect();
         let no_leader = "no quorum: node 1 is not in contact with a leader in term 3";

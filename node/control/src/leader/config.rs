@@ -3,14 +3,13 @@
 
 use std::sync::Arc;
 
-use holdline_admin::cluster_api::ConfigChange;
 use holdline_config::ConfigHistory;
 use holdline_model::Command;
 use holdline_switch::rate_cache::RateCache;
 use tracing::{error, warn};
 
 use super::LeaderLoop;
-use crate::plan_context::ReplicaContext;
+use crate::plan::{ConfigChange, PlanContext};
 
 impl LeaderLoop {
     /// Proposes the previous text as a new version if the active one has passed its deadline.
@@ -25,7 +24,7 @@ impl LeaderLoop {
         let history = ConfigHistory::read(&self.config, &self.state);
         let (config, state) = (Arc::clone(&self.config), self.state.clone());
         let (rates, utc) = (RateCache::new(state.clone()), self.clock.utc());
-        let context = ReplicaContext { config, rates, state, now, utc };
+        let context = PlanContext { config, rates, state, now, utc };
         let plan = move || ConfigChange::overdue_revert(&history, &context, now);
         match holdline_raft::offload(&self.tasks, plan).await {
             Ok(Ok(Some(mut set))) => {

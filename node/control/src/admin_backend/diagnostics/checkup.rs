@@ -11,8 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdline_admin::ClusterApi as _;
-use holdline_admin::cluster_api::{Checkup, ListenerStatus, TrunkStatus};
 use holdline_api::{FindingView, TrunkView};
 use holdline_config::VirtualIpConfig;
 use holdline_model::{Listener, Transport};
@@ -23,6 +21,8 @@ use tokio::time::timeout;
 
 use super::user_agent::UserAgent;
 use crate::admin_backend::api::NodeApi;
+use crate::queries::Checkup;
+use crate::status::{ListenerStatus, TrunkStatus};
 
 /// Runs all checks. Takes [`PROBE_TIMEOUT`] if a port is filtered.
 pub(super) async fn run(api: &NodeApi) -> Checkup {
@@ -35,7 +35,7 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
     if takes_calls {
         let addresses = listeners.iter().map(|it| it.listener.addr.ip()).collect();
         findings.extend(virtual_ips(&config.sip.virtual_ip, &addresses, config.cluster.rpc.ip()));
-        let trunks = api.trunks().await.unwrap_or_default();
+        let trunks = api.trunks();
         let routing = Arc::clone(&api.config.borrow().routing);
         let enabled = trunks.iter().filter(|it| it.disabled_since.is_none());
         findings.extend(enabled.filter_map(|it| trunk(it, routing.trunk(&it.name)?.transport)));

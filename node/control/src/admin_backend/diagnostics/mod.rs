@@ -6,8 +6,6 @@ mod checkup;
 mod test_call;
 mod user_agent;
 
-use async_trait::async_trait;
-use holdline_admin::cluster_api::{Checkup, DiagnosticsApi, DiagnosticsError, TestCallOrder};
 use holdline_api::{NodeReportView, TestCallView};
 use holdline_cluster::forward::Query;
 use holdline_model::NodeId;
@@ -17,12 +15,14 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::admin_backend::api::NodeApi;
-use crate::queries::{GetSupportReport, RunCheckup, TestCall};
+use crate::queries::{
+    Checkup, DiagnosticsError, GetSupportReport, RunCheckup, TestCall, TestCallOrder,
+};
 use test_call::TestCalls;
 
 /// The state of this node's diagnostics.
 #[derive(Debug)]
-pub struct Diagnostics {
+pub(crate) struct Diagnostics {
     pub(crate) metrics: PrometheusHandle,
     pub(crate) test_calls: TestCalls,
     /// The last checkup and when it finished. Requests within the next second reuse it.
@@ -44,17 +44,20 @@ impl Diagnostics {
     }
 }
 
-#[async_trait]
-impl DiagnosticsApi for NodeApi {
-    async fn checkup(&self, node: NodeId) -> Result<Checkup, DiagnosticsError> {
+impl NodeApi {
+    /// Runs the doctor's checks on a node.
+    pub async fn checkup(&self, node: NodeId) -> Result<Checkup, DiagnosticsError> {
         query(self, node, RunCheckup()).await
     }
 
-    async fn report(&self, node: NodeId) -> Result<NodeReportView, DiagnosticsError> {
+    /// Returns a node's metrics and recent log events.
+    pub async fn report(&self, node: NodeId) -> Result<NodeReportView, DiagnosticsError> {
         query(self, node, GetSupportReport()).await
     }
 
-    async fn test_call(
+    /// Returns the status of a node's test call. With `order`, places the call first unless it
+    /// already exists.
+    pub async fn test_call(
         &self,
         node: NodeId,
         name: String,

@@ -8,7 +8,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_admin::cluster_api::{CdrApi as _, DiagnosticsError, TestCallOrder};
 use holdline_api::{TestCallBody, TestCallView};
 use holdline_call::{TestInvite, USERS};
 use holdline_model::{CallIdentifier, Cdr, IdentifierKind, Transport};
@@ -24,6 +23,7 @@ use tracing::info;
 use super::checkup::socket_to;
 use super::user_agent::UserAgent;
 use crate::admin_backend::api::NodeApi;
+use crate::queries::{DiagnosticsError, TestCallOrder};
 
 /// This node's recent test calls, newest first. Clones share them.
 #[derive(Clone, Debug, Default)]

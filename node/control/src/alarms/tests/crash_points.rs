@@ -49,7 +49,7 @@ impl SweptCluster {
         let seen = failing(TrunkDown, if is_down { "a" } else { "" });
         if let Some(review) = hysteresis.review(*now, &seen, &table, config) {
             if self.bug == Some(KnownBug::PostsBeforeCommit) && table.last_event == 0 {
-                let guess = FakeAlarms::default();
+                let guess = AlarmState::default();
                 guess.apply(AlarmCommand::Review(AlarmReview { revision: 0, ..review.clone() }));
                 let early =
                     guess.events(0).pop().map(|it| Notification::of("c", receiver.format, &it));

@@ -9,9 +9,11 @@ use holdline_config::{AlarmsConfig, SharedConfig};
 use holdline_model::alarm::*;
 use holdline_model::{Millis, Reply};
 
-use super::AlarmKind::*;
-use super::*;
-use crate::fake::alarm::FakeAlarms;
+use super::delivery::{Delivery, Notification};
+use super::hysteresis::Hysteresis;
+use crate::health::AlarmKind::*;
+use crate::health::samples::AlarmState;
+use crate::health::{AlarmKind, NodeReport, NodeVitals, Observation};
 
 /// A receiver with the secret from the Standard Webhooks test vector.
 const HOOK: &str = "[[alarms.receiver]]\nname = \"hook\"\nurl = \"http://127.0.0.1:9\"\n\
@@ -29,7 +31,7 @@ fn failing(kind: AlarmKind, subjects: &str) -> Observation {
 /// A leader that never fails.
 #[derive(Default)]
 struct SteadyLeader {
-    state: FakeAlarms,
+    state: AlarmState,
     hysteresis: Hysteresis,
     config: AlarmsConfig,
     now: Millis,

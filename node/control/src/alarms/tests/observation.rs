@@ -6,13 +6,13 @@ use holdline_model::NodeId;
 use holdline_routing::{Reachability, TrunkHealth, TrunkState, TrunkTrials};
 
 use super::*;
-use crate::cluster_api::{ClusterStatus, LocalStatus, LostMessages, TrunkStatus};
-use crate::fake;
+use crate::health::samples;
+use crate::status::{ClusterStatus, LocalStatus, LostMessages, TrunkStatus};
 
 type Fault = fn(&mut ClusterStatus, &mut LocalStatus, &mut NodeVitals);
 
 fn observed(fault: Fault) -> Observation {
-    let (mut facts, mut local) = (fake::cluster_status(), fake::local_status());
+    let (mut facts, mut local) = (samples::cluster_status(), samples::local_status());
     let (mut vitals, table) = (NodeVitals::default(), AlarmTable::default());
     fault(&mut facts, &mut local, &mut vitals);
     let report = NodeReport::new((&facts, &local), &vitals, &[], &table);
@@ -88,7 +88,7 @@ fn a_missing_report_or_a_value_near_its_threshold_is_unknown() {
 
 #[test]
 fn a_trunk_alarm_clears_only_after_the_trunk_has_responded() {
-    let (mut leader, facts) = (SteadyLeader::default(), fake::cluster_status());
+    let (mut leader, facts) = (SteadyLeader::default(), samples::cluster_status());
     leader.observe_for(11, &failing(TrunkDown, "a"));
     let table = leader.state.table();
     let report = |state: &str| {
@@ -119,7 +119,12 @@ fn a_trunk_alarm_clears_only_after_the_trunk_has_responded() {
         };
         let mut facts = facts.clone();
         facts.members[0].pop = pop.into();
-        NodeReport::new((&facts, &fake::local_status()), &NodeVitals::default(), &[trunk], &table)
+        NodeReport::new(
+            (&facts, &samples::local_status()),
+            &NodeVitals::default(),
+            &[trunk],
+            &table,
+        )
     };
     for (nodes, is_cleared) in [
         ("responded responded down", false),
@@ -144,11 +149,11 @@ fn a_trunk_alarm_clears_only_after_the_trunk_has_responded() {
 fn a_host_name_whose_first_lookup_is_pending_raises_no_alarm() {
     let found = |error: &str| {
         let resolves_to = Some(Err(error.to_owned()));
-        let trunk = TrunkStatus { resolves_to, ..fake::trunk("carrier-a") };
-        let (facts, table) = (fake::cluster_status(), AlarmTable::default());
-        let (local, vitals) = (fake::local_status(), NodeVitals::default());
+        let trunk = TrunkStatus { resolves_to, ..samples::trunk("carrier-a") };
+        let (facts, table) = (samples::cluster_status(), AlarmTable::default());
+        let (local, vitals) = (samples::local_status(), NodeVitals::default());
         let report = NodeReport::new((&facts, &local), &vitals, &[trunk], &table);
         Observation::of_cluster(&facts, &[(NodeId(1), report)].into(), &table).found.len()
     };
-    assert_eq!((found(crate::cluster_api::NOT_RESOLVED_YET), found("no such name")), (0, 1));
+    assert_eq!((found(crate::status::NOT_RESOLVED_YET), found("no such name")), (0, 1));
 }

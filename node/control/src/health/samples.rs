@@ -1,0 +1,160 @@
+//! Status records and an alarm table for the tests of health and alarms.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use holdline_apply::testing::MapState;
+use holdline_apply::{LogPosition, apply};
+use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
+use holdline_model::{
+    ClusterId, Command, Format, Incarnation, Listener, Millis, Name, NodeId, NodeRecord, NodeRole,
+    Reply, Roster, State as _, Transport,
+};
+
+use crate::status::{
+    ClusterStatus, LocalStatus, MemberStatus, RoundTrip, TimerTuning, TrunkStatus,
+};
+
+/// 2026-11-23T00:00:00Z.
+pub(crate) const START: Millis = Millis(1_795_392_000_000);
+
+/// The replicated state of alarms, on the real state machine.
+#[derive(Debug, Default)]
+pub(crate) struct AlarmState(RefCell<MapState>);
+
+impl AlarmState {
+    pub(crate) fn apply(&self, command: AlarmCommand) -> Reply {
+        let (at, command) = (LogPosition { index: 1, position: 0 }, Command::Alarm(command.into()));
+        apply(&mut *self.0.borrow_mut(), at, &command, &mut Vec::new()).unwrap()
+    }
+
+    pub(crate) fn table(&self) -> AlarmTable {
+        self.0.borrow_mut().keyed(&[]).unwrap().unwrap_or_default()
+    }
+
+    /// Returns the events after sequence number `after`.
+    pub(crate) fn events(&self, after: u64) -> Vec<AlarmEvent> {
+        let all = self.0.borrow_mut().scan_keyed(&(after + 1).to_be_bytes(), usize::MAX);
+        all.unwrap().into_iter().map(|(_, event)| event).collect()
+    }
+}
+
+/// Returns the status of a healthy node.
+pub(crate) fn local_status() -> LocalStatus {
+    LocalStatus {
+        node: NodeId(1),
+        leader: Some(NodeId(1)),
+        term: 3,
+        formed: true,
+        configured: true,
+        founding_problems: Vec::new(),
+        first_index: 0,
+        takes_part: true,
+        votes: true,
+        safe: true,
+        lease_held: true,
+        impairment: None,
+        apply_lag: 0,
+        applied_index: 4711,
+        disk_free_bytes: Some(10 << 30),
+        disk_min_free_bytes: 1 << 30,
+        disk_protected: false,
+        log_writable: true,
+        cdrs_to_fetch: None,
+        slots_owned: 2,
+        slots_recovering: 0,
+        slots_away: 0,
+        sip_open: true,
+        names_looked_up: true,
+        addresses_missing: 0,
+        addresses_elsewhere: 0,
+        draining: false,
+        stopping: false,
+    }
+}
+
+/// Returns the status of a healthy three-node cluster.
+pub(crate) fn cluster_status() -> ClusterStatus {
+    ClusterStatus {
+        cluster: Name::from("test"),
+        cluster_id: Some(ClusterId(77)),
+        founding_problems: Vec::new(),
+        format: Format::newest(),
+        served_by: NodeId(1),
+        leader: Some(NodeId(1)),
+        term: 3,
+        committed_index: 4711,
+        applied_index: 4711,
+        formed: true,
+        configured: true,
+        slots: 6,
+        members: (1..=3).map(member).collect(),
+        cdr_copies: holdline_raft::CdrCopies {
+            ranges: vec![holdline_raft::RangeCopies {
+                range: holdline_model::CdrRange::ALL,
+                holders: (1..=3).map(NodeId).collect(),
+                missing: [].into(),
+                unknown: [].into(),
+            }],
+        },
+        lost_cdrs: Vec::new(),
+        rejected_moves: None,
+        roster: Roster::default(),
+        round_trips: vec![RoundTrip { from: NodeId(1), to: NodeId(2), micros: 350 }],
+        times: TimerTuning { fit: Duration::from_millis(25), adapt: true },
+        changes: Vec::new(),
+    }
+}
+
+fn member(id: u8) -> MemberStatus {
+    let address = |port: u16| ([127, 0, 0, 10 + id], port).into();
+    let record = NodeRecord {
+        node: NodeId(id.into()),
+        incarnation: Incarnation(7),
+        pop: Name::from("fra"),
+        sip: vec![address(5060)],
+        rpc: address(7060),
+        admin: address(8060),
+        version: "0.1.0".to_owned(),
+        up_at: START,
+        draining: false,
+        listeners: vec![Listener {
+            transport: Transport::Udp,
+            addr: address(5060),
+            advertised: None,
+        }],
+        gossip: address(7060),
+        role: NodeRole::Full,
+        removed: None,
+    };
+    MemberStatus {
+        node: record.node,
+        pop: record.pop.clone(),
+        voter: true,
+        role: record.role,
+        rpc: record.rpc,
+        safe: true,
+        alive: true,
+        record: Some(record),
+        reads: Some(Format::newest()),
+        log_lag: Some(0),
+        slots_owned: 2,
+        slots_preferred: 2,
+        calls: if id == 3 { 1 } else { 2 },
+        lost: None,
+        impairment: None,
+    }
+}
+
+/// Returns the status of a trunk that has not been checked yet.
+pub(crate) fn trunk(name: &str) -> TrunkStatus {
+    TrunkStatus {
+        name: Name::from(name),
+        tenant: Name::from("default"),
+        address: "127.0.0.1:5070".to_owned(),
+        resolves_to: None,
+        is_probed: true,
+        health: None,
+        disabled_since: None,
+    }
+}
