@@ -35,6 +35,8 @@ macro_rules! declare {
         pub fn $name(
             $($segment: $kind,)* $(query: &$query,)? $(body: &$body,)?
         ) -> $crate::endpoint::Request<$response> {
+            // Fails to compile unless the parameters are exactly those of the path.
+            let _ = format_args!($path $(, $segment = $segment)*);
             $crate::endpoint::Request::new($name::ENDPOINT, &[$(&$segment),*])
                 $(.query::<$query>(query))?
                 $(.json::<$body>(body))?
@@ -72,7 +74,6 @@ pub struct Request<T> {
 impl<T> Request<T> {
     /// `segments` are the values of the path's parameters, in order.
     pub(crate) fn new(endpoint: Endpoint, segments: &[&dyn Display]) -> Self {
-        debug_assert_eq!(endpoint.path.matches('{').count(), segments.len(), "{}", endpoint.path);
         let mut values = segments.iter();
         let parts = endpoint.path.split('/').map(|part| {
             let value = part.starts_with('{').then(|| values.next()).flatten();
