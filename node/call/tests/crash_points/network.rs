@@ -1,8 +1,6 @@
 //! Delay, loss and duplication of datagrams, determined by a seed.
 //!
-//! `sweep::lost_datagrams` expects exactly the outcome of a run without loss. That does not hold
-//! for every loss pattern: a BYE can end the call before a lost ACK is retransmitted. The generator
-//! is therefore fixed here, so that a library upgrade cannot change the patterns.
+//! The generator is fixed here, so that a library upgrade cannot change what a replay command does.
 
 const DELAY_MS: u64 = 5;
 const JITTER_MS: u64 = 20;

@@ -28,7 +28,9 @@ pub(crate) struct PartyOutcome {
     pub(crate) has_call: bool,
     /// The final response to the initial INVITE.
     pub(crate) status: Option<u16>,
+    /// Whether the initial INVITE was acknowledged, and whether every re-INVITE was.
     pub(crate) acked: bool,
+    pub(crate) reinvites_acked: bool,
     /// The direction of the first BYE that completed.
     pub(crate) ended: Option<Way>,
     pub(crate) early_sdp: bool,
@@ -102,6 +104,8 @@ impl Party {
                 && !it.request.is_keepalive()
                 && it.status != Some(491)
         });
+        let in_dialog: Vec<_> = in_dialog.collect();
+        let mut reinvites = in_dialog.iter().filter(|it| it.request.cseq().1 == UaMethod::Invite);
         let summary =
             |it: Exchange<'_>| (it.way, it.request.cseq().1, it.request.has_sdp(), it.status);
         let is_ringing = invite.is_some_and(|it| it.way == Way::Received && it.status.is_none());
@@ -110,13 +114,14 @@ impl Party {
             has_call: invite.is_some(),
             status: invite.and_then(|it| it.status),
             acked: invite.is_some_and(|it| it.is_acked),
+            reinvites_acked: reinvites.all(|it| it.is_acked),
             ended: byes
                 .into_iter()
                 .filter(|it| it.0.is_some())
                 .min_by_key(|it| it.0)
                 .map(|it| it.1),
             early_sdp: received(Kind::Response(183, UaMethod::Invite)).is_some(),
-            in_dialog: in_dialog.map(summary).collect(),
+            in_dialog: in_dialog.iter().copied().map(summary).collect(),
             never_reached_owner: is_lossy && is_ringing && !self.reached_owner,
         }
     }

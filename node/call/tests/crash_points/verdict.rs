@@ -22,14 +22,15 @@ type CdrOutcome = (Disposition, u16, HangupBy);
 
 impl Outcome {
     /// Compares two outcomes. If `lossy` is set, ignores messages that are not retransmitted and
-    /// may be missed during loss or a long outage: provisional responses, and the ACK for a 2xx
-    /// whose dialog has ended.
+    /// may be missed during loss or a long outage: provisional responses, and an ACK whose
+    /// dialog has ended. [`super::party::Party::violations`] checks the ACK for a 2xx regardless.
     fn agrees_with(&self, expected: &Self, lossy: bool) -> bool {
         let core = |outcome: &Self| {
             let mut outcome = outcome.clone();
             for party in outcome.parties.iter_mut().filter(|_| lossy) {
                 party.early_sdp = false;
                 party.acked |= party.ended.is_some();
+                party.reinvites_acked |= party.ended.is_some();
             }
             outcome
         };
