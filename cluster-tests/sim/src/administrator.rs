@@ -31,7 +31,7 @@ impl Administrator {
             let acknowledged = Arc::clone(&self.0);
             host.spawn(async move {
                 let Ok(newest) = started.api.config().await else { return };
-                let base = newest.config.text.split(MARKED).next().unwrap_or_default();
+                let base = newest.text.split(MARKED).next().unwrap_or_default();
                 let mut change =
                     ConfigChange::new(NewConfig::Text(format!("{base}{}", marked(mark))));
                 // Each document removes the route of the previous one.

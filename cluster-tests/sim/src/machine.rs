@@ -45,17 +45,11 @@ impl std::fmt::Debug for SimMachine {
 }
 
 /// The simulation's handles to a running node.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct Started {
     pub raft: RaftHandle,
     /// The interface behind the admin API.
     pub api: Arc<NodeApi>,
-}
-
-impl std::fmt::Debug for Started {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Started").finish_non_exhaustive()
-    }
 }
 
 #[async_trait]

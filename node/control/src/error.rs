@@ -3,9 +3,10 @@
 use holdline_config::PlanError;
 use holdline_model::access::AccessRole;
 use holdline_model::{CallId, CdrId, Name, NodeId, Rejection};
-use holdline_raft::{ChangeError, InitError};
+use holdline_raft::{ChangeError, InitError, ProposeError, SubmitError};
 use holdline_storage::{CdrReadError, StateError};
 use holdline_switch::rate_cache::RatesError;
+use holdline_switch::stats::StatsError;
 
 /// Why a cluster operation failed.
 #[derive(Debug, thiserror::Error)]
@@ -172,6 +173,36 @@ impl From<RatesError> for ClusterApiError {
                 Self::Rejected(Rejection::UnknownRates(id))
             }
             RatesError::State(error) => error.into(),
+        }
+    }
+}
+
+impl From<Rejection> for ClusterApiError {
+    fn from(rejection: Rejection) -> Self {
+        match rejection {
+            Rejection::UnknownNode { node } => Self::UnknownNode(node),
+            Rejection::UnknownUser => Self::UnknownUser,
+            Rejection::UserExists => Self::UserExists,
+            other => Self::Rejected(other),
+        }
+    }
+}
+
+impl From<ProposeError> for ClusterApiError {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::Submit(SubmitError::Stopped) => Self::Stopping,
+            ProposeError::Submit(_) => Self::Overloaded,
+            ProposeError::Undecided(_) => Self::Undecided,
+        }
+    }
+}
+
+impl From<StatsError> for ClusterApiError {
+    fn from(error: StatsError) -> Self {
+        match error {
+            StatsError::Stopping => Self::Stopping,
+            StatsError::Unreadable(cause) => Self::Unreadable(Box::new(cause)),
         }
     }
 }

@@ -43,7 +43,7 @@ mod start;
 mod status;
 
 pub use admin_backend::{
-    ActiveDeck, CallFilter, CallQuery, ConfigRevision, DeckUpload, ImportedRates, NodeApi, Page,
+    ActiveDeck, CallFilter, CallQuery, DeckUpload, ImportedRates, NodeApi, Page,
 };
 pub use drain::drain;
 pub use error::ClusterApiError;

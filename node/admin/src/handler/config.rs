@@ -10,21 +10,13 @@ use holdline_api::kind::{
 };
 use holdline_api::{
     ConfigBody, ConfigChangedView, ConfigDiffView, ConfigQuery, ConfigView, ConfirmQuery,
-    DiffQuery, PageView, Problem, time,
+    DiffQuery, PageView, Problem,
 };
 use holdline_config::NewConfig;
-use holdline_control::ConfigRevision;
-use holdline_model::ConfigVersion;
 
 use super::config_change::{ChangeRequest, ConfigHeaders, Tagged, tagged};
 use crate::params::{QueryParams, RequestBody};
 use crate::{AdminOptions, Caller};
-
-fn view(revision: ConfigRevision) -> ConfigView {
-    let ConfigVersion { version, text, at, author, comment, confirm_by } = revision.config;
-    let (at, confirm_by) = ((version > 0).then(|| time::format(at)), confirm_by.map(time::format));
-    ConfigView { version, at, author, comment, confirm_by, changes: revision.changes, text }
-}
 
 /// Show the cluster configuration
 #[utoipa::path(
@@ -36,7 +28,7 @@ fn view(revision: ConfigRevision) -> ConfigView {
 pub(crate) async fn show(
     State(options): State<AdminOptions>,
 ) -> Result<Tagged<ConfigView>, Problem> {
-    let view = view(options.api.config().await?);
+    let view = options.api.config().await?;
     Ok(tagged(view.version, view))
 }
 
@@ -48,8 +40,7 @@ pub(crate) async fn show(
 pub(crate) async fn versions(
     State(options): State<AdminOptions>,
 ) -> Result<Json<PageView<ConfigView>>, Problem> {
-    let versions = options.api.configs().await?.into_iter().rev();
-    Ok(Json(PageView { items: versions.map(view).collect(), next: None }))
+    Ok(Json(PageView { items: options.api.configs().await?, next: None }))
 }
 
 /// Compare two configuration versions

@@ -189,7 +189,7 @@ impl ChangeRequest {
                 "use only one of them",
             )),
             (Some("*"), NewConfig::Edited(edit)) => {
-                let config = self.options.api.config().await?.config;
+                let config = self.options.api.config().await?;
                 edit.section.find(&config.text, &edit.name).map_err(|error| unmet(&error))?;
                 Ok(Some(config.version))
             }

@@ -158,7 +158,7 @@ async fn all(
     options: &AdminOptions,
     section: ConfigSection,
 ) -> Result<Tagged<PageView<ResourceView>>, Problem> {
-    let newest = options.api.config().await?.config;
+    let newest = options.api.config().await?;
     let items =
         section.list(&newest.text).into_iter().map(|(name, config)| ResourceView { name, config });
     Ok(tagged(newest.version, PageView { items: items.collect(), next: None }))
@@ -169,7 +169,7 @@ async fn one(
     section: ConfigSection,
     name: String,
 ) -> Result<Tagged<ResourceView>, Problem> {
-    let newest = options.api.config().await?.config;
+    let newest = options.api.config().await?;
     let config = section
         .find(&newest.text, &name)
         .map_err(|it| ClusterApiError::from(PlanError::from(it)))?;

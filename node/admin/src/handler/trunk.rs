@@ -37,7 +37,7 @@ pub(crate) async fn show(
     caller: Caller,
     PathParams(TrunkPath { name }): PathParams<TrunkPath>,
 ) -> Result<Tagged<TrunkDetailView>, Problem> {
-    let newest = options.api.config().await?.config;
+    let newest = options.api.config().await?;
     let trunk = find(&options, &caller, &name).await?;
     let config = ConfigSection::Trunk.find(&newest.text, &name).unwrap_or_default();
     Ok(tagged(newest.version, TrunkDetailView { trunk, config }))

@@ -13,7 +13,7 @@ use holdline_cluster::gossip::{ClusterView, NodeTexts};
 use holdline_config::{Config, TrunkConfig};
 use holdline_model::{
     CallId, CallRecord, Cdr, CdrId, CdrRange, ClockReading, ClusterId, Command, Listener, Millis,
-    Name, NodeId, Rejection, SetTrunk, SlotRecord, Transport,
+    Name, NodeId, SetTrunk, SlotRecord, Transport,
 };
 use holdline_raft::{ChangedMembership, Founded, InitError, MemberChange, RaftHandle};
 use holdline_routing::{TrunkAddress, TrunkState, TrunksView};
@@ -257,7 +257,7 @@ impl NodeApi {
     /// Starts or stops draining a node, and returns the log index. The leader moves the slots
     /// afterwards.
     pub async fn set_draining(&self, node: NodeId, draining: bool) -> Result<u64, ClusterApiError> {
-        self.change(&leader::drain(node, draining, self.clock.utc())).await
+        self.committed(&leader::drain(node, draining, self.clock.utc())).await
     }
 
     /// Founds a cluster of this node and the other configured members. With `force`, a minority of
@@ -362,7 +362,7 @@ impl NodeApi {
         enabled: bool,
     ) -> Result<(u64, Vec<NodeId>), ClusterApiError> {
         let set = SetTrunk { trunk: trunk.clone(), enabled, at: self.clock.utc() };
-        let index = self.change(&Command::SetTrunk(set)).await?;
+        let index = self.committed(&Command::SetTrunk(set)).await?;
         Ok((index, self.nodes_behind_trunk(trunk, enabled).await))
     }
 
@@ -450,16 +450,21 @@ impl NodeApi {
         })
     }
 
-    /// Commits an administrator's change and returns its log index.
-    async fn change(&self, command: &Command) -> Result<u64, ClusterApiError> {
-        match self.commit(command).await?.entry() {
-            Some(Ok(index)) => Ok(index),
-            Some(Err(Rejection::UnknownNode { node })) => Err(ClusterApiError::UnknownNode(node)),
-            Some(Err(_)) | None => Err(ClusterApiError::NoQuorum),
+    /// Commits a command and returns its log index. Waits up to a second for this node to apply it,
+    /// so that a client reads its own writes.
+    pub(crate) async fn committed(&self, command: &Command) -> Result<u64, ClusterApiError> {
+        let index =
+            self.raft.propose(command).await?.entry().ok_or(ClusterApiError::NoQuorum)??;
+        for _ in 0..APPLY_POLLS {
+            if self.raft.applied_index().is_some_and(|applied| applied >= index) {
+                break;
+            }
+            tokio::time::sleep(APPLY_POLL_INTERVAL).await;
         }
+        Ok(index)
     }
 
-    pub async fn read<T: Send + 'static, E: Into<ClusterApiError> + Send + 'static>(
+    pub(crate) async fn read<T: Send + 'static, E: Into<ClusterApiError> + Send + 'static>(
         &self,
         read: impl FnOnce(&StateReader) -> Result<T, E> + Send + 'static,
     ) -> Result<T, ClusterApiError> {
@@ -518,3 +523,7 @@ const SCAN_LIMIT: usize = 20_000;
 
 /// Longer than an election, and shorter than a client's timeout.
 const LINEARIZE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The maximum number of checks for whether a write has been applied.
+const APPLY_POLLS: u32 = 100;
+const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(10);

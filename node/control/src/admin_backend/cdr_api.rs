@@ -4,12 +4,12 @@ use holdline_model::{
     CallId, CallIdentifiers, Cdr, CdrCommand, CdrCursor, CdrCutoff, CdrId, CdrRange, CdrRetention,
     Command, Name,
 };
-use holdline_raft::{ProposeError, SubmitError, low_priority};
+use holdline_raft::low_priority;
 use holdline_storage::CdrQuery;
 
 use super::api::NodeApi;
 use crate::error::ClusterApiError;
-use crate::leader::cdrs::{self, PurgeError};
+use crate::leader::cdrs;
 
 impl NodeApi {
     /// Returns the CDR of an ended call, or `None` if there is none or it has been purged.
@@ -68,7 +68,7 @@ impl NodeApi {
             low_priority(&self.tasks, move || reader.oldest_cdrs(cutoff, last, usize::MAX, forced))
                 .await;
         let found = count.map_err(|_| ClusterApiError::Stopping)?;
-        Ok(found.map_err(|error| to_api_error(error.into()))?.records.into())
+        Ok(found?.records.into())
     }
 
     /// Purges the CDRs that `cutoff` includes, in bounded batches, and returns their
@@ -82,24 +82,10 @@ impl NodeApi {
         let mut purged = 0;
         loop {
             let batch = cdrs::purge(&self.raft, &self.state, &self.tasks, cutoff, forced, at).await;
-            match batch.map_err(to_api_error)?.records {
+            match batch?.records {
                 0 => return Ok(purged),
                 records => purged += records as u64,
             }
         }
-    }
-}
-
-fn to_api_error(error: PurgeError) -> ClusterApiError {
-    match error {
-        PurgeError::State(error) => ClusterApiError::Unreadable(Box::new(error)),
-        PurgeError::Stopping | PurgeError::Propose(ProposeError::Submit(SubmitError::Stopped)) => {
-            ClusterApiError::Stopping
-        }
-        PurgeError::Propose(ProposeError::Submit(_)) => ClusterApiError::Overloaded,
-        PurgeError::Propose(ProposeError::Undecided(_)) | PurgeError::Unknown => {
-            ClusterApiError::Undecided
-        }
-        PurgeError::Rejected(rejection) => ClusterApiError::Rejected(rejection),
     }
 }

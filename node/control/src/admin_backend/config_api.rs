@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdline_api::{ConfigView, time};
 use holdline_config::{ConfigHistory, PlanError, hide_secrets};
 use holdline_model::access::AccessRole;
 use holdline_model::deck::RatesId;
 use holdline_model::{
-    Command, ConfigVersion, ConfirmConfig, Millis, Name, NodeId, Rejection, SetConfig,
+    Command, ConfigVersion, ConfirmConfig, Name, NodeId, Rejection, SetConfig, UtcOffset,
 };
 use holdline_switch::active_config::wait_for_version;
 use tokio::time::sleep;
@@ -17,50 +18,39 @@ use crate::error::ClusterApiError;
 use crate::plan::{ConfigChange, ConfigOutcome, PlanContext, check_confirmation};
 use crate::queries::AwaitConfig;
 
-/// A configuration version and what it changed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConfigRevision {
-    /// The stored version, with secrets hidden.
-    pub config: ConfigVersion,
-    /// The changes from the previous version.
-    pub changes: Vec<String>,
-}
-
-impl ConfigRevision {
-    /// Returns one version of the history.
-    fn of(history: &ConfigHistory, version: u64) -> Result<Self, PlanError> {
-        let text = hide_secrets(history.text(version)?);
-        let kept = history.versions.iter().find(|config| config.version == version);
-        let config = kept.map(|config| (**config).clone()).unwrap_or_default();
+/// Returns a retained version and what it changed, with secrets hidden.
+fn view(history: &ConfigHistory, version: u64, offset: UtcOffset) -> Result<ConfigView, PlanError> {
+    let kept = history.versions.iter().find(|config| config.version == version);
+    Ok(ConfigView {
+        version,
+        at: kept.map(|it| time::format(it.at)),
+        author: kept.map(|it| it.author.clone()).unwrap_or_default(),
+        comment: kept.map(|it| it.comment.clone()).unwrap_or_default(),
+        confirm_by: kept.and_then(|it| it.confirm_by).map(|by| time::format(offset.to_utc(by))),
         // The oldest retained version has no predecessor to compare with.
-        let changes = history.diff(version.saturating_sub(1), version).unwrap_or_default();
-        Ok(Self { config: ConfigVersion { text, ..config }, changes })
-    }
-
-    /// Returns all retained versions.
-    fn all(history: &ConfigHistory) -> Result<Vec<Self>, PlanError> {
-        history.versions.iter().map(|config| Self::of(history, config.version)).collect()
-    }
+        changes: history.diff(version.saturating_sub(1), version).unwrap_or_default(),
+        text: hide_secrets(history.text(version)?),
+    })
 }
 
 impl NodeApi {
-    /// Returns the retained versions, oldest first, with secrets hidden.
-    pub async fn configs(&self) -> Result<Vec<ConfigRevision>, ClusterApiError> {
-        let history = self.config_history();
-        let mut all = self.read(move |_| ConfigRevision::all(&history)).await?;
-        all.iter_mut().for_each(|revision| self.deadline_in_utc(&mut revision.config.confirm_by));
-        Ok(all)
+    /// Returns the retained versions, newest first.
+    pub async fn configs(&self) -> Result<Vec<ConfigView>, ClusterApiError> {
+        let (history, offset) = (self.config_history(), self.clock.read().offset);
+        self.read(move |_| {
+            let versions = history.versions.iter().rev();
+            versions.map(|it| view(&history, it.version, offset)).collect::<Result<_, _>>()
+        })
+        .await
     }
 
     /// Returns the active version, with secrets hidden.
-    pub async fn config(&self) -> Result<ConfigRevision, ClusterApiError> {
+    pub async fn config(&self) -> Result<ConfigView, ClusterApiError> {
         let history = self.config_history();
         // Wait, so that data displayed next to it, such as trunk state, is at least as new.
         wait_for_version(&self.config, history.current(), ACTIVATION_TIMEOUT).await;
-        let mut active =
-            self.read(move |_| ConfigRevision::of(&history, history.current())).await?;
-        self.deadline_in_utc(&mut active.config.confirm_by);
-        Ok(active)
+        let offset = self.clock.read().offset;
+        self.read(move |_| view(&history, history.current(), offset)).await
     }
 
     /// Describes the differences between two versions, one per line. `to` defaults to the active
@@ -103,7 +93,8 @@ impl NodeApi {
                 change.expected.get_or_insert_with(|| history.current());
             }
             if let Some(mut outcome) = self.try_change(change.clone(), history).await? {
-                self.deadline_in_utc(&mut outcome.confirm_by);
+                outcome.confirm_by =
+                    outcome.confirm_by.map(|by| self.clock.read().offset.to_utc(by));
                 return Ok(outcome);
             }
         }
@@ -120,10 +111,6 @@ impl NodeApi {
         self.read(move |_| check_confirmation(&history, version, role)).await?;
         let at = self.clock.now();
         self.committed(&Command::ConfirmConfig(ConfirmConfig { version, at })).await
-    }
-
-    fn deadline_in_utc(&self, confirm_by: &mut Option<Millis>) {
-        *confirm_by = confirm_by.map(|at| self.clock.read().offset.to_utc(at));
     }
 
     fn config_history(&self) -> ConfigHistory {

@@ -183,12 +183,10 @@ impl NodeApi {
     /// idempotent, so staging survives a leader change.
     async fn commit_rates(&self, command: DeckCommand) -> Result<(), ClusterApiError> {
         let command = Command::Deck(Box::new(command));
-        let reply = match self.commit(&command).await {
-            Err(ClusterApiError::Undecided) => self.commit(&command).await,
-            reply => reply,
-        };
-        let entry = reply?.entry().ok_or(ClusterApiError::NoQuorum)?;
-        entry.map(drop).map_err(ClusterApiError::Rejected)
+        match self.committed(&command).await {
+            Err(ClusterApiError::Undecided) => self.committed(&command).await.map(drop),
+            outcome => outcome.map(drop),
+        }
     }
 
     fn newest_version(&self) -> u64 {

@@ -45,6 +45,5 @@ mod trace_api;
 mod validation;
 
 pub use api::NodeApi;
-pub use config_api::ConfigRevision;
 pub use deck_api::{ActiveDeck, DeckUpload, ImportedRates};
 pub use pages::{CallFilter, CallQuery, Page};

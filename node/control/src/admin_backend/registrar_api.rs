@@ -1,11 +1,8 @@
 //! Admin API backend: users and registrations.
 
-use std::time::Duration;
-
 use holdline_model::{
-    Aor, Command, LocationRecord, PutUser, Rejection, RemoveBindings, RemoveUser, Reply, UserRecord,
+    Aor, Command, LocationRecord, PutUser, RemoveBindings, RemoveUser, Reply, UserRecord,
 };
-use holdline_raft::{ProposeError, SubmitError};
 
 use super::api::NodeApi;
 use super::pages::Page;
@@ -51,12 +48,12 @@ impl NodeApi {
     ) -> Result<u64, ClusterApiError> {
         let record = UserRecord { changed_at: self.clock.utc(), ..record };
         let command = Command::PutUser(Box::new(PutUser { record, replace }));
-        self.index_of(&command).await
+        self.committed(&command).await
     }
 
     /// Removes a user and its bindings, and returns the log index.
     pub async fn remove_user(&self, aor: Aor) -> Result<u64, ClusterApiError> {
-        self.index_of(&Command::RemoveUser(RemoveUser { aor })).await
+        self.committed(&Command::RemoveUser(RemoveUser { aor })).await
     }
 
     /// Removes the user's binding with this key, or all its bindings, and returns how many were
@@ -67,54 +64,9 @@ impl NodeApi {
         key: Option<String>,
     ) -> Result<u32, ClusterApiError> {
         let command = Command::RemoveBindings(RemoveBindings { aor, key });
-        match self.commit(&command).await? {
-            Reply::Count(removed) => Ok(removed),
-            Reply::Done
-            | Reply::At(_)
-            | Reply::Ended(_)
-            | Reply::Rejected(_)
-            | Reply::Admitted(_)
-            | Reply::Limited(_)
-            | Reply::Leased(_)
-            | Reply::Node(_) => Err(ClusterApiError::NoQuorum),
-        }
-    }
-
-    async fn index_of(&self, command: &Command) -> Result<u64, ClusterApiError> {
-        self.committed(command).await.map_err(|error| match error {
-            ClusterApiError::Rejected(Rejection::UnknownUser) => ClusterApiError::UnknownUser,
-            ClusterApiError::Rejected(Rejection::UserExists) => ClusterApiError::UserExists,
-            error => error,
-        })
-    }
-
-    /// Waits up to a second for this node to apply an entry, so that a client reads its own writes.
-    pub(crate) async fn apply_up_to(&self, index: u64) {
-        for _ in 0..APPLY_POLLS {
-            if self.raft.applied_index().is_some_and(|applied| applied >= index) {
-                return;
-            }
-            tokio::time::sleep(APPLY_POLL_INTERVAL).await;
-        }
-    }
-
-    /// Commits a command, waits for this node to apply it, and returns its log index.
-    pub(crate) async fn committed(&self, command: &Command) -> Result<u64, ClusterApiError> {
-        let entry = self.commit(command).await?.entry().ok_or(ClusterApiError::NoQuorum)?;
-        let index = entry.map_err(ClusterApiError::Rejected)?;
-        self.apply_up_to(index).await;
-        Ok(index)
-    }
-
-    pub async fn commit(&self, command: &Command) -> Result<Reply, ClusterApiError> {
-        self.raft.propose(command).await.map_err(|error| match error {
-            ProposeError::Submit(SubmitError::Stopped) => ClusterApiError::Stopping,
-            ProposeError::Submit(_) => ClusterApiError::Overloaded,
-            ProposeError::Undecided(_) => ClusterApiError::Undecided,
-        })
+        let Reply::Count(removed) = self.raft.propose(&command).await? else {
+            return Err(ClusterApiError::NoQuorum);
+        };
+        Ok(removed)
     }
 }
-
-/// The maximum number of checks for whether a write has been applied.
-const APPLY_POLLS: u32 = 100;
-const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(10);

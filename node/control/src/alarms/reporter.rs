@@ -71,6 +71,7 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
         unusable_resources: describe(&active.problems),
         unreadable_certificates: describe(&active.unreadable_certificates),
         anomalies: api
+            .stats
             .anomalies()
             .map(|all| all.iter().map(|it| (it.subject.to_string(), it.to_string())).collect()),
         addresses_missing_for: api.progress.borrow().addresses_missing_for(api.clock.monotonic()),

@@ -14,6 +14,8 @@ use holdline_switch::clock::Clock;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
 
+use crate::error::ClusterApiError;
+
 /// The task that indexes, purges and compacts CDRs.
 #[derive(Debug)]
 pub(crate) struct CdrMaintenance {
@@ -168,25 +170,6 @@ pub(crate) struct PurgedBatch {
     pub(crate) index: Option<u64>,
 }
 
-/// The reason why a purge failed.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum PurgeError {
-    /// The CDRs cannot be read.
-    #[error(transparent)]
-    State(#[from] StateError),
-    #[error("this node is stopping")]
-    Stopping,
-    /// The proposal was not committed, or its outcome is unknown.
-    #[error(transparent)]
-    Propose(#[from] holdline_raft::ProposeError),
-    /// The state machine rejected the purge.
-    #[error("{0}")]
-    Rejected(holdline_model::Rejection),
-    /// The reply does not match the command.
-    #[error("the outcome is unknown")]
-    Unknown,
-}
-
 /// Purges one batch of the oldest CDRs that `cutoff` includes.
 pub(crate) async fn purge(
     raft: &RaftHandle,
@@ -195,13 +178,13 @@ pub(crate) async fn purge(
     cutoff: CdrCutoff,
     forced: bool,
     at: Millis,
-) -> Result<PurgedBatch, PurgeError> {
+) -> Result<PurgedBatch, ClusterApiError> {
     let retention = state.cdr_retention();
     let last = retention.slowest().map(|sink| sink.cursor).filter(|_| !forced);
     let reader = state.clone();
     // Only a forced purge skips CDRs that this node has not fetched.
     let scan = move || reader.oldest_cdrs(cutoff, last, PURGE_BATCH, forced);
-    let found = offload(tasks, scan).await.map_err(|_| PurgeError::Stopping)?;
+    let found = offload(tasks, scan).await.map_err(|_| ClusterApiError::Stopping)?;
     let OldestCdrs { before, records } = found?;
     if records == 0 {
         return Ok(PurgedBatch { records: 0, index: None });
@@ -209,7 +192,7 @@ pub(crate) async fn purge(
     let (floor, version) = (retention.floor, retention.version);
     let purge = PurgeCdrs { before, records, floor, version, forced, at };
     let reply = raft.propose(&Command::Cdr(CdrCommand::Purge(purge))).await?;
-    let index = reply.entry().ok_or(PurgeError::Unknown)?.map_err(PurgeError::Rejected)?;
+    let index = reply.entry().ok_or(ClusterApiError::Undecided)??;
     holdline_metrics::cdrs_purged_total().increment(u64::from(records));
     info!(event = "cdr.purged", records, %before, forced, "expired CDRs purged");
     wait_for_floor(state, before).await;
