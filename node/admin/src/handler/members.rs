@@ -1,4 +1,5 @@
-//! `/v1/members` and `/v1/leader/transfer`: membership changes and leadership transfer.
+//! `/v1/members`, `/v1/leader/transfer` and `/v1/pops`: membership changes, leadership transfer, and
+//! the placement of the members.
 
 use std::net::SocketAddr;
 
@@ -9,7 +10,7 @@ use holdline_api as api;
 use holdline_api::kind::{BadRequest, MembershipChangeRejected, NotFound};
 use holdline_api::{
     ExpectQuery, ExpectedRole, MemberChangeView, MemberView, MembersView, MembershipChangeView,
-    Problem, ReplaceQuery, SuccessorQuery, ToleranceView, TransferQuery, time,
+    PopsView, Problem, ReplaceQuery, SuccessorQuery, ToleranceView, TransferQuery, time,
 };
 use holdline_control::health::{cdr_copies, evaluate, placement, quorum_of};
 use holdline_control::{ChangedMembership, ClusterStatus, MemberChange, MemberStatus, Tolerance};
@@ -272,4 +273,13 @@ fn absent_view(entry: &RosterEntry) -> MemberView {
         round_trip_us: None,
         removed_at: removed.then(|| time::format(entry.at)),
     }
+}
+
+/// List PoPs and the measured round-trip times between nodes
+#[utoipa::path(
+    get, path = api::list_pops::PATH, operation_id = "listPops", tag = "members",
+    responses((status = 200, description = "The PoPs, ordered by name", body = PopsView)),
+)]
+pub(crate) async fn pops(State(options): State<AdminOptions>) -> Result<Json<PopsView>, Problem> {
+    Ok(Json(PopsView::from(&options.api.cluster().await?)))
 }

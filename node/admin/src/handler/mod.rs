@@ -6,45 +6,31 @@
 
 mod alarms;
 mod audit;
-mod bans;
 mod call;
 mod calls;
 pub(super) mod cdr_export;
 mod cdr_loss;
 mod cdr_retention;
 mod cdrs;
-mod certificates;
-mod cluster_health;
-mod cluster_init;
+mod cluster;
 mod config;
 mod config_change;
 mod config_resources;
 pub(super) mod deck_import;
 mod decks;
 mod doctor;
-mod drain;
-mod key;
 mod limits;
-mod listeners;
-mod livez;
 mod members;
-mod metrics;
-mod nodes;
-mod openapi;
-mod pops;
+mod node;
 mod protection;
-mod readyz;
 mod registrations;
 mod route_tests;
-mod slots;
 pub(super) mod snapshot;
 mod stats;
 mod test_calls;
 mod tokens;
-mod top;
 mod traces;
 mod trunk;
-mod trunks;
 mod users;
 
 use axum::http::{HeaderName, StatusCode};
@@ -62,18 +48,18 @@ const LOG_INDEX: HeaderName = HeaderName::from_static("holdline-log-index");
 
 /// Returns the probes for orchestrators. They need no token and never block.
 pub(super) fn probes() -> OpenApiRouter<AdminOptions> {
-    OpenApiRouter::default().routes(routes!(livez::livez)).routes(routes!(readyz::readyz))
+    OpenApiRouter::default().routes(routes!(node::livez)).routes(routes!(node::readyz))
 }
 
 /// Returns the endpoints that need no linearizable read: reads of local status, and changes that
 /// are forwarded to the leader or spread by gossip.
 pub(super) fn local_endpoints() -> OpenApiRouter<AdminOptions> {
     OpenApiRouter::default()
-        .routes(routes!(metrics::metrics))
-        .routes(routes!(openapi::openapi))
-        .routes(routes!(cluster_health::cluster_health))
-        .routes(routes!(cluster_init::init))
-        .routes(routes!(nodes::list))
+        .routes(routes!(node::metrics))
+        .routes(routes!(node::openapi))
+        .routes(routes!(cluster::cluster_health))
+        .routes(routes!(cluster::init))
+        .routes(routes!(cluster::nodes))
         .routes(routes!(alarms::list))
         .routes(routes!(doctor::doctor))
         .routes(routes!(doctor::report))
@@ -85,18 +71,18 @@ pub(super) fn local_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(members::demote))
         .routes(routes!(members::replace))
         .routes(routes!(members::transfer))
-        .routes(routes!(pops::list))
-        .routes(routes!(key::show))
-        .routes(routes!(key::rotate))
-        .routes(routes!(slots::list))
-        .routes(routes!(top::top))
+        .routes(routes!(members::pops))
+        .routes(routes!(cluster::key))
+        .routes(routes!(cluster::rotate_key))
+        .routes(routes!(cluster::slots))
+        .routes(routes!(protection::top))
         .routes(routes!(traces::list))
         .routes(routes!(traces::show))
         .routes(routes!(traces::pcap))
         .routes(routes!(protection::protection))
-        .routes(routes!(bans::add, bans::remove))
-        .routes(routes!(listeners::list))
-        .routes(routes!(certificates::list))
+        .routes(routes!(protection::add_ban, protection::remove_ban))
+        .routes(routes!(node::listeners))
+        .routes(routes!(node::certificates))
 }
 
 /// Returns the endpoints that read or change replicated state. They are linearizable unless a GET
@@ -140,14 +126,14 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(alarms::acknowledge))
         .routes(routes!(alarms::silence))
         .routes(routes!(alarms::unsilence))
-        .routes(routes!(bans::list))
+        .routes(routes!(protection::bans))
         .routes(routes!(tokens::list, tokens::create))
         .routes(routes!(tokens::renew))
         .routes(routes!(tokens::revoke))
         .routes(routes!(audit::list))
         .routes(routes!(audit::show, audit::retain))
-        .routes(routes!(drain::drain, drain::undrain))
-        .routes(routes!(trunks::list))
+        .routes(routes!(cluster::drain, cluster::undrain))
+        .routes(routes!(trunk::list))
         .routes(routes!(trunk::show))
         .routes(routes!(trunk::disable, trunk::enable))
 }

@@ -1,11 +1,12 @@
-//! `/v1/trunks/{name}`: shows, disables and enables one trunk.
+//! `/v1/trunks`: the state of the configured trunks, and disabling one. `config_resources` changes
+//! their configuration.
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use holdline_api as api;
 use holdline_api::kind::NotFound;
-use holdline_api::{Problem, TrunkChangedView, TrunkDetailView, TrunkView};
+use holdline_api::{PageView, Problem, TrunkChangedView, TrunkDetailView, TrunkView};
 use holdline_config::ConfigSection;
 use holdline_control::ClusterApiError;
 use holdline_model::Name;
@@ -16,6 +17,22 @@ use super::config_change::{Tagged, tagged};
 use super::{LOG_INDEX, LoggedChange};
 use crate::params::PathParams;
 use crate::{AdminOptions, Caller};
+
+/// List trunks and their state
+#[utoipa::path(
+    get, path = api::list_trunks::PATH, operation_id = "listTrunks", tag = "trunks",
+    responses(
+        (status = 200, description = "All trunks, on one page", body = PageView<TrunkView>),
+    ),
+)]
+pub(crate) async fn list(
+    State(options): State<AdminOptions>,
+    caller: Caller,
+) -> Result<Json<PageView<TrunkView>>, Problem> {
+    let mut trunks = options.api.trunks();
+    trunks.retain(|trunk| caller.can_see(&trunk.tenant));
+    Ok(Json(PageView { items: trunks.iter().map(TrunkView::from).collect(), next: None }))
+}
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
